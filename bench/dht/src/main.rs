@@ -1,11 +1,11 @@
 //! Our DHT beside `libp2p-kad` and `mainline`: the same jobs, in one process, in interleaved rounds.
 //!
 //! ```text
-//! homing-bench-dht [--nodes 100] [--rounds 5] [--jobs 60] [--only NAME,…]   the tables of docs/bench-dht.md
+//! homing-bench-dht [--nodes 100] [--rounds 5] [--jobs 60] [--only NAME,…]   the tables of docs/figures.md
 //! homing-bench-dht --memory NAME [--nodes 100]                             memory of one contender, alone
 //! ```
 //! The first form starts itself in the second for each contender, so that no memory is another's. What
-//! the numbers mean, and what we do not believe of them, is told in `docs/bench-dht.md`.
+//! the numbers mean, and what we do not believe of them, is told in `docs/figures.md`.
 
 mod bittorrent;
 mod daemons;
