@@ -69,6 +69,14 @@ pub const DELIVERY_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
 pub const TRUST_REPEAT_FIRST: Duration = Duration::from_secs(2);
 /// Endpoints of a replaced instance may finish their streams this long.
 pub const DRAIN: Duration = Duration::from_secs(60);
+/// Interval at which a superseded instance probes its successor.
+pub const STANDBY_ROUND: Duration = Duration::from_secs(2);
+/// Unanswered rounds in a row after which it resumes; a restart of the successor takes less.
+pub const STANDBY_MISSES: u32 = 3;
+/// Upper bound for that number (one hour) when the same successor keeps returning.
+pub const STANDBY_MISSES_MAX: u32 = 1_800;
+/// Dials to relays and peers per round that check this host's own connectivity.
+pub const STANDBY_CONTROLS_MAX: usize = 4;
 
 /// Records of peers without a relation that a private node holds, in memory only.
 pub const RECORDS_CACHED_MAX: usize = 1_024;

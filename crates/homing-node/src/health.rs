@@ -233,6 +233,7 @@ impl Health {
 
     pub(crate) fn on_notice(&self, event: &Event) {
         match event {
+            Event::Published { .. } => self.set("identity_in_use", false, String::new),
             Event::Superseded { by } => {
                 self.raise("identity_in_use", format!("the newer instance is {by}"));
             }

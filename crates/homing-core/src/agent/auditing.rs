@@ -1,7 +1,7 @@
 //! What of an agent's doings goes into the audit log. Each [`Output::Audit`] stands before the outputs that
 //! tell others of it.
 
-use homing_base::{InstanceId, IpnsRecord, NodeId, Now, Record, Seq};
+use homing_base::{InstanceId, IpnsRecord, NodeId, Now, Record};
 
 use super::Agent;
 use crate::audit::Hash;
@@ -62,12 +62,12 @@ impl Agent {
         self.audit(now, Fact::Evidence(verdict));
     }
 
-    pub(super) fn audit_superseded(&mut self, now: Now, by: InstanceId, sequence: Seq) {
+    pub(super) fn audit_instance(&mut self, now: Now, event: String, instance: InstanceId) {
         let event = KeyEvent {
-            event: format!("superseded at sequence {}", sequence.0),
+            event,
             purpose: "instance".into(),
             key: None,
-            digest: Some(Hash::digest(&by.0)),
+            digest: Some(Hash::digest(&instance.0)),
         };
         self.audit(now, Fact::Key(event));
     }

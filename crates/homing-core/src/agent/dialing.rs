@@ -239,7 +239,7 @@ impl Agent {
 
     /// The instance that a record names. Over relays the front door dials, so that a stranger does not
     /// see where we are; without a relay there is only the direct way.
-    fn ways_to_instance(&self, record: &Record) -> Option<Try> {
+    pub(super) fn ways_to_instance(&self, record: &Record) -> Option<Try> {
         let short = &record.instance.to_string()[..10];
         let hidden = !record.relays.is_empty() && self.has_relay();
         if record.relays.is_empty() && record.direct.is_empty() {
@@ -287,7 +287,7 @@ impl Agent {
         Some((target, format!("its main door at {} addresses", door.direct.len())))
     }
 
-    fn ways_to_seed(&self, now: Now, index: usize) -> Vec<Try> {
+    pub(super) fn ways_to_seed(&self, now: Now, index: usize) -> Vec<Try> {
         match &self.seeds[index].target {
             SeedTarget::Relay(relay) => {
                 vec![(DialTarget::Relay(relay.clone()), format!("the relay {}", relay.url))]

@@ -31,8 +31,7 @@ impl Agent {
         } else if crowded {
             self.close(now, up.link, ByeReason::Overload);
         } else if let Some(newer) = self.own.superseded().cloned() {
-            self.send(up.link, Message::Records(vec![newer.bytes().to_vec().into()]));
-            self.close(now, up.link, ByeReason::Idle);
+            self.on_standby_link(now, up, &newer);
         } else {
             self.greet(up.link);
         }
@@ -130,6 +129,7 @@ impl Agent {
             return self.close(now, id, ByeReason::Idle);
         }
         self.on_own_seen(now, record);
+        self.on_instance_alive(record.instance);
         let newest = self.own.superseded().or(self.own.record()).cloned();
         if let Some(newest) = newest.filter(|n| n.precedence(record).is_gt()) {
             self.send(id, Message::Records(vec![newest.bytes().to_vec().into()]));

@@ -36,6 +36,7 @@ mod predicting;
 mod publishing;
 mod referring;
 mod restoring;
+mod standby;
 #[cfg(test)]
 mod tests;
 mod trusting;
@@ -119,6 +120,8 @@ pub struct Agent {
     dirty: bool,
     stopped: bool,
     drained: bool,
+    /// Set once a newer instance has superseded this one.
+    standby: Option<standby::Standby>,
     clock_event_at: Option<Mono>,
     swept_at: Mono,
     /// Whose logs this node cosigns, and who cosigns its own.
@@ -208,6 +211,7 @@ impl Agent {
             dirty: true,
             stopped: false,
             drained: false,
+            standby: None,
             clock_event_at: None,
             swept_at: now.mono,
             audited_endpoints,
@@ -342,6 +346,7 @@ impl Agent {
     /// Whatever has become due.
     fn settle(&mut self, now: Now) {
         self.dirty = false;
+        self.tick_standby(now);
         self.publish_if_due(now);
         self.renew_words_from_the_future(now);
         for peer in self.trust.unannounced(now) {
@@ -385,6 +390,7 @@ impl Agent {
             self.links_deadline(now),
             self.admission.deadline(),
             self.drain_deadline(),
+            self.standby_deadline(),
             self.resolver.deadline(),
             self.finding.as_deref().filter(|_| self.active()).and_then(Finding::deadline),
             self.gossiping.as_deref().filter(|_| self.active()).and_then(Gossiping::deadline),

@@ -279,7 +279,8 @@ impl Agent {
                         seq = seen.sequence.0,
                         "a newer instance of this identity runs elsewhere"
                     );
-                    self.audit_superseded(now, seen.instance, seen.sequence);
+                    let event = format!("superseded at sequence {}", seen.sequence.0);
+                    self.audit_instance(now, event, seen.instance);
                     self.notify(Event::Superseded { by: seen.instance });
                     self.give_way(now, seen);
                 }
@@ -291,6 +292,7 @@ impl Agent {
     fn give_way(&mut self, now: Now, newer: &Record) {
         self.dirty = true;
         self.goals.clear();
+        self.enter_standby(now, newer.instance);
         let all: Vec<(LinkId, Option<NodeId>)> =
             self.links.iter().map(|l| (l.id, l.peer())).collect();
         for (id, peer) in all {

@@ -4,7 +4,7 @@
 //! facts, settings ──► wanted content ──differs, half its life gone, clock set back──► sign (seq+1)
 //! a higher sequence of this identity from elsewhere:
 //!    first 15 s of the run, at most twice ──► outbid it   (clock set back, store lost)
-//!    otherwise                            ──► superseded, for the rest of this run
+//!    otherwise                            ──► superseded, until that instance stops
 //! ```
 //! `sequence = max(previous + 1, unix ms)`. The trust floor only rises.
 
@@ -36,6 +36,8 @@ pub(crate) struct Own {
     adoptions: u8,
     superseded: Option<Record>,
     superseded_at: Mono,
+    /// After a resumption, sequences grow by this step and no longer follow the clock.
+    resumed_step: Option<u64>,
     /// The sequence must be outbid at the next opportunity, whatever the content.
     outbid: bool,
 }
@@ -67,6 +69,7 @@ impl Own {
             adoptions: 0,
             superseded: None,
             superseded_at: now.mono,
+            resumed_step: None,
             outbid: false,
         }
     }
@@ -82,6 +85,23 @@ impl Own {
 
     pub(crate) fn superseded_at(&self) -> Mono {
         self.superseded_at
+    }
+
+    /// Whether this run is superseded by one that neither withdrew the identity nor revoked a peer.
+    pub(crate) fn may_resume(&self) -> bool {
+        let floor = self.record.as_ref().and_then(|own| own.trust_floor);
+        self.superseded.as_ref().is_some_and(|r| !r.is_withdrawn() && r.trust_floor <= floor)
+    }
+
+    /// Takes the identity back with a sequence just above the successor's last one.
+    pub(crate) fn resume(&mut self, settings: &Settings) {
+        let Some(successor) = self.superseded.take() else { return };
+        self.previous = self.previous.max(successor.sequence);
+        // Instances that resume together should not sign the same sequence.
+        let [.., high, low] = settings.instance.0;
+        self.resumed_step = Some(1 + u64::from(u16::from_be_bytes([high, low]) % 1_024));
+        self.adoptions = ADOPTIONS_MAX;
+        self.outbid = true;
     }
 
     /// Raises the floor; `true` if it rose.
@@ -186,7 +206,10 @@ impl Own {
     ) -> Result<Signed, RecordError> {
         let content = self.content(key, settings, facts);
         let mut record = content.clone();
-        record.sequence = self.previous.next(now.wall);
+        record.sequence = match self.resumed_step {
+            Some(step) => Seq(self.previous.0.saturating_add(step)),
+            None => self.previous.next(now.wall),
+        };
         record.issued = now.wall;
         record.expires = now.wall.after(settings.record_lifetime.min(RECORD_LIFETIME_MAX));
         loop {

@@ -277,7 +277,7 @@ async fn a_moved_agent_is_pinged_again_without_telling_anybody() {
 }
 
 #[tokio::test]
-async fn of_two_instances_the_newer_wins_and_the_older_says_so() {
+async fn the_newer_of_two_instances_wins_until_it_stops() {
     let (homes, older, b) = friends().await;
     let elsewhere = tempfile::tempdir().unwrap();
     std::fs::copy(homes.0.path().join("identity.json"), elsewhere.path().join("identity.json"))
@@ -294,8 +294,11 @@ async fn of_two_instances_the_newer_wins_and_the_older_says_so() {
     until("b pings the newer one", || async { ping(&b, &newer).await.is_ok() }).await;
     let instance = b.status(Some("agent-a")).await.unwrap().peers[0].instance;
     assert_eq!(instance, Some(newer.info().await.unwrap().instance));
-    older.stop().await.unwrap();
-    stop(newer, b).await;
+    newer.stop().await.unwrap();
+    until("the older one resumes", || async { !older.info().await.unwrap().superseded }).await;
+    until("b pings the older one", || async { ping(&b, &older).await.is_ok() }).await;
+    assert!(older.health().iter().all(|item| item.code != "identity_in_use"));
+    stop(older, b).await;
 }
 
 /// `node` takes streams and drops them.

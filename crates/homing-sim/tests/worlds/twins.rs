@@ -59,3 +59,37 @@ fn a_home_restored_from_an_old_copy_takes_its_identity_over_again() {
     world.holds();
     assert!(world.ping(two.a, two.b).is_ok());
 }
+
+#[test]
+fn the_original_resumes_when_its_copy_dies() {
+    for (seed, lifetime) in [(44, 3), (45, 90)] {
+        let mut two = friends(seed, NatKind::PortRestricted, NatKind::PortRestricted, 1);
+        let world = &mut two.world;
+        world.run_for(secs(20));
+        let original = world.run_of(two.b);
+        let copy = world.start_twin(two.b, NatKind::Symmetric, false);
+        world.run_for(secs(lifetime));
+        assert!(world.runs[original.0].core().unwrap().superseded_by().is_some());
+        world.kill_run(copy);
+        world.run_for(secs(15));
+        world.holds();
+        assert_eq!(world.runs[original.0].core().unwrap().superseded_by(), None);
+        assert!(world.ping(two.a, two.b).is_ok());
+    }
+}
+
+#[test]
+fn the_original_does_not_displace_a_restarted_copy() {
+    let mut two = friends(46, NatKind::PortRestricted, NatKind::PortRestricted, 1);
+    let world = &mut two.world;
+    world.run_for(secs(20));
+    let original = world.run_of(two.b);
+    world.start_twin(two.b, NatKind::Symmetric, false);
+    world.run_for(secs(30));
+    world.restart(two.b, secs(1));
+    world.run_for(secs(90));
+    world.holds();
+    let restarted = world.runs[world.run_of(two.b).0].front;
+    assert_eq!(world.runs[original.0].core().unwrap().superseded_by(), Some(restarted));
+    assert_eq!(world.core(two.b).unwrap().superseded_by(), None);
+}

@@ -106,32 +106,6 @@ fn a_silent_death_is_noticed_in_two_seconds_and_the_return_at_once() {
 }
 
 #[test]
-fn two_instances_settle_on_one_and_the_other_never_fights_back() {
-    let mut world = World::fleet(&[1, 2]);
-    world.shake_hands(1, 2);
-    world.run_for(secs(20));
-    // The same key on another host, which the world knows as node 3.
-    let taken = world.agent(1).own_record().unwrap().sequence;
-    let newer = record(1, 7, taken.0 + 1_000_000, world.clock(1).wall);
-    let link = world.stranger(1, newer.instance);
-    world.say(1, link, hello(&newer));
-    assert_eq!(world.agent(1).superseded_by(), Some(newer.instance));
-    let told = |e: &&Event| matches!(e, Event::Superseded { .. });
-    assert_eq!(world.events(1).iter().filter(|e| told(e)).count(), 1);
-    world.log.clear();
-    world.run_for(secs(120));
-    let fights = world.log.iter().any(|(n, o)| {
-        *n == 1 && matches!(o, Output::Dial { .. } | Output::Notify(Event::Published { .. }))
-    });
-    assert!(!fights);
-    assert!(matches!(
-        world.command(1, ping(2)),
-        Err(Failure::NotTrusted { .. } | Failure::Superseded { .. })
-    ));
-    assert_eq!(world.links(1, 2), 0);
-}
-
-#[test]
 fn early_in_a_run_a_higher_sequence_is_outbid_but_only_twice() {
     let mut world = World::new();
     world.start(1, settings(1, 1));
@@ -299,4 +273,50 @@ fn a_new_agent_is_told_soon_that_nobody_trusts_it() {
     assert!(none(&first) && world.now.since(asked) < millis(2_100), "{first:?}");
     let again = world.now;
     assert!(none(&world.command(1, connect(secs(10)))) && world.now.since(again) < millis(50));
+}
+
+/// Agent 1, trusted by 2, superseded by an instance that is never heard from again.
+fn superseded(change: impl FnOnce(&mut AgentRecord)) -> World {
+    let mut world = World::fleet(&[1, 2]);
+    world.shake_hands(1, 2);
+    world.run_for(secs(20));
+    let taken = world.agent(1).own_record().unwrap().sequence;
+    let mut newer = (*record(1, 7, taken.0 + 1_000_000, world.clock(1).wall)).clone();
+    change(&mut newer);
+    let newer = newer.sign(&key(1)).unwrap();
+    let link = world.stranger(1, newer.instance);
+    world.say(1, link, hello(&newer));
+    assert_eq!(world.agent(1).superseded_by(), Some(newer.instance));
+    let told = |e: &&Event| matches!(e, Event::Superseded { .. });
+    assert_eq!(world.events(1).iter().filter(|e| told(e)).count(), 1);
+    world.log.clear();
+    world
+}
+
+#[test]
+fn an_instance_stays_superseded_after_its_successor_revoked_a_peer() {
+    let mut world = superseded(|newer| newer.trust_floor = Some(newer.issued));
+    world.run_for(secs(120));
+    let fights = world.log.iter().any(|(n, o)| {
+        *n == 1 && matches!(o, Output::Dial { .. } | Output::Notify(Event::Published { .. }))
+    });
+    assert!(!fights);
+    assert!(matches!(
+        world.command(1, ping(2)),
+        Err(Failure::NotTrusted { .. } | Failure::Superseded { .. })
+    ));
+    assert_eq!(world.links(1, 2), 0);
+}
+
+#[test]
+fn a_superseded_instance_resumes_only_while_its_own_network_works() {
+    let mut world = superseded(|_| {});
+    world.run_for(secs(1));
+    world.dark.insert(1);
+    world.run_for(secs(120));
+    assert!(world.agent(1).superseded_by().is_some());
+    world.dark.clear();
+    world.run_for(secs(12));
+    assert_eq!(world.agent(1).superseded_by(), None);
+    assert!(matches!(world.command(2, ping(1)), Ok(Answer::Pinged { .. })));
 }

@@ -291,7 +291,8 @@ impl World {
             };
             door.map(|door| (*m, door))
         });
-        let Some((to, there)) = found.filter(|(to, _)| !self.dark.contains(to)) else {
+        let online = |node: &u8| !self.dark.contains(node);
+        let Some((to, there)) = found.filter(|(to, _)| online(to) && online(&n)) else {
             let error = DialError::Unreachable("nobody there".into());
             let is_dark = found.is_some();
             let after = if is_dark { secs(10) } else { REFUSED_AFTER };
