@@ -1,4 +1,4 @@
-//! Chance as an argument: one seeded generator per agent, so that a run can be repeated exactly.
+//! One seeded random generator per agent, so that a run can be replayed exactly.
 
 use std::time::Duration;
 
@@ -13,13 +13,12 @@ impl Chance {
         Self(ChaCha8Rng::from_seed(seed))
     }
 
-    /// An unpredictable number, to tell answers apart.
+    /// Returns an unpredictable token for matching replies to requests.
     pub(crate) fn token(&mut self) -> u64 {
         self.0.next_u64()
     }
 
-    /// `duration` ± 25 %, so that many agents do not act in step.
-    /// The seed of another machine's chance.
+    /// Returns a seed for another state machine's generator.
     pub(crate) fn bytes(&mut self) -> [u8; 32] {
         let mut bytes = [0; 32];
         self.0.fill_bytes(&mut bytes);

@@ -1,7 +1,6 @@
-//! Everything that can happen to an agent, and everything it can ask for.
+//! The contract between the core and the shell: inputs, outputs, stored state and events.
 //!
-//! The contract between core and shell is one thing, so it stands in one room: inputs, outputs, what
-//! is stored and events here; commands and their answers, and what each protocol adds, in the modules.
+//! Commands, their answers and each protocol's data types are in the submodules.
 
 mod audit;
 mod commands;
@@ -39,80 +38,80 @@ pub use references::{
     Version,
 };
 
-/// One transport connection on `homing/mesh/1`, named by the shell. Never reused within a run.
+/// Identifies a connection on `homing/mesh/1`; assigned by the shell and never reused within a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u64);
 
-/// One attempt to connect, named by the core.
+/// Identifies a connection attempt; assigned by the core.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DialId(pub u64);
 
-/// One command of the local user, named by the shell; echoed in [`Output::Reply`].
+/// Identifies a local command; assigned by the shell and echoed in its reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId(pub u64);
 
-/// What can happen.
+/// An event that the shell passes to the agent.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// A connection stands; nobody has said who they are yet.
+    /// A connection was established; the peer is not authenticated yet.
     LinkUp(LinkUp),
-    /// A connection is gone.
+    /// A connection was closed.
     LinkDown {
-        /// Which.
+        /// The closed link.
         link: LinkId,
-        /// Why, for people.
+        /// A human-readable reason.
         reason: String,
     },
     /// A message arrived (already decoded; undecodable ones are [`Input::Garbage`]).
     Message {
-        /// Over which link.
+        /// The link it arrived on.
         link: LinkId,
-        /// What it says.
+        /// The decoded message.
         message: Box<Message>,
     },
-    /// Bytes that are no message.
+    /// A peer sent bytes that could not be decoded.
     Garbage {
-        /// Over which link.
+        /// The link it arrived on.
         link: LinkId,
     },
-    /// An [`Output::Dial`] came to nothing.
+    /// An [`Output::Dial`] failed.
     DialFailed {
-        /// Which attempt.
+        /// The failed attempt.
         dial: DialId,
-        /// Why.
+        /// The cause of the failure.
         error: DialError,
     },
     /// This node's own reachability changed (or became known).
     Endpoint(Box<EndpointFacts>),
-    /// The local user wants something.
+    /// The local user issued a command.
     Command {
-        /// Names the answer.
+        /// The ID to use in the reply.
         request: RequestId,
-        /// What.
+        /// The command to run.
         command: Command,
     },
-    /// Something about the own audit log.
+    /// An update from this agent's audit log.
     Audit(Box<LogNews>),
-    /// Something about port prediction.
+    /// An update from the port prediction sockets.
     Ports(PortNews),
-    /// A deadline passed, or time simply went by.
+    /// A timer fired.
     Wakeup,
 }
 
 /// A new connection.
 #[derive(Clone, Copy, Debug)]
 pub struct LinkUp {
-    /// Its name.
+    /// The ID of the new link.
     pub link: LinkId,
     /// The attempt that led to it; `None`: the peer dialled us.
     pub dial: Option<DialId>,
-    /// The endpoint key that the transport proved.
+    /// The endpoint key that the transport authenticated.
     pub remote: InstanceId,
-    /// Over which of our own doors.
+    /// The local endpoint that carries the link.
     pub door: Door,
 }
 
-/// A node has one or two endpoints. Strangers see the front only.
+/// One of a node's endpoints; untrusted peers see only the front door.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Door {
     /// The published instance. Relay-only when the node keeps its addresses private.
@@ -121,7 +120,7 @@ pub enum Door {
     Main,
 }
 
-/// What a node knows about its own reachability.
+/// The node's own reachability.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct EndpointFacts {
     /// Relays that the front door is reachable through, home relay first.
@@ -130,16 +129,16 @@ pub struct EndpointFacts {
     pub direct: Vec<SocketAddr>,
     /// Whether the record publishes `direct`.
     pub publish_direct: bool,
-    /// The front door stands: a relay connection is up, or there is no relay to wait for.
+    /// Whether the front door is reachable: a relay is connected, or none is configured.
     pub online: bool,
-    /// Measured facts.
+    /// The measured UDP and NAT behaviour.
     pub network: Network,
 }
 
 /// Why a dial failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DialError {
-    /// Nobody answered at any of the addresses.
+    /// None of the addresses responded.
     Unreachable(String),
     /// There was no address, or none that this node can use.
     NoAddress,
@@ -147,108 +146,109 @@ pub enum DialError {
     Relay(String),
 }
 
-/// Whom to dial.
+/// The destination of a dial.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum DialTarget {
     /// A known endpoint.
     Endpoint {
-        /// Its key.
+        /// The endpoint key.
         endpoint: InstanceId,
-        /// Which of our doors dials: `Front` hides our own addresses from a stranger.
+        /// The local endpoint to dial from; `Front` hides our addresses from the peer.
         from: Door,
-        /// Where relays carry it.
+        /// The relays it is reachable through.
         relays: Vec<RelayRef>,
-        /// Where it may listen.
+        /// Its candidate UDP addresses.
         direct: Vec<SocketAddr>,
     },
-    /// Whoever listens at one of these UDP addresses; the key is learnt on the way ("whois") and
-    /// the identity proven by its record.
+    /// Any node listening on one of these UDP addresses; its key is discovered while dialling
+    /// ("whois") and its record proves its identity.
     Sockets {
-        /// Candidates, tried at once.
+        /// The addresses, which are tried in parallel.
         direct: Vec<SocketAddr>,
     },
     /// The node behind a relay: its record is fetched over HTTPS first.
     Relay(RelayRef),
 }
 
-/// What the agent asks the shell to do, in order.
+/// An action for the shell; outputs must be performed in order.
 #[derive(Clone, Debug)]
 pub enum Output {
-    /// Write this batch atomically and durably before doing anything that follows.
+    /// Writes the batch atomically and durably before any later output is performed.
     Persist(Batch),
-    /// Try to connect. Ends in [`Input::LinkUp`] or [`Input::DialFailed`] within 10 s.
+    /// Starts a connection attempt, which ends in [`Input::LinkUp`] or [`Input::DialFailed`] within
+    /// 10 s.
     Dial {
-        /// Names the attempt.
+        /// The ID of the attempt.
         dial: DialId,
-        /// Whom.
+        /// The destination of a dial.
         target: DialTarget,
     },
-    /// Send a message over a link; a link that is gone swallows it.
+    /// Sends a message; it is dropped if the link is closed.
     Send {
-        /// Which link.
+        /// The link to send on.
         link: LinkId,
-        /// What.
+        /// The message to send.
         message: Message,
     },
-    /// Close a link, after what was sent before has left.
+    /// Closes a link after flushing its queued messages.
     Close {
-        /// Which.
+        /// The link to close.
         link: LinkId,
-        /// Why.
+        /// The reason given to the peer.
         reason: ByeReason,
     },
-    /// Close every application stream with this peer now: trust ended.
+    /// Closes every application stream with a peer because trust has ended.
     Sever {
-        /// Whose.
+        /// The peer's node ID.
         peer: NodeId,
     },
-    /// Close every application stream that this peer opened for what its grant no longer admits, and keep those from
-    /// opening that were allowed a moment ago: the grant of a trusted peer changed.
+    /// Closes the peer's streams that its changed grant no longer covers, including those being
+    /// opened.
     Confine {
-        /// Whose.
+        /// The peer's node ID.
         peer: NodeId,
-        /// What it is granted now.
+        /// The new scope of its grant.
         scope: Scope,
     },
-    /// The main door may accept this endpoint: a trusted peer has proven that it is its own.
+    /// Lets the main door accept an endpoint that a trusted peer has proven to own.
     Admit {
         /// The endpoint key.
         endpoint: InstanceId,
-        /// Whose.
+        /// The owner of the endpoint.
         peer: NodeId,
     },
-    /// The main door no longer accepts this endpoint; its connections end.
+    /// Removes an endpoint from the main door's allow-list and closes its connections.
     Expel {
         /// The endpoint key.
         endpoint: InstanceId,
     },
     /// The answer to a command. Exactly one per [`Input::Command`].
     Reply {
-        /// Which command.
+        /// The command being answered.
         request: RequestId,
-        /// The answer.
+        /// The result of the command.
         answer: Result<Answer, Failure>,
     },
-    /// Something a user or operator would notice.
+    /// Reports an event to the user.
     Notify(Event),
-    /// Put this into the audit log, signed by the identity and durable before what follows is done.
+    /// Appends a signed entry to the audit log before any later output is performed.
     Audit {
-        /// When it happened.
+        /// The time of the entry.
         time: Wall,
-        /// What happened.
+        /// The content of the entry.
         fact: Box<Fact>,
     },
-    /// Something for the own audit log, or for its witnesses.
+    /// An instruction for this agent's audit log.
     AuditLog(LogOrder),
-    /// Something to do about port prediction.
+    /// An instruction for the port prediction sockets.
     Ports(PortOrder),
-    /// Gossip brought a record that was not known before, verified; a registry lists it.
+    /// Reports a new, verified record from gossip so that a registry can list it.
     Heard {
         /// The record.
         record: Box<Record>,
-        /// The peer that told it.
+        /// The peer that sent it.
         from: NodeId,
-        /// Links it came over, as told.
+        /// The hop count that the sender reported.
         hops: u8,
     },
 }
@@ -264,76 +264,76 @@ pub enum Write {
     OwnRecord(Record),
     /// The newest known record of another identity.
     Record(Record),
-    /// Two records of one identity with one sequence: kept as evidence.
+    /// Evidence of equivocation: two records of one identity with the same sequence.
     Evidence {
-        /// One of them.
+        /// The record seen first.
         first: Record,
-        /// The other.
+        /// The conflicting record.
         second: Record,
     },
     /// The newest trust statement of an ordered pair; replaces the older one.
     Statement(SignedStatement),
-    /// What this user calls a peer.
+    /// A local name for a peer.
     Alias {
         /// The local name.
         name: Name,
         /// The peer; `None` removes the alias.
         peer: Option<NodeId>,
     },
-    /// First use of a claimed name: it means this peer from now on.
+    /// Pins a claimed name to a peer on first use.
     Pin {
         /// The claimed name.
         name: Name,
-        /// Whom it means.
+        /// The peer the name is pinned to.
         peer: NodeId,
     },
-    /// Where a trusted peer was last reached directly.
+    /// The last known direct addresses of a trusted peer.
     LastAddresses {
-        /// Whose.
+        /// The peer's node ID.
         peer: NodeId,
         /// UDP addresses, most recent first, at most 16.
         direct: Vec<SocketAddr>,
     },
-    /// When a peer was last heard.
+    /// The time of the last message from the peer.
     LastSeen {
-        /// Whose.
+        /// The peer's node ID.
         peer: NodeId,
-        /// By our clock.
+        /// The time on the local clock.
         at: Wall,
     },
-    /// Forget everything about a peer but its newest statements.
+    /// Deletes everything about a peer except its latest statements.
     ForgetRecord(NodeId),
-    /// DHT nodes to begin with at the next start, best first, at most 64; replaces the list before.
+    /// Replaces the DHT bootstrap contacts for the next start (best first, at most 64).
     DhtContacts(Vec<Contact<Reach>>),
-    /// What gossip holds of one identity, in place of what it held before.
+    /// Replaces an identity's entry in the gossip table.
     GossipEntry {
         /// Its newest record.
         record: Record,
-        /// It was offered here: never shed.
+        /// Whether it was registered on this node, which exempts it from eviction.
         local: bool,
     },
-    /// Gossip holds nothing of this identity any more.
+    /// Removes an identity from the gossip table.
     ForgetGossip(NodeId),
-    /// A change of outbox, inbox or subscriptions.
+    /// A change to the outbox, inbox or subscriptions.
     Message(MessageWrite),
     /// A log that this node witnesses, or evidence about one.
     Witness(WitnessWrite),
-    /// A change of references, own or others'.
+    /// A change to this agent's references or to those it keeps for others.
     Reference(ReferenceWrite),
 }
 
-/// What is read back at start; the shell fills it from its store.
+/// The state that the shell loads from its store at startup.
 #[derive(Clone, Debug, Default)]
 pub struct Stored {
-    /// The own newest record, of an earlier run.
+    /// This identity's latest record from an earlier run.
     pub own_record: Option<Record>,
     /// Newest known records (expired ones may be left out).
     pub records: Vec<Record>,
     /// Newest statements of every ordered pair.
     pub statements: Vec<SignedStatement>,
-    /// Aliases.
+    /// Local names for peers.
     pub aliases: Vec<(Name, NodeId)>,
-    /// Pins.
+    /// Names pinned on first use.
     pub pins: Vec<(Name, NodeId)>,
     /// Last direct addresses.
     pub last_addresses: Vec<(NodeId, Vec<SocketAddr>)>,
@@ -341,11 +341,11 @@ pub struct Stored {
     pub last_seen: Vec<(NodeId, Wall)>,
     /// DHT nodes of the last run, best first.
     pub dht_contacts: Vec<Contact<Reach>>,
-    /// What gossip held, and whether it had been offered here.
+    /// Gossip entries, each with a flag for records registered on this node.
     pub gossip: Vec<(Record, bool)>,
     /// Messages between agents.
     pub messages: StoredMessages,
-    /// References, own and others'.
+    /// This agent's references and those it keeps for others.
     pub references: StoredReferences,
     /// Heads of others' logs that this node cosigned.
     pub heads: Vec<Held>,
@@ -353,7 +353,7 @@ pub struct Stored {
     pub forks: Vec<Fork>,
 }
 
-/// What never changes during a run.
+/// Settings that are fixed for the duration of a run.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The name to claim.
@@ -366,24 +366,25 @@ pub struct Settings {
     pub relays: Vec<RelayRef>,
     /// Peers to join through (`--peer`).
     pub peers: Vec<PeerHint>,
-    /// Answer strangers' questions and store their records (relay, registry, DHT server).
+    /// Whether to answer lookups from untrusted peers and store their records (relay, registry, DHT
+    /// server).
     pub public: bool,
     /// Services to advertise.
     pub services: Vec<Service>,
-    /// Program version, for people.
+    /// The program version shown to peers.
     pub software: String,
-    /// Life of the own record; at most 24 h.
+    /// The lifetime of this agent's record; at most 24 h.
     pub record_lifetime: Duration,
     /// Make before break: publish only once [`EndpointFacts::online`], so that peers leave an older
     /// instance for one that already answers.
     pub takeover: bool,
-    /// How to take part in the DHT; `None`: not at all, and nothing is said about it.
+    /// The DHT settings; `None` disables the DHT.
     pub dht: Option<DhtSettings>,
-    /// How to take part in gossip; `None`: not at all.
+    /// The gossip settings; `None` disables gossip.
     pub gossip: Option<GossipSettings>,
-    /// How to deal with references.
+    /// The settings for references.
     pub references: ReferenceSettings,
-    /// Predict ports where hole punching cannot help, with trusted peers that do so, too.
+    /// Whether to try port prediction with trusted peers when hole punching fails.
     pub port_prediction: bool,
 }
 
@@ -397,59 +398,59 @@ pub enum PeerHint {
         /// Its addresses.
         direct: Vec<SocketAddr>,
     },
-    /// From `ADDR@HOST:PORT`: who, and where.
+    /// A peer given as `ADDR@HOST:PORT`.
     At {
-        /// Who must answer there; `None`: whoever does.
+        /// The expected peer; `None` accepts any.
         peer: Option<PeerRef>,
-        /// Where.
+        /// Its UDP addresses.
         direct: Vec<SocketAddr>,
     },
 }
 
-/// What a user or operator would notice. Stable names: see `docs/events.md`.
+/// An event of interest to users; `docs/events.md` lists the stable names.
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Event {
     /// A peer's identity was proven on a link.
     PeerConnected {
-        /// Who.
+        /// The peer's node ID.
         peer: NodeId,
-        /// Over which link.
+        /// The authenticated link.
         link: LinkId,
     },
     /// The last link with a peer is gone.
     PeerDisconnected {
-        /// Who.
+        /// The peer's node ID.
         peer: NodeId,
-        /// Why.
+        /// A human-readable reason.
         reason: String,
     },
-    /// A peer runs at a new instance.
+    /// A peer restarted or moved and has a new instance key.
     PeerMoved {
-        /// Who.
+        /// The peer's node ID.
         peer: NodeId,
         /// The new record's sequence.
         sequence: Seq,
     },
     /// Trust with a peer changed.
     TrustChanged {
-        /// Who.
+        /// The peer's node ID.
         peer: NodeId,
-        /// Before.
+        /// The previous state.
         from: TrustState,
-        /// Now.
+        /// The new state.
         to: TrustState,
     },
-    /// Trust was recovered from a peer's copy after the own store was lost.
+    /// Trust was recovered from a peer's copy after the local store was lost.
     TrustRestored {
-        /// Who.
+        /// The peer's node ID.
         peer: NodeId,
     },
-    /// The own record was published with a new sequence.
+    /// This agent's record was published with a new sequence.
     Published {
         /// Its sequence.
         sequence: Seq,
-        /// How many links it went to.
+        /// The number of links it was sent on.
         links: usize,
     },
     /// A newer instance of this identity runs elsewhere: this one stopped publishing.
@@ -457,43 +458,43 @@ pub enum Event {
         /// The newer instance.
         by: InstanceId,
     },
-    /// Two records of one identity with one sequence were seen.
+    /// An identity signed two different records with the same sequence.
     Equivocation {
-        /// Whose.
+        /// The identity that signed both.
         peer: NodeId,
         /// The sequence.
         sequence: Seq,
     },
     /// A log shows two histories; both signed heads are kept.
     LogForked {
-        /// Whose log.
+        /// The owner of the log.
         owner: NodeId,
     },
-    /// A pinned name is claimed by somebody else.
+    /// Another identity claims a pinned name.
     NameMoved {
         /// The name.
         name: Name,
-        /// Whom it means here.
+        /// The peer the name is pinned to.
         pinned: NodeId,
-        /// Who claims it now.
+        /// The identity that now claims it.
         claimant: NodeId,
     },
-    /// A peer refused our record, or we theirs, because the clocks differ too much.
+    /// A record was refused, by us or by a peer, because the clocks differ too much.
     ClockSkew {
         /// The peer, if proven.
         peer: Option<NodeId>,
         /// Our clock minus theirs in milliseconds, if known.
         offset_ms: Option<i64>,
     },
-    /// A message arrived, was delivered or was not.
+    /// A message arrived, was delivered or failed.
     Message(MessageEvent),
-    /// A reference was published, signed anew, or moved.
+    /// A reference was published, renewed or changed.
     Reference(ReferenceEvent),
-    /// A peer sent something that was refused.
+    /// A peer violated the protocol.
     Misbehaviour {
-        /// Over which link.
+        /// The link it arrived on.
         link: LinkId,
-        /// What.
+        /// A description of the violation.
         what: String,
     },
 }

@@ -1,9 +1,9 @@
-//! What is decided: one agent's trust, names, links and records as a state machine without I/O.
+//! One agent's trust, names, links and records as a state machine without I/O.
 //!
-//! The contract: *after every [`Agent::handle`], drain [`Agent::poll_output`] to `None`, doing the
-//! outputs in order; then wait until [`Agent::next_wakeup`] or the next input.* Order is meaning: a
-//! [`Output::Persist`] stands before the [`Output::Send`] that depends on it, so a crash between
-//! the two loses nothing that was promised. Every `Persist` is one atomic batch.
+//! The contract: *after every [`Agent::handle`], drain [`Agent::poll_output`] and perform the
+//! outputs in order; then wait for [`Agent::next_wakeup`] or the next input.* An
+//! [`Output::Persist`] is one atomic batch and precedes the [`Output::Send`] that depends on it, so
+//! a crash between the two loses nothing that was acknowledged.
 //!
 //! ```ignore
 //! loop {
@@ -13,8 +13,8 @@
 //! }
 //! ```
 //!
-//! Time is an argument, randomness a seeded generator, collections are ordered. Siblings
-//! (`links`, `trust`, `names`, `records`) do not know each other; only [`agent`] composes.
+//! Time is an argument, randomness is seeded and collections are ordered. The protocol modules do
+//! not import each other; only [`agent`] composes them.
 
 pub mod agent;
 pub mod audit;

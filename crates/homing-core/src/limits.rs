@@ -1,52 +1,52 @@
-//! Every number that bounds the core, with its unit and its reason. The formats' bounds are in
+//! The core's limits, each with its unit and reason; limits of the formats are in
 //! [`homing_base::limits`].
 
 use std::time::Duration;
 
-/// Transport links of one agent. A relay node has most of them.
+/// Links per agent; relay nodes need the most.
 pub const LINKS_MAX: usize = 1_024;
-/// Inbound links that have not said who they are; the next one is told `Overload`.
+/// Unauthenticated inbound links; further ones are closed with `Overload`.
 pub const LINKS_UNPROVEN_MAX: usize = 64;
 /// Links with one peer: two doors, both directions.
 pub const LINKS_PER_PEER_MAX: usize = 4;
-/// Links of peers without any relation to a private node.
+/// Links that a private node accepts from unrelated peers.
 pub const LINKS_STRANGERS_MAX: usize = 256;
-/// A link must have proven itself after this long.
+/// Time allowed for a link to authenticate.
 pub const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
-/// Characters that are kept of the program version which a peer tells.
+/// Characters kept of a peer's reported program version.
 pub const SOFTWARE_CHARS_MAX: usize = 64;
 /// Silence after which a link is probed.
 pub const SILENCE_PROBE: Duration = Duration::from_millis(800);
-/// From the probe to giving the link up: 2 s of silence in all.
+/// Time from the probe until the link is declared dead, for 2 s of silence in total.
 pub const SILENCE_GRACE: Duration = Duration::from_millis(1_200);
-/// How long a link may leave a probe unanswered after our own network changed, until another is dialled beside it: a change
-/// must cost less than a second. Three round trips of the link, where that is more.
+/// Time to answer a probe after a local network change before a second link is dialled, so that a
+/// change costs under a second; three round trips if that is longer.
 pub const TRIAL: Duration = Duration::from_millis(250);
-/// The longest that three round trips may make of it: a link too many costs less than a silence.
+/// Upper bound for those three round trips; an extra link is cheaper than an outage.
 pub const TRIAL_MAX: Duration = Duration::from_secs(1);
-/// Links that came up within so long were dialled from both sides at once.
+/// Links established within this time count as dialled simultaneously from both sides.
 pub const CROSSING: Duration = Duration::from_secs(2);
-/// Silence of either of two links that makes both worth keeping for a while: shorter than [`TRIAL`],
-/// since who dials beside a link has heard nothing over it for so long.
+/// Silence on either of two duplicate links that keeps both open; shorter than [`TRIAL`], the
+/// silence after which a second link is dialled.
 pub const SILENCE_DOUBT: Duration = Duration::from_millis(200);
 /// Liveness probes of one agent per second, whatever the number of links.
 pub const PROBES_PER_SECOND_MAX: u64 = 64;
-/// A wakeup later than this means that we slept, not that the peers did.
+/// A wakeup this late means that this host was suspended, so peers are not blamed for the silence.
 pub const LATE_MAX: Duration = Duration::from_millis(500);
-/// A link that we dialled and nobody needs is closed after this long.
+/// An outbound link that is not needed is closed after this time.
 pub const LINK_IDLE: Duration = Duration::from_secs(10);
-/// A link that lasted this long after its proof was a good one: redial without backing off.
+/// A link that lasted this long is redialled without backoff.
 pub const LINK_STABLE: Duration = Duration::from_secs(3);
-/// Messages that cannot be read, on one proven link, before it is closed.
+/// Undecodable messages tolerated on an authenticated link before it is closed.
 pub const GARBAGE_MAX: u32 = 16;
 
-/// Messages of one link per second, sustained.
+/// Sustained messages per second on one link.
 pub const MESSAGES_PER_SECOND: u64 = 100;
-/// Messages of one link at once.
+/// The burst allowed on top of that rate.
 pub const MESSAGES_BURST: u64 = 400;
-/// Statements of one link without mutual trust, per minute, sustained.
+/// Sustained statements per minute on one link without mutual trust.
 pub const STATEMENTS_PER_MINUTE: u64 = 12;
-/// Statements of one link without mutual trust, at once.
+/// The burst allowed on top of that rate.
 pub const STATEMENTS_BURST: u64 = 8;
 
 /// Dials in flight.
@@ -57,17 +57,17 @@ pub const REDIAL_FIRST: Duration = Duration::from_millis(200);
 pub const REDIAL_MAX: Duration = Duration::from_secs(30);
 /// A dial that hangs longer no longer holds back the next attempt.
 pub const DIAL_STALE: Duration = Duration::from_secs(3);
-/// The side that does not open the main-door link first gives the other this long.
+/// Time the other side is given to open the main-door link first.
 pub const MAIN_PATIENCE: Duration = Duration::from_millis(1_500);
 /// Peers that are kept connected because trust is mutual.
 pub const TRUSTED_CONNECTED_MAX: usize = 256;
 /// Peers to join through, relays included.
 pub const SEEDS_MAX: usize = 64;
-/// An undelivered statement is not a reason to dial for longer than this.
+/// How long a peer is dialled to deliver a statement.
 pub const DELIVERY_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
 /// First wait before an unconfirmed statement is repeated on a live link; doubles.
 pub const TRUST_REPEAT_FIRST: Duration = Duration::from_secs(2);
-/// Endpoints of a replaced instance may finish their streams this long.
+/// Time that a replaced instance is given to finish its streams.
 pub const DRAIN: Duration = Duration::from_secs(60);
 /// Interval at which a superseded instance probes its successor.
 pub const STANDBY_ROUND: Duration = Duration::from_secs(2);
@@ -78,7 +78,7 @@ pub const STANDBY_MISSES_MAX: u32 = 1_800;
 /// Dials to relays and peers per round that check this host's own connectivity.
 pub const STANDBY_CONTROLS_MAX: usize = 4;
 
-/// Records of peers without a relation that a private node holds, in memory only.
+/// Records of unrelated peers that a private node caches in memory.
 pub const RECORDS_CACHED_MAX: usize = 1_024;
 /// Records that a private node holds in all.
 pub const RECORDS_PRIVATE_MAX: usize = 4_096;
@@ -92,103 +92,103 @@ pub const WATCHES_MAX: usize = 1_024;
 pub const ANSWER_RECORDS_MAX: usize = 8;
 /// Content changes are published at most this often.
 pub const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
-/// How far our clock may jump back before the own record is signed anew.
+/// How far the clock may jump back before this agent's record is signed again.
 pub const CLOCK_BACK_MAX: Duration = Duration::from_secs(60);
-/// A higher sequence of this identity met this early in a run is an older run's.
+/// A higher sequence of this identity seen this early in a run is attributed to an earlier run.
 pub const ADOPT_WINDOW: Duration = Duration::from_secs(15);
 /// How often a run may outbid a higher sequence of its own identity.
 pub const ADOPTIONS_MAX: u8 = 2;
-/// Clock complaints are shown at most this often.
+/// Minimum interval between clock skew events.
 pub const CLOCK_EVENT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Requests that wait for the user; the newest is refused.
+/// Pending trust requests; further ones are refused.
 pub const PENDING_MAX: usize = 256;
-/// Beyond this, a sequence is nobody's honest count of milliseconds (year 287 396).
+/// The largest plausible sequence (the year 287,396 in milliseconds).
 pub const SEQUENCE_MAX: u64 = 1 << 53;
-/// How long an agent without a stored record asks neighbours for its own newest one before it
-/// takes its grants back from peers.
+/// How long an agent without a store looks for its own latest record before it accepts its grants
+/// back from peers.
 pub const RESTORE_PATIENCE: Duration = Duration::from_secs(1);
-/// How long after such a start, before the first relay answers, a command waits for a peer that has
-/// said neither yes nor no: a trusted one tells its word, and ours, once it has noticed the return.
+/// How long commands wait after such a start for a trusted peer to reconnect and resend both
+/// statements.
 pub const RECALL_PATIENCE: Duration = Duration::from_secs(2);
-/// Expiry is looked at again at least this often: wall clocks jump.
+/// Maximum interval between expiry checks, because wall clocks can jump.
 pub const EXPIRY_RECHECK: Duration = Duration::from_secs(60);
 
 /// Aliases of one user.
 pub const ALIASES_MAX: usize = 4_096;
-/// A node ID prefix that may stand for a peer, in hex digits.
+/// Hex digits needed for a node ID prefix to identify a peer.
 pub const PREFIX_DIGITS_MIN: usize = 8;
 
-/// DHT messages of one link per second, sustained: beside [`MESSAGES_PER_SECOND`], so that neither
-/// takes the other's.
+/// Sustained DHT messages per second on one link; separate from [`MESSAGES_PER_SECOND`] so that
+/// neither starves the other.
 pub const DHT_MESSAGES_PER_SECOND: u64 = 100;
-/// DHT messages of one link at once.
+/// The burst allowed on top of that rate.
 pub const DHT_MESSAGES_BURST: u64 = 400;
-/// Gossip messages of one link per second, sustained, beside the others.
+/// Sustained gossip messages per second on one link.
 pub const GOSSIP_MESSAGES_PER_SECOND: u64 = 64;
-/// Gossip messages of one link at once.
+/// The burst allowed on top of that rate.
 pub const GOSSIP_MESSAGES_BURST: u64 = 512;
-/// Mesh messages that carry messages between agents, of one link per second, sustained, beside the others.
+/// Sustained batches of agent messages per second on one link.
 pub const MAIL_PER_SECOND: u64 = 64;
-/// The same at once.
+/// The burst allowed on top of that rate.
 pub const MAIL_BURST: u64 = 256;
-/// Mesh messages about references of one link per second, sustained: each costs up to two signature checks.
+/// Sustained reference messages per second on one link; each costs up to two signature checks.
 pub const REFERENCES_PER_SECOND: u64 = 16;
-/// The same at once: as many as one agent may have, and what it keeps.
+/// The burst, sized for all references that one agent may own and keep.
 pub const REFERENCES_BURST: u64 = 512;
-/// Links that we dialled for the DHT only; the one that was used longest ago makes room.
+/// Outbound DHT-only links; the least recently used is evicted.
 pub const DHT_LINKS_MAX: usize = 64;
-/// Links that others dialled for the DHT only; the one heard longest ago makes room.
+/// Inbound DHT-only links; the least recently used is evicted.
 pub const DHT_LINKS_INBOUND_MAX: usize = 256;
-/// A link for the DHT only is closed by its dialler after so much silence, by the other side after twice
-/// as much.
+/// Idle time after which the dialler closes a DHT-only link; the acceptor waits twice as long.
 pub const DHT_LINK_IDLE: Duration = Duration::from_secs(30);
-/// Silence after a request that means that such a link is dead.
+/// Silence after a request that marks a DHT-only link as dead.
 pub const DHT_LINK_SILENCE: Duration = Duration::from_secs(3);
-/// Peers that the DHT dials at once, and whose dial is younger than [`DHT_DIAL_PATIENCE`].
+/// Concurrent DHT dials younger than [`DHT_DIAL_PATIENCE`].
 pub const DHT_DIALS_MAX: usize = 24;
-/// Dials for the DHT that have not ended yet, given up or not.
+/// Unfinished DHT dials, including abandoned ones.
 pub const DHT_DIALS_OPEN_MAX: usize = 96;
-/// Peers that wait to be dialled for the DHT, dialled ones included.
+/// DHT peers being dialled or waiting to be dialled.
 pub const DHT_CALLS_MAX: usize = 96;
-/// What is queued for a peer that is being dialled for the DHT is given up after this long.
+/// Time after which the messages queued for a DHT dial are dropped.
 pub const DHT_DIAL_PATIENCE: Duration = Duration::from_millis(2_500);
 /// Messages queued for one peer that is being dialled.
 pub const DHT_QUEUE_MAX: usize = 8;
-/// An instance that could not be reached is not dialled again for the DHT so soon.
+/// Time before the DHT dials an unreachable instance again.
 pub const DHT_UNREACHABLE: Duration = Duration::from_secs(15);
 /// Instances whose unreachability is remembered.
 pub const DHT_UNREACHABLE_MAX: usize = 256;
 /// DHT contacts that are stored for the next start.
 pub const DHT_CONTACTS_MAX: usize = 64;
-/// Newcomers gathered until they are asked where they come from.
+/// New servers queued for the check that they belong to the same network.
 pub const DHT_NEWCOMERS_MAX: usize = 8;
-/// First wait before the network is looked for again while nobody is known; doubles.
+/// First delay before bootstrapping is retried; doubles each time.
 pub const DHT_REJOIN_FIRST: Duration = Duration::from_secs(2);
 /// Longest such wait.
 pub const DHT_REJOIN_MAX: Duration = Duration::from_secs(60);
-/// Least time between two such rounds: two networks must become one within a minute, hop by hop.
+/// Minimum interval between checks of new servers; two networks must merge within a minute, hop by
+/// hop.
 pub const DHT_NEWCOMERS_INTERVAL: Duration = Duration::from_secs(4);
-/// The own record is stored in the DHT at most this often when it changes.
+/// Minimum interval between DHT stores of this agent's record.
 pub const DHT_PUT_INTERVAL: Duration = Duration::from_secs(10);
-/// A role is given up only when it has not fitted for this long.
+/// How long a node must be unsuitable as a server before it becomes a client.
 pub const DHT_ROLE_PATIENCE: Duration = Duration::from_secs(60);
-/// Lookups in the DHT that a public node makes for others at once.
+/// Concurrent DHT lookups that a public node runs for other nodes.
 pub const DHT_ERRANDS_MAX: usize = 64;
-/// Neighbours that are asked to look for us.
+/// Neighbours that one lookup is delegated to.
 pub const DHT_ERRANDS_ASKED: usize = 2;
-/// A public node stores the record of one of its guests so often.
+/// Interval at which a public node stores the next delegated record.
 pub const DHT_GUEST_INTERVAL: Duration = Duration::from_millis(200);
-/// A lookup in the DHT that has found nothing by then has not found it.
+/// Timeout of a DHT lookup.
 pub const LOOKUP_DHT_TIMEOUT: Duration = Duration::from_secs(4);
-/// A miss in the DHT holds for so long, when only the agent itself asks again.
+/// How long a DHT miss is cached for lookups that no user is waiting for.
 pub const DHT_MISS_MEMORY: Duration = Duration::from_secs(60);
 
 /// Lookups in flight.
 pub const LOOKUPS_MAX: usize = 256;
 /// Neighbours that one lookup asks.
 pub const LOOKUP_NEIGHBOURS_MAX: usize = 16;
-/// A neighbour that has not answered by then does not know.
+/// Time allowed for a neighbour's answer.
 pub const LOOKUP_TIMEOUT: Duration = Duration::from_millis(700);
 /// The same while no neighbour is connected yet but some are being dialled.
 pub const LOOKUP_TIMEOUT_JOINING: Duration = Duration::from_millis(1_500);
@@ -200,9 +200,9 @@ pub const MISSES_MAX: usize = 1_024;
 pub const COMMANDS_MAX: usize = 1_024;
 /// An unanswered user ping is repeated this often.
 pub const ECHO_REPEAT: Duration = Duration::from_millis(500);
-/// After a refusal that contradicts what we hold, trust may still be on its way.
+/// Delay before a ping is retried after a refusal, because statements may still be in flight.
 pub const ECHO_AFTER_REFUSAL: Duration = Duration::from_millis(150);
-/// So often is a refusal doubted.
+/// Number of such retries.
 pub const ECHO_REFUSALS_MAX: u32 = 6;
 
 const _: () = assert!(LINKS_UNPROVEN_MAX < LINKS_MAX && LINKS_STRANGERS_MAX < LINKS_MAX);

@@ -25,19 +25,19 @@ pub const MESH_VERSION: u32 = 1;
 /// One message between two nodes.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 pub enum Message {
-    /// Who speaks. First on every link, from both sides.
+    /// Identifies the sender; the first message from each side of a link.
     #[n(1)]
     Hello(#[n(0)] Hello),
-    /// Fresh agent records, unasked: "this changed". At most 32.
+    /// Pushes up to 32 changed agent records.
     #[n(2)]
     Records(#[n(0)] Vec<ByteVec>),
-    /// "Do you know this key or name?"
+    /// Looks up a key or name.
     #[n(3)]
     Ask(#[n(0)] Ask),
-    /// What is known: zero or more records.
+    /// Answers a lookup with zero or more records.
     #[n(4)]
     Answer(#[n(0)] AskAnswer),
-    /// "Tell me at once when the record of one of these changes." Replaces the previous list.
+    /// Subscribes to record changes of these nodes, replacing the previous list.
     #[n(5)]
     Watch(#[n(0)] Vec<NodeId>),
     /// The newest trust statements that the sender holds, both directions.
@@ -46,13 +46,13 @@ pub enum Message {
     /// Where a trusted peer may reach the sender directly.
     #[n(7)]
     Candidates(#[n(0)] Candidates),
-    /// "Are you there?" Liveness of the link.
+    /// Probes whether the link is alive.
     #[n(8)]
     Ping(#[n(0)] u64),
-    /// "I am."
+    /// Answers a probe.
     #[n(9)]
     Pong(#[n(0)] u64),
-    /// A user's ping: answered only within the trust given.
+    /// A user's ping, answered only if the grant covers it.
     #[n(10)]
     Echo(#[n(0)] u64),
     /// Answer to [`Message::Echo`].
@@ -61,32 +61,31 @@ pub enum Message {
     /// The sender is about to close this link, and why.
     #[n(12)]
     Bye(#[n(0)] ByeReason),
-    /// A message between nodes of the DHT, in the form of [`crate::dht::wire`]. Not read here, so that
-    /// one that this version does not know costs nothing.
+    /// An encoded [`crate::dht::wire`] message; opaque here, so unknown kinds cost nothing.
     #[n(13)]
     Dht(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// Gossip, in the form of [`crate::gossip::wire`]. Not read here either.
+    /// An encoded [`crate::gossip::wire`] message.
     #[n(14)]
     Gossip(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// Messages between agents, in the form of [`crate::messages::wire`]. Not read here either.
+    /// An encoded [`crate::messages::wire`] message.
     #[n(15)]
     Mail(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// References, in the form of [`crate::references::wire`]. Not read here either.
+    /// An encoded [`crate::references::wire`] message.
     #[n(16)]
     Reference(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// Audit logs and their witnesses, in the form of [`crate::audit::witness::Word`]. Not read here either.
+    /// An encoded message of [`crate::audit::witness`].
     #[n(17)]
     Audit(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
-    /// Port prediction, in the form of [`crate::ports::wire`]. Not read here either.
+    /// An encoded [`crate::ports::wire`] message.
     #[n(18)]
     Port(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
 }
 
-/// Opens a link: the record is the proof of who speaks.
+/// The first message on a link; its record authenticates the sender.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
 pub struct Hello {
-    /// [`MESH_VERSION`].
+    /// The sender's [`MESH_VERSION`].
     #[n(1)]
     pub version: u32,
     /// The sender's signed agent record; names the endpoint of this link, or `proof` does.
@@ -96,17 +95,16 @@ pub struct Hello {
     /// absent when the endpoint *is* the record's instance.
     #[cbor(n(3), with = "minicbor::bytes")]
     pub proof: Option<Vec<u8>>,
-    /// The sender answers strangers' questions (relay, registry or DHT server).
+    /// Whether the sender answers lookups from untrusted peers (relay, registry or DHT server).
     #[n(4)]
     pub public: Option<bool>,
-    /// The sender's program version, for people.
+    /// The sender's program version, for display.
     #[n(5)]
     pub software: Option<String>,
-    /// The sender takes part in the DHT: it serves (`true`) or only asks (`false`).
+    /// Whether the sender is a DHT server (`true`) or client (`false`); absent if its DHT is off.
     #[n(6)]
     pub dht: Option<bool>,
-    /// The sender wants this link for a few DHT messages only: it does not probe it, and closes
-    /// it when it has fallen silent.
+    /// Marks a DHT-only link, which the sender does not probe and closes when idle.
     #[n(7)]
     pub brief: Option<bool>,
 }
@@ -123,10 +121,10 @@ pub struct EndpointProof {
     pub endpoint: InstanceId,
 }
 
-/// What an [`Ask`] is about.
+/// The key to look up.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub enum AskKey {
-    /// A whole node ID.
+    /// A full node ID.
     #[n(1)]
     NodeId(#[n(0)] NodeId),
     /// The 15 bytes of an address.
@@ -138,7 +136,7 @@ pub enum AskKey {
 }
 
 impl AskKey {
-    /// Whether `record` answers the question.
+    /// Whether `record` matches this key.
     #[must_use]
     pub fn is_about(&self, record: &Record) -> bool {
         match self {
@@ -149,18 +147,17 @@ impl AskKey {
     }
 }
 
-/// A question to a neighbour.
+/// A lookup sent to a neighbour.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
 pub struct Ask {
-    /// Chosen by the asker, echoed in the answer.
+    /// Chosen by the requester and echoed in the answer.
     #[n(1)]
     pub id: u32,
-    /// What is wanted.
+    /// The key to look up.
     #[n(2)]
     pub key: AskKey,
-    /// The asker cannot reach the DHT without showing its address: a public node that serves it may
-    /// ask there before it answers.
+    /// Asks a public DHT server to query the DHT for a requester that hides its address.
     #[n(3)]
     pub errand: Option<bool>,
 }
@@ -169,10 +166,10 @@ pub struct Ask {
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
 pub struct AskAnswer {
-    /// The asker's id.
+    /// The ID from the request.
     #[n(1)]
     pub id: u32,
-    /// Signed agent records, at most 8; empty: not here.
+    /// Up to 8 signed agent records; empty if none is known.
     #[n(2)]
     pub records: Vec<ByteVec>,
 }
@@ -209,7 +206,7 @@ pub struct Candidates {
     /// Relays at which `endpoint` listens.
     #[n(4)]
     pub relays: Vec<RelayRef>,
-    /// What the sender knows about its own network, for "why is this relayed?".
+    /// The sender's NAT behaviour, used to explain relayed paths.
     #[n(5)]
     pub network: Network,
     /// The sender takes part in port prediction.
@@ -217,7 +214,7 @@ pub struct Candidates {
     pub port_prediction: Option<bool>,
 }
 
-/// Facts about a node's own network, as it measured them; absent: unknown.
+/// A node's measured network properties; an absent value is unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Network {
@@ -227,7 +224,7 @@ pub struct Network {
     /// UDP over IPv6 reaches the outside.
     #[n(2)]
     pub udp_v6: Option<bool>,
-    /// The NAT gives another public port for each destination ("symmetric").
+    /// The NAT assigns a different public port to each destination ("symmetric").
     #[n(3)]
     pub mapping_varies: Option<bool>,
 }
@@ -239,12 +236,12 @@ pub struct EchoReply {
     /// The token of the [`Message::Echo`].
     #[n(1)]
     pub token: u64,
-    /// Why it was not answered; absent: here it is.
+    /// The reason for a refusal; absent on success.
     #[n(2)]
     pub refused: Option<Refusal>,
 }
 
-/// Why a node does not do what was asked.
+/// The reason a node refuses a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Refusal {
@@ -269,25 +266,25 @@ pub enum Refusal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum ByeReason {
-    /// The node stops.
+    /// The node is stopping.
     #[n(1)]
     Stopping,
     /// Another link between the same two instances is kept.
     #[n(2)]
     Duplicate,
-    /// The receiver speaks for an instance that a newer record replaced.
+    /// A newer record has replaced the receiver's instance.
     #[n(3)]
     Superseded,
     /// The receiver's record was refused: bad signature, foreign key, expired.
     #[n(4)]
     RecordRefused,
-    /// The receiver's record lies in the future: one of the two clocks is wrong.
+    /// The receiver's record is dated in the future, so one of the clocks is wrong.
     #[n(5)]
     ClockSkew,
     /// The receiver broke the protocol.
     #[n(6)]
     Protocol,
-    /// No use for the link any more.
+    /// The link is no longer needed.
     #[n(7)]
     Idle,
     /// No shared protocol version.
@@ -299,21 +296,21 @@ pub enum ByeReason {
 }
 
 impl Message {
-    /// The wire form.
+    /// Encodes the message.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         cbor::encode(self)
     }
 
-    /// Reads the wire form.
+    /// Decodes a message.
     ///
     /// # Errors
-    /// When the bytes are too long, not deterministic CBOR, or no message that we know.
+    /// Fails if the bytes are too long, not deterministic CBOR or not a known message.
     pub fn decode(bytes: &[u8]) -> Result<Self, CborError> {
         cbor::decode(bytes, MESSAGE_BYTES_MAX)
     }
 
-    /// The kind, in one word, for counters and logs.
+    /// Returns the name used in counters and logs.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
@@ -340,7 +337,7 @@ impl Message {
 }
 
 impl ByeReason {
-    /// The reason, in one word, for counters and logs.
+    /// Returns the name used in counters and logs.
     #[must_use]
     pub fn label(&self) -> &'static str {
         match self {

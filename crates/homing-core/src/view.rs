@@ -1,6 +1,4 @@
-//! What an agent shows of itself: plain values for `status`, `pending`, `info` and metrics.
-//!
-//! Reading them changes nothing. Not here: what any of it means for a user; the faces say that.
+//! Read-only snapshots of an agent for `status`, `pending`, `info` and metrics.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,13 +13,13 @@ use crate::message::Network;
 /// Everything known about one peer.
 #[derive(Clone, Debug)]
 pub struct PeerView {
-    /// Who.
+    /// The peer's node ID.
     pub node_id: NodeId,
-    /// What this user calls it.
+    /// The local alias.
     pub alias: Option<Name>,
-    /// What it calls itself: by its record, or by its request while the record is unknown.
+    /// The name it claims in its record, or in its request while the record is unknown.
     pub name: Option<Name>,
-    /// Where trust stands.
+    /// The state of trust.
     pub trust: TrustView,
     /// Its newest known record; may have expired.
     pub record: Option<Record>,
@@ -29,20 +27,20 @@ pub struct PeerView {
     pub links: Vec<LinkView>,
     /// When it was last heard, by our wall clock.
     pub last_seen: Option<Wall>,
-    /// What it said about its own network.
+    /// Its reported network properties.
     pub network: Option<Network>,
-    /// The program version that it told on a live link.
+    /// The program version it reported on a live link.
     pub software: Option<String>,
     /// Our newest statement has not been confirmed by the peer yet.
     pub undelivered: bool,
-    /// It answers strangers' questions, and is asked by us.
+    /// Whether it is a public node that this agent sends lookups to.
     pub neighbour: bool,
 }
 
-/// Trust with one peer and the statements that make it.
+/// The state of trust with a peer and the statements behind it.
 #[derive(Clone, Debug)]
 pub struct TrustView {
-    /// Where it stands.
+    /// The state of trust.
     pub state: TrustState,
     /// Our newest statement about the peer.
     pub ours: Option<SignedStatement>,
@@ -53,9 +51,9 @@ pub struct TrustView {
 /// One proven link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkView {
-    /// Its name.
+    /// The link's ID.
     pub link: LinkId,
-    /// Over which of our doors.
+    /// The local endpoint that carries it.
     pub door: Door,
     /// The peer's endpoint key on this link.
     pub endpoint: InstanceId,
@@ -67,7 +65,7 @@ pub struct LinkView {
     pub rtt: Option<Duration>,
 }
 
-/// Counts since the start of this run; they only rise.
+/// Monotonic counters since the start of this run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Counters {
     /// Messages received, by kind.
@@ -84,7 +82,7 @@ pub struct Counters {
     pub links_dead: u64,
     /// Attempts to connect.
     pub dials: u64,
-    /// Attempts that came to nothing.
+    /// Failed attempts to connect.
     pub dials_failed: u64,
     /// Messages dropped because their sender was too fast.
     pub messages_shed: u64,
@@ -94,19 +92,19 @@ pub struct Counters {
     pub statements_refused: u64,
     /// Durable batches written.
     pub batches: u64,
-    /// Questions answered for others.
+    /// Lookups answered for other nodes.
     pub asks_answered: u64,
-    /// DHT messages that found no DHT here.
+    /// DHT messages ignored because the DHT is off.
     pub dht_ignored: u64,
     /// DHT messages dropped because their sender was too fast, or unreadable.
     pub dht_shed: u64,
     /// DHT messages that could not be delivered.
     pub dht_undelivered: u64,
-    /// Gossip of peers that do not gossip with us.
+    /// Gossip messages from peers that may not gossip with us.
     pub gossip_ignored: u64,
     /// Gossip dropped because its sender was too fast, or unreadable.
     pub gossip_shed: u64,
-    /// Messages of senders without trust.
+    /// Messages from untrusted senders.
     pub mail_refused: u64,
     /// Messages dropped because their sender was too fast; it sends them again.
     pub mail_shed: u64,

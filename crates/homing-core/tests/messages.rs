@@ -58,7 +58,7 @@ fn dht_ping() -> homing_core::dht::wire::RealMessage {
     homing_core::dht::Message { id: 7, server: true, body: homing_core::dht::Body::Ping }
 }
 
-/// One of each, and each optional part once there and once not.
+/// Lists every message kind, with each optional field both present and absent.
 fn messages() -> Vec<(&'static str, Message)> {
     let ask = |key| Message::Ask(Ask { id: 7, key, errand: None });
     let candidates = Candidates {

@@ -1,5 +1,4 @@
-//! What of an agent's doings goes into the audit log. Each [`Output::Audit`] stands before the outputs that
-//! tell others of it.
+//! Creates audit log entries; each [`Output::Audit`] precedes the outputs that announce the change.
 
 use homing_base::{InstanceId, IpnsRecord, NodeId, Now, Record};
 
@@ -17,7 +16,7 @@ impl Agent {
         self.outputs.push_back(Output::Audit { time: now.wall, fact: Box::new(fact) });
     }
 
-    /// The own record: logged when its endpoints are others, or when it is a tombstone.
+    /// Logs this agent's record when its endpoints change or it is withdrawn.
     pub(super) fn audit_record(&mut self, now: Now, record: &Record) {
         let new = endpoints_digest(record);
         let old = self.audited_endpoints.replace(new);
@@ -37,7 +36,7 @@ impl Agent {
         self.audit(now, Fact::Trust(TrustChange { peer, from, to, ours, theirs }));
     }
 
-    /// A new version of a reference, or its end.
+    /// Logs a new version or the withdrawal of a reference.
     pub(super) fn audit_reference(&mut self, now: Now, version: &Version, record: &IpnsRecord) {
         let update = ReferenceUpdate {
             name: version.ipns.to_string(),

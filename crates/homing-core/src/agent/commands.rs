@@ -1,4 +1,4 @@
-//! What the local user wants. Every command gets exactly one reply, and all of them may be repeated.
+//! Handles local commands; each gets exactly one reply and is safe to repeat.
 
 use std::time::Duration;
 
@@ -63,7 +63,7 @@ impl Agent {
         self.reply(request, outcome);
     }
 
-    /// Commands that may have to find their peer first.
+    /// Starts a command, resolving its peer first if necessary.
     fn begin(&mut self, now: Now, request: RequestId, command: Command) {
         if self.waits.len() >= COMMANDS_MAX {
             let failure = Failure::Limit { what: "commands in progress", max: COMMANDS_MAX };
@@ -88,7 +88,7 @@ impl Agent {
         }
     }
 
-    /// A command whose peer is known by node ID.
+    /// Runs a command whose peer is resolved.
     pub(super) fn run(
         &mut self,
         now: Now,
@@ -164,7 +164,7 @@ impl Agent {
         }
         let key = AskKey::NodeId(peer);
         let is_known = self.known.valid(now, peer).is_some();
-        // What is known is served at once; a fresh one is fetched unless the peer itself tells us.
+        // Serve the known record now, and refresh it unless the peer pushes its own updates.
         let asks = !self.links.is_connected(peer) && landing.is_none() && self.look_up(now, &key);
         if is_known || landing.is_some() || !asks {
             return self.finish_record(now, request, peer, landing);
@@ -200,7 +200,7 @@ impl Agent {
         self.give(now, peer, terms)
     }
 
-    /// The same request is on its way already.
+    /// Whether an identical request is already outstanding.
     fn already_asks(
         &self,
         peer: NodeId,
@@ -223,7 +223,7 @@ impl Agent {
         Ok(Answer::Trust { peer, state: self.trust.state(now, peer), changed: true })
     }
 
-    /// Whom a reference to a pending request means.
+    /// Finds the pending requester that `reference` identifies.
     fn requester(&self, now: Now, reference: &PeerRef) -> Result<NodeId, Failure> {
         match self.decide(now, reference, 0) {
             Ok(meaning) if meaning.peer == self.me => Err(Failure::Myself),
@@ -316,7 +316,7 @@ impl Agent {
         }
     }
 
-    /// Whether what we granted to a peer covers a service.
+    /// Whether our grant to a peer covers a service.
     pub(super) fn allows(&self, peer: NodeId, service: &Service) -> bool {
         self.allowed(peer).admits(service)
     }
@@ -361,7 +361,7 @@ impl Agent {
         Ok(Answer::Done { changed })
     }
 
-    /// The card that the next record names; that of the previous run until somebody says otherwise.
+    /// Returns the card for the next record, which is the previous run's until it is changed.
     #[must_use]
     pub fn own_card(&self) -> Option<&CardRef> {
         self.own.card.as_ref()
@@ -395,7 +395,7 @@ impl Agent {
 }
 
 impl Command {
-    /// Whom the command is about, for those that may have to find out first.
+    /// Returns the peer that must be resolved before the command can run.
     pub(super) fn peer(&self) -> Option<&PeerRef> {
         match self {
             Command::Handshake { peer, .. }

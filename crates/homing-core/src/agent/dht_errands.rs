@@ -1,11 +1,12 @@
-//! The DHT for those who may not be seen: a node with two doors shows strangers no address, so it can ask
-//! only contacts behind relays. A public node that serves does the rest for its neighbours.
+//! DHT access through a public neighbour, for nodes that hide their address.
+//!
+//! Such a node can query only contacts behind relays, so a public server does the rest for it.
 //!
 //! ```text
-//! B (hidden) ── Ask {key, errand} ──► R (public, serves) ── FindValue ──► DHT
-//! B (hidden) ── its record, on the link ──► R ── Store ──► DHT             (a guest's record)
+//! B (private) ── Ask {key, delegated} ──► R (public server) ── FindValue ──► DHT
+//! B (private) ── its record ────────────► R ── Store ──► DHT
 //! ```
-//! Records prove themselves, so it does not matter who stores or brings them.
+//! Records are signed, so it does not matter which node stores or fetches them.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -18,7 +19,7 @@ use crate::io::LinkId;
 use crate::limits::{DHT_ERRANDS_ASKED, DHT_ERRANDS_MAX, DHT_GUEST_INTERVAL, LINKS_MAX};
 use crate::message::{Ask, AskAnswer, AskKey, Message};
 
-/// Neighbours whose records a public node stores for them.
+/// The records that a public node stores on behalf of its neighbours.
 #[derive(Debug, Default)]
 pub(super) struct Guests {
     /// The sequence that was stored last.
@@ -34,9 +35,8 @@ impl Guests {
 }
 
 impl Agent {
-    // ---- the one who may not be seen
 
-    /// Neighbours that ask the DHT for us; none when we can do so ourselves.
+    /// Lists the neighbours that can query the DHT for us; empty if we can do it ourselves.
     pub(super) fn errand_links(&self) -> impl Iterator<Item = LinkId> {
         let hides = self.settings.main != self.settings.instance && self.finding.is_some();
         let serving = self.links.proven().filter(move |(link, proven)| {
@@ -54,10 +54,8 @@ impl Agent {
         }
     }
 
-    // ---- the one who serves
 
-    /// Nothing is known here: the DHT is asked for a neighbour, if that is our part. `true`: the answer
-    /// comes later.
+    /// Starts a DHT lookup for a neighbour; returns `true` if the answer will be sent later.
     pub(super) fn runs_errand(&mut self, now: Now, link: LinkId, ask: &Ask) -> bool {
         let public = self.settings.public && ask.errand == Some(true);
         let Some(finding) = self.finding().filter(|f| public && f.serving) else { return false };
@@ -88,7 +86,7 @@ impl Agent {
         }
     }
 
-    /// A neighbour that hides and takes part in the DHT has a new record: it is queued to be stored.
+    /// Queues the new record of a private neighbour for storage in the DHT.
     pub(super) fn note_guest(&mut self, now: Now, peer: NodeId) {
         let public = self.settings.public;
         let takes_part = self.links.of(peer).any(|l| !l.brief && l.dht.is_some());
@@ -106,7 +104,7 @@ impl Agent {
         }
     }
 
-    /// Stores the record of one guest.
+    /// Stores the next queued record.
     pub(super) fn put_guests(&mut self, now: Now) {
         let Some(finding) = self.finding.as_deref_mut() else { return };
         let due = finding.guests.deadline().is_some_and(|at| at <= now.mono);
@@ -115,7 +113,7 @@ impl Agent {
         }
         finding.guests.next_at = Some(now.mono.after(DHT_GUEST_INTERVAL));
         let Some(peer) = finding.guests.queue.pop_front() else { return };
-        // Before the network is entered nobody could keep it; `on_joined` queues it again.
+        // Without contacts it cannot be stored; `on_joined` queues it again.
         let Some(record) = self.known.valid(now, peer).cloned() else { return };
         if finding.dht.table().is_empty() {
             return;

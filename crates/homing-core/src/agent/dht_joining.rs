@@ -24,22 +24,22 @@ use crate::limits::{
     DHT_NEWCOMERS_INTERVAL, DHT_NEWCOMERS_MAX, DHT_REJOIN_FIRST, DHT_REJOIN_MAX, DHT_ROLE_PATIENCE,
 };
 
-/// Ways in, and when to take them.
+/// The bootstrap contacts and the retry schedule.
 #[derive(Debug)]
 pub(super) struct Joining {
     /// Contacts of this or the last run.
     pub(super) stored: Vec<Contact<Reach>>,
-    /// Nodes that serve and are not in the table.
+    /// Servers that are not in the routing table yet.
     newcomers: Vec<Contact<Reach>>,
     under_way: bool,
-    /// When to try the stored contacts, while nobody is known.
+    /// The next time to try the stored contacts while the table is empty.
     retry_at: Option<Mono>,
     retry_after: Duration,
-    /// When newcomers may be asked again.
+    /// The earliest time for the next check of new servers.
     newcomers_at: Option<Mono>,
-    /// Since when the role does not fit.
+    /// The time since which the current role has been unsuitable.
     misfit_since: Option<Mono>,
-    /// Somebody with a public address has reached us.
+    /// Whether a peer with a public address has connected to us.
     reached: bool,
 }
 
@@ -57,7 +57,7 @@ impl Joining {
         }
     }
 
-    /// A first join runs: answers may come.
+    /// Whether a join is in progress.
     pub(super) fn is_under_way(&self) -> bool {
         self.under_way
     }
@@ -79,9 +79,8 @@ impl Joining {
 }
 
 impl Agent {
-    // ---- role
 
-    /// Takes the role that fits; whoever is linked hears of it.
+    /// Switches between server and client as needed and announces the change on every link.
     pub(super) fn tend_role(&mut self, now: Now) {
         let fits = self.should_serve();
         let first = self.own.record().is_none();
@@ -119,8 +118,8 @@ impl Agent {
         }
     }
 
-    /// Whether others can be expected to reach these addresses: public ones, or private ones while nobody
-    /// outside is known, or somebody outside got through.
+    /// Whether others can probably reach these addresses: they are public, no public contact is
+    /// known, or one has connected to us.
     fn is_reachable(&self, direct: &[SocketAddr]) -> bool {
         let public = |a: &SocketAddr| ip_group(a.ip()).is_some();
         let Some(finding) = self.finding.as_deref() else { return false };
@@ -131,7 +130,7 @@ impl Agent {
         direct.iter().any(public) || inside
     }
 
-    /// A peer dialled us: that proves something, if it comes from outside.
+    /// Notes an inbound link from a public address as proof of reachability.
     pub(super) fn note_reached(&mut self, id: LinkId) {
         let Some(link) = self.links.link(id).filter(|l| l.dial.is_none() && l.main_here) else {
             return;
@@ -143,8 +142,8 @@ impl Agent {
         }
     }
 
-    /// Fewer than k nodes with addresses are known; whoever serves for that reason needs a quarter
-    /// more before it stops.
+    /// Whether fewer than k directly reachable servers are known; a node already serving waits for
+    /// 25% more.
     fn lacks_servers(&self) -> bool {
         let Some(finding) = self.finding.as_deref() else { return false };
         let k = finding.settings.k;
@@ -153,15 +152,13 @@ impl Agent {
         entries.iter().filter(|e| e.contact.place.direct.is_some()).count() < enough
     }
 
-    /// What our `Hello` says of the DHT.
+    /// Returns the DHT role to announce in `Hello`.
     pub(super) fn dht_word(&self) -> Option<bool> {
         self.finding.as_deref().filter(|_| self.active()).map(|f| f.serving)
     }
 
-    // ---- joining
 
-    /// A peer says that it serves. Over a lasting link everybody counts, over a brief one whoever
-    /// belongs among our k closest: the others find their way by being asked.
+    /// Queues a newly seen server; on a DHT-only link, only if it is among our k closest.
     pub(super) fn meet_server(&mut self, id: LinkId, peer: NodeId) {
         let Some(link) = self.links.link(id).filter(|l| l.dht == Some(true)) else { return };
         let Some(place) = link.place.clone() else { return };
@@ -189,7 +186,7 @@ impl Agent {
             seeds.extend(finding.joining.stored.iter().cloned());
         }
         if seeds.is_empty() {
-            // Whoever comes is welcomed by `meet_server`; there is nothing to wait for.
+            // No timer is needed, because `meet_server` queues the next server that connects.
             finding.joining.retry_at = finding.joining.retry_at.filter(|at| *at > now.mono);
             return;
         }
@@ -199,7 +196,7 @@ impl Agent {
         self.pump_dht(now);
     }
 
-    /// Newcomers that are still strangers are asked where they come from.
+    /// Checks whether queued servers belong to a different network.
     fn ask_newcomers(&mut self, now: Now) {
         let jitter = self.chance.jitter(DHT_NEWCOMERS_INTERVAL);
         let Some(finding) = self.finding() else { return };
@@ -239,7 +236,7 @@ impl Agent {
     }
 }
 
-/// Watches the leafset come to rest; see [`Convergence`].
+/// Measures how long the leafset takes to stabilise; see [`Convergence`].
 #[derive(Debug, Default)]
 pub(super) struct Settling {
     leafset: Vec<NodeId>,
@@ -249,7 +246,6 @@ pub(super) struct Settling {
 }
 
 impl Settling {
-    /// Looks at the leafset.
     pub(super) fn observe(&mut self, now: Mono, dht: &Dht<Reach, Item>) {
         let siblings = || dht.table().siblings().map(|e| e.contact.id);
         if siblings().eq(self.leafset.iter().copied()) {
@@ -278,7 +274,6 @@ impl Settling {
         (took.as_secs_f64() / round.as_secs_f64().max(0.001), took)
     }
 
-    /// What it means now.
     pub(super) fn view(&self, now: Mono, dht: &Dht<Reach, Item>) -> Convergence {
         let round = dht.intervals().exchange;
         let quiet = now.since(self.changed) >= round;

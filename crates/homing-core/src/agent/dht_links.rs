@@ -1,14 +1,12 @@
-//! How DHT messages reach their peers: over any proven link, or over a *brief* one that is dialled for
-//! them.
+//! Delivers DHT messages over an existing link, or dials a *brief* (DHT-only) one.
 //!
 //! ```text
-//! Send ──a link of that node stands──► Message::Dht
-//!   └──none──► call: queue ≤ 8, dial as `Goal::Dht` ──proven, same node ID──► the queue leaves
-//!                                └──2.5 s, refused, another identity──► PeerGone
+//! Send ──a link exists──► Message::Dht
+//!   └──no link──► queue ≤ 8, dial as `Goal::Dht` ──same node ID──► flush the queue
+//!                                 └──2.5 s, refused, wrong identity──► PeerGone
 //! ```
-//! A brief link is not probed (the DHT has timeouts of its own), is nobody's neighbour, shows in no
-//! list of peers and notifies nobody. It becomes an ordinary link when anything else here wants the peer.
-//! Answers never dial: whoever asked has a link, or has gone. Not here: what is said.
+//! A brief link is not probed (the DHT has its own timeouts), listed or reported. It becomes an
+//! ordinary link when anything else needs the peer. Responses never cause a dial.
 
 use std::collections::BTreeMap;
 use std::collections::VecDeque;
@@ -30,18 +28,17 @@ use crate::links::Link;
 use crate::links::redial::Goal;
 use crate::message::{ByeReason, Message};
 
-/// A peer that is to be dialled, and what is to be said then.
+/// A contact to dial and the messages queued for it.
 #[derive(Debug)]
 struct Call {
     contact: Contact<Reach>,
     queue: VecDeque<Message>,
     since: Mono,
-    /// Dials that have not ended; `None`: not begun.
+    /// The number of unfinished dials; `None` before dialling starts.
     dials: Option<usize>,
     class: Class,
 }
 
-/// All of them.
 #[derive(Debug, Default)]
 pub(super) struct Calls {
     open: BTreeMap<NodeId, Call>,
@@ -64,7 +61,7 @@ impl Calls {
         })
     }
 
-    /// Whoever has nobody left asks everybody again.
+    /// Clears the negative cache, so that a node without contacts can retry all of them.
     pub(super) fn forget_unreachable(&mut self) {
         self.unreachable.clear();
     }
@@ -78,7 +75,7 @@ impl Calls {
         }
     }
 
-    /// Whom to dial next: commands before upkeep, then whoever waits longest.
+    /// Picks the next contact to dial: commands before maintenance, then the oldest.
     fn next(&self) -> Option<NodeId> {
         let waiting = self.open.iter().filter(|(_, c)| c.dials.is_none());
         let first = waiting.min_by_key(|(id, c)| (c.class != Class::Command, c.since, **id));
@@ -106,7 +103,7 @@ impl Agent {
         self.call(now, to, envelope, class);
     }
 
-    /// The link to use: the best of those whose peer takes part.
+    /// Picks the best link on which the peer has the DHT enabled.
     fn dht_link(&self, peer: NodeId) -> Option<LinkId> {
         let links = self.links.of(peer).filter(|l| l.dht.is_some());
         let best = links.max_by_key(|l| (!l.brief, l.is_confirmed(), l.pulse.heard, l.id));
@@ -150,7 +147,7 @@ impl Agent {
         self.begin_calls(now);
     }
 
-    /// Dials for calls that wait, as far as the bounds allow.
+    /// Starts queued dials up to the limits.
     fn begin_calls(&mut self, now: Now) {
         loop {
             let open = self.dials.values().filter(|g| matches!(g, Goal::Dht(_))).count();
@@ -174,7 +171,7 @@ impl Agent {
         }
     }
 
-    /// How to reach a contact without showing a stranger more of us than any other dial would.
+    /// Lists the routes to a contact that do not reveal a private address.
     fn ways_to_contact(&self, now: Now, contact: &Contact<Reach>) -> Vec<Try> {
         let place = &contact.place;
         let one_door = self.settings.main == self.settings.instance;
@@ -187,7 +184,7 @@ impl Agent {
             return ways;
         }
         let relays: Vec<_> = place.relay.iter().map(|r| r.as_ref().clone()).collect();
-        // Whoever hides its own address asks those behind relays only; see `dht_errands`.
+        // A private node queries only contacts behind relays; see `delegated`.
         let direct: Vec<_> = place.direct.into_iter().filter(|_| !hides).collect();
         let mut ways = Vec::new();
         if relays.is_empty() && direct.is_empty() {
@@ -197,7 +194,7 @@ impl Agent {
         let endpoint = place.instance;
         let target = DialTarget::Endpoint { endpoint, from, relays, direct: direct.clone() };
         ways.push((target, "its place in the DHT".to_owned()));
-        // Whoever restarted while we were away has another key at the same address.
+        // A contact that restarted has a new instance key at the same address.
         let alone = self.finding.as_deref().is_some_and(|f| f.dht.table().is_empty());
         if alone && one_door && !direct.is_empty() {
             ways.push((DialTarget::Sockets { direct }, "its last address".to_owned()));
@@ -205,7 +202,7 @@ impl Agent {
         ways
     }
 
-    /// A dial for the DHT ended without the link that was wanted.
+    /// Handles a failed DHT dial.
     pub(super) fn on_dht_dial_failed(&mut self, now: Now, peer: NodeId) {
         let Some(finding) = self.finding() else { return };
         let Some(call) = finding.calls.open.get_mut(&peer) else { return };
@@ -227,7 +224,7 @@ impl Agent {
         debug!(peer = %peer.fmt_short(), "a DHT contact cannot be reached");
     }
 
-    /// Calls that took too long are given up, those that waited for their turn begin.
+    /// Abandons overdue dials and starts queued ones.
     pub(super) fn tend_calls(&mut self, now: Now) {
         let Some(finding) = self.finding() else { return };
         let late = |c: &Call| now.mono.since(c.since) >= DHT_DIAL_PATIENCE;
@@ -237,7 +234,7 @@ impl Agent {
         self.begin_calls(now);
     }
 
-    /// A link of this peer was proven: what waited for it leaves.
+    /// Flushes the messages queued for a newly authenticated peer.
     pub(super) fn on_dht_link(&mut self, now: Now, id: LinkId, peer: NodeId) {
         let takes_part = self.links.link(id).is_some_and(|l| l.dht.is_some());
         let Some(finding) = self.finding() else { return };
@@ -254,7 +251,7 @@ impl Agent {
         }
     }
 
-    /// Where a link's peer is has changed, or is known for the first time.
+    /// Updates a peer's location on its links and in the routing table.
     pub(super) fn note_place(&mut self, peer: NodeId, instance: InstanceId, place: &Reach) {
         let ids = self.links.ids_of(peer);
         for id in ids {
@@ -271,7 +268,6 @@ impl Agent {
         }
     }
 
-    // ---- brief links
 
     /// Whether a dial was made for the DHT only.
     pub(super) fn is_dht_dial(&self, link: &Link) -> bool {
@@ -279,7 +275,7 @@ impl Agent {
         matches!(goal, Some(Goal::Dht(_)))
     }
 
-    /// Something else here wants the peer of a brief link: it is probed and shown from now on.
+    /// Turns brief links into ordinary ones when something else needs their peer.
     pub(super) fn promote_links(&mut self, now: Now) {
         let wanted = |link: &&Link| {
             let peer = link.peer().filter(|_| link.brief);
@@ -303,14 +299,14 @@ impl Agent {
         }
     }
 
-    /// When a brief link is to be closed.
+    /// Returns the time at which a brief link expires.
     pub(super) fn brief_deadline(link: &Link) -> Mono {
         let patience = if link.dial.is_some() { DHT_LINK_IDLE } else { 2 * DHT_LINK_IDLE };
         let silent = link.dht_waits.map_or(Mono::MAX, |at| at.after(DHT_LINK_SILENCE));
         link.dht_used().after(patience).min(silent)
     }
 
-    /// The bounds of brief links: the one that was of use longest ago makes room.
+    /// Closes the least recently used brief links beyond the limits.
     pub(super) fn trim_dht_links(&mut self, now: Now) {
         for (dialled, max) in [(true, DHT_LINKS_MAX), (false, DHT_LINKS_INBOUND_MAX)] {
             let brief = |l: &&Link| l.brief && l.proven.is_some() && l.dial.is_some() == dialled;

@@ -1,8 +1,7 @@
-//! Who should be connected, and the attempts to get there.
+//! Decides which peers should be connected and dials them.
 //!
-//! A goal is wanted (peers with mutual trust, undelivered word or a waiting command; relays and
-//! hints; main doors) and either reached, or being tried, or waiting for its next attempt. One attempt
-//! uses everything known at once.
+//! The goals are trusted peers, peers with an undelivered statement or a pending command, seeds and
+//! main doors. Each attempt tries all known routes in parallel.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -17,11 +16,11 @@ use crate::limits::{DIALS_MAX, MAIN_PATIENCE, SEEDS_MAX, TRUSTED_CONNECTED_MAX};
 use crate::links::redial::{Goal, Redial, backoff};
 use crate::message::AskKey;
 
-/// A configured way in.
+/// A configured relay or peer to join through.
 #[derive(Clone, Debug)]
 pub(super) struct Seed {
     target: SeedTarget,
-    /// Who was found there.
+    /// The identity that answered there.
     pub(super) peer: Option<NodeId>,
 }
 
@@ -31,7 +30,7 @@ enum SeedTarget {
     Hint(PeerHint),
 }
 
-/// One thing to dial, with words for people.
+/// A dial target and its description for error messages.
 pub(super) type Try = (DialTarget, String);
 
 impl Agent {
@@ -45,7 +44,7 @@ impl Agent {
         self.seeds.truncate(SEEDS_MAX);
     }
 
-    /// `false`: it was there already.
+    /// Adds a seed; returns `false` if it already exists.
     pub(super) fn plant_hint(&mut self, now: Now, hint: PeerHint) -> bool {
         let target = SeedTarget::Hint(hint.clone());
         if self.seeds.iter().any(|seed| seed.target == target) {
@@ -179,7 +178,7 @@ impl Agent {
         };
         let redial = &self.goals[&goal];
         tries.retain(|(target, _)| !redial.is_flying(target));
-        // Dials of the DHT have a bound of their own: trust never waits for them.
+        // DHT dials have their own limit, so they never delay trusted peers.
         let flying = self.dials.values().filter(|goal| !matches!(goal, Goal::Dht(_))).count();
         if flying + tries.len() > DIALS_MAX {
             let later = now.mono.after(self.chance.jitter(Duration::from_millis(100)));
@@ -216,7 +215,7 @@ impl Agent {
         (dial, target)
     }
 
-    /// Everything that may lead to a peer now.
+    /// Lists all current routes to a peer.
     pub(super) fn ways_to(&self, now: Now, peer: NodeId) -> Vec<Try> {
         let trusted = self.trust.is_mutual(now, peer);
         let mut ways: Vec<Try> = Vec::new();
@@ -237,8 +236,8 @@ impl Agent {
         ways
     }
 
-    /// The instance that a record names. Over relays the front door dials, so that a stranger does not
-    /// see where we are; without a relay there is only the direct way.
+    /// Returns the route to a record's instance, from the front door if a relay can hide our
+    /// address.
     pub(super) fn ways_to_instance(&self, record: &Record) -> Option<Try> {
         let short = &record.instance.to_string()[..10];
         let hidden = !record.relays.is_empty() && self.has_relay();
@@ -262,13 +261,12 @@ impl Agent {
         Some((target, format!("its instance {short} at {}", places.join(", "))))
     }
 
-    /// Whether relays carry our packets: those that answer now, or those that were chosen, which is
-    /// reason enough not to show strangers our address.
+    /// Whether a relay is connected or configured; either is a reason to hide our address.
     fn has_relay(&self) -> bool {
         !self.settings.relays.is_empty() || self.is_relayed()
     }
 
-    /// A relay carries our packets now.
+    /// Whether a relay is connected.
     pub(super) fn is_relayed(&self) -> bool {
         self.facts.as_ref().is_some_and(|facts| !facts.relays.is_empty())
     }
@@ -338,7 +336,7 @@ impl Agent {
         self.with_goal(goal, |redial| redial.on_lost(now.mono, was_stable, wait));
     }
 
-    /// A user waits for this peer: no pause, unless an attempt is on its way already.
+    /// Skips the backoff for a peer that a user is waiting for, unless a dial is in flight.
     pub(super) fn hurry(&mut self, now: Mono, peer: NodeId) {
         self.with_goal(Goal::Peer(peer), |redial| {
             if !redial.has_fresh_dials(now) {
@@ -355,7 +353,7 @@ impl Agent {
         self.dirty = true;
     }
 
-    /// Some configured way in has not been tried to its end yet: neighbours may still come up.
+    /// Whether some seed has not finished its first attempt, so that neighbours may still appear.
     pub(super) fn is_joining(&self) -> bool {
         self.active()
             && (0..self.seeds.len()).any(|index| {
@@ -364,7 +362,7 @@ impl Agent {
             })
     }
 
-    /// Nothing is under way to this peer, and there is nothing to try.
+    /// Whether the peer has no running attempt and no route left to try.
     pub(super) fn is_hopeless(&self, now: Now, peer: NodeId) -> bool {
         let tried = |goal: Goal| self.goals.get(&goal).is_none_or(Redial::is_idle);
         let seeds = self.seeds_of(peer);

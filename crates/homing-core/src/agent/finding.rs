@@ -1,13 +1,12 @@
-//! The DHT as this agent uses it: what is stored there, what is asked of it, what it asks of us.
+//! Connects the DHT to the agent: stores its record, runs its lookups and handles the results.
 //!
 //! ```text
-//! Message::Dht ─► on_dht_message ─┐                       ┌─► dht_links   carry, dial, pool
-//! own record, lookups, joins ─────┼─► Dht::handle ─► pump ┼─► on_dht_done lookups, joins, puts
-//! wakeups, unreachable peers ─────┘                       └─► Persist     contacts for the next start
+//! Message::Dht ───────────────┐                       ┌─► connections  send, dial, pool
+//! own record, lookups, joins ─┼─► Dht::handle ─► pump ┼─► on_dht_done  lookups, joins, puts
+//! wakeups, unreachable peers ─┘                       └─► Persist      contacts for the next start
 //! ```
-//! Everything goes through one inbox, so that an output which needs another input (nobody can be
-//! reached there) cannot reenter the machine. Not here: who serves and when to join
-//! ([`super::dht_joining`]), links ([`super::dht_links`]), the order of the layers ([`super::lookups`]).
+//! All inputs go through one queue, so an output that causes another input cannot re-enter the
+//! state machine. The order of the resolution layers is in [`super::lookups`].
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -34,24 +33,24 @@ use crate::limits::{
 };
 use crate::message::{Ask, AskKey, Message};
 
-/// What a command to the DHT was for.
+/// The purpose of a DHT command, which decides how its result is handled.
 #[derive(Clone, Debug)]
 pub(super) enum Want {
-    /// The resolver's last layer.
+    /// Resolves a key as the resolver's last layer.
     Resolve(AskKey),
-    /// A user's question.
+    /// Answers a user's lookup.
     Lookup { request: RequestId, key: DhtKey },
-    /// To enter the network.
+    /// Joins the network.
     Join,
-    /// The own record at its place.
+    /// Stores this agent's record.
     Put,
-    /// A reference at its place.
+    /// Stores a reference.
     PutReference(Slot),
-    /// The newest of a reference.
+    /// Looks up the latest version of a reference.
     FindReference(Slot),
-    /// A neighbour's question.
+    /// Answers a neighbour's delegated lookup.
     Errand { link: LinkId, ask: Ask },
-    /// Nobody waits.
+    /// Discards the result.
     Nothing,
 }
 
@@ -68,11 +67,11 @@ pub(super) struct Finding {
     pumping: bool,
     wants: BTreeMap<CommandId, Want>,
     next_command: u64,
-    /// Keys whose lookup waits for the network to be entered.
+    /// Keys whose lookup is waiting for the join to finish.
     held: Vec<AskKey>,
-    /// What the network did not know, for those who ask again and again.
+    /// Recent misses, cached to limit repeated lookups.
     misses: BTreeMap<AskKey, Mono>,
-    /// When the own record is to be stored next.
+    /// The next time to store this agent's record.
     put_at: Option<Mono>,
     put_last: Option<Mono>,
 }
@@ -107,12 +106,12 @@ impl Finding {
         }))
     }
 
-    /// Queues an input; [`Agent::pump_dht`] hands it over.
+    /// Queues an input for [`Agent::pump_dht`].
     pub(super) fn tell(&mut self, input: DhtInput<Reach, Item>) {
         self.inbox.push_back(input);
     }
 
-    /// Commands of the kind that `is` tells.
+    /// Counts the running commands whose purpose matches `is`.
     pub(super) fn wanting(&self, is: impl Fn(&Want) -> bool) -> usize {
         self.wants.values().filter(|want| is(want)).count()
     }
@@ -125,21 +124,20 @@ impl Finding {
         id
     }
 
-    /// The own record is to be stored, not sooner than the last time allows.
+    /// Schedules a store of this agent's record, subject to the rate limit.
     pub(super) fn put_soon(&mut self, now: Mono) {
         let earliest = self.put_last.map_or(now, |last| last.after(DHT_PUT_INTERVAL));
         self.put_at = Some(earliest.max(now));
     }
 
-    /// When anything of it is due.
     pub(super) fn deadline(&self) -> Option<Mono> {
         let own = [self.dht.next_wakeup(), self.calls.deadline(), self.joining.deadline()];
         own.into_iter().flatten().chain(self.put_at).chain(self.guests.deadline()).min()
     }
 }
 
-/// The settings of a node of this agent. What no node can run with is replaced by what all others
-/// use: the shell refuses it with a better message.
+/// Builds the DHT configuration, using the defaults if it is invalid (the shell reports that
+/// error).
 fn config(chosen: &DhtSettings) -> Config {
     let default = Config { trace: true, ..Config::default() };
     let wanted = Config {
@@ -155,13 +153,13 @@ fn config(chosen: &DhtSettings) -> Config {
 }
 
 impl Agent {
-    /// The DHT, while this agent may use it.
+    /// Returns the DHT unless it is disabled or the agent is inactive.
     pub(super) fn finding(&mut self) -> Option<&mut Finding> {
         let active = self.active();
         self.finding.as_deref_mut().filter(|_| active)
     }
 
-    /// Hands over what is in the inbox, and does what comes out, until nothing is left.
+    /// Feeds queued inputs to the DHT and performs its outputs until both run out.
     pub(super) fn pump_dht(&mut self, now: Now) {
         let Some(finding) = self.finding().filter(|f| !f.pumping) else { return };
         finding.pumping = true;
@@ -224,7 +222,6 @@ impl Agent {
         }
     }
 
-    /// Everything that has become due.
     pub(super) fn tend_dht(&mut self, now: Now) {
         if self.finding().is_none() || self.own.record().is_none() {
             return;
@@ -242,9 +239,8 @@ impl Agent {
         self.trim_dht_links(now);
     }
 
-    // ---- the own record
 
-    /// A new own record is to be found where others look for it.
+    /// Schedules a store of this agent's new record.
     pub(super) fn publish_in_dht(&mut self, now: Now) {
         if let Some(finding) = self.finding() {
             finding.put_soon(now.mono);
@@ -257,7 +253,7 @@ impl Agent {
         if finding.put_at.is_none_or(|at| at > now.mono) {
             return;
         }
-        // An empty table has no place to store it; whoever enters it later is a reason to try again.
+        // With an empty table the store does nothing; the next join schedules it again.
         (finding.put_at, finding.put_last) = (None, Some(now.mono));
         let agent = Slot::agent(record.node_id());
         for slot in [Some(agent), record.name.as_ref().map(Slot::name)].into_iter().flatten() {
@@ -266,7 +262,7 @@ impl Agent {
         }
     }
 
-    /// Says goodbye to the siblings, before the links are closed.
+    /// Notifies the siblings that this node is leaving, before the links close.
     pub(super) fn leave_dht(&mut self, now: Now) {
         if let Some(finding) = self.finding() {
             finding.want(Want::Nothing, DhtCommand::Leave);
@@ -274,7 +270,6 @@ impl Agent {
         }
     }
 
-    // ---- what the network answered
 
     fn on_dht_done(
         &mut self,
@@ -287,7 +282,7 @@ impl Agent {
         self.dirty = true;
         match want {
             Want::Resolve(key) => self.on_dht_resolved(now, &key, outcome, &report),
-            // Whoever was told that it takes too long is not told again.
+            // A command that timed out has already been answered.
             Want::Lookup { request, key } if self.waits.contains_key(&request) => {
                 self.reply(request, looked_up(&key, outcome, report));
             }
@@ -337,7 +332,7 @@ impl Agent {
         }
     }
 
-    /// A verified record that the DHT gave; every layer above remembers it.
+    /// Accepts a verified record from the DHT.
     pub(super) fn learn_found(&mut self, now: Now, record: Record) {
         if record.node_id() == self.me {
             self.on_own_seen(now, &record);
@@ -346,10 +341,9 @@ impl Agent {
         }
     }
 
-    // ---- questions
 
-    /// The resolver's last layer: asks the network. `None`: there is nobody to ask, or it did not know a
-    /// while ago and only we ask again.
+    /// Starts the resolver's DHT lookup and returns its timeout; `None` without contacts or after a
+    /// cached miss.
     pub(super) fn ask_dht(&mut self, now: Now, key: &AskKey) -> Option<Duration> {
         if !self.may_ask_dht(now, key) {
             return None;
@@ -372,7 +366,7 @@ impl Agent {
         has_network && (!missed || self.is_awaited(key))
     }
 
-    /// The network was entered (or not): lookups that waited for it begin.
+    /// Starts the lookups that were waiting for the join.
     pub(super) fn ask_held(&mut self) {
         let Some(finding) = self.finding() else { return };
         for key in std::mem::take(&mut finding.held) {
@@ -391,7 +385,7 @@ impl Agent {
         }
     }
 
-    /// A user's question: the answer comes when the lookup ends.
+    /// Starts a user's lookup, which is answered when it ends.
     pub(super) fn look_up_in_dht(
         &mut self,
         now: Now,
@@ -417,9 +411,8 @@ impl Agent {
         self.pump_dht(now);
     }
 
-    // ---- reading
 
-    /// Plain Kademlia or clusters, from now on; without a DHT, and where nothing changes, nothing happens.
+    /// Switches between plain Kademlia and cluster mode.
     pub(super) fn set_dht_mode(&mut self, now: Now, mode: Mode) -> Answer {
         let other = |f: &&mut Finding| f.dht.mode() != mode;
         let Some(finding) = self.finding.as_deref_mut().filter(other) else {
@@ -511,7 +504,6 @@ fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// The wire form of a message to a peer.
 pub(super) fn envelope(message: &wire::RealMessage) -> Message {
     Message::Dht(wire::encode(message))
 }

@@ -1,14 +1,8 @@
-//! Gossip as this agent uses it: with whom, what goes out, and what becomes of what comes in.
+//! Connects [`crate::gossip`] to the agent.
 //!
-//! ```text
-//! own record, Command::Offer ──► Publish ─┐                 ┌─► Persist   table gossip_entries
-//! Message::Gossip ────────────────────────┼─► Gossip ─► pump┼─► Send      over the best link
-//! links and trust: PeerUp, PeerDown ──────┘                 └─► Heard     to whoever lists records
-//! ```
-//! Two agents gossip when they trust each other or one of them serves the public. A record that
-//! concerns this agent, or is being looked for, also takes the door of all records
-//! ([`super::publishing`]); the others stay in the table of gossip until somebody asks. Not here:
-//! the order of the layers ([`super::lookups`]), the protocol ([`crate::gossip`]).
+//! Two agents gossip when they trust each other or one of them is public. A record of a related
+//! peer, or one being looked up, also goes to [`super::records`]; the others stay in the gossip
+//! table until they are requested.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +21,7 @@ use crate::message::{AskKey, Message};
 /// This agent's part of gossip.
 pub(super) struct Gossiping {
     gossip: Gossip<Record>,
-    /// Peers that gossip was told of.
+    /// The peers that the protocol considers connected.
     up: BTreeSet<NodeId>,
 }
 
@@ -54,7 +48,7 @@ impl Gossiping {
 }
 
 impl Agent {
-    /// Gossip, while this agent may take part.
+    /// Returns gossip unless it is disabled or the agent is inactive.
     fn gossiping(&mut self) -> Option<&mut Gossiping> {
         let active = self.active();
         self.gossiping.as_deref_mut().filter(|_| active)
@@ -67,9 +61,8 @@ impl Agent {
         }
     }
 
-    // ---- with whom
 
-    /// The link over which `peer` gossips with us, if it may.
+    /// Returns the link for gossip with `peer`, if the peer is eligible.
     fn gossip_link(&self, now: Now, peer: NodeId) -> Option<LinkId> {
         let may =
             self.settings.public || self.is_neighbour(peer) || self.trust.is_mutual(now, peer);
@@ -78,7 +71,6 @@ impl Agent {
         (!link.brief && link.told.record.is_some()).then_some(link.id)
     }
 
-    /// Tells gossip whose links came and went, and that time has passed.
     pub(super) fn tend_gossip(&mut self, now: Now) {
         if self.gossiping().is_none() {
             return;
@@ -103,7 +95,7 @@ impl Agent {
     pub(super) fn on_gossip_message(&mut self, now: Now, id: LinkId, peer: NodeId, bytes: &[u8]) {
         let is_up = |g: &mut Gossiping| g.up.contains(&peer);
         if !self.gossiping().is_some_and(is_up) {
-            // Trust, or the greeting, may be a moment old.
+            // The peer may have become eligible since the last tick.
             self.tend_gossip(now);
         }
         if !self.gossiping().is_some_and(is_up) {
@@ -119,16 +111,15 @@ impl Agent {
         }
     }
 
-    // ---- what goes out
 
-    /// A new own record is told.
+    /// Gossips this agent's new record.
     pub(super) fn publish_in_gossip(&mut self, now: Now) {
         if let Some(record) = self.own.record().cloned() {
             self.tell_gossip(now, GossipInput::Publish(record));
         }
     }
 
-    /// A registry on this node accepted a record: it is told and stored like our own.
+    /// Spreads a record that this node's registry accepted, by gossip and in the DHT.
     pub(super) fn offer(&mut self, now: Now, record: Record) -> Result<Answer, Failure> {
         record.check_lifetime(now).map_err(|error| Failure::Invalid(error.to_string()))?;
         if self.gossiping().is_none() && self.finding().is_none() {
@@ -150,7 +141,6 @@ impl Agent {
         Ok(Answer::Done { changed: !known })
     }
 
-    // ---- what comes out
 
     fn pump_gossip(&mut self, now: Now) {
         let mut batch = Batch::new();
@@ -162,7 +152,7 @@ impl Agent {
                 GossipOutput::Persist { .. } => {}
                 GossipOutput::Forget(peer) => batch.push(Write::ForgetGossip(peer)),
                 GossipOutput::Send { to, message } => {
-                    // What was taken is durable before anybody hears of it from us.
+                    // Accepted records are persisted before they are forwarded.
                     self.persist(std::mem::take(&mut batch));
                     if let Some(link) = self.gossip_link(now, to) {
                         self.send(link, Message::Gossip(wire::encode(&message)));
@@ -209,14 +199,13 @@ impl Agent {
         }
     }
 
-    // ---- questions
 
     fn gossiped(&self, peer: &NodeId) -> Option<&Record> {
         let entry = self.gossiping.as_deref()?.gossip.table().current(self.last, peer)?;
         Some(&entry.value)
     }
 
-    /// Records in the table of gossip that answer `key`, tombstones left out.
+    /// Returns the gossiped records that match `key`, without tombstones.
     pub(super) fn gossiped_about(&self, key: &AskKey) -> Vec<Record> {
         let Some(gossiping) = self.gossiping.as_deref().filter(|_| self.active()) else {
             return Vec::new();
@@ -234,7 +223,8 @@ impl Agent {
         live.take(ANSWER_RECORDS_MAX).cloned().collect()
     }
 
-    /// What gossip brought here answers a lookup. Whether it does; what it knew is then known here.
+    /// Copies matching gossiped records to the local table and returns whether one answers the
+    /// lookup.
     pub(super) fn find_in_gossip(&mut self, now: Now, key: &AskKey) -> bool {
         let records = self.gossiped_about(key);
         let found = records.iter().any(|record| self.is_answer(key, record));

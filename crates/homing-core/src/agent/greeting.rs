@@ -1,4 +1,4 @@
-//! Links come, prove themselves, fall silent, are one too many, and go.
+//! The lifecycle of links: authentication, liveness, duplicates and closing.
 
 use homing_base::{Now, Record, RecordError};
 use tracing::debug;
@@ -37,7 +37,7 @@ impl Agent {
         }
     }
 
-    /// Says who we are, as soon as there is a record to say it with.
+    /// Sends `Hello`, provided this agent already has a record.
     pub(super) fn greet(&mut self, id: LinkId) {
         let Some(record) = self.own.record() else { return };
         let dht = self.dht_word();
@@ -62,7 +62,7 @@ impl Agent {
     pub(super) fn on_hello(&mut self, now: Now, id: LinkId, hello: &Hello) {
         let Some(link) = self.links.link(id) else { return };
         if link.proven.is_some() {
-            // Said again: the record can be news, or the role in the DHT.
+            // A repeated `Hello` can carry a new record or DHT role.
             let peer = link.peer();
             if let Some(link) = self.links.link_mut(id) {
                 let stopped = link.dht == Some(true) && hello.dht != Some(true);
@@ -91,7 +91,7 @@ impl Agent {
             self.send(id, Message::Records(vec![newer.into()]));
             return self.close(now, id, ByeReason::Superseded);
         }
-        // An identity that lost its store must learn how far its word is void.
+        // An identity that lost its store needs to learn its trust floor.
         if let Some(known) = known.filter(|k| k.trust_floor > record.trust_floor) {
             let older = known.bytes().to_vec();
             self.send(id, Message::Records(vec![older.into()]));
@@ -121,7 +121,7 @@ impl Agent {
         self.close(now, id, error.bye());
     }
 
-    /// Somebody speaks for our own identity: ourselves, or another instance.
+    /// Handles a `Hello` from our own identity: this instance or another one.
     fn on_own_instance(&mut self, now: Now, id: LinkId, record: &Record) {
         if record.instance == self.settings.instance {
             debug!(link = id.0, "dialled ourselves");
@@ -206,7 +206,7 @@ impl Agent {
         self.drop_link(now, link, reason);
     }
 
-    /// The peer says goodbye.
+    /// Handles the peer's `Bye`.
     pub(super) fn on_bye(&mut self, now: Now, id: LinkId, reason: ByeReason) {
         let peer = self.links.link(id).and_then(Link::peer);
         debug!(link = id.0, reason = reason.label(), "peer says goodbye");
@@ -217,7 +217,7 @@ impl Agent {
         self.drop_link(now, id, reason.label());
     }
 
-    /// The link is gone; everything that counted on it is told.
+    /// Removes a link and informs everything that depended on it.
     pub(super) fn drop_link(&mut self, now: Now, id: LinkId, reason: &str) {
         let Some(link) = self.links.remove(id) else { return };
         self.dirty = true;
@@ -234,7 +234,7 @@ impl Agent {
             return;
         };
         let peer = proven.peer;
-        // What was under way over it may be lost, whichever link is there besides.
+        // Messages in flight on it may be lost, even if another link remains.
         self.witness.peer_down(peer);
         if self.links.is_connected(peer) {
             self.referring.forget_link(peer);
@@ -267,7 +267,7 @@ impl Agent {
     pub(super) fn on_garbage(&mut self, now: Now, id: LinkId) {
         let Some(link) = self.links.link_mut(id) else { return };
         link.garbage += 1;
-        // Kinds of a later version cannot be read either: some are forgiven, once proven.
+        // A newer version's messages are undecodable too, so authenticated links get some slack.
         if link.proven.is_none() || link.garbage > GARBAGE_MAX {
             let what = "unreadable messages".to_owned();
             self.notify(Event::Misbehaviour { link: id, what });
@@ -275,7 +275,7 @@ impl Agent {
         }
     }
 
-    /// Probes the silent, gives up the dead, the unproven and the unneeded.
+    /// Probes silent links and closes dead, unauthenticated and unneeded ones.
     pub(super) fn tend_links(&mut self, now: Now) {
         let count = self.links.lasting();
         let mut unneeded = Vec::new();
@@ -325,13 +325,13 @@ impl Agent {
         }
     }
 
-    /// We slept: look at every link now, blaming none for the past.
+    /// Probes every link after a suspend, ignoring the silence so far.
     pub(super) fn probe_all(&mut self, now: Now) {
         self.links.iter_mut().for_each(|link| link.pulse.forgive(now.mono));
         self.probe_proven(now);
     }
 
-    /// Our network changed: every link must show soon that it moved along.
+    /// Probes every link with a short deadline after a network change.
     pub(super) fn try_all(&mut self, now: Now) {
         self.links.iter_mut().for_each(|link| link.pulse.put_on_trial(now.mono));
         self.probe_proven(now);
@@ -343,7 +343,7 @@ impl Agent {
         proven.into_iter().for_each(|id| self.probe(now, id));
     }
 
-    /// Notes which links that we dialled are needed by nobody here.
+    /// Marks the outbound links that are no longer needed.
     pub(super) fn mark_idle(&mut self, now: Now) {
         for link in self.links.iter_mut().filter(|l| !l.brief) {
             let Some(peer) = link.peer() else { continue };
@@ -370,7 +370,7 @@ impl Agent {
         self.links.iter().map(of).min()
     }
 
-    /// The last streams of a superseded run end.
+    /// Closes the remaining streams of a superseded run when its drain period ends.
     pub(super) fn finish_draining(&mut self, now: Now) {
         if self.drained || self.drain_deadline().is_none_or(|at| at > now.mono) {
             return;

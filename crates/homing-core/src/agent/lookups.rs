@@ -1,4 +1,4 @@
-//! From a reference to a peer: local knowledge first, then gossip, neighbours, the DHT, until one knows.
+//! Resolves a peer reference: locally, then through gossip, neighbours and the DHT.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,13 +15,13 @@ use crate::message::{AskAnswer, AskKey, Message};
 use crate::names::{self, Claims, Meaning};
 use crate::resolve::Landing;
 
-/// What local knowledge says about a reference.
+/// The result of resolving a reference locally.
 pub(super) enum Located {
-    /// It means this peer.
+    /// The reference identifies this peer.
     Found(Meaning),
-    /// Others should be asked.
+    /// A network lookup is needed.
     Ask(AskKey),
-    /// It means nothing, whoever is asked.
+    /// The reference cannot be resolved, even with a lookup.
     Failed(Failure),
 }
 
@@ -34,7 +34,8 @@ impl Agent {
         }
     }
 
-    /// What `reference` means by everything known here; `asked` neighbours had nothing to add.
+    /// Resolves `reference` from local knowledge; `asked` is the number of neighbours already
+    /// queried.
     pub(super) fn decide(
         &self,
         now: Now,
@@ -63,7 +64,7 @@ impl Agent {
         }
     }
 
-    /// Who claims `name`: by a valid record, by its last record if trusted, by its request.
+    /// Lists the claimants of `name`, from valid records, trusted peers' last records and requests.
     fn claims(&self, now: Now, name: &Name) -> Claims {
         let mut all: BTreeSet<NodeId> = self.known.claimants(now, name).into_iter().collect();
         let mut trusted = Vec::new();
@@ -88,7 +89,7 @@ impl Agent {
         Claims { trusted, all: all.into_iter().collect() }
     }
 
-    /// What a peer calls itself: by its record, or by what it signed to us.
+    /// Returns the name that a peer claims in its record or its statement.
     pub(super) fn claimed_name(&self, peer: NodeId) -> Option<Name> {
         if let Some(record) = self.known.record(peer) {
             return record.name.clone();
@@ -107,8 +108,8 @@ impl Agent {
         self.known.ids().chain(self.related()).chain(seeds).collect()
     }
 
-    /// Asks gossip and neighbours about `key`, or joins those who do. `false`: there is nobody to ask, or a
-    /// moment ago nobody knew.
+    /// Starts or joins a lookup of `key`; returns `false` if no node can be asked or a miss is
+    /// cached.
     pub(super) fn look_up(&mut self, now: Now, key: &AskKey) -> bool {
         if self.resolver.is_flying(key) {
             return true;
@@ -129,7 +130,7 @@ impl Agent {
         if !self.resolver.begin(now.mono, key, first, patience, is_known) {
             return false;
         }
-        // Whoever claims a name counts, so for names neighbours are asked all the same.
+        // A name can have several claimants, so neighbours are asked even after a hit.
         if self.find_in_gossip(now, key) && !matches!(key, AskKey::Name(_)) {
             return true;
         }
@@ -143,7 +144,7 @@ impl Agent {
     }
 
     fn ask(&mut self, link: LinkId, peer: NodeId, key: &AskKey) {
-        // Nobody knows better where a peer is than it does; it would not be looked for.
+        // Do not ask a peer for its own location.
         if *key == AskKey::NodeId(peer) {
             return;
         }
@@ -152,7 +153,7 @@ impl Agent {
         }
     }
 
-    /// Peers that may be asked: public ones, those of hints, trusted ones, in this order.
+    /// Lists the peers to query: public nodes, then seeds, then trusted peers.
     fn neighbours(&self, now: Now) -> Vec<(LinkId, NodeId)> {
         let mut ranked: Vec<(u8, LinkId, NodeId)> = Vec::new();
         for peer in self.links.peers().filter(|peer| self.links.has_lasting(*peer)) {
@@ -182,7 +183,7 @@ impl Agent {
         self.links.of(peer).any(|l| l.proven.is_some_and(|p| p.public))
     }
 
-    /// A neighbour came up while lookups are in flight: it may know.
+    /// Sends the running lookups to a newly connected neighbour.
     pub(super) fn ask_new_neighbour(&mut self, now: Now, link: LinkId, peer: NodeId) {
         let lasting = self.links.link(link).is_some_and(|l| !l.brief);
         if lasting && self.neighbour_rank(now, peer).is_some() {
@@ -221,10 +222,10 @@ impl Agent {
         !self.resolver.wants_news(key) || self.known.record(record.node_id()).is_none_or(newer)
     }
 
-    /// The layers before did not know: the DHT is asked. `false`: there is none, or it was.
+    /// Continues a lookup in the DHT; returns `false` if it is unavailable or was already queried.
     fn ask_deeper(&mut self, now: Now, key: &AskKey) -> bool {
         let asked_so_far = self.resolver.layer_of(key);
-        // There our own word would answer.
+        // The DHT would only return this run's own record.
         let own = *key == AskKey::NodeId(self.me);
         if own || asked_so_far.is_none_or(|layer| layer == Layer::Dht) {
             return false;
@@ -236,7 +237,7 @@ impl Agent {
         true
     }
 
-    /// Lookups that are over: whoever waited goes on.
+    /// Completes finished lookups and resumes the commands that wait for them.
     pub(super) fn land_lookups(&mut self, now: Now) {
         let joining = self.is_joining();
         for key in self.resolver.over(now.mono, joining) {
@@ -252,7 +253,7 @@ impl Agent {
     }
 }
 
-/// What to ask about a reference.
+/// Converts a peer reference to a lookup key.
 pub(super) fn ask_key(reference: &PeerRef) -> AskKey {
     match reference {
         PeerRef::NodeId(id) => AskKey::NodeId(*id),

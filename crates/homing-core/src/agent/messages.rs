@@ -1,8 +1,7 @@
-//! What arrives over a link, and who may say it.
+//! Rate-limits, authorises and dispatches incoming messages.
 //!
-//! Before its `Hello` a link may say goodbye, ping, and show records (they prove themselves). A
-//! stranger may ask for trust; a public node answers its questions, too. Everything else needs mutual
-//! trust.
+//! Before `Hello`, only `Bye`, pings and (self-verifying) records are accepted. An untrusted peer
+//! may request trust and send lookups to a public node. Everything else needs mutual trust.
 
 use std::collections::BTreeSet;
 
@@ -99,7 +98,7 @@ impl Agent {
         }
     }
 
-    /// Anything but a greeting shows that the other side has proven us.
+    /// Marks a link as confirmed: the peer has authenticated us too.
     fn confirm(&mut self, now: Now, id: LinkId) {
         let Some(link) = self.links.link_mut(id) else { return };
         let Some(proven) = link.proven.as_mut().filter(|p| !p.confirmed) else { return };
@@ -115,7 +114,7 @@ impl Agent {
     }
 
     fn on_candidates(&mut self, now: Now, id: LinkId, peer: NodeId, told: Candidates) {
-        // Told before trust reached us: it is told again when trust becomes mutual here, too.
+        // The peer resends its candidates once trust is mutual here too.
         if !self.trust.is_mutual(now, peer) {
             return;
         }
@@ -205,7 +204,7 @@ impl Agent {
     }
 }
 
-/// What a peer must be trusted for to have its echoes answered.
+/// Returns the service that a peer needs in its grant to ping this agent.
 fn ping() -> Service {
     Service::PING.parse().expect("a service name")
 }

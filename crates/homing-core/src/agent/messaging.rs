@@ -1,13 +1,7 @@
-//! Messages as this agent uses them: who may send and subscribe, over which link, and in what order
-//! things become durable.
+//! Connects [`crate::messages`] to the agent.
 //!
-//! ```text
-//! Command::Send, Command::Messages ─┐                       ┌─► Persist   before the Send behind it
-//! Message::Mail ────────────────────┼─► Messages ─► pump ───┼─► Send      over the best link
-//! links and trust: PeerUp, PeerDown ┘                       └─► Event::Message
-//! ```
-//! Both ends must consent: the sender needs the service `message`, a subscriber the service `topic` in the
-//! other's statement. Not here: the machine ([`crate::messages`]).
+//! A sender needs the service `message` in the receiver's statement, and a subscriber needs `topic`
+//! in the publisher's.
 
 use std::collections::BTreeMap;
 
@@ -22,10 +16,10 @@ use crate::message::Message;
 use crate::messages::wire::{self, Mail, Receipt};
 use crate::messages::{Full, Messages, MessagesInput, MessagesOutput, Rights, SendError};
 
-/// This agent's part of messages.
+/// The agent's messaging state.
 pub(super) struct Messaging {
     messages: Messages,
-    /// Peers that the machine was told of, and over what.
+    /// The peers that the protocol considers connected.
     up: BTreeMap<NodeId, (LinkId, InstanceId)>,
 }
 
@@ -40,9 +34,8 @@ impl Messaging {
 }
 
 impl Agent {
-    // ---- with whom
 
-    /// The link over which `peer` is told something, and its run; trust must be mutual.
+    /// Returns the best link to a trusted peer, with the peer's instance.
     pub(super) fn mail_link(&self, now: Now, peer: NodeId) -> Option<(LinkId, InstanceId)> {
         let main = self.candidates.get(&peer).map(|door| door.endpoint);
         let link = self.links.best(peer, main).filter(|l| !l.brief && l.told.record.is_some())?;
@@ -50,7 +43,6 @@ impl Agent {
         Some((link.id, proven.instance))
     }
 
-    /// Tells the machine whose links came and went, and that time has passed.
     pub(super) fn tend_messages(&mut self, now: Now) {
         if !self.active() {
             return;
@@ -72,7 +64,7 @@ impl Agent {
         self.pump_messages(now);
     }
 
-    /// What a peer may do here, by our own word.
+    /// Returns the rights that our statement grants to a peer.
     fn rights_of(&self, now: Now, peer: NodeId) -> Rights {
         let trusted = self.trust.is_mutual(now, peer);
         let ours = self.trust.pair(peer).and_then(|p| p.ours.as_ref());
@@ -92,7 +84,7 @@ impl Agent {
             Err(_) => return self.on_garbage(now, id),
         };
         if !self.messaging.up.contains_key(&peer) {
-            // Trust, or the greeting, may be a moment old.
+            // The peer may have become eligible since the last tick.
             self.tend_messages(now);
         }
         let rights = self.rights_of(now, peer);
@@ -104,7 +96,7 @@ impl Agent {
         self.pump_messages(now);
     }
 
-    /// Somebody without trust is told so once per batch; nothing of it is looked at.
+    /// Refuses a batch from an untrusted sender with a single receipt.
     fn refuse_mail(&mut self, id: LinkId, mail: &Mail) {
         if let Mail::Deliver(parcels) = mail
             && let Some(first) = parcels.first()
@@ -115,9 +107,8 @@ impl Agent {
         }
     }
 
-    // ---- what the user wants
 
-    /// Takes a message for a peer that lets us.
+    /// Queues a message for a peer whose grant allows it.
     pub(super) fn send_message(
         &mut self,
         now: Now,
@@ -167,7 +158,6 @@ impl Agent {
         answer
     }
 
-    // ---- what comes out
 
     fn pump_messages(&mut self, now: Now) {
         let mut batch = Batch::new();
@@ -175,7 +165,7 @@ impl Agent {
             match output {
                 MessagesOutput::Persist(write) => batch.push(Write::Message(write)),
                 MessagesOutput::Send { to, mail } => {
-                    // What a receipt says, or a batch carries, is durable before it leaves.
+                    // Messages and receipts are persisted before they are sent.
                     self.persist(std::mem::take(&mut batch));
                     if let Some((link, _)) = self.mail_link(now, to) {
                         self.send(link, Message::Mail(wire::encode(&mail)));
@@ -193,7 +183,6 @@ impl Agent {
         }
     }
 
-    // ---- questions
 
     /// Unread messages, oldest first; files that are not fetched yet included.
     pub fn inbox(&self) -> impl Iterator<Item = &Incoming> {
@@ -211,13 +200,13 @@ impl Agent {
         self.messaging.messages.outgoing(id)
     }
 
-    /// Topics that this agent hears.
+    /// Returns this agent's subscriptions.
     #[must_use]
     pub fn subscriptions(&self) -> Vec<Subscription> {
         self.messaging.messages.subscriptions()
     }
 
-    /// Who hears which of this agent's topics.
+    /// Returns the peers' subscriptions to this agent's topics.
     #[must_use]
     pub fn subscribers(&self) -> Vec<(NodeId, Subscription)> {
         self.messaging.messages.subscribers()

@@ -1,24 +1,15 @@
-//! One agent: the only place where two protocols meet.
+//! One agent; the only module that composes protocols.
 //!
-//! ```text
-//! Input ─► greeting   LinkUp, Hello, LinkDown, Bye, duplicates, liveness
-//!       ─► messages   what proven peers (and strangers) may say
-//!       ─► trusting   statements, and what follows when trust begins or ends
-//!       ─► restoring  the same for a run that has its key and nothing else
-//!       ─► publishing the own record, others' records, watchers, giving way
-//!       ─► lookups    references: the layers in their order
-//!       ─► finding    the DHT; dht_links carries its messages, dht_joining enters it and takes a
-//!       │             role, dht_errands acts for those who may not be seen
-//!       ─► gossiping with whom to gossip, what to tell, what to do with what is heard
-//!       ─► messaging messages between agents: who may, over which link
-//!       ─► witnessing the audit log's witnesses, and being one
-//!       ─► auditing   what of all this goes into the audit log
-//!       ─► referring  references: to whom they are shown, and the DHT
-//!       ─► commands   what the local user wants; waits for what takes time
-//!       ─► dialing    who should be connected, and the attempts to get there
-//!                        └─► Outputs, in order; views: reads without effect
-//! ```
-//! After every input `Agent::settle` does whatever has become due, and computes the next wakeup.
+//! | module | job |
+//! |---|---|
+//! | `links`, `dialer`, `dispatch` | authenticate and dial links, route their messages |
+//! | `trust`, `recovery` | statements, and getting them back after a lost store |
+//! | `records`, `standby`, `lookups` | publish, receive and resolve records; duplicate instances |
+//! | `commands`, `pending`, `views` | local commands and read-only queries |
+//! | `protocols` | the interface and list of `dht`, `gossip`, `mail`, `references`, `witness`, `ports` |
+//! | `audit_log` | entries for the audit log |
+//!
+//! After every input, `Agent::settle` runs the work that is due and computes the next wakeup.
 
 mod auditing;
 mod commands;
@@ -98,15 +89,15 @@ pub struct Agent {
     next_dial: u64,
     seeds: Vec<Seed>,
     resolver: Resolver,
-    /// `None`: this agent takes no part in the DHT.
+    /// `None` when the DHT is disabled.
     finding: Option<Box<Finding>>,
-    /// `None`: this agent does not gossip.
+    /// `None` when gossip is disabled.
     gossiping: Option<Box<Gossiping>>,
     messaging: Box<Messaging>,
     referring: Box<Referring>,
     ports: Box<crate::ports::Ports>,
     waits: BTreeMap<RequestId, Wait>,
-    /// `None`: this run began with what earlier ones knew, or has nobody to ask.
+    /// Set when this run started without a store and has peers to recover from.
     restoring: Option<Box<Restoring>>,
     last_addresses: BTreeMap<NodeId, Vec<SocketAddr>>,
     last_seen: BTreeMap<NodeId, Wall>,
@@ -124,13 +115,13 @@ pub struct Agent {
     standby: Option<standby::Standby>,
     clock_event_at: Option<Mono>,
     swept_at: Mono,
-    /// Whose logs this node cosigns, and who cosigns its own.
+    /// The state of log cosigning, in both directions.
     witness: Box<crate::audit::witness::Witness>,
-    /// Digest of the endpoints that the audit log has newest.
+    /// The digest of the endpoints most recently written to the audit log.
     audited_endpoints: Option<crate::audit::Hash>,
 }
 
-/// What a trusted peer told about its main door.
+/// A trusted peer's main door as the peer reported it.
 #[derive(Clone, Debug)]
 struct MainDoor {
     endpoint: InstanceId,
@@ -230,7 +221,7 @@ impl Agent {
         agent
     }
 
-    /// Decides about one input; the results wait in [`Agent::poll_output`].
+    /// Handles one input and queues the results for [`Agent::poll_output`].
     pub fn handle(&mut self, now: Now, input: Input) {
         self.notice_sleep(now);
         match input {
@@ -250,7 +241,7 @@ impl Agent {
         }
     }
 
-    /// The next thing to do, in order; `None`: wait for [`Agent::next_wakeup`] or an input.
+    /// Returns the next output; after `None`, wait for [`Agent::next_wakeup`] or an input.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.outputs.pop_front()
     }
@@ -261,13 +252,13 @@ impl Agent {
         self.wakeup
     }
 
-    /// Who this is.
+    /// Returns this agent's node ID.
     #[must_use]
     pub fn node_id(&self) -> NodeId {
         self.me
     }
 
-    /// The newest own record of this run; `None` before its first publication.
+    /// Returns this run's latest record; `None` before the first publication.
     #[must_use]
     pub fn own_record(&self) -> Option<&Record> {
         self.own.record()
@@ -279,19 +270,19 @@ impl Agent {
         self.own.superseded().map(|r| r.instance)
     }
 
-    /// Every peer with a relation or a link, by node ID.
+    /// Lists every related or connected peer, ordered by node ID.
     #[must_use]
     pub fn peers(&self, now: Now) -> Vec<PeerView> {
         self.peer_views(now)
     }
 
-    /// One identity, whether there is a relation with it or not.
+    /// Describes one identity, related or not.
     #[must_use]
     pub fn peer(&self, now: Now, peer: NodeId) -> PeerView {
         self.peer_view(now, peer)
     }
 
-    /// Who `reference` means by what is known here. Asks nobody, pins nothing.
+    /// Resolves a peer reference from local knowledge, without lookups or pinning.
     ///
     /// # Errors
     /// [`Failure::NotFound`], [`Failure::Ambiguous`], [`Failure::NameMoved`].
@@ -311,13 +302,13 @@ impl Agent {
         self.names.pins().iter().map(|(name, peer)| (name.clone(), *peer)).collect()
     }
 
-    /// This agent's part of the DHT; `None`: it takes no part.
+    /// Describes the DHT; `None` if it is disabled.
     #[must_use]
     pub fn dht_view(&self, now: Now) -> Option<DhtView> {
         self.view_of_dht(now)
     }
 
-    /// This agent's gossip; `None`: it does not gossip.
+    /// Describes gossip; `None` if it is disabled.
     #[must_use]
     pub fn gossip_view(&self) -> Option<GossipView> {
         self.view_of_gossip()
@@ -335,7 +326,7 @@ impl Agent {
         &self.counters
     }
 
-    /// Whom a reference means by local knowledge only.
+    /// Resolves a peer reference from local knowledge, without lookups or pinning.
     ///
     /// # Errors
     /// [`Failure::NotFound`], [`Failure::Ambiguous`], [`Failure::NameMoved`].
@@ -343,7 +334,7 @@ impl Agent {
         self.decide(self.last, peer, 0).map(|meaning| meaning.peer)
     }
 
-    /// Whatever has become due.
+    /// Runs all work that is due.
     fn settle(&mut self, now: Now) {
         self.dirty = false;
         self.tick_standby(now);
@@ -369,7 +360,7 @@ impl Agent {
         self.land_lookups(now);
         self.reconcile_goals(now);
         self.advance_waits(now);
-        // A wait that ended or began changes who is wanted.
+        // Commands that started or ended change which peers are needed.
         self.reconcile_goals(now);
         self.tell_watches();
         self.wakeup = self.earliest_deadline(now);
@@ -401,18 +392,17 @@ impl Agent {
             self.goals.values().filter_map(Redial::deadline).min(),
             self.waits.values().map(|w| w.deadline()).min(),
         ];
-        // Whatever is left over from this round must not become a hot loop.
+        // Leftover work must not cause a busy loop.
         let soonest = now.mono.after(Duration::from_millis(1));
         all.into_iter().flatten().min().map(|at| at.max(soonest))
     }
 
-    /// Something has to be done at `at`, at the latest.
+    /// Schedules a wakeup no later than `at`.
     fn wake_by(&mut self, at: Mono) {
         self.wakeup = Some(self.wakeup.map_or(at, |wakeup| wakeup.min(at)));
     }
 
-    /// A wakeup that comes late, or a wall clock that ran ahead of the monotonic one, means that
-    /// this machine slept: the silence of the peers was ours.
+    /// Detects a suspend from a late wakeup or a wall clock jump, and probes every link.
     fn notice_sleep(&mut self, now: Now) {
         let late = self.wakeup.is_some_and(|at| now.mono.since(at) > LATE_MAX);
         let mono = now.mono.since(self.last.mono);
@@ -434,7 +424,7 @@ impl Agent {
         self.outputs.push_back(Output::Notify(event));
     }
 
-    /// One atomic batch; an empty one is nothing.
+    /// Persists a batch atomically, unless it is empty.
     fn persist(&mut self, batch: Batch) {
         if !batch.is_empty() {
             self.counters.batches += 1;
@@ -442,7 +432,7 @@ impl Agent {
         }
     }
 
-    /// Says goodbye and closes; the link is forgotten here at once.
+    /// Sends `Bye`, closes the link and removes it immediately.
     fn close(&mut self, now: Now, link: LinkId, reason: ByeReason) {
         if self.links.link(link).is_none() {
             return;
@@ -453,7 +443,7 @@ impl Agent {
         self.drop_link(now, link, reason.label());
     }
 
-    /// Whether the user or a configured hint has to do with this peer.
+    /// Whether the peer has a statement, name, seed or pending command here.
     fn is_related(&self, peer: NodeId) -> bool {
         self.trust.pair(peer).is_some()
             || self.names.mentions(peer)
@@ -461,7 +451,7 @@ impl Agent {
             || self.waits.values().any(|wait| wait.peer() == Some(peer))
     }
 
-    /// Peers that this agent cares about: their moves are watched.
+    /// Lists the peers whose moves this agent watches.
     fn related(&self) -> BTreeSet<NodeId> {
         let pairs = self.trust.iter().map(|(peer, _)| peer);
         let named = self.names.aliases().values().chain(self.names.pins().values()).copied();

@@ -1,4 +1,4 @@
-//! Port prediction: with whom it makes sense, over which link its words go. The machine: [`crate::ports`].
+//! Connects [`crate::ports`] to the agent and selects the peers that port prediction can help.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -39,7 +39,7 @@ impl Agent {
         self.pump_ports(now);
     }
 
-    /// Trusted peers that stay relayed for the one reason that prediction helps against.
+    /// Lists the trusted peers that are relayed because exactly one NAT is symmetric.
     fn port_pairs(&self, now: Now) -> BTreeMap<NodeId, Pair> {
         if !self.settings.port_prediction || !self.active() {
             return BTreeMap::new();
@@ -82,7 +82,7 @@ impl Agent {
     }
 }
 
-/// Which side is ours; `None`: prediction is not for these two networks.
+/// Returns our role, or `None` if prediction cannot work between these networks.
 fn role(ours: Network, theirs: Network) -> Option<Role> {
     let v4 = |network: Network| network.udp_v4 == Some(true);
     match (ours.mapping_varies?, theirs.mapping_varies?) {

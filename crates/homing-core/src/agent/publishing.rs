@@ -1,4 +1,4 @@
-//! Records: our own goes out, others' come in, and those who watch hear of it.
+//! Publishes this agent's record, receives other records and forwards them to watchers.
 
 use std::net::SocketAddr;
 
@@ -15,7 +15,7 @@ use crate::message::{AskKey, ByeReason, Message};
 use crate::records::known::Novelty;
 use crate::records::own::{OwnSeen, Signed};
 
-/// An address went and another one came: links made over the old one may have stayed behind.
+/// Whether one address replaced another, which may have broken existing links.
 fn has_moved(old: &[SocketAddr], new: &[SocketAddr]) -> bool {
     let lacks = |list: &[SocketAddr], other: &[SocketAddr]| other.iter().any(|a| !list.contains(a));
     lacks(new, old) && lacks(old, new)
@@ -53,7 +53,7 @@ impl Agent {
         }
     }
 
-    /// Make before break: a taking-over run is silent until it answers.
+    /// Returns the endpoint facts, except during a takeover before this run is reachable.
     fn facts_to_publish(&self) -> Option<&EndpointFacts> {
         let facts = self.facts.as_ref().filter(|_| self.active())?;
         let begins = !self.settings.takeover || facts.online;
@@ -71,7 +71,7 @@ impl Agent {
         }
     }
 
-    /// The own record was persisted: everybody on a link hears of it.
+    /// Adopts a persisted record and sends it on every link.
     pub(super) fn keep_own(&mut self, now: Now, signed: Signed) {
         let sequence = signed.record.sequence;
         self.audit_record(now, &signed.record);
@@ -89,7 +89,7 @@ impl Agent {
         self.dirty = true;
     }
 
-    /// Tells a proven link our newest record, unless it knows.
+    /// Sends our latest record on an authenticated link that has not carried it yet.
     pub(super) fn tell_own_record(&mut self, id: LinkId) {
         let Some(record) = self.own.record() else { return };
         let Some(link) = self.links.link_mut(id).filter(|l| l.proven.is_some()) else { return };
@@ -125,8 +125,8 @@ impl Agent {
         }
     }
 
-    /// Verifies a record; `None`: these very bytes are known. Our own may have expired: its
-    /// sequence and its floor count all the same.
+    /// Verifies a record, returning `None` for a known one; our own may be expired, because its
+    /// sequence and floor still apply.
     pub(super) fn read_record(
         &self,
         now: Now,
@@ -146,7 +146,7 @@ impl Agent {
     pub(super) fn on_record_refused(&mut self, id: LinkId, error: &RecordError) {
         self.count_refused(error);
         debug!(link = id.0, %error, "record refused");
-        // What ran out, or lies ahead of our clock, may have been forwarded in good faith.
+        // An expired or future-dated record may have been forwarded in good faith.
         if !matches!(error, RecordError::Expired { .. } | RecordError::FromTheFuture { .. }) {
             self.notify(Event::Misbehaviour { link: id, what: error.to_string() });
         }
@@ -165,8 +165,7 @@ impl Agent {
         *self.counters.records_refused.entry(reason).or_default() += 1;
     }
 
-    /// Takes another identity's verified record: keeps it if it is the newest, and does what
-    /// follows from that.
+    /// Stores another identity's verified record if it is the latest, and applies its effects.
     pub(super) fn absorb(&mut self, now: Now, record: Record, from: Option<LinkId>) {
         let peer = record.node_id();
         if let Some(first) = self.known.equivocation(&record) {
@@ -212,7 +211,7 @@ impl Agent {
         self.persist(gone.drain(..).map(Write::ForgetRecord).collect());
     }
 
-    /// A pinned name is claimed by somebody else now: said once, when the claim appears.
+    /// Reports, once, that another identity has claimed a pinned name.
     fn watch_for_moved_name(&mut self, record: &Record, old: Option<&Record>) {
         let Some(name) = &record.name else { return };
         let is_new = old.is_none_or(|old| old.name.as_ref() != Some(name));
@@ -223,7 +222,7 @@ impl Agent {
         }
     }
 
-    /// The peer runs at a new instance: links with the old one are of no use.
+    /// Closes the links to a peer's previous instance.
     fn on_moved(&mut self, now: Now, new: &Record) {
         let peer = new.node_id();
         info!(peer = %peer.fmt_short(), seq = new.sequence.0, "peer moved");
@@ -232,7 +231,7 @@ impl Agent {
         let stands = |endpoint| self.links.iter().any(|link| link.remote == endpoint);
         self.admission.drain(now.mono, peer, new.instance, stands);
         if let Some(pair) = self.trust.pair_mut(peer) {
-            // The new run may have lost its store: what the old one confirmed is said once more.
+            // The new run may have lost its store, so our statement is sent again.
             pair.confirmed = false;
         }
         if self.is_related(peer) {
@@ -260,7 +259,7 @@ impl Agent {
         }
     }
 
-    /// A record of our own identity that is not of this run.
+    /// Handles a record of this identity from another run.
     pub(super) fn on_own_seen(&mut self, now: Now, seen: &Record) {
         if self.own.raise_floor(seen.trust_floor) {
             self.dirty = true;
@@ -313,7 +312,7 @@ impl Agent {
         self.persist(gone.into_iter().map(Write::ForgetRecord).collect());
     }
 
-    /// Tells public neighbours whose moves we want to hear of.
+    /// Sends the list of watched peers to public neighbours.
     pub(super) fn tell_watches(&mut self) {
         let public = self.links.proven().filter(|(link, proven)| proven.public && !link.brief);
         let ids: Vec<LinkId> = public.map(|(link, _)| link.id).collect();

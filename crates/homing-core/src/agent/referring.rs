@@ -1,13 +1,7 @@
-//! References as this agent uses them: whom they are shown to, and how they reach the DHT.
+//! Connects [`crate::references`] to the agent's links and to the DHT.
 //!
-//! ```text
-//! Command::Reference, ResolveReference ─┐                         ┌─► Persist
-//! Message::Reference ───────────────────┼─► References ─► pump ───┼─► Send      over the best link
-//! links and trust: PeerUp, PeerDown ────┤                         ├─► DHT       Put at both slots, Find
-//! ends of Put and Find ─────────────────┘                         └─► Reply, Event::Reference
-//! ```
-//! A node that hides its address cannot fill the DHT itself: its public neighbours do, as with its record.
-//! Not here: the machine ([`crate::references`]).
+//! A node that hides its address relies on its public neighbours to store its references in the
+//! DHT.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,10 +22,10 @@ use crate::references::{
     wire::{self, Note},
 };
 
-/// This agent's part of references.
+/// The agent's reference state.
 pub(super) struct Referring {
     references: References,
-    /// Peers that the machine was told of, and over which link they hear.
+    /// The peers that the protocol considers connected.
     up: BTreeMap<NodeId, (Standing, LinkId)>,
     /// Links, trust or main doors changed since `up` was compared with them.
     stale: bool,
@@ -51,12 +45,12 @@ impl Referring {
         Box::new(Self { references, up: BTreeMap::new(), stale: true })
     }
 
-    /// Who is up, and how it stands with us, may have changed: a link, trust or a main door did.
+    /// Notes that a link, trust or a main door has changed.
     pub(super) fn peers_changed(&mut self) {
         self.stale = true;
     }
 
-    /// One of several links with a peer went: it is told everything anew over another.
+    /// Forces a full resend to a peer after one of its links closed.
     pub(super) fn forget_link(&mut self, peer: NodeId) {
         self.up.remove(&peer);
     }
@@ -67,9 +61,8 @@ impl Referring {
 }
 
 impl Agent {
-    // ---- with whom
 
-    /// The link over which `peer` is told something about references.
+    /// Returns the link for reference messages to `peer`.
     fn note_link(&self, peer: NodeId) -> Option<LinkId> {
         let main = self.candidates.get(&peer).map(|door| door.endpoint);
         let link = self.links.best(peer, main).filter(|l| !l.brief && l.told.record.is_some())?;
@@ -84,15 +77,14 @@ impl Agent {
         Some((standing, link))
     }
 
-    /// Tells the machine whose links came and went, and that time has passed. Almost every input settles the agent, and
-    /// almost none has to do with references: that must cost nothing.
+    /// Returns early when nothing is due, because this runs after almost every input.
     pub(super) fn tend_references(&mut self, now: Now) {
         let due = self.referring.deadline().is_some_and(|at| at <= now.mono);
         if !self.active() || !(due || self.referring.stale) {
             return;
         }
         self.tell_references_who_is_up(now);
-        // An agent that has not published its own record yet has nobody to tell.
+        // Before the first record is published there are no peers to announce to.
         if due && self.own.record().is_some() {
             self.referring.references.handle(now, ReferencesInput::Wakeup);
         }
@@ -122,14 +114,13 @@ impl Agent {
             Err(_) => return self.on_garbage(now, id),
         };
         if !self.referring.up.contains_key(&peer) {
-            // Trust, or the greeting, may be a moment old.
+            // The peer may have become eligible since the last tick.
             self.tell_references_who_is_up(now);
         }
         self.referring.references.handle(now, ReferencesInput::Note { from: peer, note });
         self.pump_references(now);
     }
 
-    // ---- what the user wants
 
     pub(super) fn on_reference_command(
         &mut self,
@@ -156,9 +147,8 @@ impl Agent {
         self.pump_references(now);
     }
 
-    // ---- what comes out
 
-    /// Nothing is due before the own record is out: there is nobody to tell.
+    /// Returns the next deadline, once this agent has published its record.
     pub(super) fn references_deadline(&self) -> Option<Mono> {
         let ready = self.active() && self.own.record().is_some();
         self.referring.deadline().filter(|_| ready)
@@ -190,7 +180,7 @@ impl Agent {
         }
     }
 
-    /// Bound, a reference is found by its owner and name, and by its IPNS name.
+    /// Stores a reference under its IPNS name and, if it is bound, under its owner and name.
     fn put_reference(&mut self, now: Now, reference: Reference) {
         let slot = Slot::reference(&reference);
         let joined = |f: &&mut Finding| !f.dht.table().is_empty();
@@ -250,7 +240,6 @@ impl Agent {
         self.pump_references(now);
     }
 
-    // ---- questions
 
     /// References of this identity and those kept for others.
     #[must_use]
@@ -258,7 +247,7 @@ impl Agent {
         self.referring.references.views(now)
     }
 
-    /// The newest that is known here of a reference, valid or not.
+    /// Returns the latest known version of a reference, even if it has expired.
     #[must_use]
     pub fn known_reference(&self, key: &ReferenceKey) -> Option<Reference> {
         self.referring.references.newest(&key.slot())

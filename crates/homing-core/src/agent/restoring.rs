@@ -1,11 +1,9 @@
-//! A run that begins with nothing but its key: its peers tell it again whom it trusted.
+//! Recovers trust from peers when a run starts with its key but no store.
 //!
-//! ```text
-//! start ──ask neighbours for our own newest record──► known, or RESTORE_PATIENCE over
-//!   │     until then peers' copies of our own word are held back: the record says how far it is void
-//!   └── until RECALL_PATIENCE: a ping, a stream or a message for a peer that has said no "no" waits
-//!       for its word. Nobody is dialled for that: a trusted peer comes by itself.
-//! ```
+//! The agent first asks its neighbours for its own latest record, whose trust floor shows which
+//! grants were revoked. Until it arrives or `RESTORE_PATIENCE` passes, peers' copies of this
+//! agent's statements are held back. Until `RECALL_PATIENCE` passes, pings, streams and messages
+//! wait for the peer's statements; trusted peers reconnect without being dialled.
 
 use std::collections::BTreeMap;
 
@@ -18,25 +16,23 @@ use crate::limits::{LINKS_MAX, RECALL_PATIENCE, RESTORE_PATIENCE};
 use crate::message::{AskKey, TrustSync};
 use crate::trust::Lesson;
 
-/// What such a run does not know yet.
+/// The state of a recovery in progress.
 #[derive(Debug)]
 pub(super) struct Restoring {
-    /// What peers showed of our own word before it was known whether to believe it; `None`: it is.
+    /// Peers' copies of our statements, held until the trust floor is known; `None` afterwards.
     held_back: Option<BTreeMap<NodeId, TrustSync>>,
-    /// Until then peers that are trusted may not have said so.
+    /// The time by which trusted peers are expected to have reconnected.
     until: Mono,
 }
 
 impl Restoring {
-    /// For a run without memory that has somebody to ask.
     pub(super) fn new(now: Now) -> Self {
         Self { held_back: Some(BTreeMap::new()), until: now.mono.after(RECALL_PATIENCE) }
     }
 }
 
 impl Agent {
-    /// An agent without any memory asks for its own newest record before it believes peers' copies of
-    /// its word: the record says how far that word is void.
+    /// Looks up this identity's latest record to learn its trust floor.
     pub(super) fn begin_restoring(&mut self, now: Now) {
         if self.restoring.is_some() {
             let me = AskKey::NodeId(self.me);
@@ -44,7 +40,7 @@ impl Agent {
         }
     }
 
-    /// Takes out of a lesson what must not be believed before our newest record is known.
+    /// Removes our own statement from `sync` and holds it until the trust floor is known.
     pub(super) fn hold_back(&mut self, peer: NodeId, sync: &TrustSync, lesson: &mut Lesson) {
         let Some(held) = self.restoring.as_mut().and_then(|r| r.held_back.as_mut()) else { return };
         if lesson.restored.is_none() && lesson.void.is_none() {
@@ -57,7 +53,7 @@ impl Agent {
         lesson.void = None;
     }
 
-    /// Our newest record is known, or nobody has one.
+    /// Applies the held statements once the lookup of our record has ended.
     pub(super) fn finish_restoring(&mut self, now: Now) {
         let held = self.restoring.as_mut().and_then(|restoring| restoring.held_back.take());
         for (peer, sync) in held.unwrap_or_default() {
@@ -68,7 +64,7 @@ impl Agent {
         }
     }
 
-    /// Commands whose peer has said its word, or that have waited for it long enough, go on.
+    /// Resumes commands whose peer has sent its statements or whose wait has expired.
     pub(super) fn end_recalls(&mut self, now: Now) {
         let waits = |wait: &Wait, peer, command| {
             wait.ends > now.mono && self.recalls_until(now, peer, command).is_some()
@@ -84,7 +80,7 @@ impl Agent {
                 continue;
             };
             let Some(reference) = command.peer() else { continue };
-            // A name may mean somebody else by now.
+            // The name may resolve to a different peer by now.
             match self.decide(now, reference, 0) {
                 Ok(meaning) => self.run(now, request, *command, meaning, ends, None),
                 Err(failure) => self.reply(request, Err(failure)),
@@ -92,13 +88,13 @@ impl Agent {
         }
     }
 
-    /// Until when a command waits for the peer to tell again that it is trusted.
+    /// Returns how long a command should wait for the peer to resend its statements.
     pub(super) fn recalls_until(&self, now: Now, peer: NodeId, command: &Command) -> Option<Mono> {
         let needs_trust = matches!(
             command,
             Command::Ping { .. } | Command::Connect { .. } | Command::Send { .. }
         );
-        // Pending: the peer's word is here, ours is held back.
+        // `Pending` means that the peer's statement has arrived and ours is held back.
         let open = matches!(self.trust.state(now, peer), TrustState::None | TrustState::Pending);
         let until = self.restoring.as_ref()?.until;
         (needs_trust && open && peer != self.me && until > now.mono).then_some(until)

@@ -1,7 +1,7 @@
-//! Statements come, are given and run out; and what follows when trust begins or ends.
+//! Issues, receives and expires trust statements, and applies changes of trust.
 //!
-//! The order of every transition is the same: one `Persist` batch; then streams and doors close
-//! or open; then the peer is told.
+//! Every transition has the same order: persist one batch, close or admit streams and endpoints,
+//! then inform the peer.
 
 use homing_base::limits::DIRECT_ADDRESSES_MAX;
 use homing_base::statement::SignedStatement;
@@ -36,7 +36,7 @@ impl Agent {
         self.settle_trust(now, peer);
         self.tell_trust(now, peer);
         if !before && confirmed(&self.trust) {
-            // What was told before the peer believed our word, it had to ignore.
+            // The peer ignored candidates that were sent before it accepted our statement.
             for id in self.links.ids_of(peer) {
                 if let Some(link) = self.links.link_mut(id) {
                     link.told.candidates = None;
@@ -71,7 +71,7 @@ impl Agent {
         }
     }
 
-    /// A consent of ours from before the floor: it was taken back, whatever the peer believes.
+    /// Answers a grant of ours that predates the trust floor with a revocation.
     fn answer_void(
         &self,
         now: Now,
@@ -105,7 +105,7 @@ impl Agent {
         }
     }
 
-    /// Announces a changed state and does what it entails.
+    /// Reports a changed trust state and applies its effects.
     pub(super) fn settle_trust(&mut self, now: Now, peer: NodeId) {
         let Some(pair) = self.trust.pair_mut(peer) else { return };
         let to = pair.state(now);
@@ -150,7 +150,7 @@ impl Agent {
         }
     }
 
-    /// Shows the peer both directions, over every link that has not heard it yet.
+    /// Sends both statements on every link that has not carried them yet.
     pub(super) fn tell_trust(&mut self, now: Now, peer: NodeId) {
         let sync = self.trust.sync(peer);
         let nothing = sync.mine.is_none() && sync.yours.is_none();
@@ -166,7 +166,7 @@ impl Agent {
         }
     }
 
-    /// Says again what a live peer has not confirmed.
+    /// Resends statements that a connected peer has not confirmed.
     pub(super) fn repeat_trust(&mut self, now: Now) {
         let due = |link: &Link| self.trust_repeat_at(now, link).is_some_and(|at| at <= now.mono);
         let due: Vec<LinkId> = self.links.iter().filter(|l| due(l)).map(|l| l.id).collect();
@@ -187,7 +187,8 @@ impl Agent {
         Some(link.told.trust_at.after(wait.min(REDIAL_MAX)))
     }
 
-    /// Tells a trusted peer where our main door is, over every link that has not heard it yet.
+    /// Sends our main door's addresses to a trusted peer on every link that has not carried them
+    /// yet.
     pub(super) fn tell_candidates(&mut self, now: Now, peer: NodeId) {
         if !self.trust.is_mutual(now, peer) || !self.active() || self.own.record().is_none() {
             return;
@@ -221,7 +222,7 @@ impl Agent {
         self.trust.iter().filter(move |(_, p)| given(p.state(now))).map(|(peer, _)| peer)
     }
 
-    /// Signs and persists our word about `peer`, and does what follows from it.
+    /// Signs, persists and applies a statement about `peer`.
     pub(super) fn give_word(
         &mut self,
         now: Now,
@@ -239,11 +240,12 @@ impl Agent {
         Ok(())
     }
 
-    /// Takes trust back: the revocation, the grants that stay (signed anew above the floor), and
-    /// the record that carries the floor become durable together.
+    /// Revokes trust, persisting the revocation, the reissued remaining grants and the record with
+    /// the new floor in one batch.
     pub(super) fn take_back(&mut self, now: Now, peer: NodeId) -> Result<(), StatementError> {
         let ours = self.trust.pair(peer).and_then(|p| p.ours.as_ref());
-        // Above the consent that is taken back, even if a wrong clock put that into the future.
+        // The floor must exceed the revoked grant's date, even if a wrong clock put it in the
+        // future.
         let after = ours.map_or(Wall(0), |s| Wall(s.issued.0.saturating_add(1)));
         let floor = now.wall.max(after);
         let no = Terms::no(StatementKind::Revoke);
@@ -269,7 +271,7 @@ impl Agent {
         Ok(())
     }
 
-    /// The same word with a new date; a consent that both sides gave is a grant by now.
+    /// Reissues a statement with a new date; a request becomes a grant once trust is mutual.
     fn sign_anew(&self, now: Now, peer: NodeId) -> Option<SignedStatement> {
         let pair = self.trust.pair(peer)?;
         let ours = pair.ours.as_deref()?;
@@ -288,8 +290,8 @@ impl Agent {
         self.trust.sign(now, &self.key, peer, terms).ok()
     }
 
-    /// Words given while our clock ran ahead, which was set right since: no peer believes them before
-    /// their time has come, so they are given again, to end as long after their new date as before.
+    /// Reissues statements signed while the clock was ahead, which peers would reject, keeping
+    /// their lifetimes.
     pub(super) fn renew_words_from_the_future(&mut self, now: Now) {
         if !self.active() {
             return;

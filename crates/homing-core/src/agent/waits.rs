@@ -1,8 +1,8 @@
-//! Commands that take time: each waits for one thing and ends by its deadline at the latest.
+//! Pending commands; each waits for one thing and ends by its deadline.
 //!
 //! ```text
-//! Find ──landed──► the command runs with a node ID ──► Record | Echo | Path ──► Reply
-//!                      └─► Word ──► runs again          (Word: see super::restoring)
+//! Find ──resolved──► the command runs with a node ID ──► Record | Echo | Path ──► Reply
+//!                        └─► Statement ──► runs again     (see super::recovery)
 //! ```
 
 use std::collections::BTreeMap;
@@ -26,16 +26,16 @@ use crate::resolve::Landing;
 pub(super) struct Wait {
     pub(super) stage: Stage,
     pub(super) started: Mono,
-    /// When it ends, whatever happened.
+    /// The command's deadline.
     pub(super) ends: Mono,
 }
 
-/// What a command waits for.
+/// The event that a command is waiting for.
 #[derive(Clone, Debug)]
 pub(super) enum Stage {
-    /// Whom the reference means.
+    /// The resolution of a peer reference.
     Find { reference: PeerRef, command: Box<Command> },
-    /// That the peer tells again whether it is trusted.
+    /// The peer's trust statements, during recovery.
     Word { peer: NodeId, command: Box<Command>, until: Mono },
     /// A record of the peer.
     Record { peer: NodeId },
@@ -47,7 +47,7 @@ pub(super) enum Stage {
     DhtLookup,
 }
 
-/// A user's ping and its repetitions.
+/// A user's ping and its retries.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Echoes {
     sent: BTreeMap<u64, (LinkId, Mono)>,
@@ -66,7 +66,7 @@ impl Wait {
         }
     }
 
-    /// The peer that must be connected for this.
+    /// Returns the peer that this command needs a link to.
     pub(super) fn wants_link(&self) -> Option<NodeId> {
         self.peer().filter(|_| !matches!(self.stage, Stage::Record { .. }))
     }
@@ -93,7 +93,7 @@ impl Agent {
         self.dirty = true;
     }
 
-    /// A lookup is over: commands that waited for it go on.
+    /// Resumes the commands that were waiting for a finished lookup.
     pub(super) fn resume_waits(&mut self, now: Now, landing: &Landing) {
         let waiting = |wait: &Wait| match &wait.stage {
             Stage::Find { reference, .. } => ask_key(reference) == landing.key,
@@ -160,7 +160,7 @@ impl Agent {
         self.reply(request, Ok(Answer::Resolved(Box::new(resolution))));
     }
 
-    /// Does what can be done for every waiting command.
+    /// Advances every pending command as far as possible.
     pub(super) fn advance_waits(&mut self, now: Now) {
         self.end_recalls(now);
         for request in self.waits.keys().copied().collect::<Vec<_>>() {
@@ -289,7 +289,7 @@ impl Agent {
         }
     }
 
-    /// No link: on with it, unless there is nothing to try or no time left.
+    /// Keeps waiting for a link, or fails if no route or time is left.
     fn advance_unconnected(&mut self, now: Now, request: RequestId, peer: NodeId, is_over: bool) {
         let goal = self.goals.get(&Goal::Peer(peer));
         let tried: Vec<String> =
@@ -314,7 +314,7 @@ impl Agent {
         self.reply(request, Err(failure));
     }
 
-    /// What would have to be there to try at all.
+    /// Describes what is missing for a route to the peer.
     fn missing_for(&self, peer: NodeId) -> String {
         let neighbours = self.links.peers().filter(|p| *p != peer).count();
         let record = match self.known.record(peer) {

@@ -1,7 +1,5 @@
-//! The audit log and its witnesses: whom they are, over which link they are asked, what follows.
-//!
-//! Every trusted peer that can be told something is a witness, and this node is theirs. Not here: the
-//! machine ([`crate::audit::witness`]), the log itself.
+//! Connects [`crate::audit::witness`] to the agent; connected trusted peers witness each other's
+//! logs.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +23,7 @@ impl Agent {
         self.dirty = true;
     }
 
-    /// A head that came over HTTP. The cosignature is answered behind the write that keeps the head.
+    /// Cosigns a head submitted over HTTP; the reply follows the write that stores the head.
     pub(super) fn cosign_for_registry(&mut self, now: Now, submission: &Submission) -> Answer {
         let cosigned = self.witness.cosign(now, submission).map(Box::new);
         self.pump_witness(now);
@@ -43,7 +41,6 @@ impl Agent {
         self.pump_witness(now);
     }
 
-    /// Tells the machine whose links came and went, and that time has passed.
     pub(super) fn tend_witness(&mut self, now: Now) {
         if !self.active() {
             return;

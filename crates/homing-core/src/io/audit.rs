@@ -1,47 +1,47 @@
-//! What core and shell say to each other about the own audit log.
+//! Inputs and outputs for this agent's audit log.
 
 use homing_base::NodeId;
 use homing_base::derived::Delegation;
 
 use crate::audit::{Consistency, SignedNote};
 
-/// What the shell tells about the own log.
+/// An update from the shell about this agent's log.
 #[derive(Clone, Debug)]
 pub enum LogNews {
-    /// It was opened, and signs nothing before [`LogOrder::Release`].
+    /// The log was opened; it signs nothing until [`LogOrder::Release`].
     Opened {
-        /// The identity's word for the log's key.
+        /// The identity's delegation to the log key.
         delegation: Delegation,
         /// Its head.
         head: SignedNote,
     },
-    /// It has a new head.
+    /// The log has a new head.
     Head(SignedNote),
     /// The proof that [`LogOrder::Prove`] asked for.
     Proof {
-        /// For whom.
+        /// The witness that needs the proof.
         witness: NodeId,
-        /// The head that it leads to.
+        /// The head that the proof ends at.
         head: SignedNote,
         /// The proof.
         proof: Consistency,
     },
 }
 
-/// What the core asks of the own log.
+/// An instruction from the core to this agent's log.
 #[derive(Clone, Debug)]
 pub enum LogOrder {
-    /// It may sign.
+    /// Allows the log to sign checkpoints.
     Release,
-    /// It must not sign: a witness knows a longer or another history.
+    /// Forbids signing because a witness holds a longer or different history.
     Refuse(String),
-    /// Prove that its head continues the one of `old` entries; answered by [`LogNews::Proof`].
+    /// Requests a consistency proof from size `old` to the head; answered by [`LogNews::Proof`].
     Prove {
-        /// For whom.
+        /// The witness that needs the proof.
         witness: NodeId,
         /// Size of the head that the witness holds.
         old: u64,
     },
-    /// Keep this: the newest head with the witnesses' signatures, and the delegations of their keys.
+    /// Stores the latest cosigned head and the witnesses' key delegations.
     Cosigned(SignedNote, Vec<Delegation>),
 }

@@ -1,4 +1,4 @@
-//! What the local user can want of an agent, what is answered, and why not.
+//! Local commands, their answers and their failures.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use super::{
 use crate::dht::Mode;
 use crate::message::Refusal;
 
-/// How a user refers to a peer.
+/// A reference to a peer as a user writes it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PeerRef {
-    /// By whole node ID.
+    /// A full node ID.
     NodeId(NodeId),
-    /// By address.
+    /// A permanent address.
     Address(Address),
-    /// By alias, or claimed name, or a unique node ID prefix of at least 8 digits.
+    /// An alias, a claimed name or a unique node ID prefix of at least 8 digits.
     Name(Name),
 }
 
@@ -47,131 +47,131 @@ impl std::str::FromStr for PeerRef {
     }
 }
 
-/// What the local user can want. Reads without effect are methods of `Agent` instead.
+/// A local command; read-only queries are methods of `Agent` instead.
 #[derive(Clone, Debug)]
 pub enum Command {
-    /// Ask a peer for trust (and give ours).
+    /// Requests trust from a peer and grants ours.
     Handshake {
-        /// Whom.
+        /// The target peer.
         peer: PeerRef,
-        /// Why, for its owner.
+        /// The reason shown to the peer's owner.
         reason: Option<String>,
-        /// For which services; `None`: all.
+        /// The services to cover; `None` means all.
         services: Option<Vec<Service>>,
-        /// For how long; `None`: until revoked.
+        /// The lifetime of the grant; `None` means until revoked.
         lifetime: Option<Duration>,
     },
-    /// Say yes to a pending request.
+    /// Approves a pending request.
     Approve {
-        /// Whose.
+        /// The requesting peer.
         peer: PeerRef,
-        /// For which services; `None`: those asked for.
+        /// The services to allow; `None` means those requested.
         services: Option<Vec<Service>>,
-        /// For how long; `None`: as asked for.
+        /// The lifetime of the grant; `None` means as requested.
         lifetime: Option<Duration>,
     },
-    /// Say no to a pending request.
+    /// Rejects a pending request.
     Reject {
-        /// Whose.
+        /// The requesting peer.
         peer: PeerRef,
     },
-    /// Take trust back.
+    /// Revokes trust.
     Revoke {
-        /// Whose.
+        /// The target peer.
         peer: PeerRef,
     },
-    /// Find the current record of a peer.
+    /// Looks up a peer's current record.
     Resolve {
-        /// Whom.
+        /// The target peer.
         peer: PeerRef,
-        /// Give up after this long.
+        /// The maximum time to wait.
         timeout: Duration,
     },
-    /// One round trip to a trusted peer.
+    /// Measures the round trip to a trusted peer.
     Ping {
-        /// Whom.
+        /// The target peer.
         peer: PeerRef,
-        /// Give up after this long.
+        /// The maximum time to wait.
         timeout: Duration,
     },
-    /// Have a live link with a trusted peer, for streams.
+    /// Establishes a link with a trusted peer so that streams can be opened.
     Connect {
-        /// Whom.
+        /// The target peer.
         peer: PeerRef,
         /// The service that will be opened; checked by the peer, used here for early errors.
         service: Service,
-        /// Give up after this long.
+        /// The maximum time to wait.
         timeout: Duration,
     },
-    /// May this peer use this service here?
+    /// Checks whether a peer may use a local service.
     Authorize {
-        /// Who asks, as the transport proved it.
+        /// The endpoint that the transport authenticated.
         endpoint: InstanceId,
-        /// For what.
+        /// The requested service.
         service: Service,
     },
-    /// Send a message to a trusted peer; it is kept until it is delivered.
+    /// Queues a message for a trusted peer until it is delivered.
     Send {
-        /// To whom.
+        /// The recipient.
         peer: PeerRef,
-        /// What.
+        /// The message to send.
         draft: Draft,
     },
-    /// Anything else about messages.
+    /// Manages the inbox, outbox and topics.
     Messages(MessageCommand),
-    /// Call a peer by a local name.
+    /// Sets or removes a local name for a peer.
     Alias {
         /// The name.
         name: Name,
         /// The peer; `None` removes the alias.
         peer: Option<PeerRef>,
     },
-    /// Work in the DHT in this mode from now on; nothing that is held or under way is lost.
+    /// Switches the DHT mode without losing stored values or running lookups.
     DhtMode(Mode),
-    /// Ask the DHT, whatever the other layers know.
+    /// Queries the DHT directly, bypassing the other layers.
     DhtLookup {
-        /// What.
+        /// The key to look up.
         key: DhtKey,
-        /// Give up after this long.
+        /// The maximum time to wait.
         timeout: Duration,
     },
-    /// Publish, renew, withdraw or keep a reference.
+    /// Publishes, renews, withdraws or keeps a reference.
     Reference(ReferenceCommand),
-    /// Find the newest of a reference.
+    /// Looks up the latest version of a reference.
     ResolveReference {
-        /// Which.
+        /// The requested reference.
         key: ReferenceKey,
-        /// Give up after this long.
+        /// The maximum time to wait.
         timeout: Duration,
     },
-    /// Join through one more peer.
+    /// Adds a peer to join through.
     AddPeer(PeerHint),
-    /// Replace the advertised services.
+    /// Replaces the advertised services.
     SetServices(Vec<Service>),
-    /// Name another agent card, or none.
+    /// Sets or removes the agent card in the record.
     SetCard(Option<CardRef>),
-    /// A registry on this node accepted this record: tell it by gossip, keep it there, and store it in
-    /// the DHT.
+    /// Spreads a record that this node's registry accepted, by gossip and in the DHT.
     Offer {
         /// The record, verified.
         record: Box<Record>,
     },
-    /// Cosign a head of somebody's log, if it continues what was seen: a registry on this node was asked to.
+    /// Cosigns a log head submitted to this node's registry if it is consistent with the previous
+    /// one.
     Cosign(Box<crate::audit::witness::Submission>),
-    /// The network changed or came back: look at every link now.
+    /// Probes every link after a network change.
     NetworkChanged,
-    /// Say goodbye to everybody; the shell stops after the reply.
+    /// Closes every link; the shell stops after the reply.
     Stop,
 }
 
 /// Answers to commands that succeeded.
 #[derive(Clone, Debug)]
 pub enum Answer {
-    /// Trust with this peer now is as described; `changed` is false when it already was.
+    /// The trust state after the command.
     Trust {
         /// The peer.
         peer: NodeId,
-        /// Where things stand.
+        /// The current trust state.
         state: TrustState,
         /// Whether this command changed anything.
         changed: bool,
@@ -184,44 +184,44 @@ pub enum Answer {
         peer: NodeId,
         /// Round trip.
         rtt: Duration,
-        /// Over which link.
+        /// The link that carried the ping.
         link: LinkId,
     },
-    /// A link with the peer's main door stands.
+    /// A link with the peer's main door is established.
     Connected {
         /// The peer.
         peer: NodeId,
         /// The link.
         link: LinkId,
-        /// Where to open streams.
+        /// The endpoint to open streams to.
         target: DialTarget,
     },
-    /// Yes.
+    /// The peer may use the service.
     Authorized {
-        /// Who it is.
+        /// The owner of the endpoint.
         peer: NodeId,
     },
-    /// What the DHT said.
+    /// The result of a DHT lookup.
     DhtLookup(Box<DhtLookup>),
-    /// The message is in the outbox, durable.
+    /// The message is stored in the outbox.
     Sent {
-        /// For whom.
+        /// The recipient.
         peer: NodeId,
         /// Its ID.
         id: MessageId,
     },
-    /// The event is on its way.
+    /// The event was queued for the topic's subscribers.
     Published {
-        /// To so many subscribers.
+        /// The number of subscribers.
         peers: usize,
     },
-    /// How a reference stands now.
+    /// The current state of a reference.
     Reference(Box<ReferenceView>),
-    /// The newest of a reference.
+    /// The latest version of a reference.
     ReferenceResolved(Box<ReferenceResolution>),
-    /// A cosignature, durable, or why there is none.
+    /// A stored cosignature, or the reason for refusing one.
     Cosigned(Result<Box<crate::audit::witness::Cosigned>, crate::audit::witness::Uncosigned>),
-    /// Done.
+    /// The command succeeded.
     Done {
         /// Whether anything changed.
         changed: bool,
@@ -233,7 +233,7 @@ pub enum Answer {
 pub struct Resolution {
     /// The verified record.
     pub record: Record,
-    /// The layer that gave it.
+    /// The layer that returned it.
     pub layer: Layer,
     /// How long ago it was issued.
     pub age: Duration,
@@ -241,48 +241,48 @@ pub struct Resolution {
     pub spent: Vec<(Layer, Duration)>,
     /// The neighbour that answered, for [`Layer::Neighbours`].
     pub from: Option<NodeId>,
-    /// Nodes that had shown the record when the lookup ended, for [`Layer::Dht`].
+    /// The number of nodes that had returned the record when the lookup ended, for [`Layer::Dht`].
     pub replicas: Option<u32>,
 }
 
-/// Where resolution looks, in order.
+/// The resolution layers, in the order they are queried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Layer {
-    /// The own store: the table of agents.
+    /// The local table of agents.
     Local,
-    /// What gossip brought here: the table of gossip entries.
+    /// The local gossip table.
     Gossip,
-    /// Connected neighbours are asked what gossip brought them: the other half of that layer.
+    /// The tables of connected neighbours.
     Neighbours,
     /// The DHT, for agents that take part in it.
     Dht,
 }
 
-/// Where trust between this agent and a peer stands.
+/// The state of trust between this agent and a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TrustState {
-    /// Nobody said anything.
+    /// Neither side has issued a statement.
     None,
     /// We asked; no answer yet.
     Requested,
-    /// The peer asked; the user decides.
+    /// The peer's request awaits the user's decision.
     Pending,
-    /// Both said yes.
+    /// Both sides consent.
     Mutual,
-    /// Both said yes; one of the two has run out.
+    /// Both sides consented, but one statement has expired.
     Expired,
-    /// We said no to a request.
+    /// We rejected the peer's request.
     RejectedByUs,
-    /// The peer said no.
+    /// The peer rejected our request.
     RejectedByPeer,
-    /// We took it back.
+    /// We revoked trust.
     RevokedByUs,
-    /// The peer took it back.
+    /// The peer revoked trust.
     RevokedByPeer,
 }
 
 impl TrustState {
-    /// The state, in one word, as logs and the audit log have it.
+    /// Returns the name of the state as used in logs and the audit log.
     #[must_use]
     pub fn label(self) -> &'static str {
         match self {
@@ -303,27 +303,27 @@ impl TrustState {
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Failure {
-    /// Nothing known under this reference after asking everywhere.
+    /// No layer found the peer.
     NotFound {
-        /// What was asked for.
+        /// The name, address or node ID that was looked up.
         what: String,
-        /// Neighbours that were asked.
+        /// The number of neighbours queried.
         asked: usize,
     },
     /// Several identities claim the name.
     Ambiguous {
         /// The name.
         name: Name,
-        /// Who claims it.
+        /// The identities that claim it.
         claimants: Vec<NodeId>,
     },
     /// The name is pinned to one identity and now claimed by another.
     NameMoved {
         /// The name.
         name: Name,
-        /// Whom it meant so far.
+        /// The peer the name is pinned to.
         pinned: NodeId,
-        /// Who claims it now.
+        /// The identity that now claims it.
         claimant: NodeId,
     },
     /// No identity has proven that this endpoint is its own.
@@ -331,18 +331,18 @@ pub enum Failure {
         /// The endpoint.
         endpoint: InstanceId,
     },
-    /// No trust that would allow this.
+    /// The peer is not trusted.
     NotTrusted {
         /// The peer.
         peer: NodeId,
-        /// Where trust stands.
+        /// The current trust state.
         state: TrustState,
     },
     /// The peer refused.
     Refused {
         /// The peer.
         peer: NodeId,
-        /// Why.
+        /// The peer's reason.
         refusal: Refusal,
     },
     /// Trust exists but does not cover the service.
@@ -351,10 +351,10 @@ pub enum Failure {
         peer: NodeId,
         /// The service.
         service: Service,
-        /// What is covered.
+        /// The scope of the grant.
         scope: Scope,
     },
-    /// There is no pending request of this peer.
+    /// The peer has no pending request.
     NoRequest {
         /// The peer as given.
         what: String,
@@ -363,49 +363,49 @@ pub enum Failure {
     Offline {
         /// The peer.
         peer: NodeId,
-        /// When it was last heard.
+        /// The time of the last message from the peer.
         last_seen: Option<Wall>,
-        /// What was tried, for people.
+        /// Descriptions of the routes that were tried.
         tried: Vec<String>,
     },
-    /// There is no way to even try: no relay, no address.
+    /// Neither a relay nor an address is known for the peer.
     NoRoute {
         /// The peer.
         peer: NodeId,
-        /// What is missing.
+        /// A description of what is missing.
         missing: String,
     },
-    /// Time ran out.
+    /// The command timed out.
     Timeout {
-        /// What was waited for.
+        /// The operation that timed out.
         what: String,
     },
-    /// The command makes no sense for this agent itself.
+    /// The command cannot target this agent itself.
     Myself,
-    /// A newer instance of this identity runs elsewhere: it is the one to ask.
+    /// A newer instance of this identity is running elsewhere.
     Superseded {
         /// The newer instance.
         by: InstanceId,
     },
-    /// A bound was reached.
+    /// A limit was reached.
     Limit {
-        /// Which.
+        /// The name of the limit.
         what: &'static str,
         /// Its value.
         max: usize,
     },
-    /// The content is out of bounds.
+    /// An argument is invalid.
     Invalid(String),
-    /// The reference has expired, or its owner has taken it back.
+    /// The reference has expired or was withdrawn.
     ReferenceOver {
-        /// Which.
+        /// The requested reference.
         what: String,
         /// When it expired; `None`: it was withdrawn.
         ends: Option<Wall>,
     },
-    /// The settings say no to this.
+    /// The configuration disables this feature.
     Disabled {
-        /// To what.
+        /// The disabled feature.
         what: &'static str,
     },
 }

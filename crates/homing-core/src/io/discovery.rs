@@ -1,6 +1,6 @@
-//! What a user chooses about the DHT, may ask it, and sees of it. Plain values.
+//! Settings, lookups and views of the DHT as plain data.
 //!
-//! The decisions are in `agent::finding`, the protocol in [`crate::dht`].
+//! The protocol is in [`crate::dht`]; `agent::dht` connects it to the agent.
 
 use std::time::Duration;
 
@@ -16,9 +16,9 @@ pub struct DhtSettings {
     pub k: usize,
     /// Requests in flight per lookup: 1 to `k`.
     pub alpha: usize,
-    /// Own records are stored anew this often.
+    /// The interval at which this node republishes its records.
     pub republish: Duration,
-    /// No copy of another's value is held longer; its origin's expiry bounds it, too.
+    /// The longest time a replica is held; the value's own expiry also applies.
     pub expiry: Duration,
     /// Whether it serves others.
     pub role: DhtRole,
@@ -39,19 +39,19 @@ impl Default for DhtSettings {
     }
 }
 
-/// Who decides whether an agent serves the DHT.
+/// Selects whether an agent is a DHT server.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DhtRole {
-    /// Whoever can be reached serves: see `docs/design/agent.md`.
+    /// Serves when the agent is reachable; see `docs/design/agent.md`.
     #[default]
     Auto,
-    /// It always serves.
+    /// Always serves.
     Server,
-    /// It only asks.
+    /// Only sends queries.
     Client,
 }
 
-/// What to look up in the DHT.
+/// The key of a DHT lookup.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DhtKey {
     /// The record of a node.
@@ -65,7 +65,7 @@ pub enum DhtKey {
 }
 
 impl DhtKey {
-    /// The slot that holds what is wanted; `None`: only nodes are.
+    /// Returns the slot of the value, or `None` for a node lookup.
     #[must_use]
     pub fn slot(&self) -> Option<Slot> {
         match self {
@@ -86,24 +86,25 @@ impl DhtKey {
     }
 }
 
-/// What came of one lookup.
+/// The result of a lookup.
 #[derive(Clone, Debug, PartialEq)]
 pub struct DhtLookup {
-    /// The point in the ID space that was looked for.
+    /// The target point in the ID space.
     pub point: NodeId,
     /// Nodes that answered, closest to the point first.
     pub nodes: Vec<NodeId>,
-    /// Verified records, the newest of each identity; empty: nobody holds one.
+    /// The latest verified record of each identity found.
     pub values: Vec<Record>,
-    /// Nodes that had shown a value when the lookup ended (it does not wait for all of them).
+    /// The number of nodes that had returned a value when the lookup ended (it does not wait for
+    /// all).
     pub holders: u32,
-    /// Steps from the own table to the answer.
+    /// The hops from the local routing table to the answer.
     pub hops: u8,
     /// Requests sent.
     pub requests: u32,
     /// Requests that were not answered in time.
     pub timeouts: u32,
-    /// From command to end.
+    /// The duration of the lookup.
     pub elapsed: Duration,
     /// Each answered or failed request, oldest first.
     pub steps: Vec<crate::dht::Step>,
@@ -112,52 +113,52 @@ pub struct DhtLookup {
 /// The state of this agent's part of the DHT.
 #[derive(Clone, Debug)]
 pub struct DhtView {
-    /// What the settings say.
+    /// The configured role.
     pub role: DhtRole,
-    /// Plain Kademlia or clusters, now.
+    /// The current mode.
     pub mode: Mode,
     /// Whether it serves others now.
     pub serving: bool,
-    /// Whether it has entered the network: somebody in its table answered.
+    /// Whether it has joined the network, meaning that a contact has responded.
     pub joined: bool,
     /// The routing table, closest first.
     pub contacts: Vec<DhtContactView>,
     /// Nodes in the network, as estimated; `None`: too early to tell.
     pub network_size: Option<f64>,
-    /// Mean session of a node, as estimated.
+    /// The estimated mean session length of a node.
     pub session: Duration,
-    /// The intervals in force.
+    /// The current maintenance intervals.
     pub intervals: Intervals,
-    /// Its cluster; `None`: it lives in none, or does not know it yet.
+    /// Its cluster; `None` outside cluster mode or while it is unknown.
     pub leaf: Option<Leaf>,
     /// Changes of the cluster's depth since the start.
     pub changes: Changes,
     /// Values held for others.
     pub values: usize,
-    /// Their bytes.
+    /// The total size of those values.
     pub value_bytes: usize,
     /// Counters of the protocol since the start of this run.
     pub stats: Stats,
-    /// Links that only the DHT uses, of both directions.
+    /// The number of inbound and outbound DHT-only links.
     pub links: usize,
-    /// How fast the neighbourhood settles.
+    /// The convergence time of the leafset.
     pub convergence: Convergence,
 }
 
 /// One entry of the routing table.
 #[derive(Clone, Debug)]
 pub struct DhtContactView {
-    /// Who and where.
+    /// The node ID and location.
     pub contact: Contact<Reach>,
-    /// Bits that its ID shares with ours: its bucket.
+    /// The length of the ID prefix shared with this node, which is the bucket index.
     pub bucket: usize,
     /// Smoothed round trip.
     pub rtt: Option<Duration>,
     /// When it last answered, by our wall clock.
     pub heard: Wall,
-    /// Requests in a row that it did not answer; zero: it is well.
+    /// The number of consecutive unanswered requests.
     pub failures: u8,
-    /// A link with it stands now.
+    /// Whether a link with it is open.
     pub linked: bool,
 }
 
@@ -165,13 +166,13 @@ pub struct DhtContactView {
 /// from the first change to the last one that is followed by a whole round of quiet.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Convergence {
-    /// Rounds of the last episode that is over.
+    /// The length of the last completed episode, in rounds.
     pub last_rounds: Option<f64>,
-    /// The same in time.
+    /// The duration of that episode.
     pub last: Option<Duration>,
-    /// Rounds of the episode under way.
+    /// The length of the current episode, in rounds.
     pub ongoing_rounds: Option<f64>,
-    /// What is expected: `2 + log2 N` rounds for the estimated size N.
+    /// The expected bound: `2 + log2 N` rounds for an estimated size N.
     pub bound_rounds: f64,
 }
 

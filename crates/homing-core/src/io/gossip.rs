@@ -1,6 +1,4 @@
-//! What a user chooses about gossip and sees of it. Plain values.
-//!
-//! The decisions are in `agent::gossiping`, the protocol in [`crate::gossip`].
+//! Settings and views of gossip as plain data; the protocol is in [`crate::gossip`].
 
 use std::time::Duration;
 
@@ -11,7 +9,7 @@ use crate::gossip::{Stats, limits};
 /// How this agent takes part in gossip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GossipSettings {
-    /// How often it compares what it has with one random peer while nothing changes.
+    /// The interval of anti-entropy rounds with a random peer while nothing changes.
     pub round: Duration,
 }
 
@@ -26,15 +24,15 @@ impl Default for GossipSettings {
 pub struct GossipView {
     /// Records held.
     pub entries: usize,
-    /// Their signed bytes.
+    /// Their total size in bytes.
     pub entry_bytes: usize,
-    /// First bits that a kept ID shares with ours; zero: everything is kept.
+    /// The ID prefix length that a record must share with this node to be kept; zero keeps all.
     pub depth: u8,
     /// Peers that gossip with us.
     pub peers: usize,
-    /// … to which fresh records are pushed, not only announced.
+    /// Peers that are sent new records in full instead of announcements.
     pub eager: usize,
-    /// When a record last came, or was published here, in this run.
+    /// The time a record was last received or published in this run.
     pub changed: Option<Wall>,
     /// Counters since the start of this run.
     pub stats: Stats,

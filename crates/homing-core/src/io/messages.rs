@@ -1,6 +1,4 @@
-//! Messages between agents as user, shell and store see them. Plain values.
-//!
-//! The decisions are in `agent::messaging`, the machine in [`crate::messages`].
+//! Messages between agents as plain data; the protocol is in [`crate::messages`].
 
 use std::time::Duration;
 
@@ -9,7 +7,7 @@ use minicbor::{Decode, Encode};
 
 use crate::messages::limits;
 
-/// What a body is.
+/// The type of the message body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
 pub enum MessageKind {
@@ -27,14 +25,14 @@ pub enum MessageKind {
     Event,
 }
 
-/// What a message of kind [`MessageKind::File`] says.
+/// The body of a [`MessageKind::File`] message.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct FileOffer {
-    /// What the sender calls it; a hint, never a path.
+    /// The sender's name for the file; never treated as a path.
     #[n(1)]
     pub name: String,
-    /// Bytes.
+    /// The size in bytes.
     #[n(2)]
     pub size: u64,
     /// SHA-256 of the content.
@@ -47,37 +45,37 @@ pub struct FileOffer {
 pub struct FileSource {
     /// Absolute path.
     pub path: String,
-    /// Time of the last change in nanoseconds since 1970, when it was hashed.
+    /// The modification time when the file was hashed, in nanoseconds since 1970.
     pub modified_ns: i64,
 }
 
-/// A message that shall be sent.
+/// A message to be sent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Draft {
-    /// What the body is.
+    /// The type of the message body.
     pub kind: MessageKind,
     /// At most [`limits::BODY_BYTES_MAX`].
     pub body: Vec<u8>,
-    /// For [`MessageKind::File`].
+    /// The local file, for [`MessageKind::File`].
     pub source: Option<FileSource>,
-    /// Given up after this long; at most [`limits::LIFETIME_MAX`].
+    /// The time after which delivery is abandoned; at most [`limits::LIFETIME_MAX`].
     pub lifetime: Duration,
 }
 
-/// A message as it travels.
+/// A message as it is sent on the wire.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Parcel {
-    /// Drawn by the sender.
+    /// A random ID chosen by the sender.
     #[n(1)]
     pub id: MessageId,
-    /// By the sender's clock, in ms since 1970.
+    /// The creation time on the sender's clock.
     #[n(2)]
     pub created: Wall,
-    /// What the body is.
+    /// The type of the message body.
     #[n(3)]
     pub kind: MessageKind,
-    /// Of an event.
+    /// The topic, for events.
     #[n(4)]
     pub topic: Option<Topic>,
     /// At most [`limits::BODY_BYTES_MAX`].
@@ -85,70 +83,70 @@ pub struct Parcel {
     pub body: Vec<u8>,
 }
 
-/// A message on its way out.
+/// A message in the outbox.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outgoing {
-    /// Orders this agent's outbox.
+    /// The position in the outbox.
     pub number: u64,
-    /// For whom.
+    /// The recipient.
     pub to: NodeId,
-    /// What.
+    /// The message content.
     pub parcel: Parcel,
-    /// Given up then, by our clock.
+    /// The local time at which delivery is abandoned.
     pub expires: Wall,
-    /// For [`MessageKind::File`].
+    /// The local file, for [`MessageKind::File`].
     pub source: Option<FileSource>,
 }
 
 /// A message that arrived.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Incoming {
-    /// Orders this agent's inbox.
+    /// The position in the inbox.
     pub number: u64,
-    /// From whom, proven by the link.
+    /// The authenticated sender.
     pub from: NodeId,
-    /// What.
+    /// The message content.
     pub parcel: Parcel,
-    /// When, by our clock.
+    /// The local time of arrival.
     pub received: Wall,
-    /// Of a file, once it was fetched and verified: where it is.
+    /// The path of the file once it is fetched and verified.
     pub file: Option<String>,
 }
 
 impl Incoming {
-    /// Whether there is something to show: a file must have been fetched.
+    /// Whether the message can be read, which for a file means that it has been fetched.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.parcel.kind != MessageKind::File || self.file.is_some()
     }
 }
 
-/// What became of a message at its receiver.
+/// The receiver's response to a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Verdict {
-    /// Durable there. A file will be fetched.
+    /// The message is stored; a file still has to be fetched.
     #[n(1)]
     Accepted,
     /// The file was fetched and verified.
     #[n(2)]
     Fetched,
-    /// No room now: keep it.
+    /// The inbox is full; the sender retries.
     #[n(3)]
     Full,
-    /// There is no mutual trust: keep it.
+    /// Trust is not mutual; the sender retries.
     #[n(4)]
     NotTrusted,
-    /// The trust does not cover it: keep it.
+    /// The grant does not cover messages; the sender retries.
     #[n(5)]
     ScopeDenied,
-    /// The file is larger than the receiver takes.
+    /// The file exceeds the receiver's size limit.
     #[n(6)]
     TooLarge,
-    /// The file is no longer what was offered.
+    /// The file changed after it was offered.
     #[n(7)]
     Changed,
-    /// What was fetched is not what was offered.
+    /// The fetched bytes do not match the offered hash.
     #[n(8)]
     Corrupt,
     /// The file could not be fetched in time.
@@ -157,19 +155,19 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// The sender keeps the message and tries again.
+    /// Whether the sender should keep the message and retry.
     #[must_use]
     pub fn is_temporary(self) -> bool {
         matches!(self, Self::Full | Self::NotTrusted | Self::ScopeDenied)
     }
 
-    /// The receiver has all there is.
+    /// Whether the receiver accepted the message.
     #[must_use]
     pub fn is_success(self) -> bool {
         matches!(self, Self::Accepted | Self::Fetched)
     }
 
-    /// In one word, for programs.
+    /// Returns the machine-readable name.
     #[must_use]
     pub fn label(self) -> &'static str {
         match self {
@@ -186,134 +184,134 @@ impl Verdict {
     }
 }
 
-/// A message that was answered for, so that a copy of it is known as one.
+/// An acknowledged message, remembered to detect duplicates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Seen {
-    /// Orders the memory; the lowest is forgotten first.
+    /// The eviction order; the lowest goes first.
     pub number: u64,
-    /// Who sent it.
+    /// The sender.
     pub from: NodeId,
     /// Its ID.
     pub id: MessageId,
-    /// What was answered.
+    /// The response that was sent.
     pub verdict: Verdict,
 }
 
-/// One topic that an agent wants to hear of.
+/// A subscription to a topic.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(map)]
 pub struct Subscription {
-    /// Which.
+    /// The topic name.
     #[n(1)]
     pub topic: Topic,
-    /// Also what is published while it is away.
+    /// Whether events published while the subscriber is offline are queued.
     #[n(2)]
     pub keep: bool,
 }
 
-/// Durable changes of messages.
+/// A durable change to the message store.
 #[derive(Clone, Debug, PartialEq)]
 pub enum MessageWrite {
     /// A new message in the outbox.
     Outgoing(Outgoing),
-    /// It left the outbox.
+    /// Removes a message from the outbox.
     ForgetOutgoing(u64),
-    /// A message in the inbox, in place of the same one before.
+    /// Adds or replaces a message in the inbox.
     Incoming(Incoming),
-    /// It left the inbox.
+    /// Removes a message from the inbox.
     ForgetIncoming(u64),
-    /// It was answered for, in place of the answer before.
+    /// Adds or replaces an acknowledgement.
     Seen(Seen),
-    /// No longer remembered.
+    /// Removes an acknowledgement.
     ForgetSeen(NodeId, MessageId),
-    /// A subscription that is kept; of this agent itself, or of a peer to this agent's topics.
+    /// Adds a durable subscription, either this agent's or a peer's.
     Subscriber(NodeId, Topic),
-    /// It ended.
+    /// Removes a durable subscription.
     ForgetSubscriber(NodeId, Topic),
 }
 
-/// What is read back at start.
+/// The state loaded at startup.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct StoredMessages {
     /// The outbox.
     pub outgoing: Vec<Outgoing>,
     /// The inbox.
     pub incoming: Vec<Incoming>,
-    /// What was answered for.
+    /// The acknowledged messages.
     pub seen: Vec<Seen>,
-    /// Kept subscriptions, the own ones and those of peers.
+    /// Durable subscriptions of this agent and its peers.
     pub subscribers: Vec<(NodeId, Topic)>,
 }
 
-/// What the local user can want of messages, beside [`super::Command::Send`].
+/// Message commands other than [`super::Command::Send`].
 #[derive(Clone, Debug)]
 pub enum MessageCommand {
-    /// Do not send it after all. What is on its way may still arrive.
+    /// Cancels a message; a copy already in flight may still arrive.
     Cancel(MessageId),
-    /// These were taken in: they leave the inbox.
+    /// Removes messages that were read from the inbox.
     Consume(Vec<(NodeId, MessageId)>),
-    /// A file was fetched to this path, or will not be.
+    /// Reports the result of fetching a file.
     Fetched {
-        /// Who offered it.
+        /// The sender.
         from: NodeId,
-        /// Its message.
+        /// The message ID.
         id: MessageId,
-        /// Where it is, or why not.
+        /// The file's path, or the reason it was not fetched.
         outcome: Result<String, Verdict>,
     },
-    /// These topics are heard now, until the next such list.
+    /// Replaces the list of topics with live subscribers.
     Listen(Vec<Topic>),
-    /// A topic is heard from now on, also what is published while this agent is away; or no more.
+    /// Adds or removes a durable subscription.
     Keep(Topic, bool),
-    /// Tell everybody who subscribed.
+    /// Sends an event to all subscribers.
     Publish {
-        /// About what.
+        /// The topic name.
         topic: Topic,
         /// Text or JSON.
         body: Vec<u8>,
     },
 }
 
-/// Something about a message that a user or the shell would notice.
+/// A change in a message's state.
 #[derive(Clone, Debug, PartialEq)]
 pub enum MessageEvent {
-    /// It can be read. Events that nobody keeps are nowhere but here.
+    /// A message is ready to read; events without a durable subscription are not stored.
     Arrived(Box<Incoming>),
-    /// A file waits to be fetched.
+    /// A file is ready to be fetched.
     Offered {
-        /// By whom.
+        /// The sender.
         from: NodeId,
-        /// Its message.
+        /// The message ID.
         id: MessageId,
     },
-    /// The receiver has it.
+    /// The receiver acknowledged the message.
     Delivered {
-        /// Who.
+        /// The recipient.
         to: NodeId,
-        /// Which.
+        /// The message ID.
         id: MessageId,
     },
-    /// It will not be delivered.
+    /// Delivery was abandoned.
     Failed {
-        /// To whom.
+        /// The recipient.
         to: NodeId,
-        /// Which.
+        /// The message ID.
         id: MessageId,
         /// `expired`, `cancelled`, or [`Verdict::label`].
         why: &'static str,
     },
 }
 
-/// How far a message in the outbox is.
+/// The delivery state of a message in the outbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OutgoingState {
-    /// The peer is away, or its trust is.
+    /// The peer is offline or not trusted.
     Waiting,
-    /// Sent, not answered yet; or it is its turn soon.
+    /// The message is in flight or about to be sent.
     Sending,
-    /// The receiver has no room, or does not let us: said with its word.
+    /// The receiver refused it for now.
     Refused(Verdict),
-    /// The receiver fetches the file.
+    /// The receiver is fetching the file.
     Fetching,
 }
 
@@ -322,23 +320,23 @@ pub enum OutgoingState {
 pub struct MessagesView {
     /// Messages in the outbox.
     pub outbox: usize,
-    /// Their bytes.
+    /// Their total size in bytes.
     pub outbox_bytes: usize,
     /// Messages in the inbox.
     pub inbox: usize,
-    /// Their bytes.
+    /// Their total size in bytes.
     pub inbox_bytes: usize,
     /// Delivered since the start.
     pub delivered: u64,
     /// Received since the start.
     pub received: u64,
-    /// Copies received again.
+    /// Duplicates received.
     pub duplicates: u64,
-    /// Refused because of a bound.
+    /// Messages refused because of a limit.
     pub refused: u64,
 }
 
-/// What a body costs beside its bytes, in every bound that counts bytes.
+/// Returns the size that a message counts for in byte limits, including overhead.
 #[must_use]
 pub(crate) fn cost(parcel: &Parcel) -> usize {
     parcel.body.len() + limits::OVERHEAD_BYTES

@@ -7,17 +7,17 @@ use homing_base::InstanceId;
 use super::LinkId;
 pub use crate::ports::PortCounts;
 
-/// What the core asks of the shell about port prediction.
+/// A port prediction instruction for the shell.
 #[derive(Clone, PartialEq, Eq)]
 pub enum PortOrder {
-    /// Open one UDP socket and learn where it is seen from outside. Ends in [`PortNews::Measured`].
+    /// Opens a UDP socket and discovers its public address; answered by [`PortNews::Measured`].
     Measure {
-        /// Names the attempt.
+        /// The ID of the attempt.
         attempt: u64,
     },
     /// Probe random ports of `ip` from the measured socket. Ends in [`PortNews::Through`] or [`PortNews::Failed`].
     Knock {
-        /// Names the attempt.
+        /// The ID of the attempt.
         attempt: u64,
         /// The peer's main door.
         endpoint: InstanceId,
@@ -28,27 +28,27 @@ pub enum PortOrder {
     },
     /// Open many UDP sockets towards `at`: [`PortNews::Fanned`], then as with `Knock`.
     Fan {
-        /// Names the attempt.
+        /// The ID of the attempt.
         attempt: u64,
         /// The peer's main door.
         endpoint: InstanceId,
         /// Authenticates the probes.
         secret: [u8; 32],
-        /// Where the peer's socket is seen.
+        /// The public address of the peer's socket.
         at: SocketAddrV4,
     },
-    /// Offer the stack this entry of the peer's machine as a place of ours, for a moment: the peer's
-    /// stack tries it, and so opens a path.
+    /// Briefly advertises the peer's forwarder address as ours, so that its QUIC stack opens a path
+    /// through it.
     Show {
         /// A loopback address of the peer's machine.
         entry: SocketAddrV4,
     },
-    /// The attempt is over.
+    /// Abandons an attempt.
     Drop {
-        /// Which.
+        /// The ID of the attempt.
         attempt: u64,
     },
-    /// Every found path is over: the network is another.
+    /// Drops every predicted path after a network change.
     EndAll,
 }
 
@@ -65,45 +65,45 @@ impl std::fmt::Debug for PortOrder {
     }
 }
 
-/// What the shell tells the core about port prediction.
+/// A port prediction result from the shell.
 #[derive(Clone)]
 pub enum PortNews {
-    /// How a link's packets travel now.
+    /// A link switched between a relayed and a direct path.
     Relayed {
-        /// Which link.
+        /// The affected link.
         link: LinkId,
-        /// Through a relay.
+        /// Whether it now uses a relay.
         relayed: bool,
     },
     /// The answer to [`PortOrder::Measure`].
     Measured {
-        /// Which attempt.
+        /// The ID of the attempt.
         attempt: u64,
-        /// Where the socket is seen, and a fresh secret; `None`: it could not be learnt.
+        /// The socket's public address and a fresh secret; `None` if discovery failed.
         found: Option<(SocketAddrV4, [u8; 32])>,
     },
     /// The sockets of [`PortOrder::Fan`] are open and have sent.
     Fanned {
-        /// Which attempt.
+        /// The ID of the attempt.
         attempt: u64,
-        /// The own NAT's address; `None`: unknown, or too few sockets.
+        /// This node's public IP; `None` if it is unknown or too few sockets could be opened.
         ip: Option<Ipv4Addr>,
     },
-    /// A pair of ports is found and forwarded.
+    /// A working port pair was found and is being forwarded.
     Through {
-        /// Which attempt.
+        /// The ID of the attempt.
         attempt: u64,
-        /// Where the own stack enters it.
+        /// The loopback address of the local forwarder.
         entry: SocketAddrV4,
     },
-    /// None was found.
+    /// No working port pair was found.
     Failed {
-        /// Which attempt.
+        /// The ID of the attempt.
         attempt: u64,
     },
-    /// A found path is not used any more.
+    /// A predicted path is no longer in use.
     Ended {
-        /// Of which attempt.
+        /// The ID of the attempt.
         attempt: u64,
     },
 }

@@ -1,6 +1,6 @@
-//! What a user can want of references, what is kept of them, and what is seen. Plain values.
+//! Commands, stored state and views of references as plain data.
 //!
-//! The decisions are in [`crate::references`]; keys and bytes in [`homing_base::reference`].
+//! The protocol is in [`crate::references`], the formats in [`homing_base::reference`].
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use homing_base::{IpnsName, NodeId, Reference, ReferenceName, Wall};
 
 use super::{Kind, Slot};
 
-/// Which reference is meant.
+/// Identifies a reference.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ReferenceKey {
-    /// By whose it is and what they call it.
+    /// By owner and name.
     Bound {
         /// Its owner.
         owner: NodeId,
@@ -23,7 +23,7 @@ pub enum ReferenceKey {
 }
 
 impl ReferenceKey {
-    /// Its place in the DHT.
+    /// Returns its DHT slot.
     #[must_use]
     pub fn slot(&self) -> Slot {
         match self {
@@ -42,117 +42,117 @@ impl std::fmt::Display for ReferenceKey {
     }
 }
 
-/// What the local user can want.
+/// A local command for references.
 #[derive(Clone, Debug)]
 pub enum ReferenceCommand {
-    /// Point a reference of ours somewhere.
+    /// Sets the value of one of this agent's references.
     Publish {
-        /// Which.
+        /// The name of the reference.
         name: ReferenceName,
         /// A content path.
         value: String,
         /// How long the record is valid; `None`: as before, or the default.
         lifetime: Option<Duration>,
-        /// How long readers may keep it without asking; `None`: as before, or the default.
+        /// How long readers may cache it; `None` keeps the previous value or the default.
         ttl: Option<Duration>,
-        /// Who is asked to keep it alive; `None`: as before.
+        /// The peers asked to keep it available; `None` keeps the previous list.
         keepers: Option<Vec<NodeId>>,
     },
-    /// Sign and announce it anew now.
+    /// Signs and announces it again immediately.
     Renew(ReferenceName),
-    /// Take it back for good: its key is not used again.
+    /// Withdraws it permanently; its key is never reused.
     Withdraw(ReferenceName),
-    /// Keep a reference of another alive, or no longer.
+    /// Starts or stops keeping another agent's reference available.
     Keep {
-        /// Which.
+        /// The key of the reference.
         key: ReferenceKey,
-        /// Keep it.
+        /// Whether to keep it.
         keep: bool,
     },
-    /// A verified record from a registry's clients: keep it for a while and store it in the DHT.
+    /// Caches a verified record from a registry client and stores it in the DHT.
     Offer(Box<Reference>),
 }
 
-/// A change of what is kept. Durable.
+/// A durable change to the reference store.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ReferenceWrite {
-    /// A reference of ours, in place of what was known of it.
+    /// Adds or replaces one of this agent's references.
     Own(Box<OwnReference>),
-    /// A further version of it.
+    /// Appends a version to a reference's history.
     Version {
-        /// Which.
+        /// The name of the reference.
         name: ReferenceName,
-        /// What it says.
+        /// The new version.
         version: Version,
     },
-    /// The newest known of another's.
+    /// Stores the latest known version of another agent's reference.
     Known(Box<KnownReference>),
-    /// Nothing is known of another's any more.
+    /// Removes another agent's reference.
     Forget(Slot),
 }
 
 /// A reference of this identity.
 #[derive(Clone, Debug, PartialEq)]
 pub struct OwnReference {
-    /// How often its name was used for a new key.
+    /// The number of times its name has been given a new key.
     pub generation: u32,
     /// How long each record is valid.
     pub lifetime: Duration,
-    /// How long readers may keep it.
+    /// How long readers may cache it.
     pub ttl: Duration,
-    /// Who is asked to keep it alive.
+    /// The peers asked to keep it available.
     pub keepers: Vec<NodeId>,
-    /// The newest record, bound.
+    /// The latest record with its binding.
     pub reference: Reference,
     /// What it pointed to, oldest first, at most [`crate::references::limits::HISTORY_MAX`].
     pub history: Vec<Version>,
 }
 
-/// What a reference pointed to, once.
+/// A version in a reference's history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Version {
     /// Its sequence.
     pub sequence: u64,
     /// The content path.
     pub value: String,
-    /// The path before; `None`: it was the first.
+    /// The previous value; `None` for the first version.
     pub previous: Option<String>,
     /// When it was published, by our clock.
     pub at: Wall,
     /// The IPNS name that it was published under.
     pub ipns: IpnsName,
-    /// It is the end: the reference was withdrawn.
+    /// Whether this version withdraws the reference.
     pub withdrawn: bool,
 }
 
-/// What is known of another's reference.
+/// A cached or kept reference of another agent.
 #[derive(Clone, Debug, PartialEq)]
 pub struct KnownReference {
-    /// Where it is found.
+    /// Its DHT slot.
     pub slot: Slot,
-    /// The newest; `None`: it is to be kept, and nothing was found yet.
+    /// The latest version; `None` for a kept reference that has not been found yet.
     pub reference: Option<Reference>,
-    /// Since when this version is known.
+    /// The time this version was first seen.
     pub since: Wall,
-    /// Who wants it kept alive here; `None`: nobody, it was only looked up.
+    /// The reason for keeping it; `None` if it is only cached.
     pub kept: Option<Keep>,
 }
 
-/// Why a reference of another is kept alive.
+/// The reason for keeping another agent's reference available.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Keep {
-    /// What it is called.
+    /// The key of the reference.
     pub key: ReferenceKey,
-    /// Its owner asked, not the local user.
+    /// Whether its owner requested this, rather than the local user.
     pub asked: bool,
 }
 
-/// What is read back at start.
+/// The state loaded at startup.
 #[derive(Clone, Debug, Default)]
 pub struct StoredReferences {
     /// References of this identity.
     pub own: Vec<OwnReference>,
-    /// What is known of others'.
+    /// References of other agents.
     pub known: Vec<KnownReference>,
 }
 
@@ -165,7 +165,7 @@ impl StoredReferences {
                 self.own.retain(|o| place(o) != place(&own));
                 self.own.push(*own);
             }
-            // It is in the history of what was written before.
+            // The preceding write already contains it.
             ReferenceWrite::Version { .. } => {}
             ReferenceWrite::Known(known) => {
                 self.known.retain(|k| k.slot != known.slot);
@@ -176,47 +176,48 @@ impl StoredReferences {
     }
 }
 
-/// A resolved reference, and who said so.
+/// A resolved reference and its sources.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ReferenceResolution {
-    /// The newest that was found.
+    /// The latest version found.
     pub reference: Reference,
-    /// The layer that gave it.
+    /// The layer that returned it.
     pub layer: super::Layer,
-    /// Replicas in the DHT that were asked and had one.
+    /// The number of DHT replicas that returned a version.
     pub replicas: u32,
-    /// Of these, the ones that had the newest.
+    /// The number of those that had the latest version.
     pub agreed: u32,
     /// Peers that were asked directly and had the newest.
     pub peers: Vec<NodeId>,
-    /// From command to answer.
+    /// The duration of the lookup.
     pub elapsed: Duration,
 }
 
 /// One reference, as its owner or keeper sees it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ReferenceView {
-    /// Which.
+    /// The key of the reference.
     pub key: ReferenceKey,
-    /// The newest; `None`: it is to be kept, and nothing was found yet.
+    /// The latest version; `None` for a kept reference that has not been found yet.
     pub reference: Option<Reference>,
-    /// It is this identity's.
+    /// Whether this identity owns it.
     pub own: bool,
     /// How long a record of it is valid, from its signature (own) or from when it was first seen.
     pub lifetime: Duration,
-    /// Who is asked to keep it alive, and until when what they hold is valid.
+    /// The keepers, each with the expiry of the copy it holds.
     pub keepers: Vec<(NodeId, Option<Wall>)>,
-    /// Nodes of the DHT that took the last copy, of so many that were asked; `None`: not stored yet.
+    /// How many DHT nodes stored the last copy and how many were asked; `None` before the first
+    /// store.
     pub replicas: Option<(usize, usize)>,
-    /// End of the newest record that somebody else holds; `None`: nobody is known to.
+    /// The expiry of the latest record known to be held by another node.
     pub outside: Option<Wall>,
-    /// When it will be signed anew (own) or announced again.
+    /// The time of the next renewal or announcement.
     pub next: Option<Wall>,
     /// Versions so far, oldest first (own only).
     pub history: Vec<Version>,
-    /// So long was its owner away before the last start, and nobody keeps it alive (own only).
+    /// How long the owner was offline before this start, if the reference has no keeper.
     pub away: Option<Duration>,
-    /// It is too early to say that nobody else holds it (own only).
+    /// Whether it is too early to report that no other node holds it.
     pub settling: bool,
 }
 
@@ -227,53 +228,53 @@ impl ReferenceView {
         self.outside.map_or(Duration::ZERO, |ends| ends.since(now))
     }
 
-    /// Whether its owner has taken it back.
+    /// Whether its owner has withdrawn it.
     #[must_use]
     pub fn is_withdrawn(&self) -> bool {
         self.reference.as_ref().is_some_and(Reference::is_withdrawn)
     }
 }
 
-/// What a user would notice about references.
+/// A change to a reference.
 #[derive(Clone, Debug, PartialEq)]
 pub enum ReferenceEvent {
-    /// A reference of ours points to something else. The record and the version say all.
+    /// One of this agent's references has a new value.
     Updated {
-        /// Which.
+        /// The name of the reference.
         name: ReferenceName,
-        /// What it says now.
+        /// The new version.
         version: Version,
         /// The signed record.
         reference: Box<Reference>,
     },
-    /// A reference of ours was signed anew, or is held elsewhere again.
+    /// One of this agent's references was renewed or is replicated again.
     Renewed {
-        /// Which.
+        /// The name of the reference.
         name: ReferenceName,
-        /// Its new end.
+        /// The new expiry.
         ends: Wall,
     },
-    /// A reference that we keep for another moved on.
+    /// A reference kept for another agent has a new version.
     Moved {
-        /// Which.
+        /// The key of the reference.
         key: ReferenceKey,
         /// Its sequence.
         sequence: u64,
     },
 }
 
-/// How references are dealt with.
+/// Settings for references.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReferenceSettings {
-    /// Trusted peers may ask this agent to keep theirs alive.
+    /// Whether trusted peers may ask this agent to keep their references.
     pub keep_for_trusted: bool,
-    /// How often own records are signed anew, at most; shorter for short lifetimes.
+    /// The longest interval between renewals; short lifetimes shorten it.
     pub renew: Duration,
-    /// How often what is kept is announced.
+    /// The interval at which kept references are announced.
     pub announce: Duration,
-    /// Lifetime of a record when the user names none.
+    /// The default lifetime of a record.
     pub lifetime: Duration,
-    /// References travel between trusted peers; the agent sets it as it takes part in gossip or not.
+    /// Whether references are gossiped between trusted peers; follows the agent's gossip setting.
     pub gossip: bool,
 }
 

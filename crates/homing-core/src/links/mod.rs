@@ -38,7 +38,7 @@ pub(crate) struct Link {
     pub id: LinkId,
     /// The attempt that led to it; `None`: the peer dialled.
     pub dial: Option<DialId>,
-    /// The endpoint key that the transport proved.
+    /// The endpoint key that the transport authenticated.
     pub remote: InstanceId,
     pub door: Door,
     /// It ends at our main door (or our only one).

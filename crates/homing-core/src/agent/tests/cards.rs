@@ -1,4 +1,4 @@
-//! The agent card: the record names it, restarts keep it, every trusted peer may have it.
+//! Tests that the agent card is in the record, survives restarts and is served to trusted peers.
 
 use homing_base::Scope;
 use homing_base::record::CardRef;
@@ -58,7 +58,6 @@ fn a_trusted_peer_may_have_the_card_whatever_it_is_trusted_for() {
     let ssh = world.command(2, connect("ssh"));
     assert!(matches!(ssh, Err(Failure::ScopeDenied { scope: Scope::Only(_), .. })), "{ssh:?}");
     assert!(matches!(world.command(2, connect("card")), Ok(Answer::Connected { .. })));
-    // A stranger may not.
     let stranger =
         Command::Authorize { endpoint: instance(5, 1, 1), service: "card".parse().unwrap() };
     assert!(world.command(1, stranger).is_err());

@@ -1,4 +1,4 @@
-//! The DHT in an agent: found without a common neighbour, silent when it is off, out of everybody's way.
+//! Tests of the DHT inside an agent.
 
 use super::world::*;
 use crate::dht::{Body, Message as DhtMessage, wire};
@@ -13,7 +13,7 @@ fn hint(n: u8) -> PeerHint {
     PeerHint::At { peer: Some(PeerRef::NodeId(id(n))), direct: vec![addr(n)] }
 }
 
-/// Nodes of which each knows the one before, and nobody a relay.
+/// Starts a chain of nodes without a relay, each seeded with the previous one.
 fn chain(world: &mut World, members: &[u8]) {
     for (i, n) in members.iter().enumerate() {
         let peers = i.checked_sub(1).map(|before| hint(members[before])).into_iter().collect();
@@ -38,7 +38,7 @@ fn dht_messages(world: &World) -> usize {
     world.log.iter().filter(|(_, output)| is_dht(output)).count()
 }
 
-/// Someone who only asks, and came in through `through`.
+/// Starts a DHT client that joins through `through`.
 fn client(world: &mut World, n: u8, through: u8) {
     let asks = DhtSettings { role: DhtRole::Client, ..DhtSettings::default() };
     world.start(n, Settings { dht: Some(asks), peers: vec![hint(through)], ..settings(n, 1) });
@@ -62,7 +62,7 @@ fn whoever_no_neighbour_knows_is_found_by_id_address_and_name() {
     assert_eq!((found.record.node_id(), found.layer), (id(12), Layer::Dht));
     let found = resolved(&mut world, 10, name("agent-13"));
     assert_eq!((found.record.node_id(), found.layer), (id(13), Layer::Dht));
-    // Now the earlier layer knows.
+    // The local layer has it now.
     let again = resolved(&mut world, 10, PeerRef::NodeId(id(11)));
     assert_eq!(again.layer, Layer::Local);
 }
@@ -85,7 +85,7 @@ fn without_a_dht_nothing_is_said_about_it() {
         let peers = (1..n).map(hint).collect();
         world.start(n, Settings { peers, ..settings(n, 1) });
     }
-    // One of them has it, and finds nobody to ask.
+    // One node has the DHT enabled but finds no servers.
     world.start(5, Settings { peers: vec![hint(1)], ..dht(5, 1) });
     world.run_for(secs(30));
     assert_eq!(dht_messages(&world), 0);
@@ -98,7 +98,7 @@ fn without_a_dht_nothing_is_said_about_it() {
     let key = DhtKey::NodeId(id(2));
     let asked = world.command(1, Command::DhtLookup { key, timeout: secs(1) });
     assert!(matches!(asked, Err(Failure::Disabled { .. })), "{asked:?}");
-    // Whoever asks it all the same gets no answer.
+    // DHT requests to it go unanswered.
     let record = super::instances::record(9, 1, 1, homing_base::Wall(WALL + 30_000));
     let link = world.stranger(1, instance(9, 1, 1));
     world.say(1, link, super::instances::hello(&record));
@@ -119,14 +119,14 @@ fn links_for_the_dht_only_are_shown_to_nobody_and_closed_when_silent() {
     world.run_for(secs(20));
     let brief = world.agent(1).dht_view(world.clock(1)).unwrap().links;
     assert!(brief > 0, "ten nodes need more links than those of the chain");
-    // Only the chain's own links are anybody's business.
+    // Only the chain's own links are listed.
     let shown: Vec<_> = world.agent(1).peers(world.clock(1));
     let connected = shown.iter().filter(|view| !view.links.is_empty()).count();
     assert_eq!(connected, 1, "{shown:?}");
     let events = world.events(1);
     let met = events.iter().filter(|e| matches!(e, Event::PeerConnected { .. })).count();
     assert_eq!(met, 1, "{events:?}");
-    // In ten minutes of upkeep no link is probed but the lasting one, and most are closed.
+    // In ten minutes of maintenance only the long-lived link is probed, and most others are closed.
     world.log.clear();
     world.run_for(secs(600));
     let probes: Vec<_> = world
@@ -159,7 +159,7 @@ fn a_restart_finds_the_network_with_its_way_in_gone() {
 fn the_first_of_a_network_remembers_who_came_later() {
     let mut world = World::new();
     chain(&mut world, &[1, 2, 3, 4, 5, 6]);
-    // Long before contacts are stored by the clock.
+    // Well before the periodic save of contacts.
     world.run_for(secs(20));
     world.kill(1);
     world.kill(2);
@@ -175,7 +175,7 @@ fn whoever_is_alone_asks_again_those_it_could_not_reach() {
     chain(&mut world, &[1, 2, 3, 4, 5, 6]);
     world.run_for(secs(20));
     world.kill(6);
-    // Nobody answers its first calls in time.
+    // Its first dials time out.
     world.dark.extend([1, 2, 3, 4, 5]);
     world.start(6, dht(6, 2));
     world.run_for(secs(4));
@@ -346,7 +346,7 @@ fn whoever_hides_its_address_finds_and_is_found_through_its_relay() {
     world.start(10, open.clone());
     world.start(11, Settings { instance: instance(11, 1, 1), main: instance(11, 1, 1), ..open });
     world.run_for(secs(70));
-    // One who is gone, and a relay that has never heard of it.
+    // An offline agent, and a relay that has never seen it.
     world.kill(11);
     world.kill(9);
     world.disks.remove(&9);
@@ -375,7 +375,7 @@ fn a_lookup_that_takes_too_long_is_answered_once() {
     let key = DhtKey::Target(id(99));
     let asked = world.command(1, Command::DhtLookup { key, timeout: millis(1) });
     assert!(matches!(asked, Err(Failure::Timeout { .. })), "{asked:?}");
-    // The network's answer comes now; the world refuses a second reply.
+    // The late result arrives now; the test world panics on a second reply.
     world.run_for(secs(10));
 }
 

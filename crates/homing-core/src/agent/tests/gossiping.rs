@@ -5,7 +5,7 @@ use crate::io::*;
 use crate::message::Message;
 use homing_base::{AgentRecord, InstanceId, Record, Seq};
 
-/// Public agents of which each knows the one before.
+/// Starts a chain of public agents, each seeded with the previous one.
 fn line(world: &mut World, members: &[u8]) {
     for (i, n) in members.iter().enumerate() {
         let before = i.checked_sub(1).map(|before| members[before]);
@@ -21,7 +21,7 @@ fn start(world: &mut World, n: u8, through: Option<u8>) {
     world.run_for(millis(500));
 }
 
-/// The record of somebody who runs no agent here.
+/// Signs a record for an identity that has no agent in this world.
 fn stranger(world: &World, n: u8) -> Record {
     let wall = world.clock(n).wall;
     let record = AgentRecord::new(key(n).public(), InstanceId([3; 32]), Seq(wall.0), wall);

@@ -1,4 +1,4 @@
-//! Trust between two agents: given, refused, taken back, lost and found.
+//! Tests of granting, rejecting, revoking and recovering trust.
 
 use super::world::*;
 use crate::io::*;
@@ -270,7 +270,7 @@ fn a_scope_covers_what_it_names_and_nothing_else() {
     };
     assert!(matches!(world.command(1, connect(ssh)), Err(Failure::ScopeDenied { .. })));
     assert!(matches!(world.command(1, connect(mcp.clone())), Ok(Answer::Connected { .. })));
-    // What is open outside a scope that became narrower ends; the grant is durable first.
+    // The narrower grant is persisted first; then streams outside it are closed.
     world.log.clear();
     let peer = PeerRef::NodeId(id(1));
     let narrower = Some(vec!["web".parse().unwrap()]);
@@ -281,7 +281,7 @@ fn a_scope_covers_what_it_names_and_nothing_else() {
     assert!(at(|o| matches!(o, Output::Persist(_))) < confined);
     let may = world.command(2, Command::Authorize { endpoint, service: mcp.clone() });
     assert!(matches!(may, Err(Failure::ScopeDenied { .. })));
-    // A ping is a service like others.
+    // Ping is scoped like any other service.
     let refusal = crate::message::Refusal::ScopeDenied;
     let pinged = world.command(1, ping(2));
     assert!(

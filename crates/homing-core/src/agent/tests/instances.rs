@@ -1,4 +1,4 @@
-//! One identity: its record, its moves, its two instances, its clock.
+//! Tests of one identity's record across moves, duplicate instances and clock changes.
 
 use super::world::*;
 use crate::io::*;
@@ -168,7 +168,7 @@ fn a_refused_clock_is_told_and_does_not_loop() {
     world.run_for(secs(60));
     assert!(world.events(1).iter().any(|e| matches!(e, Event::ClockSkew { .. })));
     assert!(world.agent(1).counters().dials < 20, "{}", world.agent(1).counters().dials);
-    // The clock is set right: the next record is believed.
+    // With the clock corrected, the next record is accepted.
     world.skew.insert(1, 0);
     world.run_for(secs(40));
     assert!(world.links(1, 2) > 0);

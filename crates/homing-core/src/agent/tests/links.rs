@@ -1,4 +1,4 @@
-//! Links: proven, duplicate, silent, too fast, upgraded; and where they may not lead.
+//! Tests of link authentication, duplicates, liveness, rate limits and upgrades.
 
 use super::instances::{hello, record};
 use super::world::*;
@@ -134,7 +134,7 @@ fn after_a_sleep_no_link_is_blamed() {
     let mut world = World::friends();
     world.run_for(secs(5));
     let dead = world.agent(1).counters().links_dead;
-    // The machine sleeps for a minute: nobody acts, then everybody wakes at once.
+    // The machine is suspended for a minute, then all agents wake at once.
     world.now = world.now.after(secs(60));
     world.run_for(millis(10));
     assert_eq!(world.agent(1).counters().links_dead, dead);

@@ -1,4 +1,4 @@
-//! Finding a peer: names, neighbours, what is missing when nothing helps.
+//! Tests of name resolution, neighbour lookups and their errors.
 
 use super::instances::record;
 use super::world::*;
@@ -103,7 +103,7 @@ fn a_key_that_nobody_knows_is_not_found_naming_how_many_were_asked() {
     let missing = world.command(1, resolve(PeerRef::NodeId(id(77))));
     assert!(matches!(missing, Err(Failure::NotFound { asked: 1, .. })), "{missing:?}");
     world.log.clear();
-    // A moment later nobody is bothered again.
+    // The miss is cached, so no neighbour is asked again.
     let missing = world.command(1, resolve(PeerRef::NodeId(id(77))));
     assert!(matches!(missing, Err(Failure::NotFound { .. })));
     assert!(

@@ -1,4 +1,4 @@
-//! Agents that talk to each other, in sentences.
+//! Tests of several agents connected in memory.
 
 mod cards;
 mod finding;

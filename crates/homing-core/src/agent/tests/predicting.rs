@@ -1,4 +1,4 @@
-//! Port prediction between two agents: who is tried, over which link, and who is not.
+//! Tests of when and over which link two agents try port prediction.
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 
@@ -14,7 +14,7 @@ fn outside(n: u8) -> SocketAddrV4 {
     SocketAddrV4::new(Ipv4Addr::new(203, 0, 113, n), 41_641)
 }
 
-/// Two friends, 1 and 2, whose links a relay carries; `on`: who takes part.
+/// Starts trusted agents 1 and 2 on a relayed link; `on` enables prediction for each.
 fn friends(networks: [Network; 2], on: [bool; 2]) -> World {
     let mut world = World::new();
     let hint = |n| PeerHint::At { peer: Some(PeerRef::NodeId(id(n))), direct: vec![addr(n)] };

@@ -40,7 +40,7 @@ pub(super) struct World {
     pub replies: BTreeMap<u64, Result<Answer, Failure>>,
     /// Dials to these nodes hang for 10 s and fail; their links are silent.
     pub dark: BTreeSet<u8>,
-    /// What is sent over these links vanishes.
+    /// Links that drop everything sent over them.
     pub stuck: BTreeSet<LinkId>,
     /// Kill this node right after its n-th output from now.
     pub crash_after: Option<(u8, usize)>,
@@ -156,7 +156,7 @@ impl World {
         world
     }
 
-    /// The same, with trust.
+    /// Two nodes that also trust each other.
     pub(super) fn friends() -> Self {
         let mut world = Self::pair();
         world.shake_hands(1, 2);
@@ -380,7 +380,7 @@ impl World {
         events.collect()
     }
 
-    /// A hand-made link to node `n`, spoken to by the test.
+    /// Opens a link to node `n` whose other end the test controls.
     pub(super) fn stranger(&mut self, n: u8, remote: InstanceId) -> LinkId {
         self.next += 1;
         let link = LinkId(1_000_000 + self.next);
@@ -393,7 +393,7 @@ impl World {
         self.input(n, Input::Message { link, message: Box::new(message) });
     }
 
-    /// What node `n` said over a hand-made link.
+    /// Returns the messages that node `n` sent on a test-controlled link.
     pub(super) fn heard(&self, n: u8, over: LinkId) -> Vec<&Message> {
         let sent = self.log.iter().filter_map(|(who, output)| match output {
             Output::Send { link, message } if *who == n && *link == over => Some(message),
