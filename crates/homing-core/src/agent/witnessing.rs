@@ -37,7 +37,9 @@ impl Agent {
         }
         let Ok(word) = Word::decode(bytes) else { return self.on_garbage(now, id) };
         self.tend_witness(now);
+        let wakeup = self.witness.next_wakeup();
         self.witness.on_word(now, peer, word);
+        self.dirty |= self.witness.next_wakeup() != wakeup;
         self.pump_witness(now);
     }
 
@@ -80,6 +82,12 @@ impl Agent {
             };
             self.outputs.push_back(Output::AuditLog(order));
         }
+    }
+
+    /// Returns the key that verifies this agent's cosignatures.
+    #[must_use]
+    pub fn witness_key(&self) -> &crate::audit::NoteKey {
+        self.witness.key()
     }
 
     fn on_log_forked(&mut self, now: Now, owner: NodeId, fork: &Fork) {

@@ -13,8 +13,16 @@ pub const TILE_LEVELS_MAX: usize = 8;
 pub const PROOF_HASHES_MAX: usize = 63;
 /// Signature lines of one note. C2SP signed-note asks for at least 16.
 pub const NOTE_SIGNATURES_MAX: usize = 32;
-/// A signed note, whole.
-pub const NOTE_BYTES_MAX: usize = 16 * 1_024;
+/// Size of a signed note: enough for 32 ML-DSA-44 or 16 ML-DSA-87 signatures.
+pub const NOTE_BYTES_MAX: usize = 128 * 1_024;
+/// Size of a checkpoint that a witness stores, with the log's own signature only.
+pub const HEAD_BYTES_MAX: usize = 16 * 1_024;
+/// External C2SP witnesses of one log.
+pub const EXTERNAL_WITNESSES_MAX: usize = 8;
+/// Peer cosignatures kept per checkpoint, leaving room for the log and external witnesses.
+pub const COSIGNATURES_MAX: usize = NOTE_SIGNATURES_MAX - 1 - EXTERNAL_WITNESSES_MAX;
+/// Peers that receive a new checkpoint right away, for cosigning or for comparison.
+pub const FANOUT: usize = 4;
 /// A proof bundle as JSON, whole.
 pub const BUNDLE_BYTES_MAX: usize = 1_024 * 1_024;
 /// Anchors in one proof bundle.
@@ -25,8 +33,8 @@ pub const LOGS_WITNESSED_MAX: usize = 1_024;
 pub const LOGS_PER_OWNER_MAX: usize = 8;
 /// Heads of one log that are remembered, to compare what others saw: with those of the other logs at most some 20 MB.
 pub const HEADS_SEEN_MAX: usize = 32;
-/// Heads that a peer is told of when it comes.
-pub const HEADS_TOLD_MAX: usize = 16;
+/// Checkpoints sent to one peer per comparison round, well below a link's message burst.
+pub const HEADS_PER_ROUND_MAX: usize = 64;
 /// Forked logs whose evidence is kept.
 pub const FORKS_MAX: usize = 64;
 

@@ -30,7 +30,7 @@ pub use bundle::{Anchor, ProofBundle};
 pub use checkpoint::{Checkpoint, Cosignature};
 pub use entry::{Entry, EntryError, Fact, SignedEntry, UnverifiedEntry};
 pub use note::{NoteError, NoteKey, NoteSigner, SignedNote};
-pub use proof::{Consistency, Inclusion, TlogProof};
+pub use proof::{Consistency, ConsistencyProof, Inclusion, TlogProof};
 pub use tree::{Frontier, Hash};
 
 /// The purpose of the derived key that signs checkpoints.

@@ -86,12 +86,7 @@ impl TlogProof {
         let extra = extra.map_err(|_| shape("the extra data is not base64"))?;
         let index = lines.next().and_then(|line| line.strip_prefix("index ")).and_then(decimal);
         let index = index.ok_or(shape("no index line"))?;
-        let path: Option<Vec<Hash>> =
-            lines.take(PROOF_HASHES_MAX + 1).map(Hash::from_base64).collect();
-        let path = path.ok_or(shape("a hash is not base64 of 32 bytes"))?;
-        if path.len() > PROOF_HASHES_MAX {
-            return Err(shape("more than 63 hashes"));
-        }
+        let path = parse_path(lines)?;
         Ok(Self {
             extra,
             inclusion: Inclusion { index, path },
@@ -125,12 +120,53 @@ impl fmt::Display for TlogProof {
     }
 }
 
+/// A consistency proof and its checkpoint, in the format of a C2SP tlog-witness request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ConsistencyProof {
+    /// The old size and the hashes.
+    pub consistency: Consistency,
+    /// The newer checkpoint with its signatures.
+    pub checkpoint: SignedNote,
+}
+
+impl ConsistencyProof {
+    /// Parses the text form without verifying it.
+    ///
+    /// # Errors
+    /// [`ProofError::Shape`], [`ProofError::Note`].
+    pub fn parse(text: &str) -> Result<Self, ProofError> {
+        let (head, note) = text.split_once("\n\n").ok_or(ProofError::Shape("no empty line"))?;
+        let mut lines = head.split('\n');
+        let old = lines.next().and_then(|line| line.strip_prefix("old ")).and_then(decimal);
+        let old = old.ok_or(ProofError::Shape("the first line is not `old SIZE`"))?;
+        let consistency = Consistency { old, path: parse_path(lines)? };
+        Ok(Self { consistency, checkpoint: SignedNote::parse(note)? })
+    }
+}
+
+impl fmt::Display for ConsistencyProof {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "old {}", self.consistency.old)?;
+        self.consistency.path.iter().try_for_each(|hash| writeln!(f, "{}", hash.base64()))?;
+        write!(f, "\n{}", self.checkpoint)
+    }
+}
+
+fn parse_path<'t>(lines: impl Iterator<Item = &'t str>) -> Result<Vec<Hash>, ProofError> {
+    let path: Option<Vec<Hash>> = lines.take(PROOF_HASHES_MAX + 1).map(Hash::from_base64).collect();
+    let path = path.ok_or(ProofError::Shape("a hash is not 32 bytes in base64"))?;
+    if path.len() > PROOF_HASHES_MAX {
+        return Err(ProofError::Shape("more than 63 hashes"));
+    }
+    Ok(path)
+}
+
 /// Why a proof does not hold.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProofError {
     /// Not the lines of a proof.
-    #[error("not a tlog-proof: {0}")]
+    #[error("malformed proof: {0}")]
     Shape(&'static str),
     /// Its checkpoint is no signed note.
     #[error("its checkpoint: {0}")]
@@ -146,4 +182,24 @@ pub enum ProofError {
         /// Size of the log.
         size: u64,
     },
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_consistency_proof_has_exactly_one_text_form() {
+        let hash = Hash::empty().base64();
+        let text = format!("old 10\n{hash}\n\nlog\n11\n{hash}\n\n— log {hash}\n");
+        assert_eq!(ConsistencyProof::parse(&text).unwrap().to_string(), text);
+        for (at, old) in text.char_indices() {
+            for new in ["", "\n", " ", "0", "+", "é"] {
+                let changed = format!("{}{new}{}", &text[..at], &text[at + old.len_utf8()..]);
+                if let Ok(proof) = ConsistencyProof::parse(&changed) {
+                    assert_eq!(proof.to_string(), changed);
+                }
+            }
+        }
+    }
 }

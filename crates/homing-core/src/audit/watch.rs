@@ -4,13 +4,13 @@
 //! miss each other, and each of them still sees a history that is consistent in itself. In memory: what was
 //! cosigned is read again at start.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use homing_base::NodeId;
 
 use super::checkpoint::Checkpoint;
 use super::limits::{HEADS_SEEN_MAX, LOGS_PER_OWNER_MAX, LOGS_WITNESSED_MAX};
-use super::word::{Fork, Seen};
+use super::word::Fork;
 
 /// A log, and its newest heads that were seen, by size.
 #[derive(Debug)]
@@ -24,8 +24,6 @@ struct Watched {
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     logs: BTreeMap<String, Watched>,
-    /// Logs with a head that peers were not told of.
-    untold: BTreeSet<String>,
 }
 
 impl Watch {
@@ -60,21 +58,8 @@ impl Watch {
         self.logs.len() < LOGS_WITNESSED_MAX && same < LOGS_PER_OWNER_MAX
     }
 
-    /// Peers are to hear of the newest head of this log.
-    pub(super) fn tell(&mut self, origin: &str) {
-        self.untold.insert(origin.to_owned());
-    }
-
-    /// The newest heads that peers were not told of, and whose logs they are.
-    pub(super) fn untold(&mut self) -> Vec<(NodeId, Seen)> {
-        let untold = std::mem::take(&mut self.untold);
-        untold.iter().filter_map(|origin| self.newest(origin)).collect()
-    }
-
-    /// The newest head of a log, and whose it is.
-    pub(super) fn newest(&self, origin: &str) -> Option<(NodeId, Seen)> {
-        let log = self.logs.get(origin)?;
-        let (_, note) = log.heads.back()?;
-        Some((log.owner, Seen { delegation: log.delegation.clone(), note: note.clone() }))
+    /// Returns whether logs of unknown owners still fit; they may fill half of the table.
+    pub(super) fn has_spare_room(&self) -> bool {
+        self.logs.len() < LOGS_WITNESSED_MAX / 2
     }
 }

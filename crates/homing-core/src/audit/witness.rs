@@ -14,6 +14,7 @@
 //! by themselves: whoever sees them keeps both. A log whose witness knows a longer history than its owner is a
 //! log restored from an old copy; its owner must not sign. Not here: links, trust, and where proofs come from.
 
+mod comparison;
 mod cosigning;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -22,9 +23,11 @@ use std::time::Duration;
 use homing_base::derived::Delegation;
 use homing_base::{IdentityKey, Mono, NodeId, Now, Wall};
 
-pub use self::cosigning::{TELL_DELAY, Uncosigned};
+pub use self::comparison::COMPARE_DELAY;
+use self::comparison::Exchange;
+pub use self::cosigning::Uncosigned;
 use super::checkpoint::{Checkpoint, Cosignature};
-use super::limits::HEADS_TOLD_MAX;
+use super::limits::{COSIGNATURES_MAX, FANOUT, HEAD_BYTES_MAX};
 use super::note::{KeyType, NoteKey, NoteSignature, NoteSigner, SignedNote};
 use super::proof::Consistency;
 use super::watch::Watch;
@@ -36,6 +39,10 @@ use crate::io::LinkId;
 pub const ASK_PATIENCE: Duration = Duration::from_secs(10);
 /// Entries are gathered this long before their head is submitted.
 pub const SUBMIT_DELAY: Duration = Duration::from_secs(2);
+/// Replaces [`SUBMIT_DELAY`] on a node with more than [`FANOUT`] peers.
+pub const HUB_SUBMIT_DELAY: Duration = Duration::from_secs(5);
+/// Witnesses beyond the first [`FANOUT`] receive the latest checkpoint after this delay.
+pub const CATCH_UP_DELAY: Duration = Duration::from_secs(30);
 /// A submission without an answer is repeated after this.
 pub const SUBMIT_AGAIN: Duration = Duration::from_secs(60);
 
@@ -95,6 +102,8 @@ struct Own {
     head: (SignedNote, Checkpoint),
     gate: Gate,
     submit_at: Option<Mono>,
+    /// When the witnesses that were skipped receive the latest checkpoint.
+    catch_up_at: Option<Mono>,
     witnesses: BTreeMap<NodeId, Peer>,
     /// The newest text that somebody cosigned, and who.
     collected: (String, u64, BTreeMap<NodeId, (NoteSignature, Delegation)>),
@@ -141,9 +150,10 @@ pub struct Witness {
     own: Option<Own>,
     up: BTreeMap<NodeId, LinkId>,
     logs: BTreeMap<String, Log>,
+    exchanges: BTreeMap<NodeId, Exchange>,
     watch: Watch,
     /// When peers hear of the heads that were cosigned since.
-    tell_at: Option<Mono>,
+    compare_at: Option<Mono>,
     forks: Vec<Fork>,
     outputs: VecDeque<WitnessOutput>,
 }
@@ -171,7 +181,19 @@ impl Witness {
             watch.see(log.owner, &log.held.delegation, &log.head, &log.held.note);
         }
         let (own, up, outputs) = (None, BTreeMap::new(), VecDeque::new());
-        Self { me, cosigner, delegation, own, up, logs, watch, tell_at: None, forks, outputs }
+        Self {
+            me,
+            cosigner,
+            delegation,
+            own,
+            up,
+            logs,
+            exchanges: BTreeMap::new(),
+            watch,
+            compare_at: None,
+            forks,
+            outputs,
+        }
     }
 
     /// The own log was opened at this head. It signs nothing before [`WitnessOutput::Release`].
@@ -186,6 +208,7 @@ impl Witness {
             head: (note, head),
             gate: if empty { Gate::Open } else { Gate::Asking { until } },
             submit_at: None,
+            catch_up_at: None,
             witnesses: BTreeMap::new(),
             collected: (String::new(), 0, BTreeMap::new()),
         });
@@ -198,11 +221,12 @@ impl Witness {
 
     /// The own log has a new head.
     pub fn commit(&mut self, now: Now, note: SignedNote) {
+        let delay = if self.is_hub() { HUB_SUBMIT_DELAY } else { SUBMIT_DELAY };
         let Some(own) = &mut self.own else { return };
         let Ok(head) = Checkpoint::verify(&note, &own.key) else { return };
         if head.size >= own.head.1.size {
             own.head = (note, head);
-            own.submit_at.get_or_insert(now.mono.after(SUBMIT_DELAY));
+            own.submit_at.get_or_insert(now.mono.after(delay));
         }
     }
 
@@ -214,16 +238,13 @@ impl Witness {
             for fork in self.forks.clone() {
                 self.outputs.push_back(WitnessOutput::Send(peer, Word::Fork(fork)));
             }
-            let held = self.logs.keys().filter_map(|origin| self.watch.newest(origin));
-            let others = held.filter(|(owner, _)| *owner != peer).take(HEADS_TOLD_MAX);
-            for (_, seen) in others.collect::<Vec<_>>() {
-                self.outputs.push_back(WitnessOutput::Send(peer, Word::Seen(seen)));
-            }
+            self.exchanges.insert(peer, Exchange::default());
         }
     }
 
     /// A peer went, or trust did.
     pub fn peer_down(&mut self, peer: NodeId) {
+        self.exchanges.remove(&peer);
         self.up.remove(&peer);
         if let Some(own) = &mut self.own {
             own.witnesses.remove(&peer);
@@ -250,7 +271,7 @@ impl Witness {
     /// When [`Witness::wake`] has something to do.
     #[must_use]
     pub fn next_wakeup(&self) -> Option<Mono> {
-        self.own_wakeup().into_iter().chain(self.tell_at).min()
+        self.own_wakeup().into_iter().chain(self.compare_at).min()
     }
 
     fn own_wakeup(&self) -> Option<Mono> {
@@ -260,7 +281,7 @@ impl Witness {
             Gate::Open => {
                 let again = own.witnesses.values().filter_map(|w| w.since);
                 let again = again.map(|since| since.after(SUBMIT_AGAIN)).min();
-                own.submit_at.into_iter().chain(again).min()
+                own.submit_at.into_iter().chain(own.catch_up_at).chain(again).min()
             }
             Gate::Refused => None,
         }
@@ -268,9 +289,9 @@ impl Witness {
 
     /// Time went by.
     pub fn wake(&mut self, now: Now) {
-        if self.tell_at.is_some_and(|at| at <= now.mono) {
-            self.tell_at = None;
-            self.tell_seen();
+        if self.compare_at.is_some_and(|at| at <= now.mono) {
+            self.compare_at = None;
+            self.compare(now);
         }
         let Some(own) = &mut self.own else { return };
         if matches!(own.gate, Gate::Asking { until } if until <= now.mono) {
@@ -284,7 +305,7 @@ impl Witness {
                 own.submit_at.get_or_insert(now.mono);
             }
         }
-        if own.submit_at.is_some_and(|at| at <= now.mono) {
+        if own.submit_at.into_iter().chain(own.catch_up_at).any(|at| at <= now.mono) {
             own.submit_at = None;
             self.submit(now);
         }
@@ -302,11 +323,16 @@ impl Witness {
     fn submit(&mut self, now: Now) {
         let Some(own) = self.own.as_mut().filter(|own| own.gate == Gate::Open) else { return };
         let size = own.head.1.size;
-        for (witness, peer) in &mut own.witnesses {
-            let Some(old) = peer.holds.filter(|old| *old < size) else { continue };
-            if peer.since.is_none() {
+        let everyone = own.catch_up_at.take_if(|at| *at <= now.mono).is_some();
+        for (rank, (witness, peer)) in own.witnesses.iter_mut().enumerate() {
+            let Some(old) = peer.holds.filter(|old| *old < size && peer.since.is_none()) else {
+                continue;
+            };
+            if everyone || rank < FANOUT || old == 0 {
                 peer.since = Some(now.mono);
                 self.outputs.push_back(WitnessOutput::Prove { witness: *witness, old });
+            } else {
+                own.catch_up_at.get_or_insert(now.mono.after(CATCH_UP_DELAY));
             }
         }
     }
@@ -341,13 +367,17 @@ impl Witness {
 
     /// A trusted peer said something.
     pub fn on_word(&mut self, now: Now, from: NodeId, word: Word) {
+        // Every new link starts with one of these.
+        if matches!(word, Word::Ask(_) | Word::Known(..)) {
+            self.schedule_comparison(now);
+        }
         match word {
             Word::Ask(origin) => self.on_ask(from, origin),
             Word::Known(origin, note) => self.on_known(now, from, &origin, &note),
             Word::Submit(submission) => self.on_submit(now, from, &submission),
             Word::Cosigned(cosigned) => self.on_cosigned(now, from, &cosigned),
             Word::Fork(fork) => self.on_fork(fork),
-            Word::Seen(seen) => self.on_seen(&seen),
+            Word::Seen(seen) => self.on_seen(now, from, &seen),
         }
     }
 
@@ -432,6 +462,9 @@ impl Witness {
         if own.collected.0 != cosigned.text {
             own.collected = (cosigned.text.clone(), head.size, BTreeMap::new());
         }
+        if own.collected.2.len() >= COSIGNATURES_MAX {
+            return;
+        }
         own.collected.2.insert(from, (line, said));
         let mut note = note;
         note.signatures.extend(own.collected.2.values().map(|(line, _)| line.clone()));
@@ -443,6 +476,12 @@ impl Witness {
     #[must_use]
     pub fn forks(&self) -> &[Fork] {
         &self.forks
+    }
+
+    /// Returns the key that verifies this node's cosignatures.
+    #[must_use]
+    pub fn key(&self) -> &NoteKey {
+        self.cosigner.key()
     }
 
     /// Who this is.
@@ -462,10 +501,12 @@ fn read_log(delegation: &[u8]) -> Option<(NodeId, NoteKey)> {
     Some((said.identity.node_id(), key))
 }
 
+/// Verifies a checkpoint and drops all signatures except the log's, so that it fits a message.
 fn read_head(note: &str, key: &NoteKey) -> Option<(SignedNote, Checkpoint)> {
-    let note = SignedNote::parse(note).ok()?;
+    let mut note = SignedNote::parse(note).ok()?;
     let head = Checkpoint::verify(&note, key).ok()?;
-    Some((note, head))
+    note.signatures.retain(|line| line.is_by(key));
+    (note.to_string().len() <= HEAD_BYTES_MAX).then_some((note, head))
 }
 
 /// Whose log, and which, two heads of one size with different roots show forked.

@@ -72,6 +72,10 @@ pub struct Seen {
     /// The signed head.
     #[n(2)]
     pub note: String,
+    /// Set in a hub's announcement, which has no checkpoint: the first four bytes of the node ID of
+    /// each owner whose log the sender witnesses.
+    #[cbor(n(3), with = "minicbor::bytes")]
+    pub owners: Option<Vec<u8>>,
 }
 
 /// Proof that a log was forked.

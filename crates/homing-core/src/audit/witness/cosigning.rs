@@ -3,8 +3,6 @@
 //! The checks are those of C2SP tlog-witness; over the mesh only the owner submits, a registry takes a head from
 //! whoever brings it. Not here: the own log.
 
-use std::time::Duration;
-
 use homing_base::{NodeId, Now};
 
 use super::super::checkpoint::{Checkpoint, Cosignature};
@@ -13,12 +11,9 @@ use super::super::note::{NoteKey, SignedNote};
 use super::super::proof::Consistency;
 use super::super::tree::Hash;
 use super::{
-    Cosigned, Fork, Held, Log, Seen, Submission, Witness, WitnessOutput, WitnessWrite, Word,
-    proves_fork, read_head, read_log,
+    Cosigned, Fork, Held, Log, Submission, Witness, WitnessOutput, WitnessWrite, Word, proves_fork,
+    read_head, read_log,
 };
-
-/// Heads that were cosigned are gathered this long before other peers hear of them.
-pub const TELL_DELAY: Duration = Duration::from_secs(10);
 
 /// Why a head is not cosigned, in the terms of C2SP tlog-witness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +24,7 @@ pub enum Uncosigned {
     Signature,
     /// The old size is larger than the head's (400).
     Malformed,
-    /// The old size is not that of the head that is held, or the head is another one of the same size (409).
+    /// The old size is not that of the head that is held (409).
     Conflict {
         /// Size of the head that is held.
         held: u64,
@@ -83,14 +78,14 @@ impl Witness {
         let is_late = submission.old != before.size;
         let proof = Consistency { old: submission.old, path: submission.proof.clone() };
         let continues = proof.proves(before, &asked.head);
-        if let Some(fork) = self.forked(&asked, submission) {
+        if let Some(fork) = self.forked(&asked) {
             self.keep_fork(fork);
-            return Err(conflict);
+            return Err(if is_late { conflict } else { Uncosigned::Proof });
         }
         match (is_late, continues) {
             (true, _) => Err(conflict),
             (false, false) => Err(Uncosigned::Proof),
-            (false, true) => Ok(self.take(now, asked, submission)),
+            (false, true) => Ok(self.take(now, asked)),
         }
     }
 
@@ -109,23 +104,22 @@ impl Witness {
     }
 
     /// The fork that a head proves, with the one that is held or another one that was seen.
-    fn forked(&mut self, asked: &Asked, submission: &Submission) -> Option<Fork> {
-        let Asked { head, delegation, .. } = asked;
+    fn forked(&mut self, asked: &Asked) -> Option<Fork> {
+        let Asked { head, delegation, note, .. } = asked;
         let held = self.logs.get(&head.origin).filter(|log| log.key == asked.key);
         if let Some(log) = held.filter(|l| l.head.size == head.size && l.head.root != head.root) {
-            let (first, second) = (log.held.note.clone(), submission.note.clone());
+            let (first, second) = (log.held.note.clone(), note.to_string());
             return Some(Fork { delegation: delegation.clone(), first, second });
         }
-        self.watch.see(asked.owner, delegation, head, &submission.note)
+        self.watch.see(asked.owner, delegation, head, &note.to_string())
     }
 
     /// Cosigns a head that was found good: it is durable before anybody hears of it.
-    fn take(&mut self, now: Now, asked: Asked, submission: &Submission) -> Cosigned {
+    fn take(&mut self, now: Now, asked: Asked) -> Cosigned {
         let Asked { delegation, owner, key, note, head } = asked;
-        self.watch.tell(&head.origin);
-        self.tell_at.get_or_insert(now.mono.after(TELL_DELAY));
+        self.schedule_comparison(now);
         let line = Cosignature::sign(&note.text, &self.cosigner, now.wall.0 / 1_000).line;
-        let held = Held { delegation, note: submission.note.clone() };
+        let held = Held { delegation, note: note.to_string() };
         let origin = head.origin.clone();
         let write = WitnessWrite::Head { origin: origin.clone(), held: held.clone() };
         self.outputs.push_back(WitnessOutput::Persist(write));
@@ -139,30 +133,8 @@ impl Witness {
         self.logs.len() < LOGS_WITNESSED_MAX && same < LOGS_PER_OWNER_MAX
     }
 
-    /// Tells every peer what others' heads were cosigned here: somebody may have been shown another one.
-    pub(super) fn tell_seen(&mut self) {
-        for (owner, seen) in self.watch.untold() {
-            for peer in self.up.keys().filter(|peer| **peer != owner) {
-                let word = Word::Seen(seen.clone());
-                self.outputs.push_back(WitnessOutput::Send(*peer, word));
-            }
-        }
-    }
-
-    /// A peer cosigned this head of another's log.
-    pub(super) fn on_seen(&mut self, seen: &Seen) {
-        let Some((owner, key)) = read_log(&seen.delegation) else { return };
-        let Some((_, head)) = read_head(&seen.note, &key) else { return };
-        if !self.concerns(owner) {
-            return;
-        }
-        if let Some(fork) = self.watch.see(owner, &seen.delegation, &head, &seen.note) {
-            self.keep_fork(fork);
-        }
-    }
-
     /// Whether the logs of this identity are anybody's business here.
-    fn concerns(&self, owner: NodeId) -> bool {
+    pub(super) fn concerns(&self, owner: NodeId) -> bool {
         owner == self.me
             || self.up.contains_key(&owner)
             || self.logs.values().any(|log| log.owner == owner)

@@ -427,7 +427,75 @@ fn a_peer_that_comes_later_is_told_what_was_cosigned() {
     wake(later(4), &mut nodes);
     assert_eq!(nodes[0].cosigners(), 1);
     nodes[1].machine.peer_up(third, LINK);
+    nodes[1].machine.wake(later(14));
     let told = std::iter::from_fn(|| nodes[1].machine.poll_output());
     let seen = |output| matches!(output, WitnessOutput::Send(to, Word::Seen(_)) if to == third);
     assert!(told.into_iter().any(seen));
+}
+
+/// Starts `count` nodes with one entry each and connects the pairs that `linked` selects.
+fn network(count: u8, linked: impl Fn(usize, usize) -> bool) -> Vec<Node> {
+    let mut nodes: Vec<Node> = (0..count).map(Node::new).collect();
+    let ids: Vec<NodeId> = nodes.iter().map(Node::id).collect();
+    for (a, node) in nodes.iter_mut().enumerate() {
+        node.open(START);
+        node.append(START, "first");
+        for b in (0..ids.len()).filter(|b| a != *b && linked(a.min(*b), a.max(*b))) {
+            node.machine.peer_up(ids[b], LINK);
+        }
+    }
+    run_for_a_minute(0, &mut nodes);
+    nodes
+}
+
+/// Runs the nodes for one minute, after which none may have a timer left.
+fn run_for_a_minute(from: u64, nodes: &mut [Node]) {
+    (from..from + 60).for_each(|second| wake(later(second), nodes));
+    assert!(nodes.iter().all(|node| node.machine.next_wakeup().is_none()));
+}
+
+fn messages_sent(node: &Node) -> usize {
+    node.said.iter().filter(|output| matches!(output, WitnessOutput::Send(..))).count()
+}
+
+#[test]
+fn a_hub_with_200_peers_sends_five_messages_to_each_and_goes_quiet() {
+    let mut nodes = network(201, |a, _| a == 0);
+    assert_eq!(messages_sent(&nodes[0]), 5 * 200);
+    nodes[0].append(later(60), "second");
+    run_for_a_minute(60, &mut nodes);
+    assert_eq!(messages_sent(&nodes[0]), 6 * 200);
+    assert!(nodes[1..].iter().all(|n| n.machine.logs.values().any(|log| log.head.size == 2)));
+    assert_eq!(nodes[0].cosigners(), COSIGNATURES_MAX, "the note stays readable");
+}
+
+#[test]
+fn messages_in_a_full_mesh_grow_linearly_per_node() {
+    for node in network(20, |_, _| true) {
+        assert!(messages_sent(&node) <= (6 + FANOUT) * 19, "{}", messages_sent(&node));
+    }
+}
+
+#[test]
+fn a_split_view_is_detected_among_hubs() {
+    let full_mesh = |_, _| true;
+    let two_hubs_with_own_peers = |a, b| b <= 2 || a == 1 + b % 2;
+    let leaf_of_two_hubs = |a, b| a == 0 || a == 2 || b == 2;
+    let topologies: [fn(usize, usize) -> bool; 3] =
+        [full_mesh, two_hubs_with_own_peers, leaf_of_two_hubs];
+    for linked in topologies {
+        let mut nodes = network(16, linked);
+        // A copy of the owner shows node 1 a different second entry.
+        let (mut copy, victim) = (Node::new(0), nodes[1].id());
+        copy.leaves = vec![Hash::leaf(b"first"), Hash::leaf(b"forged")];
+        copy.open(later(60));
+        copy.machine.peer_up(victim, LINK);
+        nodes[0].machine.peer_down(victim);
+        std::mem::swap(&mut nodes[0], &mut copy);
+        run_for_a_minute(60, &mut nodes);
+        nodes[0] = copy;
+        nodes[0].append(later(120), "second");
+        run_for_a_minute(120, &mut nodes);
+        assert!(nodes[1..=2].iter().all(|node| node.machine.forks().len() == 1));
+    }
 }
