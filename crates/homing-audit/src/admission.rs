@@ -10,44 +10,12 @@ use std::sync::mpsc::{Receiver, SyncSender};
 
 use homing_core::audit::{EntryError, SignedEntry, UnverifiedEntry};
 
+use crate::error::LogError;
+use crate::job::{Admitted, Job, Ready, Reply, What};
 use crate::limits::{BATCH_ENTRIES_MAX, BATCH_VERIFIED_MAX};
-use crate::log::{Job, Reply, What};
-use crate::pending::Noted;
-use crate::writer::LogError;
 
 /// Signatures that are not worth a thread.
 const SHARE_MIN: usize = 16;
-
-/// What the writer gets.
-pub(crate) enum Admitted {
-    Append { what: Ready, reply: Reply },
-    Release,
-    Refuse(String),
-    Stop,
-}
-
-/// What needs no verification any more.
-pub(crate) enum Ready {
-    Facts(Vec<Noted>),
-    Verified(Vec<SignedEntry>),
-}
-
-impl Ready {
-    pub(crate) fn len(&self) -> usize {
-        match self {
-            Ready::Facts(facts) => facts.len(),
-            Ready::Verified(entries) => entries.len(),
-        }
-    }
-
-    /// Bytes of its entries, nearly.
-    pub(crate) fn bytes(&self) -> usize {
-        match self {
-            Ready::Facts(facts) => facts.len() * 400,
-            Ready::Verified(entries) => entries.iter().map(|e| e.bytes().len()).sum(),
-        }
-    }
-}
 
 /// Until the log is closed.
 pub(crate) fn run(jobs: &Receiver<Job>, writer: &SyncSender<Vec<Admitted>>) {

@@ -7,6 +7,7 @@
 //! ├── wal/<base>.wal          frames: a batch of entries and the signed checkpoint behind it
 //! ├── tile/…                  full tiles and bundles (C2SP tlog-tiles), derived from the frames
 //! ├── cosigned.json           the newest checkpoint that witnesses cosigned
+//! ├── witnessed               the newest checkpoint that external witnesses cosigned
 //! ├── pending                 facts that wait for the witnesses' answer at start
 //! └── lock                    held by the one writer
 //! ```
@@ -16,18 +17,23 @@
 //! process, with or without a writer. Formats: `homing_core::audit`. Not here: what is logged, witnesses.
 
 mod admission;
+mod error;
 mod export;
+mod job;
 pub mod limits;
 mod log;
 mod pending;
 mod reader;
+mod recovery;
+mod retry;
 mod review;
 mod tiler;
 mod wal;
 mod writer;
 
+pub use error::LogError;
 pub use export::{Exported, export};
-pub use log::{Ack, Log, LogKeys, Options};
+pub use job::Ack;
+pub use log::{Log, LogKeys, Options};
 pub use reader::{Cosigned, ReadError, Reader};
 pub use review::{Progress, ReviewError, Reviewed, Source, review};
-pub use writer::LogError;

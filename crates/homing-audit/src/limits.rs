@@ -13,6 +13,10 @@ pub const FRAME_BYTES_MAX: usize =
 pub const BATCH_JOB_ENTRIES_MAX: usize = 1_024;
 /// A segment of the write-ahead log is followed by another one beyond this.
 pub const SEGMENT_BYTES: u64 = 16 * 1_024 * 1_024;
+/// A new segment also starts after this many frames, which bounds the replay at startup.
+pub const SEGMENT_FRAMES: u64 = 512;
+/// Space preallocated past the end of a segment, so that a few hundred entries fit on a full disk.
+pub const RESERVE_BYTES: u64 = 256 * 1_024;
 /// Calls that wait for the writer; further ones wait to be let in.
 pub const JOBS_MAX: usize = 4_096;
 /// Batches that are verified and wait for the writer.
@@ -30,3 +34,5 @@ pub const ENTRY_OVERHEAD_BYTES: u64 = 2 + 32 + 1;
 
 const _: () = assert!(FRAME_BYTES_MAX < u32::MAX as usize);
 const _: () = assert!(SEGMENT_BYTES < LOG_BYTES_MAX / 16);
+// Segments are named after their first bundle, so each must complete at least one.
+const _: () = assert!(SEGMENT_FRAMES > homing_core::audit::limits::TILE_WIDTH);

@@ -6,8 +6,8 @@
 
 use std::collections::BTreeSet;
 use std::fs::OpenOptions;
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use homing_base::{Wall, cbor};
@@ -37,6 +37,8 @@ impl Noted {
 pub(crate) struct Pending {
     path: PathBuf,
     facts: Vec<Noted>,
+    /// The end of the last complete fact. The next write overwrites a torn one.
+    end: u64,
 }
 
 impl Pending {
@@ -48,29 +50,34 @@ impl Pending {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             read => read?,
         };
-        let mut facts = parse(&bytes);
+        let (mut facts, torn) = parse(&bytes);
         facts.retain(|noted| !logged.contains(&noted.digest()));
-        Ok(Self { path, facts })
+        Ok(Self { path, facts, end: (bytes.len() - torn) as u64 })
     }
 
     /// Keeps facts. `false`: there is no room for them.
-    pub(crate) fn push(&mut self, facts: Vec<Noted>) -> io::Result<bool> {
+    pub(crate) fn push(&mut self, facts: &[Noted]) -> io::Result<bool> {
         if self.facts.len() + facts.len() > PENDING_MAX {
             return Ok(false);
         }
         let mut bytes = Vec::new();
-        for noted in &facts {
+        for noted in facts {
             push_frame(&mut bytes, &cbor::encode(noted));
         }
         let mut options = OpenOptions::new();
-        let mut file = options.append(true).create(true).mode(0o600).open(&self.path)?;
-        file.write_all(&bytes)?;
+        let file = options.write(true).create(true).truncate(false).mode(0o600).open(&self.path)?;
+        file.write_all_at(&bytes, self.end)?;
         file.sync_all()?;
         if let Some(dir) = self.path.parent() {
             crate::wal::sync_dir(dir)?;
         }
-        self.facts.extend(facts);
+        self.facts.extend_from_slice(facts);
+        self.end += bytes.len() as u64;
         Ok(true)
+    }
+
+    pub(crate) fn has_file(&self) -> bool {
+        self.end > 0
     }
 
     pub(crate) fn facts(&self) -> &[Noted] {
@@ -79,6 +86,7 @@ impl Pending {
 
     /// The facts are entries now.
     pub(crate) fn clear(&mut self) -> io::Result<()> {
+        self.end = 0;
         self.facts.clear();
         match std::fs::remove_file(&self.path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -87,8 +95,8 @@ impl Pending {
     }
 }
 
-/// The whole facts at the beginning of the file.
-fn parse(mut bytes: &[u8]) -> Vec<Noted> {
+/// Returns the complete facts and the number of bytes left over.
+fn parse(mut bytes: &[u8]) -> (Vec<Noted>, usize) {
     let mut facts = Vec::new();
     while let Some((head, rest)) = bytes.split_first_chunk::<12>() {
         let len = u32::from_be_bytes([head[0], head[1], head[2], head[3]]) as usize;
@@ -101,5 +109,5 @@ fn parse(mut bytes: &[u8]) -> Vec<Noted> {
         facts.push(noted);
         bytes = rest;
     }
-    facts
+    (facts, bytes.len())
 }

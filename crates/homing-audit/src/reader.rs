@@ -8,14 +8,16 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use data_encoding::BASE64;
+use homing_base::Wall;
 use homing_base::derived::Delegation;
 use homing_core::audit::bundle::BUNDLE_SCHEMA;
-use homing_core::audit::limits::TILE_WIDTH;
+use homing_core::audit::limits::{NOTE_SIGNATURES_MAX, TILE_WIDTH};
 use homing_core::audit::note::KeyType;
 use homing_core::audit::tiles::{Edges, TileKind, parse_bundle, subtree, tile_path};
 use homing_core::audit::tree::{HashSource, consistency_proof, inclusion_proof};
 use homing_core::audit::{
     Checkpoint, Consistency, Hash, Inclusion, NoteKey, ProofBundle, SignedNote, TlogProof,
+    UnverifiedEntry,
 };
 use serde::{Deserialize, Serialize};
 
@@ -113,20 +115,19 @@ impl Reader {
     /// # Errors
     /// [`ReadError`].
     pub fn open(dir: &Path) -> Result<Self, ReadError> {
-        let missing = || ReadError::Missing { dir: dir.to_path_buf() };
-        let key = std::fs::read_to_string(dir.join("key")).map_err(|_| missing())?;
+        let unreadable = |error: io::Error| match error.kind() {
+            io::ErrorKind::PermissionDenied => at(&dir.join("key"))(error),
+            _ => ReadError::Missing { dir: dir.to_path_buf() },
+        };
+        let key = std::fs::read_to_string(dir.join("key")).map_err(unreadable)?;
         let key: NoteKey = key.trim_end().parse().map_err(|error| ReadError::Damaged {
             file: dir.join("key"),
             what: format!("{error}"),
         })?;
         let mut tries = 0;
         loop {
-            match Self::begin(dir, &key).and_then(|mut reader| reader.refresh().map(|()| reader)) {
-                Err(ReadError::Io { source, .. })
-                    if source.kind() == io::ErrorKind::NotFound && tries < RETRIES =>
-                {
-                    tries += 1;
-                }
+            match Self::begin(dir, &key).and_then(|mut reader| reader.follow().map(|()| reader)) {
+                Err(_) if tries < RETRIES => tries += 1,
                 ended => return ended,
             }
         }
@@ -147,6 +148,14 @@ impl Reader {
     /// # Errors
     /// [`ReadError`].
     pub fn refresh(&mut self) -> Result<(), ReadError> {
+        // The writer may have deleted segments that this reader never saw. Real damage fails again.
+        if self.follow().is_err() {
+            *self = Self::open(&self.dir)?;
+        }
+        Ok(())
+    }
+
+    fn follow(&mut self) -> Result<(), ReadError> {
         loop {
             match self.segment.next().map_err(|bad| bad_segment(&self.segment.path, bad))? {
                 Next::Batch(batch) => self.take(batch)?,
@@ -269,6 +278,34 @@ impl Reader {
         block.into_iter().nth((index % TILE_WIDTH) as usize).ok_or(no_entry)
     }
 
+    /// Returns the number of leading entries that are known to be older than `time`.
+    ///
+    /// Uses binary search. Times are only ordered per author, so a log with several yields zero.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub fn count_before(&mut self, time: Wall) -> Result<u64, ReadError> {
+        let (mut low, mut high) = (0, self.size());
+        if high == 0 || self.parsed(high - 1)?.claimed().sequence != high - 1 {
+            return Ok(0);
+        }
+        while low < high {
+            let middle = low.midpoint(high);
+            match self.parsed(middle)?.claimed().time < time {
+                true => low = middle + 1,
+                false => high = middle,
+            }
+        }
+        Ok(low)
+    }
+
+    fn parsed(&mut self, index: u64) -> Result<UnverifiedEntry, ReadError> {
+        UnverifiedEntry::parse(&self.entry(index)?).map_err(|error| ReadError::Damaged {
+            file: self.dir.clone(),
+            what: format!("entry {index}: {error}"),
+        })
+    }
+
     /// The proof that entry `index` stands in the tree of `size` entries.
     ///
     /// # Errors
@@ -308,18 +345,44 @@ impl Reader {
         }
     }
 
-    /// The newest checkpoint that holds entry `index`, a cosigned one if there is one, with what says who
-    /// cosigned it.
-    fn checkpoint_with(&self, index: u64) -> Result<(SignedNote, u64, Cosigned), ReadError> {
+    /// Stores a checkpoint with the cosignatures of external witnesses, for use in proofs.
+    ///
+    /// # Errors
+    /// [`ReadError::Io`].
+    pub fn save_witnessed(&self, note: &SignedNote) -> Result<(), ReadError> {
+        let path = self.dir.join("witnessed");
+        wal::replace(&path, note.to_string().as_bytes()).map_err(at(&path))
+    }
+
+    /// Returns a checkpoint that covers entry `index`, its size, and the peers that cosigned it.
+    ///
+    /// Prefers one cosigned by external witnesses, then one cosigned by peers, then the latest.
+    ///
+    /// # Errors
+    /// [`ReadError`].
+    pub fn checkpoint_with(&self, index: u64) -> Result<(SignedNote, u64, Cosigned), ReadError> {
         let parse = |text: &str| {
             let note = SignedNote::parse(text).ok()?;
             let size = Checkpoint::parse(&note.text).ok()?.size;
             (index < size && size <= self.size()).then_some((note, size))
         };
+        let external = std::fs::read_to_string(self.dir.join("witnessed"));
+        let external = external.ok().and_then(|text| parse(&text));
         if let Some(cosigned) = self.cosigned()?
-            && let Some((note, size)) = parse(&cosigned.note)
+            && let Some((mut note, size)) = parse(&cosigned.note)
+            && external.as_ref().is_none_or(|(other, _)| other.text == note.text)
         {
+            for line in external.into_iter().flat_map(|(other, _)| other.signatures) {
+                let is_new =
+                    note.signatures.iter().all(|l| (&l.name, l.id) != (&line.name, line.id));
+                if is_new && note.signatures.len() < NOTE_SIGNATURES_MAX {
+                    note.signatures.push(line);
+                }
+            }
             return Ok((note, size, cosigned));
+        }
+        if let Some((note, size)) = external {
+            return Ok((note, size, Cosigned::default()));
         }
         let no_entry = ReadError::NoEntry { index, size: self.size() };
         let head = self.head.clone().filter(|_| index < self.size()).ok_or(no_entry)?;

@@ -7,8 +7,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Arc, Mutex};
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::thread::JoinHandle;
 
 use homing_core::audit::Hash;
@@ -18,6 +17,7 @@ use homing_core::audit::tiles::{
 };
 
 use crate::limits::TILES_WAITING_MAX;
+use crate::retry::Retry;
 use crate::wal::create;
 
 /// What the writer hands over, in order.
@@ -32,31 +32,26 @@ pub(crate) enum Work {
 pub(crate) struct Tiler {
     work: Option<SyncSender<Work>>,
     thread: Option<JoinHandle<()>>,
-    failure: Arc<Mutex<Option<String>>>,
 }
 
 impl Tiler {
-    pub(crate) fn start(dir: &Path) -> io::Result<Self> {
+    /// Starts the thread, which first completes the `recovered` work.
+    pub(crate) fn start(dir: &Path, recovered: Vec<Work>, retry: Retry) -> io::Result<Self> {
         let (work, queue) = sync_channel(TILES_WAITING_MAX);
-        let failure = Arc::new(Mutex::new(None));
-        let (dir, shared) = (dir.to_path_buf(), failure.clone());
+        let dir = dir.to_path_buf();
         let run = move || {
-            if let Err(error) = run(&dir, &queue) {
-                tracing::error!(%error, "the audit log's tiles cannot be written");
-                *shared.lock().expect("nobody panics with the lock") = Some(error.to_string());
+            if let Err(error) = run(&dir, recovered.into_iter().chain(queue), &retry) {
+                tracing::warn!(%error, "audit log tiles will be rebuilt at the next start");
             }
         };
         let thread = std::thread::Builder::new().name("audit-tiles".into()).spawn(run)?;
-        Ok(Self { work: Some(work), thread: Some(thread), failure })
+        Ok(Self { work: Some(work), thread: Some(thread) })
     }
 
-    /// Hands work over; waits while too much of it is waiting.
-    pub(crate) fn hand(&self, work: Work) -> io::Result<()> {
-        let sender = self.work.as_ref().expect("open until dropped");
-        sender.send(work).map_err(|_| {
-            let why = self.failure.lock().expect("nobody panics with the lock").clone();
-            io::Error::other(why.unwrap_or_else(|| "the thread that writes tiles ended".into()))
-        })
+    /// Queues work, blocking while the queue is full.
+    pub(crate) fn hand(&self, work: Work) {
+        // If the thread has given up, the segments stay on disk and recovery repeats the work.
+        let _ = self.work.as_ref().expect("open until dropped").send(work);
     }
 }
 
@@ -69,21 +64,23 @@ impl Drop for Tiler {
     }
 }
 
-fn run(dir: &Path, queue: &Receiver<Work>) -> io::Result<()> {
+fn run(dir: &Path, queue: impl Iterator<Item = Work>, retry: &Retry) -> io::Result<()> {
     let mut unsynced = Vec::new();
     for work in queue {
         match work {
             Work::Block { n, bundle, tiles } => {
-                unsynced.push(write(dir, TileKind::Entries, n, &bundle)?);
+                unsynced.push(retry.run(|| write(dir, TileKind::Entries, n, &bundle))?);
                 for tile in tiles {
                     let kind = TileKind::Hashes(tile.level);
-                    unsynced.push(write(dir, kind, tile.n, &tile_bytes(&tile.hashes))?);
+                    unsynced
+                        .push(retry.run(|| write(dir, kind, tile.n, &tile_bytes(&tile.hashes)))?);
                 }
             }
             Work::Retire { segment } => {
+                // Not retried: a second sync can succeed although the data was discarded.
                 sync_all(dir, &unsynced)?;
                 unsynced.clear();
-                std::fs::remove_file(segment)?;
+                retry.run(|| std::fs::remove_file(&segment))?;
             }
         }
     }
@@ -92,6 +89,9 @@ fn run(dir: &Path, queue: &Receiver<Work>) -> io::Result<()> {
 
 fn write(dir: &Path, kind: TileKind, n: u64, bytes: &[u8]) -> io::Result<PathBuf> {
     let path = dir.join(tile_path(kind, n, TILE_WIDTH));
+    if std::fs::read(&path).is_ok_and(|existing| existing == bytes) {
+        return Ok(path);
+    }
     let fresh = path.with_extension("tmp");
     let mut file = match create(&fresh) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {

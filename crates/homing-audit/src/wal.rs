@@ -13,14 +13,14 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use homing_base::{PublicKey, Wall};
 use homing_core::audit::review::Last;
 use homing_core::audit::{Hash, SignedNote};
 
-use crate::limits::{AUTHORS_MAX, FRAME_BYTES_MAX};
+use crate::limits::{AUTHORS_MAX, FRAME_BYTES_MAX, RESERVE_BYTES, SEGMENT_BYTES, SEGMENT_FRAMES};
 
 const MAGIC: &[u8] = b"homing audit wal 1\n";
 const FRAME_HEAD: usize = 12;
@@ -144,11 +144,7 @@ fn head_payload(head: &Head) -> Vec<u8> {
 }
 
 /// Begins a segment with its head and, unless the log is empty, what lies between base and size.
-pub(crate) fn begin(
-    dir: &Path,
-    head: &Head,
-    carried: Option<&[u8]>,
-) -> io::Result<(File, PathBuf, u64)> {
+pub(crate) fn begin(dir: &Path, head: &Head, carried: Option<&[u8]>) -> io::Result<Appender> {
     let path = segment_path(dir, head.base);
     let mut bytes = MAGIC.to_vec();
     push_frame(&mut bytes, &head_payload(head));
@@ -156,9 +152,57 @@ pub(crate) fn begin(
         push_frame(&mut bytes, payload);
     }
     replace(&path, &bytes)?;
-    let mut file = OpenOptions::new().write(true).open(&path)?;
-    file.seek(SeekFrom::End(0))?;
-    Ok((file, path, bytes.len() as u64))
+    Appender::open(&path, bytes.len() as u64, 0)
+}
+
+/// The segment that is open for writing.
+pub(crate) struct Appender {
+    file: File,
+    pub(crate) path: PathBuf,
+    bytes: u64,
+    frames: u64,
+    reserved: u64,
+}
+
+impl Appender {
+    /// Opens a segment and truncates it to its complete frames, which end at `bytes`.
+    pub(crate) fn open(path: &Path, bytes: u64, frames: u64) -> io::Result<Self> {
+        let file = OpenOptions::new().write(true).open(path)?;
+        if file.metadata()?.len() != bytes {
+            file.set_len(bytes)?;
+        }
+        file.sync_all()?;
+        Ok(Self { file, path: path.to_path_buf(), bytes, frames, reserved: 0 })
+    }
+
+    /// Appends a frame durably. A retry writes every byte again, because the kernel may discard
+    /// dirty pages after a failed sync.
+    pub(crate) fn append(&mut self, frame: &[u8]) -> io::Result<()> {
+        self.file.write_all_at(frame, self.bytes)?;
+        let end = self.bytes + frame.len() as u64;
+        if end + RESERVE_BYTES / 2 > self.reserved && reserve(&self.file, end) {
+            self.reserved = end + RESERVE_BYTES;
+        }
+        self.file.sync_data()?;
+        (self.bytes, self.frames) = (end, self.frames + 1);
+        Ok(())
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.bytes > SEGMENT_BYTES || self.frames >= SEGMENT_FRAMES
+    }
+}
+
+/// Tries to allocate [`RESERVE_BYTES`] at `offset` without changing the file's length.
+#[cfg(target_os = "linux")]
+fn reserve(file: &File, offset: u64) -> bool {
+    use nix::fcntl::{FallocateFlags, fallocate};
+    fallocate(file, FallocateFlags::FALLOC_FL_KEEP_SIZE, offset as _, RESERVE_BYTES as _).is_ok()
+}
+
+#[cfg(not(target_os = "linux"))]
+fn reserve(_: &File, _: u64) -> bool {
+    false
 }
 
 struct Cursor<'b>(&'b [u8]);

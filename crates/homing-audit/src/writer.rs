@@ -5,10 +5,10 @@
 //!                                ─► one frame, one fdatasync ─► acknowledge ─► full tiles to another thread
 //! ```
 //! While it waits for the disk, `admission` verifies what comes next.
-//! The first failed write ends the log: nothing is acknowledged any more until it is opened again.
+//! A failed write is retried with the same bytes, so two different checkpoints of one size are never
+//! signed. Acknowledgements wait until it succeeds.
 
-use std::fs::File;
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::Receiver;
 
@@ -16,88 +16,15 @@ use homing_base::{IdentityKey, Wall};
 use homing_core::audit::limits::TILE_WIDTH;
 use homing_core::audit::review::{Chains, Fault};
 use homing_core::audit::tiles::{Edges, Tile, push_entry};
-use homing_core::audit::{
-    Checkpoint, Entry, EntryError, Hash, NoteSigner, SignedEntry, SignedNote,
-};
+use homing_core::audit::{Checkpoint, Entry, Hash, NoteSigner, SignedEntry, SignedNote};
 
-use crate::admission::{Admitted, Ready};
-use crate::limits::{AUTHORS_MAX, BATCH_VERIFIED_MAX, ENTRY_OVERHEAD_BYTES, SEGMENT_BYTES};
-use crate::log::{Ack, Reply};
+use crate::error::{LogError, io_error};
+use crate::job::{Ack, Admitted, Ready, Reply};
+use crate::limits::{AUTHORS_MAX, BATCH_VERIFIED_MAX, ENTRY_OVERHEAD_BYTES};
 use crate::pending::{Noted, Pending};
+use crate::retry::Retry;
 use crate::tiler::{Tiler, Work};
-use crate::wal::{self, Head};
-
-/// Why the log does not take something, or cannot be opened.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum LogError {
-    /// The files cannot be read or written.
-    #[error("the audit log in {dir}: {source}")]
-    Io {
-        /// Where the log is.
-        dir: PathBuf,
-        /// What the system says.
-        source: io::Error,
-    },
-    /// The log's bytes were changed.
-    #[error("the audit log was damaged: {file}: {what}")]
-    Damaged {
-        /// Which file.
-        file: PathBuf,
-        /// What is wrong.
-        what: String,
-    },
-    /// Another process writes to this log.
-    #[error("another process writes to the audit log in {dir}")]
-    Locked {
-        /// Where the log is.
-        dir: PathBuf,
-    },
-    /// The directory holds the log of another identity.
-    #[error("the audit log in {dir} is that of another identity")]
-    Foreign {
-        /// Where the log is.
-        dir: PathBuf,
-    },
-    /// An entry does not hold.
-    #[error(transparent)]
-    Entry(#[from] EntryError),
-    /// An entry does not continue the log.
-    #[error(transparent)]
-    Chain(#[from] Fault),
-    /// Too many authors.
-    #[error("a log has at most {AUTHORS_MAX} authors")]
-    Authors,
-    /// Too many entries in one call.
-    #[error("{got} entries at once, at most {max} are taken")]
-    TooMany {
-        /// Entries given.
-        got: usize,
-        /// Entries allowed.
-        max: usize,
-    },
-    /// The log has reached its limit on disk.
-    #[error("the audit log has reached its limit of {max} bytes")]
-    Full {
-        /// The limit.
-        max: u64,
-    },
-    /// The witnesses know a longer history of this log: it was restored from an old copy.
-    #[error("{why}")]
-    Refused {
-        /// Which witness knows what.
-        why: String,
-    },
-    /// The log waits for its witnesses' answer, and takes facts only.
-    #[error("the audit log waits for its witnesses")]
-    Held,
-    /// A write failed before; the log has to be opened again.
-    #[error("the audit log failed before: {why}")]
-    Failed {
-        /// The first failure.
-        why: String,
-    },
-}
+use crate::wal::{self, Appender, Head};
 
 /// Whether the log signs.
 pub(crate) enum Gate {
@@ -117,10 +44,10 @@ pub(crate) struct Writer {
     pub(crate) identity: IdentityKey,
     pub(crate) signer: NoteSigner,
     pub(crate) origin: Hash,
-    pub(crate) file: File,
-    pub(crate) segment: PathBuf,
-    pub(crate) segment_bytes: u64,
-    pub(crate) bytes: u64,
+    pub(crate) segment: Appender,
+    pub(crate) retry: Retry,
+    /// Disk usage, measured at the first append to keep the directory walk out of startup.
+    pub(crate) bytes: Option<u64>,
     pub(crate) bytes_max: u64,
     pub(crate) edges: Edges,
     pub(crate) chains: Chains,
@@ -167,6 +94,13 @@ impl Writer {
                 next = admitted.try_recv().ok();
             }
             self.commit(&mut draft);
+            // Not while held: recovery needs this segment to recognise pending facts it has logged.
+            if matches!(self.gate, Gate::Open)
+                && self.segment.is_full()
+                && let Err(error) = self.rotate()
+            {
+                self.gate = Gate::Failed(error.to_string());
+            }
             if stop {
                 return;
             }
@@ -210,7 +144,8 @@ impl Writer {
             (Gate::Refused(why), _) => return Err(LogError::Refused { why: why.clone() }),
         };
         let room = what.bytes() as u64 + what.len() as u64 * ENTRY_OVERHEAD_BYTES;
-        if self.bytes + room > self.bytes_max {
+        let bytes = *self.bytes.get_or_insert_with(|| disk_usage(&self.dir)) + room;
+        if bytes > self.bytes_max {
             return Err(LogError::Full { max: self.bytes_max });
         }
         let first = self.edges.size() + draft.entries.len() as u64;
@@ -220,7 +155,7 @@ impl Writer {
         };
         let count = entries.len() as u64;
         draft.entries.extend(entries);
-        self.bytes += room;
+        self.bytes = Some(bytes);
         Ok(Some((first, count)))
     }
 
@@ -228,11 +163,8 @@ impl Writer {
         for noted in &facts {
             noted.fact.check()?;
         }
-        match self.pending.push(facts) {
-            Ok(true) => Ok(None),
-            Ok(false) => Err(LogError::Held),
-            Err(source) => Err(LogError::Io { dir: self.dir.clone(), source }),
-        }
+        let kept = self.retry.run(|| self.pending.push(&facts)).map_err(io_error(&self.dir))?;
+        if kept { Ok(None) } else { Err(LogError::Held) }
     }
 
     /// Signs facts as the next entries of the log's own identity. Its time never falls.
@@ -317,7 +249,7 @@ impl Writer {
             }
             Err(error) => {
                 let why = error.to_string();
-                tracing::error!(%error, "the audit log cannot be written");
+                tracing::warn!(%error, "the audit log closed with unwritten entries");
                 self.gate = Gate::Failed(why.clone());
                 for Taken { reply, .. } in taken {
                     reply(Err(LogError::Failed { why: why.clone() }));
@@ -337,20 +269,18 @@ impl Writer {
         self.head = Checkpoint::new(origin, self.edges.size(), root).sign(&self.signer);
         let bytes = entries.iter().map(|chained| chained.entry.bytes());
         let frame = wal::batch_frame(first, bytes, &self.head);
-        self.file.write_all(&frame)?;
-        self.file.sync_data()?;
-        self.segment_bytes += frame.len() as u64;
+        self.retry.run(|| self.segment.append(&frame))?;
         for chained in entries {
             self.tail.push(chained.entry.into_bytes());
-            self.hand_block(&mut full)?;
+            self.hand_block(&mut full);
         }
-        if self.segment_bytes > SEGMENT_BYTES { self.rotate() } else { Ok(()) }
+        Ok(())
     }
 
     /// When the partial bundle is full, hands it over with the tiles that it filled.
-    fn hand_block(&mut self, full: &mut Vec<Tile>) -> io::Result<()> {
+    fn hand_block(&mut self, full: &mut Vec<Tile>) {
         if (self.tail.len() as u64) < TILE_WIDTH {
-            return Ok(());
+            return;
         }
         let mut bundle = Vec::with_capacity(self.tail.iter().map(|e| e.len() + 2).sum());
         self.tail.drain(..).for_each(|entry| push_entry(&mut bundle, &entry));
@@ -359,7 +289,7 @@ impl Writer {
             full.iter().skip(1).position(|tile| tile.level == 0).map_or(full.len(), |at| at + 1);
         let tiles: Vec<Tile> = full.drain(..end).collect();
         let n = tiles.first().map_or(0, |tile| tile.n);
-        self.tiler.hand(Work::Block { n, bundle, tiles })
+        self.tiler.hand(Work::Block { n, bundle, tiles });
     }
 
     fn rotate(&mut self) -> io::Result<()> {
@@ -368,10 +298,10 @@ impl Writer {
         let head = Head { base, size, authors: self.chains.authors().collect() };
         let carried = self.tail.iter().map(Vec::as_slice);
         let carried = wal::batch_payload(base, carried, &self.head);
-        let (file, path, bytes) = wal::begin(&self.dir, &head, Some(&carried))?;
-        let old = std::mem::replace(&mut self.segment, path);
-        (self.file, self.segment_bytes) = (file, bytes);
-        self.tiler.hand(Work::Retire { segment: old })
+        let next = self.retry.run(|| wal::begin(&self.dir, &head, Some(&carried)))?;
+        let old = std::mem::replace(&mut self.segment, next);
+        self.tiler.hand(Work::Retire { segment: old.path });
+        Ok(())
     }
 
     /// The witnesses know nothing longer: what waited becomes entries.
@@ -381,10 +311,10 @@ impl Writer {
         }
         self.gate = Gate::Open;
         let facts = self.pending.facts().to_vec();
-        if facts.is_empty() {
+        if !self.pending.has_file() {
             return;
         }
-        // What cannot be logged, on a full disk say, waits on.
+        // Facts that exceed the size limit stay pending.
         match self.take(draft, Ready::Facts(facts)) {
             Ok(taken) => draft.taken.extend(taken.map(|(first, count)| Taken {
                 reply: Box::new(|_| {}),
@@ -397,13 +327,17 @@ impl Writer {
         if !matches!(self.gate, Gate::Open) {
             return;
         }
-        if let Err(error) = self.pending.clear() {
+        if let Err(error) = self.retry.run(|| self.pending.clear()) {
             tracing::warn!(%error, "the file of pending facts cannot be removed");
         }
     }
 }
 
-/// The directory of the log, for messages.
-pub(crate) fn io_error(dir: &Path) -> impl FnOnce(io::Error) -> LogError + '_ {
-    move |source| LogError::Io { dir: dir.to_path_buf(), source }
+/// Sums the file sizes under `dir`, skipping files that the tiler renames or deletes meanwhile.
+fn disk_usage(dir: &Path) -> u64 {
+    let size = |entry: std::fs::DirEntry| match entry.metadata() {
+        Ok(metadata) if metadata.is_dir() => disk_usage(&entry.path()),
+        metadata => metadata.map_or(0, |metadata| metadata.len()),
+    };
+    std::fs::read_dir(dir).into_iter().flatten().flatten().map(size).sum()
 }

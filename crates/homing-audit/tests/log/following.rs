@@ -1,10 +1,10 @@
 //! Reading beside the writer, and proofs at every size.
 
 use homing_audit::{LogError, Reader};
-use homing_base::IdentityKey;
+use homing_base::{IdentityKey, Wall};
 use homing_core::audit::{Checkpoint, UnverifiedEntry};
 
-use super::support::{chain, open, record};
+use super::support::{BEGUN, chain, open, record, record_singly};
 
 #[test]
 fn a_reader_follows_the_writer() {
@@ -68,4 +68,23 @@ fn entries_of_others_are_verified_and_chained_all_or_none() {
     assert!(matches!(append(vec![elsewhere[0].bytes().to_vec()]), Err(LogError::Chain(_))));
     assert_eq!(append(bytes.clone()).unwrap().size, 5);
     assert!(matches!(append(bytes), Err(LogError::Chain(_))));
+}
+
+#[test]
+fn startup_and_time_queries_do_not_read_old_entries() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = open(dir.path()).unwrap();
+    let mut reader = Reader::open(dir.path()).unwrap();
+    record_singly(&log, 0, 1_030);
+    drop(log);
+    let segments = std::fs::read_dir(dir.path().join("wal")).unwrap();
+    let replayed: u64 = segments.map(|file| file.unwrap().metadata().unwrap().len()).sum();
+    assert!(replayed < 10_000, "{replayed} bytes");
+    reader.refresh().expect("a reader survives missing a whole segment");
+    assert_eq!(reader.count_before(BEGUN).unwrap(), 0);
+    std::fs::remove_file(dir.path().join("tile/entries/000")).unwrap();
+    for count in [600, 1_024, 1_029, 1_030] {
+        assert_eq!(reader.count_before(Wall(BEGUN.0 + count)).unwrap(), count);
+    }
+    record_singly(&open(dir.path()).unwrap(), 1_030, 1_031);
 }

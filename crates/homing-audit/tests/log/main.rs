@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test says so by failing")]
 
 mod crash;
+mod disk;
 mod following;
 mod foreign;
 mod pending;
