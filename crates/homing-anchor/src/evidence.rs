@@ -241,6 +241,11 @@ pub enum EvidenceError {
     /// A signature or a certificate does not hold.
     #[error("the token does not hold: {0}")]
     Signature(String),
+    /// The token uses an algorithm that this program cannot verify.
+    #[error(
+        "unsupported signature algorithm: {0} (supported: RSA, Ed25519, and P-256 or P-384 with SHA-256 or SHA-384)"
+    )]
+    Unsupported(String),
     /// This program was built without the EVM part.
     #[error("this program was built without EVM anchors; build with `--features evm`")]
     NotBuilt,

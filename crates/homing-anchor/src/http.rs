@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use homing_base::with_causes;
 use reqwest::redirect::Policy;
-use reqwest::{Client, RequestBuilder};
+use reqwest::{Client, RequestBuilder, StatusCode};
 use rustls::{ClientConfig, RootCertStore};
 use url::Url;
 
@@ -45,17 +45,17 @@ pub(crate) fn shown(url: &Url) -> String {
     url.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"))
 }
 
-/// The body of the answer, whatever its status, at most `bytes_max` long; and whether the status was a success.
+/// Sends a request and returns the status and a body of at most `bytes_max` bytes.
 pub(crate) async fn exchange(
     service: &Url,
     request: RequestBuilder,
     bytes_max: usize,
-) -> Result<(bool, Vec<u8>), AnchorError> {
+) -> Result<(StatusCode, Vec<u8>), AnchorError> {
     let away =
         |reason: String| AnchorError::Away { service: shown(service), reason: brief(&reason) };
     let failed = |e: reqwest::Error| away(with_causes(&e.without_url()));
     let mut answer = request.send().await.map_err(failed)?;
-    let good = answer.status().is_success();
+    let status = answer.status();
     let mut body = Vec::new();
     while let Some(chunk) = answer.chunk().await.map_err(failed)? {
         if body.len() + chunk.len() > bytes_max {
@@ -63,7 +63,7 @@ pub(crate) async fn exchange(
         }
         body.extend_from_slice(&chunk);
     }
-    Ok((good, body))
+    Ok((status, body))
 }
 
 /// A service's words, on one line and not too many.

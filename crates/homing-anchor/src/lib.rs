@@ -25,6 +25,7 @@ mod journal;
 pub mod limits;
 mod secret;
 pub mod tsa;
+pub mod witness;
 
 use std::time::Duration;
 
@@ -95,6 +96,8 @@ pub enum Hold {
     ForeignTransaction,
     /// Past events are still being read.
     Reading,
+    /// The chain node has not reached a block that is known to contain an anchor.
+    NodeBehind,
 }
 
 impl std::fmt::Display for Hold {
@@ -109,6 +112,9 @@ impl std::fmt::Display for Hold {
             Self::ForeignTransaction => {
                 f.write_str("another transaction of this account is under way")
             }
+            Self::NodeBehind => f.write_str(
+                "the chain node is still syncing: it lacks a block with an earlier anchor",
+            ),
             Self::Reading => f.write_str("past events of the contract are being read"),
         }
     }
@@ -147,6 +153,12 @@ pub enum AnchorError {
         service: String,
         /// Its words, shortened.
         reason: String,
+    },
+    /// The account cannot pay for the transaction.
+    #[error("insufficient funds for gas: send the chain's native currency to account {account}")]
+    Unfunded {
+        /// The address to fund.
+        account: String,
     },
     /// It is not what the configuration says.
     #[error("{0}")]

@@ -23,11 +23,23 @@ pub const TSA_ANSWER_BYTES_MAX: usize = 64 << 10;
 /// Time for one request to a chain node or an authority.
 pub const REQUEST_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Blocks of one `eth_getLogs`: what public nodes commonly allow.
+/// The first `eth_getLogs` range tried, in blocks. It is halved until the provider accepts it.
 pub const LOG_BLOCKS_MAX: u64 = 10_000;
 
 /// `eth_getLogs` calls in one round; the rest waits for the next.
 pub const LOG_CALLS_PER_ROUND_MAX: usize = 100;
+
+/// Unknown transactions of the account that are located by nonce. Beyond that, logs are scanned.
+pub const BISECTED_TRANSACTIONS_MAX: u64 = 16;
+
+/// Receipts fetched one by one for a block, from providers without `eth_getBlockReceipts`.
+pub const SINGLE_RECEIPTS_MAX: usize = 4_096;
+
+/// The interval between chain checks while there is nothing to anchor.
+pub const IDLE_INTERVAL: Duration = Duration::from_secs(3_600);
+
+/// The size of a witness's response, which may hold several ML-DSA signatures.
+pub const WITNESS_ANSWER_BYTES_MAX: usize = 128 << 10;
 
 /// Marks that are looked at again in one round.
 pub const OPEN_MARKS_PER_ROUND_MAX: usize = 500;

@@ -4,6 +4,7 @@ use std::io::Read;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use nix::sys::statvfs::{FsFlags, fstatvfs};
 use zeroize::Zeroizing;
 
 use crate::limits::SECRET_BYTES_MAX;
@@ -27,10 +28,17 @@ impl Secret {
             return Err(SecretError::NoSecret { path: path.into() });
         }
         if about.mode() & 0o077 != 0 {
-            return Err(SecretError::Open { path: path.into(), mode: about.mode() & 0o777 });
+            // Container secrets are mounted read-only, where `chmod` is not possible.
+            if !fstatvfs(&file).is_ok_and(|mount| mount.flags().contains(FsFlags::ST_RDONLY)) {
+                return Err(SecretError::Open { path: path.into(), mode: about.mode() & 0o777 });
+            }
+            tracing::warn!(path = %path.display(), "other users can read this secret; mount it with mode 0400");
         }
-        let mut text = Zeroizing::new(String::new());
-        file.take(SECRET_BYTES_MAX).read_to_string(&mut text).map_err(failed)?;
+        let mut bytes = Zeroizing::new(Vec::new());
+        file.take(SECRET_BYTES_MAX).read_to_end(&mut bytes).map_err(failed)?;
+        let text =
+            homing_base::text::decode(&bytes).map_err(std::io::Error::other).map_err(failed)?;
+        let text = Zeroizing::new(text.into_owned());
         Ok(Self(Zeroizing::new(text.trim().to_owned())))
     }
 

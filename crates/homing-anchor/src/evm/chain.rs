@@ -1,7 +1,7 @@
 //! What is asked of the chain: each answer typed, each read at a block that is named.
 
 use alloy_consensus::Header;
-use alloy_primitives::{Address, B256, Bytes, U64, U128};
+use alloy_primitives::{Address, B256, Bytes, U64, U128, U256};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -9,6 +9,7 @@ use super::contract::{self, Said};
 use super::receipt::RpcReceipt;
 use super::rpc::Rpc;
 use crate::AnchorError;
+use crate::limits::SINGLE_RECEIPTS_MAX;
 
 /// A chain node, and whose marks it is asked for.
 #[derive(Debug)]
@@ -66,6 +67,11 @@ impl Chain {
             .ok_or_else(|| self.rpc.away("eth_getBlockByNumber", "no newest block"))
     }
 
+    /// Returns the latest finalized block number.
+    pub(crate) async fn finalized(&self) -> Result<u64, AnchorError> {
+        Ok(self.block("finalized").await?.map_or(0, |block| block.number.to()))
+    }
+
     pub(crate) async fn hash_at(&self, number: u64) -> Result<Option<B256>, AnchorError> {
         Ok(self.block(&tag(number)).await?.map(|head| head.hash))
     }
@@ -114,9 +120,14 @@ impl Chain {
     ) -> Result<Option<(Header, Vec<RpcReceipt>)>, AnchorError> {
         let block: Option<Value> =
             self.rpc.call("eth_getBlockByHash", json!([hash, false])).await?;
-        let receipts: Option<Vec<RpcReceipt>> =
-            self.rpc.call("eth_getBlockReceipts", json!([{ "blockHash": hash }])).await?;
-        let (Some(block), Some(receipts)) = (block, receipts) else { return Ok(None) };
+        let Some(block) = block else { return Ok(None) };
+        let receipts = match self.rpc.call("eth_getBlockReceipts", json!([hash])).await {
+            Err(AnchorError::Refused { .. }) => self.single_receipts(&block).await?,
+            receipts => receipts?,
+        };
+        // A node that is still indexing the block may return too few.
+        let count = block["transactions"].as_array().map_or(0, Vec::len);
+        let Some(receipts) = receipts.filter(|all| all.len() >= count) else { return Ok(None) };
         let header = serde_json::from_value(block);
         Ok(Some((
             header.map_err(|e| self.rpc.away("eth_getBlockByHash", &e.to_string()))?,
@@ -124,14 +135,34 @@ impl Chain {
         )))
     }
 
-    /// Whether transaction `hash` was included, and if so whether it had its effect, and in which block.
-    pub(crate) async fn outcome(&self, hash: B256) -> Result<Option<(bool, u64)>, AnchorError> {
-        Ok(self.receipt(hash).await?.map(|r| (r.succeeded(), r.block())))
+    async fn single_receipts(&self, block: &Value) -> Result<Option<Vec<RpcReceipt>>, AnchorError> {
+        let hashes = Vec::<B256>::deserialize(&block["transactions"]).unwrap_or_default();
+        if hashes.len() > SINGLE_RECEIPTS_MAX {
+            return Err(self.rpc.away("eth_getBlockReceipts", "required for blocks this large"));
+        }
+        let mut receipts = Vec::new();
+        for hash in hashes {
+            let Some(receipt) = self.receipt(hash).await? else { return Ok(None) };
+            receipts.push(receipt);
+        }
+        Ok(Some(receipts))
+    }
+
+    /// Returns the events in `receipt` that belong to this contract, account and log.
+    pub(crate) fn events_in(&self, receipt: &RpcReceipt) -> Vec<Seen> {
+        let (block_hash, transaction) =
+            (receipt.block_hash.unwrap_or_default(), receipt.transaction_hash);
+        let events = receipt.events(self.contract);
+        let ours = events.filter(|said| said.owner == self.owner && said.origin == self.origin);
+        ours.map(|said| Seen { said, block: receipt.block(), block_hash, transaction }).collect()
     }
 
     /// The receipt of transaction `hash`, once it is included.
     pub(crate) async fn receipt(&self, hash: B256) -> Result<Option<RpcReceipt>, AnchorError> {
-        self.rpc.call("eth_getTransactionReceipt", json!([hash])).await
+        let receipt: Option<RpcReceipt> =
+            self.rpc.call("eth_getTransactionReceipt", json!([hash])).await?;
+        // Some providers return preconfirmations, which are not in a block yet.
+        Ok(receipt.filter(|receipt| receipt.block_hash.is_some_and(|hash| !hash.is_zero())))
     }
 
     /// Whether the node holds transaction `hash`, included or waiting.
@@ -143,17 +174,45 @@ impl Chain {
     /// Gas that a call of the contract with `input` takes.
     pub(crate) async fn estimate(&self, input: &Bytes) -> Result<u64, AnchorError> {
         let call = json!([{ "from": self.owner, "to": self.contract, "input": input }]);
-        Ok(self.rpc.call::<U64>("eth_estimateGas", call).await?.to())
+        Ok(self.paid_call::<U64>("eth_estimateGas", call).await?.to())
     }
 
     /// What block makers are commonly paid per gas, in wei.
-    pub(crate) async fn priority_fee(&self) -> Result<u128, AnchorError> {
-        Ok(self.rpc.call::<U128>("eth_maxPriorityFeePerGas", json!([])).await?.to())
+    pub(crate) async fn priority_fee(&self, base: u128) -> Result<u128, AnchorError> {
+        match self.rpc.call::<U128>("eth_maxPriorityFeePerGas", json!([])).await {
+            Err(AnchorError::Refused { .. }) => {
+                let price: U128 = self.rpc.call("eth_gasPrice", json!([])).await?;
+                Ok(price.to::<u128>().saturating_sub(base))
+            }
+            fee => Ok(fee?.to()),
+        }
+    }
+
+    /// Makes a call that fails if the account cannot pay, which every node words differently.
+    pub(crate) async fn paid_call<T: serde::de::DeserializeOwned>(
+        &self,
+        method: &str,
+        params: Value,
+    ) -> Result<T, AnchorError> {
+        let error = match self.rpc.call(method, params).await {
+            Err(error @ AnchorError::Refused { .. }) => error,
+            other => return other,
+        };
+        let text = error.to_string().to_lowercase();
+        let balance = self.rpc.call::<U256>("eth_getBalance", json!([self.owner, "latest"]));
+        if ["insufficient funds", "insufficientfunds", "account balance"]
+            .iter()
+            .any(|phrase| text.contains(phrase))
+            || balance.await.is_ok_and(|balance| balance.is_zero())
+        {
+            return Err(AnchorError::Unfunded { account: format!("{:#x}", self.owner) });
+        }
+        Err(error)
     }
 
     pub(crate) async fn send(&self, raw: &[u8]) -> Result<(), AnchorError> {
         let raw = Bytes::copy_from_slice(raw);
-        self.rpc.call::<B256>("eth_sendRawTransaction", json!([raw])).await.map(|_| ())
+        self.paid_call::<B256>("eth_sendRawTransaction", json!([raw])).await.map(|_| ())
     }
 }
 

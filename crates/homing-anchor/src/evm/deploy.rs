@@ -89,15 +89,16 @@ async fn creation(chain: &Chain, nonce: u64, terms: &Terms) -> Result<TxEip1559,
             "the node is of chain {found}, `audit.anchor.chain_id` is {wanted}"
         )));
     }
-    let (head, priority) = (chain.head().await?, chain.priority_fee().await?);
+    let head = chain.head().await?;
     let base: u128 = head.base_fee_per_gas.map_or(0, |fee| fee.to());
+    let priority = chain.priority_fee(base).await?;
     let (asked, ceiling) = (base.saturating_add(priority), terms.max_fee);
     if asked > ceiling {
         return Err(AnchorError::Fee { asked, ceiling });
     }
     let input = contract::creation_code();
     let estimate = json!([{ "from": chain.owner, "input": input }]);
-    let needed: u64 = chain.rpc.call::<U64>("eth_estimateGas", estimate).await?.to();
+    let needed: u64 = chain.paid_call::<U64>("eth_estimateGas", estimate).await?.to();
     if needed > terms.max_gas {
         return Err(AnchorError::Gas { needed, ceiling: terms.max_gas });
     }

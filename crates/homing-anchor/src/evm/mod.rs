@@ -16,6 +16,7 @@
 mod chain;
 mod contract;
 mod deploy;
+mod discovery;
 mod online;
 mod receipt;
 mod round;
@@ -33,7 +34,7 @@ pub use online::{Standing, standing};
 pub(crate) use receipt::confirm;
 pub use signer::{Account, KeySource};
 
-use crate::limits::UPDATES_PER_TRANSACTION_MAX;
+use crate::limits::{LOG_BLOCKS_MAX, UPDATES_PER_TRANSACTION_MAX};
 use crate::{AnchorError, origin_hash};
 use chain::Chain;
 use rpc::Rpc;
@@ -100,6 +101,10 @@ pub struct EvmAnchor {
     foreign_since_ms: Option<u64>,
     /// The newest block when a nonce of ours was first found used by nothing of ours.
     unexplained: Option<u64>,
+    /// The largest `eth_getLogs` range that the provider has not rejected.
+    log_range: u64,
+    /// The last block covered by a log scan that spans several rounds.
+    scanned: u64,
 }
 
 impl EvmAnchor {
@@ -128,6 +133,8 @@ impl EvmAnchor {
             is_checked: false,
             foreign_since_ms: None,
             unexplained: None,
+            log_range: LOG_BLOCKS_MAX,
+            scanned: 0,
         })
     }
 

@@ -49,13 +49,20 @@ pub async fn standing(
     match chain.hash_at(*block).await? {
         Some(hash) if hash.0 == *block_hash => {}
         Some(_) => return other(format!("block {block} of the chain is another one")),
-        None => return other(format!("the chain has no block {block}")),
+        None => {
+            return other(format!(
+                "the node has no block {block}: it follows a different chain, is still syncing, or has pruned the block"
+            ));
+        }
     }
     let code: Bytes = chain.rpc.call("eth_getCode", json!([chain.contract, "latest"])).await?;
     if code != contract::deployed_code() {
         return other(format!("at {} stands another contract", chain.contract));
     }
     let head: u64 = chain.head().await?.number.to();
-    let last_final: u64 = chain.block("finalized").await?.map_or(0, |b| b.number.to());
+    let last_final = match chain.finalized().await {
+        Err(AnchorError::Refused { .. }) => 0,
+        number => number?,
+    };
     Ok(Standing { is_final: last_final >= *block, depth: head.saturating_sub(*block) })
 }

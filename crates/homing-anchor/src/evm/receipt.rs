@@ -1,7 +1,7 @@
 //! From a transaction to something that can be checked without the chain: header → receipts root → receipt → event.
 
 use alloy_consensus::{Header, Receipt, ReceiptWithBloom};
-use alloy_primitives::{Address, B256, Bloom, Bytes, Log, LogData, U64, keccak256};
+use alloy_primitives::{Address, B256, Bloom, Bytes, Log, LogData, U8, U64, keccak256};
 use alloy_rlp::{Decodable, Encodable};
 use alloy_trie::proof::{ProofRetainer, verify_proof};
 use alloy_trie::{HashBuilder, Nibbles};
@@ -13,18 +13,25 @@ use crate::journal::Subject;
 use crate::limits::{EVIDENCE_BYTES_MAX, PROOF_NODES_MAX};
 use crate::{EvidenceError, EvmEvidence, Finding, origin_hash};
 
+/// The type of the deposit transaction that opens every OP Stack block.
+const DEPOSIT_TYPE: u8 = 0x7e;
+
 /// A receipt as nodes tell it.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RpcReceipt {
     #[serde(default, rename = "type")]
-    kind: U64,
+    kind: U8,
     #[serde(default)]
     status: U64,
     cumulative_gas_used: U64,
     logs_bloom: Bloom,
     logs: Vec<RpcReceiptLog>,
-    transaction_hash: B256,
+    pub(crate) transaction_hash: B256,
+    pub(crate) block_hash: Option<B256>,
+    deposit_nonce: Option<U64>,
+    #[serde(alias = "depositNonceVersion")]
+    deposit_receipt_version: Option<U64>,
     #[serde(default)]
     block_number: U64,
     #[serde(default)]
@@ -52,22 +59,30 @@ impl RpcReceipt {
         self.gas_used.to()
     }
 
+    pub(crate) fn events(&self, contract: Address) -> impl Iterator<Item = contract::Said> {
+        let logs = self.logs.iter().filter(move |log| log.address == contract);
+        logs.filter_map(|log| contract::said(&log.topics, &log.data))
+    }
+
     /// EIP-2718: the type's byte, unless it is 0, and the receipt in RLP.
     fn encoded(&self) -> Vec<u8> {
         let log = |log: &RpcReceiptLog| Log {
             address: log.address,
             data: LogData::new_unchecked(log.topics.clone(), log.data.clone()),
         };
-        let receipt = Receipt {
-            status: self.succeeded().into(),
-            cumulative_gas_used: self.cumulative_gas_used.to(),
-            logs: self.logs.iter().map(log).collect::<Vec<_>>(),
-        };
-        let mut bytes = Vec::new();
-        if self.kind != U64::ZERO {
-            bytes.push(self.kind.to());
+        let logs: Vec<Log> = self.logs.iter().map(log).collect();
+        let (kind, status) = (self.kind.to::<u8>(), self.succeeded());
+        let mut fields: Vec<&dyn Encodable> =
+            vec![&status, &self.cumulative_gas_used, &self.logs_bloom, &logs];
+        // The OP Stack hashes both fields since its Canyon upgrade, and neither before.
+        if let (DEPOSIT_TYPE, Some(nonce), Some(version)) =
+            (kind, &self.deposit_nonce, &self.deposit_receipt_version)
+        {
+            fields.push(nonce);
+            fields.push(version);
         }
-        ReceiptWithBloom { receipt, logs_bloom: self.logs_bloom }.encode(&mut bytes);
+        let mut bytes = if kind == 0 { Vec::new() } else { vec![kind] };
+        alloy_rlp::encode_list::<_, dyn Encodable>(&fields, &mut bytes);
         bytes
     }
 }

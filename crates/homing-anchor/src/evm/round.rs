@@ -3,14 +3,11 @@
 use alloy_primitives::B256;
 use async_trait::async_trait;
 
-use super::chain::{Head, Seen, tag};
-use super::{EvmAnchor, Finality, receipt};
-use crate::journal::{Flight, Mark, Subject};
-use crate::limits::{LOG_BLOCKS_MAX, LOG_CALLS_PER_ROUND_MAX, OPEN_MARKS_PER_ROUND_MAX};
+use super::chain::{Head, tag};
+use super::{EvmAnchor, Finality, discovery, receipt};
+use crate::journal::{Mark, Subject};
+use crate::limits::OPEN_MARKS_PER_ROUND_MAX;
 use crate::{Anchor, AnchorError, Evidence, Hold, Journal, Round};
-
-/// Journal key: every event up to this block was read, and it was final.
-const READ: &str = "read";
 
 #[async_trait]
 impl Anchor for EvmAnchor {
@@ -19,31 +16,41 @@ impl Anchor for EvmAnchor {
     }
 
     async fn round(&mut self, journal: &mut Journal, now_ms: u64) -> Result<Round, AnchorError> {
-        self.check_chain().await?;
+        self.check_chain(journal).await?;
         let head = self.chain.head().await?;
         let last_final = self.last_final(&head).await?;
         let mut round = Round { again: self.config.poll, ..Round::default() };
-        round.removed = self.remove_gone(journal).await?;
-        let has_read_all = self.read_events(journal, &head, last_final).await?;
-        round.confirmed = self.confirm_final(journal, last_final).await?;
-        if !has_read_all {
-            round.held = Some(Hold::Reading);
-            round.again = std::time::Duration::ZERO;
+        let height: u64 = head.number.to();
+        let (last, open) = (journal.final_before(u64::MAX)?, journal.open_marks(usize::MAX >> 1)?);
+        if last.iter().chain(open.last()).any(|mark| mark.block > height) {
+            round.held = Some(Hold::NodeBehind);
             return Ok(round);
         }
-        let nonce = self.chain.nonce(&tag(head.number.to())).await?;
-        let is_settled = self.settle_flights(journal, &head, nonce).await?;
-        // What was read must be one state: of a block that is still part of the chain.
-        if !is_settled || self.chain.hash_at(head.number.to()).await? != Some(head.hash) {
-            return Ok(round);
+        round.removed = self.remove_orphans(journal).await?;
+        let nonce = self.chain.nonce(&tag(height)).await?;
+        let is_settled = self.settle_flights(journal, height, nonce).await?;
+        if is_settled && !self.discover(journal, height, last_final, nonce).await? {
+            (round.held, round.again) = (Some(Hold::Reading), std::time::Duration::ZERO);
         }
-        self.send_next(journal, &head, nonce, now_ms, &mut round).await?;
+        // A block that yields no evidence is reported, but does not hold up later anchors.
+        let confirmed = self.confirm_final(journal, last_final).await;
+        // Everything read above is only valid while its block is part of the chain.
+        if is_settled
+            && round.held.is_none()
+            && self.chain.hash_at(height).await? == Some(head.hash)
+        {
+            if journal.open_marks(1)?.is_empty() {
+                journal.forget_flights(nonce)?;
+            }
+            self.send_next(journal, &head, nonce, now_ms, &mut round).await?;
+        }
+        round.confirmed = confirmed?;
         Ok(round)
     }
 }
 
 impl EvmAnchor {
-    async fn check_chain(&mut self) -> Result<(), AnchorError> {
+    async fn check_chain(&mut self, journal: &mut Journal) -> Result<(), AnchorError> {
         if self.is_checked {
             return Ok(());
         }
@@ -52,6 +59,9 @@ impl EvmAnchor {
             let text = format!("the node is of chain {found}, `audit.anchor.chain_id` is {wanted}");
             return Err(AnchorError::Setting(text));
         }
+        // Fails without a contract; a transaction to that address would be paid for and do nothing.
+        self.chain.tip(self.chain.head().await?.number.to()).await?;
+        journal.bind(found, self.config.contract, self.owner())?;
         self.is_checked = true;
         Ok(())
     }
@@ -59,67 +69,39 @@ impl EvmAnchor {
     async fn last_final(&self, head: &Head) -> Result<u64, AnchorError> {
         match self.config.finality {
             Finality::Depth(depth) => Ok(head.number.to::<u64>().saturating_sub(depth)),
-            Finality::Finalized => {
-                Ok(self.chain.block("finalized").await?.map_or(0, |b| b.number.to()))
-            }
+            Finality::Finalized => self.chain.finalized().await.map_err(|error| match error {
+                AnchorError::Refused { service, reason } => {
+                    let hint = "if it has no `finalized` block, set `audit.anchor.confirmations`";
+                    AnchorError::Refused { service, reason: format!("{reason}; {hint}") }
+                }
+                other => other,
+            }),
         }
     }
 
-    /// Removes marks whose block is not part of the chain any more. Also final ones: a chain that was set back is believed.
-    async fn remove_gone(&self, journal: &mut Journal) -> Result<usize, AnchorError> {
-        let (mut back, mut is_back) = (u64::MAX, false);
-        while let Some(mark) = journal.final_before(back)? {
-            if self.is_there(&mark).await? {
-                break;
-            }
-            (back, is_back) = (mark.block, true);
-        }
-        if is_back {
-            journal.reopen(back)?;
-            journal.set_number(READ, journal.number(READ)?.min(back.saturating_sub(1)))?;
+    /// Removes marks, even final ones, whose block the chain has replaced with a different one.
+    async fn remove_orphans(&mut self, journal: &mut Journal) -> Result<usize, AnchorError> {
+        while let Some(mark) = journal.final_before(u64::MAX)?
+            && self.is_canonical(&mark).await? == Some(false)
+        {
+            journal.reopen(mark.block)?;
         }
         let mut removed = 0;
-        let mut last: Option<(B256, bool)> = None;
-        for mark in journal.open_marks(usize::MAX >> 1)? {
-            let hash = B256::from(mark.block_hash);
-            let there = match last {
-                Some((known, there)) if known == hash => there,
-                _ => self.is_there(&mark).await?,
-            };
-            last = Some((hash, there));
-            if !there {
-                journal.remove(&mark)?;
-                removed += 1;
+        for block in
+            journal.open_marks(usize::MAX >> 1)?.chunk_by(|a, b| a.block_hash == b.block_hash)
+        {
+            if self.is_canonical(&block[0]).await? == Some(false) {
+                discovery::rewind(journal, block[0].block)?;
+                block.iter().try_for_each(|mark| journal.remove(mark))?;
+                (self.scanned, removed) = (0, removed + block.len());
             }
         }
         Ok(removed)
     }
 
-    async fn is_there(&self, mark: &Mark) -> Result<bool, AnchorError> {
-        Ok(self.chain.hash_at(mark.block).await? == Some(B256::from(mark.block_hash)))
-    }
-
-    /// Notes every event from the last final block that was read up to `head`. Whether it came that far.
-    async fn read_events(
-        &self,
-        journal: &mut Journal,
-        head: &Head,
-        last_final: u64,
-    ) -> Result<bool, AnchorError> {
-        let head: u64 = head.number.to();
-        let mut from = (journal.number(READ)? + 1).max(self.config.start_block);
-        for _ in 0..LOG_CALLS_PER_ROUND_MAX {
-            if from > head {
-                return Ok(true);
-            }
-            let to = head.min(from + LOG_BLOCKS_MAX - 1);
-            for mark in marks(&self.chain.events(from, to).await?) {
-                journal.notice(&mark)?;
-            }
-            journal.set_number(READ, to.min(last_final).max(journal.number(READ)?))?;
-            from = to + 1;
-        }
-        Ok(from > head)
+    /// Returns `None` if the node lacks that block: it may be lagging, or have pruned it.
+    async fn is_canonical(&self, mark: &Mark) -> Result<Option<bool>, AnchorError> {
+        Ok(self.chain.hash_at(mark.block).await?.map(|hash| hash.0 == mark.block_hash))
     }
 
     /// Makes evidence of marks in final blocks.
@@ -129,13 +111,16 @@ impl EvmAnchor {
         last_final: u64,
     ) -> Result<usize, AnchorError> {
         let mut confirmed = 0;
-        let mut block = None;
+        let (mut block, mut failure) = (None, None);
         for mark in journal.open_marks(OPEN_MARKS_PER_ROUND_MAX)? {
             if mark.block > last_final {
                 break;
             }
             let hash = B256::from(mark.block_hash);
             if block.as_ref().is_none_or(|(known, _)| *known != hash) {
+                if self.is_canonical(&mark).await? != Some(true) {
+                    continue;
+                }
                 let Some(content) = self.chain.block_content(hash).await? else { continue };
                 block = Some((hash, content));
             }
@@ -157,76 +142,16 @@ impl EvmAnchor {
                 hash,
                 (header, receipts),
                 ours,
-            )?;
-            if let Some(evidence) = made {
-                journal.finish(&mark, &Evidence::Evm(evidence))?;
-                confirmed += 1;
-            }
-        }
-        Ok(confirmed)
-    }
-
-    /// Looks at what became of transactions whose nonce was used up to `head`. `false`: not every one is explained yet, so what was
-    /// read is not one state, and nothing may be sent on it.
-    async fn settle_flights(
-        &mut self,
-        journal: &mut Journal,
-        head: &Head,
-        nonce: u64,
-    ) -> Result<bool, AnchorError> {
-        let head: u64 = head.number.to();
-        for flight in journal.landing(nonce)? {
-            match self.fate(&flight).await? {
-                Some((true, block)) if block > head => return Ok(false),
-                Some((true, _)) => journal.land(flight.nonce)?,
-                Some((false, _)) => {
-                    journal.land(flight.nonce)?;
-                    journal.count("reverted", 1)?;
-                    let newest = flight.hashes.last().copied().unwrap_or_default();
-                    return Err(AnchorError::Reverted { hash: B256::from(newest).to_string() });
+            );
+            match made {
+                Ok(Some(evidence)) => {
+                    journal.finish(&mark, &Evidence::Evm(evidence))?;
+                    confirmed += 1;
                 }
-                // Somebody else used the nonce, if the node still says so one block later.
-                None if *self.unexplained.get_or_insert(head) >= head => return Ok(false),
-                None => journal.land(flight.nonce)?,
-            }
-            self.unexplained = None;
-        }
-        if journal.open_marks(1)?.is_empty() {
-            journal.forget_flights(nonce)?;
-        }
-        Ok(true)
-    }
-
-    /// Whether one of the transactions had its effect, and in which block.
-    async fn fate(&self, flight: &Flight) -> Result<Option<(bool, u64)>, AnchorError> {
-        for hash in flight.hashes.iter().rev() {
-            if let Some(outcome) = self.chain.outcome(B256::from(*hash)).await? {
-                return Ok(Some(outcome));
+                Ok(None) => {}
+                Err(error) => failure = Some(error),
             }
         }
-        Ok(None)
+        failure.map_or(Ok(confirmed), |error| Err(error.into()))
     }
-}
-
-/// Updates in one transaction that follow one another are one mark.
-fn marks(seen: &[Seen]) -> Vec<Mark> {
-    let mut marks: Vec<Mark> = Vec::new();
-    for event in seen {
-        if let (Some(mark), Subject::Updates { first, .. }) = (marks.last_mut(), event.said.subject)
-            && let Subject::Updates { last, .. } = &mut mark.subject
-            && mark.transaction == event.transaction.0
-            && *last + 1 == first
-        {
-            *last = first;
-            continue;
-        }
-        marks.push(Mark {
-            id: 0,
-            subject: event.said.subject,
-            block: event.block,
-            block_hash: event.block_hash.0,
-            transaction: event.transaction.0,
-        });
-    }
-    marks
 }

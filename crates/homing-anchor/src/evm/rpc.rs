@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use reqwest::Client;
+use reqwest::{Client, StatusCode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -45,15 +45,22 @@ impl Rpc {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
         let body = json!({ "jsonrpc": "2.0", "id": id, "method": method, "params": params });
         let request = self.client.post(self.url.clone()).json(&body);
-        let (good, bytes) = http::exchange(&self.url, request, RPC_ANSWER_BYTES_MAX).await?;
-        let answer: Answer = serde_json::from_slice(&bytes).map_err(|e| match good {
-            true => self.away(method, &e.to_string()),
-            false => self.away(method, "an HTTP error"),
-        })?;
-        if let Some(fault) = answer.error {
-            let reason = http::brief(&format!("{method}: {}", fault.message));
+        let (status, bytes) = http::exchange(&self.url, request, RPC_ANSWER_BYTES_MAX).await?;
+        let answer = serde_json::from_slice::<Answer>(&bytes);
+        let fault = answer.as_ref().ok().and_then(|answer| answer.error.as_ref());
+        let message = fault.map_or_else(|| format!("HTTP {status}"), |fault| fault.message.clone());
+        if status == StatusCode::TOO_MANY_REQUESTS {
+            return Err(self.away(method, &format!("rate limit or quota exceeded: {message}")));
+        }
+        if fault.is_some() || status.is_client_error() {
+            let reason = http::brief(&format!("{method}: {message}"));
             return Err(AnchorError::Refused { service: http::shown(&self.url), reason });
         }
+        if !status.is_success() {
+            return Err(self.away(method, &message));
+        }
+        let answer =
+            answer.map_err(|e| self.away(method, &format!("invalid JSON-RPC response: {e}")))?;
         serde_json::from_value(answer.result).map_err(|e| self.away(method, &e.to_string()))
     }
 

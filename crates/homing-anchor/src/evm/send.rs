@@ -6,10 +6,8 @@ use alloy_primitives::{B256, Bytes, TxKind, U256};
 use super::chain::Head;
 use super::{EvmAnchor, Mode, contract};
 use crate::journal::{Flight, Subject};
+use crate::limits::IDLE_INTERVAL;
 use crate::{AnchorError, Hold, Journal, Point, Round};
-
-/// Journal key: when the newest new transaction was signed, Unix milliseconds.
-const LAST_SENT_MS: &str = "last_sent_ms";
 
 /// What one gas is paid with, in wei.
 #[derive(Clone, Copy)]
@@ -30,6 +28,11 @@ impl EvmAnchor {
     ) -> Result<(), AnchorError> {
         let before = journal.flight(nonce)?;
         let Some(subject) = self.wanted(journal, head, before.as_ref()).await? else {
+            if journal.waiting(self.config.mode == Mode::Checkpoint)?.entries == 0
+                && journal.open_marks(1)?.is_empty()
+            {
+                round.again = IDLE_INTERVAL;
+            }
             return Ok(());
         };
         let is_late =
@@ -48,9 +51,11 @@ impl EvmAnchor {
         } else {
             self.foreign_since_ms = None;
         }
-        let due = journal.number(LAST_SENT_MS)? + millis(self.config.interval);
-        if before.is_none() && now_ms < due {
-            round.again = round.again.max(std::time::Duration::from_millis(due - now_ms));
+        let remaining = journal.until_due(self.config.interval, now_ms)?;
+        if before.is_none() && !remaining.is_zero() {
+            if journal.open_marks(1)?.is_empty() {
+                round.again = round.again.max(remaining);
+            }
             return Ok(());
         }
         let Some(price) = self.price(head, before.as_ref(), round).await? else {
@@ -60,7 +65,7 @@ impl EvmAnchor {
             };
         };
         let flight = self.sign(journal, subject, nonce, price, before, now_ms).await?;
-        journal.set_number(LAST_SENT_MS, now_ms)?;
+        journal.start_interval(now_ms)?;
         round.sent += 1;
         self.chain.send(&flight.raw).await
     }
@@ -110,7 +115,7 @@ impl EvmAnchor {
     ) -> Result<Option<Price>, AnchorError> {
         let base: u128 = head.base_fee_per_gas.map_or(0, |fee| fee.to());
         let ceiling = self.config.max_fee;
-        let mut priority = self.chain.priority_fee().await?;
+        let mut priority = self.chain.priority_fee(base).await?;
         let mut asked = base.saturating_add(priority);
         if let Some(before) = before {
             // Nodes take a replacement that pays at least a tenth more, in both.

@@ -1,12 +1,13 @@
 //! The account that pays: its key comes from a file, and signs EIP-1559 transactions.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use alloy_consensus::{SignableTransaction, TxEip1559, TxEnvelope};
 use alloy_eips::eip2718::Encodable2718;
 use alloy_primitives::{Address, B256};
 use alloy_signer::SignerSync;
 use alloy_signer_local::PrivateKeySigner;
+use homing_base::with_causes;
 
 use crate::{AnchorError, Secret};
 
@@ -36,7 +37,7 @@ impl Account {
         let setting = |e: String| AnchorError::Setting(e);
         match source {
             KeySource::File(path) => {
-                let secret = Secret::read(path).map_err(|e| setting(with_cause(&e)))?;
+                let secret = Secret::read(path).map_err(|e| setting(with_causes(&e)))?;
                 let wrong = || {
                     setting(format!(
                         "{} holds no secp256k1 key: 64 hexadecimal digits",
@@ -47,14 +48,12 @@ impl Account {
                 Ok(Self(signer))
             }
             KeySource::Keystore { path, passphrase } => {
-                let secret = Secret::read(passphrase).map_err(|e| setting(with_cause(&e)))?;
+                let secret = Secret::read(passphrase).map_err(|e| setting(with_causes(&e)))?;
                 // Also the keystore is for its owner only.
-                Secret::read(path).map_err(|e| setting(with_cause(&e)))?;
-                let failed =
-                    |e| setting(format!("the keystore {} cannot be opened: {e}", path.display()));
-                let signer =
-                    PrivateKeySigner::decrypt_keystore(path, secret.text()).map_err(failed)?;
-                Ok(Self(signer))
+                let keystore = Secret::read(path).map_err(|e| setting(with_causes(&e)))?;
+                decrypt(path, &keystore, &secret).map(Self).map_err(|error| {
+                    setting(format!("cannot open the keystore {}: {error}", path.display()))
+                })
             }
         }
     }
@@ -81,6 +80,16 @@ impl std::fmt::Debug for Account {
     }
 }
 
-fn with_cause(error: &dyn std::error::Error) -> String {
-    error.source().map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
+fn decrypt(
+    path: &Path,
+    keystore: &Secret,
+    passphrase: &Secret,
+) -> Result<PrivateKeySigner, String> {
+    // The library only reads UTF-8 from a path, and rejects the `Crypto` key that ethers.js writes.
+    let json = keystore.text().replace("\"Crypto\"", "\"crypto\"");
+    let copy =
+        tempfile::NamedTempFile::new().ok().filter(|copy| std::fs::write(copy, json).is_ok());
+    let path = copy.as_ref().map_or(path, |copy| copy.path());
+    PrivateKeySigner::decrypt_keystore(path, passphrase.text())
+        .map_err(|error| error.to_string().replace("Mac Mismatch", "wrong passphrase"))
 }

@@ -3,10 +3,14 @@
 use rusqlite::{Row, params};
 
 use super::{
-    Journal, JournalError, Mark, Subject, UPDATE_BYTES, columns, int, mark, subject, uint,
+    Journal, JournalError, Mark, Subject, UPDATE_BYTES, columns, int, mark, schema, sqlite,
+    subject, uint,
 };
-use crate::Update;
-use crate::limits::REPLACEMENTS_KEPT_MAX;
+use crate::limits::{EVIDENCE_BYTES_MAX, REPLACEMENTS_KEPT_MAX, UPDATES_WAITING_MAX};
+use crate::{Evidence, Update};
+
+/// Journal key: marks up to this row ID belong to an earlier chain, contract or account.
+const ARCHIVED: &str = "archived";
 
 /// A transaction that was signed, and those that replace it: all have the same nonce, so at most one has an effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +32,49 @@ pub struct Flight {
 }
 
 impl Journal {
+    /// Ties the journal to a chain, contract and account. If they changed, final evidence is kept
+    /// and everything unconfirmed is anchored again.
+    pub(crate) fn bind(
+        &mut self,
+        chain_id: u64,
+        contract: [u8; 20],
+        owner: [u8; 20],
+    ) -> Result<(), JournalError> {
+        let hex = data_encoding::HEXLOWER.encode(&[contract, owner].concat());
+        let target = format!("{chain_id}:{hex}");
+        let stored = "SELECT value FROM meta WHERE key = 'target'";
+        let has_moved = match self.one(stored, [], |row| row.get::<_, String>(0))? {
+            Some(stored) if stored == target => return Ok(()),
+            Some(_) => true,
+            // Older journals name their chain only in the evidence.
+            None => {
+                let sql = "SELECT evidence FROM marks WHERE final = 1 ORDER BY id DESC LIMIT 1";
+                let bytes: Option<Vec<u8>> = self.one(sql, [], |row| row.get(0))?;
+                let latest = bytes.map(|bytes| self.evidence(&bytes)).transpose()?;
+                matches!(latest, Some(Evidence::Evm(e)) if (e.chain_id, *e.contract) != (chain_id, contract))
+            }
+        };
+        let failed = |error| sqlite(&self.path, error);
+        let transaction = self.connection.transaction().map_err(failed)?;
+        if has_moved {
+            let sql = format!(
+                "DELETE FROM flights;
+                 DELETE FROM marks WHERE final = 0;
+                 DELETE FROM meta WHERE key IN ('read', 'accounted', 'rescan');
+                 INSERT OR REPLACE INTO meta SELECT '{ARCHIVED}', coalesce(max(id), 0) FROM marks;"
+            );
+            transaction.execute_batch(&sql).map_err(failed)?;
+        }
+        schema::set(&transaction, "target", &target).map_err(failed)?;
+        transaction.commit().map_err(failed)
+    }
+
+    /// Returns whether the checkpoint of this size has a mark.
+    pub(crate) fn has_mark(&self, size: u64) -> Result<bool, JournalError> {
+        let sql = "SELECT 1 FROM marks WHERE root IS NOT NULL AND last = ?1";
+        Ok(self.one(sql, [int(size)], |_| Ok(()))?.is_some())
+    }
+
     /// The root at `size`, if this journal was asked to anchor it.
     pub(crate) fn root_at(&self, size: u64) -> Result<Option<[u8; 32]>, JournalError> {
         self.one("SELECT root FROM points WHERE size = ?1", [int(size)], |row| row.get(0))
@@ -82,6 +129,40 @@ impl Journal {
         self.run("DELETE FROM flights WHERE nonce < ?1 AND landed = 1", [int(nonce)])
     }
 
+    /// Notes something seen outside. An update that is there a second time is counted.
+    pub(crate) fn notice(&mut self, mark: &Mark) -> Result<(), JournalError> {
+        let (first, last, root) = columns(mark.subject);
+        let sql = "INSERT OR IGNORE INTO marks (first, last, root, block, block_hash, tx, final)
+                   VALUES (?1, ?2, ?3, ?4, ?5, ?6, 0)";
+        let values = params![first, last, root, int(mark.block), mark.block_hash, mark.transaction];
+        let new = self.connection.execute(sql, values).map_err(|e| sqlite(&self.path, e))?;
+        if new == 0 || root.is_some() {
+            return Ok(());
+        }
+        let overlap = "SELECT count(*) FROM marks WHERE root IS NULL AND first <= ?2 AND last >= ?1 AND tx != ?3";
+        let twice: i64 = self
+            .one(overlap, params![first, last, mark.transaction], |row| row.get(0))?
+            .unwrap_or(0);
+        if twice > 0 { self.count("duplicates", 1) } else { Ok(()) }
+    }
+
+    /// It stays: evidence is kept. Updates stay too, the last million of them: a chain can go back further than it should.
+    pub(crate) fn finish(&mut self, mark: &Mark, evidence: &Evidence) -> Result<(), JournalError> {
+        let bytes = evidence.to_bytes();
+        assert!(bytes.len() <= EVIDENCE_BYTES_MAX, "evidence was bounded when it was made");
+        self.run(
+            "UPDATE marks SET final = 1, evidence = ?2 WHERE id = ?1",
+            params![mark.id, bytes],
+        )?;
+        if let Subject::Updates { last, .. } = mark.subject {
+            self.run(
+                "DELETE FROM updates WHERE number < ?1",
+                [int(last.saturating_sub(UPDATES_WAITING_MAX))],
+            )?;
+        }
+        Ok(())
+    }
+
     /// It is not there any more.
     pub(crate) fn remove(&mut self, mark: &Mark) -> Result<(), JournalError> {
         self.run("DELETE FROM marks WHERE id = ?1", [mark.id])?;
@@ -90,14 +171,17 @@ impl Journal {
 
     /// The newest final mark before block `block`.
     pub(crate) fn final_before(&self, block: u64) -> Result<Option<Mark>, JournalError> {
-        let sql = "SELECT first, last, root, id, block, block_hash, tx FROM marks WHERE final = 1 AND block < ?1
+        let sql = "SELECT first, last, root, id, block, block_hash, tx FROM marks WHERE final = 1 AND block < ?1 AND id > ?2
                    ORDER BY block DESC, id DESC LIMIT 1";
-        self.one(sql, [int(block)], mark)
+        self.one(sql, [int(block), int(self.number(ARCHIVED)?)], mark)
     }
 
     /// What was held for final is not: every mark of block `block` and later is open again.
     pub(crate) fn reopen(&mut self, block: u64) -> Result<(), JournalError> {
-        self.run("UPDATE marks SET final = 0 WHERE block >= ?1", [int(block)])
+        self.run(
+            "UPDATE marks SET final = 0 WHERE block >= ?1 AND id > ?2",
+            [int(block), int(self.number(ARCHIVED)?)],
+        )
     }
 }
 

@@ -17,10 +17,12 @@ mod schema;
 mod tests;
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
+use rusqlite::ffi::{SQLITE_FULL, SQLITE_IOERR_SHMSIZE};
 use rusqlite::{Connection, OptionalExtension, Row, params};
 
-use crate::limits::{EVIDENCE_BYTES_MAX, UPDATES_WAITING_MAX};
+use crate::limits::UPDATES_WAITING_MAX;
 use crate::{Evidence, Point, Update};
 
 #[cfg(feature = "evm")]
@@ -132,7 +134,8 @@ impl Journal {
         self.run(insert, params![int(point.size), point.root, note, int(now_ms)])?;
         // Points between an anchored one and the newest are covered by the newest. Of the others the last thousand stay, to compare roots.
         let sql = "DELETE FROM points WHERE size NOT IN (SELECT size FROM points ORDER BY size DESC LIMIT 1000)
-                   AND size NOT IN (SELECT last FROM marks WHERE root IS NOT NULL)";
+                   AND size NOT IN (SELECT last FROM marks WHERE root IS NOT NULL)
+                   AND size NOT IN (SELECT last FROM flights WHERE root IS NOT NULL)";
         self.run(sql, [])
     }
 
@@ -235,23 +238,6 @@ impl Journal {
         })
     }
 
-    /// Notes something seen outside. An update that is there a second time is counted.
-    pub(crate) fn notice(&mut self, mark: &Mark) -> Result<(), JournalError> {
-        let (first, last, root) = columns(mark.subject);
-        let sql = "INSERT OR IGNORE INTO marks (first, last, root, block, block_hash, tx, final)
-                   VALUES (?1, ?2, ?3, ?4, ?5, ?6, 0)";
-        let values = params![first, last, root, int(mark.block), mark.block_hash, mark.transaction];
-        let new = self.connection.execute(sql, values).map_err(|e| sqlite(&self.path, e))?;
-        if new == 0 || root.is_some() {
-            return Ok(());
-        }
-        let overlap = "SELECT count(*) FROM marks WHERE root IS NULL AND first <= ?2 AND last >= ?1 AND tx != ?3";
-        let twice: i64 = self
-            .one(overlap, params![first, last, mark.transaction], |row| row.get(0))?
-            .unwrap_or(0);
-        if twice > 0 { self.count("duplicates", 1) } else { Ok(()) }
-    }
-
     /// Marks that could still disappear, oldest block first.
     ///
     /// # Errors
@@ -260,23 +246,6 @@ impl Journal {
         let sql = "SELECT first, last, root, id, block, block_hash, tx FROM marks WHERE final = 0
                    ORDER BY block, id LIMIT ?1";
         self.all(sql, [count as i64], mark)
-    }
-
-    /// It stays: evidence is kept. Updates stay too, the last million of them: a chain can go back further than it should.
-    pub(crate) fn finish(&mut self, mark: &Mark, evidence: &Evidence) -> Result<(), JournalError> {
-        let bytes = evidence.to_bytes();
-        assert!(bytes.len() <= EVIDENCE_BYTES_MAX, "evidence was bounded when it was made");
-        self.run(
-            "UPDATE marks SET final = 1, evidence = ?2 WHERE id = ?1",
-            params![mark.id, bytes],
-        )?;
-        if let Subject::Updates { last, .. } = mark.subject {
-            self.run(
-                "DELETE FROM updates WHERE number < ?1",
-                [int(last.saturating_sub(UPDATES_WAITING_MAX))],
-            )?;
-        }
-        Ok(())
     }
 
     /// Final evidence of the earliest point that covers entry `index`, and the point.
@@ -343,6 +312,37 @@ impl Journal {
         })
     }
 
+    /// Records when the latest anchor was sent.
+    pub(crate) fn start_interval(&mut self, now_ms: u64) -> Result<(), JournalError> {
+        self.set_number("last_sent_ms", now_ms)
+    }
+
+    /// Returns the time until the next anchor may be sent; zero if the clock was set back.
+    pub(crate) fn until_due(
+        &self,
+        interval: Duration,
+        now_ms: u64,
+    ) -> Result<Duration, JournalError> {
+        let last = self.number("last_sent_ms")?;
+        let elapsed = now_ms.checked_sub(last).filter(|_| last > 0).map(Duration::from_millis);
+        Ok(elapsed.map_or(Duration::ZERO, |elapsed| interval.saturating_sub(elapsed)))
+    }
+
+    /// Stores a mark that is final from the start, together with its evidence.
+    pub(crate) fn insert_final(
+        &mut self,
+        mark: &Mark,
+        evidence: &Evidence,
+    ) -> Result<(), JournalError> {
+        let (first, last, root) = columns(mark.subject);
+        let sql = "INSERT INTO marks (first, last, root, block, block_hash, tx, final, evidence)
+                   VALUES (?1, ?2, ?3, 0, ?4, ?5, 1, ?6)";
+        self.run(
+            sql,
+            params![first, last, root, mark.block_hash, mark.transaction, evidence.to_bytes()],
+        )
+    }
+
     pub(crate) fn number(&self, key: &str) -> Result<u64, JournalError> {
         let found = self
             .one("SELECT value FROM meta WHERE key = ?1", [key], |row| row.get::<_, String>(0))?;
@@ -350,6 +350,9 @@ impl Journal {
     }
 
     pub(crate) fn set_number(&mut self, key: &str, value: u64) -> Result<(), JournalError> {
+        if self.number(key)? == value {
+            return Ok(());
+        }
         schema::set_number(&self.connection, key, value).map_err(|e| sqlite(&self.path, e))
     }
 
@@ -428,6 +431,13 @@ fn uint(value: i64) -> u64 {
 }
 
 fn sqlite(path: &Path, source: rusqlite::Error) -> JournalError {
+    // SQLite reports a full disk as a generic I/O error when it cannot grow its index file.
+    if source
+        .sqlite_error()
+        .is_some_and(|e| matches!(e.extended_code, SQLITE_FULL | SQLITE_IOERR_SHMSIZE))
+    {
+        return JournalError::DiskFull { path: path.into() };
+    }
     JournalError::Sqlite { path: path.into(), source }
 }
 
@@ -452,6 +462,12 @@ pub enum JournalError {
         /// Why.
         #[source]
         source: std::io::Error,
+    },
+    /// The disk is out of space.
+    #[error("cannot write the anchor journal {path}: the disk is full")]
+    DiskFull {
+        /// The journal's path.
+        path: PathBuf,
     },
     /// It is about another log.
     #[error("{path} is the journal of the log `{origin}`")]

@@ -28,6 +28,10 @@ CREATE INDEX marks_by_last ON marks (last);
 
 /// The file is made before SQLite opens it, readable by its owner alone.
 pub(super) fn private(path: &Path) -> io::Result<()> {
+    // Opening and closing an existing file would release this process's SQLite locks on it.
+    if path.exists() {
+        return Ok(());
+    }
     std::fs::OpenOptions::new().append(true).create(true).mode(0o600).open(path).map(|_| ())
 }
 
@@ -36,9 +40,9 @@ pub(super) fn prepare(journal: &mut Journal) -> Result<(), JournalError> {
     let path = journal.path.clone();
     let failed = |e| sqlite(&path, e);
     let db = &mut journal.connection;
+    db.busy_timeout(std::time::Duration::from_secs(5)).map_err(failed)?;
     db.pragma_update(None, "journal_mode", "WAL").map_err(failed)?;
     db.pragma_update(None, "synchronous", "FULL").map_err(failed)?;
-    db.busy_timeout(std::time::Duration::from_secs(5)).map_err(failed)?;
     let transaction = db.transaction().map_err(failed)?;
     let version: i64 =
         transaction.query_row("PRAGMA user_version", [], |r| r.get(0)).map_err(failed)?;
@@ -66,6 +70,6 @@ pub(super) fn set_number(db: &Connection, key: &str, value: u64) -> rusqlite::Re
     set(db, key, &value.to_string())
 }
 
-fn set(db: &Connection, key: &str, value: &str) -> rusqlite::Result<()> {
+pub(super) fn set(db: &Connection, key: &str, value: &str) -> rusqlite::Result<()> {
     db.execute("INSERT OR REPLACE INTO meta (key, value) VALUES (?1, ?2)", [key, value]).map(|_| ())
 }

@@ -85,6 +85,7 @@ fn no_database_is_refused() {
     assert!(matches!(opened, Err(JournalError::Sqlite { .. })), "{opened:?}");
 }
 
+#[cfg(feature = "evm")]
 #[test]
 fn an_update_that_stands_in_two_transactions_is_counted() {
     let dir = tempfile::tempdir().unwrap();
@@ -103,4 +104,19 @@ fn an_update_that_stands_in_two_transactions_is_counted() {
     journal.notice(&mark(3, 9, 9)).unwrap();
     assert_eq!(journal.waiting(false).unwrap().duplicates, 1);
     assert_eq!(journal.reached(false, false).unwrap(), 10);
+}
+
+#[test]
+fn a_failed_write_changes_nothing_and_can_be_repeated() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut journal = journal(&dir);
+    for (pragma, normal) in [("max_page_count", 1 << 20), ("query_only", 0)] {
+        let first = journal.updates_wanted().unwrap();
+        journal.connection.pragma_update(None, pragma, 1).unwrap();
+        assert!(journal.want_updates(first, &[update(1); 100], 5).is_err(), "{pragma}");
+        assert_eq!(journal.updates_wanted().unwrap(), first);
+        journal.connection.pragma_update(None, pragma, normal).unwrap();
+        journal.want_updates(first, &[update(1); 100], 5).unwrap();
+        assert_eq!(journal.updates_wanted().unwrap(), first + 100);
+    }
 }

@@ -9,6 +9,7 @@
 //!
 //! Not here: revocation of authorities, and renewal of tokens before a certificate's algorithm falls.
 
+mod parse;
 mod token;
 
 use std::time::Duration;
@@ -85,13 +86,13 @@ impl TsaAnchor {
             .header(CONTENT_TYPE, "application/timestamp-query")
             .header(ACCEPT, "application/timestamp-reply")
             .body(request);
-        let (good, answer) = http::exchange(&self.url, builder, TSA_ANSWER_BYTES_MAX).await?;
+        let (status, answer) = http::exchange(&self.url, builder, TSA_ANSWER_BYTES_MAX).await?;
         let refused = |reason: String| AnchorError::Refused {
             service: http::shown(&self.url),
             reason: http::brief(&reason),
         };
-        if !good {
-            return Err(refused(String::from_utf8_lossy(&answer).into_owned()));
+        if !status.is_success() {
+            return Err(refused(format!("HTTP {status} {}", String::from_utf8_lossy(&answer))));
         }
         let token = token_of(&answer).map_err(refused)?;
         token::check_nonce(&token, &nonce)?;
@@ -143,11 +144,15 @@ impl Anchor for TsaAnchor {
         "rfc3161"
     }
 
-    async fn round(&mut self, journal: &mut Journal, _: u64) -> Result<Round, AnchorError> {
+    async fn round(&mut self, journal: &mut Journal, now_ms: u64) -> Result<Round, AnchorError> {
         let mut round = Round { again: self.interval, ..Round::default() };
         let Some((point, _)) = journal.newest_point()? else { return Ok(round) };
         if journal.reached(true, true)? >= point.size {
             return Ok(round);
+        }
+        let remaining = journal.until_due(self.interval, now_ms)?;
+        if !remaining.is_zero() {
+            return Ok(Round { again: remaining, ..round });
         }
         let origin = journal.origin().to_owned();
         journal.count("sent", 1)?;
@@ -162,11 +167,9 @@ impl Anchor for TsaAnchor {
             block_hash: Sha256::digest(&token).into(),
             transaction: [0; 32],
         };
-        journal.notice(&mark)?;
-        for mark in journal.open_marks(1)? {
-            journal.finish(&mark, &evidence)?;
-            round.confirmed += 1;
-        }
+        journal.insert_final(&mark, &evidence)?;
+        journal.start_interval(now_ms)?;
+        round.confirmed = 1;
         Ok(round)
     }
 }

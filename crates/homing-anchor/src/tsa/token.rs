@@ -3,25 +3,27 @@
 //! Imprint → signed attributes → signature by the certificate that the token names by hash → that certificate is for time stamping
 //! only and leads to a trusted one, at the time that the token says.
 
-use cms::cert::CertificateChoices;
-use cms::signed_data::{SignedData, SignerInfo};
+use cms::signed_data::SignerInfo;
 use const_oid::ObjectIdentifier;
-use const_oid::db::rfc5911::{ID_CONTENT_TYPE, ID_MESSAGE_DIGEST, ID_SIGNED_DATA};
-use const_oid::db::rfc5912::{ID_SHA_256, ID_SHA_384, ID_SHA_512};
+use const_oid::db::rfc5911::{ID_CONTENT_TYPE, ID_MESSAGE_DIGEST};
+use const_oid::db::rfc5912::{
+    ID_EC_PUBLIC_KEY, ID_SHA_256, ID_SHA_384, ID_SHA_512, RSA_ENCRYPTION, SECP_256_R_1,
+    SECP_384_R_1, SECP_521_R_1,
+};
+use const_oid::db::rfc8410::ID_ED_25519;
 use der::asn1::OctetString;
 use der::{Any, Decode, Encode, Tag, Tagged};
 use rustls_pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime, pem::PemObject};
 use sha2::{Digest, Sha256, Sha384, Sha512};
 use x509_cert::Certificate;
-use x509_tsp::TstInfo;
+use x509_cert::ext::pkix::ExtendedKeyUsage;
 
 use super::checkpoint_body;
+use super::parse::{ID_CT_TST_INFO, Token};
 use crate::{EvidenceError, Finding, Point};
 
 /// id-kp-timeStamping, 1.3.6.1.5.5.7.3.8, as DER content.
 const TIME_STAMPING: &[u8] = &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x08];
-/// id-ct-TSTInfo (RFC 3161 §2.4.2).
-const ID_CT_TST_INFO: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.9.16.1.4");
 /// id-aa-signingCertificate (RFC 2634 §5.4) and its successor for other hashes than SHA-1 (RFC 5035 §3).
 const SIGNING_CERTIFICATE: ObjectIdentifier =
     ObjectIdentifier::new_unwrap("1.2.840.113549.1.9.16.2.12");
@@ -38,15 +40,26 @@ static SIGNATURES: &[&dyn SignatureVerificationAlgorithm] = &[
     webpki::ring::RSA_PKCS1_2048_8192_SHA256,
     webpki::ring::RSA_PKCS1_2048_8192_SHA384,
     webpki::ring::RSA_PKCS1_2048_8192_SHA512,
+    webpki::ring::RSA_PSS_2048_8192_SHA256_LEGACY_KEY,
+    webpki::ring::RSA_PSS_2048_8192_SHA384_LEGACY_KEY,
+    webpki::ring::RSA_PSS_2048_8192_SHA512_LEGACY_KEY,
 ];
 
-/// The certificates in a PEM file.
+/// Parses a PEM file in any common text encoding, or a single DER certificate.
 ///
 /// # Errors
 /// [`EvidenceError::Format`] when there is none, or one that cannot be read.
 pub fn authorities_from_pem(pem: &[u8]) -> Result<Vec<Vec<u8>>, EvidenceError> {
-    let certificates: Result<Vec<_>, _> =
-        CertificateDer::pem_slice_iter(pem).map(|found| found.map(|der| der.to_vec())).collect();
+    if Certificate::from_der(pem).is_ok() {
+        return Ok(vec![pem.to_vec()]);
+    }
+    // Only the ASCII lines matter, so comments in a legacy encoding do no harm.
+    let text = homing_base::text::decode(pem).unwrap_or_else(|_| String::from_utf8_lossy(pem));
+    let lines = text.split(['\n', '\r', '\u{feff}']).map(str::trim);
+    let pem = lines.collect::<Vec<_>>().join("\n");
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes())
+        .map(|found| found.map(|der| der.to_vec()))
+        .collect();
     match certificates {
         Ok(certificates) if !certificates.is_empty() => Ok(certificates),
         Ok(_) => Err(EvidenceError::Format("no certificate in the PEM file".into())),
@@ -73,79 +86,80 @@ pub fn verify(
     data: &[u8],
     authorities: &[Vec<u8>],
 ) -> Result<Finding, EvidenceError> {
-    let (signed, info, content) = open(token)?;
-    let hash = digest(info.message_imprint.hash_algorithm.oid, data)?;
-    if info.message_imprint.hashed_message.as_bytes() != hash {
-        return Err(EvidenceError::Subject("the token is a time stamp of other bytes".into()));
+    let token = Token::parse(token).map_err(format)?;
+    if token.imprint.hashed_message.as_bytes() != digest(token.imprint.hash_algorithm.oid, data)? {
+        return Err(EvidenceError::Subject("the token covers different data".into()));
     }
-    let [signer] = signed.signer_infos.0.as_slice() else {
-        return Err(proof("a token has exactly one signer"));
-    };
-    let certificates = certificates(&signed)?;
-    let named = named_certificate(signer, &certificates)?;
-    check_signature(signer, &named.der, &content)?;
-    let time = info.gen_time.to_unix_duration();
-    let others: Vec<_> =
-        certificates.iter().map(|c| CertificateDer::from(c.der.as_slice())).collect();
+    let der = named_certificate(&token.signer, &token.certificates)?;
+    let certificate = Certificate::from_der(der).map_err(format)?;
+    check_algorithm(&token.signer, &certificate)?;
+    check_signature(&token.signer, der, &token.content)?;
     let trusted = !authorities.is_empty();
     if trusted {
-        check_path(&named.der, &others, authorities, UnixTime::since_unix_epoch(time))?;
+        check_usage(&certificate, token.time)?;
+        if !authorities.contains(der) {
+            let others: Vec<_> =
+                token.certificates.iter().map(|c| CertificateDer::from(&c[..])).collect();
+            check_path(der, &others, authorities, UnixTime::since_unix_epoch(token.time))?;
+        }
     }
     Ok(Finding::Authority {
-        name: named.certificate.tbs_certificate.subject.to_string(),
+        name: certificate.tbs_certificate.subject.to_string(),
         trusted,
-        serial: data_encoding::HEXLOWER.encode(info.serial_number.as_bytes()),
-        time_ms: u64::try_from(time.as_millis()).unwrap_or(u64::MAX),
+        serial: data_encoding::HEXLOWER.encode(&token.serial),
+        time_ms: u64::try_from(token.time.as_millis()).unwrap_or(u64::MAX),
     })
 }
 
-/// The answer must be to this very request.
+/// Rejects a token that was issued for a different request.
 pub(super) fn check_nonce(token: &[u8], nonce: &[u8]) -> Result<(), EvidenceError> {
-    let (_, info, _) = open(token)?;
-    match info.nonce {
-        Some(found) if found.as_bytes() == nonce => Ok(()),
-        _ => Err(EvidenceError::Subject("the token answers another request".into())),
+    match Token::parse(token).map_err(format)?.nonce {
+        Some(found) if found == nonce => Ok(()),
+        _ => Err(EvidenceError::Subject("the token was issued for a different request".into())),
     }
 }
 
-struct Held {
-    der: Vec<u8>,
-    certificate: Certificate,
+/// Tells an algorithm that cannot be verified apart from an invalid signature.
+fn check_algorithm(signer: &SignerInfo, certificate: &Certificate) -> Result<(), EvidenceError> {
+    let key = &certificate.tbs_certificate.subject_public_key_info;
+    let curve =
+        key.algorithm.parameters.as_ref().and_then(|p| p.decode_as::<ObjectIdentifier>().ok());
+    Err(EvidenceError::Unsupported(match (key.algorithm.oid, curve) {
+        (RSA_ENCRYPTION, _) if key.subject_public_key.bit_len() < 2_048 => {
+            "RSA below 2048 bits".into()
+        }
+        (ID_EC_PUBLIC_KEY, Some(SECP_521_R_1)) => "ECDSA P-521".into(),
+        (ID_EC_PUBLIC_KEY, _) if signer.digest_alg.oid == ID_SHA_512 => "ECDSA with SHA-512".into(),
+        (RSA_ENCRYPTION | ID_ED_25519, _) | (_, Some(SECP_256_R_1 | SECP_384_R_1)) => return Ok(()),
+        (other, _) => curve.unwrap_or(other).to_string(),
+    }))
 }
 
-fn open(token: &[u8]) -> Result<(SignedData, TstInfo, Vec<u8>), EvidenceError> {
-    let content = cms::content_info::ContentInfo::from_der(token).map_err(format)?;
-    if content.content_type != ID_SIGNED_DATA {
-        return Err(EvidenceError::Format("the token is no signed data".into()));
+/// Requires the signer's own certificate to be valid for time stamping (RFC 3161 §2.3).
+fn check_usage(certificate: &Certificate, time: std::time::Duration) -> Result<(), EvidenceError> {
+    let certificate = &certificate.tbs_certificate;
+    let usage = certificate.get::<ExtendedKeyUsage>().map_err(format)?;
+    if !usage.is_some_and(|(_, usage)| usage.0.iter().any(|id| id.as_bytes() == TIME_STAMPING)) {
+        return Err(EvidenceError::Signature("its certificate is not for time stamping".into()));
     }
-    let signed: SignedData = content.content.decode_as().map_err(format)?;
-    if signed.encap_content_info.econtent_type != ID_CT_TST_INFO {
-        return Err(EvidenceError::Format("what is signed is no time stamp".into()));
+    let (from, to) = (certificate.validity.not_before, certificate.validity.not_after);
+    if !(from.to_unix_duration()..=to.to_unix_duration()).contains(&time) {
+        return Err(EvidenceError::Signature(format!(
+            "its certificate is only valid from {from} to {to}"
+        )));
     }
-    let inner = signed.encap_content_info.econtent.as_ref().filter(|c| c.tag() == Tag::OctetString);
-    let bytes =
-        inner.ok_or_else(|| EvidenceError::Format("the token is empty".into()))?.value().to_vec();
-    let info = TstInfo::from_der(&bytes).map_err(format)?;
-    Ok((signed, info, bytes))
-}
-
-fn certificates(signed: &SignedData) -> Result<Vec<Held>, EvidenceError> {
-    let set = signed.certificates.iter().flat_map(|set| set.0.iter());
-    let held = set.filter_map(|choice| match choice {
-        CertificateChoices::Certificate(certificate) => Some(certificate),
-        CertificateChoices::Other(_) => None,
-    });
-    held.map(|c| Ok(Held { der: c.to_der().map_err(format)?, certificate: c.clone() })).collect()
+    Ok(())
 }
 
 /// The certificate whose hash the signer signed: a token cannot be moved to another certificate of the same key.
-fn named_certificate<'h>(signer: &SignerInfo, held: &'h [Held]) -> Result<&'h Held, EvidenceError> {
+fn named_certificate<'h>(
+    signer: &SignerInfo,
+    held: &'h [Vec<u8>],
+) -> Result<&'h Vec<u8>, EvidenceError> {
     let (hash_name, hash) = signed_certificate_hash(signer)?;
-    let fits = |h: &&Held| match hash_name {
-        None => {
-            ring::digest::digest(&ring::digest::SHA1_FOR_LEGACY_USE_ONLY, &h.der).as_ref() == hash
-        }
-        Some(name) => digest(name, &h.der).is_ok_and(|d| d == hash),
+    let fits = |h: &&Vec<u8>| match hash_name {
+        None => ring::digest::digest(&ring::digest::SHA1_FOR_LEGACY_USE_ONLY, h).as_ref() == hash,
+        Some(name) => digest(name, h).is_ok_and(|d| d == hash),
     };
     held.iter().find(fits).ok_or_else(|| proof("the certificate that the token names is not in it"))
 }
@@ -213,7 +227,8 @@ fn check_path(
     let roots: Vec<_> =
         authorities.iter().map(|der| CertificateDer::from(der.as_slice())).collect();
     let roots: Result<Vec<_>, _> = roots.iter().map(webpki::anchor_from_trusted_cert).collect();
-    let usage = webpki::KeyUsage::required(TIME_STAMPING);
+    // CA certificates usually have no extended key usage (RFC 5280 §4.2.1.12).
+    let usage = webpki::KeyUsage::required_if_present(TIME_STAMPING);
     end.verify_for_usage(SIGNATURES, &roots.map_err(refused)?, others, time, usage, None, None)
         .map(|_| ())
         .map_err(refused)
@@ -230,7 +245,7 @@ fn digest(name: ObjectIdentifier, bytes: &[u8]) -> Result<Vec<u8>, EvidenceError
         ID_SHA_256 => Ok(Sha256::digest(bytes).to_vec()),
         ID_SHA_384 => Ok(Sha384::digest(bytes).to_vec()),
         ID_SHA_512 => Ok(Sha512::digest(bytes).to_vec()),
-        other => Err(EvidenceError::Signature(format!("the hash {other} is not accepted"))),
+        other => Err(EvidenceError::Unsupported(format!("hash {other}"))),
     }
 }
 
@@ -243,5 +258,17 @@ fn proof(what: &str) -> EvidenceError {
 }
 
 fn refused(error: webpki::Error) -> EvidenceError {
-    EvidenceError::Signature(error.to_string())
+    use webpki::Error;
+    EvidenceError::Signature(match error {
+        Error::UnsupportedSignatureAlgorithmContext(_)
+        | Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
+            let what = "a CA in the chain uses one such as P-521; add the authority's own certificate to the CA file";
+            return EvidenceError::Unsupported(what.into());
+        }
+        Error::UnknownIssuer => {
+            "the CA file contains neither the authority's certificate nor its issuer".into()
+        }
+        Error::CertExpired { .. } => "a CA certificate in its chain has expired".into(),
+        other => format!("its certificate chain is invalid: {other}"),
+    })
 }

@@ -129,3 +129,45 @@ async fn an_authority_that_is_away_or_refuses_changes_nothing() {
     authority.behave(Behaviour::Good);
     assert_eq!(anchor.round(&mut journal, 3).await.unwrap().confirmed, 1);
 }
+
+#[tokio::test]
+async fn any_certificate_of_the_chain_works_as_the_ca_file_however_it_was_saved() {
+    let Some(authority) = Authority::start("CA files", "ec").await else { return };
+    let mut journal = journal(&authority);
+    anchor(&authority, "ca.pem").round(&mut journal, 2).await.unwrap();
+    let (_, evidence) = journal.evidence_of_entry(0).unwrap().unwrap();
+    for name in ["ca.pem", "chain.pem", "stamper.pem"] {
+        let pem = std::fs::read_to_string(authority.path(name)).unwrap();
+        let edited = format!("\u{feff}{}", pem.replace('\n', "\r\n  "));
+        let utf16 = edited.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let der = openssl(&authority.path(""), &["x509", "-in", name, "-outform", "DER"]).1;
+        for file in [edited.into_bytes(), utf16, der] {
+            let finding =
+                evidence.confirm_point(ORIGIN, &POINT, &authorities_from_pem(&file).unwrap());
+            assert!(
+                matches!(finding, Ok(Finding::Authority { trusted: true, .. })),
+                "{name}: {finding:?}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn requests_respect_the_interval() {
+    let Some(authority) = Authority::start("request interval", "ec").await else { return };
+    let (mut journal, mut anchor) = (journal(&authority), anchor(&authority, "ca.pem"));
+    for (now_ms, sent) in [(1, 1), (600_000, 0), (600_001, 1)] {
+        journal.want_point(Point { size: POINT.size + now_ms, ..POINT }, "", now_ms).unwrap();
+        assert_eq!(anchor.round(&mut journal, now_ms).await.unwrap().sent, sent);
+    }
+}
+
+#[tokio::test]
+async fn an_unsupported_curve_is_named() {
+    let Some(authority) = Authority::start("P-521", "p521").await else { return };
+    let error = anchor(&authority, "ca.pem").round(&mut journal(&authority), 2).await.unwrap_err();
+    assert!(
+        error.to_string().starts_with("unsupported signature algorithm: ECDSA P-521"),
+        "{error}"
+    );
+}

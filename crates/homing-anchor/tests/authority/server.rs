@@ -30,6 +30,8 @@ serial = ./serial
 crypto_device = builtin
 signer_cert = ./stamper.pem
 signer_key = ./stamper.key
+certs = ./chain.pem
+clock_precision_digits = 6
 signer_digest = sha256
 default_policy = 1.2.3.4.1
 digests = sha256
@@ -107,6 +109,7 @@ fn make(dir: &Path, algorithm: &str) {
     std::fs::write(dir.join("serial"), "01\n").unwrap();
     let key: &[&str] = match algorithm {
         "rsa" => &["-newkey", "rsa:2048"],
+        "p521" => &["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:secp521r1"],
         _ => &["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1"],
     };
     let request = |more: &[&str]| {
@@ -129,28 +132,17 @@ fn make(dir: &Path, algorithm: &str) {
             &keyout,
         ]);
     }
-    request(&["-subj", "/CN=Test Authority", "-out", "stamper.csr", "-keyout", "stamper.key"]);
-    let sign = [
-        "x509",
-        "-req",
-        "-in",
-        "stamper.csr",
-        "-CA",
-        "ca.pem",
-        "-CAkey",
-        "ca.key",
-        "-CAcreateserial",
-        "-days",
-        "2",
-        "-sha256",
-        "-extfile",
-        "openssl.cnf",
-        "-extensions",
-        "stamper",
-        "-out",
-        "stamper.pem",
-    ];
-    assert!(openssl(dir, &sign).0);
+    for (name, subject, issuer, extensions) in [
+        ("chain", "/CN=Intermediate", "ca", "ca"),
+        ("stamper", "/CN=Test Authority", "chain", "stamper"),
+    ] {
+        request(&["-subj", subject, "-out", "request.csr", "-keyout", &format!("{name}.key")]);
+        let sign = format!(
+            "x509 -req -in request.csr -CA {issuer}.pem -CAkey {issuer}.key -CAcreateserial -days 2 \
+             -sha256 -extfile openssl.cnf -extensions {extensions} -out {name}.pem"
+        );
+        assert!(openssl(dir, &sign.split(' ').collect::<Vec<_>>()).0);
+    }
 }
 
 async fn answer(mut stream: TcpStream, dir: &Path, behaviour: u8) -> Option<()> {

@@ -48,15 +48,8 @@ impl Anvil {
 
     pub(crate) async fn start_on(binary: &std::path::Path, port: u16, more: &[&str]) -> Self {
         let process = Command::new(binary)
-            .args([
-                "--host",
-                "127.0.0.1",
-                "--port",
-                &port.to_string(),
-                "--hardfork",
-                "osaka",
-                "--silent",
-            ])
+            .args(["--host", "127.0.0.1", "--port", &port.to_string(), "--silent"])
+            .args(["--hardfork", if more.contains(&"--optimism") { "canyon" } else { "osaka" }])
             .args(more)
             .stdin(Stdio::null())
             .stdout(Stdio::null())

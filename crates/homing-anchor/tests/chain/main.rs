@@ -5,6 +5,7 @@
 mod anvil;
 mod audit;
 mod faults;
+mod providers;
 mod proxy;
 mod rejected;
 mod volume;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
+use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -19,6 +20,9 @@ pub(crate) enum Fail {
     Refuse = 3,
 }
 
+/// Given a method and its parameters, returns a response to send instead of the chain's.
+pub(crate) type Quirk = Arc<dyn Fn(&str, &Value) -> Option<Value> + Send + Sync>;
+
 pub(crate) struct Proxy {
     pub(crate) port: u16,
     fail: Arc<AtomicU8>,
@@ -26,13 +30,17 @@ pub(crate) struct Proxy {
 
 impl Proxy {
     pub(crate) async fn start(chain: u16) -> Self {
+        Self::with_quirk(chain, Arc::new(|_, _| None)).await
+    }
+
+    pub(crate) async fn with_quirk(chain: u16, quirk: Quirk) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = listener.local_addr().unwrap().port();
         let fail = Arc::new(AtomicU8::new(0));
         let shared = fail.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(carry(stream, chain, shared.clone()));
+                tokio::spawn(carry(stream, chain, shared.clone(), quirk.clone()));
             }
         });
         Self { port, fail }
@@ -48,7 +56,7 @@ impl Proxy {
 }
 
 /// One request, one answer, and the end of the connection.
-async fn carry(mut stream: TcpStream, chain: u16, fail: Arc<AtomicU8>) -> Option<()> {
+async fn carry(mut stream: TcpStream, chain: u16, fail: Arc<AtomicU8>, quirk: Quirk) -> Option<()> {
     let mut request = Vec::new();
     let (start, length) = loop {
         let mut part = [0; 65_536];
@@ -78,7 +86,13 @@ async fn carry(mut stream: TcpStream, chain: u16, fail: Arc<AtomicU8>) -> Option
         true => {
             br#"{"jsonrpc":"2.0","id":1,"error":{"code":-32000,"message":"not today"}}"#.to_vec()
         }
-        false => post(chain, &body).await.ok()?,
+        false => {
+            let call: Value = serde_json::from_str(&body).ok()?;
+            match quirk(call["method"].as_str()?, &call["params"]) {
+                Some(response) => response.to_string().into_bytes(),
+                None => post(chain, &body).await.ok()?,
+            }
+        }
     };
     if fail == Fail::AfterSend as u8 {
         return None;

@@ -1,0 +1,217 @@
+//! Finds this log's anchors on the chain, using `eth_getLogs` only as a last resort.
+//!
+//! Providers limit log queries to as few as five blocks, and a lagging node omits events without an
+//! error. Every anchor uses one nonce of the account, so nothing is missing once each nonce is
+//! accounted for: by the receipt of a journaled transaction, else by bisecting the account's nonce
+//! over the blocks, else by a log scan that is repeated when its blocks are final.
+
+use alloy_primitives::B256;
+
+use super::chain::{Seen, tag};
+use super::receipt::RpcReceipt;
+use super::{EvmAnchor, Mode};
+use crate::journal::{Flight, Mark, Subject};
+use crate::limits::{BISECTED_TRANSACTIONS_MAX, LOG_BLOCKS_MAX, LOG_CALLS_PER_ROUND_MAX};
+use crate::{AnchorError, Journal, JournalError};
+
+/// Journal key: all anchors up to this final block are known.
+const READ: &str = "read";
+/// Journal key: all transactions with a lower nonce are accounted for.
+const ACCOUNTED: &str = "accounted";
+/// Journal key: the last block that was scanned before it was final.
+const RESCAN: &str = "rescan";
+/// How many blocks are searched again when a scan missed an anchor that the contract reports.
+const LAG_BLOCKS_MAX: u64 = 256;
+
+/// Makes the next search cover `block` and all later blocks again.
+pub(super) fn rewind(journal: &mut Journal, block: u64) -> Result<(), JournalError> {
+    journal.set_number(ACCOUNTED, 0)?;
+    journal.set_number(READ, journal.number(READ)?.min(block.saturating_sub(1)))
+}
+
+impl EvmAnchor {
+    /// Records the outcome of journaled transactions below `nonce`. Returns `false` while one is
+    /// unknown; nothing may be sent until then.
+    pub(super) async fn settle_flights(
+        &mut self,
+        journal: &mut Journal,
+        head: u64,
+        nonce: u64,
+    ) -> Result<bool, AnchorError> {
+        for flight in journal.landing(nonce)? {
+            match self.receipt_of(&flight).await? {
+                Some(receipt) if receipt.block() > head => return Ok(false),
+                Some(receipt) => {
+                    record(journal, &self.chain.events_in(&receipt))?;
+                    if journal.number(ACCOUNTED)? == flight.nonce {
+                        journal.set_number(ACCOUNTED, flight.nonce + 1)?;
+                    }
+                    journal.land(flight.nonce)?;
+                    if !receipt.succeeded() {
+                        journal.count("reverted", 1)?;
+                        return Err(AnchorError::Reverted {
+                            hash: receipt.transaction_hash.to_string(),
+                        });
+                    }
+                }
+                // Another transaction used the nonce, if there is still no receipt a block later.
+                None if *self.unexplained.get_or_insert(head) >= head => return Ok(false),
+                None => journal.land(flight.nonce)?,
+            }
+            self.unexplained = None;
+        }
+        Ok(true)
+    }
+
+    async fn receipt_of(&self, flight: &Flight) -> Result<Option<RpcReceipt>, AnchorError> {
+        for hash in flight.hashes.iter().rev() {
+            if let Some(receipt) = self.chain.receipt(B256::from(*hash)).await? {
+                return Ok(Some(receipt));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Finds anchors that this journal did not send. Returns `false` if that needs another round.
+    pub(super) async fn discover(
+        &mut self,
+        journal: &mut Journal,
+        head: u64,
+        last_final: u64,
+        nonce: u64,
+    ) -> Result<bool, AnchorError> {
+        let tip = match self.config.mode {
+            Mode::Checkpoint => Some(self.chain.tip(head).await?.0),
+            Mode::Update { .. } => None,
+        };
+        let is_complete = |journal: &Journal| match tip {
+            Some(0) => Ok(true),
+            Some(size) => journal.has_mark(size),
+            None => journal.number(ACCOUNTED).map(|accounted| accounted >= nonce),
+        };
+        if !is_complete(journal)? && !self.bisect(journal, head, nonce).await? {
+            if !self.scan(journal, head, last_final).await? {
+                return Ok(false);
+            }
+            journal.set_number(RESCAN, head)?;
+        }
+        journal.set_number(ACCOUNTED, nonce)?;
+        let rescan = journal.number(RESCAN)?;
+        if !is_complete(journal)? {
+            rewind(journal, last_final.saturating_sub(LAG_BLOCKS_MAX))?;
+        } else if rescan <= last_final {
+            if !self.scan(journal, rescan, last_final).await? {
+                return Ok(false);
+            }
+            journal.set_number(READ, last_final)?;
+        }
+        Ok(true)
+    }
+
+    fn last_read(&self, journal: &Journal) -> Result<u64, JournalError> {
+        Ok(journal.number(READ)?.max(self.config.start_block.saturating_sub(1)))
+    }
+
+    /// Reads the blocks in which the account's nonce grew. Returns `false` if there are too many, or
+    /// if the node does not keep old state.
+    async fn bisect(
+        &self,
+        journal: &mut Journal,
+        head: u64,
+        nonce: u64,
+    ) -> Result<bool, AnchorError> {
+        let mut low = self.last_read(journal)?.min(head);
+        let Some(known) = self.past_nonce(low).await? else { return Ok(false) };
+        let mut known = known.max(journal.number(ACCOUNTED)?);
+        if nonce.saturating_sub(known) > BISECTED_TRANSACTIONS_MAX {
+            return Ok(false);
+        }
+        while known < nonce {
+            let (mut high, mut reached) = (head, nonce);
+            while low + 1 < high {
+                let middle = low.midpoint(high);
+                match self.past_nonce(middle).await? {
+                    Some(found) if found > known => (high, reached) = (middle, found),
+                    Some(_) => low = middle,
+                    None => return Ok(false),
+                }
+            }
+            let missing = || {
+                self.chain
+                    .rpc
+                    .away("eth_getBlockReceipts", &format!("no data for block {high} yet"))
+            };
+            let hash = self.chain.hash_at(high).await?.ok_or_else(missing)?;
+            for receipt in self.chain.block_content(hash).await?.ok_or_else(missing)?.1 {
+                record(journal, &self.chain.events_in(&receipt))?;
+            }
+            (low, known) = (high, reached);
+            journal.set_number(ACCOUNTED, known)?;
+        }
+        Ok(true)
+    }
+
+    async fn past_nonce(&self, block: u64) -> Result<Option<u64>, AnchorError> {
+        match self.chain.nonce(&tag(block)).await {
+            Err(AnchorError::Refused { .. }) => Ok(None),
+            nonce => nonce.map(Some),
+        }
+    }
+
+    /// Scans unread blocks for events. Returns whether it reached block `end`.
+    async fn scan(
+        &mut self,
+        journal: &mut Journal,
+        end: u64,
+        last_final: u64,
+    ) -> Result<bool, AnchorError> {
+        let mut range = self.log_range;
+        for _ in 0..LOG_CALLS_PER_ROUND_MAX {
+            let done = self.last_read(journal)?.max(self.scanned);
+            if done >= end {
+                self.scanned = 0;
+                return Ok(true);
+            }
+            let to = end.min(done + range);
+            match self.chain.events(done + 1, to).await {
+                // Providers share neither an error code nor a wording for "range too large".
+                Err(AnchorError::Refused { .. }) if to - done > 1 => range = (to - done) / 2,
+                events => {
+                    record(journal, &events?)?;
+                    journal.set_number(READ, to.min(last_final).max(journal.number(READ)?))?;
+                    (self.scanned, self.log_range) = (to, range);
+                }
+            }
+        }
+        // The refusal may have been a rate limit, so the next round tries a larger range.
+        self.log_range = (range * 2).min(LOG_BLOCKS_MAX);
+        Ok(false)
+    }
+}
+
+fn record(journal: &mut Journal, events: &[Seen]) -> Result<(), JournalError> {
+    marks(events).iter().try_for_each(|mark| journal.notice(mark))
+}
+
+/// Updates in one transaction that follow one another are one mark.
+fn marks(seen: &[Seen]) -> Vec<Mark> {
+    let mut marks: Vec<Mark> = Vec::new();
+    for event in seen {
+        if let (Some(mark), Subject::Updates { first, .. }) = (marks.last_mut(), event.said.subject)
+            && let Subject::Updates { last, .. } = &mut mark.subject
+            && mark.transaction == event.transaction.0
+            && *last + 1 == first
+        {
+            *last = first;
+            continue;
+        }
+        marks.push(Mark {
+            id: 0,
+            subject: event.said.subject,
+            block: event.block,
+            block_hash: event.block_hash.0,
+            transaction: event.transaction.0,
+        });
+    }
+    marks
+}

@@ -1,0 +1,130 @@
+//! The limits and quirks of hosted providers, and chains other than Ethereum.
+
+use std::sync::Arc;
+
+use homing_anchor::Hold;
+use homing_anchor::evm::{EvmConfig, Mode};
+use homing_anchor::limits::IDLE_INTERVAL;
+use serde_json::{Value, json};
+
+use crate::anvil::{Anvil, binary, free_port, number};
+use crate::proxy::{Proxy, Quirk};
+use crate::worker::{Worker, assert_numbers, config, contract, updates};
+
+struct Fixture {
+    chain: Anvil,
+    dir: tempfile::TempDir,
+    config: EvmConfig,
+}
+
+impl Fixture {
+    async fn start(flags: &[&str]) -> Option<Self> {
+        let chain = Anvil::start_on(&binary("chain providers")?, free_port(), flags).await;
+        let dir = tempfile::tempdir().unwrap();
+        let contract = contract(&chain, dir.path()).await;
+        let config = config(&chain.url(), contract, dir.path(), Mode::Update { batch: 2 });
+        Some(Self { chain, dir, config })
+    }
+
+    /// Returns a worker that has `count` updates to anchor through a provider with this quirk.
+    async fn worker(&self, journal: &str, count: u64, quirk: Quirk) -> Worker {
+        let rpc_url = Proxy::with_quirk(self.chain.port, quirk).await.url();
+        let mut worker = Worker::new(
+            EvmConfig { rpc_url, ..self.config.clone() },
+            &self.dir.path().join(journal),
+        );
+        worker.journal.want_updates(0, &updates(0, count), worker.now_ms).unwrap();
+        worker
+    }
+
+    async fn anchor(&self, journal: &str, count: u64, quirk: Quirk) -> Worker {
+        let mut worker = self.worker(journal, count, quirk).await;
+        worker.finish(&self.chain, false).await;
+        assert_numbers(&self.chain, self.config.contract, count).await;
+        assert!(worker.journal.evidence_of_update(0).unwrap().is_some());
+        worker
+    }
+}
+
+fn honest() -> Quirk {
+    Arc::new(|_, _| None)
+}
+
+#[tokio::test]
+async fn a_free_plan_without_old_state_or_block_receipts_recovers_a_lost_journal() {
+    let Some(fixture) = Fixture::start(&[]).await else { return };
+    fixture.anchor("a.db", 4, honest()).await;
+    fixture.chain.mine(40).await;
+    let free_plan = |method: &str, params: &Value| {
+        let is_refused = match method {
+            "eth_getLogs" => number(&params[0]["toBlock"]) - number(&params[0]["fromBlock"]) >= 5,
+            "eth_getTransactionCount" => params[1] != "pending" && number(&params[1]) < 30,
+            _ => matches!(method, "eth_getBlockReceipts" | "eth_maxPriorityFeePerGas"),
+        };
+        is_refused.then(|| json!({ "error": { "code": -32600, "message": "upgrade your plan" } }))
+    };
+    let mut worker = fixture.anchor("b.db", 8, Arc::new(free_plan)).await;
+    assert_eq!(worker.round().await.unwrap().again, IDLE_INTERVAL);
+}
+
+#[tokio::test]
+async fn missing_events_cause_no_second_payment() {
+    let Some(fixture) = Fixture::start(&[]).await else { return };
+    let no_events: Quirk =
+        Arc::new(|method, _| (method == "eth_getLogs").then(|| json!({ "result": [] })));
+    fixture.anchor("a.db", 4, no_events.clone()).await;
+    fixture.anchor("b.db", 8, no_events).await;
+}
+
+#[tokio::test]
+async fn a_syncing_or_pruned_node_erases_no_evidence() {
+    let Some(fixture) = Fixture::start(&[]).await else { return };
+    fixture.anchor("a.db", 4, honest()).await;
+    for (head, held) in [("0x1", Some(Hold::NodeBehind)), ("latest", None)] {
+        let head = fixture.chain.ask("eth_getBlockByNumber", json!([head, false])).await;
+        let quirk = move |method: &str, params: &Value| {
+            (method == "eth_getBlockByNumber")
+                .then(|| json!({ "result": (params[0] == "latest").then_some(&head) }))
+        };
+        let mut worker = fixture.worker("a.db", 4, Arc::new(quirk)).await;
+        let round = worker.round().await.unwrap();
+        assert_eq!((round.removed, round.sent, round.held), (0, 0, held));
+        assert_eq!(worker.journal.waiting(false).unwrap().anchored, 4);
+    }
+}
+
+#[tokio::test]
+async fn moving_to_another_chain_keeps_the_evidence_and_continues() {
+    let Some(old) = Fixture::start(&[]).await else { return };
+    let evidence = old.anchor("a.db", 4, honest()).await.journal.evidence_of_update(3).unwrap();
+    let mut new = Fixture::start(&[]).await.unwrap();
+    new.chain.ask("anvil_setChainId", json!([7])).await;
+    (new.config.chain_id, new.config.key, new.dir) = (7, old.config.key, old.dir);
+    let mut worker = new.worker("a.db", 6, honest()).await;
+    worker.finish(&new.chain, false).await;
+    assert_eq!(worker.journal.evidence_of_update(3).unwrap(), evidence);
+    let waiting = worker.journal.waiting(false).unwrap();
+    assert_eq!((waiting.sent, waiting.removed), (3, 0));
+}
+
+#[tokio::test]
+async fn a_block_with_an_op_stack_deposit_yields_evidence() {
+    let Some(fixture) = Fixture::start(&["--optimism"]).await else { return };
+    let chain = &fixture.chain;
+    chain.ask("evm_setAutomine", json!([false])).await;
+    let from = chain.ask("eth_accounts", json!([])).await[1].clone();
+    let deposit = json!([{
+        "type": "0x7e", "from": from, "to": from, "gas": "0x5208", "value": "0x0", "mint": "0x0",
+        "sourceHash": format!("0x{}", "11".repeat(32)), "isSystemTx": false,
+    }]);
+    chain.ask("eth_sendTransaction", deposit).await;
+    let worker = fixture.anchor("a.db", 1, honest()).await;
+    let receipts = chain.ask("eth_getBlockReceipts", json!(["0x2"])).await;
+    let receipts = receipts.as_array().unwrap();
+    assert!(
+        receipts.len() == 2 && receipts.iter().any(|r| r["depositReceiptVersion"] == "0x1"),
+        "{receipts:?}"
+    );
+    let evidence = worker.journal.evidence_of_update(0).unwrap().unwrap();
+    evidence.confirm_update(crate::worker::ORIGIN, 0, &updates(0, 1)[0]).unwrap();
+}
