@@ -21,6 +21,7 @@ pub const TARGETS: &[Target] = &[
     ("mail_message", mail_message),
     ("reference_note", reference_note),
     ("port_word", port_word),
+    ("consistency_proof", consistency_proof),
     ("session_frames", session_frames),
 ];
 
@@ -108,5 +109,13 @@ pub fn session_frames(data: &[u8]) {
         }
         let said = host.poll_transmit().map_or(0, |bytes| bytes.len());
         assert!(said <= 2 * REPLAY_BYTES_MAX && held <= rest.len());
+    }
+}
+
+/// Checks that a parsed consistency proof prints as the same text.
+pub fn consistency_proof(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    if let Ok(proof) = homing_core::audit::ConsistencyProof::parse(&text) {
+        assert_eq!(proof.to_string(), text);
     }
 }

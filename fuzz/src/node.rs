@@ -6,7 +6,8 @@ use homing_node::transport::stream::{StreamHeader, StreamReply};
 use crate::replay::Target;
 
 /// Every target of this file, by the name of its corpus.
-pub const TARGETS: &[Target] = &[("config_file", config_file), ("stream_header", stream_header)];
+pub const TARGETS: &[Target] =
+    &[("config_file", config_file), ("stream_header", stream_header), ("time_stamp", time_stamp)];
 
 /// `config.toml`: a verdict, twice the same, and the file is as it was.
 pub fn config_file(data: &[u8]) {
@@ -32,4 +33,10 @@ pub fn stream_header(data: &[u8]) {
         let bytes = homing_base::cbor::encode(&reply);
         assert_eq!(StreamReply::decode(&bytes).as_ref(), Ok(&reply));
     }
+}
+
+/// Checks that no RFC 3161 token verifies for two different messages.
+pub fn time_stamp(data: &[u8]) {
+    let covers = |message: &[u8]| homing_anchor::tsa::verify(data, message, &[]).is_ok();
+    assert!(!(covers(b"") && covers(b"other")));
 }

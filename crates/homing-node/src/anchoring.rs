@@ -5,31 +5,34 @@
 //! account's nonce lets one of them win. A log that cannot be anchored goes on; `health` and the metrics say how far behind it is. Not
 //! here: anchors and their evidence (`homing-anchor`).
 
+mod worker;
+
+use std::io::Read;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use data_encoding::BASE64;
 use homing_anchor::tsa::{TsaAnchor, TsaConfig, authorities_from_pem};
 use homing_anchor::{Anchor, AnchorError, Journal, JournalError, Point, Round, Update, Waiting};
 use homing_audit::{ReadError, Reader};
-use homing_base::with_causes;
+use homing_base::Wall;
 use homing_core::audit::bundle::Anchor as BundleAnchor;
 use homing_core::audit::entry::ReferenceUpdate;
-use homing_core::audit::limits::BUNDLE_BYTES_MAX;
+use homing_core::audit::limits::{BUNDLE_BYTES_MAX, TILE_WIDTH};
 use homing_core::audit::{Checkpoint, Fact, ProofBundle, SignedNote, TlogProof, UnverifiedEntry};
 use sha2::{Digest, Sha256};
-use tracing::{debug, info};
 
 use crate::config::{AnchorConfig, AnchorKind};
-use crate::node::{Node, Shared};
+pub(crate) use worker::{AnchorWatch, spawn};
 
 /// Entries that are looked at for updates before a round.
 const ENTRIES_PER_ROUND_MAX: u64 = 100_000;
+/// Large enough for a system's whole CA bundle.
+const CA_FILE_BYTES_MAX: u64 = 4 << 20;
 /// Between two looks while something is under way.
 const POLL: Duration = Duration::from_secs(4);
-/// Before another try after an error.
-const AGAIN_AFTER_ERROR: Duration = Duration::from_secs(30);
+/// How long a new entry may wait for cosignatures before it is anchored without them.
+const COSIGN_TIMEOUT_MS: u64 = 60_000;
 /// A transaction that was not included for this long is replaced by a dearer one.
 #[cfg(feature = "evm")]
 const REPLACE_AFTER: Duration = Duration::from_secs(180);
@@ -74,8 +77,12 @@ impl Anchoring {
         if self.updates {
             return self.feed_updates(reader, now_ms);
         }
-        let cosigned = reader.cosigned()?.and_then(|c| SignedNote::parse(&c.note).ok());
-        let Some(note) = cosigned.or_else(|| reader.head().cloned()) else { return Ok(()) };
+        if reader.size() <= self.journal.newest_point()?.map_or(0, |(point, _)| point.size) {
+            return Ok(());
+        }
+        // Witnesses that went offline must not hold back everything logged since.
+        let overdue = reader.count_before(Wall(now_ms.saturating_sub(COSIGN_TIMEOUT_MS)))?;
+        let (note, ..) = reader.checkpoint_with(overdue.saturating_sub(1))?;
         let Ok(head) = Checkpoint::parse(&note.text) else { return Ok(()) };
         if head.size > 0 {
             let point = Point { size: head.size, root: head.root.0 };
@@ -88,9 +95,11 @@ impl Anchoring {
         let from = self.journal.entries_read()?;
         let to = reader.size().min(from + ENTRIES_PER_ROUND_MAX);
         let mut found = Vec::new();
-        for index in from..to {
-            let update = reference_update(&reader.entry(index)?);
-            found.extend(update.map(|update| (index, update_of(&update))));
+        for n in from / TILE_WIDTH..to.div_ceil(TILE_WIDTH) {
+            let entries = (n * TILE_WIDTH..to).zip(reader.block(n)?);
+            for (index, bytes) in entries.filter(|(index, _)| *index >= from) {
+                found.extend(reference_update(&bytes).map(|update| (index, update_of(&update))));
+            }
         }
         if to > from {
             self.journal.want_entries(to, &found, now_ms)?;
@@ -115,11 +124,23 @@ impl Anchoring {
     }
 }
 
+/// Reads trusted time-stamp certificates from a PEM or DER file of at most 4 MiB.
+///
+/// # Errors
+/// [`AnchoringError::File`].
+pub fn read_authorities(path: &Path) -> Result<Vec<Vec<u8>>, AnchoringError> {
+    let read = || {
+        let mut bytes = Vec::new();
+        std::fs::File::open(path)?.take(CA_FILE_BYTES_MAX).read_to_end(&mut bytes)?;
+        let invalid = |_| std::io::Error::other("expected certificates in PEM or DER format");
+        authorities_from_pem(&bytes).map_err(invalid)
+    };
+    read().map_err(|source| AnchoringError::File { path: path.into(), source })
+}
+
 fn authority(config: &AnchorConfig, url: String) -> Result<TsaAnchor, AnchoringError> {
     let file = config.ca_file.as_ref().ok_or(AnchoringError::Unset("audit.anchor.ca_file"))?;
-    let pem = std::fs::read(file)
-        .map_err(|source| AnchoringError::File { path: file.clone(), source })?;
-    let authorities = authorities_from_pem(&pem).map_err(AnchorError::from)?;
+    let authorities = read_authorities(file)?;
     Ok(TsaAnchor::new(TsaConfig { url, authorities, interval: config.interval })?)
 }
 
@@ -239,7 +260,11 @@ pub fn add_anchors(
             continue;
         }
         let origin = reader.key().name.clone();
-        let journal = Journal::open(&path, &origin)?;
+        let journal = match Journal::open(&path, &origin) {
+            // Left over from an earlier log in this home.
+            Err(JournalError::Foreign { .. }) => continue,
+            journal => journal?,
+        };
         add_point(&journal, reader, index, bundle)?;
         add_update(&journal, index, bundle)?;
     }
@@ -303,86 +328,6 @@ fn own_size(bundle: &ProofBundle) -> Option<u64> {
 /// In base64, with everything else, the bundle must stay below its limit.
 fn fits(evidence: &homing_anchor::Evidence) -> bool {
     evidence.to_bytes().len() < BUNDLE_BYTES_MAX / 4
-}
-
-/// What the metrics say.
-#[derive(Debug, Default)]
-pub(crate) struct AnchorWatch(Mutex<Option<Waiting>>);
-
-impl AnchorWatch {
-    /// The newest numbers; `None`: nothing is anchored.
-    pub(crate) fn waiting(&self) -> Option<Waiting> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn set(&self, waiting: Waiting) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(waiting);
-    }
-}
-
-impl Node {
-    /// Anchors in the background, until the node ends.
-    pub(crate) async fn anchor_audit(self) {
-        let Some(config) = self.shared.config.anchor.clone() else { return };
-        if !self.shared.config.audit.enabled {
-            return;
-        }
-        let shared = self.shared.clone();
-        drop(self);
-        let (audit, dir) = (shared.home.audit(), shared.home.dir().to_owned());
-        // Opening a keystore takes a second of one core.
-        let open = move || {
-            let reader = Reader::open(&audit)?;
-            let anchoring = Anchoring::open(&config, &dir, &reader.key().name)?;
-            Ok((reader, anchoring))
-        };
-        let (mut reader, mut anchoring) = match tokio::task::spawn_blocking(open).await {
-            Ok(Ok(opened)) => opened,
-            Ok(Err(error)) => {
-                let error: AnchoringError = error;
-                return shared.health.raise("anchor_off", with_causes(&error));
-            }
-            Err(_) => return,
-        };
-        info!(kind = anchoring.anchor.kind(), "the audit log is anchored");
-        let mut ended = shared.ended.clone();
-        loop {
-            let wait = turn(&shared, &mut reader, &mut anchoring).await;
-            tokio::select! {
-                () = tokio::time::sleep(wait) => {}
-                _ = ended.wait_for(Option::is_some) => return,
-            }
-        }
-    }
-}
-
-/// Feeds, does one round, tells what came of it, and says how long to wait.
-async fn turn(shared: &Arc<Shared>, reader: &mut Reader, anchoring: &mut Anchoring) -> Duration {
-    let now = shared.clock.now().wall;
-    let fed = reader.refresh().map_err(AnchoringError::from);
-    let done = match fed.and_then(|()| anchoring.feed(reader, now.0)) {
-        Ok(()) => anchoring.round(now.0).await,
-        Err(error) => Err(error),
-    };
-    if let Ok(waiting) = anchoring.waiting() {
-        shared.anchored.set(waiting);
-    }
-    match done {
-        Ok(round) => {
-            let held = round.held.as_ref().map(|hold| hold.to_string());
-            shared.health.set("anchor_late", held.is_some(), || held.clone().unwrap_or_default());
-            if round.sent + round.confirmed + round.removed > 0 {
-                let Round { sent, confirmed, removed, .. } = round;
-                info!(sent, confirmed, removed, "audit anchors");
-            }
-            round.again.clamp(Duration::from_millis(50), POLL)
-        }
-        Err(error) => {
-            debug!(%error, "the audit log could not be anchored");
-            shared.health.raise("anchor_late", with_causes(&error));
-            AGAIN_AFTER_ERROR
-        }
-    }
 }
 
 /// Why the log is not anchored.

@@ -1,13 +1,15 @@
-//! The daemon's own audit log in `$HOMING_HOME/audit`: what the core says happened, signed and durable.
+//! The daemon's own audit log in `$HOMING_HOME/audit`.
 //!
-//! A log that cannot be opened or written stops nothing else: the daemon runs, `health` says so, and every fact
-//! that is not in the log is counted. Not here: the log itself (`homing-audit`), what is logged
-//! (`homing-core`).
+//! A full, slow or read-only disk does not stop the agent. Facts queue up in memory, `audit_delayed`
+//! reports the cause, and both clear once writing works again. Facts that are dropped for good are
+//! counted in `audit_failed`. `homing-audit` implements the log; `homing-core` decides what is logged.
+
+pub(crate) mod witnesses;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::Duration;
 
 use homing_audit::{Cosigned, Log, LogError, Options, ReadError, Reader};
 use homing_base::derived::Delegation;
@@ -15,25 +17,72 @@ use homing_base::{IdentityKey, Wall};
 use homing_core::audit::entry::RoleChange;
 use homing_core::audit::{Checkpoint, Consistency, Fact, SignedNote};
 use homing_core::io::{LogNews, LogOrder};
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Notify, oneshot, watch};
 use tracing::{debug, info, warn};
 
 use crate::config::AuditConfig;
 use crate::health::Health;
 
-/// The log of one node.
+/// Facts that may wait for the disk. Smaller than the log's queue, so submitting never blocks.
+const BACKLOG_MAX: usize = homing_audit::limits::JOBS_MAX - 96;
+/// How long the agent waits for a fact to become durable before it carries on.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The interval between health updates and between attempts to open the log.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The audit log of one node.
 pub(crate) struct AuditRoom {
-    log: Option<Log>,
+    log: OnceLock<Log>,
     reader: Mutex<Option<Reader>>,
     dir: PathBuf,
-    head: watch::Receiver<Option<SignedNote>>,
-    /// Facts that are not in the log.
-    missed: AtomicU64,
+    identity: IdentityKey,
+    started: Wall,
+    bytes_max: u64,
+    head: watch::Sender<Option<SignedNote>>,
+    backlog: Arc<Backlog>,
+}
+
+/// Unwritten data, shared with the log's writer thread and the maintenance task.
+struct Backlog {
+    state: Mutex<State>,
+    changed: Notify,
     health: Arc<Health>,
 }
 
+#[derive(Default)]
+struct State {
+    /// Facts waiting for the log to open; `None` once it is open, or if it never will be.
+    before_open: Option<Vec<(Wall, Fact)>>,
+    /// Facts that are not durable yet, including `before_open`.
+    unwritten: usize,
+    /// Whether a write timed out and the backlog has not drained since.
+    is_slow: bool,
+    /// Whether the core has received [`LogNews::Opened`].
+    is_announced: bool,
+    cosigned: Option<Cosigned>,
+    dropped: u64,
+}
+
+impl Backlog {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Accounts for a fact that was written or, with an `error`, dropped.
+    fn complete(&self, error: Option<String>) {
+        let mut state = self.state();
+        state.unwritten -= 1;
+        state.is_slow &= state.unwritten > 0;
+        if let Some(error) = error {
+            state.dropped += 1;
+            warn!(error, "an audit entry was dropped");
+            self.health.raise("audit_failed", format!("{error}; entries lost: {}", state.dropped));
+        }
+    }
+}
+
 impl AuditRoom {
-    /// Opens the log, or begins one.
+    /// Opens or creates the log, retrying in the background after a temporary error.
     pub(crate) fn open(
         dir: PathBuf,
         config: &AuditConfig,
@@ -41,45 +90,118 @@ impl AuditRoom {
         now: Wall,
         health: Arc<Health>,
     ) -> Arc<Self> {
-        let (told, head) = watch::channel(None);
-        let options = Options {
-            held: true,
+        let state = State { before_open: config.enabled.then(Vec::new), ..State::default() };
+        let audit = Arc::new(Self {
+            log: OnceLock::new(),
+            reader: Mutex::new(None),
+            dir,
+            identity: identity.clone(),
+            started: now,
             bytes_max: config.bytes_max,
-            told: Box::new(move |note| drop(told.send_replace(Some(note.clone())))),
-        };
-        let opened = config.enabled.then(|| Log::open(&dir, identity, now, options));
-        let log = match opened.transpose() {
-            Ok(log) => log,
-            Err(error) => {
-                warn!(%error, "the audit log cannot be opened");
-                health.raise("audit_failed", error.to_string());
-                None
-            }
-        };
-        if let Some(log) = &log {
-            info!(origin = log.keys().key().name, "audit log open");
+            head: watch::Sender::new(None),
+            backlog: Arc::new(Backlog { state: Mutex::new(state), changed: Notify::new(), health }),
+        });
+        if config.enabled {
+            audit.flush();
+            tokio::spawn(maintain(Arc::downgrade(&audit), audit.backlog.clone()));
         }
-        let (reader, missed) = (Mutex::new(None), AtomicU64::new(0));
-        Arc::new(Self { log, reader, dir, head, missed, health })
+        audit
     }
 
-    /// Puts a fact into the log; returns when it is durable, or could not be logged.
-    pub(crate) async fn record(&self, time: Wall, fact: Fact) {
-        let Some(log) = &self.log else { return };
-        let kind = fact.kind();
-        let (sender, acked) = oneshot::channel();
-        log.record(time, fact, move |ack| drop(sender.send(ack)));
-        match acked.await {
-            Ok(Ok(ack)) => debug!(kind, index = ack.first, "audited"),
-            Ok(Err(error)) => self.miss(&error),
-            Err(_) => self.miss(&LogError::Failed { why: "its thread has ended".into() }),
+    /// Opens the log and saves cosignatures if either is outstanding, then updates health. Blocks.
+    fn flush(&self) {
+        let error = self.open_log().and_then(|()| self.save_cosigned()).err();
+        let error = error.or_else(|| self.log.get()?.write_error());
+        let state = self.backlog.state();
+        self.backlog.health.set("audit_delayed", error.is_some() || state.is_slow, || {
+            let cause = error.as_deref().unwrap_or("the disk is slow");
+            format!("{cause}; entries waiting in memory: {}", state.unwritten)
+        });
+    }
+
+    /// Opens the log if facts are waiting for that. Returns only errors that are worth a retry.
+    fn open_log(&self) -> Result<(), String> {
+        if self.backlog.state().before_open.is_none() {
+            return Ok(());
         }
+        let head = self.head.clone();
+        let told = Box::new(move |note: &SignedNote| drop(head.send_replace(Some(note.clone()))));
+        let options = Options { held: true, bytes_max: self.bytes_max, told };
+        let log = match Log::open(&self.dir, &self.identity, self.started, options) {
+            Ok(log) => self.log.get_or_init(|| log),
+            Err(error) if is_temporary(&error) => return Err(error.to_string()),
+            Err(error) => {
+                warn!(%error, "cannot open the audit log");
+                self.backlog.health.raise("audit_failed", error.to_string());
+                *self.backlog.state() = State::default();
+                return Ok(());
+            }
+        };
+        info!(origin = log.keys().key().name, "audit log opened");
+        self.head.send_modify(|head| {
+            head.get_or_insert_with(|| log.opened_at().clone());
+        });
+        // Holding the lock keeps newer facts from overtaking these.
+        let mut state = self.backlog.state();
+        for (time, fact) in state.before_open.take().unwrap_or_default() {
+            drop(self.submit(log, time, fact));
+        }
+        Ok(())
+    }
+
+    fn save_cosigned(&self) -> Result<(), String> {
+        let Some(cosigned) = self.backlog.state().cosigned.take() else { return Ok(()) };
+        cosigned.save(&self.dir).map_err(|error| {
+            self.backlog.state().cosigned.get_or_insert(cosigned);
+            error.to_string()
+        })
+    }
+
+    /// Logs a fact and waits until it is durable, unless the disk is failing or slow.
+    pub(crate) async fn record(&self, time: Wall, fact: Fact) {
+        let Some(written) = self.enqueue(time, fact) else { return };
+        if tokio::time::timeout(WRITE_TIMEOUT, written).await.is_err() {
+            let mut state = self.backlog.state();
+            state.is_slow = state.unwritten > 0;
+            self.backlog.changed.notify_one();
+        }
+    }
+
+    /// Queues a fact. Returns its completion signal if no earlier fact is still waiting.
+    fn enqueue(&self, time: Wall, fact: Fact) -> Option<oneshot::Receiver<()>> {
+        let mut state = self.backlog.state();
+        if state.before_open.is_none() && self.log.get().is_none() {
+            return None;
+        }
+        state.unwritten += 1;
+        let unwritten = state.unwritten;
+        if let Some(queue) = state.before_open.as_mut().filter(|_| unwritten <= BACKLOG_MAX) {
+            queue.push((time, fact));
+            return None;
+        }
+        drop(state);
+        if unwritten > BACKLOG_MAX {
+            self.backlog.complete(Some("the disk was unwritable for too long".into()));
+            return None;
+        }
+        let written = self.submit(self.log.get()?, time, fact);
+        (unwritten == 1).then_some(written)
+    }
+
+    fn submit(&self, log: &Log, time: Wall, fact: Fact) -> oneshot::Receiver<()> {
+        let (sender, written) = oneshot::channel();
+        let backlog = self.backlog.clone();
+        log.record(time, fact, move |ack| {
+            backlog.complete(ack.err().map(|error| error.to_string()));
+            let _ = sender.send(());
+        });
+        written
     }
 
     /// Logs the roles that this run begins or no longer has; `on` are all that it has. Those of the last run
     /// are in a file beside the log, because the log itself may be long.
     pub(crate) async fn record_roles(&self, time: Wall, on: &BTreeSet<&str>) {
-        if self.log.is_none() {
+        if self.backlog.state().before_open.is_none() && self.log.get().is_none() {
             return;
         }
         let path = self.dir.join("roles");
@@ -91,38 +213,39 @@ impl AuditRoom {
         }
         let text: String = on.iter().map(|role| format!("{role}\n")).collect();
         if *on != known
+            && self.backlog.state().unwritten == 0
             && let Err(error) = std::fs::write(&path, text)
         {
-            warn!(%error, "what roles were logged is not remembered: they are logged again");
+            warn!(%error, "cannot save the list of roles; the next start will log them again");
         }
     }
 
-    fn miss(&self, error: &LogError) {
-        let missed = self.missed.fetch_add(1, Ordering::Relaxed) + 1;
-        warn!(%error, missed, "a fact is not in the audit log");
-        self.health.raise("audit_failed", format!("{error}; {missed} facts are missing from it"));
-    }
-
-    /// What the core is told at start; `None`: there is no log.
+    /// Returns [`LogNews::Opened`] on the first call after the log has opened.
     pub(crate) fn opened(&self) -> Option<LogNews> {
-        let log = self.log.as_ref()?;
+        let log = self.log.get()?;
+        if std::mem::replace(&mut self.backlog.state().is_announced, true) {
+            return None;
+        }
         let (delegation, head) = (log.keys().delegation().clone(), log.opened_at().clone());
         Some(LogNews::Opened { delegation, head })
     }
 
     /// The newest checkpoint of this run, as it changes.
     pub(crate) fn head(&self) -> watch::Receiver<Option<SignedNote>> {
-        self.head.clone()
+        let mut head = self.head.subscribe();
+        // The log may have opened since the caller checked `opened`.
+        head.mark_changed();
+        head
     }
 
     /// Does what the core asks of the log; an answer, if there is one.
     pub(crate) fn perform(&self, order: LogOrder) -> Option<LogNews> {
-        let log = self.log.as_ref()?;
+        let log = self.log.get()?;
         match order {
             LogOrder::Release => log.release(),
             LogOrder::Refuse(why) => {
                 warn!(%why, "the audit log signs nothing");
-                self.health.raise("audit_rolled_back", why.clone());
+                self.backlog.health.raise("audit_rolled_back", why.clone());
                 log.refuse(why);
             }
             LogOrder::Prove { witness, old } => match self.prove(old) {
@@ -151,8 +274,29 @@ impl AuditRoom {
 
     fn keep_cosigned(&self, note: &SignedNote, said: &[Delegation]) {
         debug!(witnesses = said.len(), "the audit log was cosigned");
-        if let Err(error) = Cosigned::new(note, said).save(&self.dir) {
-            self.health.raise("audit_failed", error.to_string());
-        }
+        self.backlog.state().cosigned = Some(Cosigned::new(note, said));
+        self.backlog.changed.notify_one();
+    }
+}
+
+impl Drop for AuditRoom {
+    fn drop(&mut self) {
+        self.flush();
+    }
+}
+
+fn is_temporary(error: &LogError) -> bool {
+    match error {
+        LogError::Io { source, .. } => source.raw_os_error().is_some(),
+        other => matches!(other, LogError::Locked { .. }),
+    }
+}
+
+/// Does the log's blocking work off the driver, until the log is dropped.
+async fn maintain(audit: Weak<AuditRoom>, backlog: Arc<Backlog>) {
+    loop {
+        let _ = tokio::time::timeout(CHECK_INTERVAL, backlog.changed.notified()).await;
+        let Some(audit) = audit.upgrade() else { return };
+        let _ = tokio::task::spawn_blocking(move || audit.flush()).await;
     }
 }

@@ -18,7 +18,6 @@ use tokio::sync::{mpsc, watch};
 use tracing::{info, warn};
 
 use crate::VERSION;
-use crate::anchoring::AnchorWatch;
 use crate::api::{self, ApiSocket};
 use crate::audit::AuditRoom;
 use crate::clock::Clock;
@@ -302,6 +301,13 @@ impl Ground {
         };
         let exposures = Exposures::load(&self.home);
         let content = Content::open(self.home.dir(), self.config.content.max_bytes);
+        let stopped = {
+            let mut ended = ended.clone();
+            async move { drop(ended.wait_for(Option::is_some).await) }
+        };
+        let anchored =
+            crate::anchoring::spawn(&self.config, &self.home, self.clock, &health, stopped);
+        crate::audit::witnesses::spawn(&driver.audit, &self.settings);
         let shared = Shared {
             public_key: self.key.public(),
             home: self.home,
@@ -316,7 +322,7 @@ impl Ground {
             heard,
             health,
             mailroom,
-            anchored: AnchorWatch::default(),
+            anchored,
             store_counts: driver.store_counts.clone(),
             relay,
             registry,
@@ -339,7 +345,6 @@ impl Ground {
         if node.shared.config.content.serve {
             tokio::spawn(node.clone().serve_content());
         }
-        tokio::spawn(node.clone().anchor_audit());
         if let (Some(role), Some(prepared)) = (&node.shared.registry, prepared) {
             drop(prepared.serve(&node, role));
         }

@@ -103,6 +103,9 @@ impl Driver {
                 },
                 // Before what peers say of it: the core must not be behind its own log.
                 Ok(()) = head.changed() => {
+                    if let Some(opened) = self.audit.opened() {
+                        self.agent.handle(self.clock.now(), Input::Audit(Box::new(opened)));
+                    }
                     if let Some(note) = head.borrow_and_update().clone() {
                         let news = Box::new(LogNews::Head(note));
                         self.agent.handle(self.clock.now(), Input::Audit(news));

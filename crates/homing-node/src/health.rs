@@ -95,6 +95,12 @@ items! {
     "reference_unkept" Warning after 60, None,
         "this agent is away for long, and nobody keeps its references alive meanwhile",
         "copies fade with the nodes that hold them: homing publish NAME VALUE --keepers PEER, or a longer --lifetime";
+    "audit_delayed" Warning after 0, None,
+        "the audit log cannot be written at the moment",
+        "free disk space or make the home writable; keep the daemon running, it catches up by itself";
+    "audit_witness_failed" Warning after 0, None,
+        "an external witness is not cosigning the audit log",
+        "check audit.witnesses in: homing config list";
     "audit_failed" Warning after 0, None,
         "the audit log does not take everything",
         "see homing audit verify; free space or raise audit.bytes_max, then: homing down, then homing up";
@@ -112,7 +118,7 @@ items! {
         "somebody removed the device: homing down, then homing up with the flags you started it with";
     "anchor_off" Warning after 0, None,
         "the audit log is not anchored",
-        "set what is missing: see homing config list and docs/anchoring.md; then: homing down, then homing up";
+        "disk and file errors are retried automatically; after changing a setting: homing down, then homing up";
     "anchor_late" Warning after 300, None,
         "the audit log waits to be anchored",
         "nothing is lost: see homing audit anchor status; check audit.anchor.url, the account's balance and the fee ceiling";

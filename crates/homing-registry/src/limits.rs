@@ -53,7 +53,7 @@ pub const SEQUENCE_AHEAD_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// How long the DHT is asked for an IPNS record.
 pub const REFERENCE_LOOKUP_TIME: Duration = Duration::from_secs(5);
 /// A submission to the witness: a note of 16 KiB, 63 hashes, and the first line.
-pub const CHECKPOINT_BYTES_MAX: usize = 20 * 1_024;
+pub const CHECKPOINT_BYTES_MAX: usize = 132 * 1_024;
 /// Hashes of a consistency proof (C2SP tlog-witness).
 pub const CHECKPOINT_PROOF_MAX: usize = 63;
 /// The longest that an IPNS record, or a checkpoint, may take to arrive.

@@ -161,6 +161,11 @@ pub trait Network: Send + Sync + 'static {
         Cosigning::Busy
     }
 
+    /// Returns the key (vkey) that verifies the signatures of [`Network::cosign`].
+    async fn witness_key(&self) -> Option<String> {
+        None
+    }
+
     /// Counts.
     async fn stats(&self) -> NetworkStats;
 

@@ -5,8 +5,14 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use homing_core::audit::NoteKey;
+use homing_core::audit::limits::EXTERNAL_WITNESSES_MAX;
+use homing_core::audit::note::KeyType;
+
 use super::layers::duration;
-use super::{ConfigError, Layers};
+use super::{ConfigError, Layers, Setting, Value};
+
+const WITNESSES: &str = "audit.witnesses";
 
 /// An anchor, as configured.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +60,12 @@ pub enum AnchorKind {
 
 impl Layers {
     pub(super) fn anchor(&self) -> Result<Option<AnchorConfig>, ConfigError> {
+        if self.list(WITNESSES, witness)?.len() > EXTERNAL_WITNESSES_MAX {
+            return Err(self.refuse(
+                WITNESSES,
+                format!("at most {EXTERNAL_WITNESSES_MAX} witnesses are supported"),
+            ));
+        }
         let kind = self.maybe("audit.anchor.kind", kind)?;
         let path = |name| self.maybe(name, |text: &str| Ok(PathBuf::from(text)));
         let number = |name, least, most| self.number(name, least, most);
@@ -77,6 +89,21 @@ impl Layers {
         };
         Ok(kind.map(|_| config))
     }
+}
+
+/// Returns the URL and key of each external witness in settings that have been validated.
+pub(crate) fn witnesses(settings: &[Setting]) -> Vec<(String, NoteKey)> {
+    match settings.iter().find(|setting| setting.key == WITNESSES).and_then(|s| s.value.as_ref()) {
+        Some(Value::List(list)) => list.iter().filter_map(|text| witness(text).ok()).collect(),
+        _ => Vec::new(),
+    }
+}
+
+fn witness(text: &str) -> Result<(String, NoteKey), String> {
+    let (prefix, key) = text.split_once('#').ok_or("expected URL#VKEY")?;
+    let key: NoteKey = super::layers::parsed(key)?;
+    // Operators often publish the plain Ed25519 form of their cosigning key.
+    Ok((url(prefix)?, NoteKey { kind: KeyType::CosignatureV1, ..key }))
 }
 
 fn kind(text: &str) -> Result<AnchorKind, String> {

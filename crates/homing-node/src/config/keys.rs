@@ -70,6 +70,7 @@ keys! {
     "dht.expiry_seconds" Number "86400" "the longest that others' records are kept, at most 86400";
     "audit.enabled" Bool "true" "keep an audit log in the home";
     "audit.bytes_max" Number "1073741824" "the most that the audit log may take on disk, in bytes";
+    "audit.witnesses" List "" "external C2SP witnesses that cosign the audit log, each as URL#VKEY";
     "audit.anchor.kind" Text "" "anchor the audit log outside: evm or rfc3161; unset: nowhere";
     "audit.anchor.url" Text "" "JSON-RPC endpoint of a chain node, or URL of a time-stamp authority";
     "audit.anchor.contract" Text "" "address of the anchor contract: 0x and 40 hexadecimal digits";

@@ -137,6 +137,10 @@ impl Network for NodeNetwork {
         node.offer_reference(reference).await.is_ok()
     }
 
+    async fn witness_key(&self) -> Option<String> {
+        self.look(|agent| Some(agent.witness_key().to_string())).await
+    }
+
     async fn cosign(&self, asked: Submission) -> Cosigning {
         let Submission { delegation, note, old, proof } = asked;
         let proof = proof.into_iter().map(Hash).collect();

@@ -255,6 +255,9 @@ pub(super) struct InfoView {
     onboarding: &'static str,
     /// Interfaces that it offers.
     interfaces: [&'static str; 3],
+    /// The key (C2SP vkey) that verifies this registry's cosignatures.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    witness_key: Option<String>,
 }
 
 /// `GET /v1/info`.
@@ -268,6 +271,7 @@ pub(super) async fn info(State(app): State<App>, _: Params<Nothing>) -> Result<R
         node_id: id.to_string(),
         address: Address::of(&id).to_string(),
         public_url: app.settings.public_url.clone(),
+        witness_key: app.network.witness_key().await,
         onboarding: "open",
         interfaces: ["homing/v1", "ard/0.5", "mcp-registry/v0.1"],
     }))

@@ -56,7 +56,7 @@ fn answer(cosigning: Cosigning) -> Outcome {
     match cosigning {
         Cosigning::Line(line) => {
             let media = [(header::CONTENT_TYPE, "text/plain; charset=utf-8")];
-            Ok((media, format!("{line}\n")).into_response())
+            Ok((media, format!("{}\n", line.trim_end())).into_response())
         }
         Cosigning::Conflict(held) => {
             let media = [(header::CONTENT_TYPE, TREE_SIZE)];

@@ -2,11 +2,12 @@
 //! without one, here and on an auditor's machine.
 
 mod anchor;
+mod consistency;
 mod deploy;
+mod input;
 mod subjects;
 mod view;
 
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -14,8 +15,9 @@ use clap::{Args, Subcommand};
 use homing_api::{ApiError, Code};
 use homing_audit::{ReadError, Reader, ReviewError, Source, export, review};
 use homing_base::Wall;
-use homing_core::audit::limits::{BUNDLE_BYTES_MAX, TILE_WIDTH};
-use homing_core::audit::{Fact, ProofBundle, SignedNote, UnverifiedEntry};
+use homing_core::audit::limits::TILE_WIDTH;
+use homing_core::audit::note::KeyType;
+use homing_core::audit::{Cosignature, Fact, NoteKey, ProofBundle, TlogProof, UnverifiedEntry};
 use homing_node::clock;
 
 use super::{OK, Outcome};
@@ -76,6 +78,11 @@ enum AuditCommand {
         #[arg(long, value_name = "FILE")]
         to: Option<PathBuf>,
     },
+    /// Prove or check that the log extends an earlier checkpoint
+    #[command(
+        after_help = "Examples:\n  homing audit consistency 17\n  homing audit consistency last-month/checkpoint --json"
+    )]
+    Consistency(consistency::ConsistencyArgs),
     /// How far the log is anchored outside, anchoring it at once, and the contract for it
     #[command(
         arg_required_else_help = true,
@@ -119,6 +126,9 @@ struct LogArgs {
 pub(crate) struct VerifyArgs {
     /// The proof, or - for standard input
     bundle: PathBuf,
+    /// Require a cosignature by this witness key; may be repeated
+    #[arg(long, value_name = "VKEY")]
+    witness: Vec<NoteKey>,
     #[command(flatten)]
     anchors: anchor::AuditorArgs,
 }
@@ -130,12 +140,13 @@ pub(crate) async fn run(session: &Session, args: AuditArgs) -> Outcome {
                 Some(subject) => subjects::of(session, subject).await?,
                 None => Vec::new(),
             };
-            log(session, &args, &subjects)
+            log(session, &args, &subjects).await
         }
         AuditCommand::Verify { dir, seen } => verify_log(session, dir.as_deref(), &seen),
         AuditCommand::History { subject } => history(session, &subject).await,
         AuditCommand::Anchor { command } => anchor::run(session, &command).await,
         AuditCommand::Prove { id, to } => prove(session, id, to.as_deref()),
+        AuditCommand::Consistency(args) => consistency::run(session, &args),
         AuditCommand::Export { dir } => export_log(session, &dir),
     }
 }
@@ -151,7 +162,17 @@ fn told(error: &ReadError) -> ApiError {
             .hint("a daemon keeps one unless audit.enabled = false: homing up"),
         ReadError::NoEntry { .. } => ApiError::new(Code::NotFound, text).hint("homing audit log"),
         ReadError::Damaged { .. } => broken(text),
+        ReadError::Io { source, .. } => ApiError::new(io_code(source, Code::Internal), text),
         _ => ApiError::new(Code::Internal, text),
+    }
+}
+
+fn io_code(error: &std::io::Error, otherwise: Code) -> Code {
+    use std::io::ErrorKind;
+    match error.kind() {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Code::DiskFull,
+        ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => Code::PermissionDenied,
+        _ => otherwise,
     }
 }
 
@@ -184,10 +205,10 @@ async fn history(session: &Session, subject: &str) -> Outcome {
     Ok(OK)
 }
 
-fn log(session: &Session, args: &LogArgs, subjects: &[String]) -> Outcome {
+async fn log(session: &Session, args: &LogArgs, subjects: &[String]) -> Outcome {
     let mut reader = reader(session)?;
     let since = args.since.map(|since| Wall(since_ms(since)));
-    let mut next = 0;
+    let mut next = since.map_or(Ok(0), |since| reader.count_before(since)).map_err(|e| told(&e))?;
     let mut found = Vec::new();
     loop {
         while next < reader.size() {
@@ -209,7 +230,7 @@ fn log(session: &Session, args: &LogArgs, subjects: &[String]) -> Outcome {
         if !args.follow {
             break;
         }
-        std::thread::sleep(FOLLOW);
+        tokio::time::sleep(FOLLOW).await;
         reader.refresh().map_err(|error| told(&error))?;
     }
     view::list(session, found);
@@ -237,7 +258,7 @@ fn tell(session: &Session, view: &EntryView) {
 fn verify_log(session: &Session, dir: Option<&Path>, seen: &[PathBuf]) -> Outcome {
     let own = session.home.audit();
     let dir = dir.unwrap_or(&own);
-    let seen = seen.iter().map(|file| checkpoint(file)).collect::<Result<Vec<_>, _>>()?;
+    let seen = seen.iter().map(|file| input::checkpoint(file)).collect::<Result<Vec<_>, _>>()?;
     let mut source = Source::at(dir).map_err(|error| told(&error))?;
     let shows = !session.out.format.is_json();
     let begun = std::time::Instant::now();
@@ -259,14 +280,6 @@ fn verify_log(session: &Session, dir: Option<&Path>, seen: &[PathBuf]) -> Outcom
     Ok(OK)
 }
 
-fn checkpoint(file: &Path) -> Result<SignedNote, ApiError> {
-    let unread = |why: String| {
-        ApiError::new(Code::Usage, format!("{} is no checkpoint", file.display())).why(why)
-    };
-    let text = std::fs::read_to_string(file).map_err(|error| unread(error.to_string()))?;
-    SignedNote::parse(&text).map_err(|error| unread(error.to_string()))
-}
-
 fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
     let mut reader = reader(session)?;
     let mut bundle = reader.prove(id).map_err(|error| told(&error))?;
@@ -277,7 +290,7 @@ fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
         Some(path) => {
             std::fs::write(path, &json).map_err(|error| {
                 let text = format!("{} cannot be written: {error}", path.display());
-                ApiError::new(Code::PermissionDenied, text)
+                ApiError::new(io_code(&error, Code::PermissionDenied), text)
             })?;
             let view = view::ProvenView::new(id, path, &bundle);
             session.out.result(&view, || vec![view.file.clone()], || view.text());
@@ -297,7 +310,7 @@ fn export_log(session: &Session, dir: &Path) -> Outcome {
 
 /// `homing verify`.
 pub(crate) async fn verify(session: &Session, args: &VerifyArgs) -> Outcome {
-    let bytes = read_bundle(&args.bundle)?;
+    let json = input::text(&args.bundle)?;
     let what = args.bundle.display();
     let invalid = |why: String| {
         ApiError::new(Code::AuditChainBroken, format!("{what} proves nothing"))
@@ -305,34 +318,25 @@ pub(crate) async fn verify(session: &Session, args: &VerifyArgs) -> Outcome {
             .hint("ask for the proof again: homing audit prove")
     };
     let bundle: ProofBundle =
-        serde_json::from_slice(&bytes).map_err(|error| invalid(error.to_string()))?;
+        serde_json::from_str(&json).map_err(|error| invalid(error.to_string()))?;
     let verified = bundle.verify().map_err(|error| invalid(error.to_string()))?;
     let anchors = anchor::check(&args.anchors, &bundle, &verified).await?;
-    let view = VerifiedView::new(&verified, anchors);
+    let witnessed: Result<Vec<_>, _> =
+        args.witness.iter().map(|key| cosignature(&bundle, key)).collect();
+    let view = VerifiedView::new(&verified, anchors, witnessed?);
     session.out.result(&view, || vec![view.entry.subject.clone()], || view.text());
     Ok(OK)
 }
 
-fn read_bundle(file: &Path) -> Result<Vec<u8>, ApiError> {
-    let failed = |error: std::io::Error| {
-        let code = match error.kind() {
-            std::io::ErrorKind::NotFound => Code::NotFound,
-            _ => Code::Usage,
-        };
-        ApiError::new(code, format!("{} cannot be read", file.display())).why(error.to_string())
-    };
-    let limit = BUNDLE_BYTES_MAX as u64 + 1;
-    let mut bytes = Vec::new();
-    if file == Path::new("-") {
-        std::io::stdin().take(limit).read_to_end(&mut bytes).map_err(failed)?;
-    } else {
-        let opened = std::fs::File::open(file).map_err(failed)?;
-        opened.take(limit).read_to_end(&mut bytes).map_err(failed)?;
-    }
-    match bytes.len() <= BUNDLE_BYTES_MAX {
-        true => Ok(bytes),
-        false => Err(ApiError::new(Code::Usage, "a proof has at most 1 MiB")),
-    }
+/// Returns the verified cosignature by `key`, which the auditor requires.
+fn cosignature(bundle: &ProofBundle, key: &NoteKey) -> Result<Cosignature, ApiError> {
+    let key = NoteKey { kind: KeyType::CosignatureV1, ..key.clone() };
+    let proof = TlogProof::parse(&bundle.proof).map_err(|error| broken(error.to_string()))?;
+    let found = Cosignature::find(&proof.checkpoint, &key).map_err(|e| broken(e.to_string()))?;
+    found.ok_or_else(|| {
+        ApiError::new(Code::NotFound, format!("the proof has no cosignature by {}", key.name))
+            .hint("ask the log's owner to add the witness to audit.witnesses and send a new proof")
+    })
 }
 
 /// An entry that is shown, signature checked.

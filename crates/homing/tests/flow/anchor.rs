@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
+use crate::audit::{eventually, reports};
 use crate::chain::{Chain, KEY, KEYSTORE, PASSPHRASE, file};
 use crate::support::{Home, relay};
 
@@ -89,7 +90,7 @@ fn what_is_missing_or_wrong_is_named_before_anything_is_sent() {
     let open = file(&home.path("open.key"), KEY, 0o644);
     set(&home, &[("key_file", &open)]);
     refused("config_invalid", "chmod 600");
-    let key = file(&home.path("account.key"), KEY, 0o600);
+    let key = file(&home.path("account.key"), &format!("\u{feff}{KEY}\r\n"), 0o600);
     set(&home, &[("key_file", &key)]);
     refused("peer_offline", "127.0.0.1:1");
     set(&home, &[("url", &chain.url())]);
@@ -101,6 +102,7 @@ fn what_is_missing_or_wrong_is_named_before_anything_is_sent() {
     let poor = file(&home.path("poor.key"), &"17".repeat(32), 0o600);
     set(&home, &[("key_file", &poor)]);
     refused("agent_failed", "nsufficient funds");
+    refused("agent_failed", "to account 0x");
     set(&home, &[("key_file", &key)]);
     // No log: nothing to anchor, and it is said.
     assert_eq!(home.failure(&["audit", "anchor", "now"])["code"], "not_found");
@@ -114,7 +116,7 @@ fn a_daemon_anchors_with_a_keystore_and_an_auditor_needs_the_proof_alone() {
     let (_relay, url) = relay();
     let mut owner = Home::new();
     configure(&owner, &chain);
-    let keystore = file(&owner.path("keystore.json"), KEYSTORE, 0o600);
+    let keystore = file(&owner.path("keystore.json"), &format!("\u{feff}{KEYSTORE}"), 0o600);
     let wrong = file(&owner.path("wrong"), "another horse", 0o600);
     let passphrase = file(&owner.path("passphrase"), &format!("{PASSPHRASE}\n"), 0o600);
     set(&owner, &[("keystore", &keystore)]);
@@ -127,7 +129,12 @@ fn a_daemon_anchors_with_a_keystore_and_an_auditor_needs_the_proof_alone() {
     set(&owner, &[("passphrase_file", &passphrase)]);
     let contract = deploy(&owner);
 
+    // The journal cannot be opened at first.
+    std::fs::create_dir(owner.path("anchor-evm.db")).unwrap();
     run_daemon(&mut owner, &url);
+    eventually("the health item", || reports(&owner, "anchor_off"));
+    std::fs::remove_dir(owner.path("anchor-evm.db")).unwrap();
+    eventually("the health item to clear", || !reports(&owner, "anchor_off"));
     (0..3).for_each(|n| drop(owner.json(&["publish", "planner/checkpoint", &cid(n)])));
     let listed = owner.json(&["audit", "log", "--kind", "reference"]);
     let updates: Vec<u64> = listed["entries"]
@@ -190,6 +197,8 @@ fn every_update_alone_and_now_without_a_daemon() {
     let sent = owner.json(&["audit", "anchor", "now"]);
     assert_eq!(sent["mode"], "update");
     assert!(sent["sent"].as_u64() >= Some(1), "{sent}");
+    let late = owner.failure(&["audit", "anchor", "now", "--wait", "1s"]);
+    assert_eq!((&late["code"], &late["exit"]), (&"timeout".into(), &6.into()), "{late}");
     let done = std::thread::scope(|scope| {
         let waits = scope.spawn(|| owner.json(&["audit", "anchor", "now", "--wait", "2m"]));
         while !waits.is_finished() {

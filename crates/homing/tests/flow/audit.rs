@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::support::{PATIENCE, agent, befriend, relay};
+use crate::support::{Home, PATIENCE, agent, befriend, relay};
 
 #[test]
 fn what_an_agent_does_is_logged_cosigned_and_provable_without_a_daemon() {
@@ -50,4 +50,32 @@ fn what_an_agent_does_is_logged_cosigned_and_provable_without_a_daemon() {
     std::fs::write(&file, format!("{}{other}{}", &text[..at], &text[at + 1..])).unwrap();
     assert_eq!(b.failure(&["verify", &file])["code"], "audit_chain_broken");
     assert_eq!(a.failure(&["audit", "prove", "99999"])["code"], "not_found");
+}
+
+/// Polls until `condition` holds.
+pub(crate) fn eventually(what: &str, condition: impl Fn() -> bool) {
+    let began = Instant::now();
+    while !condition() {
+        assert!(began.elapsed() < PATIENCE, "timed out waiting for {what}");
+        std::thread::sleep(Duration::from_millis(200));
+    }
+}
+
+pub(crate) fn reports(home: &Home, text: &str) -> bool {
+    home.json(&["info"]).to_string().contains(text)
+}
+
+#[test]
+fn a_log_that_cannot_be_opened_at_startup_catches_up_later() {
+    let mut home = Home::new();
+    home.json(&["key", "init"]);
+    std::fs::create_dir_all(home.path("audit/lock")).unwrap();
+    home.start(&["--hostname", "owner", "--listen", "127.0.0.1:0"]);
+    home.json(&["publish", "plan", "bafkqaaa"]);
+    assert!(reports(&home, "audit_delayed"));
+    std::fs::remove_dir(home.path("audit/lock")).unwrap();
+    eventually("the health item to clear", || !reports(&home, "audit_delayed"));
+    let recent = || home.json(&["audit", "log", "--kind", "reference", "--since", "1h"]);
+    eventually("the entry", || recent()["entries"].as_array().unwrap().len() == 1);
+    home.json(&["audit", "verify"]);
 }

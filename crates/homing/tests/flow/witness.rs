@@ -15,6 +15,7 @@ use homing_core::audit::entry::RoleChange;
 use homing_core::audit::note::{KeyType, NoteSignature};
 use homing_core::audit::{Checkpoint, Fact, NoteKey, PURPOSE_COSIGNER, cosigner_name};
 
+use crate::audit::{eventually, reports};
 use crate::support::{Home, PATIENCE};
 
 const BEGUN: Wall = Wall(1_700_000_000_000);
@@ -36,10 +37,14 @@ fn identity(home: &Home) -> IdentityKey {
 
 /// Status and body of a POST.
 fn post(place: &str, path: &str, headers: &str, body: &[u8]) -> (u16, String) {
+    request("POST", place, path, headers, body)
+}
+
+fn request(method: &str, place: &str, path: &str, headers: &str, body: &[u8]) -> (u16, String) {
     let mut stream = TcpStream::connect(place).unwrap();
     let length = body.len();
     let head = format!(
-        "POST {path} HTTP/1.1\r\nHost: {place}\r\nConnection: close\r\nContent-Length: {length}\r\n{headers}\r\n"
+        "{method} {path} HTTP/1.1\r\nHost: {place}\r\nConnection: close\r\nContent-Length: {length}\r\n{headers}\r\n"
     );
     stream.write_all(head.as_bytes()).unwrap();
     stream.write_all(body).unwrap();
@@ -110,7 +115,7 @@ fn a_registry_cosigns_what_continues_and_refuses_what_does_not() {
     let cosigner = witness.derive(PURPOSE_COSIGNER).public();
     let cosigner = NoteKey::new(&name, KeyType::CosignatureV1, cosigner).unwrap();
     let head = Reader::open(&dir).unwrap().head().unwrap().clone();
-    let line = NoteSignature::parse(line.trim_end()).unwrap();
+    let line = NoteSignature::parse(line.strip_suffix('\n').unwrap()).unwrap();
     assert!(Cosignature::verify(&head.text, &line, &cosigner).is_ok());
 
     // It grows; the delegation is known now.
@@ -125,7 +130,8 @@ fn a_registry_cosigns_what_continues_and_refuses_what_does_not() {
     let proof = broken.lines().nth(1).unwrap().to_owned();
     broken = broken.replace(&proof, &BASE64.encode(&[7; 32]));
     assert_eq!(ask("", &broken).0, 422);
-    assert_eq!(ask("", &submission(&dir, 3)).0, 200);
+    let ml_dsa = format!("— other.example {}\n", BASE64.encode(&[7; 2_432])).repeat(16);
+    assert_eq!(ask("", &(submission(&dir, 3) + &ml_dsa)).0, 200, "unknown keys are ignored");
     assert_eq!(
         Checkpoint::verify(Reader::open(&dir).unwrap().head().unwrap(), &log_key).unwrap().size,
         7
@@ -134,6 +140,7 @@ fn a_registry_cosigns_what_continues_and_refuses_what_does_not() {
     // Another history of the same log, with as many entries: refused, kept, and shown.
     record(&copy, &key, 100, 104);
     assert_eq!(ask("", &submission(&copy, 3)).0, 409);
+    assert_eq!(ask("", &submission(&copy, 7)).0, 422, "same size, different root");
     let began = Instant::now();
     while !home.run(&["info", "--json"]).stdout.contains("audit_fork") {
         assert!(began.elapsed() < PATIENCE, "{}", home.run(&["info"]).stdout);
@@ -172,4 +179,58 @@ fn a_role_is_logged_when_it_begins_and_when_it_ends() {
         std::thread::sleep(std::time::Duration::from_millis(200));
     }
     assert_eq!(roles(&home), [("registry".into(), true), ("registry".into(), false)]);
+}
+
+#[test]
+fn a_configured_witness_cosigns_and_its_published_key_verifies_the_proof() {
+    let (_registry, place) = registry();
+    let info: serde_json::Value =
+        serde_json::from_str(&request("GET", &place, "/v1/info", "", b"").1).unwrap();
+    let key = info["witness_key"].as_str().unwrap();
+    let mut agent = listed(&place);
+    let (dir, proof) = (agent.path("audit"), agent.path("proof.json").display().to_string());
+    // The witness already holds a checkpoint, whose size the daemon has to learn from a 409.
+    record(&dir, &identity(&agent), 0, 3);
+    let delegation = BASE64.encode(&std::fs::read(dir.join("delegation")).unwrap());
+    let body = agent.run(&["audit", "consistency", "0"]).stdout;
+    let header = format!("Homing-Delegation: {delegation}\r\n");
+    assert_eq!(post(&place, "/add-checkpoint", &header, body.as_bytes()).0, 200);
+    record(&dir, &identity(&agent), 3, 5);
+    agent.json(&["audit", "prove", "4", "--to", &proof]);
+    assert_eq!(agent.failure(&["verify", &proof, "--witness", key])["code"], "not_found");
+
+    let witnesses = format!("http://{place}/wrong#{key},http://{place}#{key}");
+    agent.json(&["config", "set", "audit.witnesses", &witnesses]);
+    agent.start(&["--listen", "127.0.0.1:0"]);
+    eventually("the wrong URL to be reported", || reports(&agent, "audit_witness_failed"));
+    save_as_powershell_does(&proof, &agent.run(&["audit", "prove", "4"]).stdout);
+    let verified = Home::new().json(&["verify", &proof, "--witness", key]);
+    assert_eq!(verified["witnessed"][0]["witness"], key.split('+').next().unwrap());
+}
+
+fn save_as_powershell_does(path: &str, text: &str) {
+    let text = format!("\u{feff}{}\r\n", text.replace('\n', "\r\n"));
+    std::fs::write(path, text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>())
+        .unwrap();
+}
+
+#[test]
+fn a_consistency_proof_holds_for_its_own_history_only() {
+    let (home, key) = (Home::new(), IdentityKey::from_seed([1; 32]));
+    let [old, forked, proof] =
+        ["old", "forked", "proof"].map(|f| home.path(f).display().to_string());
+    for (dir, first, file) in [("audit", 0, &old), ("copy", 100, &forked)] {
+        record(&home.path(dir), &key, first, first + 3);
+        save_as_powershell_does(
+            file,
+            &Reader::open(&home.path(dir)).unwrap().head().unwrap().to_string(),
+        );
+    }
+    record(&home.path("audit"), &key, 3, 7);
+    save_as_powershell_does(&proof, &home.run(&["audit", "consistency", &old]).stdout);
+    let vkey = Reader::open(&home.path("audit")).unwrap().key().to_string();
+    let check = |file| ["audit", "consistency", file, "--check", &proof, "--key", &vkey];
+    assert_eq!(Home::new().json(&check(&old))["size"], 7);
+    assert_eq!(Home::new().failure(&check(&forked))["code"], "audit_chain_broken");
+    assert_eq!(home.failure(&["audit", "consistency", &forked])["code"], "audit_chain_broken");
 }

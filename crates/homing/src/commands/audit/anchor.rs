@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use homing_anchor::tsa::authorities_from_pem;
 use homing_anchor::{AnchorError, Evidence, Finding, Journal, Point, Waiting};
 use homing_api::{ApiError, Code, Stamp};
 use homing_audit::Reader;
@@ -24,8 +23,9 @@ use crate::session::Session;
 
 const NOT_ANCHORED: &str = "the audit log could not be anchored";
 const NOTHING_LOST: &str = "nothing is lost, it is asked for again; see docs/anchoring.md";
-/// Between two looks of `now --wait`, at least.
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
+/// The bounds of the polling interval of `now --wait`, which grows to save provider quota.
+const POLL_MIN: Duration = Duration::from_millis(200);
+const POLL_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AnchorCommand {
@@ -68,7 +68,7 @@ pub(super) async fn run(session: &Session, command: &AnchorCommand) -> Outcome {
     let config = configured(session)?;
     let held = match command {
         AnchorCommand::Deploy => return deploy::run(session, &config).await,
-        AnchorCommand::Now { wait } => now(session, &config, wait.unwrap_or_default()).await?,
+        AnchorCommand::Now { wait } => now(session, &config, *wait).await?,
         AnchorCommand::Status => None,
     };
     let view = StatusView::read(session, &config, held)?;
@@ -85,12 +85,11 @@ fn configured(session: &Session) -> Result<AnchorConfig, ApiError> {
     })
 }
 
-/// Rounds until something was sent and nothing more can be, or until `wait` is over and everything is final. Why something waits
-/// that could have been sent; `None`: it could not.
+/// Sends what is pending and, with `wait`, waits for finality. Returns why sending is on hold, if it is.
 async fn now(
     session: &Session,
     config: &AnchorConfig,
-    wait: Duration,
+    wait: Option<Duration>,
 ) -> Result<Option<String>, ApiError> {
     let mut reader = reader(session)?;
     let origin = reader.key().name.clone();
@@ -98,6 +97,7 @@ async fn now(
     let opened = Anchoring::open(&config, session.home.dir(), &origin);
     let mut anchoring = opened.map_err(|error| failed(&error))?;
     let began = std::time::Instant::now();
+    let mut last_sent = began;
     loop {
         let now_ms = clock::wall().0;
         reader.refresh().map_err(|error| told(&error))?;
@@ -105,11 +105,21 @@ async fn now(
         let round = anchoring.round(now_ms).await.map_err(|error| failed(&error))?;
         let waiting = anchoring.waiting().map_err(|error| failed(&error))?.entries;
         let goes_on = round.again.is_zero() || (round.sent == 0 && round.confirmed > 0);
-        let is_over = began.elapsed() >= wait;
-        if waiting == 0 || (is_over && !goes_on) {
-            return Ok(round.held.filter(|_| waiting > 0).map(|hold| hold.to_string()));
+        let held = round.held.filter(|_| waiting > 0).map(|hold| hold.to_string());
+        if waiting == 0 || (wait.is_none() && !goes_on) {
+            return Ok(held);
         }
-        tokio::time::sleep(round.again.clamp(LOOK_AGAIN, LOOK_AGAIN * 10)).await;
+        let left = wait.map_or(Duration::MAX, |wait| wait.saturating_sub(began.elapsed()));
+        if left.is_zero() {
+            let not_final = "the transaction is not final yet; see audit.anchor.confirmations";
+            return Err(ApiError::new(Code::Timeout, "timed out waiting for the anchor")
+                .why(held.unwrap_or_else(|| not_final.into()))
+                .hint("homing audit anchor now --wait 30m"));
+        }
+        if round.sent > 0 || goes_on {
+            last_sent = std::time::Instant::now();
+        }
+        tokio::time::sleep((last_sent.elapsed() / 2).clamp(POLL_MIN, POLL_MAX).min(left)).await;
     }
 }
 
@@ -120,6 +130,11 @@ pub(super) fn failed(error: &AnchoringError) -> ApiError {
             (Code::ConfigInvalid, NOT_ANCHORED, "homing config list; see docs/anchoring.md")
         }
         AnchoringError::Log(error) => return told(error),
+        AnchoringError::Journal(error) | AnchoringError::Anchor(AnchorError::Journal(error))
+            if matches!(error, homing_anchor::JournalError::DiskFull { .. }) =>
+        {
+            (Code::DiskFull, NOT_ANCHORED, "free some disk space, then run the command again")
+        }
         AnchoringError::Anchor(error) => why_not(error),
         _ => (Code::Internal, NOT_ANCHORED, NOTHING_LOST),
     };
@@ -132,6 +147,14 @@ fn why_not(error: &AnchorError) -> (Code, &'static str, &'static str) {
         AnchorError::Refused { .. } | AnchorError::Reverted { .. } => {
             (Code::AgentFailed, NOT_ANCHORED, "what it says is above; nothing is lost")
         }
+        AnchorError::Unfunded { .. } => {
+            (Code::AgentFailed, NOT_ANCHORED, "fund that account, then run the command again")
+        }
+        AnchorError::Evidence(homing_anchor::EvidenceError::Unsupported(_)) => (
+            Code::ConfigInvalid,
+            NOT_ANCHORED,
+            "set audit.anchor.url to a different time-stamp authority",
+        ),
         AnchorError::Setting(_) => {
             (Code::ConfigInvalid, NOT_ANCHORED, "homing config list; see docs/anchoring.md")
         }
@@ -267,7 +290,13 @@ pub(super) async fn check(
     let mut views = Vec::new();
     for (anchor, head) in bundle.anchors.iter().zip(&verified.anchored) {
         let wrong = |error: homing_anchor::EvidenceError| {
-            broken(format!("the {} anchor: {error}", anchor.kind))
+            let text = format!("the {} anchor: {error}", anchor.kind);
+            match error {
+                homing_anchor::EvidenceError::Unsupported(_) => {
+                    broken(text).hint("check the token with `openssl ts -verify`")
+                }
+                _ => broken(text),
+            }
         };
         let finding = confirm(anchor, head, verified, &authorities).map_err(wrong)?;
         views.push(view(args, anchor, head, finding).await?);
@@ -276,11 +305,8 @@ pub(super) async fn check(
 }
 
 fn trusted(file: &Path) -> Result<Vec<Vec<u8>>, ApiError> {
-    let unread = |why: String| {
-        ApiError::new(Code::Usage, format!("{} cannot be used", file.display())).why(why)
-    };
-    let pem = std::fs::read(file).map_err(|error| unread(error.to_string()))?;
-    authorities_from_pem(&pem).map_err(|error| unread(error.to_string()))
+    anchoring::read_authorities(file)
+        .map_err(|error| ApiError::new(Code::Usage, with_causes(&error)))
 }
 
 fn confirm(

@@ -7,7 +7,7 @@ use homing_api::Stamp;
 use homing_audit::{Exported, Reviewed};
 use homing_base::{NodeId, Wall};
 use homing_core::audit::bundle::Verified;
-use homing_core::audit::{EntryError, Fact, Hash, NoteKey, ProofBundle};
+use homing_core::audit::{Cosignature, EntryError, Fact, Hash, NoteKey, ProofBundle};
 use serde::Serialize;
 
 use super::anchor::AnchorView;
@@ -226,21 +226,31 @@ pub(super) struct VerifiedView {
     origin: String,
     size: u64,
     cosigned: Vec<CosignedView>,
+    /// The cosignatures that `--witness` required.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    witnessed: Vec<CosignedView<String>>,
     anchors: Vec<AnchorView>,
 }
 
 #[derive(Debug, Serialize)]
-struct CosignedView {
-    witness: NodeId,
+struct CosignedView<Witness = NodeId> {
+    witness: Witness,
     time: Stamp,
 }
 
 impl VerifiedView {
-    pub(super) fn new(verified: &Verified, anchors: Vec<AnchorView>) -> Self {
-        let cosigned = verified.cosignatures.iter().map(|(witness, cosignature)| {
-            let time = Stamp::from(Wall(cosignature.time.saturating_mul(1_000)));
-            CosignedView { witness: *witness, time }
-        });
+    pub(super) fn new(
+        verified: &Verified,
+        anchors: Vec<AnchorView>,
+        witnessed: Vec<Cosignature>,
+    ) -> Self {
+        let time = |c: &Cosignature| Stamp::from(Wall(c.time.saturating_mul(1_000)));
+        let cosigned = verified
+            .cosignatures
+            .iter()
+            .map(|(id, c)| CosignedView { witness: *id, time: time(c) });
+        let witnessed =
+            witnessed.into_iter().map(|c| CosignedView { time: time(&c), witness: c.key.name });
         Self {
             schema: "homing.audit_verified/v1",
             entry: EntryView::of(verified.index, &verified.entry),
@@ -248,16 +258,18 @@ impl VerifiedView {
             origin: verified.checkpoint.origin.clone(),
             size: verified.checkpoint.size,
             cosigned: cosigned.collect(),
+            witnessed: witnessed.collect(),
             anchors,
         }
     }
 
     pub(super) fn text(&self) -> String {
         let entry = &self.entry;
-        let cosigned = match self.cosigned.len() {
+        let cosigned = match self.cosigned.len() + self.witnessed.len() {
             0 => "nobody: the owner could have shown others another log".into(),
             _ => {
                 let who = self.cosigned.iter().map(|c| c.witness.fmt_short());
+                let who = who.chain(self.witnessed.iter().map(|c| c.witness.clone()));
                 who.collect::<Vec<_>>().join(", ")
             }
         };
