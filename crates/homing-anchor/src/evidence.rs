@@ -149,7 +149,7 @@ impl Evidence {
         let evidence = Self::from_bytes(&bytes)?;
         match evidence.kind() == kind {
             true => Ok(evidence),
-            false => Err(wrong("the evidence is of another type than the anchor says")),
+            false => Err(wrong("the evidence does not match the anchor's type")),
         }
     }
 
@@ -163,7 +163,7 @@ impl Evidence {
         match wire {
             Wire { evm: Some(evm), time_stamp: None } => Ok(Self::Evm(evm)),
             Wire { evm: None, time_stamp: Some(token) } => Ok(Self::TimeStamp(token)),
-            _ => Err(EvidenceError::Format("neither or both kinds of evidence".into())),
+            _ => Err(EvidenceError::Format("expected exactly one kind of evidence".into())),
         }
     }
 
@@ -179,7 +179,7 @@ impl Evidence {
         authorities: &[Vec<u8>],
     ) -> Result<Finding, EvidenceError> {
         match self {
-            Self::Evm(evm) => confirm_evm(evm, origin, Wanted::Point(point)),
+            Self::Evm(evm) => confirm_evm(evm, origin, Claim::Point(point)),
             Self::TimeStamp(token) => crate::tsa::confirm(&token.token, origin, point, authorities),
         }
     }
@@ -195,7 +195,7 @@ impl Evidence {
         update: &Update,
     ) -> Result<Finding, EvidenceError> {
         match self {
-            Self::Evm(evm) => confirm_evm(evm, origin, Wanted::Update(number, update)),
+            Self::Evm(evm) => confirm_evm(evm, origin, Claim::Update(number, update)),
             Self::TimeStamp(_) => {
                 Err(EvidenceError::Subject("a token covers checkpoints, not single updates".into()))
             }
@@ -206,7 +206,7 @@ impl Evidence {
 /// What the evidence should be about.
 #[derive(Clone, Copy)]
 #[cfg_attr(not(feature = "evm"), allow(dead_code))]
-pub(crate) enum Wanted<'w> {
+pub(crate) enum Claim<'w> {
     Point(&'w Point),
     Update(u64, &'w Update),
 }
@@ -215,13 +215,13 @@ pub(crate) enum Wanted<'w> {
 fn confirm_evm(
     evm: &EvmEvidence,
     origin: &str,
-    wanted: Wanted<'_>,
+    wanted: Claim<'_>,
 ) -> Result<Finding, EvidenceError> {
     crate::evm::confirm(evm, origin, wanted)
 }
 
 #[cfg(not(feature = "evm"))]
-fn confirm_evm(_: &EvmEvidence, _: &str, _: Wanted<'_>) -> Result<Finding, EvidenceError> {
+fn confirm_evm(_: &EvmEvidence, _: &str, _: Claim<'_>) -> Result<Finding, EvidenceError> {
     Err(EvidenceError::NotBuilt)
 }
 
@@ -230,16 +230,16 @@ fn confirm_evm(_: &EvmEvidence, _: &str, _: Wanted<'_>) -> Result<Finding, Evide
 #[non_exhaustive]
 pub enum EvidenceError {
     /// Not the format.
-    #[error("not anchor evidence: {0}")]
+    #[error("malformed anchor evidence: {0}")]
     Format(String),
     /// It is about something else.
-    #[error("the evidence is about something else: {0}")]
+    #[error("the evidence does not match: {0}")]
     Subject(String),
     /// One part does not follow from another.
-    #[error("the evidence contradicts itself: {0}")]
+    #[error("the evidence is inconsistent: {0}")]
     Proof(String),
     /// A signature or a certificate does not hold.
-    #[error("the token does not hold: {0}")]
+    #[error("the time-stamp token failed verification: {0}")]
     Signature(String),
     /// The token uses an algorithm that this program cannot verify.
     #[error(

@@ -36,7 +36,9 @@ pub(crate) fn address(text: &str) -> Result<Url, AnchorError> {
     let url =
         Url::parse(text).ok().filter(|u| matches!(u.scheme(), "http" | "https") && u.has_host());
     // The text is not repeated: node URLs often carry a secret.
-    url.ok_or_else(|| AnchorError::Setting("the anchor's URL is no http:// or https:// URL".into()))
+    url.ok_or_else(|| {
+        AnchorError::Setting("the anchor URL must start with http:// or https://".into())
+    })
 }
 
 /// Host and port: what may be shown of a URL.
@@ -59,7 +61,7 @@ pub(crate) async fn exchange(
     let mut body = Vec::new();
     while let Some(chunk) = answer.chunk().await.map_err(failed)? {
         if body.len() + chunk.len() > bytes_max {
-            return Err(away(format!("its answer is longer than {bytes_max} bytes")));
+            return Err(away(format!("its response exceeds {bytes_max} bytes")));
         }
         body.extend_from_slice(&chunk);
     }

@@ -33,7 +33,7 @@ use async_trait::async_trait;
 
 pub use evidence::{Evidence, EvidenceError, EvmEvidence, Finding, TimeStamp};
 #[cfg(feature = "evm")]
-pub use journal::Flight;
+pub use journal::SentTransaction;
 pub use journal::{Anchored, Journal, JournalError, Mark, Subject, Waiting};
 pub use secret::{Secret, SecretError};
 
@@ -106,16 +106,18 @@ impl std::fmt::Display for Hold {
             Self::Fee { asked, ceiling } => {
                 write!(
                     f,
-                    "the chain asks for {asked} wei per gas, `audit.anchor.max_fee_gwei` allows {ceiling}"
+                    "the gas price is {asked} wei, but `audit.anchor.max_fee_gwei` allows only {ceiling} wei"
                 )
             }
             Self::ForeignTransaction => {
-                f.write_str("another transaction of this account is under way")
+                f.write_str("another transaction from this account is pending")
             }
             Self::NodeBehind => f.write_str(
                 "the chain node is still syncing: it lacks a block with an earlier anchor",
             ),
-            Self::Reading => f.write_str("past events of the contract are being read"),
+            Self::Reading => f.write_str(
+                "still scanning past events; `audit.anchor.start_block` shortens the scan",
+            ),
         }
     }
 }
@@ -139,7 +141,7 @@ pub trait Anchor: Send {
 #[non_exhaustive]
 pub enum AnchorError {
     /// No answer, or none that is one.
-    #[error("{service} is away: {reason}")]
+    #[error("{service} is unavailable: {reason}")]
     Away {
         /// Host of the service.
         service: String,
@@ -147,7 +149,7 @@ pub enum AnchorError {
         reason: String,
     },
     /// It answered that it will not.
-    #[error("{service} refused: {reason}")]
+    #[error("{service} rejected the request: {reason}")]
     Refused {
         /// Host of the service.
         service: String,
@@ -164,7 +166,7 @@ pub enum AnchorError {
     #[error("{0}")]
     Setting(String),
     /// One transaction would take more gas than the configuration allows.
-    #[error("the transaction needs {needed} gas, `audit.anchor.max_gas` is {ceiling}")]
+    #[error("the transaction needs {needed} gas, but `audit.anchor.max_gas` is {ceiling}")]
     Gas {
         /// Gas by the chain's estimate.
         needed: u64,
@@ -172,7 +174,9 @@ pub enum AnchorError {
         ceiling: u64,
     },
     /// The chain asks for more than is allowed; both in wei per gas.
-    #[error("the chain asks for {asked} wei per gas, `audit.anchor.max_fee_gwei` allows {ceiling}")]
+    #[error(
+        "the gas price is {asked} wei, but `audit.anchor.max_fee_gwei` allows only {ceiling} wei"
+    )]
     Fee {
         /// What inclusion would cost now.
         asked: u128,
@@ -180,22 +184,20 @@ pub enum AnchorError {
         ceiling: u128,
     },
     /// A transaction was included and had no effect.
-    #[error("transaction {hash} was included and reverted")]
+    #[error("transaction {hash} reverted")]
     Reverted {
         /// Its hash.
         hash: String,
     },
     /// Outside stands another history of this log.
-    #[error(
-        "another root is anchored at size {size}: this log and that one have different histories"
-    )]
+    #[error("a different root is anchored at size {size}: the log has forked")]
     Fork {
         /// The size at which both have a root.
         size: u64,
     },
     /// Outside stands a longer history: this log was restored from an old copy, or copied.
     #[error(
-        "size {anchored} is anchored, this log has {own}: it is an old copy, or another one runs"
+        "{anchored} entries are anchored but this log has {own}: it was restored, or a copy is running"
     )]
     Behind {
         /// Size outside.

@@ -69,7 +69,7 @@ pub enum SecretError {
         source: std::io::Error,
     },
     /// Others may read it.
-    #[error("{path} has mode {mode:03o}, others may read it; run `chmod 600 {path}`")]
+    #[error("{path} is accessible to other users (mode {mode:03o}); run `chmod 600 {path}`")]
     Open {
         /// The file.
         path: PathBuf,
@@ -77,7 +77,7 @@ pub enum SecretError {
         mode: u32,
     },
     /// No regular file of a secret's size.
-    #[error("{path} is no file with a key or a passphrase")]
+    #[error("{path} is not a regular file, or is too large for a key or passphrase")]
     NoSecret {
         /// The file.
         path: PathBuf,

@@ -11,14 +11,14 @@ use std::sync::mpsc::{Receiver, SyncSender};
 use homing_core::audit::{EntryError, SignedEntry, UnverifiedEntry};
 
 use crate::error::LogError;
-use crate::job::{Admitted, Job, Ready, Reply, What};
+use crate::job::{Job, Payload, Reply, VerifiedPayload, WriterJob};
 use crate::limits::{BATCH_ENTRIES_MAX, BATCH_VERIFIED_MAX};
 
 /// Signatures that are not worth a thread.
 const SHARE_MIN: usize = 16;
 
 /// Until the log is closed.
-pub(crate) fn run(jobs: &Receiver<Job>, writer: &SyncSender<Vec<Admitted>>) {
+pub(crate) fn run(jobs: &Receiver<Job>, writer: &SyncSender<Vec<WriterJob>>) {
     while let Ok(job) = jobs.recv() {
         let batch = gather(job, jobs);
         let stop = matches!(batch.last(), Some(Job::Stop));
@@ -36,7 +36,7 @@ fn gather(first: Job, jobs: &Receiver<Job>) -> Vec<Job> {
     while let Some(job) = next {
         if let Job::Append { what, .. } = &job {
             entries += what.len();
-            signatures += if matches!(what, What::Unverified(_)) { what.len() } else { 0 };
+            signatures += if matches!(what, Payload::Unverified(_)) { what.len() } else { 0 };
         }
         let is_end = matches!(job, Job::Stop);
         batch.push(job);
@@ -47,12 +47,12 @@ fn gather(first: Job, jobs: &Receiver<Job>) -> Vec<Job> {
 }
 
 /// Verifies everything in a batch; a call of which one entry does not hold is answered here.
-fn admit(batch: Vec<Job>) -> Vec<Admitted> {
+fn admit(batch: Vec<Job>) -> Vec<WriterJob> {
     let mut unverified = Vec::new();
     let mut calls = Vec::with_capacity(batch.len());
     for job in batch {
         match job {
-            Job::Append { what: What::Unverified(entries), reply } => {
+            Job::Append { what: Payload::Unverified(entries), reply } => {
                 calls.push((entries.len(), Call::Verify(reply)));
                 unverified.extend(entries);
             }
@@ -68,7 +68,10 @@ fn admit(batch: Vec<Job>) -> Vec<Admitted> {
                 let entries: Vec<_> = verified.by_ref().take(count).collect();
                 match entries.into_iter().collect::<Result<Vec<_>, _>>() {
                     Ok(entries) => {
-                        admitted.push(Admitted::Append { what: Ready::Verified(entries), reply });
+                        admitted.push(WriterJob::Append {
+                            what: VerifiedPayload::Verified(entries),
+                            reply,
+                        });
                     }
                     Err(error) => reply(Err(LogError::Entry(error))),
                 }
@@ -83,18 +86,18 @@ enum Call {
     Pass(Job),
 }
 
-fn pass(job: Job) -> Admitted {
+fn pass(job: Job) -> WriterJob {
     match job {
-        Job::Append { what: What::Facts(facts), reply } => {
-            Admitted::Append { what: Ready::Facts(facts), reply }
+        Job::Append { what: Payload::Facts(facts), reply } => {
+            WriterJob::Append { what: VerifiedPayload::Facts(facts), reply }
         }
-        Job::Append { what: What::Verified(entries), reply } => {
-            Admitted::Append { what: Ready::Verified(entries), reply }
+        Job::Append { what: Payload::Verified(entries), reply } => {
+            WriterJob::Append { what: VerifiedPayload::Verified(entries), reply }
         }
-        Job::Append { what: What::Unverified(_), .. } => unreachable!("verified before"),
-        Job::Release => Admitted::Release,
-        Job::Refuse(why) => Admitted::Refuse(why),
-        Job::Stop => Admitted::Stop,
+        Job::Append { what: Payload::Unverified(_), .. } => unreachable!("verified before"),
+        Job::Release => WriterJob::Release,
+        Job::Refuse(why) => WriterJob::Refuse(why),
+        Job::Stop => WriterJob::Stop,
     }
 }
 

@@ -13,7 +13,7 @@ use crate::limits::AUTHORS_MAX;
 #[non_exhaustive]
 pub enum LogError {
     /// The files cannot be read or written.
-    #[error("the audit log in {dir}: {source}")]
+    #[error("cannot access the audit log in {dir}: {source}")]
     Io {
         /// Where the log is.
         dir: PathBuf,
@@ -29,13 +29,13 @@ pub enum LogError {
         what: String,
     },
     /// Another process writes to this log.
-    #[error("another process writes to the audit log in {dir}")]
+    #[error("another process is writing to the audit log in {dir}")]
     Locked {
         /// Where the log is.
         dir: PathBuf,
     },
     /// The directory holds the log of another identity.
-    #[error("the audit log in {dir} is that of another identity")]
+    #[error("the audit log in {dir} belongs to a different identity")]
     Foreign {
         /// Where the log is.
         dir: PathBuf,
@@ -50,7 +50,7 @@ pub enum LogError {
     #[error("a log has at most {AUTHORS_MAX} authors")]
     Authors,
     /// Too many entries in one call.
-    #[error("{got} entries at once, at most {max} are taken")]
+    #[error("cannot append {got} entries at once; the limit is {max}")]
     TooMany {
         /// Entries given.
         got: usize,
@@ -70,10 +70,10 @@ pub enum LogError {
         why: String,
     },
     /// The log waits for its witnesses' answer, and takes facts only.
-    #[error("the audit log waits for its witnesses")]
+    #[error("the audit log is waiting for its witnesses")]
     Held,
     /// A write failed before; the log has to be opened again.
-    #[error("the audit log failed before: {why}")]
+    #[error("the audit log has stopped: {why}")]
     Failed {
         /// The first failure.
         why: String,

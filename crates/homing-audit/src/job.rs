@@ -3,7 +3,7 @@
 use homing_core::audit::{SignedEntry, UnverifiedEntry};
 
 use crate::error::LogError;
-use crate::pending::Noted;
+use crate::pending::TimedFact;
 
 /// What an append came to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,56 +16,56 @@ pub struct Ack {
 
 pub(crate) type Reply = Box<dyn FnOnce(Result<Ack, LogError>) + Send>;
 
-pub(crate) enum What {
-    Facts(Vec<Noted>),
+pub(crate) enum Payload {
+    Facts(Vec<TimedFact>),
     Unverified(Vec<UnverifiedEntry>),
     Verified(Vec<SignedEntry>),
 }
 
-impl What {
+impl Payload {
     pub(crate) fn len(&self) -> usize {
         match self {
-            What::Facts(facts) => facts.len(),
-            What::Unverified(entries) => entries.len(),
-            What::Verified(entries) => entries.len(),
+            Payload::Facts(facts) => facts.len(),
+            Payload::Unverified(entries) => entries.len(),
+            Payload::Verified(entries) => entries.len(),
         }
     }
 }
 
 pub(crate) enum Job {
-    Append { what: What, reply: Reply },
+    Append { what: Payload, reply: Reply },
     Release,
     Refuse(String),
     Stop,
 }
 
 /// What the writer gets.
-pub(crate) enum Admitted {
-    Append { what: Ready, reply: Reply },
+pub(crate) enum WriterJob {
+    Append { what: VerifiedPayload, reply: Reply },
     Release,
     Refuse(String),
     Stop,
 }
 
 /// What needs no verification any more.
-pub(crate) enum Ready {
-    Facts(Vec<Noted>),
+pub(crate) enum VerifiedPayload {
+    Facts(Vec<TimedFact>),
     Verified(Vec<SignedEntry>),
 }
 
-impl Ready {
+impl VerifiedPayload {
     pub(crate) fn len(&self) -> usize {
         match self {
-            Ready::Facts(facts) => facts.len(),
-            Ready::Verified(entries) => entries.len(),
+            VerifiedPayload::Facts(facts) => facts.len(),
+            VerifiedPayload::Verified(entries) => entries.len(),
         }
     }
 
     /// Bytes of its entries, nearly.
     pub(crate) fn bytes(&self) -> usize {
         match self {
-            Ready::Facts(facts) => facts.len() * 400,
-            Ready::Verified(entries) => entries.iter().map(|e| e.bytes().len()).sum(),
+            VerifiedPayload::Facts(facts) => facts.len() * 400,
+            VerifiedPayload::Verified(entries) => entries.iter().map(|e| e.bytes().len()).sum(),
         }
     }
 }

@@ -16,9 +16,9 @@ use nix::fcntl::{Flock, FlockArg};
 
 use crate::admission;
 use crate::error::{LogError, io_error};
-use crate::job::{Ack, Job, Reply, What};
+use crate::job::{Ack, Job, Payload, Reply};
 use crate::limits::{BATCH_JOB_ENTRIES_MAX, BATCHES_WAITING_MAX, JOBS_MAX, LOG_BYTES_MAX};
-use crate::pending::{Noted, Pending};
+use crate::pending::{Pending, TimedFact};
 use crate::recovery::recover;
 use crate::retry::Retry;
 use crate::tiler::Tiler;
@@ -32,12 +32,12 @@ pub struct Options {
     /// The most that the log may take on disk.
     pub bytes_max: u64,
     /// Called by the writer's thread after every commit, with the newest checkpoint.
-    pub told: Box<dyn Fn(&SignedNote) + Send>,
+    pub on_commit: Box<dyn Fn(&SignedNote) + Send>,
 }
 
 impl Default for Options {
     fn default() -> Self {
-        Self { held: false, bytes_max: LOG_BYTES_MAX, told: Box::new(|_| {}) }
+        Self { held: false, bytes_max: LOG_BYTES_MAX, on_commit: Box::new(|_| {}) }
     }
 }
 
@@ -118,7 +118,7 @@ impl Log {
             tiler: Tiler::start(dir, recovered.work, retries[1].clone()).map_err(io_error(dir))?,
             pending,
             gate: Gate::Held,
-            told: options.told,
+            on_commit: options.on_commit,
         };
         let (jobs, queue) = mpsc::sync_channel(JOBS_MAX);
         let (admitted, ready) = mpsc::sync_channel(BATCHES_WAITING_MAX);
@@ -166,7 +166,7 @@ impl Log {
         fact: Fact,
         reply: impl FnOnce(Result<Ack, LogError>) + Send + 'static,
     ) {
-        self.send(What::Facts(vec![Noted { time, fact }]), Box::new(reply));
+        self.send(Payload::Facts(vec![TimedFact { time, fact }]), Box::new(reply));
     }
 
     /// Appends entries whose signatures are yet to be checked; all of them or none.
@@ -175,7 +175,7 @@ impl Log {
         entries: Vec<UnverifiedEntry>,
         reply: impl FnOnce(Result<Ack, LogError>) + Send + 'static,
     ) {
-        self.send(What::Unverified(entries), Box::new(reply));
+        self.send(Payload::Unverified(entries), Box::new(reply));
     }
 
     /// Appends entries that were verified on admission; all of them or none.
@@ -184,10 +184,10 @@ impl Log {
         entries: Vec<SignedEntry>,
         reply: impl FnOnce(Result<Ack, LogError>) + Send + 'static,
     ) {
-        self.send(What::Verified(entries), Box::new(reply));
+        self.send(Payload::Verified(entries), Box::new(reply));
     }
 
-    fn send(&self, what: What, reply: Reply) {
+    fn send(&self, what: Payload, reply: Reply) {
         let (got, max) = (what.len(), BATCH_JOB_ENTRIES_MAX);
         if got > max {
             return reply(Err(LogError::TooMany { got, max }));
@@ -195,7 +195,7 @@ impl Log {
         if let Err(mpsc::SendError(Job::Append { reply, .. })) =
             self.jobs.send(Job::Append { what, reply })
         {
-            reply(Err(LogError::Failed { why: "its thread has ended".into() }));
+            reply(Err(LogError::Failed { why: "the writer thread has exited".into() }));
         }
     }
 

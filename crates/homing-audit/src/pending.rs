@@ -20,14 +20,14 @@ use crate::wal::push_frame;
 
 /// What happened, and when.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub(crate) struct Noted {
+pub(crate) struct TimedFact {
     #[n(0)]
     pub(crate) time: Wall,
     #[n(1)]
     pub(crate) fact: Fact,
 }
 
-impl Noted {
+impl TimedFact {
     pub(crate) fn digest(&self) -> Hash {
         Hash::digest(&cbor::encode(self))
     }
@@ -36,7 +36,7 @@ impl Noted {
 /// Facts in waiting.
 pub(crate) struct Pending {
     path: PathBuf,
-    facts: Vec<Noted>,
+    facts: Vec<TimedFact>,
     /// The end of the last complete fact. The next write overwrites a torn one.
     end: u64,
 }
@@ -56,7 +56,7 @@ impl Pending {
     }
 
     /// Keeps facts. `false`: there is no room for them.
-    pub(crate) fn push(&mut self, facts: &[Noted]) -> io::Result<bool> {
+    pub(crate) fn push(&mut self, facts: &[TimedFact]) -> io::Result<bool> {
         if self.facts.len() + facts.len() > PENDING_MAX {
             return Ok(false);
         }
@@ -80,7 +80,7 @@ impl Pending {
         self.end > 0
     }
 
-    pub(crate) fn facts(&self) -> &[Noted] {
+    pub(crate) fn facts(&self) -> &[TimedFact] {
         &self.facts
     }
 
@@ -96,7 +96,7 @@ impl Pending {
 }
 
 /// Returns the complete facts and the number of bytes left over.
-fn parse(mut bytes: &[u8]) -> (Vec<Noted>, usize) {
+fn parse(mut bytes: &[u8]) -> (Vec<TimedFact>, usize) {
     let mut facts = Vec::new();
     while let Some((head, rest)) = bytes.split_first_chunk::<12>() {
         let len = u32::from_be_bytes([head[0], head[1], head[2], head[3]]) as usize;

@@ -22,7 +22,7 @@ use homing_core::audit::{
 use serde::{Deserialize, Serialize};
 
 use crate::tiler::{has_block, load_edges, read_tile};
-use crate::wal::{self, Bad, Batch, Next, Segment};
+use crate::wal::{self, Batch, Next, Segment, SegmentError};
 
 /// Times that a reader begins again when the writer removes a segment under its hands.
 const RETRIES: usize = 8;
@@ -41,12 +41,12 @@ pub struct Cosigned {
 impl Cosigned {
     /// The head with its cosignatures, and the delegations of the cosigners' keys.
     #[must_use]
-    pub fn new(note: &SignedNote, said: &[Delegation]) -> Self {
+    pub fn new(note: &SignedNote, delegations: &[Delegation]) -> Self {
         let key = |d: &Delegation| NoteKey::new(&d.name, KeyType::CosignatureV1, d.key);
         Self {
             note: note.to_string(),
-            witnesses: said.iter().filter_map(key).map(|key| key.to_string()).collect(),
-            delegations: said.iter().map(|d| BASE64.encode(d.bytes())).collect(),
+            witnesses: delegations.iter().filter_map(key).map(|key| key.to_string()).collect(),
+            delegations: delegations.iter().map(|d| BASE64.encode(d.bytes())).collect(),
         }
     }
 
@@ -100,7 +100,7 @@ pub enum ReadError {
         what: String,
     },
     /// No such entry.
-    #[error("there is no entry {index}: the log has {size}")]
+    #[error("entry {index} does not exist; the log's size is {size}")]
     NoEntry {
         /// Which was asked for.
         index: u64,
@@ -136,7 +136,7 @@ impl Reader {
     fn begin(dir: &Path, key: &NoteKey) -> Result<Self, ReadError> {
         let paths = wal::segments(dir).map_err(at(dir))?;
         let first = paths.first().ok_or(ReadError::Missing { dir: dir.to_path_buf() })?;
-        let segment = Segment::open(first).map_err(|bad| bad_segment(first, bad))?;
+        let segment = Segment::open(first).map_err(|bad| segment_error(first, bad))?;
         let base = segment.head.base;
         let edges = load_edges(dir, base).map_err(at(dir))?;
         let (dir, key) = (dir.to_path_buf(), key.clone());
@@ -157,7 +157,7 @@ impl Reader {
 
     fn follow(&mut self) -> Result<(), ReadError> {
         loop {
-            match self.segment.next().map_err(|bad| bad_segment(&self.segment.path, bad))? {
+            match self.segment.next().map_err(|bad| segment_error(&self.segment.path, bad))? {
                 Next::Batch(batch) => self.take(batch)?,
                 Next::End | Next::Torn => {
                     let paths = wal::segments(&self.dir).map_err(at(&self.dir))?;
@@ -166,11 +166,11 @@ impl Reader {
                     };
                     // The writer begins a segment when the one before is complete.
                     while let Next::Batch(batch) =
-                        self.segment.next().map_err(|bad| bad_segment(&self.segment.path, bad))?
+                        self.segment.next().map_err(|bad| segment_error(&self.segment.path, bad))?
                     {
                         self.take(batch)?;
                     }
-                    self.segment = Segment::open(next).map_err(|bad| bad_segment(next, bad))?;
+                    self.segment = Segment::open(next).map_err(|bad| segment_error(next, bad))?;
                 }
             }
         }
@@ -451,9 +451,11 @@ fn at(path: &Path) -> impl FnOnce(io::Error) -> ReadError + use<> {
     move |source| ReadError::Io { path, source }
 }
 
-fn bad_segment(path: &Path, bad: Bad) -> ReadError {
+fn segment_error(path: &Path, bad: SegmentError) -> ReadError {
     match bad {
-        Bad::Io(source) => at(path)(source),
-        Bad::Damaged(what) => ReadError::Damaged { file: path.to_path_buf(), what: what.into() },
+        SegmentError::Io(source) => at(path)(source),
+        SegmentError::Damaged(what) => {
+            ReadError::Damaged { file: path.to_path_buf(), what: what.into() }
+        }
     }
 }

@@ -12,12 +12,12 @@ use homing_core::audit::{Checkpoint, Hash, NoteSigner, SignedNote, UnverifiedEnt
 
 use crate::error::LogError;
 use crate::limits::PENDING_MAX;
-use crate::pending::Noted;
+use crate::pending::TimedFact;
 use crate::tiler::{Work, load_edges};
-use crate::wal::{self, Appender, Bad, Batch, Head, Next, Segment};
+use crate::wal::{self, Appender, Batch, Head, Next, Segment, SegmentError};
 
 /// The state that the frames lead to.
-pub(crate) struct Recovered {
+pub(crate) struct RecoveredState {
     pub(crate) segment: Appender,
     pub(crate) edges: Edges,
     pub(crate) chains: Chains,
@@ -29,7 +29,7 @@ pub(crate) struct Recovered {
     pub(crate) noted: BTreeSet<Hash>,
 }
 
-pub(crate) fn recover(dir: &Path, signer: &NoteSigner) -> Result<Recovered, LogError> {
+pub(crate) fn recover(dir: &Path, signer: &NoteSigner) -> Result<RecoveredState, LogError> {
     let io = |source| LogError::Io { dir: dir.to_path_buf(), source };
     for entry in std::fs::read_dir(dir.join("wal")).map_err(io)? {
         let path = entry.map_err(io)?.path();
@@ -70,7 +70,7 @@ struct Replay<'k> {
 impl<'k> Replay<'k> {
     fn begin(dir: &'k Path, signer: &'k NoteSigner, first: &Path) -> Result<Self, LogError> {
         let io = |source| LogError::Io { dir: dir.to_path_buf(), source };
-        let segment = Segment::open(first).map_err(|bad| bad_segment(dir, first, bad))?;
+        let segment = Segment::open(first).map_err(|bad| segment_error(dir, first, bad))?;
         let edges = load_edges(dir, segment.head.base).map_err(io)?;
         let empty = Checkpoint::new(&signer.key().name, 0, Hash::empty());
         let mut chains = Chains::default();
@@ -90,26 +90,29 @@ impl<'k> Replay<'k> {
 
     /// Replays a segment; returns where its last whole frame ends.
     fn segment(&mut self, path: &Path, is_last: bool) -> Result<u64, LogError> {
-        let bad = |bad| bad_segment(self.dir, path, bad);
+        let bad = |bad| segment_error(self.dir, path, bad);
         let mut segment = Segment::open(path).map_err(bad)?;
         self.frames = 0;
         let known = segment.head.size;
         loop {
-            let next = segment.next().map_err(|b| bad_segment(self.dir, path, b))?;
+            let next = segment.next().map_err(|b| segment_error(self.dir, path, b))?;
             match next {
                 Next::Batch(batch) => self.batch(path, batch, known)?,
                 Next::End => return Ok(segment.offset),
                 Next::Torn => {
                     let size = self.edges.size();
                     let damaged = !is_last
-                        || segment
-                            .is_damaged(size)
-                            .map_err(|source| bad_segment(self.dir, path, Bad::Io(source)))?;
+                        || segment.is_damaged(size).map_err(|source| {
+                            segment_error(self.dir, path, SegmentError::Io(source))
+                        })?;
                     if damaged {
-                        let what = format!("the frame behind entry {size} was changed");
+                        let what = format!("the frame after entry {size} was changed");
                         return Err(LogError::Damaged { file: path.to_path_buf(), what });
                     }
-                    tracing::info!(size, "the audit log ends in a write that was cut off");
+                    tracing::info!(
+                        size,
+                        "discarding an incomplete write at the end of the audit log"
+                    );
                     return Ok(segment.offset);
                 }
             }
@@ -142,7 +145,7 @@ impl<'k> Replay<'k> {
             let taken = self.chains.take(index, claimed, leaf);
             taken.map_err(|fault| damaged(fault.to_string()))?;
         }
-        let noted = Noted { time: claimed.time, fact: claimed.fact.clone() };
+        let noted = TimedFact { time: claimed.time, fact: claimed.fact.clone() };
         self.noted.push_back(noted.digest());
         if self.noted.len() > PENDING_MAX {
             self.noted.pop_front();
@@ -157,7 +160,7 @@ impl<'k> Replay<'k> {
         Ok(())
     }
 
-    fn finish(self, segment: Appender) -> Result<Recovered, LogError> {
+    fn finish(self, segment: Appender) -> Result<RecoveredState, LogError> {
         let Self { edges, chains, tail, head, work, noted, signer, .. } = self;
         let damaged = |what: String| LogError::Damaged { file: segment.path.clone(), what };
         let head = SignedNote::parse(&head).map_err(|error| damaged(error.to_string()))?;
@@ -169,7 +172,7 @@ impl<'k> Replay<'k> {
                 "its {size} entries do not match the checkpoint of size {signed}"
             )));
         }
-        Ok(Recovered {
+        Ok(RecoveredState {
             segment,
             edges,
             chains,
@@ -181,9 +184,11 @@ impl<'k> Replay<'k> {
     }
 }
 
-fn bad_segment(dir: &Path, path: &Path, bad: Bad) -> LogError {
+fn segment_error(dir: &Path, path: &Path, bad: SegmentError) -> LogError {
     match bad {
-        Bad::Io(source) => LogError::Io { dir: dir.to_path_buf(), source },
-        Bad::Damaged(what) => LogError::Damaged { file: path.to_path_buf(), what: what.into() },
+        SegmentError::Io(source) => LogError::Io { dir: dir.to_path_buf(), source },
+        SegmentError::Damaged(what) => {
+            LogError::Damaged { file: path.to_path_buf(), what: what.into() }
+        }
     }
 }

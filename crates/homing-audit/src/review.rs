@@ -76,21 +76,19 @@ pub enum ReviewError {
     #[error(transparent)]
     Fault(#[from] Fault),
     /// The head is not one of this log.
-    #[error("the checkpoint: {0}")]
+    #[error("invalid checkpoint: {0}")]
     Checkpoint(#[from] CheckpointError),
     /// A head that was seen is not one of this log.
-    #[error("the checkpoint that was seen: {0}")]
+    #[error("invalid earlier checkpoint: {0}")]
     Seen(#[source] CheckpointError),
     /// The delegation of the log's key does not hold.
     #[error(transparent)]
     Delegation(#[from] DelegationError),
     /// The delegation speaks of another key, or of a log named after another identity.
-    #[error(
-        "the delegation is not that of this log: of another key, or under another identity's name"
-    )]
+    #[error("the delegation is for a different key, or was issued under another identity's name")]
     OtherKey,
     /// A tile of a higher level is not the one that the entries lead to.
-    #[error("the tile {path} is not the one of the entries below it, from entry {index} on")]
+    #[error("tile {path} does not match the entries, starting at entry {index}")]
     Tile {
         /// The tile.
         path: String,
@@ -238,10 +236,10 @@ impl Signatures {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let check = |queue: Arc<Mutex<std::sync::mpsc::Receiver<_>>>,
                      bad: Arc<Mutex<Option<(u64, Fault)>>>| loop {
-            let next = queue.lock().expect("nobody panics with the lock").recv();
+            let next = queue.lock().expect("the lock is not poisoned").recv();
             let Ok((first, block)) = next else { return };
             if let Some(fault) = first_bad(first, block) {
-                let mut bad = bad.lock().expect("nobody panics with the lock");
+                let mut bad = bad.lock().expect("the lock is not poisoned");
                 if bad.as_ref().is_none_or(|(at, _)| fault.0 < *at) {
                     *bad = Some(fault);
                 }
@@ -263,7 +261,7 @@ impl Signatures {
         for thread in self.threads {
             let _ = thread.join();
         }
-        self.bad.lock().expect("nobody panics with the lock").take()
+        self.bad.lock().expect("the lock is not poisoned").take()
     }
 }
 
@@ -325,7 +323,7 @@ impl Source {
         let text = |name: &str| {
             let path = self.dir().join(name);
             let bytes = read(&path)?.ok_or_else(|| missing(&path))?;
-            let what = "no text".to_owned();
+            let what = "it is not UTF-8 text".to_owned();
             String::from_utf8(bytes).map_err(|_| ReadError::Damaged { file: path, what })
         };
         let damaged =
@@ -346,10 +344,12 @@ impl Source {
     fn owner(&self, key: &NoteKey) -> Result<NodeId, ReviewError> {
         let path = self.dir().join("delegation");
         let bytes = read(&path)?.ok_or_else(|| missing(&path))?;
-        let said = Delegation::verify(&bytes)?;
-        let same = said.key == key.key && said.name == key.name && said.purpose == PURPOSE_LOG;
-        if same && is_log_of(&said.name, &said.identity.node_id()) {
-            Ok(said.identity.node_id())
+        let delegation = Delegation::verify(&bytes)?;
+        let same = delegation.key == key.key
+            && delegation.name == key.name
+            && delegation.purpose == PURPOSE_LOG;
+        if same && is_log_of(&delegation.name, &delegation.identity.node_id()) {
+            Ok(delegation.identity.node_id())
         } else {
             Err(ReviewError::OtherKey)
         }
@@ -397,8 +397,10 @@ impl Source {
         let Some(bytes) = read(&path)? else {
             return if live { Ok(None) } else { Err(missing(&path).into()) };
         };
-        let hashes = parse_tile(&bytes)
-            .ok_or_else(|| ReadError::Damaged { file: path, what: "not whole hashes".into() })?;
+        let hashes = parse_tile(&bytes).ok_or_else(|| ReadError::Damaged {
+            file: path,
+            what: "its length is not a multiple of 32 bytes".into(),
+        })?;
         Ok(Some(hashes))
     }
 }

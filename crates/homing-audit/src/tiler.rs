@@ -49,7 +49,7 @@ impl Tiler {
     }
 
     /// Queues work, blocking while the queue is full.
-    pub(crate) fn hand(&self, work: Work) {
+    pub(crate) fn enqueue(&self, work: Work) {
         // If the thread has given up, the segments stay on disk and recovery repeats the work.
         let _ = self.work.as_ref().expect("open until dropped").send(work);
     }
@@ -109,7 +109,7 @@ fn write(dir: &Path, kind: TileKind, n: u64, bytes: &[u8]) -> io::Result<PathBuf
 /// is waited for: they share a few commits of the file system instead of taking one each from the writer.
 fn sync_all(dir: &Path, files: &[PathBuf]) -> io::Result<()> {
     for path in files {
-        hasten(&File::open(path)?);
+        start_writeback(&File::open(path)?);
     }
     let mut dirs = BTreeSet::new();
     for path in files {
@@ -122,13 +122,13 @@ fn sync_all(dir: &Path, files: &[PathBuf]) -> io::Result<()> {
 
 /// Begins to write a file to the disk. Only advice: where it is not taken, the sync does it all.
 #[cfg(target_os = "linux")]
-fn hasten(file: &File) {
+fn start_writeback(file: &File) {
     use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
     let _ = posix_fadvise(file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
 }
 
 #[cfg(not(target_os = "linux"))]
-fn hasten(_: &File) {}
+fn start_writeback(_: &File) {}
 
 /// The full tile of hashes, if it lies on disk whole.
 pub(crate) fn read_tile(dir: &Path, level: u8, n: u64) -> io::Result<Option<Vec<Hash>>> {
@@ -164,5 +164,6 @@ pub(crate) fn load_edges(dir: &Path, base: u64) -> io::Result<Edges> {
     if base == 0 {
         levels.clear();
     }
-    Edges::from_parts(base, levels).ok_or_else(|| io::Error::other("tiles do not fit the size"))
+    Edges::from_parts(base, levels)
+        .ok_or_else(|| io::Error::other("the tiles do not match the log's size"))
 }

@@ -278,25 +278,26 @@ pub(crate) struct Segment {
 
 /// Why a segment cannot be read.
 #[derive(Debug)]
-pub(crate) enum Bad {
+pub(crate) enum SegmentError {
     Io(io::Error),
     /// Not written by a crash: bytes were changed.
     Damaged(&'static str),
 }
 
-impl From<io::Error> for Bad {
+impl From<io::Error> for SegmentError {
     fn from(error: io::Error) -> Self {
-        Bad::Io(error)
+        SegmentError::Io(error)
     }
 }
 
 impl Segment {
-    pub(crate) fn open(path: &Path) -> Result<Self, Bad> {
+    pub(crate) fn open(path: &Path) -> Result<Self, SegmentError> {
         let mut file = BufReader::with_capacity(256 * 1_024, File::open(path)?);
         let mut magic = [0; MAGIC.len()];
-        file.read_exact(&mut magic).map_err(|_| Bad::Damaged("no segment of a log"))?;
+        file.read_exact(&mut magic)
+            .map_err(|_| SegmentError::Damaged("it is not a log segment"))?;
         if magic != MAGIC {
-            return Err(Bad::Damaged("no segment of a log"));
+            return Err(SegmentError::Damaged("it is not a log segment"));
         }
         let mut segment = Self {
             file,
@@ -305,8 +306,9 @@ impl Segment {
             offset: MAGIC.len() as u64,
             there: true,
         };
-        let payload = segment.frame()?.ok_or(Bad::Damaged("the head is not whole"))?;
-        segment.head = parse_head(&payload).ok_or(Bad::Damaged("the head is malformed"))?;
+        let payload = segment.frame()?.ok_or(SegmentError::Damaged("the header is incomplete"))?;
+        segment.head =
+            parse_head(&payload).ok_or(SegmentError::Damaged("the header is malformed"))?;
         Ok(segment)
     }
 
@@ -333,9 +335,10 @@ impl Segment {
         Ok(Some(payload))
     }
 
-    pub(crate) fn next(&mut self) -> Result<Next, Bad> {
+    pub(crate) fn next(&mut self) -> Result<Next, SegmentError> {
         if let Some(payload) = self.frame()? {
-            let batch = parse_batch(&payload).ok_or(Bad::Damaged("a batch is malformed"))?;
+            let batch =
+                parse_batch(&payload).ok_or(SegmentError::Damaged("a batch is malformed"))?;
             return Ok(Next::Batch(batch));
         }
         let len = self.file.get_ref().metadata()?.len();

@@ -19,9 +19,9 @@ use homing_core::audit::tiles::{Edges, Tile, push_entry};
 use homing_core::audit::{Checkpoint, Entry, Hash, NoteSigner, SignedEntry, SignedNote};
 
 use crate::error::{LogError, io_error};
-use crate::job::{Ack, Admitted, Ready, Reply};
+use crate::job::{Ack, Reply, VerifiedPayload, WriterJob};
 use crate::limits::{AUTHORS_MAX, BATCH_VERIFIED_MAX, ENTRY_OVERHEAD_BYTES};
-use crate::pending::{Noted, Pending};
+use crate::pending::{Pending, TimedFact};
 use crate::retry::Retry;
 use crate::tiler::{Tiler, Work};
 use crate::wal::{self, Appender, Head};
@@ -57,18 +57,18 @@ pub(crate) struct Writer {
     pub(crate) tiler: Tiler,
     pub(crate) pending: Pending,
     pub(crate) gate: Gate,
-    pub(crate) told: Box<dyn Fn(&SignedNote) + Send>,
+    pub(crate) on_commit: Box<dyn Fn(&SignedNote) + Send>,
 }
 
 /// A job whose entries are in the batch.
-struct Taken {
+struct PendingAck {
     reply: Reply,
     first: u64,
     count: u64,
 }
 
 /// An entry that continues its author's chain.
-struct Chained {
+struct ChainedEntry {
     entry: SignedEntry,
     leaf: Hash,
 }
@@ -76,12 +76,12 @@ struct Chained {
 /// A batch in the making: nothing of it is in the log before its frame is durable.
 #[derive(Default)]
 struct Draft {
-    entries: Vec<Chained>,
-    taken: Vec<Taken>,
+    entries: Vec<ChainedEntry>,
+    taken: Vec<PendingAck>,
 }
 
 impl Writer {
-    pub(crate) fn run(mut self, admitted: &Receiver<Vec<Admitted>>) {
+    pub(crate) fn run(mut self, admitted: &Receiver<Vec<WriterJob>>) {
         while let Ok(some) = admitted.recv() {
             let mut draft = Draft::default();
             let mut next = Some(some);
@@ -108,38 +108,44 @@ impl Writer {
     }
 
     /// Takes what was admitted into the batch; `true`: it is the end.
-    fn serve(&mut self, draft: &mut Draft, admitted: Vec<Admitted>) -> bool {
+    fn serve(&mut self, draft: &mut Draft, admitted: Vec<WriterJob>) -> bool {
         for one in admitted {
             match one {
-                Admitted::Append { what, reply } => self.admit(draft, what, reply),
-                Admitted::Release => {
+                WriterJob::Append { what, reply } => self.admit(draft, what, reply),
+                WriterJob::Release => {
                     self.commit(draft);
                     self.release(draft);
                 }
-                Admitted::Refuse(why) => {
+                WriterJob::Refuse(why) => {
                     self.commit(draft);
                     self.gate = Gate::Refused(why);
                 }
-                Admitted::Stop => return true,
+                WriterJob::Stop => return true,
             }
         }
         false
     }
 
     /// Takes a call into the batch, or answers it at once.
-    fn admit(&mut self, draft: &mut Draft, what: Ready, reply: Reply) {
+    fn admit(&mut self, draft: &mut Draft, what: VerifiedPayload, reply: Reply) {
         match self.take(draft, what) {
-            Ok(Some((first, count))) => draft.taken.push(Taken { reply, first, count }),
+            Ok(Some((first, count))) => draft.taken.push(PendingAck { reply, first, count }),
             Ok(None) => reply(Ok(Ack { first: None, size: self.edges.size() })),
             Err(error) => reply(Err(error)),
         }
     }
 
-    fn take(&mut self, draft: &mut Draft, what: Ready) -> Result<Option<(u64, u64)>, LogError> {
+    fn take(
+        &mut self,
+        draft: &mut Draft,
+        what: VerifiedPayload,
+    ) -> Result<Option<(u64, u64)>, LogError> {
         let what = match (&self.gate, what) {
             (Gate::Open, what) => what,
             (Gate::Failed(why), _) => return Err(LogError::Failed { why: why.clone() }),
-            (Gate::Held | Gate::Refused(_), Ready::Facts(facts)) => return self.keep(facts),
+            (Gate::Held | Gate::Refused(_), VerifiedPayload::Facts(facts)) => {
+                return self.keep(facts);
+            }
             (Gate::Held, _) => return Err(LogError::Held),
             (Gate::Refused(why), _) => return Err(LogError::Refused { why: why.clone() }),
         };
@@ -150,8 +156,8 @@ impl Writer {
         }
         let first = self.edges.size() + draft.entries.len() as u64;
         let entries = match what {
-            Ready::Facts(facts) => self.sign_all(first, facts)?,
-            Ready::Verified(entries) => self.chain_all(first, entries)?,
+            VerifiedPayload::Facts(facts) => self.sign_all(first, facts)?,
+            VerifiedPayload::Verified(entries) => self.chain_all(first, entries)?,
         };
         let count = entries.len() as u64;
         draft.entries.extend(entries);
@@ -159,7 +165,7 @@ impl Writer {
         Ok(Some((first, count)))
     }
 
-    fn keep(&mut self, facts: Vec<Noted>) -> Result<Option<(u64, u64)>, LogError> {
+    fn keep(&mut self, facts: Vec<TimedFact>) -> Result<Option<(u64, u64)>, LogError> {
         for noted in &facts {
             noted.fact.check()?;
         }
@@ -168,7 +174,11 @@ impl Writer {
     }
 
     /// Signs facts as the next entries of the log's own identity. Its time never falls.
-    fn sign_all(&mut self, first: u64, facts: Vec<Noted>) -> Result<Vec<Chained>, LogError> {
+    fn sign_all(
+        &mut self,
+        first: u64,
+        facts: Vec<TimedFact>,
+    ) -> Result<Vec<ChainedEntry>, LogError> {
         for noted in &facts {
             noted.fact.check()?;
         }
@@ -187,7 +197,7 @@ impl Writer {
             let entry = entry.sign(&self.identity)?;
             let leaf = entry.leaf();
             self.chains.take(index, &entry, leaf)?;
-            signed.push(Chained { entry, leaf });
+            signed.push(ChainedEntry { entry, leaf });
         }
         Ok(signed)
     }
@@ -197,7 +207,7 @@ impl Writer {
         &mut self,
         first: u64,
         entries: Vec<SignedEntry>,
-    ) -> Result<Vec<Chained>, LogError> {
+    ) -> Result<Vec<ChainedEntry>, LogError> {
         let mut undo = Vec::with_capacity(entries.len());
         let mut chained = Vec::with_capacity(entries.len());
         for (index, entry) in (first..).zip(entries) {
@@ -210,7 +220,7 @@ impl Writer {
                 return Err(error);
             }
             undo.push((author, before));
-            chained.push(Chained { entry, leaf });
+            chained.push(ChainedEntry { entry, leaf });
         }
         Ok(chained)
     }
@@ -242,23 +252,23 @@ impl Writer {
         match self.append(entries) {
             Ok(()) => {
                 let size = self.edges.size();
-                for Taken { reply, first, count } in taken {
+                for PendingAck { reply, first, count } in taken {
                     reply(Ok(Ack { first: (count > 0).then_some(first), size }));
                 }
-                (self.told)(&self.head);
+                (self.on_commit)(&self.head);
             }
             Err(error) => {
                 let why = error.to_string();
                 tracing::warn!(%error, "the audit log closed with unwritten entries");
                 self.gate = Gate::Failed(why.clone());
-                for Taken { reply, .. } in taken {
+                for PendingAck { reply, .. } in taken {
                     reply(Err(LogError::Failed { why: why.clone() }));
                 }
             }
         }
     }
 
-    fn append(&mut self, entries: Vec<Chained>) -> io::Result<()> {
+    fn append(&mut self, entries: Vec<ChainedEntry>) -> io::Result<()> {
         let first = self.edges.size();
         let mut full = Vec::new();
         for chained in &entries {
@@ -272,13 +282,13 @@ impl Writer {
         self.retry.run(|| self.segment.append(&frame))?;
         for chained in entries {
             self.tail.push(chained.entry.into_bytes());
-            self.hand_block(&mut full);
+            self.queue_block(&mut full);
         }
         Ok(())
     }
 
     /// When the partial bundle is full, hands it over with the tiles that it filled.
-    fn hand_block(&mut self, full: &mut Vec<Tile>) {
+    fn queue_block(&mut self, full: &mut Vec<Tile>) {
         if (self.tail.len() as u64) < TILE_WIDTH {
             return;
         }
@@ -289,7 +299,7 @@ impl Writer {
             full.iter().skip(1).position(|tile| tile.level == 0).map_or(full.len(), |at| at + 1);
         let tiles: Vec<Tile> = full.drain(..end).collect();
         let n = tiles.first().map_or(0, |tile| tile.n);
-        self.tiler.hand(Work::Block { n, bundle, tiles });
+        self.tiler.enqueue(Work::Block { n, bundle, tiles });
     }
 
     fn rotate(&mut self) -> io::Result<()> {
@@ -300,7 +310,7 @@ impl Writer {
         let carried = wal::batch_payload(base, carried, &self.head);
         let next = self.retry.run(|| wal::begin(&self.dir, &head, Some(&carried)))?;
         let old = std::mem::replace(&mut self.segment, next);
-        self.tiler.hand(Work::Retire { segment: old.path });
+        self.tiler.enqueue(Work::Retire { segment: old.path });
         Ok(())
     }
 
@@ -315,8 +325,8 @@ impl Writer {
             return;
         }
         // Facts that exceed the size limit stay pending.
-        match self.take(draft, Ready::Facts(facts)) {
-            Ok(taken) => draft.taken.extend(taken.map(|(first, count)| Taken {
+        match self.take(draft, VerifiedPayload::Facts(facts)) {
+            Ok(taken) => draft.taken.extend(taken.map(|(first, count)| PendingAck {
                 reply: Box::new(|_| {}),
                 first,
                 count,
@@ -328,7 +338,7 @@ impl Writer {
             return;
         }
         if let Err(error) = self.retry.run(|| self.pending.clear()) {
-            tracing::warn!(%error, "the file of pending facts cannot be removed");
+            tracing::warn!(%error, "cannot remove the file of pending facts");
         }
     }
 }

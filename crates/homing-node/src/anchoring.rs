@@ -338,9 +338,7 @@ pub enum AnchoringError {
     #[error("{0} is not set")]
     Unset(&'static str),
     /// Two keys were named.
-    #[error(
-        "audit.anchor.key_file and audit.anchor.keystore are both set; one of them names the account"
-    )]
+    #[error("set only one of audit.anchor.key_file and audit.anchor.keystore")]
     Both,
     /// A file cannot be read.
     #[error("cannot read {path}")]

@@ -125,8 +125,9 @@ impl AuditRoom {
             return Ok(());
         }
         let head = self.head.clone();
-        let told = Box::new(move |note: &SignedNote| drop(head.send_replace(Some(note.clone()))));
-        let options = Options { held: true, bytes_max: self.bytes_max, told };
+        let on_commit =
+            Box::new(move |note: &SignedNote| drop(head.send_replace(Some(note.clone()))));
+        let options = Options { held: true, bytes_max: self.bytes_max, on_commit };
         let log = match Log::open(&self.dir, &self.identity, self.started, options) {
             Ok(log) => self.log.get_or_init(|| log),
             Err(error) if is_temporary(&error) => return Err(error.to_string()),
@@ -244,15 +245,15 @@ impl AuditRoom {
         match order {
             LogOrder::Release => log.release(),
             LogOrder::Refuse(why) => {
-                warn!(%why, "the audit log signs nothing");
+                warn!(%why, "the audit log has stopped signing");
                 self.backlog.health.raise("audit_rolled_back", why.clone());
                 log.refuse(why);
             }
             LogOrder::Prove { witness, old } => match self.prove(old) {
                 Ok((head, proof)) => return Some(LogNews::Proof { witness, head, proof }),
-                Err(error) => warn!(%error, "no proof for a witness"),
+                Err(error) => warn!(%error, "cannot build a consistency proof for a witness"),
             },
-            LogOrder::Cosigned(note, said) => self.keep_cosigned(&note, &said),
+            LogOrder::Cosigned(note, delegations) => self.keep_cosigned(&note, &delegations),
         }
         None
     }
@@ -272,9 +273,9 @@ impl AuditRoom {
         Ok((head, proof))
     }
 
-    fn keep_cosigned(&self, note: &SignedNote, said: &[Delegation]) {
-        debug!(witnesses = said.len(), "the audit log was cosigned");
-        self.backlog.state().cosigned = Some(Cosigned::new(note, said));
+    fn keep_cosigned(&self, note: &SignedNote, delegations: &[Delegation]) {
+        debug!(witnesses = delegations.len(), "the audit log was cosigned");
+        self.backlog.state().cosigned = Some(Cosigned::new(note, delegations));
         self.backlog.changed.notify_one();
     }
 }

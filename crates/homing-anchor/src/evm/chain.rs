@@ -5,7 +5,7 @@ use alloy_primitives::{Address, B256, Bytes, U64, U128, U256};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::contract::{self, Said};
+use super::contract::{self, ContractEvent};
 use super::receipt::RpcReceipt;
 use super::rpc::Rpc;
 use crate::AnchorError;
@@ -32,8 +32,8 @@ pub(crate) struct Head {
 
 /// One event of the contract, and where it is.
 #[derive(Clone, Debug)]
-pub(crate) struct Seen {
-    pub(crate) said: Said,
+pub(crate) struct ChainEvent {
+    pub(crate) decoded: ContractEvent,
     pub(crate) block: u64,
     pub(crate) block_hash: B256,
     pub(crate) transaction: B256,
@@ -62,9 +62,9 @@ impl Chain {
     }
 
     pub(crate) async fn head(&self) -> Result<Head, AnchorError> {
-        self.block("latest")
-            .await?
-            .ok_or_else(|| self.rpc.away("eth_getBlockByNumber", "no newest block"))
+        self.block("latest").await?.ok_or_else(|| {
+            self.rpc.away("eth_getBlockByNumber", "the node returned no latest block")
+        })
     }
 
     /// Returns the latest finalized block number.
@@ -96,15 +96,15 @@ impl Chain {
     }
 
     /// What the contract said about this origin of this owner in blocks `from` to `to`.
-    pub(crate) async fn events(&self, from: u64, to: u64) -> Result<Vec<Seen>, AnchorError> {
+    pub(crate) async fn events(&self, from: u64, to: u64) -> Result<Vec<ChainEvent>, AnchorError> {
         let filter = json!([{
             "address": self.contract, "fromBlock": tag(from), "toBlock": tag(to),
             "topics": [contract::event_topics(), self.owner.into_word(), self.origin],
         }]);
         let logs: Vec<RpcLog> = self.rpc.call("eth_getLogs", filter).await?;
         let seen = logs.into_iter().filter(|log| !log.removed).filter_map(|log| {
-            Some(Seen {
-                said: contract::said(&log.topics, &log.data)?,
+            Some(ChainEvent {
+                decoded: contract::decode_event(&log.topics, &log.data)?,
                 block: log.block_number.to(),
                 block_hash: log.block_hash,
                 transaction: log.transaction_hash,
@@ -149,12 +149,14 @@ impl Chain {
     }
 
     /// Returns the events in `receipt` that belong to this contract, account and log.
-    pub(crate) fn events_in(&self, receipt: &RpcReceipt) -> Vec<Seen> {
+    pub(crate) fn events_in(&self, receipt: &RpcReceipt) -> Vec<ChainEvent> {
         let (block_hash, transaction) =
             (receipt.block_hash.unwrap_or_default(), receipt.transaction_hash);
         let events = receipt.events(self.contract);
-        let ours = events.filter(|said| said.owner == self.owner && said.origin == self.origin);
-        ours.map(|said| Seen { said, block: receipt.block(), block_hash, transaction }).collect()
+        let ours =
+            events.filter(|decoded| decoded.owner == self.owner && decoded.origin == self.origin);
+        ours.map(|decoded| ChainEvent { decoded, block: receipt.block(), block_hash, transaction })
+            .collect()
     }
 
     /// The receipt of transaction `hash`, once it is included.

@@ -52,7 +52,7 @@ pub(crate) fn event_topics() -> [B256; 2] {
 
 /// What one event says.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Said {
+pub(crate) struct ContractEvent {
     pub(crate) owner: Address,
     pub(crate) origin: B256,
     pub(crate) subject: Subject,
@@ -61,12 +61,17 @@ pub(crate) struct Said {
 }
 
 /// Reads an event of the contract; `None`: another event.
-pub(crate) fn said(topics: &[B256], data: &[u8]) -> Option<Said> {
+pub(crate) fn decode_event(topics: &[B256], data: &[u8]) -> Option<ContractEvent> {
     let topics = || topics.iter().copied();
     if let Ok(event) = HomingAnchor::Checkpoint::decode_raw_log(topics(), data) {
         let point = Point { size: event.size, root: event.root.0 };
         let subject = Subject::Point(point);
-        return Some(Said { owner: event.owner, origin: event.origin, subject, update: None });
+        return Some(ContractEvent {
+            owner: event.owner,
+            origin: event.origin,
+            subject,
+            update: None,
+        });
     }
     let event = HomingAnchor::Updated::decode_raw_log(topics(), data).ok()?;
     let signature = [event.signatureR.0, event.signatureS.0].concat();
@@ -77,7 +82,7 @@ pub(crate) fn said(topics: &[B256], data: &[u8]) -> Option<Said> {
         signature: signature.try_into().expect("32 + 32 = 64"),
     };
     let subject = Subject::Updates { first: event.index, last: event.index };
-    Some(Said { owner: event.owner, origin: event.origin, subject, update: Some(update) })
+    Some(ContractEvent { owner: event.owner, origin: event.origin, subject, update: Some(update) })
 }
 
 #[derive(Deserialize)]

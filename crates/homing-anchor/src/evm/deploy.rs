@@ -77,7 +77,7 @@ pub async fn deploy(
         }
     }
     let found: Option<Value> = chain.rpc.call("eth_getTransactionByHash", json!([hash])).await?;
-    let place = if found.is_some() { "still waits" } else { "is lost" };
+    let place = if found.is_some() { "is still pending" } else { "is unknown to the node" };
     Err(AnchorError::Setting(format!("transaction {hash} {place} after five minutes")))
 }
 
@@ -86,7 +86,7 @@ async fn creation(chain: &Chain, nonce: u64, terms: &Terms) -> Result<TxEip1559,
     let (found, wanted) = (chain.chain_id().await?, terms.chain_id);
     if found != wanted {
         return Err(AnchorError::Setting(format!(
-            "the node is of chain {found}, `audit.anchor.chain_id` is {wanted}"
+            "the node is on chain {found}, but `audit.anchor.chain_id` is {wanted}"
         )));
     }
     let head = chain.head().await?;

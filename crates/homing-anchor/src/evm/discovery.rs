@@ -7,10 +7,10 @@
 
 use alloy_primitives::B256;
 
-use super::chain::{Seen, tag};
+use super::chain::{ChainEvent, tag};
 use super::receipt::RpcReceipt;
 use super::{EvmAnchor, Mode};
-use crate::journal::{Flight, Mark, Subject};
+use crate::journal::{Mark, SentTransaction, Subject};
 use crate::limits::{BISECTED_TRANSACTIONS_MAX, LOG_BLOCKS_MAX, LOG_CALLS_PER_ROUND_MAX};
 use crate::{AnchorError, Journal, JournalError};
 
@@ -32,21 +32,21 @@ pub(super) fn rewind(journal: &mut Journal, block: u64) -> Result<(), JournalErr
 impl EvmAnchor {
     /// Records the outcome of journaled transactions below `nonce`. Returns `false` while one is
     /// unknown; nothing may be sent until then.
-    pub(super) async fn settle_flights(
+    pub(super) async fn settle_transactions(
         &mut self,
         journal: &mut Journal,
         head: u64,
         nonce: u64,
     ) -> Result<bool, AnchorError> {
-        for flight in journal.landing(nonce)? {
-            match self.receipt_of(&flight).await? {
+        for sent in journal.unsettled(nonce)? {
+            match self.receipt_of(&sent).await? {
                 Some(receipt) if receipt.block() > head => return Ok(false),
                 Some(receipt) => {
                     record(journal, &self.chain.events_in(&receipt))?;
-                    if journal.number(ACCOUNTED)? == flight.nonce {
-                        journal.set_number(ACCOUNTED, flight.nonce + 1)?;
+                    if journal.number(ACCOUNTED)? == sent.nonce {
+                        journal.set_number(ACCOUNTED, sent.nonce + 1)?;
                     }
-                    journal.land(flight.nonce)?;
+                    journal.settle(sent.nonce)?;
                     if !receipt.succeeded() {
                         journal.count("reverted", 1)?;
                         return Err(AnchorError::Reverted {
@@ -56,15 +56,15 @@ impl EvmAnchor {
                 }
                 // Another transaction used the nonce, if there is still no receipt a block later.
                 None if *self.unexplained.get_or_insert(head) >= head => return Ok(false),
-                None => journal.land(flight.nonce)?,
+                None => journal.settle(sent.nonce)?,
             }
             self.unexplained = None;
         }
         Ok(true)
     }
 
-    async fn receipt_of(&self, flight: &Flight) -> Result<Option<RpcReceipt>, AnchorError> {
-        for hash in flight.hashes.iter().rev() {
+    async fn receipt_of(&self, sent: &SentTransaction) -> Result<Option<RpcReceipt>, AnchorError> {
+        for hash in sent.hashes.iter().rev() {
             if let Some(receipt) = self.chain.receipt(B256::from(*hash)).await? {
                 return Ok(Some(receipt));
             }
@@ -189,15 +189,16 @@ impl EvmAnchor {
     }
 }
 
-fn record(journal: &mut Journal, events: &[Seen]) -> Result<(), JournalError> {
+fn record(journal: &mut Journal, events: &[ChainEvent]) -> Result<(), JournalError> {
     marks(events).iter().try_for_each(|mark| journal.notice(mark))
 }
 
 /// Updates in one transaction that follow one another are one mark.
-fn marks(seen: &[Seen]) -> Vec<Mark> {
+fn marks(seen: &[ChainEvent]) -> Vec<Mark> {
     let mut marks: Vec<Mark> = Vec::new();
     for event in seen {
-        if let (Some(mark), Subject::Updates { first, .. }) = (marks.last_mut(), event.said.subject)
+        if let (Some(mark), Subject::Updates { first, .. }) =
+            (marks.last_mut(), event.decoded.subject)
             && let Subject::Updates { last, .. } = &mut mark.subject
             && mark.transaction == event.transaction.0
             && *last + 1 == first
@@ -207,7 +208,7 @@ fn marks(seen: &[Seen]) -> Vec<Mark> {
         }
         marks.push(Mark {
             id: 0,
-            subject: event.said.subject,
+            subject: event.decoded.subject,
             block: event.block,
             block_hash: event.block_hash.0,
             transaction: event.transaction.0,

@@ -117,7 +117,9 @@ impl EvmAnchor {
             && !(1..=UPDATES_PER_TRANSACTION_MAX).contains(&batch)
         {
             let most = UPDATES_PER_TRANSACTION_MAX;
-            return Err(AnchorError::Setting(format!("one transaction takes 1 to {most} updates")));
+            return Err(AnchorError::Setting(format!(
+                "a transaction must contain 1 to {most} updates"
+            )));
         }
         let account = Account::open(&config.key)?;
         let chain = Chain {

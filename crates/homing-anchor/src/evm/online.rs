@@ -28,13 +28,11 @@ pub async fn standing(
 ) -> Result<Standing, AnchorError> {
     let Finding::Chain { chain_id, contract: said_by, owner, block, block_hash, .. } = finding
     else {
-        return Err(AnchorError::Setting(
-            "only an anchor on a chain can be looked up there".into(),
-        ));
+        return Err(AnchorError::Setting("only EVM anchors can be looked up on a chain".into()));
     };
     let other = |text: String| Err(AnchorError::Evidence(EvidenceError::Subject(text)));
     if *said_by != contract {
-        return other(format!("the evidence is of contract {}", Address::from(*said_by)));
+        return other(format!("it refers to contract {}", Address::from(*said_by)));
     }
     let chain = Chain {
         rpc: Rpc::new(rpc_url)?,
@@ -44,11 +42,11 @@ pub async fn standing(
     };
     let found = chain.chain_id().await?;
     if found != *chain_id {
-        return other(format!("the evidence is of chain {chain_id}, the node is of chain {found}"));
+        return other(format!("it refers to chain {chain_id}, but the node is on chain {found}"));
     }
     match chain.hash_at(*block).await? {
         Some(hash) if hash.0 == *block_hash => {}
-        Some(_) => return other(format!("block {block} of the chain is another one")),
+        Some(_) => return other(format!("block {block} has a different hash on this chain")),
         None => {
             return other(format!(
                 "the node has no block {block}: it follows a different chain, is still syncing, or has pruned the block"
@@ -57,7 +55,7 @@ pub async fn standing(
     }
     let code: Bytes = chain.rpc.call("eth_getCode", json!([chain.contract, "latest"])).await?;
     if code != contract::deployed_code() {
-        return other(format!("at {} stands another contract", chain.contract));
+        return other(format!("the code at {} is not the anchor contract", chain.contract));
     }
     let head: u64 = chain.head().await?.number.to();
     let last_final = match chain.finalized().await {

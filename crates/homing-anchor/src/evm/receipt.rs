@@ -8,7 +8,7 @@ use alloy_trie::{HashBuilder, Nibbles};
 use serde::Deserialize;
 
 use super::contract;
-use crate::evidence::Wanted;
+use crate::evidence::Claim;
 use crate::journal::Subject;
 use crate::limits::{EVIDENCE_BYTES_MAX, PROOF_NODES_MAX};
 use crate::{EvidenceError, EvmEvidence, Finding, origin_hash};
@@ -59,9 +59,12 @@ impl RpcReceipt {
         self.gas_used.to()
     }
 
-    pub(crate) fn events(&self, contract: Address) -> impl Iterator<Item = contract::Said> {
+    pub(crate) fn events(
+        &self,
+        contract: Address,
+    ) -> impl Iterator<Item = contract::ContractEvent> {
         let logs = self.logs.iter().filter(move |log| log.address == contract);
-        logs.filter_map(|log| contract::said(&log.topics, &log.data))
+        logs.filter_map(|log| contract::decode_event(&log.topics, &log.data))
     }
 
     /// EIP-2718: the type's byte, unless it is 0, and the receipt in RLP.
@@ -94,7 +97,7 @@ pub(crate) fn prove(
     transaction: B256,
     hash: B256,
     (header, receipts): (&Header, &[RpcReceipt]),
-    is_it: impl Fn(&contract::Said) -> bool,
+    is_it: impl Fn(&contract::ContractEvent) -> bool,
 ) -> Result<Option<EvmEvidence>, EvidenceError> {
     let Some(place) = receipts.iter().position(|r| r.transaction_hash == transaction) else {
         return Ok(None);
@@ -102,19 +105,19 @@ pub(crate) fn prove(
     let receipt = &receipts[place];
     let fits = |log: &RpcReceiptLog| {
         log.address == contract
-            && contract::said(&log.topics, &log.data).is_some_and(|said| is_it(&said))
+            && contract::decode_event(&log.topics, &log.data).is_some_and(|decoded| is_it(&decoded))
     };
     let Some(log) = receipt.logs.iter().position(fits) else { return Ok(None) };
     if header.hash_slow() != hash {
         return Err(proof(
-            "the header does not hash to the block's hash: this chain has headers of its own",
+            "the header does not match the block hash; this chain's header format is not supported",
         ));
     }
     let encoded: Vec<_> = receipts.iter().map(RpcReceipt::encoded).collect();
     let (root, nodes) = trie(&encoded, place);
     if root != header.receipts_root {
         return Err(proof(
-            "the receipts do not hash to the header's root: this chain has receipts of its own",
+            "the receipts do not match the header; this chain's receipt format is not supported",
         ));
     }
     let evidence = EvmEvidence {
@@ -129,7 +132,7 @@ pub(crate) fn prove(
     };
     match evidence.receipt.len() < EVIDENCE_BYTES_MAX / 2 {
         true => Ok(Some(evidence)),
-        false => Err(proof("the receipt is longer than evidence may be")),
+        false => Err(proof("the receipt exceeds the size limit for evidence")),
     }
 }
 
@@ -153,14 +156,14 @@ fn trie(receipts: &[Vec<u8>], place: usize) -> (B256, Vec<Bytes>) {
 pub(crate) fn confirm(
     evidence: &EvmEvidence,
     origin: &str,
-    wanted: Wanted<'_>,
+    wanted: Claim<'_>,
 ) -> Result<Finding, EvidenceError> {
     let header = Header::decode(&mut &evidence.header[..]).map_err(|e| format("header", &e))?;
     if alloy_rlp::encode(&header) != evidence.header[..] {
-        return Err(EvidenceError::Format("the header has fields that are not known here".into()));
+        return Err(EvidenceError::Format("the header has unknown fields".into()));
     }
     if evidence.proof.len() > PROOF_NODES_MAX {
-        return Err(EvidenceError::Format("a receipt's proof has fewer nodes".into()));
+        return Err(EvidenceError::Format("the receipt proof has too many nodes".into()));
     }
     let nodes: Vec<Bytes> =
         evidence.proof.iter().map(|node| Bytes::copy_from_slice(node)).collect();
@@ -169,7 +172,7 @@ pub(crate) fn confirm(
         .map_err(|e| proof(&format!("the receipt is not in the block: {e}")))?;
     let receipt = receipt(&evidence.receipt)?;
     if !receipt.status.coerce_status() {
-        return Err(proof("the transaction had no effect"));
+        return Err(proof("the transaction reverted"));
     }
     let owner = owner_of(evidence, &receipt, origin, wanted)?;
     Ok(Finding::Chain {
@@ -188,27 +191,27 @@ fn owner_of(
     evidence: &EvmEvidence,
     receipt: &Receipt,
     origin: &str,
-    wanted: Wanted<'_>,
+    wanted: Claim<'_>,
 ) -> Result<Address, EvidenceError> {
     let contract = Address::from(*evidence.contract);
     let first = usize::try_from(evidence.log).unwrap_or(usize::MAX);
     let logs = receipt.logs.get(first..).unwrap_or_default();
-    let said = logs.iter().filter(|log| log.address == contract);
-    let said: Vec<_> =
-        said.filter_map(|log| contract::said(log.topics(), &log.data.data)).collect();
-    let ours = said.iter().filter(|said| said.origin == B256::from(origin_hash(origin)));
-    let fits = |said: &&contract::Said| match wanted {
-        Wanted::Point(point) => said.subject == Subject::Point(*point),
-        Wanted::Update(number, update) => {
-            said.subject == Subject::Updates { first: number, last: number }
-                && said.update == Some(*update)
+    let decoded = logs.iter().filter(|log| log.address == contract);
+    let decoded: Vec<_> =
+        decoded.filter_map(|log| contract::decode_event(log.topics(), &log.data.data)).collect();
+    let ours = decoded.iter().filter(|decoded| decoded.origin == B256::from(origin_hash(origin)));
+    let fits = |decoded: &&contract::ContractEvent| match wanted {
+        Claim::Point(point) => decoded.subject == Subject::Point(*point),
+        Claim::Update(number, update) => {
+            decoded.subject == Subject::Updates { first: number, last: number }
+                && decoded.update == Some(*update)
         }
     };
-    let found = ours.clone().find(fits).map(|said| said.owner);
+    let found = ours.clone().find(fits).map(|decoded| decoded.owner);
     found.ok_or_else(|| {
         EvidenceError::Subject(match ours.count() {
-            0 => "the contract said nothing about this log there".into(),
-            _ => "the contract said something else about this log there".into(),
+            0 => "the receipt has no event for this log".into(),
+            _ => "the receipt's events for this log have different values".into(),
         })
     })
 }
@@ -223,12 +226,12 @@ fn receipt(bytes: &[u8]) -> Result<Receipt, EvidenceError> {
         ReceiptWithBloom::<Receipt>::decode(&mut rlp).map_err(|e| format("receipt", &e))?;
     match rlp.is_empty() {
         true => Ok(decoded.receipt),
-        false => Err(EvidenceError::Format("bytes follow the receipt".into())),
+        false => Err(EvidenceError::Format("the receipt has trailing bytes".into())),
     }
 }
 
 fn format(what: &str, error: &alloy_rlp::Error) -> EvidenceError {
-    EvidenceError::Format(format!("the {what} is no RLP: {error}"))
+    EvidenceError::Format(format!("the {what} is not valid RLP: {error}"))
 }
 
 fn proof(what: &str) -> EvidenceError {

@@ -28,7 +28,7 @@ impl Anchor for EvmAnchor {
         }
         round.removed = self.remove_orphans(journal).await?;
         let nonce = self.chain.nonce(&tag(height)).await?;
-        let is_settled = self.settle_flights(journal, height, nonce).await?;
+        let is_settled = self.settle_transactions(journal, height, nonce).await?;
         if is_settled && !self.discover(journal, height, last_final, nonce).await? {
             (round.held, round.again) = (Some(Hold::Reading), std::time::Duration::ZERO);
         }
@@ -40,7 +40,7 @@ impl Anchor for EvmAnchor {
             && self.chain.hash_at(height).await? == Some(head.hash)
         {
             if journal.open_marks(1)?.is_empty() {
-                journal.forget_flights(nonce)?;
+                journal.prune_transactions(nonce)?;
             }
             self.send_next(journal, &head, nonce, now_ms, &mut round).await?;
         }
@@ -56,7 +56,8 @@ impl EvmAnchor {
         }
         let (found, wanted) = (self.chain.chain_id().await?, self.config.chain_id);
         if found != wanted {
-            let text = format!("the node is of chain {found}, `audit.anchor.chain_id` is {wanted}");
+            let text =
+                format!("the node is on chain {found}, but `audit.anchor.chain_id` is {wanted}");
             return Err(AnchorError::Setting(text));
         }
         // Fails without a contract; a transaction to that address would be paid for and do nothing.
@@ -125,14 +126,14 @@ impl EvmAnchor {
                 block = Some((hash, content));
             }
             let Some((_, (header, receipts))) = &block else { continue };
-            let ours = |said: &super::contract::Said| {
-                let starts = match (said.subject, mark.subject) {
+            let ours = |decoded: &super::contract::ContractEvent| {
+                let starts = match (decoded.subject, mark.subject) {
                     (Subject::Updates { first: a, .. }, Subject::Updates { first: b, .. }) => {
                         a == b
                     }
-                    (said, marked) => said == marked,
+                    (decoded, marked) => decoded == marked,
                 };
-                starts && said.owner == self.chain.owner && said.origin == self.chain.origin
+                starts && decoded.owner == self.chain.owner && decoded.origin == self.chain.origin
             };
             let (id, contract) = (self.config.chain_id, self.chain.contract);
             let made = receipt::prove(

@@ -5,7 +5,7 @@ use alloy_primitives::{B256, Bytes, TxKind, U256};
 
 use super::chain::Head;
 use super::{EvmAnchor, Mode, contract};
-use crate::journal::{Flight, Subject};
+use crate::journal::{SentTransaction, Subject};
 use crate::limits::IDLE_INTERVAL;
 use crate::{AnchorError, Hold, Journal, Point, Round};
 
@@ -26,7 +26,7 @@ impl EvmAnchor {
         now_ms: u64,
         round: &mut Round,
     ) -> Result<(), AnchorError> {
-        let before = journal.flight(nonce)?;
+        let before = journal.sent(nonce)?;
         let Some(subject) = self.wanted(journal, head, before.as_ref()).await? else {
             if journal.waiting(self.config.mode == Mode::Checkpoint)?.entries == 0
                 && journal.open_marks(1)?.is_empty()
@@ -37,11 +37,11 @@ impl EvmAnchor {
         };
         let is_late =
             |since: u64| now_ms.saturating_sub(since) >= millis(self.config.replace_after);
-        if let Some(flight) = &before
-            && flight.subject_stands(subject)
-            && !is_late(flight.sent_ms)
+        if let Some(sent) = &before
+            && sent.covers(subject)
+            && !is_late(sent.sent_ms)
         {
-            return self.send_again(flight, round).await;
+            return self.send_again(sent, round).await;
         }
         if before.is_none() && self.chain.nonce("pending").await? > nonce {
             if !is_late(*self.foreign_since_ms.get_or_insert(now_ms)) {
@@ -60,14 +60,14 @@ impl EvmAnchor {
         }
         let Some(price) = self.price(head, before.as_ref(), round).await? else {
             return match &before {
-                Some(flight) => self.send_again(flight, round).await,
+                Some(sent) => self.send_again(sent, round).await,
                 None => Ok(()),
             };
         };
-        let flight = self.sign(journal, subject, nonce, price, before, now_ms).await?;
+        let sent = self.sign(journal, subject, nonce, price, before, now_ms).await?;
         journal.start_interval(now_ms)?;
         round.sent += 1;
-        self.chain.send(&flight.raw).await
+        self.chain.send(&sent.raw).await
     }
 
     /// What the chain lacks, seen from `head`. `before`: what this nonce was used for already.
@@ -75,7 +75,7 @@ impl EvmAnchor {
         &self,
         journal: &mut Journal,
         head: &Head,
-        before: Option<&Flight>,
+        before: Option<&SentTransaction>,
     ) -> Result<Option<Subject>, AnchorError> {
         let Mode::Update { batch } = self.config.mode else {
             let Some((newest, _)) = journal.newest_point()? else { return Ok(None) };
@@ -86,8 +86,10 @@ impl EvmAnchor {
         if first >= wanted {
             return Ok(None);
         }
-        if let Some(Flight { subject: subject @ Subject::Updates { first: again, .. }, .. }) =
-            before
+        if let Some(SentTransaction {
+            subject: subject @ Subject::Updates { first: again, .. },
+            ..
+        }) = before
             && *again == first
         {
             return Ok(Some(*subject));
@@ -97,20 +99,24 @@ impl EvmAnchor {
     }
 
     /// The very same transaction, if the node has lost it.
-    async fn send_again(&self, flight: &Flight, round: &mut Round) -> Result<(), AnchorError> {
-        let newest = flight.hashes.last().copied().unwrap_or_default();
+    async fn send_again(
+        &self,
+        sent: &SentTransaction,
+        round: &mut Round,
+    ) -> Result<(), AnchorError> {
+        let newest = sent.hashes.last().copied().unwrap_or_default();
         if self.chain.knows(B256::from(newest)).await? {
             return Ok(());
         }
         round.sent += 1;
-        self.chain.send(&flight.raw).await
+        self.chain.send(&sent.raw).await
     }
 
     /// What is paid now; more than before when something is replaced. `None`: more than is allowed.
     async fn price(
         &self,
         head: &Head,
-        before: Option<&Flight>,
+        before: Option<&SentTransaction>,
         round: &mut Round,
     ) -> Result<Option<Price>, AnchorError> {
         let base: u128 = head.base_fee_per_gas.map_or(0, |fee| fee.to());
@@ -138,9 +144,9 @@ impl EvmAnchor {
         mut subject: Subject,
         nonce: u64,
         price: Price,
-        before: Option<Flight>,
+        before: Option<SentTransaction>,
         now_ms: u64,
-    ) -> Result<Flight, AnchorError> {
+    ) -> Result<SentTransaction, AnchorError> {
         let ceiling = self.config.max_gas;
         let (input, needed) = loop {
             let input = self.input(journal, subject)?;
@@ -170,7 +176,7 @@ impl EvmAnchor {
         let (raw, hash) = self.account.sign(transaction)?;
         let mut hashes = before.map(|f| f.hashes).unwrap_or_default();
         hashes.push(hash.0);
-        let flight = Flight {
+        let sent = SentTransaction {
             nonce,
             subject,
             fee: price.fee,
@@ -179,8 +185,8 @@ impl EvmAnchor {
             raw,
             hashes,
         };
-        journal.depart(&flight)?;
-        Ok(flight)
+        journal.save_transaction(&sent)?;
+        Ok(sent)
     }
 
     fn input(&self, journal: &Journal, subject: Subject) -> Result<Bytes, AnchorError> {
@@ -200,9 +206,9 @@ impl EvmAnchor {
     }
 }
 
-impl Flight {
+impl SentTransaction {
     /// Whether what is wanted now is what this does. A larger checkpoint waits until this one has arrived.
-    fn subject_stands(&self, wanted: Subject) -> bool {
+    fn covers(&self, wanted: Subject) -> bool {
         match (self.subject, wanted) {
             (Subject::Point(_), Subject::Point(_)) => true,
             (mine, wanted) => mine == wanted,

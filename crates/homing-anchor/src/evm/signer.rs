@@ -40,7 +40,7 @@ impl Account {
                 let secret = Secret::read(path).map_err(|e| setting(with_causes(&e)))?;
                 let wrong = || {
                     setting(format!(
-                        "{} holds no secp256k1 key: 64 hexadecimal digits",
+                        "{} does not contain a secp256k1 key (64 hexadecimal digits)",
                         path.display()
                     ))
                 };

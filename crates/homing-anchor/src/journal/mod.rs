@@ -11,7 +11,7 @@
 //! journal that was lost costs a search through past events and no second transaction.
 
 #[cfg(feature = "evm")]
-mod flights;
+mod chain;
 mod schema;
 #[cfg(test)]
 mod tests;
@@ -26,7 +26,7 @@ use crate::limits::UPDATES_WAITING_MAX;
 use crate::{Evidence, Point, Update};
 
 #[cfg(feature = "evm")]
-pub use flights::Flight;
+pub use chain::SentTransaction;
 
 const UPDATE_BYTES: usize = 136;
 
@@ -446,7 +446,7 @@ fn sqlite(path: &Path, source: rusqlite::Error) -> JournalError {
 #[non_exhaustive]
 pub enum JournalError {
     /// The database failed.
-    #[error("the anchor journal {path} cannot be used")]
+    #[error("cannot use the anchor journal {path}")]
     Sqlite {
         /// The file.
         path: PathBuf,
@@ -455,7 +455,7 @@ pub enum JournalError {
         source: rusqlite::Error,
     },
     /// The file cannot be made or opened.
-    #[error("the anchor journal {path} cannot be opened")]
+    #[error("cannot open the anchor journal {path}")]
     Io {
         /// The file.
         path: PathBuf,
@@ -470,7 +470,7 @@ pub enum JournalError {
         path: PathBuf,
     },
     /// It is about another log.
-    #[error("{path} is the journal of the log `{origin}`")]
+    #[error("{path} belongs to a different log (`{origin}`); move it aside")]
     Foreign {
         /// The file.
         path: PathBuf,
@@ -490,7 +490,7 @@ pub enum JournalError {
         path: PathBuf,
     },
     /// An update would be left out.
-    #[error("update {got} cannot follow: the next is {expected}")]
+    #[error("expected update {expected}, got {got}")]
     Gap {
         /// The next number.
         expected: u64,
@@ -498,7 +498,7 @@ pub enum JournalError {
         got: u64,
     },
     /// Too much waits.
-    #[error("{max} updates wait already")]
+    #[error("the journal is full: {max} updates are pending")]
     Full {
         /// The limit.
         max: u64,

@@ -45,9 +45,9 @@ fn updates_come_back_as_they_were() {
 
 #[cfg(feature = "evm")]
 #[test]
-fn a_flight_survives_and_a_replacement_takes_its_place() {
+fn a_transaction_survives_a_restart_and_can_be_replaced() {
     let dir = tempfile::tempdir().unwrap();
-    let mut flight = Flight {
+    let mut sent = SentTransaction {
         nonce: 7,
         subject: Subject::Updates { first: 2, last: 4 },
         fee: u128::MAX - 1,
@@ -56,14 +56,14 @@ fn a_flight_survives_and_a_replacement_takes_its_place() {
         raw: vec![1, 2, 3],
         hashes: vec![[1; 32]],
     };
-    journal(&dir).depart(&flight).unwrap();
-    assert_eq!(journal(&dir).flight(7).unwrap().as_ref(), Some(&flight), "after a restart");
-    flight.hashes.push([2; 32]);
-    flight.fee = 9;
-    journal(&dir).depart(&flight).unwrap();
-    assert_eq!(journal(&dir).landing(8).unwrap(), [flight]);
-    journal(&dir).land(7).unwrap();
-    assert!(journal(&dir).landing(8).unwrap().is_empty());
+    journal(&dir).save_transaction(&sent).unwrap();
+    assert_eq!(journal(&dir).sent(7).unwrap().as_ref(), Some(&sent), "after a restart");
+    sent.hashes.push([2; 32]);
+    sent.fee = 9;
+    journal(&dir).save_transaction(&sent).unwrap();
+    assert_eq!(journal(&dir).unsettled(8).unwrap(), [sent]);
+    journal(&dir).settle(7).unwrap();
+    assert!(journal(&dir).unsettled(8).unwrap().is_empty());
 }
 
 #[test]
@@ -78,7 +78,7 @@ fn the_journal_of_another_log_is_refused() {
 }
 
 #[test]
-fn no_database_is_refused() {
+fn a_file_that_is_not_a_database_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("anchor.db"), [b'x'; 4_096]).unwrap();
     let opened = Journal::open(&dir.path().join("anchor.db"), "a/log");
@@ -87,7 +87,7 @@ fn no_database_is_refused() {
 
 #[cfg(feature = "evm")]
 #[test]
-fn an_update_that_stands_in_two_transactions_is_counted() {
+fn a_duplicate_update_is_counted() {
     let dir = tempfile::tempdir().unwrap();
     let mut journal = journal(&dir);
     let mark = |tx: u8, first, last| Mark {

@@ -65,7 +65,7 @@ impl TsaAnchor {
     pub fn new(config: TsaConfig) -> Result<Self, AnchorError> {
         if config.authorities.is_empty() {
             return Err(AnchorError::Setting(
-                "a time-stamp authority needs its certificate or its issuer's".into(),
+                "the certificate of the time-stamp authority or its issuer is required".into(),
             ));
         }
         let url = http::address(&config.url)?;
@@ -105,7 +105,7 @@ fn request(body: &str) -> Result<(Vec<u8>, [u8; 8]), AnchorError> {
     let mut nonce = [0; 8];
     let random = ring::rand::SystemRandom::new();
     ring::rand::SecureRandom::fill(&random, &mut nonce)
-        .map_err(|_| AnchorError::Setting("the system gives no randomness".into()))?;
+        .map_err(|_| AnchorError::Setting("the system's random number generator failed".into()))?;
     nonce[0] = 1;
     let made = |e: der::Error| AnchorError::Setting(e.to_string());
     let sha256 = x509_cert::spki::AlgorithmIdentifier {
@@ -130,7 +130,7 @@ fn request(body: &str) -> Result<(Vec<u8>, [u8; 8]), AnchorError> {
 /// The token in an answer, or the words with which it was refused.
 fn token_of(answer: &[u8]) -> Result<Vec<u8>, String> {
     let response =
-        TimeStampResp::from_der(answer).map_err(|e| format!("no time-stamp response: {e}"))?;
+        TimeStampResp::from_der(answer).map_err(|e| format!("invalid time-stamp response: {e}"))?;
     let status = response.status;
     match response.time_stamp_token {
         Some(token) if (status.status as u8) < 2 => token.to_der().map_err(|e| e.to_string()),

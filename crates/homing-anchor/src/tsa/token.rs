@@ -161,7 +161,9 @@ fn named_certificate<'h>(
         None => ring::digest::digest(&ring::digest::SHA1_FOR_LEGACY_USE_ONLY, h).as_ref() == hash,
         Some(name) => digest(name, h).is_ok_and(|d| d == hash),
     };
-    held.iter().find(fits).ok_or_else(|| proof("the certificate that the token names is not in it"))
+    held.iter()
+        .find(fits)
+        .ok_or_else(|| proof("the token does not include the signer's certificate"))
 }
 
 /// ESSCertID and ESSCertIDv2 without what is not used: `SEQUENCE { [hash algorithm DEFAULT sha-256,] hash OCTET STRING, … }`.
@@ -173,7 +175,7 @@ fn signed_certificate_hash(
     let (value, default) = match (second, first) {
         (Some(value), _) => (value, Some(ID_SHA_256)),
         (None, Some(value)) => (value, None),
-        (None, None) => return Err(proof("the signer did not sign which certificate is its own")),
+        (None, None) => return Err(proof("the signing-certificate attribute is missing")),
     };
     let outer: Vec<Any> = value.decode_as().map_err(format)?;
     let certificates: Vec<Any> =
@@ -187,7 +189,7 @@ fn signed_certificate_hash(
                 name.decode_as().map_err(format)?;
             Ok((Some(name.oid), hash.value().to_vec()))
         }
-        _ => Err(proof("the signer's certificate is not named by a hash")),
+        _ => Err(proof("the signing-certificate attribute has no hash")),
     }
 }
 
@@ -197,23 +199,27 @@ fn check_signature(
     certificate: &[u8],
     content: &[u8],
 ) -> Result<(), EvidenceError> {
-    let attributes = signer.signed_attrs.as_ref().ok_or_else(|| proof("nothing is signed"))?;
-    let said = attribute(signer, ID_MESSAGE_DIGEST).ok_or_else(|| proof("no digest is signed"))?;
+    let attributes =
+        signer.signed_attrs.as_ref().ok_or_else(|| proof("the token has no signed attributes"))?;
+    let said = attribute(signer, ID_MESSAGE_DIGEST)
+        .ok_or_else(|| proof("the message-digest attribute is missing"))?;
     let said: OctetString = said.decode_as().map_err(format)?;
     if said.as_bytes() != digest(signer.digest_alg.oid, content)? {
-        return Err(EvidenceError::Signature("the content is not what was signed".into()));
+        return Err(EvidenceError::Signature(
+            "the content does not match the signed digest".into(),
+        ));
     }
     let kind: Option<ObjectIdentifier> =
         attribute(signer, ID_CONTENT_TYPE).and_then(|a| a.decode_as().ok());
     if kind != Some(ID_CT_TST_INFO) {
-        return Err(proof("the signed content type is no time stamp"));
+        return Err(proof("the signed content is not a time stamp"));
     }
     let message = attributes.to_der().map_err(format)?;
     let certificate = CertificateDer::from(certificate);
     let end = webpki::EndEntityCert::try_from(&certificate).map_err(refused)?;
     let signature = signer.signature.as_bytes();
     let fits = SIGNATURES.iter().any(|a| end.verify_signature(*a, &message, signature).is_ok());
-    fits.then_some(()).ok_or_else(|| EvidenceError::Signature("the signature is wrong".into()))
+    fits.then_some(()).ok_or_else(|| EvidenceError::Signature("the signature is invalid".into()))
 }
 
 fn check_path(

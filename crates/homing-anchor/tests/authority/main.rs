@@ -101,7 +101,7 @@ async fn no_byte_of_a_token_can_be_changed() {
 }
 
 #[tokio::test]
-async fn a_token_of_somebody_else_is_refused() {
+async fn a_token_from_an_untrusted_authority_is_refused() {
     let Some(authority) = Authority::start("a foreign authority", "ec").await else { return };
     let mut journal = journal(&authority);
     let found = anchor(&authority, "other.pem").round(&mut journal, 2).await;
@@ -111,7 +111,7 @@ async fn a_token_of_somebody_else_is_refused() {
 }
 
 #[tokio::test]
-async fn an_authority_that_is_away_or_refuses_changes_nothing() {
+async fn a_failing_authority_changes_nothing() {
     let Some(authority) = Authority::start("a failing authority", "ec").await else { return };
     let mut journal = journal(&authority);
     let mut anchor = anchor(&authority, "ca.pem");

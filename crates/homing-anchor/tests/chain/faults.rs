@@ -46,7 +46,7 @@ async fn a_chain_that_comes_back_without_its_last_blocks_gets_them_again() {
 }
 
 #[tokio::test]
-async fn a_reorganisation_of_three_blocks_takes_their_marks_and_they_return() {
+async fn anchors_lost_in_a_reorg_are_sent_again() {
     let Some(binary) = binary("reorganisation of depth 3") else { return };
     for mode in [UPDATES, Mode::Checkpoint] {
         let dir = tempfile::tempdir().unwrap();
@@ -114,7 +114,7 @@ async fn nothing_is_sent_above_the_ceilings_and_all_of_it_below() {
 }
 
 #[tokio::test]
-async fn a_transaction_that_lingers_is_replaced_by_a_dearer_one() {
+async fn a_stuck_transaction_is_replaced_with_a_higher_fee() {
     let Some(binary) = binary("replacement") else { return };
     let dir = tempfile::tempdir().unwrap();
     let chain = Anvil::start(&binary).await;

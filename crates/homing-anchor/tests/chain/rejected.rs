@@ -9,7 +9,7 @@ use crate::proxy::{Fail, Proxy};
 use crate::worker::{Worker, assert_numbers, config, contract, point, sizes, updates};
 
 #[tokio::test]
-async fn a_transaction_that_the_node_refuses_is_told_and_sent_again() {
+async fn a_rejected_transaction_is_reported_and_resent() {
     let Some(binary) = binary("refused transaction") else { return };
     let dir = tempfile::tempdir().unwrap();
     let chain = Anvil::start(&binary).await;
@@ -32,7 +32,7 @@ async fn a_transaction_that_the_node_refuses_is_told_and_sent_again() {
 }
 
 #[tokio::test]
-async fn a_transaction_that_reverts_is_counted_told_and_made_again() {
+async fn a_reverted_transaction_is_reported_and_repeated() {
     let Some(binary) = binary("reverted transaction") else { return };
     for (mode, points) in [(Mode::Checkpoint, true), (Mode::Update { batch: 4 }, false)] {
         let dir = tempfile::tempdir().unwrap();

@@ -18,7 +18,7 @@ const UPDATE_GAS_MAX: u64 = 30_000;
 const DEPLOY_GAS_MAX: u64 = 873_031;
 
 #[test]
-fn a_checkpoint_is_kept_and_said() {
+fn a_checkpoint_is_stored_and_emitted() {
     let mut machine = Machine::with_contract();
     let owner = machine.account(1);
     let said = machine.call(owner, anchor(ORIGIN, 7, [9; 32])).expect("accepted");
@@ -32,7 +32,7 @@ fn a_checkpoint_is_kept_and_said() {
 }
 
 #[test]
-fn a_log_cannot_shrink_nor_say_another_root_at_the_same_size() {
+fn a_log_cannot_shrink_or_change_its_root() {
     let mut machine = Machine::with_contract();
     let owner = machine.account(1);
     machine.call(owner, anchor(ORIGIN, 7, [9; 32])).expect("accepted");
@@ -56,7 +56,7 @@ fn nobody_can_squat_an_origin() {
 }
 
 #[test]
-fn updates_are_said_in_order_with_everything_that_was_given() {
+fn updates_are_emitted_in_order_with_all_fields() {
     let mut machine = Machine::with_contract();
     let owner = machine.account(1);
     let said = machine.call(owner, update(ORIGIN, 41, 3)).expect("accepted");

@@ -14,7 +14,7 @@ fn segment(dir: &std::path::Path) -> std::path::PathBuf {
 }
 
 #[test]
-fn cut_at_any_byte_the_log_is_its_whole_frames() {
+fn truncation_at_any_byte_keeps_all_complete_frames() {
     let dir = tempfile::tempdir().unwrap();
     let audit = dir.path().join("audit");
     let log = open(&audit).unwrap();
@@ -63,7 +63,7 @@ fn a_flipped_byte_below_a_whole_frame_is_damage_and_nothing_is_cut_off() {
 }
 
 #[test]
-fn segments_follow_each_other_and_the_old_ones_go() {
+fn segments_rotate_and_old_ones_are_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let audit = dir.path().join("audit");
     let log = open(&audit).unwrap();

@@ -21,7 +21,7 @@ fn rewrite(to: &Path, entries: &[Vec<u8>]) {
 }
 
 #[test]
-fn an_untouched_log_is_found_good() {
+fn an_untouched_log_verifies() {
     let (_dir, to) = exported(200);
     assert_eq!(fault(&to), None);
     let (_dir, to) = exported(70_000);
@@ -90,7 +90,7 @@ fn review_all(origin: &str, entries: &[SignedEntry], known: &[Checkpoint]) -> Re
 }
 
 #[test]
-fn what_the_owner_itself_signs_anew_is_found_too() {
+fn entries_rewritten_by_the_owner_are_detected() {
     let origin = "homing.audit/mine";
     let good = chain(&identity(), origin, 20);
     assert_eq!(review_all(origin, &good, &[]), Ok(()));

@@ -94,7 +94,7 @@ impl ProofBundle {
             && self.witnesses.len() <= NOTE_SIGNATURES_MAX
             && self.anchors.len() <= ANCHORS_MAX;
         if !bounded {
-            return Err(BundleError::Shape("more parts than allowed"));
+            return Err(BundleError::Shape("too many delegations, witnesses or anchors"));
         }
         let delegations = self.read_delegations()?;
         let log: NoteKey = self.log_key.parse().map_err(BundleError::LogKey)?;
@@ -203,25 +203,25 @@ pub enum BundleError {
     #[error("malformed: {0}")]
     Shape(&'static str),
     /// The log's key is malformed.
-    #[error("the log's key: {0}")]
+    #[error("invalid log key: {0}")]
     LogKey(#[source] NoteError),
     /// A delegation does not hold.
     #[error(transparent)]
     Delegation(#[from] DelegationError),
     /// Nobody says that the log's key speaks for them.
-    #[error("no delegation says for whom the log's key speaks")]
+    #[error("the log's key has no delegation")]
     Undelegated,
     /// Nobody says that a witness's key speaks for them.
-    #[error("no delegation says for whom the witness {name} speaks")]
+    #[error("witness {name} has no delegation")]
     Witness {
         /// The witness's name.
         name: String,
     },
     /// The entry does not hold.
-    #[error("the entry: {0}")]
+    #[error("invalid entry: {0}")]
     Entry(#[from] EntryError),
     /// The entry was written for another log.
-    #[error("the entry was signed for another log than {origin}: a replay")]
+    #[error("the entry was signed for another log and replayed into {origin}")]
     OtherLog {
         /// The log it was put into.
         origin: String,
@@ -230,10 +230,10 @@ pub enum BundleError {
     #[error(transparent)]
     Proof(#[from] ProofError),
     /// A cosignature is wrong.
-    #[error("a cosignature: {0}")]
+    #[error("invalid cosignature: {0}")]
     Cosignature(#[source] NoteError),
     /// The entry claims a later time than a head that holds it.
-    #[error("the entry says {entry}, but {who} cosigned a log with it at {cosigned}")]
+    #[error("the entry is dated {entry}, but {who} had already cosigned it at {cosigned}")]
     Postdated {
         /// The entry's time.
         entry: Wall,
@@ -243,7 +243,7 @@ pub enum BundleError {
         who: NodeId,
     },
     /// The checkpoint of an anchor is not one of the log.
-    #[error("the checkpoint of anchor {at}: {source}")]
+    #[error("anchor {at} has an invalid checkpoint: {source}")]
     AnchorCheckpoint {
         /// Which anchor, from 0.
         at: usize,
@@ -251,7 +251,7 @@ pub enum BundleError {
         source: CheckpointError,
     },
     /// An anchored head does not continue the proven one.
-    #[error("anchor {at} covers a history that does not continue the proven one: a fork")]
+    #[error("anchor {at} is inconsistent with the proven checkpoint: the log has forked")]
     AnchorFork {
         /// Which anchor, from 0.
         at: usize,

@@ -50,9 +50,10 @@ impl Checkpoint {
         let shape = CheckpointError::Shape;
         let mut lines = text.strip_suffix('\n').ok_or(shape("no final newline"))?.split('\n');
         let origin = lines.next().filter(|line| !line.is_empty()).ok_or(shape("no origin"))?;
-        let size = lines.next().and_then(decimal).ok_or(shape("the size is no decimal"))?;
+        let size =
+            lines.next().and_then(decimal).ok_or(shape("the size is not a decimal number"))?;
         let root = lines.next().and_then(Hash::from_base64);
-        let root = root.ok_or(shape("the root is not base64 of 32 bytes"))?;
+        let root = root.ok_or(shape("the root is not 32 bytes in base64"))?;
         let extensions: Vec<String> = lines.map(str::to_owned).collect();
         if extensions.iter().any(String::is_empty) {
             return Err(shape("an empty extension line"));
@@ -145,7 +146,7 @@ pub enum CheckpointError {
     #[error("not a checkpoint: {0}")]
     Shape(&'static str),
     /// Of another log.
-    #[error("a checkpoint of the log {got}, not of {expected}")]
+    #[error("the checkpoint belongs to log {got}, not {expected}")]
     Origin {
         /// Its origin.
         got: String,

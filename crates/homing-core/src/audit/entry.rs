@@ -381,10 +381,10 @@ pub enum EntryError {
     #[error("a field is longer than {FIELD_BYTES_MAX} bytes or has control characters")]
     Text,
     /// Signed with another key than the one it names.
-    #[error("the entry speaks for another key")]
+    #[error("the signing key is not the author's key")]
     Key,
     /// The signature is not its author's.
-    #[error("the signature is not that of its author {author}")]
+    #[error("invalid signature for author {author}")]
     Signature {
         /// The author that it names.
         author: PublicKey,

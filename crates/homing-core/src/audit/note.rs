@@ -229,28 +229,28 @@ impl fmt::Display for SignedNote {
 #[non_exhaustive]
 pub enum NoteError {
     /// Out of bounds.
-    #[error("a note of {len} bytes, at most {NOTE_BYTES_MAX} are read")]
+    #[error("the note has {len} bytes; the limit is {NOTE_BYTES_MAX}")]
     TooLong {
         /// Bytes found.
         len: usize,
     },
     /// A control character.
-    #[error("a note has no control characters but newlines")]
+    #[error("the note contains control characters")]
     Control,
     /// No empty line before signatures.
-    #[error("a note ends in an empty line and signature lines")]
+    #[error("the note must end with an empty line followed by signatures")]
     NoSignatures,
     /// A malformed signature line.
     #[error("a signature line is not \"\u{2014} <name> <base64>\"")]
     Line,
     /// Out of bounds.
-    #[error("{len} signatures, at most {NOTE_SIGNATURES_MAX} are read")]
+    #[error("the note has {len} signatures; the limit is {NOTE_SIGNATURES_MAX}")]
     TooMany {
         /// Lines found.
         len: usize,
     },
     /// A malformed verifier key.
-    #[error("a note's key is \"<name>+<id>+<base64>\" of type 1 or 4, and its id must match")]
+    #[error("expected an Ed25519 verifier key: \"<name>+<id>+<base64>\" with a matching ID")]
     Key,
     /// No line by the key that counts.
     #[error("not signed by {key}")]

@@ -169,13 +169,13 @@ pub enum ProofError {
     #[error("malformed proof: {0}")]
     Shape(&'static str),
     /// Its checkpoint is no signed note.
-    #[error("its checkpoint: {0}")]
+    #[error("invalid checkpoint: {0}")]
     Note(#[from] NoteError),
     /// Its checkpoint is not one of the log.
-    #[error("its checkpoint: {0}")]
+    #[error("invalid checkpoint: {0}")]
     Checkpoint(#[from] CheckpointError),
     /// The hashes lead elsewhere.
-    #[error("the entry does not stand at index {index} of the log of {size} entries")]
+    #[error("the entry is not at index {index} in the log of size {size}")]
     NotIncluded {
         /// Where it should stand.
         index: u64,

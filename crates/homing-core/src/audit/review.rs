@@ -192,7 +192,7 @@ pub enum Fault {
     },
     /// An entry is genuine, but not the one that the tree holds at this place.
     #[error(
-        "entry {index} is not the one in the tree: its leaf is {got}, the tile says {expected}"
+        "entry {index} is not the one in the tree: its hash is {got}, but the tile has {expected}"
     )]
     Leaf {
         /// Which.
@@ -210,7 +210,7 @@ pub enum Fault {
     },
     /// Entries of the author are gone.
     #[error(
-        "before entry {index} something was dropped: its author's entry {expected} is missing, this one is {got}"
+        "before entry {index} something was dropped: expected sequence {expected}, found {got}"
     )]
     Missing {
         /// The first entry behind the gap.
@@ -221,9 +221,7 @@ pub enum Fault {
         got: u64,
     },
     /// An entry of the author stands at the wrong place or twice.
-    #[error(
-        "entry {index} is out of order: its author's entry {expected} should follow, this one is {got}"
-    )]
+    #[error("entry {index} is out of order: expected sequence {expected}, found {got}")]
     OutOfOrder {
         /// Which.
         index: u64,
@@ -233,7 +231,7 @@ pub enum Fault {
         got: u64,
     },
     /// An entry claims an earlier time than its author's entry before it.
-    #[error("entry {index} is backdated: it says {time}, the one before it {before}")]
+    #[error("entry {index} is backdated: its time {time} is before the previous entry's, {before}")]
     Backdated {
         /// Which.
         index: u64,
@@ -251,7 +249,7 @@ pub enum Fault {
         size: u64,
     },
     /// The tree is not that of the head.
-    #[error("the tree of {size} entries has the root {root}, the checkpoint says {expected}")]
+    #[error("the tree of {size} entries has root {root}, but the checkpoint has {expected}")]
     Root {
         /// Entries in the head.
         size: u64,

@@ -119,7 +119,7 @@ impl Edges {
                 rest = after;
             }
         }
-        Frontier::from_parts(self.size, roots).expect("a perfect subtree for every one in the size")
+        Frontier::from_parts(self.size, roots).expect("one subtree per set bit of the size")
     }
 }
 

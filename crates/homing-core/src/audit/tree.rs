@@ -105,7 +105,7 @@ impl Frontier {
     pub fn push(&mut self, leaf: Hash) {
         let mut node = leaf;
         for _ in 0..self.size.trailing_ones() {
-            let left = self.roots.pop().expect("a root for every one in the size");
+            let left = self.roots.pop().expect("one root per set bit of the size");
             node = Hash::node(&left, &node);
         }
         self.roots.push(node);

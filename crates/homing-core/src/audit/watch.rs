@@ -14,7 +14,7 @@ use super::word::Fork;
 
 /// A log, and its newest heads that were seen, by size.
 #[derive(Debug)]
-struct Watched {
+struct WatchedLog {
     owner: NodeId,
     delegation: Vec<u8>,
     heads: VecDeque<(Checkpoint, String)>,
@@ -23,7 +23,7 @@ struct Watched {
 /// Every log that was seen.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
-    logs: BTreeMap<String, Watched>,
+    logs: BTreeMap<String, WatchedLog>,
 }
 
 impl Watch {
@@ -38,7 +38,8 @@ impl Watch {
         if !self.logs.contains_key(&head.origin) && !self.has_room(owner) {
             return None;
         }
-        let fresh = || Watched { owner, delegation: delegation.to_vec(), heads: VecDeque::new() };
+        let fresh =
+            || WatchedLog { owner, delegation: delegation.to_vec(), heads: VecDeque::new() };
         let log = self.logs.entry(head.origin.clone()).or_insert_with(fresh);
         if let Some((known, first)) = log.heads.iter().find(|(known, _)| known.size == head.size) {
             let (first, second) = (first.clone(), note.to_owned());

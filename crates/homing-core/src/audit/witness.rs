@@ -96,7 +96,7 @@ pub enum WitnessOutput {
 
 /// The own log, from the core's side.
 #[derive(Debug)]
-struct Own {
+struct OwnLog {
     key: NoteKey,
     delegation: Vec<u8>,
     head: (SignedNote, Checkpoint),
@@ -147,7 +147,7 @@ pub struct Witness {
     me: NodeId,
     cosigner: NoteSigner,
     delegation: Delegation,
-    own: Option<Own>,
+    own: Option<OwnLog>,
     up: BTreeMap<NodeId, LinkId>,
     logs: BTreeMap<String, Log>,
     exchanges: BTreeMap<NodeId, Exchange>,
@@ -202,7 +202,7 @@ impl Witness {
         let Ok(head) = Checkpoint::verify(&note, &key) else { return };
         let until = now.mono.after(ASK_PATIENCE);
         let empty = head.size == 0;
-        self.own = Some(Own {
+        self.own = Some(OwnLog {
             key,
             delegation: delegation.bytes().to_vec(),
             head: (note, head),
@@ -345,7 +345,7 @@ impl Witness {
             let known = peer.head.as_ref().filter(|known| known.size == proof.old);
             if known.is_some_and(|known| !proof.proves(known, &head)) {
                 let why = format!(
-                    "{witness} cosigned another history of {} entries of this log",
+                    "{witness} cosigned a different history of this log at size {}",
                     proof.old
                 );
                 own.gate = Gate::Refused;
@@ -409,10 +409,10 @@ impl Witness {
                 own.gate = Gate::Refused;
                 let why = match contradicts {
                     true => {
-                        format!("{from} cosigned another history of {size} entries of this log")
+                        format!("{from} cosigned a different history of this log at size {size}")
                     }
                     false => format!(
-                        "{from} cosigned {} entries of this log, here are {size}: it was restored from an old copy",
+                        "{from} cosigned {} entries but this log has {size}: it was restored from an old copy",
                         head.size
                     ),
                 };

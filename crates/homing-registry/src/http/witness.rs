@@ -69,21 +69,20 @@ fn answer(cosigning: Cosigning) -> Outcome {
         Cosigning::Malformed => Err(malformed().into()),
         Cosigning::Proof => refused(
             StatusCode::UNPROCESSABLE_ENTITY,
-            "the proof does not lead from the checkpoint that is held here to this one",
+            "the checkpoint is not consistent with the one cosigned last",
         ),
-        Cosigning::Busy => Err(Problem::busy("it cosigns no further logs").into()),
+        Cosigning::Busy => Err(Problem::busy("it cannot witness any more logs").into()),
     }
 }
 
 fn malformed() -> Problem {
-    Problem::usage("this is no submission of a checkpoint")
+    Problem::usage("malformed add-checkpoint request")
         .hint("c2sp.org/tlog-witness: `old SIZE`, the proof, an empty line, the signed checkpoint")
 }
 
 fn unknown() -> Problem {
-    Problem::new(Code::NotFound, "this log is not witnessed here").hint(
-        "its owner registers first, and sends the delegation of the log's key in Homing-Delegation",
-    )
+    Problem::new(Code::NotFound, "this witness does not know the log")
+        .hint("register the log's owner, then send the log key's delegation in Homing-Delegation")
 }
 
 fn delegation(headers: &HeaderMap) -> Outcome<Vec<u8>> {

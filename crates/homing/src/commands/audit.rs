@@ -152,14 +152,14 @@ pub(crate) async fn run(session: &Session, args: AuditArgs) -> Outcome {
 }
 
 fn reader(session: &Session) -> Result<Reader, ApiError> {
-    Reader::open(&session.home.audit()).map_err(|error| told(&error))
+    Reader::open(&session.home.audit()).map_err(|error| read_error(&error))
 }
 
-fn told(error: &ReadError) -> ApiError {
+fn read_error(error: &ReadError) -> ApiError {
     let text = error.to_string();
     match error {
         ReadError::Missing { .. } => ApiError::new(Code::NotFound, text)
-            .hint("a daemon keeps one unless audit.enabled = false: homing up"),
+            .hint("start the daemon with audit.enabled = true (the default): homing up"),
         ReadError::NoEntry { .. } => ApiError::new(Code::NotFound, text).hint("homing audit log"),
         ReadError::Damaged { .. } => broken(text),
         ReadError::Io { source, .. } => ApiError::new(io_code(source, Code::Internal), text),
@@ -178,7 +178,7 @@ fn io_code(error: &std::io::Error, otherwise: Code) -> Code {
 
 fn broken(text: String) -> ApiError {
     ApiError::new(Code::AuditChainBroken, text).hint(
-        "do not repair it: keep the files as evidence, and ask the witnesses for what they saw",
+        "do not repair the log: keep the files as evidence and ask its witnesses for their checkpoints",
     )
 }
 
@@ -188,7 +188,7 @@ async fn history(session: &Session, subject: &str) -> Outcome {
     let mut reader = reader(session)?;
     let mut found = Vec::new();
     for n in 0..reader.size().div_ceil(TILE_WIDTH) {
-        let block = reader.block(n).map_err(|error| told(&error))?;
+        let block = reader.block(n).map_err(|error| read_error(&error))?;
         for (index, bytes) in (n * TILE_WIDTH..).zip(&block) {
             let view = EntryView::read(index, bytes)
                 .map_err(|error| broken(format!("entry {index}: {error}")))?;
@@ -196,8 +196,9 @@ async fn history(session: &Session, subject: &str) -> Outcome {
         }
     }
     if found.is_empty() {
-        let why = "names of peers and of references are known to a running daemon; node IDs and IPNS names always";
-        return Err(ApiError::new(Code::NotFound, format!("no entry is about {subject}"))
+        let why =
+            "peer and reference names need a running daemon; node IDs and IPNS names always work";
+        return Err(ApiError::new(Code::NotFound, format!("no entries found for {subject}"))
             .why(why)
             .hint("homing audit log --json shows every subject in full"));
     }
@@ -208,11 +209,12 @@ async fn history(session: &Session, subject: &str) -> Outcome {
 async fn log(session: &Session, args: &LogArgs, subjects: &[String]) -> Outcome {
     let mut reader = reader(session)?;
     let since = args.since.map(|since| Wall(since_ms(since)));
-    let mut next = since.map_or(Ok(0), |since| reader.count_before(since)).map_err(|e| told(&e))?;
+    let mut next =
+        since.map_or(Ok(0), |since| reader.count_before(since)).map_err(|e| read_error(&e))?;
     let mut found = Vec::new();
     loop {
         while next < reader.size() {
-            let block = reader.block(next / TILE_WIDTH).map_err(|error| told(&error))?;
+            let block = reader.block(next / TILE_WIDTH).map_err(|error| read_error(&error))?;
             let skip = usize::try_from(next % TILE_WIDTH).unwrap_or_default();
             for bytes in block.iter().skip(skip) {
                 let view = EntryView::read(next, bytes)
@@ -222,7 +224,7 @@ async fn log(session: &Session, args: &LogArgs, subjects: &[String]) -> Outcome 
                     continue;
                 }
                 match args.follow {
-                    true => tell(session, &view),
+                    true => print_entry(session, &view),
                     false => found.push(view),
                 }
             }
@@ -231,7 +233,7 @@ async fn log(session: &Session, args: &LogArgs, subjects: &[String]) -> Outcome 
             break;
         }
         tokio::time::sleep(FOLLOW).await;
-        reader.refresh().map_err(|error| told(&error))?;
+        reader.refresh().map_err(|error| read_error(&error))?;
     }
     view::list(session, found);
     Ok(OK)
@@ -247,7 +249,7 @@ fn wanted(args: &LogArgs, subjects: &[String], since: Option<Wall>, view: &Entry
         && since.is_none_or(|since| view.wall() >= since)
 }
 
-fn tell(session: &Session, view: &EntryView) {
+fn print_entry(session: &Session, view: &EntryView) {
     if session.out.format.is_json() {
         session.out.line(view);
     } else {
@@ -259,7 +261,7 @@ fn verify_log(session: &Session, dir: Option<&Path>, seen: &[PathBuf]) -> Outcom
     let own = session.home.audit();
     let dir = dir.unwrap_or(&own);
     let seen = seen.iter().map(|file| input::checkpoint(file)).collect::<Result<Vec<_>, _>>()?;
-    let mut source = Source::at(dir).map_err(|error| told(&error))?;
+    let mut source = Source::at(dir).map_err(|error| read_error(&error))?;
     let shows = !session.out.format.is_json();
     let begun = std::time::Instant::now();
     let mut shown = begun;
@@ -270,9 +272,9 @@ fn verify_log(session: &Session, dir: Option<&Path>, seen: &[PathBuf]) -> Outcom
         }
     });
     let reviewed = reviewed.map_err(|error| match error {
-        ReviewError::Read(error) => told(&error),
+        ReviewError::Read(error) => read_error(&error),
         ReviewError::Seen(_) => ApiError::new(Code::Usage, error.to_string())
-            .hint("--seen takes a checkpoint of this very log"),
+            .hint("pass a checkpoint of the same log to --seen"),
         other => broken(other.to_string()),
     })?;
     let view = ReviewView::new(&reviewed, dir, begun.elapsed());
@@ -282,14 +284,14 @@ fn verify_log(session: &Session, dir: Option<&Path>, seen: &[PathBuf]) -> Outcom
 
 fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
     let mut reader = reader(session)?;
-    let mut bundle = reader.prove(id).map_err(|error| told(&error))?;
+    let mut bundle = reader.prove(id).map_err(|error| read_error(&error))?;
     anchor::add(session, &mut reader, id, &mut bundle)?;
     let json = serde_json::to_string_pretty(&bundle).expect("our types serialise") + "\n";
     match to {
         None => output::print(&json),
         Some(path) => {
             std::fs::write(path, &json).map_err(|error| {
-                let text = format!("{} cannot be written: {error}", path.display());
+                let text = format!("cannot write {}: {error}", path.display());
                 ApiError::new(io_code(&error, Code::PermissionDenied), text)
             })?;
             let view = view::ProvenView::new(id, path, &bundle);
@@ -302,7 +304,7 @@ fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
 
 fn export_log(session: &Session, dir: &Path) -> Outcome {
     let mut reader = reader(session)?;
-    let exported = export(&mut reader, dir).map_err(|error| told(&error))?;
+    let exported = export(&mut reader, dir).map_err(|error| read_error(&error))?;
     let view = view::ExportView::new(&exported, dir, reader.key());
     session.out.result(&view, || vec![view.dir.clone()], || view.text());
     Ok(OK)
@@ -313,9 +315,9 @@ pub(crate) async fn verify(session: &Session, args: &VerifyArgs) -> Outcome {
     let json = input::text(&args.bundle)?;
     let what = args.bundle.display();
     let invalid = |why: String| {
-        ApiError::new(Code::AuditChainBroken, format!("{what} proves nothing"))
+        ApiError::new(Code::AuditChainBroken, format!("{what} is not a valid proof"))
             .why(why)
-            .hint("ask for the proof again: homing audit prove")
+            .hint("ask the log's owner for a new proof")
     };
     let bundle: ProofBundle =
         serde_json::from_str(&json).map_err(|error| invalid(error.to_string()))?;

@@ -72,7 +72,7 @@ fn prove(home: &Home, id: u64, name: &str) -> String {
 }
 
 #[test]
-fn what_is_missing_or_wrong_is_named_before_anything_is_sent() {
+fn bad_settings_are_reported_before_anything_is_sent() {
     let Some(chain) = Chain::start("anchor settings") else { return };
     let home = Home::new();
     let refused = |code: &str, words: &str| {
@@ -94,7 +94,7 @@ fn what_is_missing_or_wrong_is_named_before_anything_is_sent() {
     set(&home, &[("key_file", &key)]);
     refused("peer_offline", "127.0.0.1:1");
     set(&home, &[("url", &chain.url())]);
-    refused("config_invalid", "the node is of chain 31337, `audit.anchor.chain_id` is 31338");
+    refused("config_invalid", "the node is on chain 31337, but `audit.anchor.chain_id` is 31338");
     set(&home, &[("chain_id", "31337"), ("max_gas", "100000")]);
     refused("limit_reached", "needs 304779 gas");
     set(&home, &[("max_gas", "1000000")]);
@@ -175,7 +175,7 @@ fn a_daemon_anchors_with_a_keystore_and_an_auditor_needs_the_proof_alone() {
 }
 
 #[test]
-fn every_update_alone_and_now_without_a_daemon() {
+fn update_mode_anchors_without_a_daemon() {
     let Some(chain) = Chain::start("update mode and `anchor now`") else { return };
     let (_relay, url) = relay();
     let mut owner = Home::new();

@@ -133,7 +133,7 @@ fn signed_again(good: &[Vec<u8>], change: impl Fn(usize, &mut Entry)) -> Vec<Vec
 }
 
 #[test]
-fn a_flipped_bit_anywhere_in_an_entry_is_that_entry_changed() {
+fn a_flipped_bit_is_traced_to_its_entry() {
     let export = Export::new();
     let good = export.entries();
     for byte in 0..good[AT].len() {
@@ -190,7 +190,7 @@ fn what_was_dropped_moved_repeated_or_cut_off_is_named() {
 }
 
 #[test]
-fn what_only_an_earlier_checkpoint_shows_is_shown_by_it() {
+fn an_earlier_checkpoint_reveals_truncation_and_forks() {
     let export = Export::new();
     let good = export.entries();
     let seen = export.home.path("seen").to_str().unwrap().to_owned();
@@ -241,7 +241,7 @@ fn what_was_backdated_or_replayed_is_named() {
 }
 
 #[test]
-fn a_missing_file_is_named_and_a_foreign_name_is_no_log() {
+fn missing_files_and_foreign_names_are_reported() {
     for name in ["checkpoint", "key", "delegation", "tile/0/000.p/40"] {
         let export = Export::new();
         std::fs::remove_file(export.dir.join(name)).unwrap();

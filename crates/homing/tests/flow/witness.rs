@@ -91,7 +91,7 @@ fn submission(dir: &Path, old: u64) -> String {
 }
 
 #[test]
-fn a_registry_cosigns_what_continues_and_refuses_what_does_not() {
+fn a_registry_cosigns_only_consistent_checkpoints() {
     let (home, place) = registry();
     let agent = listed(&place);
     let (key, witness) = (identity(&agent), identity(&home));

@@ -36,7 +36,7 @@ pub enum Uncosigned {
 }
 
 /// A submission that was read.
-struct Asked {
+struct VerifiedSubmission {
     delegation: Vec<u8>,
     owner: NodeId,
     key: NoteKey,
@@ -90,7 +90,7 @@ impl Witness {
     }
 
     /// Reads a submission; what it says is signed by the log's key.
-    fn read(&self, submission: &Submission) -> Result<Asked, Uncosigned> {
+    fn read(&self, submission: &Submission) -> Result<VerifiedSubmission, Uncosigned> {
         let known = origin_of(&submission.note).and_then(|origin| self.logs.get(&origin));
         let delegation = match (submission.delegation.is_empty(), known) {
             (true, Some(log)) => log.held.delegation.clone(),
@@ -100,12 +100,13 @@ impl Witness {
         let (owner, key) = read_log(&delegation).ok_or(Uncosigned::Signature)?;
         let (note, head) = read_head(&submission.note, &key).ok_or(Uncosigned::Signature)?;
         let fits = submission.old <= head.size && submission.proof.len() <= PROOF_HASHES_MAX;
-        fits.then_some(Asked { delegation, owner, key, note, head }).ok_or(Uncosigned::Malformed)
+        fits.then_some(VerifiedSubmission { delegation, owner, key, note, head })
+            .ok_or(Uncosigned::Malformed)
     }
 
     /// The fork that a head proves, with the one that is held or another one that was seen.
-    fn forked(&mut self, asked: &Asked) -> Option<Fork> {
-        let Asked { head, delegation, note, .. } = asked;
+    fn forked(&mut self, asked: &VerifiedSubmission) -> Option<Fork> {
+        let VerifiedSubmission { head, delegation, note, .. } = asked;
         let held = self.logs.get(&head.origin).filter(|log| log.key == asked.key);
         if let Some(log) = held.filter(|l| l.head.size == head.size && l.head.root != head.root) {
             let (first, second) = (log.held.note.clone(), note.to_string());
@@ -115,8 +116,8 @@ impl Witness {
     }
 
     /// Cosigns a head that was found good: it is durable before anybody hears of it.
-    fn take(&mut self, now: Now, asked: Asked) -> Cosigned {
-        let Asked { delegation, owner, key, note, head } = asked;
+    fn take(&mut self, now: Now, asked: VerifiedSubmission) -> Cosigned {
+        let VerifiedSubmission { delegation, owner, key, note, head } = asked;
         self.schedule_comparison(now);
         let line = Cosignature::sign(&note.text, &self.cosigner, now.wall.0 / 1_000).line;
         let held = Held { delegation, note: note.to_string() };

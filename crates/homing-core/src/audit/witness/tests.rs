@@ -157,7 +157,7 @@ fn a_log_restored_from_an_old_copy_signs_nothing() {
 }
 
 #[test]
-fn what_a_closed_link_swallowed_is_asked_again_over_the_next_one() {
+fn a_lost_request_is_repeated_on_the_next_link() {
     let mut nodes = [Node::new(1), Node::new(2)];
     nodes[0].leaves.push(Hash::leaf(b"entry"));
     nodes[0].open(START);
@@ -218,7 +218,7 @@ fn two_histories_are_evidence_on_every_node() {
 }
 
 #[test]
-fn nobody_submits_anothers_log_and_no_proof_is_taken_on_trust() {
+fn a_submission_needs_the_owner_and_a_valid_proof() {
     let mut nodes = [Node::new(1), Node::new(2)];
     nodes[0].open(START);
     join(&mut nodes);
@@ -263,7 +263,7 @@ fn delegation_named(owner: &Node, named: NodeId) -> (String, Vec<u8>) {
 }
 
 #[test]
-fn a_log_named_after_another_identity_is_no_log() {
+fn a_log_named_after_another_identity_is_rejected() {
     let mut nodes = [Node::new(1), Node::new(2), Node::new(3)];
     nodes[0].leaves.push(Hash::leaf(b"entry"));
     let (owner, other) = (nodes[0].id(), nodes[2].id());

@@ -15,14 +15,14 @@ use homing_node::clock;
 use homing_node::config::{self, AnchorConfig, AnchorKind};
 use serde::Serialize;
 
-use super::{broken, deploy, reader, told};
+use super::{broken, deploy, read_error, reader};
 use crate::commands::config::resolved;
 use crate::commands::{OK, Outcome};
 use crate::render::{fields, time, words};
 use crate::session::Session;
 
 const NOT_ANCHORED: &str = "the audit log could not be anchored";
-const NOTHING_LOST: &str = "nothing is lost, it is asked for again; see docs/anchoring.md";
+const NOTHING_LOST: &str = "nothing was lost, so it is safe to retry; see docs/anchoring.md";
 /// The bounds of the polling interval of `now --wait`, which grows to save provider quota.
 const POLL_MIN: Duration = Duration::from_millis(200);
 const POLL_MAX: Duration = Duration::from_secs(30);
@@ -80,8 +80,7 @@ fn configured(session: &Session) -> Result<AnchorConfig, ApiError> {
     let config = resolved(session, &Vec::new())?;
     config.anchor.ok_or_else(|| {
         let text = "the audit log is not anchored: audit.anchor.kind is not set";
-        ApiError::new(Code::ConfigInvalid, text)
-            .hint("homing config set audit.anchor.kind evm, and the others: homing config list")
+        ApiError::new(Code::ConfigInvalid, text).hint("homing config set audit.anchor.kind evm")
     })
 }
 
@@ -100,7 +99,7 @@ async fn now(
     let mut last_sent = began;
     loop {
         let now_ms = clock::wall().0;
-        reader.refresh().map_err(|error| told(&error))?;
+        reader.refresh().map_err(|error| read_error(&error))?;
         anchoring.feed(&mut reader, now_ms).map_err(|error| failed(&error))?;
         let round = anchoring.round(now_ms).await.map_err(|error| failed(&error))?;
         let waiting = anchoring.waiting().map_err(|error| failed(&error))?.entries;
@@ -129,23 +128,23 @@ pub(super) fn failed(error: &AnchoringError) -> ApiError {
         AnchoringError::Unset(_) | AnchoringError::Both | AnchoringError::File { .. } => {
             (Code::ConfigInvalid, NOT_ANCHORED, "homing config list; see docs/anchoring.md")
         }
-        AnchoringError::Log(error) => return told(error),
+        AnchoringError::Log(error) => return read_error(error),
         AnchoringError::Journal(error) | AnchoringError::Anchor(AnchorError::Journal(error))
             if matches!(error, homing_anchor::JournalError::DiskFull { .. }) =>
         {
             (Code::DiskFull, NOT_ANCHORED, "free some disk space, then run the command again")
         }
-        AnchoringError::Anchor(error) => why_not(error),
+        AnchoringError::Anchor(error) => classify(error),
         _ => (Code::Internal, NOT_ANCHORED, NOTHING_LOST),
     };
     ApiError::new(code, text).why(with_causes(error)).hint(hint)
 }
 
-fn why_not(error: &AnchorError) -> (Code, &'static str, &'static str) {
+fn classify(error: &AnchorError) -> (Code, &'static str, &'static str) {
     match error {
         AnchorError::Away { .. } => (Code::PeerOffline, NOT_ANCHORED, NOTHING_LOST),
         AnchorError::Refused { .. } | AnchorError::Reverted { .. } => {
-            (Code::AgentFailed, NOT_ANCHORED, "what it says is above; nothing is lost")
+            (Code::AgentFailed, NOT_ANCHORED, "fix the cause above and retry; nothing was lost")
         }
         AnchorError::Unfunded { .. } => {
             (Code::AgentFailed, NOT_ANCHORED, "fund that account, then run the command again")
@@ -159,15 +158,15 @@ fn why_not(error: &AnchorError) -> (Code, &'static str, &'static str) {
             (Code::ConfigInvalid, NOT_ANCHORED, "homing config list; see docs/anchoring.md")
         }
         AnchorError::Fee { .. } | AnchorError::Gas { .. } => {
-            (Code::LimitReached, NOT_ANCHORED, "wait, or raise that ceiling: homing config set")
+            (Code::LimitReached, NOT_ANCHORED, "retry later, or raise the limit named above")
         }
         AnchorError::Fork { .. } | AnchorError::Behind { .. } => (
             Code::AuditChainBroken,
-            "another history of this log is anchored",
+            "a different history of this log is anchored",
             "keep the files as evidence; see docs/audit.md",
         ),
         AnchorError::Evidence(_) => {
-            (Code::AuditChainBroken, "the evidence of an anchor does not hold", NOTHING_LOST)
+            (Code::AuditChainBroken, "the anchor's evidence failed verification", NOTHING_LOST)
         }
         _ => (Code::Internal, NOT_ANCHORED, NOTHING_LOST),
     }
@@ -233,9 +232,9 @@ impl StatusView {
             ("waiting", format!("{}{since}{held}", words::count(self.waiting, what))),
             ("anchors", format!("{} confirmed, {} sent", self.confirmed, self.sent)),
             (
-                "trouble",
+                "problems",
                 format!(
-                    "{} taken back by the chain, {} without effect, {} twice",
+                    "{} lost to reorgs, {} reverted, {} duplicated",
                     self.removed, self.reverted, self.duplicates
                 ),
             ),
@@ -282,10 +281,10 @@ pub(super) async fn check(
         None => Vec::new(),
     };
     if bundle.anchors.is_empty() && (args.rpc.is_some() || args.tsa_ca.is_some()) {
-        let why = "it holds no anchor, and --rpc or --tsa-ca asks for one to be checked";
-        return Err(ApiError::new(Code::NotFound, "this proof is anchored nowhere")
+        let why = "--rpc and --tsa-ca require an anchor to check";
+        return Err(ApiError::new(Code::NotFound, "this proof contains no anchor")
             .why(why)
-            .hint("ask its owner to anchor and to prove again: homing audit anchor now, homing audit prove"));
+            .hint("ask the log's owner to run `homing audit anchor now` and send a new proof"));
     }
     let mut views = Vec::new();
     for (anchor, head) in bundle.anchors.iter().zip(&verified.anchored) {
@@ -347,12 +346,12 @@ async fn view(
         }
         Finding::Authority { name, trusted, time_ms, .. } => {
             let checked = match trusted {
-                true => "signed by an authority that you named",
-                false => "signature checked, the authority is not: name it with --tsa-ca",
+                true => "signed by an authority that you trust",
+                false => "signature valid; pass --tsa-ca to verify the authority too",
             };
             (*time_ms, name.clone(), checked.to_owned())
         }
-        _ => return Err(broken("an anchor of a type that is not known here".into())),
+        _ => return Err(broken("unknown anchor type".into())),
     };
     let time = Stamp::from(Wall(time_ms));
     Ok(AnchorView { kind: anchor.kind.clone(), size: head.size, time, by, checked })
@@ -363,19 +362,19 @@ async fn on_chain(args: &AuditorArgs, finding: &Finding) -> Result<String, ApiEr
     if let (Some(expected), Finding::Chain { contract, .. }) = (args.contract, finding)
         && expected != *contract
     {
-        return Err(broken("the anchor is of another contract than --contract".into()));
+        return Err(broken("the anchor's contract does not match --contract".into()));
     }
     match (&args.rpc, args.contract) {
-        (Some(rpc), Some(contract)) => asked(rpc, contract, finding).await,
-        _ => {
-            Ok("receipt checked against the block; that the chain has this block is not: --rpc"
-                .into())
-        }
+        (Some(rpc), Some(contract)) => query_chain(rpc, contract, finding).await,
+        _ => Ok(
+            "receipt checked against the block; pass --rpc to check that the block is on the chain"
+                .into(),
+        ),
     }
 }
 
 #[cfg(feature = "evm")]
-async fn asked(rpc: &str, contract: [u8; 20], finding: &Finding) -> Result<String, ApiError> {
+async fn query_chain(rpc: &str, contract: [u8; 20], finding: &Finding) -> Result<String, ApiError> {
     use homing_anchor::evm::standing;
     let standing = standing(rpc, finding, contract).await.map_err(|error| match error {
         AnchorError::Evidence(error) => broken(error.to_string()),
@@ -389,6 +388,6 @@ async fn asked(rpc: &str, contract: [u8; 20], finding: &Finding) -> Result<Strin
 }
 
 #[cfg(not(feature = "evm"))]
-async fn asked(_: &str, _: [u8; 20], _: &Finding) -> Result<String, ApiError> {
+async fn query_chain(_: &str, _: [u8; 20], _: &Finding) -> Result<String, ApiError> {
     Err(failed(&AnchorError::Evidence(homing_anchor::EvidenceError::NotBuilt).into()))
 }

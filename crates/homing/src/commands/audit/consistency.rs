@@ -7,7 +7,7 @@ use homing_api::{ApiError, Code};
 use homing_core::audit::{Checkpoint, ConsistencyProof, NoteKey};
 use serde::Serialize;
 
-use super::{broken, input, reader, told};
+use super::{broken, input, read_error, reader};
 use crate::commands::{OK, Outcome};
 use crate::session::Session;
 
@@ -73,8 +73,9 @@ fn create(
     if earlier.is_some() && old > size {
         return Err(broken(format!("the log was truncated from {old} to {size} entries")));
     }
-    let consistency = reader.consistency(old, size).map_err(|error| told(&error))?;
-    let (checkpoint, ..) = reader.checkpoint_with(size.saturating_sub(1)).map_err(|e| told(&e))?;
+    let consistency = reader.consistency(old, size).map_err(|error| read_error(&error))?;
+    let (checkpoint, ..) =
+        reader.checkpoint_with(size.saturating_sub(1)).map_err(|e| read_error(&e))?;
     Ok((ConsistencyProof { consistency, checkpoint }, key, earlier))
 }
 

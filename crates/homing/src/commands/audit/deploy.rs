@@ -8,15 +8,15 @@ use crate::session::Session;
 
 pub(super) async fn run(session: &Session, config: &AnchorConfig) -> Outcome {
     if config.kind != AnchorKind::Evm {
-        let text = "only a chain takes a contract: audit.anchor.kind is rfc3161";
+        let text = "cannot deploy a contract while audit.anchor.kind is rfc3161";
         return Err(ApiError::new(Code::ConfigInvalid, text)
             .hint("homing config set audit.anchor.kind evm"));
     }
     if let Some(contract) = config.contract {
         let address = hex(&contract);
-        let text = format!("audit.anchor.contract names a contract already: {address}");
+        let text = format!("audit.anchor.contract is already set to {address}");
         return Err(ApiError::new(Code::AlreadyExists, text)
-            .hint("for another one: homing config set audit.anchor.contract --unset"));
+            .hint("to deploy a new one: homing config set audit.anchor.contract --unset"));
     }
     deployed(session, config).await
 }
@@ -27,7 +27,10 @@ fn hex(bytes: &[u8]) -> String {
 
 #[cfg(not(feature = "evm"))]
 async fn deployed(_: &Session, _: &AnchorConfig) -> Outcome {
-    Err(ApiError::new(Code::ConfigInvalid, "this build has no chains: feature evm is off"))
+    Err(ApiError::new(
+        Code::ConfigInvalid,
+        "this build has no EVM support; rebuild with `--features evm`",
+    ))
 }
 
 #[cfg(feature = "evm")]

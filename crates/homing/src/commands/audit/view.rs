@@ -116,7 +116,7 @@ fn table(entries: &[EntryView]) -> String {
     if entries.is_empty() {
         return "no entries\n".into();
     }
-    let mut table = Table::new(&["ENTRY", "TIME", "KIND", "SUBJECT", "WHAT"]);
+    let mut table = Table::new(&["ENTRY", "TIME", "KIND", "SUBJECT", "CHANGE"]);
     entries.iter().for_each(|entry| table.row(entry.cells()));
     table.render()
 }
@@ -266,7 +266,7 @@ impl VerifiedView {
     pub(super) fn text(&self) -> String {
         let entry = &self.entry;
         let cosigned = match self.cosigned.len() + self.witnessed.len() {
-            0 => "nobody: the owner could have shown others another log".into(),
+            0 => "no verified witness; the owner could have shown others a different log".into(),
             _ => {
                 let who = self.cosigned.iter().map(|c| c.witness.fmt_short());
                 let who = who.chain(self.witnessed.iter().map(|c| c.witness.clone()));
@@ -279,8 +279,8 @@ impl VerifiedView {
         };
         fields(&[
             ("proven", format!("entry {} of {}", entry.index, self.size)),
-            ("says", format!("{}: {}", entry.kind(), entry.what())),
-            ("about", entry.subject.clone()),
+            ("change", format!("{}: {}", entry.kind(), entry.what())),
+            ("subject", entry.subject.clone()),
             ("signed by", entry.author.to_string()),
             ("at", format!("{} by its own clock", entry.wall)),
             ("log", format!("{} of {}", self.origin, self.owner)),

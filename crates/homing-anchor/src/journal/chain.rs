@@ -14,7 +14,7 @@ const ARCHIVED: &str = "archived";
 
 /// A transaction that was signed, and those that replace it: all have the same nonce, so at most one has an effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Flight {
+pub struct SentTransaction {
     /// The account's nonce.
     pub nonce: u64,
     /// What the newest is about.
@@ -92,40 +92,40 @@ impl Journal {
     ///
     /// # Errors
     /// [`JournalError::Sqlite`].
-    pub fn flight(&self, nonce: u64) -> Result<Option<Flight>, JournalError> {
-        let sql = format!("SELECT {FLIGHT} FROM flights WHERE nonce = ?1");
-        self.one(&sql, [int(nonce)], flight)
+    pub fn sent(&self, nonce: u64) -> Result<Option<SentTransaction>, JournalError> {
+        let sql = format!("SELECT {COLUMNS} FROM flights WHERE nonce = ?1");
+        self.one(&sql, [int(nonce)], sent)
     }
 
     /// Remembers what is about to be sent. Durable when this returns.
-    pub(crate) fn depart(&mut self, flight: &Flight) -> Result<(), JournalError> {
-        let (first, last, root) = columns(flight.subject);
-        let kept = flight.hashes.len().saturating_sub(REPLACEMENTS_KEPT_MAX);
-        let hashes = flight.hashes[kept..].concat();
-        let (fee, priority) = (flight.fee.to_be_bytes(), flight.priority.to_be_bytes());
+    pub(crate) fn save_transaction(&mut self, sent: &SentTransaction) -> Result<(), JournalError> {
+        let (first, last, root) = columns(sent.subject);
+        let kept = sent.hashes.len().saturating_sub(REPLACEMENTS_KEPT_MAX);
+        let hashes = sent.hashes[kept..].concat();
+        let (fee, priority) = (sent.fee.to_be_bytes(), sent.priority.to_be_bytes());
         self.run(
             "INSERT OR REPLACE INTO flights (nonce, first, last, root, fee, priority, sent_ms, raw, hashes, landed)
              VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, 0)",
-            params![int(flight.nonce), first, last, root, fee, priority, int(flight.sent_ms), flight.raw, hashes],
+            params![int(sent.nonce), first, last, root, fee, priority, int(sent.sent_ms), sent.raw, hashes],
         )?;
         self.count("sent", 1)
     }
 
     /// Flights whose nonce was used before `nonce`, and that nobody looked at since.
-    pub(crate) fn landing(&self, nonce: u64) -> Result<Vec<Flight>, JournalError> {
+    pub(crate) fn unsettled(&self, nonce: u64) -> Result<Vec<SentTransaction>, JournalError> {
         let sql = format!(
-            "SELECT {FLIGHT} FROM flights WHERE nonce < ?1 AND landed = 0 ORDER BY nonce LIMIT 100"
+            "SELECT {COLUMNS} FROM flights WHERE nonce < ?1 AND landed = 0 ORDER BY nonce LIMIT 100"
         );
-        self.all(&sql, [int(nonce)], flight)
+        self.all(&sql, [int(nonce)], sent)
     }
 
     /// The nonce of a flight was used. It is kept while a reorganisation could bring it back.
-    pub(crate) fn land(&mut self, nonce: u64) -> Result<(), JournalError> {
+    pub(crate) fn settle(&mut self, nonce: u64) -> Result<(), JournalError> {
         self.run("UPDATE flights SET landed = 1 WHERE nonce = ?1", [int(nonce)])
     }
 
     /// Nothing before `nonce` can come back.
-    pub(crate) fn forget_flights(&mut self, nonce: u64) -> Result<(), JournalError> {
+    pub(crate) fn prune_transactions(&mut self, nonce: u64) -> Result<(), JournalError> {
         self.run("DELETE FROM flights WHERE nonce < ?1 AND landed = 1", [int(nonce)])
     }
 
@@ -185,11 +185,11 @@ impl Journal {
     }
 }
 
-const FLIGHT: &str = "nonce, first, last, root, fee, priority, sent_ms, raw, hashes";
+const COLUMNS: &str = "nonce, first, last, root, fee, priority, sent_ms, raw, hashes";
 
-fn flight(row: &Row<'_>) -> rusqlite::Result<Flight> {
+fn sent(row: &Row<'_>) -> rusqlite::Result<SentTransaction> {
     let hashes: Vec<u8> = row.get(8)?;
-    Ok(Flight {
+    Ok(SentTransaction {
         nonce: uint(row.get(0)?),
         subject: subject(row, 1)?,
         fee: u128::from_be_bytes(row.get(4)?),
