@@ -8,7 +8,7 @@ use homing_base::{NodeId, Now};
 use super::Agent;
 use crate::audit::Hash;
 use crate::audit::entry::{EvidenceVerdict, Fact};
-use crate::audit::witness::{Fork, Submission, WitnessOutput, Word};
+use crate::audit::witness::{Fork, Submission, WitnessMessage, WitnessOutput};
 use crate::io::{Answer, Event, LinkId, LogNews, LogOrder, Output, Write};
 use crate::message::Message;
 
@@ -35,10 +35,10 @@ impl Agent {
         if !self.active() || !self.trust.is_mutual(now, peer) {
             return;
         }
-        let Ok(word) = Word::decode(bytes) else { return self.on_garbage(now, id) };
+        let Ok(word) = WitnessMessage::decode(bytes) else { return self.on_garbage(now, id) };
         self.tend_witness(now);
         let wakeup = self.witness.next_wakeup();
-        self.witness.on_word(now, peer, word);
+        self.witness.on_message(now, peer, word);
         self.dirty |= self.witness.next_wakeup() != wakeup;
         self.pump_witness(now);
     }

@@ -17,6 +17,7 @@ pub mod bundle;
 pub mod checkpoint;
 pub mod entry;
 pub mod limits;
+mod message;
 pub mod note;
 pub mod proof;
 pub mod review;
@@ -24,7 +25,6 @@ pub mod tiles;
 pub mod tree;
 mod watch;
 pub mod witness;
-mod word;
 
 pub use bundle::{Anchor, ProofBundle};
 pub use checkpoint::{Checkpoint, Cosignature};

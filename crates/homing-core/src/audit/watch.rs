@@ -10,7 +10,7 @@ use homing_base::NodeId;
 
 use super::checkpoint::Checkpoint;
 use super::limits::{HEADS_SEEN_MAX, LOGS_PER_OWNER_MAX, LOGS_WITNESSED_MAX};
-use super::word::Fork;
+use super::message::Fork;
 
 /// A log, and its newest heads that were seen, by size.
 #[derive(Debug)]

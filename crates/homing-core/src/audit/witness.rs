@@ -28,10 +28,10 @@ use self::comparison::Exchange;
 pub use self::cosigning::Uncosigned;
 use super::checkpoint::{Checkpoint, Cosignature};
 use super::limits::{COSIGNATURES_MAX, FANOUT, HEAD_BYTES_MAX};
+pub use super::message::{Cosigned, Fork, Seen, Submission, WitnessMessage};
 use super::note::{KeyType, NoteKey, NoteSignature, NoteSigner, SignedNote};
 use super::proof::Consistency;
 use super::watch::Watch;
-pub use super::word::{Cosigned, Fork, Seen, Submission, Word};
 use super::{PURPOSE_COSIGNER, PURPOSE_LOG, cosigner_name, is_log_of};
 use crate::io::LinkId;
 
@@ -75,7 +75,7 @@ pub enum WitnessOutput {
     /// Durable before what follows.
     Persist(WitnessWrite),
     /// Say this to a trusted peer.
-    Send(NodeId, Word),
+    Send(NodeId, WitnessMessage),
     /// Prove that the own log's head continues the one of `old` entries, and answer with
     /// [`Witness::on_proof`].
     Prove {
@@ -236,7 +236,7 @@ impl Witness {
         if self.up.insert(peer, link) != Some(link) {
             self.ask(peer);
             for fork in self.forks.clone() {
-                self.outputs.push_back(WitnessOutput::Send(peer, Word::Fork(fork)));
+                self.outputs.push_back(WitnessOutput::Send(peer, WitnessMessage::Fork(fork)));
             }
             self.exchanges.insert(peer, Exchange::default());
         }
@@ -259,8 +259,8 @@ impl Witness {
     fn ask(&mut self, peer: NodeId) {
         let Some(own) = &mut self.own else { return };
         own.witnesses.insert(peer, Peer::default());
-        let word = Word::Ask(own.key.name.clone());
-        self.outputs.push_back(WitnessOutput::Send(peer, word));
+        let message = WitnessMessage::Ask(own.key.name.clone());
+        self.outputs.push_back(WitnessOutput::Send(peer, message));
     }
 
     /// What to do next; `None`: nothing.
@@ -361,30 +361,31 @@ impl Witness {
                 old: proof.old,
                 proof: proof.path,
             };
-            self.outputs.push_back(WitnessOutput::Send(witness, Word::Submit(submission)));
+            self.outputs
+                .push_back(WitnessOutput::Send(witness, WitnessMessage::Submit(submission)));
         }
     }
 
     /// A trusted peer said something.
-    pub fn on_word(&mut self, now: Now, from: NodeId, word: Word) {
+    pub fn on_message(&mut self, now: Now, from: NodeId, message: WitnessMessage) {
         // Every new link starts with one of these.
-        if matches!(word, Word::Ask(_) | Word::Known(..)) {
+        if matches!(message, WitnessMessage::Ask(_) | WitnessMessage::Known(..)) {
             self.schedule_comparison(now);
         }
-        match word {
-            Word::Ask(origin) => self.on_ask(from, origin),
-            Word::Known(origin, note) => self.on_known(now, from, &origin, &note),
-            Word::Submit(submission) => self.on_submit(now, from, &submission),
-            Word::Cosigned(cosigned) => self.on_cosigned(now, from, &cosigned),
-            Word::Fork(fork) => self.on_fork(fork),
-            Word::Seen(seen) => self.on_seen(now, from, &seen),
+        match message {
+            WitnessMessage::Ask(origin) => self.on_ask(from, origin),
+            WitnessMessage::Known(origin, note) => self.on_known(now, from, &origin, &note),
+            WitnessMessage::Submit(submission) => self.on_submit(now, from, &submission),
+            WitnessMessage::Cosigned(cosigned) => self.on_cosigned(now, from, &cosigned),
+            WitnessMessage::Fork(fork) => self.on_fork(fork),
+            WitnessMessage::Seen(seen) => self.on_seen(now, from, &seen),
         }
     }
 
     fn on_ask(&mut self, from: NodeId, origin: String) {
         let held = self.logs.get(&origin).filter(|log| log.owner == from);
         let note = held.map(|log| log.held.note.clone()).unwrap_or_default();
-        self.outputs.push_back(WitnessOutput::Send(from, Word::Known(origin, note)));
+        self.outputs.push_back(WitnessOutput::Send(from, WitnessMessage::Known(origin, note)));
     }
 
     /// A witness says what it holds of the own log.
@@ -392,6 +393,7 @@ impl Witness {
         let Some(own) = self.own.as_mut().filter(|own| own.key.name == origin) else { return };
         let Some(peer) = own.witnesses.get_mut(&from) else { return };
         peer.since = None;
+        let submitted_from = peer.holds.filter(|_| peer.submitted.is_some());
         if note.is_empty() {
             (peer.holds, peer.head) = (Some(0), None);
         } else {
@@ -427,7 +429,8 @@ impl Witness {
         let all = own.witnesses.values().all(|peer| peer.holds.is_some());
         match own.gate {
             Gate::Asking { .. } if all => self.release(now),
-            Gate::Open => {
+            // A witness that rejected a proof from the right size would reject it again.
+            Gate::Open if own.witnesses[&from].holds != submitted_from => {
                 own.submit_at.get_or_insert(now.mono.after(SUBMIT_DELAY));
             }
             _ => {}

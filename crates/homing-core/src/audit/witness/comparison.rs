@@ -13,7 +13,7 @@ use homing_base::{NodeId, Now};
 
 use super::super::limits::{FANOUT, HEADS_PER_ROUND_MAX, LOGS_WITNESSED_MAX};
 use super::super::tree::Hash;
-use super::{Seen, Witness, WitnessOutput, Word, read_head, read_log};
+use super::{Seen, Witness, WitnessMessage, WitnessOutput, read_head, read_log};
 
 /// How long changes are batched before a comparison round.
 pub const COMPARE_DELAY: Duration = Duration::from_secs(10);
@@ -54,7 +54,7 @@ impl Witness {
                     *count += 1;
                     let (delegation, note) = (log.held.delegation.clone(), log.held.note.clone());
                     let seen = Seen { delegation, note, owners: None };
-                    self.outputs.push_back(WitnessOutput::Send(peer, Word::Seen(seen)));
+                    self.outputs.push_back(WitnessOutput::Send(peer, WitnessMessage::Seen(seen)));
                 }
             }
         }
@@ -80,7 +80,7 @@ impl Witness {
             let digest = Hash::digest(&list);
             if exchange.announced.replace(digest) != Some(digest) {
                 let seen = Seen { delegation: Vec::new(), note: String::new(), owners: Some(list) };
-                self.outputs.push_back(WitnessOutput::Send(*peer, Word::Seen(seen)));
+                self.outputs.push_back(WitnessOutput::Send(*peer, WitnessMessage::Seen(seen)));
             }
         }
     }

@@ -11,8 +11,8 @@ use super::super::note::{NoteKey, SignedNote};
 use super::super::proof::Consistency;
 use super::super::tree::Hash;
 use super::{
-    Cosigned, Fork, Held, Log, Submission, Witness, WitnessOutput, WitnessWrite, Word, proves_fork,
-    read_head, read_log,
+    Cosigned, Fork, Held, Log, Submission, Witness, WitnessMessage, WitnessOutput, WitnessWrite,
+    proves_fork, read_head, read_log,
 };
 
 /// Why a head is not cosigned, in the terms of C2SP tlog-witness.
@@ -52,7 +52,8 @@ impl Witness {
         }
         match (self.cosign(now, submission), origin_of(&submission.note)) {
             (Ok(cosigned), _) => {
-                self.outputs.push_back(WitnessOutput::Send(from, Word::Cosigned(cosigned)));
+                self.outputs
+                    .push_back(WitnessOutput::Send(from, WitnessMessage::Cosigned(cosigned)));
             }
             (Err(Uncosigned::Conflict { .. } | Uncosigned::Proof), Some(origin)) => {
                 self.on_ask(from, origin);
@@ -160,7 +161,7 @@ impl Witness {
         self.outputs.push_back(WitnessOutput::Persist(WitnessWrite::Fork(fork.clone())));
         self.outputs.push_back(WitnessOutput::Forked(owner, fork.clone()));
         for peer in self.up.keys() {
-            self.outputs.push_back(WitnessOutput::Send(*peer, Word::Fork(fork.clone())));
+            self.outputs.push_back(WitnessOutput::Send(*peer, WitnessMessage::Fork(fork.clone())));
         }
     }
 }

@@ -80,10 +80,10 @@ fn settle(now: Now, nodes: &mut [Node]) {
                 let from = nodes[at].id();
                 nodes[at].said.push(output.clone());
                 match output {
-                    WitnessOutput::Send(to, word) => {
-                        let word = Word::decode(&word.encode()).unwrap();
+                    WitnessOutput::Send(to, message) => {
+                        let message = WitnessMessage::decode(&message.encode()).unwrap();
                         if let Some(to) = nodes.iter_mut().find(|node| node.id() == to) {
-                            to.machine.on_word(now, from, word);
+                            to.machine.on_message(now, from, message);
                         }
                     }
                     WitnessOutput::Prove { witness, old } => {
@@ -206,7 +206,7 @@ fn two_histories_are_evidence_on_every_node() {
         proof: Vec::new(),
     };
     let owner = liar.id();
-    nodes[1].machine.on_word(later(6), owner, Word::Submit(submission));
+    nodes[1].machine.on_message(later(6), owner, WitnessMessage::Submit(submission));
     settle(later(6), &mut nodes);
     for node in &nodes {
         let fork = node.machine.forks().first().expect("everybody has the evidence");
@@ -246,12 +246,12 @@ fn a_submission_needs_the_owner_and_a_valid_proof() {
     ];
     let good = submission(2, good);
     for (from, submission) in tries {
-        nodes[1].machine.on_word(later(6), from, Word::Submit(submission));
+        nodes[1].machine.on_message(later(6), from, WitnessMessage::Submit(submission));
         while let Some(output) = nodes[1].machine.poll_output() {
             assert!(!matches!(output, WitnessOutput::Persist(_)), "{output:?}");
         }
     }
-    nodes[1].machine.on_word(later(6), owner, Word::Submit(good));
+    nodes[1].machine.on_message(later(6), owner, WitnessMessage::Submit(good));
     assert!(matches!(nodes[1].machine.poll_output(), Some(WitnessOutput::Persist(_))));
 }
 
@@ -278,9 +278,9 @@ fn a_log_named_after_another_identity_is_rejected() {
     };
     // Its own name is taken, so the other one is refused for the name.
     let (own, foreign) = (submission(owner, &nodes[0]), submission(other, &nodes[0]));
-    nodes[1].machine.on_word(START, owner, Word::Submit(foreign));
+    nodes[1].machine.on_message(START, owner, WitnessMessage::Submit(foreign));
     assert_eq!(nodes[1].machine.poll_output(), None, "a log under another's name");
-    nodes[1].machine.on_word(START, owner, Word::Submit(own));
+    nodes[1].machine.on_message(START, owner, WitnessMessage::Submit(own));
     assert!(matches!(nodes[1].machine.poll_output(), Some(WitnessOutput::Persist(_))));
 }
 
@@ -326,23 +326,23 @@ fn a_cosignature_counts_for_the_witness_that_it_was_asked_of() {
             let (leaves, note) = (nodes[0].leaves.clone(), nodes[0].head());
             let path = consistency_proof(&mut &leaves[..], old, 1).unwrap();
             nodes[0].machine.on_proof(asking, &note, Consistency { old, path });
-        } else if let WitnessOutput::Send(to, Word::Submit(submission)) = output
+        } else if let WitnessOutput::Send(to, WitnessMessage::Submit(submission)) = output
             && to == witness
         {
-            nodes[1].machine.on_word(later(4), owner, Word::Submit(submission));
+            nodes[1].machine.on_message(later(4), owner, WitnessMessage::Submit(submission));
             while let Some(answer) = nodes[1].machine.poll_output() {
-                if let WitnessOutput::Send(_, word @ Word::Cosigned(_)) = answer {
-                    said = Some(word);
+                if let WitnessOutput::Send(_, message @ WitnessMessage::Cosigned(_)) = answer {
+                    said = Some(message);
                 }
             }
         }
     }
     let said = said.expect("the witness cosigns");
     for from in [NodeId([9; 32]), other] {
-        nodes[0].machine.on_word(later(5), from, said.clone());
+        nodes[0].machine.on_message(later(5), from, said.clone());
         assert_eq!(nodes[0].machine.poll_output(), None, "said by {from}");
     }
-    nodes[0].machine.on_word(later(5), witness, said);
+    nodes[0].machine.on_message(later(5), witness, said);
     assert!(matches!(nodes[0].machine.poll_output(), Some(WitnessOutput::Cosigned(..))));
 }
 
@@ -366,15 +366,15 @@ fn forks_of_logs_that_concern_nobody_here_are_not_kept() {
     join(&mut nodes);
     settle(START, &mut nodes);
     let teller = nodes[1].id();
-    nodes[0].machine.on_word(START, teller, Word::Fork(fork_of(&stranger)));
+    nodes[0].machine.on_message(START, teller, WitnessMessage::Fork(fork_of(&stranger)));
     assert!(nodes[0].machine.forks().is_empty(), "{}", signer.key().name);
     // Of a peer it is kept, whoever tells it; and two heads that agree are no fork.
     let mut agreeing = fork_of(&nodes[1]);
     agreeing.second = agreeing.first.clone();
-    nodes[0].machine.on_word(START, teller, Word::Fork(agreeing));
+    nodes[0].machine.on_message(START, teller, WitnessMessage::Fork(agreeing));
     assert!(nodes[0].machine.forks().is_empty());
     let real = fork_of(&nodes[1]);
-    nodes[0].machine.on_word(START, NodeId([9; 32]), Word::Fork(real));
+    nodes[0].machine.on_message(START, NodeId([9; 32]), WitnessMessage::Fork(real));
     assert_eq!(nodes[0].machine.forks().len(), 1);
 }
 
@@ -393,7 +393,7 @@ fn witnesses_that_were_shown_different_heads_find_out_from_each_other() {
         let delegation = liar.key.delegate(key, PURPOSE_LOG, &name, Wall(1)).bytes().to_vec();
         let note = liar.head().to_string();
         let submission = Submission { delegation, note, old: 0, proof: Vec::new() };
-        nodes[at].machine.on_word(START, owner, Word::Submit(submission));
+        nodes[at].machine.on_message(START, owner, WitnessMessage::Submit(submission));
         settle(START, &mut nodes);
         assert!(nodes[at].machine.forks().is_empty());
     }
@@ -429,7 +429,8 @@ fn a_peer_that_comes_later_is_told_what_was_cosigned() {
     nodes[1].machine.peer_up(third, LINK);
     nodes[1].machine.wake(later(14));
     let told = std::iter::from_fn(|| nodes[1].machine.poll_output());
-    let seen = |output| matches!(output, WitnessOutput::Send(to, Word::Seen(_)) if to == third);
+    let seen =
+        |output| matches!(output, WitnessOutput::Send(to, WitnessMessage::Seen(_)) if to == third);
     assert!(told.into_iter().any(seen));
 }
 

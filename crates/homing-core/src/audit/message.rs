@@ -8,7 +8,7 @@ use super::tree::Hash;
 
 /// What is said about logs (`Message::Audit`).
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
-pub enum Word {
+pub enum WitnessMessage {
     /// "What is the newest head of my log that you cosigned?"
     #[n(1)]
     Ask(#[n(0)] String),
@@ -93,7 +93,7 @@ pub struct Fork {
     pub second: String,
 }
 
-impl Word {
+impl WitnessMessage {
     /// The wire form.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
