@@ -1,10 +1,10 @@
 // SPDX-License-Identifier: Apache-2.0
 pragma solidity 0.8.37;
 
-/// Where audit logs leave a mark that they cannot take back.
+/// Records audit log checkpoints and reference updates permanently.
 ///
-/// An origin belongs to the account that writes it: two accounts may use the same origin and never meet, so nobody can squat one.
-/// The chain orders and dates what it is given; it checks no signature of a log and no Merkle proof. Those are checked off chain.
+/// Origins are scoped to the sending account, so nobody can squat one.
+/// The chain only orders and dates the data. Signatures and Merkle proofs are verified off chain.
 contract HomingAnchor {
     /// The newest checkpoint of one origin of one owner, in one storage slot.
     struct Tip {
@@ -12,8 +12,8 @@ contract HomingAnchor {
         bytes24 rootStart;
     }
 
-    /// One change of a reference: SHA-256 of the old and the new CID (zero: there was none), when its owner says it happened
-    /// (Unix milliseconds), and the owner's Ed25519 signature of the audit entry as two words.
+    /// A reference update: SHA-256 of the old CID (zero if none) and the new one, the claimed time in
+    /// Unix milliseconds, and the record's Ed25519 signature as two words.
     struct Update {
         bytes32 previous;
         bytes32 current;
@@ -37,12 +37,12 @@ contract HomingAnchor {
         bytes32 signatureS
     );
 
-    /// The log would shrink, or say again what it said.
+    /// The size is not larger than the last anchored size.
     error NotNewer(uint64 tip, uint64 size);
 
     mapping(address owner => mapping(bytes32 origin => Tip)) private tips;
 
-    /// The size, and the first 24 bytes of the root, of the newest checkpoint; zero before the first.
+    /// Returns the size and first 24 root bytes of the latest checkpoint, or zeros if there is none.
     function tip(address owner, bytes32 origin) external view returns (uint64 size, bytes24 rootStart) {
         Tip storage newest = tips[owner][origin];
         return (newest.size, newest.rootStart);
