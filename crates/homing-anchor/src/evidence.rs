@@ -1,14 +1,14 @@
-//! Evidence of one mark, as it travels in a bundle, and what an auditor finds in it without network.
+//! The evidence for an anchor, as stored in a proof bundle, and its offline verification.
 //!
 //! ```text
 //! map { 1 evm { 1 chain id | 2 contract bstr20 | 3 transaction bstr32 | 4 header bstr | 5 place in block | 6 receipt bstr
 //!               | 7 proof [bstr] | 8 log } }                    RLP header, EIP-2718 receipt, Merkle-Patricia nodes
 //! map { 2 time stamp { 1 token bstr } }                         RFC 3161 TimeStampToken, DER
 //! ```
-//! Exactly one of both keys; at most 2 MiB. From a header follows its hash, from its receipts root and the proof the receipt, from
-//! that what the contract said, and to whom. That the block is part of the chain everybody else has is not in the evidence: ask any
-//! node for the hash of block `n`. A token is complete with the certificate of an authority that the auditor trusts.
-//! Normative: `spec/15-anchors.md`.
+//! Exactly one key is present, and the size is at most 2 MiB. The header gives the block hash, the
+//! proof ties the receipt to the header, and the receipt contains the contract's event. Only a
+//! chain node can confirm that the block is canonical. A token needs only a trusted certificate.
+//! See `spec/15-anchors.md`.
 
 use std::collections::BTreeMap;
 
@@ -20,32 +20,32 @@ use minicbor::{Decode, Encode};
 use crate::limits::EVIDENCE_BYTES_MAX;
 use crate::{Point, Update};
 
-/// Evidence of one mark.
+/// The evidence for one anchor.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Evidence {
     /// A transaction on an EVM chain.
     Evm(EvmEvidence),
-    /// A token of a time-stamp authority.
+    /// A token from a time-stamp authority.
     TimeStamp(TimeStamp),
 }
 
-/// What a transaction on an EVM chain left behind.
+/// A receipt and the proof that it is part of a block.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct EvmEvidence {
-    /// EIP-155 chain id. The header does not say it: it is the claim of whoever made this.
+    /// The EIP-155 chain ID, an unverified claim because headers do not contain it.
     #[n(1)]
     pub chain_id: u64,
-    /// The contract that spoke.
+    /// The contract that emitted the event.
     #[n(2)]
     pub contract: ByteArray<20>,
-    /// The transaction; as the chain id, a hint for looking it up.
+    /// The transaction hash, an unverified hint for lookups.
     #[n(3)]
     pub transaction: ByteArray<32>,
-    /// The block's header, RLP.
+    /// The block's header, in RLP.
     #[n(4)]
     pub header: ByteVec,
-    /// The transaction's place in the block.
+    /// The transaction's index in the block.
     #[n(5)]
     pub place: u64,
     /// The receipt, EIP-2718.
@@ -54,16 +54,16 @@ pub struct EvmEvidence {
     /// Nodes from the receipts root down to the receipt.
     #[n(7)]
     pub proof: Vec<ByteVec>,
-    /// Which of the receipt's logs, counted from 0, is the first that matters.
+    /// The index of the first relevant log in the receipt.
     #[n(8)]
     pub log: u64,
 }
 
-/// What a time-stamp authority answered.
+/// The response of a time-stamp authority.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct TimeStamp {
-    /// The token, DER.
+    /// The token, in DER.
     #[n(1)]
     pub token: ByteVec,
 }
@@ -77,42 +77,42 @@ struct Wire {
     time_stamp: Option<TimeStamp>,
 }
 
-/// What evidence says, after everything that can be checked offline was checked.
+/// The result of verifying evidence offline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Finding {
-    /// A contract said it in this block, if the chain has this block.
+    /// A contract event in a block, which may or may not be canonical.
     Chain {
         /// Claimed chain id.
         chain_id: u64,
-        /// The contract.
+        /// The contract's address.
         contract: [u8; 20],
-        /// The account that told it.
+        /// The account that sent the transaction.
         owner: [u8; 20],
         /// The transaction, as claimed.
         transaction: [u8; 32],
         /// Block number.
         block: u64,
-        /// Block hash: compare it with what a node of that chain says.
+        /// The block hash, to be compared with a node of that chain.
         block_hash: [u8; 32],
-        /// Block time, Unix milliseconds.
+        /// Block time, in Unix milliseconds.
         time_ms: u64,
     },
-    /// An authority said it at this time.
+    /// A time stamp signed by an authority.
     Authority {
         /// Subject of its certificate.
         name: String,
-        /// Whether that certificate leads to one that the auditor named.
+        /// Whether the certificate chains to one that the auditor trusts.
         trusted: bool,
-        /// Serial number of the token, hexadecimal.
+        /// Serial number of the token, in hexadecimal.
         serial: String,
-        /// The authority's time, Unix milliseconds.
+        /// The authority's time, in Unix milliseconds.
         time_ms: u64,
     },
 }
 
 impl Evidence {
-    /// `evm` or `rfc3161`.
+    /// Returns `evm` or `rfc3161`.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
@@ -121,7 +121,7 @@ impl Evidence {
         }
     }
 
-    /// Deterministic CBOR.
+    /// Encodes the evidence as deterministic CBOR.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let wire = match self.clone() {
@@ -131,13 +131,13 @@ impl Evidence {
         cbor::encode(&wire)
     }
 
-    /// As the fields of an anchor in a bundle: `evidence`, base64.
+    /// Encodes the evidence as the body of a bundle's anchor.
     #[must_use]
     pub fn to_body(&self) -> BTreeMap<String, String> {
         BTreeMap::from([("evidence".to_owned(), BASE64.encode(&self.to_bytes()))])
     }
 
-    /// From the fields of an anchor in a bundle. Fields that are not known are left alone.
+    /// Decodes the body of a bundle's anchor, ignoring unknown fields.
     ///
     /// # Errors
     /// [`EvidenceError::Format`].
@@ -153,10 +153,10 @@ impl Evidence {
         }
     }
 
-    /// Reads evidence. Nothing in it is checked yet.
+    /// Decodes evidence without verifying it.
     ///
     /// # Errors
-    /// [`EvidenceError::Format`] for anything else than the format above.
+    /// [`EvidenceError::Format`].
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, EvidenceError> {
         let wire: Wire = cbor::decode(bytes, EVIDENCE_BYTES_MAX)
             .map_err(|e| EvidenceError::Format(e.to_string()))?;
@@ -167,11 +167,11 @@ impl Evidence {
         }
     }
 
-    /// Checks that `origin` had `point`. `authorities`: DER certificates of time-stamp authorities, or of their issuers, that the
-    /// auditor trusts.
+    /// Verifies that this is evidence for checkpoint `point` of `origin`. `authorities` holds the
+    /// DER certificates of trusted time-stamp authorities or their issuers.
     ///
     /// # Errors
-    /// [`EvidenceError`] naming the first thing that does not fit.
+    /// [`EvidenceError`].
     pub fn confirm_point(
         &self,
         origin: &str,
@@ -184,10 +184,10 @@ impl Evidence {
         }
     }
 
-    /// Checks that update `number` of `origin` was `update`.
+    /// Verifies that update `number` of `origin` equals `update`.
     ///
     /// # Errors
-    /// [`EvidenceError`] naming the first thing that does not fit.
+    /// [`EvidenceError`].
     pub fn confirm_update(
         &self,
         origin: &str,
@@ -203,7 +203,7 @@ impl Evidence {
     }
 }
 
-/// What the evidence should be about.
+/// The statement that the evidence must support.
 #[derive(Clone, Copy)]
 #[cfg_attr(not(feature = "evm"), allow(dead_code))]
 pub(crate) enum Claim<'w> {
@@ -225,20 +225,20 @@ fn confirm_evm(_: &EvmEvidence, _: &str, _: Claim<'_>) -> Result<Finding, Eviden
     Err(EvidenceError::NotBuilt)
 }
 
-/// Why evidence does not prove what it should.
+/// An error from verifying evidence.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EvidenceError {
-    /// Not the format.
+    /// The evidence is malformed.
     #[error("malformed anchor evidence: {0}")]
     Format(String),
-    /// It is about something else.
+    /// The evidence covers different data.
     #[error("the evidence does not match: {0}")]
     Subject(String),
-    /// One part does not follow from another.
+    /// The parts of the evidence are inconsistent.
     #[error("the evidence is inconsistent: {0}")]
     Proof(String),
-    /// A signature or a certificate does not hold.
+    /// A signature or certificate is invalid.
     #[error("the time-stamp token failed verification: {0}")]
     Signature(String),
     /// The token uses an algorithm that this program cannot verify.
@@ -246,7 +246,7 @@ pub enum EvidenceError {
         "unsupported signature algorithm: {0} (supported: RSA, Ed25519, and P-256 or P-384 with SHA-256 or SHA-384)"
     )]
     Unsupported(String),
-    /// This program was built without the EVM part.
+    /// This build has no EVM support.
     #[error("this program was built without EVM anchors; build with `--features evm`")]
     NotBuilt,
 }

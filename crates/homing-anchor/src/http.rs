@@ -1,4 +1,5 @@
-//! One bounded HTTP request. TLS is rustls with ring and the Mozilla roots; no redirects, no proxy, no cookies.
+//! HTTP requests with size and time limits. Uses the Mozilla roots, and no redirects, proxies or
+//! cookies.
 
 use std::time::Duration;
 
@@ -11,7 +12,6 @@ use url::Url;
 use crate::AnchorError;
 use crate::limits::{REASON_CHARS_MAX, REQUEST_TIME_MAX};
 
-/// A client for one service.
 pub(crate) fn client() -> Result<Client, AnchorError> {
     let roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
     let provider = std::sync::Arc::new(rustls::crypto::ring::default_provider());
@@ -31,17 +31,17 @@ pub(crate) fn client() -> Result<Client, AnchorError> {
         .map_err(|e| AnchorError::Setting(e.to_string()))
 }
 
-/// An `http` or `https` URL.
+/// Parses an `http` or `https` URL.
 pub(crate) fn address(text: &str) -> Result<Url, AnchorError> {
     let url =
         Url::parse(text).ok().filter(|u| matches!(u.scheme(), "http" | "https") && u.has_host());
-    // The text is not repeated: node URLs often carry a secret.
+    // The error omits the URL, which often contains an API key.
     url.ok_or_else(|| {
         AnchorError::Setting("the anchor URL must start with http:// or https://".into())
     })
 }
 
-/// Host and port: what may be shown of a URL.
+/// Returns the host and port, which are safe to display.
 pub(crate) fn shown(url: &Url) -> String {
     let host = url.host_str().unwrap_or_default();
     url.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"))
@@ -68,7 +68,7 @@ pub(crate) async fn exchange(
     Ok((status, body))
 }
 
-/// A service's words, on one line and not too many.
+/// Shortens a service's message to a single line.
 pub(crate) fn brief(text: &str) -> String {
     let line: String = text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
     line.trim().chars().take(REASON_CHARS_MAX).collect()

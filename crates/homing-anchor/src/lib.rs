@@ -1,20 +1,16 @@
-//! Anchors: marks that an audit log leaves outside of itself, where its owner cannot take them back.
+//! Anchors an audit log with a third party, so that its owner cannot rewrite it unnoticed.
 //!
 //! ```text
-//!  audit log ──► Journal (SQLite, durable) ──► Anchor::round ──► EVM contract      feature `evm`
-//!                what waits, what is under way,               └► RFC 3161 authority
-//!                what is confirmed and its evidence
-//!                                    Evidence ──► verify, without network ──► Finding
+//! audit log ─► Journal ─► Anchor::round ─► EVM contract (feature `evm`) or RFC 3161 authority
+//!                 └─► Evidence ─► offline verification ─► Finding
 //! ```
-//! Two things are anchored. A **point** is a checkpoint: the newest covers every entry before it, so at most one waits. An
-//! **update** is one change of a reference, with old and new content digest, time and signature, numbered from 0 by its log; each
-//! is anchored once and in order.
+//! A **point** is a checkpoint. The latest covers all earlier entries, so at most one is pending.
+//! An **update** is one change of a reference; updates are numbered from 0 and anchored once each,
+//! in order. A **mark** is an anchor that has been observed.
 //!
-//! An anchor is counted when it can no longer disappear: behind the finalized block, or in a verified token. Until then it is
-//! asked for again at every round. The chain, never the journal, is the authority on what it holds; the journal remembers what
-//! this program may have sent, and is written before anything is sent.
-//!
-//! Not here: the log, its proofs and its bundles (`homing-core/src/audit`); when to run a round (the daemon).
+//! A mark is confirmed when its block is final or its token is verified. The chain is the source of
+//! truth, and the journal records what may have been sent. The log's formats are in `homing-core`;
+//! the daemon schedules rounds.
 
 #[cfg(feature = "evm")]
 pub mod evm;
@@ -37,62 +33,62 @@ pub use journal::SentTransaction;
 pub use journal::{Anchored, Journal, JournalError, Mark, Subject, Waiting};
 pub use secret::{Secret, SecretError};
 
-/// A state of a log: how many entries, and the Merkle root over them (RFC 9162 §2.1.1).
+/// The size and Merkle root of a log (RFC 9162 §2.1.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Point {
-    /// Entries.
+    /// The number of entries.
     pub size: u64,
     /// Root hash.
     pub root: [u8; 32],
 }
 
-/// One change of a reference, as it is written outside.
+/// A reference update in the form that is anchored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Update {
     /// SHA-256 of the previous CID's bytes; zero when there was none.
     pub previous: [u8; 32],
     /// SHA-256 of the new CID's bytes.
     pub current: [u8; 32],
-    /// When its owner says that it happened, Unix milliseconds.
+    /// The time claimed by the owner, in Unix milliseconds.
     pub time_ms: u64,
     /// The owner's Ed25519 signature.
     pub signature: [u8; 64],
 }
 
-/// SHA-256 of a log's origin line: what stands for the log in transactions and time-stamp requests.
+/// Returns the SHA-256 of an origin line, which identifies the log in transactions.
 #[must_use]
 pub fn origin_hash(origin: &str) -> [u8; 32] {
     use sha2::{Digest, Sha256};
     Sha256::digest(origin.as_bytes()).into()
 }
 
-/// What one round did.
+/// The result of one round.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Round {
     /// Marks that became final.
     pub confirmed: usize,
-    /// Marks that were seen, and have disappeared from the chain.
+    /// Marks that were lost in a reorg.
     pub removed: usize,
     /// Transactions or requests sent.
     pub sent: usize,
-    /// Why nothing was sent although something waits; `None` when nothing waits or something is under way.
+    /// The reason why pending work was not sent, if any.
     pub held: Option<Hold>,
-    /// Ask again after this time at the latest; zero: there is more to do now.
+    /// The suggested delay before the next round; zero if more work is ready.
     pub again: Duration,
 }
 
-/// Why something waits although the anchor could be reached.
+/// A reason for not sending although the service is reachable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Hold {
-    /// The chain asks for more than `max_fee_gwei`; both in wei per gas.
+    /// The gas price exceeds `max_fee_gwei`.
     Fee {
-        /// What inclusion would cost now.
+        /// The current price, in wei per gas.
         asked: u128,
-        /// What the configuration allows.
+        /// The configured limit, in wei per gas.
         ceiling: u128,
     },
-    /// A transaction of this account that this journal does not know is under way.
+    /// The account has a pending transaction that is not in the journal.
     ForeignTransaction,
     /// Past events are still being read.
     Reading,
@@ -122,38 +118,38 @@ impl std::fmt::Display for Hold {
     }
 }
 
-/// Somewhere outside that keeps marks.
+/// An external service that anchors a log.
 #[async_trait]
 pub trait Anchor: Send {
-    /// `evm` or `rfc3161`.
+    /// Returns `evm` or `rfc3161`.
     fn kind(&self) -> &'static str;
 
-    /// Settles what was sent before, then sends what waits. Whenever it ends, and wherever it is interrupted, the next round goes on
-    /// from the journal and from what the outside says.
+    /// Settles earlier requests, then sends pending work. A round can fail or be cancelled at any
+    /// point without losing work.
     ///
     /// # Errors
-    /// [`AnchorError`]; what waits keeps waiting.
+    /// [`AnchorError`].
     async fn round(&mut self, journal: &mut Journal, now_ms: u64) -> Result<Round, AnchorError>;
 }
 
-/// Why a round ended early.
+/// An error that ended a round.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AnchorError {
-    /// No answer, or none that is one.
+    /// The service is unreachable or sent an unusable response.
     #[error("{service} is unavailable: {reason}")]
     Away {
         /// Host of the service.
         service: String,
-        /// What happened.
+        /// The cause of the failure.
         reason: String,
     },
-    /// It answered that it will not.
+    /// The service rejected the request.
     #[error("{service} rejected the request: {reason}")]
     Refused {
         /// Host of the service.
         service: String,
-        /// Its words, shortened.
+        /// The service's message, truncated.
         reason: String,
     },
     /// The account cannot pay for the transaction.
@@ -162,53 +158,53 @@ pub enum AnchorError {
         /// The address to fund.
         account: String,
     },
-    /// It is not what the configuration says.
+    /// A setting is invalid or does not match the service.
     #[error("{0}")]
     Setting(String),
     /// One transaction would take more gas than the configuration allows.
     #[error("the transaction needs {needed} gas, but `audit.anchor.max_gas` is {ceiling}")]
     Gas {
-        /// Gas by the chain's estimate.
+        /// The estimated gas.
         needed: u64,
-        /// The ceiling.
+        /// The configured limit.
         ceiling: u64,
     },
-    /// The chain asks for more than is allowed; both in wei per gas.
+    /// The gas price exceeds `max_fee_gwei`.
     #[error(
         "the gas price is {asked} wei, but `audit.anchor.max_fee_gwei` allows only {ceiling} wei"
     )]
     Fee {
-        /// What inclusion would cost now.
+        /// The current price, in wei per gas.
         asked: u128,
-        /// The ceiling.
+        /// The configured limit.
         ceiling: u128,
     },
-    /// A transaction was included and had no effect.
+    /// A transaction was mined but reverted.
     #[error("transaction {hash} reverted")]
     Reverted {
-        /// Its hash.
+        /// The transaction hash.
         hash: String,
     },
-    /// Outside stands another history of this log.
+    /// A different history of this log is anchored.
     #[error("a different root is anchored at size {size}: the log has forked")]
     Fork {
-        /// The size at which both have a root.
+        /// The size at which the roots differ.
         size: u64,
     },
-    /// Outside stands a longer history: this log was restored from an old copy, or copied.
+    /// A longer history is anchored, so this log was restored or copied.
     #[error(
         "{anchored} entries are anchored but this log has {own}: it was restored, or a copy is running"
     )]
     Behind {
-        /// Size outside.
+        /// The anchored size.
         anchored: u64,
-        /// Size here.
+        /// The local size.
         own: u64,
     },
     /// The journal failed; nothing may be sent without it.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// What came back does not prove what it should.
+    /// The returned evidence is invalid.
     #[error(transparent)]
     Evidence(#[from] EvidenceError),
 }

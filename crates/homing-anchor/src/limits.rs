@@ -1,26 +1,26 @@
-//! Numbers that bound anchoring.
+//! Limits for anchoring.
 
 use std::time::Duration;
 
 /// Updates in one transaction: 1,000 cost about 7.7 million gas, and EIP-7825 allows 16,777,216 per transaction.
 pub const UPDATES_PER_TRANSACTION_MAX: usize = 1_000;
 
-/// Updates that may wait in the journal: a year without the chain at 1.9 per minute. More are refused, and reported by the log.
+/// Pending updates in the journal, enough for a year at 1.9 per minute. Further ones are rejected.
 pub const UPDATES_WAITING_MAX: u64 = 1_000_000;
 
-/// Evidence of one mark. A receipt of 1,000 updates has 400 kB, a token 1 to 8 kB.
+/// The size of one anchor's evidence. A receipt with 1,000 updates takes 400 kB, a token 1 to 8 kB.
 pub const EVIDENCE_BYTES_MAX: usize = 2 << 20;
 
-/// Nodes of a receipt's Merkle-Patricia proof: 16^8 receipts fit into 8, and a leaf.
+/// Nodes in a receipt proof. Eight nodes and a leaf cover 16^8 receipts.
 pub const PROOF_NODES_MAX: usize = 16;
 
-/// An answer of a chain node: all receipts of a full block are a few MB.
+/// The size of a JSON-RPC response. The receipts of a full block take a few MB.
 pub const RPC_ANSWER_BYTES_MAX: usize = 32 << 20;
 
-/// A time-stamp response with its certificates.
+/// The size of a time-stamp response, including certificates.
 pub const TSA_ANSWER_BYTES_MAX: usize = 64 << 10;
 
-/// Time for one request to a chain node or an authority.
+/// The timeout of one request to a chain node or an authority.
 pub const REQUEST_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// The first `eth_getLogs` range tried, in blocks. It is halved until the provider accepts it.
@@ -41,16 +41,16 @@ pub const IDLE_INTERVAL: Duration = Duration::from_secs(3_600);
 /// The size of a witness's response, which may hold several ML-DSA signatures.
 pub const WITNESS_ANSWER_BYTES_MAX: usize = 128 << 10;
 
-/// Marks that are looked at again in one round.
+/// Unconfirmed marks processed per round.
 pub const OPEN_MARKS_PER_ROUND_MAX: usize = 500;
 
-/// Transactions that may replace one another at one nonce, before only the newest are remembered.
+/// Replacement transactions remembered per nonce; older ones are forgotten.
 pub const REPLACEMENTS_KEPT_MAX: usize = 32;
 
-/// A key, keystore or passphrase file.
+/// The size of a key, keystore or passphrase file.
 pub const SECRET_BYTES_MAX: u64 = 16 << 10;
 
-/// Characters of a service's words that are kept.
+/// The length to which a service's error message is truncated.
 pub const REASON_CHARS_MAX: usize = 200;
 
 const _: () = assert!(UPDATES_PER_TRANSACTION_MAX * 2_000 <= EVIDENCE_BYTES_MAX);

@@ -1,4 +1,4 @@
-//! Secrets in files: only their owner may read them. Never on argv, never in a log.
+//! Reads secrets from private files. They never appear in arguments or logs.
 
 use std::io::Read;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
@@ -9,14 +9,14 @@ use zeroize::Zeroizing;
 
 use crate::limits::SECRET_BYTES_MAX;
 
-/// Text of a secret file, without the white space around it; wiped from memory at its end.
+/// The trimmed contents of a secret file, zeroed on drop.
 pub struct Secret(Zeroizing<String>);
 
 impl Secret {
-    /// Reads a regular file that its group and others may not read.
+    /// Reads a regular file that is private to its owner or on a read-only mount.
     ///
     /// # Errors
-    /// [`SecretError`] naming the file and what to do.
+    /// [`SecretError`].
     pub fn read(path: &Path) -> Result<Self, SecretError> {
         let failed = |source| SecretError::Io { path: path.into(), source };
         let mut options = std::fs::OpenOptions::new();
@@ -42,7 +42,7 @@ impl Secret {
         Ok(Self(Zeroizing::new(text.trim().to_owned())))
     }
 
-    /// The text itself.
+    /// Returns the secret.
     #[must_use]
     pub fn text(&self) -> &str {
         &self.0
@@ -55,31 +55,31 @@ impl std::fmt::Debug for Secret {
     }
 }
 
-/// Why a secret file is not used.
+/// An error from reading a secret file.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SecretError {
-    /// It cannot be read.
+    /// The file cannot be read.
     #[error("cannot read {path}")]
     Io {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: std::io::Error,
     },
-    /// Others may read it.
+    /// Other users can access the file.
     #[error("{path} is accessible to other users (mode {mode:03o}); run `chmod 600 {path}`")]
     Open {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
         /// Its permission bits.
         mode: u32,
     },
-    /// No regular file of a secret's size.
+    /// The path is not a regular file, or the file is too large.
     #[error("{path} is not a regular file, or is too large for a key or passphrase")]
     NoSecret {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
     },
 }

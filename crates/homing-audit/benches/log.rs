@@ -1,6 +1,7 @@
-//! `cargo xtask bench audit`: what the log takes, with what the machine gives printed beside it.
+//! `cargo xtask bench audit`: measures the log alongside the machine's raw disk and CPU speed.
 //!
-//! Entries are signed before the clock starts; `HOMING_BENCH_ENTRIES` sets how many (1 000 000).
+//! Entries are signed before timing starts. `HOMING_BENCH_ENTRIES` sets their number (default
+//! 1,000,000).
 
 #![allow(
     clippy::print_stdout,
@@ -70,7 +71,7 @@ fn main() {
 
 type Done = Box<dyn FnOnce(Result<homing_audit::Ack, homing_audit::LogError>) + Send>;
 
-/// Appends in calls of 16, with so many in flight, and says how long each waited.
+/// Appends in concurrent calls of 16 entries and reports their latency.
 fn throughput(
     log: &Log,
     entries: &[SignedEntry],

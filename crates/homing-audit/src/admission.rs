@@ -1,10 +1,10 @@
-//! Before the writer: calls are gathered, and the signatures of all of them verified at once, strictly, on every core.
+//! Batches append requests and verifies their signatures on all cores.
 //!
 //! ```text
 //! callers ─► jobs ─► gather what waits ─► verify on every core ─► at most 4 batches ─► writer
 //! ```
-//! Order is kept, because an entry names the one before it. The writer signs and syncs a batch while the next is
-//! verified here. Not here: chains, the log's gate.
+//! Order is preserved because each entry refers to the previous one. The next batch is verified
+//! while the writer syncs the current one.
 
 use std::sync::mpsc::{Receiver, SyncSender};
 
@@ -14,10 +14,10 @@ use crate::error::LogError;
 use crate::job::{Job, Payload, Reply, VerifiedPayload, WriterJob};
 use crate::limits::{BATCH_ENTRIES_MAX, BATCH_VERIFIED_MAX};
 
-/// Signatures that are not worth a thread.
+/// The minimum number of signatures per thread.
 const SHARE_MIN: usize = 16;
 
-/// Until the log is closed.
+/// Processes jobs until the log is closed.
 pub(crate) fn run(jobs: &Receiver<Job>, writer: &SyncSender<Vec<WriterJob>>) {
     while let Ok(job) = jobs.recv() {
         let batch = gather(job, jobs);
@@ -28,7 +28,7 @@ pub(crate) fn run(jobs: &Receiver<Job>, writer: &SyncSender<Vec<WriterJob>>) {
     }
 }
 
-/// What waits, up to a batch.
+/// Collects queued jobs, up to one batch.
 fn gather(first: Job, jobs: &Receiver<Job>) -> Vec<Job> {
     let (mut entries, mut signatures) = (0, 0);
     let mut batch = Vec::new();
@@ -46,7 +46,7 @@ fn gather(first: Job, jobs: &Receiver<Job>) -> Vec<Job> {
     batch
 }
 
-/// Verifies everything in a batch; a call of which one entry does not hold is answered here.
+/// Verifies a batch and rejects each request that contains an invalid entry.
 fn admit(batch: Vec<Job>) -> Vec<WriterJob> {
     let mut unverified = Vec::new();
     let mut calls = Vec::with_capacity(batch.len());

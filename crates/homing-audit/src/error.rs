@@ -8,42 +8,42 @@ use homing_core::audit::review::Fault;
 
 use crate::limits::AUTHORS_MAX;
 
-/// Why the log does not take something, or cannot be opened.
+/// An error from opening or appending to a log.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LogError {
     /// The files cannot be read or written.
     #[error("cannot access the audit log in {dir}: {source}")]
     Io {
-        /// Where the log is.
+        /// The log's directory.
         dir: PathBuf,
-        /// What the system says.
+        /// The underlying error.
         source: io::Error,
     },
-    /// The log's bytes were changed.
+    /// The log is corrupt.
     #[error("the audit log was damaged: {file}: {what}")]
     Damaged {
-        /// Which file.
+        /// The corrupt file.
         file: PathBuf,
-        /// What is wrong.
+        /// A description of the damage.
         what: String,
     },
-    /// Another process writes to this log.
+    /// Another process has the log open for writing.
     #[error("another process is writing to the audit log in {dir}")]
     Locked {
-        /// Where the log is.
+        /// The log's directory.
         dir: PathBuf,
     },
     /// The directory holds the log of another identity.
     #[error("the audit log in {dir} belongs to a different identity")]
     Foreign {
-        /// Where the log is.
+        /// The log's directory.
         dir: PathBuf,
     },
-    /// An entry does not hold.
+    /// An entry is invalid.
     #[error(transparent)]
     Entry(#[from] EntryError),
-    /// An entry does not continue the log.
+    /// An entry does not extend its author's chain.
     #[error(transparent)]
     Chain(#[from] Fault),
     /// Too many authors.
@@ -52,27 +52,27 @@ pub enum LogError {
     /// Too many entries in one call.
     #[error("cannot append {got} entries at once; the limit is {max}")]
     TooMany {
-        /// Entries given.
+        /// The number of entries passed.
         got: usize,
-        /// Entries allowed.
+        /// The maximum per call.
         max: usize,
     },
     /// The log has reached its limit on disk.
     #[error("the audit log has reached its limit of {max} bytes")]
     Full {
-        /// The limit.
+        /// The limit that was reached.
         max: u64,
     },
     /// The witnesses know a longer history of this log: it was restored from an old copy.
     #[error("{why}")]
     Refused {
-        /// Which witness knows what.
+        /// The witness and the size it has seen.
         why: String,
     },
-    /// The log waits for its witnesses' answer, and takes facts only.
+    /// The log accepts only facts until its witnesses respond.
     #[error("the audit log is waiting for its witnesses")]
     Held,
-    /// A write failed before; the log has to be opened again.
+    /// The log closed before the write succeeded.
     #[error("the audit log has stopped: {why}")]
     Failed {
         /// The first failure.
@@ -80,7 +80,6 @@ pub enum LogError {
     },
 }
 
-/// The directory of the log, for messages.
 pub(crate) fn io_error(dir: &Path) -> impl FnOnce(io::Error) -> LogError + '_ {
     move |source| LogError::Io { dir: dir.to_path_buf(), source }
 }

@@ -1,4 +1,4 @@
-//! The log as a static directory after C2SP tlog-tiles, for any web server and any reader.
+//! Exports the log as a static C2SP tlog-tiles directory.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,7 +8,7 @@ use homing_core::audit::tiles::{TileKind, partial_width, push_entry, tile_bytes,
 
 use crate::reader::{ReadError, Reader};
 
-/// What was written.
+/// The result of an export.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Exported {
     /// Entries in the log.

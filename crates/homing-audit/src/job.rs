@@ -5,12 +5,12 @@ use homing_core::audit::{SignedEntry, UnverifiedEntry};
 use crate::error::LogError;
 use crate::pending::TimedFact;
 
-/// What an append came to.
+/// The result of a durable append.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ack {
-    /// The index of the first entry; `None`: kept until the witnesses have answered.
+    /// The index of the first entry, or `None` if it is pending until the witnesses respond.
     pub first: Option<u64>,
-    /// Entries in the log now; durable.
+    /// The number of durable entries in the log.
     pub size: u64,
 }
 
@@ -39,7 +39,7 @@ pub(crate) enum Job {
     Stop,
 }
 
-/// What the writer gets.
+/// A job that has passed admission.
 pub(crate) enum WriterJob {
     Append { what: VerifiedPayload, reply: Reply },
     Release,
@@ -47,7 +47,6 @@ pub(crate) enum WriterJob {
     Stop,
 }
 
-/// What needs no verification any more.
 pub(crate) enum VerifiedPayload {
     Facts(Vec<TimedFact>),
     Verified(Vec<SignedEntry>),
@@ -61,7 +60,7 @@ impl VerifiedPayload {
         }
     }
 
-    /// Bytes of its entries, nearly.
+    /// Returns the approximate size of the entries.
     pub(crate) fn bytes(&self) -> usize {
         match self {
             VerifiedPayload::Facts(facts) => facts.len() * 400,

@@ -1,20 +1,20 @@
-//! An audit log on disk: appended, recovered, read, proven and reviewed.
+//! Stores, recovers, reads and verifies an audit log on disk.
 //!
 //! ```text
-//! audit/                      0700
-//! ├── key                     the log's public key (vkey); its name is the log's origin
-//! ├── delegation              the identity's word that this key speaks for it (COSE_Sign1)
-//! ├── wal/<base>.wal          frames: a batch of entries and the signed checkpoint behind it
-//! ├── tile/…                  full tiles and bundles (C2SP tlog-tiles), derived from the frames
-//! ├── cosigned.json           the newest checkpoint that witnesses cosigned
-//! ├── witnessed               the newest checkpoint that external witnesses cosigned
-//! ├── pending                 facts that wait for the witnesses' answer at start
-//! └── lock                    held by the one writer
+//! audit/               mode 0700
+//! ├── key              the log's public key (vkey), named after its origin
+//! ├── delegation       the identity's signed delegation of that key
+//! ├── wal/<base>.wal   frames, each a batch of entries and a signed checkpoint
+//! ├── tile/…           full tiles and bundles (C2SP tlog-tiles), derived from the frames
+//! ├── cosigned.json    the latest checkpoint cosigned by peers
+//! ├── witnessed        the latest checkpoint cosigned by external witnesses
+//! ├── pending          facts recorded while waiting for witnesses at startup
+//! └── lock             held by the writer
 //! ```
-//! A batch is acknowledged when its frame is durable: one write, one `fdatasync`. Signatures of the next one are
-//! verified meanwhile, on every core. Tiles are written by a third thread and can be rebuilt; a frame leaves the disk only when its tiles are durable. After a crash
-//! the log is the whole frames, and nothing else. [`Log`] writes; [`Reader`] reads the same directory in any
-//! process, with or without a writer. Formats: `homing_core::audit`. Not here: what is logged, witnesses.
+//! A batch is acknowledged after one write and one `fdatasync`. A separate thread writes tiles, and
+//! a segment is deleted only when its tiles are durable. After a crash, the log consists of its
+//! complete frames. [`Log`] writes; [`Reader`] reads from any process. The formats are defined in
+//! `homing_core::audit`.
 
 mod admission;
 mod error;

@@ -1,4 +1,4 @@
-//! The log as its owner opens it: recovery, and the handle to the thread that appends.
+//! Opens a log for writing and provides the handle to its threads.
 
 use std::fs::{DirBuilder, OpenOptions};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -25,11 +25,11 @@ use crate::tiler::Tiler;
 use crate::wal;
 use crate::writer::{Gate, Writer};
 
-/// How to open a log.
+/// Options for [`Log::open`].
 pub struct Options {
-    /// Keep facts aside until [`Log::release`]: the witnesses are asked first. A new log is never held.
+    /// Whether facts stay pending until [`Log::release`]. An empty log is never held.
     pub held: bool,
-    /// The most that the log may take on disk.
+    /// The maximum size of the log on disk.
     pub bytes_max: u64,
     /// Called by the writer's thread after every commit, with the newest checkpoint.
     pub on_commit: Box<dyn Fn(&SignedNote) + Send>,
@@ -49,7 +49,7 @@ pub struct LogKeys {
 }
 
 impl LogKeys {
-    /// The keys of the log that `identity` began at `begun`.
+    /// Derives the keys of the log that `identity` created at `begun`.
     #[must_use]
     pub fn new(identity: &IdentityKey, begun: Wall) -> Self {
         let origin = origin(&identity.node_id(), begun);
@@ -60,20 +60,20 @@ impl LogKeys {
         Self { delegation: identity.delegate(key, PURPOSE_LOG, &origin, begun), signer }
     }
 
-    /// The public key; its name is the log's origin.
+    /// Returns the public key; its name is the log's origin.
     #[must_use]
     pub fn key(&self) -> &NoteKey {
         self.signer.key()
     }
 
-    /// The identity's word that the key speaks for it.
+    /// Returns the identity's delegation of the key.
     #[must_use]
     pub fn delegation(&self) -> &Delegation {
         &self.delegation
     }
 }
 
-/// An open log. Dropping it waits for what was handed over.
+/// An open log. Dropping it flushes queued requests.
 pub struct Log {
     jobs: SyncSender<Job>,
     threads: Vec<JoinHandle<()>>,
@@ -86,7 +86,7 @@ pub struct Log {
 }
 
 impl Log {
-    /// Opens the log in `dir`, or begins one there, and recovers it to its last whole frame.
+    /// Opens or creates the log in `dir` and recovers it to its last complete frame.
     ///
     /// # Errors
     /// [`LogError::Locked`], [`LogError::Foreign`], [`LogError::Damaged`], [`LogError::Io`].
@@ -134,19 +134,19 @@ impl Log {
         Ok(log)
     }
 
-    /// The keys of the log.
+    /// Returns the keys of the log.
     #[must_use]
     pub fn keys(&self) -> &LogKeys {
         &self.keys
     }
 
-    /// The directory of the log.
+    /// Returns the directory of the log.
     #[must_use]
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// The checkpoint at which the log was opened.
+    /// Returns the checkpoint at which the log was opened.
     #[must_use]
     pub fn opened_at(&self) -> &SignedNote {
         &self.head
@@ -158,8 +158,7 @@ impl Log {
         self.retries.iter().find_map(Retry::error)
     }
 
-    /// Records what happened, signed by the log's identity. `reply` comes from the log's thread when it
-    /// is durable.
+    /// Signs and appends a fact. The writer thread calls `reply` once it is durable.
     pub fn record(
         &self,
         time: Wall,
@@ -169,7 +168,7 @@ impl Log {
         self.send(Payload::Facts(vec![TimedFact { time, fact }]), Box::new(reply));
     }
 
-    /// Appends entries whose signatures are yet to be checked; all of them or none.
+    /// Verifies entries and appends them atomically.
     pub fn append(
         &self,
         entries: Vec<UnverifiedEntry>,
@@ -178,7 +177,7 @@ impl Log {
         self.send(Payload::Unverified(entries), Box::new(reply));
     }
 
-    /// Appends entries that were verified on admission; all of them or none.
+    /// Appends verified entries atomically.
     pub fn append_verified(
         &self,
         entries: Vec<SignedEntry>,
@@ -199,12 +198,12 @@ impl Log {
         }
     }
 
-    /// The witnesses know nothing longer than this log: it may sign.
+    /// Allows signing, once no witness has reported a longer history.
     pub fn release(&self) {
         let _ = self.jobs.send(Job::Release);
     }
 
-    /// The witnesses know a longer history: nothing is signed any more. Facts are kept aside.
+    /// Stops signing because a witness has seen a different history. Facts stay pending.
     pub fn refuse(&self, why: String) {
         let _ = self.jobs.send(Job::Refuse(why));
     }
@@ -230,7 +229,7 @@ fn prepare(dir: &Path) -> Result<Flock<std::fs::File>, LogError> {
         .map_err(|_| LogError::Locked { dir: dir.to_path_buf() })
 }
 
-/// The keys of the log that is here, or of one that begins now.
+/// Loads the keys of the existing log, or creates them.
 fn keys_of(dir: &Path, identity: &IdentityKey, now: Wall) -> Result<LogKeys, LogError> {
     let path = dir.join("key");
     match std::fs::read_to_string(&path) {

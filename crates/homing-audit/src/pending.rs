@@ -1,4 +1,4 @@
-//! Facts that were recorded while the log waits for its witnesses' answer: durable, not yet entries.
+//! Durable storage for facts recorded while the log waits for its witnesses.
 //!
 //! ```text
 //! file = (length u32 BE | SHA-256(bytes)[..8] | CBOR [time, fact])*        appended, then removed whole
@@ -18,7 +18,6 @@ use minicbor::{Decode, Encode};
 use crate::limits::PENDING_MAX;
 use crate::wal::push_frame;
 
-/// What happened, and when.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct TimedFact {
     #[n(0)]
@@ -33,7 +32,6 @@ impl TimedFact {
     }
 }
 
-/// Facts in waiting.
 pub(crate) struct Pending {
     path: PathBuf,
     facts: Vec<TimedFact>,
@@ -42,8 +40,7 @@ pub(crate) struct Pending {
 }
 
 impl Pending {
-    /// Reads what an earlier run left, but for `logged` ones: a crash came between their frame and the
-    /// removal of the file.
+    /// Loads the facts of an earlier run, except those `logged` just before it crashed.
     pub(crate) fn open(dir: &Path, logged: &BTreeSet<Hash>) -> io::Result<Self> {
         let path = dir.join("pending");
         let bytes = match std::fs::read(&path) {
@@ -55,7 +52,7 @@ impl Pending {
         Ok(Self { path, facts, end: (bytes.len() - torn) as u64 })
     }
 
-    /// Keeps facts. `false`: there is no room for them.
+    /// Stores facts, or returns `false` if the limit is reached.
     pub(crate) fn push(&mut self, facts: &[TimedFact]) -> io::Result<bool> {
         if self.facts.len() + facts.len() > PENDING_MAX {
             return Ok(false);
@@ -84,7 +81,7 @@ impl Pending {
         &self.facts
     }
 
-    /// The facts are entries now.
+    /// Deletes the facts after they have been logged.
     pub(crate) fn clear(&mut self) -> io::Result<()> {
         self.end = 0;
         self.facts.clear();

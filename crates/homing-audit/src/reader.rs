@@ -1,7 +1,7 @@
-//! Reading a log: by any process, beside a writer or without one.
+//! Reads a log from any process, whether or not a writer is running.
 //!
-//! What lies in full bundles is read from there; the rest, from the frames, is kept in memory: at most what
-//! the second thread has not written yet. [`Reader::refresh`] follows the writer.
+//! Full bundles are read from disk. Newer entries come from the write-ahead log and are kept in
+//! memory until their bundle is written. [`Reader::refresh`] picks up new entries.
 
 use std::collections::VecDeque;
 use std::io;
@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use crate::tiler::{has_block, load_edges, read_tile};
 use crate::wal::{self, Batch, Next, Segment, SegmentError};
 
-/// Times that a reader begins again when the writer removes a segment under its hands.
+/// How often opening is retried, because the writer may delete a segment meanwhile.
 const RETRIES: usize = 8;
 
 /// The newest checkpoint that witnesses cosigned (`cosigned.json`).
@@ -34,12 +34,12 @@ pub struct Cosigned {
     pub note: String,
     /// The witnesses' keys (vkeys).
     pub witnesses: Vec<String>,
-    /// The witnesses' delegations, base64.
+    /// The witnesses' delegations, in base64.
     pub delegations: Vec<String>,
 }
 
 impl Cosigned {
-    /// The head with its cosignatures, and the delegations of the cosigners' keys.
+    /// Combines a cosigned checkpoint with the delegations of its cosigners.
     #[must_use]
     pub fn new(note: &SignedNote, delegations: &[Delegation]) -> Self {
         let key = |d: &Delegation| NoteKey::new(&d.name, KeyType::CosignatureV1, d.key);
@@ -50,7 +50,7 @@ impl Cosigned {
         }
     }
 
-    /// Writes it into the directory of a log, in place of the one before.
+    /// Atomically replaces `cosigned.json` in `dir`.
     ///
     /// # Errors
     /// [`ReadError::Io`].
@@ -73,36 +73,36 @@ pub struct Reader {
     tail: VecDeque<Vec<u8>>,
 }
 
-/// Why a log cannot be read.
+/// An error from reading a log.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReadError {
     /// There is no log.
     #[error("there is no audit log in {dir}")]
     Missing {
-        /// Where it was looked for.
+        /// The directory that was searched.
         dir: PathBuf,
     },
     /// A file cannot be read.
     #[error("{path}: {source}")]
     Io {
-        /// Which file or directory.
+        /// The affected file or directory.
         path: PathBuf,
-        /// What the system says.
+        /// The underlying error.
         source: io::Error,
     },
-    /// A file's bytes were changed.
+    /// A file is corrupt.
     #[error("{file} was damaged: {what}")]
     Damaged {
-        /// Which file.
+        /// The corrupt file.
         file: PathBuf,
-        /// What is wrong.
+        /// A description of the damage.
         what: String,
     },
     /// No such entry.
     #[error("entry {index} does not exist; the log's size is {size}")]
     NoEntry {
-        /// Which was asked for.
+        /// The requested index.
         index: u64,
         /// Entries in the log.
         size: u64,
@@ -143,7 +143,7 @@ impl Reader {
         Ok(Self { dir, key, segment, edges, head: None, tail_start: base, tail: VecDeque::new() })
     }
 
-    /// Takes in what was appended since.
+    /// Loads the entries appended since the last call.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -200,7 +200,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Forgets what lies in bundles.
+    /// Drops cached entries that are now stored in bundles.
     fn trim(&mut self) {
         while self.tail.len() as u64 >= TILE_WIDTH
             && has_block(&self.dir, self.tail_start / TILE_WIDTH)
@@ -210,31 +210,31 @@ impl Reader {
         }
     }
 
-    /// Entries in the log.
+    /// Returns the number of entries.
     #[must_use]
     pub fn size(&self) -> u64 {
         self.edges.size()
     }
 
-    /// The log's public key; its name is the origin.
+    /// Returns the log's public key; its name is the origin.
     #[must_use]
     pub fn key(&self) -> &NoteKey {
         &self.key
     }
 
-    /// The directory of the log.
+    /// Returns the directory of the log.
     #[must_use]
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// The newest signed checkpoint; `None`: the log is empty.
+    /// Returns the latest signed checkpoint, or `None` if the log is empty.
     #[must_use]
     pub fn head(&self) -> Option<&SignedNote> {
         self.head.as_ref()
     }
 
-    /// The entries of block `n`: up to 256, from `256·n` on.
+    /// Returns up to 256 entries, starting at index `256·n`.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -254,7 +254,7 @@ impl Reader {
         Ok(entries.into_iter().map(<[u8]>::to_vec).collect())
     }
 
-    /// The leaves of block `n`, as the tiles have them; `None`: the tile is not on disk (yet).
+    /// Returns the stored leaf hashes of block `n`, or `None` if its tile is not written yet.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -265,10 +265,10 @@ impl Reader {
         read_tile(&self.dir, 0, n).map_err(at(&self.dir))
     }
 
-    /// One entry.
+    /// Returns the signed bytes of one entry.
     ///
     /// # Errors
-    /// [`ReadError::NoEntry`] and others.
+    /// [`ReadError::NoEntry`].
     pub fn entry(&mut self, index: u64) -> Result<Vec<u8>, ReadError> {
         let no_entry = ReadError::NoEntry { index, size: self.size() };
         if index >= self.size() {
@@ -306,7 +306,7 @@ impl Reader {
         })
     }
 
-    /// The proof that entry `index` stands in the tree of `size` entries.
+    /// Builds the inclusion proof for entry `index` in the tree of `size` entries.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -318,7 +318,7 @@ impl Reader {
         Ok(Inclusion { index, path: inclusion_proof(self, index, size)? })
     }
 
-    /// The proof that the tree of `size` entries begins with that of `old`.
+    /// Builds the consistency proof from size `old` to `size`.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -330,7 +330,7 @@ impl Reader {
         Ok(Consistency { old, path: consistency_proof(self, old, size)? })
     }
 
-    /// What witnesses cosigned last, if anything.
+    /// Returns the latest checkpoint cosigned by peers, if any.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -389,7 +389,7 @@ impl Reader {
         Ok((head, self.size(), Cosigned::default()))
     }
 
-    /// The offline proof of entry `index`: nothing else is needed to check it.
+    /// Builds a self-contained offline proof for entry `index`.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -429,7 +429,7 @@ impl HashSource for Reader {
 }
 
 impl Reader {
-    /// The hashes of a tile: from disk, from the edges, or from what lies below.
+    /// Returns a tile's hashes, computing them from the level below if it is not on disk.
     pub(crate) fn hashes(&mut self, level: u8, n: u64) -> Result<Vec<Hash>, ReadError> {
         let end = self.size() >> (8 * u32::from(level));
         if (n + 1) * TILE_WIDTH > end {

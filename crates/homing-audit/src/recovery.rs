@@ -16,7 +16,6 @@ use crate::pending::TimedFact;
 use crate::tiler::{Work, load_edges};
 use crate::wal::{self, Appender, Batch, Head, Next, Segment, SegmentError};
 
-/// The state that the frames lead to.
 pub(crate) struct RecoveredState {
     pub(crate) segment: Appender,
     pub(crate) edges: Edges,
@@ -88,7 +87,7 @@ impl<'k> Replay<'k> {
         })
     }
 
-    /// Replays a segment; returns where its last whole frame ends.
+    /// Replays a segment and returns the end of its last complete frame.
     fn segment(&mut self, path: &Path, is_last: bool) -> Result<u64, LogError> {
         let bad = |bad| segment_error(self.dir, path, bad);
         let mut segment = Segment::open(path).map_err(bad)?;

@@ -1,4 +1,4 @@
-//! The review of a whole log, live or exported: every entry, every signature, every tile, the head.
+//! Verifies every entry, signature and tile of a live or exported log.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,10 +19,10 @@ use homing_core::audit::{
 
 use crate::reader::{Cosigned, ReadError, Reader};
 
-/// Blocks of entries that wait for their signatures to be checked.
+/// Blocks queued for signature verification.
 const BLOCKS_WAITING_MAX: usize = 64;
 
-/// Where the entries come from.
+/// The log to verify.
 pub enum Source {
     /// The directory of a log that is being written.
     Live(Box<Reader>),
@@ -31,7 +31,7 @@ pub enum Source {
 }
 
 impl Source {
-    /// Looks at `dir`, and decides.
+    /// Detects whether `dir` contains a live or an exported log.
     ///
     /// # Errors
     /// [`ReadError`].
@@ -39,7 +39,7 @@ impl Source {
         if dir.join("wal").is_dir() {
             return Ok(Self::Live(Box::new(Reader::open(dir)?)));
         }
-        // An export of which files are gone is still one: what is missing is told then.
+        // Accept an incomplete export here, so that verification can name the missing file.
         if ["checkpoint", "key", "tile"].iter().any(|name| dir.join(name).exists()) {
             return Ok(Self::Exported(dir.to_path_buf()));
         }
@@ -47,7 +47,7 @@ impl Source {
     }
 }
 
-/// How far a review has come.
+/// The progress of a verification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Progress {
     /// Entries read.
@@ -56,51 +56,51 @@ pub struct Progress {
     pub of: u64,
 }
 
-/// What a review found out, when nothing is wrong.
+/// The result of a successful verification.
 #[derive(Clone, Debug)]
 pub struct Reviewed {
-    /// The head that the entries lead to.
+    /// The verified checkpoint.
     pub head: Checkpoint,
-    /// Whose log it is.
+    /// The log's owner.
     pub owner: NodeId,
 }
 
-/// What is wrong with a log, or why it could not be looked at.
+/// An error from verifying a log.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReviewError {
     /// A file is missing or malformed.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// Something was done to the log.
+    /// The log was tampered with.
     #[error(transparent)]
     Fault(#[from] Fault),
-    /// The head is not one of this log.
+    /// The log's checkpoint is invalid.
     #[error("invalid checkpoint: {0}")]
     Checkpoint(#[from] CheckpointError),
-    /// A head that was seen is not one of this log.
+    /// An earlier checkpoint does not belong to this log.
     #[error("invalid earlier checkpoint: {0}")]
     Seen(#[source] CheckpointError),
-    /// The delegation of the log's key does not hold.
+    /// The delegation of the log's key is invalid.
     #[error(transparent)]
     Delegation(#[from] DelegationError),
-    /// The delegation speaks of another key, or of a log named after another identity.
+    /// The delegation is for a different key or another identity's log.
     #[error("the delegation is for a different key, or was issued under another identity's name")]
     OtherKey,
-    /// A tile of a higher level is not the one that the entries lead to.
+    /// A higher-level tile does not match the entries.
     #[error("tile {path} does not match the entries, starting at entry {index}")]
     Tile {
-        /// The tile.
+        /// The tile's path.
         path: String,
         /// The first entry below the hash that differs.
         index: u64,
     },
 }
 
-/// Reviews a log: `known` are heads of it that somebody saw, `progress` hears of every block.
+/// Verifies a log against the earlier checkpoints in `known`, calling `progress` after each block.
 ///
 /// # Errors
-/// The first thing that is wrong, by the order of the entries.
+/// The first fault in entry order.
 pub fn review(
     source: &mut Source,
     known: &[SignedNote],
@@ -120,7 +120,7 @@ pub fn review(
         ReviewError::Fault(fault) => moved(source, fault, head.size).into(),
         other => other,
     });
-    // The fault that comes first is told, whichever thread found it.
+    // Report the earliest fault, whichever thread found it.
     match (checked.finish(), entries) {
         (Some(bad), Err(ReviewError::Fault(fault))) => {
             let first = if entry_of(&fault).is_some_and(|at| at < bad.0) { fault } else { bad.1 };
@@ -163,7 +163,7 @@ fn walk(
             leaves.push(Hash::leaf(entry));
         }
         let short = (block.len() as u64) < width;
-        // Also before a fault: a signature that is wrong further ahead comes first.
+        // Check even after a fault, because an earlier bad signature takes precedence.
         checked.check(first, block);
         if let Some(fault) = fault {
             return Err(fault.into());
@@ -181,7 +181,7 @@ fn walk(
     Ok(review.finish(head)?)
 }
 
-/// What is missing at its place and stands further ahead was not dropped.
+/// Reclassifies a missing entry as reordered if it appears later in the log.
 fn moved(source: &mut Source, fault: Fault, size: u64) -> Fault {
     let Fault::Missing { index, expected, got } = fault else { return fault };
     let blocks = index / TILE_WIDTH..size.div_ceil(TILE_WIDTH);
@@ -205,7 +205,7 @@ fn moved(source: &mut Source, fault: Fault, size: u64) -> Fault {
 /// The entries of a bundle.
 struct Block {
     whole: Vec<Vec<u8>>,
-    /// The file, if something follows them that is no entry.
+    /// The file's path, if it has trailing bytes.
     cut: Option<PathBuf>,
 }
 
@@ -287,7 +287,7 @@ impl Levels {
         }
     }
 
-    /// Compares the tiles above level 0 with what the entries lead to.
+    /// Compares the tiles above level 0 with the hashes computed from the entries.
     fn compare(self, source: &Source, size: u64) -> Result<(), ReviewError> {
         let mut row = self.roots;
         for level in 1..TILE_LEVELS_MAX as u8 {
@@ -355,7 +355,7 @@ impl Source {
         }
     }
 
-    /// The head that witnesses saw last: the log must hold it.
+    /// Returns the latest cosigned checkpoint, which the log must extend.
     fn cosigned_head(&self, key: &NoteKey) -> Result<Option<Checkpoint>, ReviewError> {
         let path = self.dir().join("cosigned.json");
         let Some(bytes) = read(&path)? else { return Ok(None) };

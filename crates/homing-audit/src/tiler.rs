@@ -1,7 +1,7 @@
-//! The thread that writes full tiles and bundles, and the reading of them.
+//! Writes full tiles and bundles on a separate thread, and reads them back.
 //!
-//! A tile appears under its name whole, by rename. Nothing here is synced at once: the frames are the truth
-//! until their segment is retired, and before that every file that replaces it is synced.
+//! Tiles appear atomically by rename. They are synced only before the segment that holds their
+//! entries is deleted.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -20,15 +20,15 @@ use crate::limits::TILES_WAITING_MAX;
 use crate::retry::Retry;
 use crate::wal::create;
 
-/// What the writer hands over, in order.
+/// A task from the writer. Tasks run in order.
 pub(crate) enum Work {
     /// 256 entries and the tiles that they filled.
     Block { n: u64, bundle: Vec<u8>, tiles: Vec<Tile> },
-    /// Everything below the end of this segment was handed over: it may go once that is durable.
+    /// A segment to delete once all earlier tiles are durable.
     Retire { segment: PathBuf },
 }
 
-/// The thread, from the writer's side.
+/// The writer's handle to the tile thread.
 pub(crate) struct Tiler {
     work: Option<SyncSender<Work>>,
     thread: Option<JoinHandle<()>>,
@@ -105,8 +105,8 @@ fn write(dir: &Path, kind: TileKind, n: u64, bytes: &[u8]) -> io::Result<PathBuf
     Ok(path)
 }
 
-/// Makes files and the directories that name them durable. Every file is on its way to the disk before the first
-/// is waited for: they share a few commits of the file system instead of taking one each from the writer.
+/// Syncs files and their directories. Writeback starts for all files first, so that they share a
+/// few file system commits.
 fn sync_all(dir: &Path, files: &[PathBuf]) -> io::Result<()> {
     for path in files {
         start_writeback(&File::open(path)?);
@@ -120,7 +120,7 @@ fn sync_all(dir: &Path, files: &[PathBuf]) -> io::Result<()> {
     dirs.iter().try_for_each(|dir| File::open(dir)?.sync_all())
 }
 
-/// Begins to write a file to the disk. Only advice: where it is not taken, the sync does it all.
+/// Advises the kernel to start writing the file to disk.
 #[cfg(target_os = "linux")]
 fn start_writeback(file: &File) {
     use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
@@ -130,7 +130,7 @@ fn start_writeback(file: &File) {
 #[cfg(not(target_os = "linux"))]
 fn start_writeback(_: &File) {}
 
-/// The full tile of hashes, if it lies on disk whole.
+/// Reads a full tile, or returns `None` if it is missing or incomplete.
 pub(crate) fn read_tile(dir: &Path, level: u8, n: u64) -> io::Result<Option<Vec<Hash>>> {
     let bytes = match std::fs::read(dir.join(tile_path(TileKind::Hashes(level), n, TILE_WIDTH))) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -139,13 +139,13 @@ pub(crate) fn read_tile(dir: &Path, level: u8, n: u64) -> io::Result<Option<Vec<
     Ok(parse_tile(&bytes).filter(|hashes| hashes.len() as u64 == TILE_WIDTH))
 }
 
-/// Whether the bundle `n` lies on disk. It appears whole, and before the tiles that it filled.
+/// Returns whether bundle `n` and its leaf tile exist.
 pub(crate) fn has_block(dir: &Path, n: u64) -> bool {
     let has = |kind| dir.join(tile_path(kind, n, TILE_WIDTH)).exists();
     has(TileKind::Entries) && has(TileKind::Hashes(0))
 }
 
-/// The edges of the tree of `base` leaves, a multiple of 256, from the tiles below it.
+/// Rebuilds the partial tiles of the tree of `base` leaves, a multiple of 256.
 pub(crate) fn load_edges(dir: &Path, base: u64) -> io::Result<Edges> {
     let mut levels = vec![Vec::new()];
     let mut level = 1_u8;

@@ -1,4 +1,4 @@
-//! The write-ahead log: segments of frames.
+//! The write-ahead log, stored as segments of frames.
 //!
 //! ```text
 //! segment   "homing audit wal 1\n" | frame (head) | frame | frame | …
@@ -6,10 +6,9 @@
 //! head      base u64 | size u64 | authors u32 | (key 32 | sequence u64 | leaf 32 | time ms u64)*
 //! batch     first index u64 | entries u32 | (length u16 | entry)* | length u16 | checkpoint
 //! ```
-//! `base` is a multiple of 256: everything below lies in tiles. `size` is the log's size when the segment
-//! was begun and the authors are its chains at that size; the first batch repeats the entries from
-//! `base` to `size`. A frame that ends early or does not match its hash, with nothing whole behind it, is a
-//! write that a crash cut off.
+//! `base` is a multiple of 256, and all earlier entries are in tiles. `size` and the authors
+//! describe the log when the segment started; the first batch repeats the entries from `base` to
+//! `size`. An invalid frame with no valid frame after it is a torn write.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
@@ -25,7 +24,7 @@ use crate::limits::{AUTHORS_MAX, FRAME_BYTES_MAX, RESERVE_BYTES, SEGMENT_BYTES, 
 const MAGIC: &[u8] = b"homing audit wal 1\n";
 const FRAME_HEAD: usize = 12;
 
-/// Where a segment begins.
+/// A segment's header.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Head {
     pub(crate) base: u64,
@@ -33,7 +32,7 @@ pub(crate) struct Head {
     pub(crate) authors: Vec<(PublicKey, Last)>,
 }
 
-/// A batch as a frame holds it.
+/// The contents of a frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Batch {
     pub(crate) first: u64,
@@ -41,7 +40,7 @@ pub(crate) struct Batch {
     pub(crate) checkpoint: String,
 }
 
-/// The segments of a log, oldest first.
+/// Returns the segments of a log, oldest first.
 pub(crate) fn segments(dir: &Path) -> io::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(dir.join("wal"))? {
@@ -58,7 +57,7 @@ pub(crate) fn segment_path(dir: &Path, base: u64) -> PathBuf {
     dir.join("wal").join(format!("{base:016x}.wal"))
 }
 
-/// A file of the log that only its owner reads.
+/// Creates a file with mode 0600.
 pub(crate) fn create(path: &Path) -> io::Result<File> {
     OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)
 }
@@ -68,7 +67,7 @@ pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-/// Writes a file so that it is there whole and durable, or not at all.
+/// Replaces a file atomically and durably.
 pub(crate) fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let fresh = path.with_extension("tmp");
     let mut file = create(&fresh)?;
@@ -86,7 +85,6 @@ pub(crate) fn push_frame(out: &mut Vec<u8>, payload: &[u8]) {
     out.extend(payload);
 }
 
-/// The payload of a batch.
 pub(crate) fn batch_payload<'e>(
     first: u64,
     entries: impl ExactSizeIterator<Item = &'e [u8]>,
@@ -114,7 +112,7 @@ fn push_batch<'e>(
     out.extend(note.as_bytes());
 }
 
-/// The frame of a batch: its payload is written once, and hashed where it stands.
+/// Encodes a batch as a frame without copying the payload.
 pub(crate) fn batch_frame<'e>(
     first: u64,
     entries: impl ExactSizeIterator<Item = &'e [u8]>,
@@ -143,7 +141,7 @@ fn head_payload(head: &Head) -> Vec<u8> {
     payload
 }
 
-/// Begins a segment with its head and, unless the log is empty, what lies between base and size.
+/// Creates a segment from its header and the entries carried over from the previous one.
 pub(crate) fn begin(dir: &Path, head: &Head, carried: Option<&[u8]>) -> io::Result<Appender> {
     let path = segment_path(dir, head.base);
     let mut bytes = MAGIC.to_vec();
@@ -255,13 +253,13 @@ pub(crate) fn parse_batch(payload: &[u8]) -> Option<Batch> {
     at.0.is_empty().then_some(Batch { first, entries, checkpoint })
 }
 
-/// What comes next in a segment.
+/// The result of reading the next frame.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Next {
     Batch(Batch),
-    /// The end, behind a whole frame.
+    /// The segment ends after a complete frame.
     End,
-    /// A frame that a crash cut off, or that is being written right now: nothing whole follows.
+    /// The frame is incomplete, after a crash or during a write.
     Torn,
 }
 
@@ -270,17 +268,16 @@ pub(crate) struct Segment {
     file: BufReader<File>,
     pub(crate) path: PathBuf,
     pub(crate) head: Head,
-    /// Behind the last whole frame.
+    /// The end of the last complete frame.
     pub(crate) offset: u64,
-    /// The file stands at `offset`.
+    /// Whether the file position equals `offset`.
     there: bool,
 }
 
-/// Why a segment cannot be read.
 #[derive(Debug)]
 pub(crate) enum SegmentError {
     Io(io::Error),
-    /// Not written by a crash: bytes were changed.
+    /// Corruption that a crash cannot explain.
     Damaged(&'static str),
 }
 
@@ -312,7 +309,7 @@ impl Segment {
         Ok(segment)
     }
 
-    /// The next payload; `None`: no whole frame follows, and the position is where it was.
+    /// Reads the next payload, or returns `None` without advancing if the frame is incomplete.
     fn frame(&mut self) -> io::Result<Option<Vec<u8>>> {
         if !std::mem::replace(&mut self.there, false) {
             self.file.seek(SeekFrom::Start(self.offset))?;
@@ -348,8 +345,8 @@ impl Segment {
         Ok(Next::Torn)
     }
 
-    /// Whether a whole frame stands somewhere behind the one that is not: then bytes were changed, and it
-    /// was no crash. `size`: entries up to here.
+    /// Returns whether a valid frame follows the invalid one, which rules out a torn write. `size`
+    /// is the number of entries so far.
     pub(crate) fn is_damaged(&mut self, size: u64) -> io::Result<bool> {
         self.file.seek(SeekFrom::Start(self.offset))?;
         let mut rest = Vec::new();
@@ -368,7 +365,7 @@ impl Segment {
     }
 }
 
-/// Fills `buffer`; `false`: the file ends before.
+/// Fills `buffer`, or returns `false` at the end of the file.
 fn fill(file: &mut impl Read, buffer: &mut [u8]) -> io::Result<bool> {
     match file.read_exact(buffer) {
         Ok(()) => Ok(true),

@@ -1,12 +1,8 @@
-//! The one thread that appends: it gathers what waits, signs and checks it, and makes it durable at once.
+//! The writer thread, which chains and signs entries and commits them in batches.
 //!
-//! ```text
-//! what was admitted ─► batch ─► sign facts, chain, hash ─► sign the checkpoint
-//!                                ─► one frame, one fdatasync ─► acknowledge ─► full tiles to another thread
-//! ```
-//! While it waits for the disk, `admission` verifies what comes next.
-//! A failed write is retried with the same bytes, so two different checkpoints of one size are never
-//! signed. Acknowledgements wait until it succeeds.
+//! Each batch becomes one frame and one `fdatasync`. A failed write is retried with the same bytes,
+//! so two different checkpoints of one size are never signed. Acknowledgements wait until it
+//! succeeds.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -26,19 +22,17 @@ use crate::retry::Retry;
 use crate::tiler::{Tiler, Work};
 use crate::wal::{self, Appender, Head};
 
-/// Whether the log signs.
+/// Controls whether the log may sign.
 pub(crate) enum Gate {
-    /// It does.
     Open,
-    /// It waits for its witnesses; facts are kept.
+    /// Facts stay pending until the witnesses respond.
     Held,
-    /// It never will: why.
+    /// Signing is disabled for the given reason.
     Refused(String),
-    /// A write failed.
+    /// A write failed while the log was closing.
     Failed(String),
 }
 
-/// Everything that the thread owns.
 pub(crate) struct Writer {
     pub(crate) dir: PathBuf,
     pub(crate) identity: IdentityKey,
@@ -73,7 +67,7 @@ struct ChainedEntry {
     leaf: Hash,
 }
 
-/// A batch in the making: nothing of it is in the log before its frame is durable.
+/// An uncommitted batch.
 #[derive(Default)]
 struct Draft {
     entries: Vec<ChainedEntry>,
@@ -107,7 +101,7 @@ impl Writer {
         }
     }
 
-    /// Takes what was admitted into the batch; `true`: it is the end.
+    /// Processes jobs and returns whether the writer should stop.
     fn serve(&mut self, draft: &mut Draft, admitted: Vec<WriterJob>) -> bool {
         for one in admitted {
             match one {
@@ -126,7 +120,7 @@ impl Writer {
         false
     }
 
-    /// Takes a call into the batch, or answers it at once.
+    /// Adds a request to the batch, or replies immediately.
     fn admit(&mut self, draft: &mut Draft, what: VerifiedPayload, reply: Reply) {
         match self.take(draft, what) {
             Ok(Some((first, count))) => draft.taken.push(PendingAck { reply, first, count }),
@@ -173,7 +167,7 @@ impl Writer {
         if kept { Ok(None) } else { Err(LogError::Held) }
     }
 
-    /// Signs facts as the next entries of the log's own identity. Its time never falls.
+    /// Signs facts as the owner's next entries. Their times never decrease.
     fn sign_all(
         &mut self,
         first: u64,
@@ -202,7 +196,7 @@ impl Writer {
         Ok(signed)
     }
 
-    /// Checks that entries are of this log and continue their authors' chains: all of them or none.
+    /// Adds entries to their authors' chains, rolling back if any of them does not fit.
     fn chain_all(
         &mut self,
         first: u64,
@@ -241,7 +235,7 @@ impl Writer {
         self.chains.take(index, entry, leaf).map_err(LogError::Chain)
     }
 
-    /// Makes the batch durable, acknowledges it and hands full tiles over.
+    /// Makes the batch durable, acknowledges it and queues full tiles.
     fn commit(&mut self, draft: &mut Draft) {
         let Draft { entries, taken } = std::mem::take(draft);
         if entries.is_empty() {
@@ -287,7 +281,7 @@ impl Writer {
         Ok(())
     }
 
-    /// When the partial bundle is full, hands it over with the tiles that it filled.
+    /// Queues the current bundle and its tiles once the bundle is full.
     fn queue_block(&mut self, full: &mut Vec<Tile>) {
         if (self.tail.len() as u64) < TILE_WIDTH {
             return;
@@ -314,7 +308,7 @@ impl Writer {
         Ok(())
     }
 
-    /// The witnesses know nothing longer: what waited becomes entries.
+    /// Opens the gate and logs the pending facts.
     fn release(&mut self, draft: &mut Draft) {
         if !matches!(self.gate, Gate::Held) {
             return;

@@ -1,4 +1,4 @@
-//! The audit log's formats from outside: entries, heads and proof bundles, pinned in `spec/vectors/audit.json`.
+//! Checks entries, checkpoints and proof bundles against `spec/vectors/audit.json`.
 
 #[path = "../../homing-base/tests/formats/vectors_file.rs"]
 mod vectors_file;
@@ -103,7 +103,7 @@ fn delegation(key: &IdentityKey, name: &str, purpose: &str, at: Wall) -> Delegat
     key.delegate(key.derive(purpose).public(), purpose, name, at)
 }
 
-/// The head of all entries, cosigned by the witness a minute later.
+/// Returns the checkpoint of all entries, cosigned by the witness a minute later.
 fn head() -> SignedNote {
     let mut frontier = Frontier::default();
     entries().iter().for_each(|entry| frontier.push(entry.leaf()));
@@ -160,7 +160,7 @@ fn valid() -> Vec<Value> {
     cases
 }
 
-/// Bundles that prove nothing, each for a reason of its own.
+/// Returns bundles that are each invalid in a different way.
 fn wrong_bundles() -> Vec<(&'static str, ProofBundle)> {
     let good = bundle(1);
     let with = |change: &dyn Fn(&mut ProofBundle)| {

@@ -1,9 +1,8 @@
-//! Anchoring this node's audit log: what goes from the log into the anchor's journal, round after round, and what comes out of it
-//! into bundles.
+//! Feeds the audit log into the anchor journal and adds the resulting evidence to proofs.
 //!
-//! The daemon does it in the background; `homing audit anchor now` does the same once. Both may run: the journal is shared, and the
-//! account's nonce lets one of them win. A log that cannot be anchored goes on; `health` and the metrics say how far behind it is. Not
-//! here: anchors and their evidence (`homing-anchor`).
+//! The daemon and `homing audit anchor now` may run at the same time: they share the journal, and
+//! the account's nonce prevents duplicates. If anchoring fails, logging continues, and health and
+//! metrics report the backlog.
 
 mod worker;
 
@@ -25,19 +24,19 @@ use sha2::{Digest, Sha256};
 use crate::config::{AnchorConfig, AnchorKind};
 pub(crate) use worker::{AnchorWatch, spawn};
 
-/// Entries that are looked at for updates before a round.
+/// Entries searched for updates before each round.
 const ENTRIES_PER_ROUND_MAX: u64 = 100_000;
 /// Large enough for a system's whole CA bundle.
 const CA_FILE_BYTES_MAX: u64 = 4 << 20;
-/// Between two looks while something is under way.
+/// The shortest polling interval.
 const POLL: Duration = Duration::from_secs(4);
 /// How long a new entry may wait for cosignatures before it is anchored without them.
 const COSIGN_TIMEOUT_MS: u64 = 60_000;
-/// A transaction that was not included for this long is replaced by a dearer one.
+/// How long a transaction may stay pending before its fee is raised.
 #[cfg(feature = "evm")]
 const REPLACE_AFTER: Duration = Duration::from_secs(180);
 
-/// The journal of `kind` in the home at `dir`.
+/// Returns the path of the journal for `kind` in the home `dir`.
 #[must_use]
 pub fn journal_path(dir: &Path, kind: AnchorKind) -> PathBuf {
     dir.join(match kind {
@@ -54,10 +53,10 @@ pub struct Anchoring {
 }
 
 impl Anchoring {
-    /// Opens the anchor that `config` describes, for the log of `origin`; its journal is in the home at `dir`.
+    /// Opens the configured anchor for the log `origin`, with its journal in the home `dir`.
     ///
     /// # Errors
-    /// [`AnchoringError`] naming the key that is missing or the file that cannot be used.
+    /// [`AnchoringError`].
     pub fn open(config: &AnchorConfig, dir: &Path, origin: &str) -> Result<Self, AnchoringError> {
         let journal = Journal::open(&journal_path(dir, config.kind), origin)?;
         let url = config.url.clone().ok_or(AnchoringError::Unset("audit.anchor.url"))?;
@@ -68,8 +67,8 @@ impl Anchoring {
         Ok(Self { anchor, journal, updates: config.kind == AnchorKind::Evm && config.updates })
     }
 
-    /// Asks for what the log has and the journal does not: the newest cosigned checkpoint or, without witnesses, the newest; or
-    /// every update.
+    /// Queues new updates, or the latest checkpoint. A cosigned checkpoint is preferred unless it
+    /// omits entries that are over a minute old.
     ///
     /// # Errors
     /// [`AnchoringError`].
@@ -107,7 +106,7 @@ impl Anchoring {
         Ok(())
     }
 
-    /// One round.
+    /// Runs one anchoring round.
     ///
     /// # Errors
     /// [`AnchoringError::Anchor`].
@@ -115,7 +114,7 @@ impl Anchoring {
         Ok(self.anchor.round(&mut self.journal, now_ms).await?)
     }
 
-    /// What waits.
+    /// Returns the backlog and counters.
     ///
     /// # Errors
     /// [`AnchoringError::Journal`].
@@ -173,10 +172,10 @@ fn wei(gwei: u64) -> u128 {
     u128::from(gwei) * 1_000_000_000
 }
 
-/// Puts the contract on the configured chain, paid by the configured account.
+/// Deploys the contract with the configured chain and account.
 ///
 /// # Errors
-/// [`AnchoringError`] naming the key that is missing, or what the chain answered.
+/// [`AnchoringError`].
 #[cfg(feature = "evm")]
 pub async fn deploy(config: &AnchorConfig) -> Result<homing_anchor::evm::Deployed, AnchoringError> {
     use homing_anchor::evm::{Account, Terms, deploy};
@@ -232,7 +231,7 @@ fn reference_update(bytes: &[u8]) -> Option<ReferenceUpdate> {
     }
 }
 
-/// What goes outside of an entry: digests of the old and new CID or path, the time, and the record's signature.
+/// Converts an update to its anchored form: digests of both values, the time and the signature.
 #[must_use]
 pub fn update_of(update: &ReferenceUpdate) -> Update {
     let digest = |text: &str| -> [u8; 32] { Sha256::digest(text.as_bytes()).into() };
@@ -244,10 +243,10 @@ pub fn update_of(update: &ReferenceUpdate) -> Update {
     }
 }
 
-/// Adds what the journals in the home at `dir` know about entry `index` to its bundle.
+/// Adds the anchors that cover entry `index` to its bundle, if the home `dir` has journals.
 ///
 /// # Errors
-/// [`AnchoringError`]; a home without journals is none.
+/// [`AnchoringError`].
 pub fn add_anchors(
     dir: &Path,
     reader: &mut Reader,
@@ -271,7 +270,7 @@ pub fn add_anchors(
     Ok(())
 }
 
-/// The checkpoint that is anchored takes the place of an older one in the proof, or follows it.
+/// Rebases the proof on the anchored checkpoint if that is older, and otherwise links the two.
 fn add_point(
     journal: &Journal,
     reader: &mut Reader,
@@ -300,7 +299,7 @@ fn add_point(
     Ok(())
 }
 
-/// An update that stands outside by itself.
+/// Adds the evidence for an individually anchored update.
 fn add_update(
     journal: &Journal,
     index: u64,
@@ -325,27 +324,27 @@ fn own_size(bundle: &ProofBundle) -> Option<u64> {
     Some(Checkpoint::parse(&proof.checkpoint.text).ok()?.size)
 }
 
-/// In base64, with everything else, the bundle must stay below its limit.
+/// Returns whether the evidence leaves enough room in a bundle after base64 encoding.
 fn fits(evidence: &homing_anchor::Evidence) -> bool {
     evidence.to_bytes().len() < BUNDLE_BYTES_MAX / 4
 }
 
-/// Why the log is not anchored.
+/// An error from anchoring the log.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum AnchoringError {
-    /// A key of the configuration is needed.
+    /// A required setting is missing.
     #[error("{0} is not set")]
     Unset(&'static str),
-    /// Two keys were named.
+    /// Both a key file and a keystore are configured.
     #[error("set only one of audit.anchor.key_file and audit.anchor.keystore")]
     Both,
     /// A file cannot be read.
     #[error("cannot read {path}")]
     File {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: std::io::Error,
     },
@@ -355,7 +354,7 @@ pub enum AnchoringError {
     /// The journal cannot be used.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// The anchor.
+    /// The chain or the authority failed.
     #[error(transparent)]
     Anchor(#[from] AnchorError),
 }

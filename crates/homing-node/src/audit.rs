@@ -199,8 +199,8 @@ impl AuditRoom {
         written
     }
 
-    /// Logs the roles that this run begins or no longer has; `on` are all that it has. Those of the last run
-    /// are in a file beside the log, because the log itself may be long.
+    /// Logs the difference between the roles in `on` and those of the last run, which are cached in
+    /// a file to avoid scanning the log.
     pub(crate) async fn record_roles(&self, time: Wall, on: &BTreeSet<&str>) {
         if self.backlog.state().before_open.is_none() && self.log.get().is_none() {
             return;
@@ -231,7 +231,7 @@ impl AuditRoom {
         Some(LogNews::Opened { delegation, head })
     }
 
-    /// The newest checkpoint of this run, as it changes.
+    /// Subscribes to the latest checkpoint.
     pub(crate) fn head(&self) -> watch::Receiver<Option<SignedNote>> {
         let mut head = self.head.subscribe();
         // The log may have opened since the caller checked `opened`.
@@ -239,7 +239,7 @@ impl AuditRoom {
         head
     }
 
-    /// Does what the core asks of the log; an answer, if there is one.
+    /// Executes a request from the core and returns the reply, if any.
     pub(crate) fn perform(&self, order: LogOrder) -> Option<LogNews> {
         let log = self.log.get()?;
         match order {

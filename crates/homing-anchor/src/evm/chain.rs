@@ -1,4 +1,4 @@
-//! What is asked of the chain: each answer typed, each read at a block that is named.
+//! Typed chain queries, each made at an explicit block.
 
 use alloy_consensus::Header;
 use alloy_primitives::{Address, B256, Bytes, U64, U128, U256};
@@ -11,7 +11,7 @@ use super::rpc::Rpc;
 use crate::AnchorError;
 use crate::limits::SINGLE_RECEIPTS_MAX;
 
-/// A chain node, and whose marks it is asked for.
+/// A chain node plus the contract, account and log to query.
 #[derive(Debug)]
 pub(crate) struct Chain {
     pub(crate) rpc: Rpc,
@@ -20,7 +20,7 @@ pub(crate) struct Chain {
     pub(crate) origin: B256,
 }
 
-/// The newest block.
+/// The header fields that a round needs.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Head {
@@ -30,7 +30,7 @@ pub(crate) struct Head {
     pub(crate) base_fee_per_gas: Option<U128>,
 }
 
-/// One event of the contract, and where it is.
+/// A contract event and its position on the chain.
 #[derive(Clone, Debug)]
 pub(crate) struct ChainEvent {
     pub(crate) decoded: ContractEvent,
@@ -56,7 +56,7 @@ impl Chain {
         Ok(self.rpc.call::<U64>("eth_chainId", json!([])).await?.to())
     }
 
-    /// Block `tag`: a number in hexadecimal, `latest` or `finalized`.
+    /// Fetches a block by hexadecimal number, `latest` or `finalized`.
     pub(crate) async fn block(&self, tag: &str) -> Result<Option<Head>, AnchorError> {
         self.rpc.call("eth_getBlockByNumber", json!([tag, false])).await
     }
@@ -76,13 +76,13 @@ impl Chain {
         Ok(self.block(&tag(number)).await?.map(|head| head.hash))
     }
 
-    /// The owner's next nonce after block `tag`.
+    /// Returns the owner's next nonce after block `tag`.
     pub(crate) async fn nonce(&self, tag: &str) -> Result<u64, AnchorError> {
         let nonce: U64 = self.rpc.call("eth_getTransactionCount", json!([self.owner, tag])).await?;
         Ok(nonce.to())
     }
 
-    /// Size and start of the root of the newest checkpoint after block `number`.
+    /// Returns the size and root prefix that the contract stores at block `number`.
     pub(crate) async fn tip(&self, number: u64) -> Result<(u64, [u8; 24]), AnchorError> {
         let call =
             json!({ "to": self.contract, "input": contract::tip_call(self.owner, self.origin) });
@@ -95,7 +95,7 @@ impl Chain {
         })
     }
 
-    /// What the contract said about this origin of this owner in blocks `from` to `to`.
+    /// Fetches this log's events in blocks `from..=to`.
     pub(crate) async fn events(&self, from: u64, to: u64) -> Result<Vec<ChainEvent>, AnchorError> {
         let filter = json!([{
             "address": self.contract, "fromBlock": tag(from), "toBlock": tag(to),
@@ -113,7 +113,7 @@ impl Chain {
         Ok(seen.collect())
     }
 
-    /// The header of block `hash` as the node tells it, and its receipts in order.
+    /// Fetches a block's header and its receipts, in order.
     pub(crate) async fn block_content(
         &self,
         hash: B256,
@@ -159,7 +159,7 @@ impl Chain {
             .collect()
     }
 
-    /// The receipt of transaction `hash`, once it is included.
+    /// Returns the receipt of transaction `hash`, once it is included.
     pub(crate) async fn receipt(&self, hash: B256) -> Result<Option<RpcReceipt>, AnchorError> {
         let receipt: Option<RpcReceipt> =
             self.rpc.call("eth_getTransactionReceipt", json!([hash])).await?;
@@ -167,19 +167,19 @@ impl Chain {
         Ok(receipt.filter(|receipt| receipt.block_hash.is_some_and(|hash| !hash.is_zero())))
     }
 
-    /// Whether the node holds transaction `hash`, included or waiting.
+    /// Returns whether the node has the transaction, mined or pending.
     pub(crate) async fn knows(&self, hash: B256) -> Result<bool, AnchorError> {
         let found: Option<Value> = self.rpc.call("eth_getTransactionByHash", json!([hash])).await?;
         Ok(found.is_some())
     }
 
-    /// Gas that a call of the contract with `input` takes.
+    /// Estimates the gas for calling the contract with `input`.
     pub(crate) async fn estimate(&self, input: &Bytes) -> Result<u64, AnchorError> {
         let call = json!([{ "from": self.owner, "to": self.contract, "input": input }]);
         Ok(self.paid_call::<U64>("eth_estimateGas", call).await?.to())
     }
 
-    /// What block makers are commonly paid per gas, in wei.
+    /// Returns the suggested priority fee, in wei per gas.
     pub(crate) async fn priority_fee(&self, base: u128) -> Result<u128, AnchorError> {
         match self.rpc.call::<U128>("eth_maxPriorityFeePerGas", json!([])).await {
             Err(AnchorError::Refused { .. }) => {
@@ -218,7 +218,7 @@ impl Chain {
     }
 }
 
-/// A block number as JSON-RPC wants it.
+/// Formats a block number for JSON-RPC.
 pub(crate) fn tag(number: u64) -> String {
     format!("{number:#x}")
 }

@@ -1,4 +1,4 @@
-//! The contract, from its source: calls, events and the bytecode to deploy.
+//! Bindings for the anchor contract: calls, events and bytecode.
 
 use alloy_primitives::{Address, B256, Bytes, U256, hex};
 use alloy_sol_types::{SolCall, SolEvent};
@@ -15,14 +15,14 @@ use source::HomingAnchor;
 
 const COMPILED: &str = include_str!("../../../../contracts/HomingAnchor.json");
 
-/// Input of a transaction that anchors a checkpoint.
+/// Encodes a call that anchors a checkpoint.
 pub(crate) fn anchor_call(origin: B256, point: &Point) -> Bytes {
     HomingAnchor::anchorCall { origin, size: point.size, root: point.root.into() }
         .abi_encode()
         .into()
 }
 
-/// Input of a transaction that anchors `updates`, the first of them with number `first`.
+/// Encodes a call that anchors `updates`, numbered from `first`.
 pub(crate) fn update_call(origin: B256, first: u64, updates: &[Update]) -> Bytes {
     let updates = updates.iter().map(|u| HomingAnchor::Update {
         previous: u.previous.into(),
@@ -34,33 +34,32 @@ pub(crate) fn update_call(origin: B256, first: u64, updates: &[Update]) -> Bytes
     HomingAnchor::updateCall { origin, first, updates: updates.collect() }.abi_encode().into()
 }
 
-/// Input of the call that asks for the newest checkpoint.
+/// Encodes the query for the latest checkpoint.
 pub(crate) fn tip_call(owner: Address, origin: B256) -> Bytes {
     HomingAnchor::tipCall { owner, origin }.abi_encode().into()
 }
 
-/// Size and the first 24 bytes of the root.
+/// Decodes the size and the first 24 bytes of the root.
 pub(crate) fn tip_answer(bytes: &[u8]) -> Option<(u64, [u8; 24])> {
     let tip = HomingAnchor::tipCall::abi_decode_returns(bytes).ok()?;
     Some((tip.size, tip.rootStart.0))
 }
 
-/// First topics of both events.
+/// Returns the signature hashes of both events.
 pub(crate) fn event_topics() -> [B256; 2] {
     [HomingAnchor::Checkpoint::SIGNATURE_HASH, HomingAnchor::Updated::SIGNATURE_HASH]
 }
 
-/// What one event says.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ContractEvent {
     pub(crate) owner: Address,
     pub(crate) origin: B256,
     pub(crate) subject: Subject,
-    /// For an update: what it was.
+    /// The contents of an `Updated` event.
     pub(crate) update: Option<Update>,
 }
 
-/// Reads an event of the contract; `None`: another event.
+/// Decodes a contract event, or returns `None` for an unknown one.
 pub(crate) fn decode_event(topics: &[B256], data: &[u8]) -> Option<ContractEvent> {
     let topics = || topics.iter().copied();
     if let Ok(event) = HomingAnchor::Checkpoint::decode_raw_log(topics(), data) {
@@ -95,13 +94,13 @@ fn compiled() -> Compiled {
     serde_json::from_str(COMPILED).expect("the compiled contract is part of this program")
 }
 
-/// Input of the transaction that creates the contract.
+/// Returns the bytecode that deploys the contract.
 #[must_use]
 pub fn creation_code() -> Bytes {
     Bytes::from(hex::decode(compiled().bytecode).expect("hexadecimal"))
 }
 
-/// What stands at the contract's address.
+/// Returns the contract's runtime bytecode.
 #[must_use]
 pub fn deployed_code() -> Bytes {
     Bytes::from(hex::decode(compiled().deployed).expect("hexadecimal"))

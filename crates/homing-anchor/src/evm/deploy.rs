@@ -1,4 +1,4 @@
-//! Putting the contract on a chain, once per chain.
+//! Deploys the anchor contract, which is needed once per chain.
 
 use std::time::Duration;
 
@@ -11,41 +11,40 @@ use super::rpc::Rpc;
 use super::{Account, contract};
 use crate::AnchorError;
 
-/// How often, and how long at most, inclusion is asked for.
+/// The polling interval while waiting for the receipt.
 const ASK_EVERY: Duration = Duration::from_millis(500);
 const ASK_MAX: u32 = 600;
 
-/// What a contract may cost, and where it goes.
+/// The target chain and cost limits of a deployment.
 #[derive(Clone, Copy, Debug)]
 pub struct Terms {
-    /// The chain that the node must be of.
+    /// The expected chain ID.
     pub chain_id: u64,
-    /// Most that is paid per gas, in wei.
+    /// The maximum fee, in wei per gas.
     pub max_fee: u128,
-    /// Most gas of the transaction.
+    /// The gas limit of the transaction.
     pub max_gas: u64,
 }
 
-/// A contract that was put on a chain.
+/// The result of a deployment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Deployed {
-    /// Its address.
+    /// The contract's address.
     pub contract: [u8; 20],
-    /// Who paid for it.
+    /// The account that paid for the deployment.
     pub account: [u8; 20],
     /// The transaction that created it.
     pub transaction: [u8; 32],
     /// The block that holds the transaction.
     pub block: u64,
-    /// What it took.
+    /// The gas used.
     pub gas: u64,
 }
 
-/// Creates the contract from `account`, and waits until it is included.
+/// Deploys the contract from `account` and waits up to five minutes for it to be mined.
 ///
 /// # Errors
-/// [`AnchorError`]: the node is away, of another chain, or refuses; fee or gas are above the terms; nothing was included within
-/// five minutes.
+/// [`AnchorError`].
 pub async fn deploy(
     rpc_url: &str,
     account: &Account,
@@ -81,7 +80,7 @@ pub async fn deploy(
     Err(AnchorError::Setting(format!("transaction {hash} {place} after five minutes")))
 }
 
-/// The transaction, priced within the terms.
+/// Builds the deployment transaction within the cost limits.
 async fn creation(chain: &Chain, nonce: u64, terms: &Terms) -> Result<TxEip1559, AnchorError> {
     let (found, wanted) = (chain.chain_id().await?, terms.chain_id);
     if found != wanted {

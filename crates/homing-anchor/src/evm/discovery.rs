@@ -193,7 +193,7 @@ fn record(journal: &mut Journal, events: &[ChainEvent]) -> Result<(), JournalErr
     marks(events).iter().try_for_each(|mark| journal.notice(mark))
 }
 
-/// Updates in one transaction that follow one another are one mark.
+/// Merges consecutive updates from one transaction into a single mark.
 fn marks(seen: &[ChainEvent]) -> Vec<Mark> {
     let mut marks: Vec<Mark> = Vec::new();
     for event in seen {

@@ -1,17 +1,15 @@
-//! Anchoring on an EVM chain: one small contract, one account, one transaction at a time.
+//! Anchors a log on an EVM chain, with one account and one transaction at a time.
 //!
-//! ```text
-//! round:  newest block H ─► marks whose block is gone: removed ─► events up to H: marks ─► final blocks: evidence
-//!         nonce n after H ─► signed before with n?  yes: send the same again, or replace it with a higher fee
-//!                                                   no:  sign the next with n, write it down, send it
-//! ```
-//! **The nonce is the lock.** What comes next and the nonce are read after the same block H, and the chain takes one transaction
-//! per nonce. So however many workers share the account, and wherever one of them dies, two transactions for the same thing have the
-//! same nonce, and one of them happens. For checkpoints the contract refuses repetitions besides. A nonce whose transaction held
-//! updates is used for the same updates again after a reorganisation, whatever the node kept of the first.
+//! A round removes anchors lost in a reorg, discovers new ones, builds evidence for final ones, and
+//! then sends, resends or replaces the next transaction.
 //!
-//! A mark counts when its block is final: by the chain's own `finalized`, or below a configured depth. Sources: the Execution
-//! APIs of Ethereum; EIP-155 (chain id), EIP-1559 (fees), EIP-2718 (envelopes).
+//! **The nonce acts as a lock.** The pending work and the nonce are read at the same block, and the
+//! chain accepts one transaction per nonce. Workers that share an account or restart after a crash
+//! therefore cannot anchor anything twice. The contract also rejects repeated checkpoints. After a
+//! reorg, a nonce is reused for the same updates.
+//!
+//! An anchor is confirmed once its block is `finalized` or has reached the configured depth. See
+//! the Ethereum Execution APIs, EIP-155, EIP-1559 and EIP-2718.
 
 mod chain;
 mod contract;
@@ -39,53 +37,53 @@ use crate::{AnchorError, origin_hash};
 use chain::Chain;
 use rpc::Rpc;
 
-/// What goes on the chain.
+/// The kind of data to anchor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// The newest checkpoint; it covers all before.
+    /// The latest checkpoint, which covers all earlier entries.
     Checkpoint,
-    /// Every update of a reference as an event of its own, up to `batch` of them in one transaction.
+    /// Every reference update, as a separate event.
     Update {
-        /// 1 to 1,000.
+        /// The maximum number of updates per transaction, from 1 to 1,000.
         batch: usize,
     },
 }
 
-/// When a block counts.
+/// The rule for treating a block as final.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finality {
-    /// As the chain's consensus says, by the block tag `finalized`.
+    /// The chain's `finalized` block tag.
     Finalized,
-    /// With this many blocks on top, where a chain has no such tag.
+    /// A number of confirmations, for chains without that tag.
     Depth(u64),
 }
 
-/// What is configured.
+/// The settings of this anchor.
 #[derive(Clone, Debug)]
 pub struct EvmConfig {
     /// JSON-RPC endpoint of a node.
     pub rpc_url: String,
-    /// The contract.
+    /// The contract's address.
     pub contract: [u8; 20],
-    /// The chain that the node must be of.
+    /// The expected chain ID.
     pub chain_id: u64,
     /// The account's key.
     pub key: KeySource,
-    /// What goes on the chain.
+    /// The kind of data to anchor.
     pub mode: Mode,
-    /// Most that is paid per gas, in wei.
+    /// The maximum fee, in wei per gas.
     pub max_fee: u128,
-    /// Most gas of one transaction.
+    /// The gas limit per transaction.
     pub max_gas: u64,
-    /// When a block counts.
+    /// The rule for treating a block as final.
     pub finality: Finality,
-    /// Block of the contract's creation, or any before the log's first mark: where a search begins.
+    /// The first block to search, usually the one that deployed the contract.
     pub start_block: u64,
-    /// Least time between two new transactions.
+    /// The minimum time between new transactions.
     pub interval: Duration,
-    /// Time between two looks at the chain while something is under way.
+    /// The polling interval while a transaction is pending.
     pub poll: Duration,
-    /// After this time a transaction that was not included is replaced by one with a higher fee.
+    /// How long a transaction may stay pending before its fee is raised.
     pub replace_after: Duration,
 }
 
@@ -95,11 +93,11 @@ pub struct EvmAnchor {
     chain: Chain,
     account: Account,
     config: EvmConfig,
-    /// The node said that it is of the right chain.
+    /// Whether the chain ID and the contract have been checked.
     is_checked: bool,
-    /// Since when a transaction that this journal does not know is under way.
+    /// When a pending transaction that is not in the journal was first seen.
     foreign_since_ms: Option<u64>,
-    /// The newest block when a nonce of ours was first found used by nothing of ours.
+    /// The height at which a journaled nonce was first found used without a receipt.
     unexplained: Option<u64>,
     /// The largest `eth_getLogs` range that the provider has not rejected.
     log_range: u64,
@@ -108,10 +106,10 @@ pub struct EvmAnchor {
 }
 
 impl EvmAnchor {
-    /// Reads the key; nothing is contacted yet.
+    /// Loads the key without contacting the chain.
     ///
     /// # Errors
-    /// [`AnchorError::Setting`] naming what is wrong.
+    /// [`AnchorError::Setting`].
     pub fn new(config: EvmConfig, origin: &str) -> Result<Self, AnchorError> {
         if let Mode::Update { batch } = config.mode
             && !(1..=UPDATES_PER_TRANSACTION_MAX).contains(&batch)
@@ -140,7 +138,7 @@ impl EvmAnchor {
         })
     }
 
-    /// The account's address.
+    /// Returns the account's address.
     #[must_use]
     pub fn owner(&self) -> [u8; 20] {
         self.chain.owner.into_array()

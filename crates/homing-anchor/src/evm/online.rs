@@ -1,4 +1,4 @@
-//! What a node adds to evidence: that the block is part of the chain, final, and that the contract is this one.
+//! Checks with a chain node that an anchor's block is canonical and its contract is genuine.
 
 use alloy_primitives::{Address, B256, Bytes};
 use serde_json::json;
@@ -8,19 +8,19 @@ use super::contract;
 use super::rpc::Rpc;
 use crate::{AnchorError, EvidenceError, Finding};
 
-/// How a finding stands on the chain of one node.
+/// The status of an anchor's block, according to one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Standing {
-    /// Whether the chain's consensus calls the block final.
+    /// Whether the block is finalized.
     pub is_final: bool,
-    /// Blocks on top of it.
+    /// The number of confirmations.
     pub depth: u64,
 }
 
-/// Asks the node at `rpc_url` about `finding`. `contract`: the address that the auditor expects.
+/// Checks `finding` and the expected `contract` against the node at `rpc_url`.
 ///
 /// # Errors
-/// [`AnchorError::Evidence`] when the chain says otherwise, any other when it could not be asked.
+/// [`AnchorError::Evidence`] if the chain disagrees; other variants if the query fails.
 pub async fn standing(
     rpc_url: &str,
     finding: &Finding,

@@ -1,4 +1,4 @@
-//! From a transaction to something that can be checked without the chain: header → receipts root → receipt → event.
+//! Builds and verifies offline proofs: header → receipts root → receipt → event.
 
 use alloy_consensus::{Header, Receipt, ReceiptWithBloom};
 use alloy_primitives::{Address, B256, Bloom, Bytes, Log, LogData, U8, U64, keccak256};
@@ -16,7 +16,7 @@ use crate::{EvidenceError, EvmEvidence, Finding, origin_hash};
 /// The type of the deposit transaction that opens every OP Stack block.
 const DEPOSIT_TYPE: u8 = 0x7e;
 
-/// A receipt as nodes tell it.
+/// A receipt in JSON-RPC form.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct RpcReceipt {
@@ -54,7 +54,6 @@ impl RpcReceipt {
         self.block_number.to()
     }
 
-    /// What this transaction took.
     pub(crate) fn gas(&self) -> u64 {
         self.gas_used.to()
     }
@@ -67,7 +66,7 @@ impl RpcReceipt {
         logs.filter_map(|log| contract::decode_event(&log.topics, &log.data))
     }
 
-    /// EIP-2718: the type's byte, unless it is 0, and the receipt in RLP.
+    /// Encodes the receipt as in EIP-2718: a type byte, unless it is 0, followed by RLP.
     fn encoded(&self) -> Vec<u8> {
         let log = |log: &RpcReceiptLog| Log {
             address: log.address,
@@ -90,7 +89,7 @@ impl RpcReceipt {
     }
 }
 
-/// Evidence of one transaction in a block. `None`: the transaction is not in it.
+/// Builds the evidence for a transaction, or returns `None` if it is not in the block.
 pub(crate) fn prove(
     chain_id: u64,
     contract: Address,
@@ -136,7 +135,7 @@ pub(crate) fn prove(
     }
 }
 
-/// Root of the trie that maps RLP(place) to each receipt, and the nodes on the way to `place`, from the root on.
+/// Returns the root of the receipts trie and the nodes from the root to index `place`.
 fn trie(receipts: &[Vec<u8>], place: usize) -> (B256, Vec<Bytes>) {
     let key = |place: usize| Nibbles::unpack(alloy_rlp::encode(place));
     let mut leaves: Vec<_> =
@@ -152,7 +151,7 @@ fn trie(receipts: &[Vec<u8>], place: usize) -> (B256, Vec<Bytes>) {
     (root, nodes.into_iter().map(|(_, node)| node).collect())
 }
 
-/// Everything about `evidence` that needs no network.
+/// Runs all checks that need no network.
 pub(crate) fn confirm(
     evidence: &EvmEvidence,
     origin: &str,
@@ -186,7 +185,7 @@ pub(crate) fn confirm(
     })
 }
 
-/// The account that said what is wanted, in one of the receipt's logs.
+/// Finds the claimed event in the receipt and returns the account that sent it.
 fn owner_of(
     evidence: &EvmEvidence,
     receipt: &Receipt,
@@ -217,7 +216,7 @@ fn owner_of(
 }
 
 fn receipt(bytes: &[u8]) -> Result<Receipt, EvidenceError> {
-    // A byte below 0x80 is a type; a list of RLP starts at 0xc0 (EIP-2718).
+    // A first byte below 0x80 is a type; RLP lists start at 0xc0 (EIP-2718).
     let mut rlp = match bytes.first() {
         Some(0..0x80) => &bytes[1..],
         _ => bytes,

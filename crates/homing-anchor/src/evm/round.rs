@@ -1,4 +1,4 @@
-//! One round: what is seen, what counts, and then what is sent.
+//! One anchoring round: syncs the journal with the chain, confirms anchors, and sends the next.
 
 use alloy_primitives::B256;
 use async_trait::async_trait;
@@ -105,7 +105,7 @@ impl EvmAnchor {
         Ok(self.chain.hash_at(mark.block).await?.map(|hash| hash.0 == mark.block_hash))
     }
 
-    /// Makes evidence of marks in final blocks.
+    /// Builds evidence for the marks in final blocks.
     async fn confirm_final(
         &self,
         journal: &mut Journal,

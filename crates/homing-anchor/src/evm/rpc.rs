@@ -1,4 +1,4 @@
-//! JSON-RPC over HTTP, one call at a time. Only what this crate asks: Ethereum Execution APIs, EIP-1474.
+//! A minimal JSON-RPC client for the Ethereum Execution APIs (EIP-1474).
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -11,7 +11,6 @@ use url::Url;
 use crate::limits::RPC_ANSWER_BYTES_MAX;
 use crate::{AnchorError, http};
 
-/// A chain node at one URL.
 #[derive(Debug)]
 pub(crate) struct Rpc {
     client: Client,
@@ -36,7 +35,7 @@ impl Rpc {
         Ok(Self { client: http::client()?, url: http::address(url)?, next: AtomicU64::new(1) })
     }
 
-    /// One call. `null` is a value: decode into an `Option` where it may come.
+    /// Calls `method`. `T` must be an `Option` if the result can be `null`.
     pub(crate) async fn call<T: DeserializeOwned>(
         &self,
         method: &str,
@@ -64,7 +63,7 @@ impl Rpc {
         serde_json::from_value(answer.result).map_err(|e| self.away(method, &e.to_string()))
     }
 
-    /// An answer that is none.
+    /// Builds the error for an unusable response.
     pub(crate) fn away(&self, method: &str, reason: &str) -> AnchorError {
         let reason = http::brief(&format!("{method}: {reason}"));
         AnchorError::Away { service: http::shown(&self.url), reason }

@@ -1,4 +1,4 @@
-//! What is sent next, for how much, and again when it does not arrive.
+//! Chooses, prices, signs and resends transactions.
 
 use alloy_consensus::TxEip1559;
 use alloy_primitives::{B256, Bytes, TxKind, U256};
@@ -9,7 +9,7 @@ use crate::journal::{SentTransaction, Subject};
 use crate::limits::IDLE_INTERVAL;
 use crate::{AnchorError, Hold, Journal, Point, Round};
 
-/// What one gas is paid with, in wei.
+/// EIP-1559 fees, in wei per gas.
 #[derive(Clone, Copy)]
 struct Price {
     fee: u128,
@@ -17,7 +17,7 @@ struct Price {
 }
 
 impl EvmAnchor {
-    /// Sends what comes next with `nonce`, unless that is under way, not due, or too dear.
+    /// Sends the next anchor with `nonce`, unless it is pending, not due or too expensive.
     pub(super) async fn send_next(
         &mut self,
         journal: &mut Journal,
@@ -70,7 +70,7 @@ impl EvmAnchor {
         self.chain.send(&sent.raw).await
     }
 
-    /// What the chain lacks, seen from `head`. `before`: what this nonce was used for already.
+    /// Returns what is not anchored at `head`. `before` is the earlier transaction with this nonce.
     async fn wanted(
         &self,
         journal: &mut Journal,
@@ -98,7 +98,7 @@ impl EvmAnchor {
         Ok(Some(Subject::Updates { first, last }))
     }
 
-    /// The very same transaction, if the node has lost it.
+    /// Resends the same transaction if the node has dropped it.
     async fn send_again(
         &self,
         sent: &SentTransaction,
@@ -112,7 +112,7 @@ impl EvmAnchor {
         self.chain.send(&sent.raw).await
     }
 
-    /// What is paid now; more than before when something is replaced. `None`: more than is allowed.
+    /// Returns the current fees, raised for a replacement, or `None` if they exceed the limit.
     async fn price(
         &self,
         head: &Head,
@@ -124,7 +124,7 @@ impl EvmAnchor {
         let mut priority = self.chain.priority_fee(base).await?;
         let mut asked = base.saturating_add(priority);
         if let Some(before) = before {
-            // Nodes take a replacement that pays at least a tenth more, in both.
+            // Nodes accept a replacement only if both fees are at least 10% higher.
             priority = priority.max(before.priority + before.priority / 8 + 1);
             asked = asked.max(before.fee + before.fee / 8 + 1);
         }
@@ -137,7 +137,7 @@ impl EvmAnchor {
         Ok(Some(Price { fee, priority: priority.min(fee) }))
     }
 
-    /// Signs, and writes down what was signed. Fewer updates, if all of them take too much gas.
+    /// Signs and journals a transaction, halving a batch until it fits the gas limit.
     async fn sign(
         &self,
         journal: &mut Journal,
@@ -164,7 +164,7 @@ impl EvmAnchor {
         let transaction = TxEip1559 {
             chain_id: self.config.chain_id,
             nonce,
-            // The estimate is exact for the state it was made on; a fifth more pays for another.
+            // Add 20% in case the state changes after the estimate.
             gas_limit: (needed + needed / 5).min(ceiling),
             max_fee_per_gas: price.fee,
             max_priority_fee_per_gas: price.priority,
@@ -207,7 +207,8 @@ impl EvmAnchor {
 }
 
 impl SentTransaction {
-    /// Whether what is wanted now is what this does. A larger checkpoint waits until this one has arrived.
+    /// Returns whether this transaction serves `wanted`. A newer checkpoint waits for it to be
+    /// mined.
     fn covers(&self, wanted: Subject) -> bool {
         match (self.subject, wanted) {
             (Subject::Point(_), Subject::Point(_)) => true,
@@ -216,7 +217,7 @@ impl SentTransaction {
     }
 }
 
-/// Whether `newest` says more than the chain, which has `size` with a root that starts with `root`.
+/// Returns whether `newest` is ahead of the size and root prefix stored on the chain.
 fn is_newer(
     journal: &Journal,
     newest: Point,

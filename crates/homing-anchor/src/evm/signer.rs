@@ -1,4 +1,4 @@
-//! The account that pays: its key comes from a file, and signs EIP-1559 transactions.
+//! Loads the paying account's key and signs EIP-1559 transactions.
 
 use std::path::{Path, PathBuf};
 
@@ -11,16 +11,16 @@ use homing_base::with_causes;
 
 use crate::{AnchorError, Secret};
 
-/// Where the key is.
+/// The location of an account's key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeySource {
     /// A file with 64 hexadecimal digits, mode 0600.
     File(PathBuf),
     /// A Web3 secret storage (version 3) file and a file with its passphrase, mode 0600.
     Keystore {
-        /// The keystore.
+        /// The path of the keystore.
         path: PathBuf,
-        /// The passphrase's file.
+        /// The file that contains the passphrase.
         passphrase: PathBuf,
     },
 }
@@ -29,10 +29,11 @@ pub enum KeySource {
 pub struct Account(PrivateKeySigner);
 
 impl Account {
-    /// Reads the key. Opening a keystore takes a second: it is meant to.
+    /// Loads the key. Decrypting a keystore takes about a second by design. Errors never include
+    /// file contents.
     ///
     /// # Errors
-    /// [`AnchorError::Setting`] naming the file; never its content.
+    /// [`AnchorError::Setting`].
     pub fn open(source: &KeySource) -> Result<Self, AnchorError> {
         let setting = |e: String| AnchorError::Setting(e);
         match source {
@@ -49,7 +50,7 @@ impl Account {
             }
             KeySource::Keystore { path, passphrase } => {
                 let secret = Secret::read(passphrase).map_err(|e| setting(with_causes(&e)))?;
-                // Also the keystore is for its owner only.
+                // The keystore must be private too.
                 let keystore = Secret::read(path).map_err(|e| setting(with_causes(&e)))?;
                 decrypt(path, &keystore, &secret).map(Self).map_err(|error| {
                     setting(format!("cannot open the keystore {}: {error}", path.display()))
@@ -58,13 +59,13 @@ impl Account {
         }
     }
 
-    /// Its address.
+    /// Returns the account's address.
     #[must_use]
     pub fn address(&self) -> Address {
         self.0.address()
     }
 
-    /// The signed transaction and its hash.
+    /// Returns the signed transaction and its hash.
     pub(crate) fn sign(&self, transaction: TxEip1559) -> Result<(Vec<u8>, B256), AnchorError> {
         let signature = self.0.sign_hash_sync(&transaction.signature_hash());
         let signature =

@@ -1,4 +1,4 @@
-//! What only a chain needs: transactions that were signed, and marks that disappear.
+//! The EVM part of the journal: signed transactions, and marks that a reorg can remove.
 
 use rusqlite::{Row, params};
 
@@ -12,22 +12,22 @@ use crate::{Evidence, Update};
 /// Journal key: marks up to this row ID belong to an earlier chain, contract or account.
 const ARCHIVED: &str = "archived";
 
-/// A transaction that was signed, and those that replace it: all have the same nonce, so at most one has an effect.
+/// A signed transaction and its replacements. They share a nonce, so at most one is mined.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SentTransaction {
     /// The account's nonce.
     pub nonce: u64,
-    /// What the newest is about.
+    /// The data that the latest version anchors.
     pub subject: Subject,
-    /// Most that the newest pays per gas, in wei.
+    /// The maximum fee of the latest version, in wei per gas.
     pub fee: u128,
-    /// Of that, for the block's maker.
+    /// The priority fee, in wei per gas.
     pub priority: u128,
-    /// When the newest was signed, Unix milliseconds.
+    /// When the latest version was signed, in Unix milliseconds.
     pub sent_ms: u64,
-    /// The newest, signed.
+    /// The signed bytes of the latest version.
     pub raw: Vec<u8>,
-    /// Hashes of all, the newest last.
+    /// The hashes of all versions, oldest first.
     pub hashes: Vec<[u8; 32]>,
 }
 
@@ -75,12 +75,12 @@ impl Journal {
         Ok(self.one(sql, [int(size)], |_| Ok(()))?.is_some())
     }
 
-    /// The root at `size`, if this journal was asked to anchor it.
+    /// Returns the root at `size`, if this journal was asked to anchor it.
     pub(crate) fn root_at(&self, size: u64) -> Result<Option<[u8; 32]>, JournalError> {
         self.one("SELECT root FROM points WHERE size = ?1", [int(size)], |row| row.get(0))
     }
 
-    /// Up to `count` wanted updates from number `first` on.
+    /// Returns up to `count` queued updates, starting at number `first`.
     pub(crate) fn updates(&self, first: u64, count: usize) -> Result<Vec<Update>, JournalError> {
         let sql = "SELECT body FROM updates WHERE number >= ?1 ORDER BY number LIMIT ?2";
         self.all(sql, params![int(first), count as i64], |row| {
@@ -88,7 +88,7 @@ impl Journal {
         })
     }
 
-    /// What was signed with `nonce`.
+    /// Returns the transaction signed with `nonce`.
     ///
     /// # Errors
     /// [`JournalError::Sqlite`].
@@ -97,7 +97,7 @@ impl Journal {
         self.one(&sql, [int(nonce)], sent)
     }
 
-    /// Remembers what is about to be sent. Durable when this returns.
+    /// Durably records a transaction before it is sent.
     pub(crate) fn save_transaction(&mut self, sent: &SentTransaction) -> Result<(), JournalError> {
         let (first, last, root) = columns(sent.subject);
         let kept = sent.hashes.len().saturating_sub(REPLACEMENTS_KEPT_MAX);
@@ -111,7 +111,7 @@ impl Journal {
         self.count("sent", 1)
     }
 
-    /// Flights whose nonce was used before `nonce`, and that nobody looked at since.
+    /// Returns transactions below `nonce` whose outcome is not recorded yet.
     pub(crate) fn unsettled(&self, nonce: u64) -> Result<Vec<SentTransaction>, JournalError> {
         let sql = format!(
             "SELECT {COLUMNS} FROM flights WHERE nonce < ?1 AND landed = 0 ORDER BY nonce LIMIT 100"
@@ -119,17 +119,17 @@ impl Journal {
         self.all(&sql, [int(nonce)], sent)
     }
 
-    /// The nonce of a flight was used. It is kept while a reorganisation could bring it back.
+    /// Marks a nonce as used. The transaction is kept in case of a reorg.
     pub(crate) fn settle(&mut self, nonce: u64) -> Result<(), JournalError> {
         self.run("UPDATE flights SET landed = 1 WHERE nonce = ?1", [int(nonce)])
     }
 
-    /// Nothing before `nonce` can come back.
+    /// Deletes settled transactions below `nonce`.
     pub(crate) fn prune_transactions(&mut self, nonce: u64) -> Result<(), JournalError> {
         self.run("DELETE FROM flights WHERE nonce < ?1 AND landed = 1", [int(nonce)])
     }
 
-    /// Notes something seen outside. An update that is there a second time is counted.
+    /// Records a mark found on the chain and counts duplicate updates.
     pub(crate) fn notice(&mut self, mark: &Mark) -> Result<(), JournalError> {
         let (first, last, root) = columns(mark.subject);
         let sql = "INSERT OR IGNORE INTO marks (first, last, root, block, block_hash, tx, final)
@@ -146,7 +146,8 @@ impl Journal {
         if twice > 0 { self.count("duplicates", 1) } else { Ok(()) }
     }
 
-    /// It stays: evidence is kept. Updates stay too, the last million of them: a chain can go back further than it should.
+    /// Makes a mark final and stores its evidence. The last million updates are kept in case of a
+    /// deep reorg.
     pub(crate) fn finish(&mut self, mark: &Mark, evidence: &Evidence) -> Result<(), JournalError> {
         let bytes = evidence.to_bytes();
         assert!(bytes.len() <= EVIDENCE_BYTES_MAX, "evidence was bounded when it was made");
@@ -163,20 +164,20 @@ impl Journal {
         Ok(())
     }
 
-    /// It is not there any more.
+    /// Removes a mark that was lost in a reorg.
     pub(crate) fn remove(&mut self, mark: &Mark) -> Result<(), JournalError> {
         self.run("DELETE FROM marks WHERE id = ?1", [mark.id])?;
         self.count("removed", 1)
     }
 
-    /// The newest final mark before block `block`.
+    /// Returns the newest final mark before block `block`.
     pub(crate) fn final_before(&self, block: u64) -> Result<Option<Mark>, JournalError> {
         let sql = "SELECT first, last, root, id, block, block_hash, tx FROM marks WHERE final = 1 AND block < ?1 AND id > ?2
                    ORDER BY block DESC, id DESC LIMIT 1";
         self.one(sql, [int(block), int(self.number(ARCHIVED)?)], mark)
     }
 
-    /// What was held for final is not: every mark of block `block` and later is open again.
+    /// Reverts all marks from `block` onwards to unconfirmed.
     pub(crate) fn reopen(&mut self, block: u64) -> Result<(), JournalError> {
         self.run(
             "UPDATE marks SET final = 0 WHERE block >= ?1 AND id > ?2",

@@ -1,14 +1,14 @@
-//! The journal of one log's anchoring, in SQLite: written before anything is sent.
+//! The SQLite journal of a log's anchors, written before anything is sent.
 //!
 //! ```text
-//! points   size | root                     checkpoints that were wanted; only the newest waits
-//! updates  number | body 136 B             updates that were wanted, until they are final
-//! flights  nonce | what | raw, hashes      transactions that were signed, until what they did is final
-//! marks    what | where | final | evidence what was seen outside; evidence once it is final
-//! meta     origin, counters, blocks read
+//! points   queued checkpoints; only the latest is sent
+//! updates  queued updates, 136 bytes each
+//! flights  signed transactions, kept until they are final
+//! marks    observed anchors, with evidence once they are final
+//! meta     origin, target chain, counters, search progress
 //! ```
-//! `synchronous=FULL`: what this returns from is on the disk. What is anchored is taken from the outside at every round, so a
-//! journal that was lost costs a search through past events and no second transaction.
+//! Writes are durable on return (`synchronous=FULL`). The chain is the source of truth, so a lost
+//! journal costs a search but no duplicate transaction.
 
 #[cfg(feature = "evm")]
 mod chain;
@@ -38,26 +38,26 @@ pub struct Journal {
     path: PathBuf,
 }
 
-/// What a transaction or a token is about.
+/// The data that a transaction or token anchors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Subject {
     /// A checkpoint.
     Point(Point),
-    /// Updates `first` to `last`, both included.
+    /// An inclusive range of updates.
     Updates {
-        /// Number of the first.
+        /// The number of the first update.
         first: u64,
-        /// Number of the last.
+        /// The number of the last update.
         last: u64,
     },
 }
 
-/// Something that was seen outside.
+/// An anchor observed on a chain or received from an authority.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mark {
-    /// Row in the journal; 0 for one that is not in it yet.
+    /// The row ID, or 0 if the mark is not stored yet.
     pub id: i64,
-    /// What it is about.
+    /// The anchored data.
     pub subject: Subject,
     /// Block number; 0 without a chain.
     pub block: u64,
@@ -67,42 +67,41 @@ pub struct Mark {
     pub transaction: [u8; 32],
 }
 
-/// A point outside.
+/// An anchored checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Anchored {
-    /// The point.
+    /// The size and root.
     pub point: Point,
-    /// The signed text that came with it, if this journal asked for it.
+    /// The signed note, if the checkpoint was queued in this journal.
     pub note: Option<String>,
 }
 
-/// What waits, for metrics and health.
+/// The journal's backlog and counters, for metrics and health.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Waiting {
     /// Log entries (points) or updates that no final mark covers.
     pub entries: u64,
-    /// When the oldest of them was asked for, Unix milliseconds.
+    /// When the oldest of them was queued, in Unix milliseconds.
     pub since_ms: Option<u64>,
     /// Size of the newest final point, or number of final updates.
     pub anchored: u64,
-    /// Marks that are final.
+    /// The number of confirmed anchors.
     pub marks: u64,
     /// Marks that disappeared from the chain since the journal began.
     pub removed: u64,
     /// Transactions and requests sent since the journal began.
     pub sent: u64,
-    /// Transactions that were included without effect.
+    /// The number of reverted transactions.
     pub reverted: u64,
-    /// Marks with an update that was anchored before: two journals of one log, or a copied key.
+    /// The number of marks that repeat an update, which suggests a second journal or a copied key.
     pub duplicates: u64,
 }
 
 impl Journal {
-    /// Opens or makes the journal at `path`, mode 0600.
+    /// Opens the journal at `path`, or creates it with mode 0600.
     ///
     /// # Errors
-    /// [`JournalError::Foreign`] when it is another origin's, [`JournalError::Newer`] when a newer version wrote it,
-    /// [`JournalError::Sqlite`] when it is no database or cannot be written.
+    /// [`JournalError::Foreign`], [`JournalError::Newer`], [`JournalError::Sqlite`].
     pub fn open(path: &Path, origin: &str) -> Result<Self, JournalError> {
         schema::private(path).map_err(|source| JournalError::Io { path: path.into(), source })?;
         let connection = Connection::open(path).map_err(|e| sqlite(path, e))?;
@@ -111,16 +110,16 @@ impl Journal {
         Ok(journal)
     }
 
-    /// The log's origin line.
+    /// Returns the log's origin line.
     #[must_use]
     pub fn origin(&self) -> &str {
         &self.origin
     }
 
-    /// Asks for a checkpoint; `note` is its signed text, for bundles. One that is not larger than the newest changes nothing.
+    /// Queues a checkpoint with its signed `note`, unless one at least as large is queued.
     ///
     /// # Errors
-    /// [`JournalError`]; then it is not asked for.
+    /// [`JournalError`].
     pub fn want_point(
         &mut self,
         point: Point,
@@ -132,17 +131,17 @@ impl Journal {
         }
         let insert = "INSERT INTO points (size, root, note, added_ms) VALUES (?1, ?2, ?3, ?4)";
         self.run(insert, params![int(point.size), point.root, note, int(now_ms)])?;
-        // Points between an anchored one and the newest are covered by the newest. Of the others the last thousand stay, to compare roots.
+        // Keep the anchored checkpoints, plus the last thousand for comparing roots.
         let sql = "DELETE FROM points WHERE size NOT IN (SELECT size FROM points ORDER BY size DESC LIMIT 1000)
                    AND size NOT IN (SELECT last FROM marks WHERE root IS NOT NULL)
                    AND size NOT IN (SELECT last FROM flights WHERE root IS NOT NULL)";
         self.run(sql, [])
     }
 
-    /// Asks for updates `first`, `first + 1`, …: all of them or, on an error, none. Numbers that were asked for already are skipped.
+    /// Atomically queues updates numbered from `first`, skipping those already queued.
     ///
     /// # Errors
-    /// [`JournalError::Gap`] when a number would be left out, [`JournalError::Full`] at the limit.
+    /// [`JournalError::Gap`], [`JournalError::Full`].
     pub fn want_updates(
         &mut self,
         first: u64,
@@ -158,11 +157,11 @@ impl Journal {
         self.insert_updates(new.map(|update| (None, *update)).collect(), None, now_ms)
     }
 
-    /// Asks for the updates that were found in the log's entries up to, not including, `entries`: each with its entry's number.
-    /// Durable in one step with how far the log was read.
+    /// Queues the updates found in the first `entries` entries, each with its index, and saves that
+    /// position in the same transaction.
     ///
     /// # Errors
-    /// [`JournalError::Full`] at the limit; then nothing changed.
+    /// [`JournalError::Full`].
     pub fn want_entries(
         &mut self,
         entries: u64,
@@ -202,7 +201,7 @@ impl Journal {
         transaction.commit().map_err(failed)
     }
 
-    /// How many entries of the log were looked at for updates.
+    /// Returns how many log entries have been searched for updates.
     ///
     /// # Errors
     /// [`JournalError::Sqlite`].
@@ -210,7 +209,7 @@ impl Journal {
         self.number("entries")
     }
 
-    /// The number of the update in entry `index` of the log.
+    /// Returns the number of the update in entry `index` of the log.
     ///
     /// # Errors
     /// [`JournalError::Sqlite`].
@@ -220,7 +219,7 @@ impl Journal {
         Ok(found.map(uint))
     }
 
-    /// How many updates were asked for since the log began.
+    /// Returns how many updates have ever been queued.
     ///
     /// # Errors
     /// [`JournalError::Sqlite`].
@@ -228,7 +227,7 @@ impl Journal {
         self.number("updates")
     }
 
-    /// The newest checkpoint that was asked for, and when.
+    /// Returns the latest queued checkpoint and when it was queued.
     ///
     /// # Errors
     /// [`JournalError::Sqlite`].
@@ -238,7 +237,7 @@ impl Journal {
         })
     }
 
-    /// Marks that could still disappear, oldest block first.
+    /// Returns unconfirmed marks, oldest block first.
     ///
     /// # Errors
     /// [`JournalError::Sqlite`].
@@ -248,7 +247,7 @@ impl Journal {
         self.all(sql, [count as i64], mark)
     }
 
-    /// Final evidence of the earliest point that covers entry `index`, and the point.
+    /// Returns the earliest confirmed checkpoint that covers entry `index`, with its evidence.
     ///
     /// # Errors
     /// [`JournalError`].
@@ -266,7 +265,7 @@ impl Journal {
         found.map(|(anchored, bytes)| Ok((anchored, self.evidence(&bytes)?))).transpose()
     }
 
-    /// Final evidence of update `number`.
+    /// Returns the evidence for update `number`, if it is confirmed.
     ///
     /// # Errors
     /// [`JournalError`].
@@ -277,14 +276,14 @@ impl Journal {
         bytes.map(|bytes| self.evidence(&bytes)).transpose()
     }
 
-    /// Size of the largest point, or count of updates, that was seen outside; `settled`: that cannot disappear.
+    /// Returns the largest anchored size or update count. With `settled`, only final marks count.
     pub(crate) fn reached(&self, points: bool, settled: bool) -> Result<u64, JournalError> {
         let sql = "SELECT coalesce(max(last + (root IS NULL)), 0) FROM marks
                    WHERE (root IS NOT NULL) = ?1 AND final >= ?2";
         Ok(uint(self.one(sql, params![points, settled], |row| row.get(0))?.unwrap_or(0)))
     }
 
-    /// What waits, in points (`true`) or updates.
+    /// Returns the backlog in entries if `points` is set, and otherwise in updates.
     ///
     /// # Errors
     /// [`JournalError::Sqlite`].
@@ -441,25 +440,25 @@ fn sqlite(path: &Path, source: rusqlite::Error) -> JournalError {
     JournalError::Sqlite { path: path.into(), source }
 }
 
-/// Why the journal cannot be used.
+/// An error from the journal.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum JournalError {
     /// The database failed.
     #[error("cannot use the anchor journal {path}")]
     Sqlite {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: rusqlite::Error,
     },
-    /// The file cannot be made or opened.
+    /// The file cannot be created or opened.
     #[error("cannot open the anchor journal {path}")]
     Io {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: std::io::Error,
     },
@@ -469,27 +468,27 @@ pub enum JournalError {
         /// The journal's path.
         path: PathBuf,
     },
-    /// It is about another log.
+    /// The journal belongs to a different log.
     #[error("{path} belongs to a different log (`{origin}`); move it aside")]
     Foreign {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
-        /// That log.
+        /// The origin of that log.
         origin: String,
     },
-    /// A newer version wrote it.
+    /// The journal was written by a newer version.
     #[error("{path} was written by a newer version")]
     Newer {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
     },
-    /// What it keeps is not what it wrote.
+    /// The stored data is corrupt.
     #[error("{path} is damaged")]
     Damaged {
-        /// The file.
+        /// The path of the file.
         path: PathBuf,
     },
-    /// An update would be left out.
+    /// An update number would be skipped.
     #[error("expected update {expected}, got {got}")]
     Gap {
         /// The next number.
@@ -497,10 +496,10 @@ pub enum JournalError {
         /// The number given.
         got: u64,
     },
-    /// Too much waits.
+    /// Too many updates are pending.
     #[error("the journal is full: {max} updates are pending")]
     Full {
-        /// The limit.
+        /// The limit that was reached.
         max: u64,
     },
 }

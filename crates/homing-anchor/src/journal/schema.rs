@@ -8,7 +8,7 @@ use rusqlite::{Connection, OptionalExtension};
 
 use super::{Journal, JournalError, sqlite};
 
-/// Grows with every change of the tables.
+/// The schema version.
 const VERSION: i64 = 1;
 
 const TABLES: &str = "
@@ -26,7 +26,7 @@ CREATE TABLE marks (
 CREATE INDEX marks_by_last ON marks (last);
 ";
 
-/// The file is made before SQLite opens it, readable by its owner alone.
+/// Creates the file with mode 0600 before SQLite opens it.
 pub(super) fn private(path: &Path) -> io::Result<()> {
     // Opening and closing an existing file would release this process's SQLite locks on it.
     if path.exists() {
@@ -35,7 +35,7 @@ pub(super) fn private(path: &Path) -> io::Result<()> {
     std::fs::OpenOptions::new().append(true).create(true).mode(0o600).open(path).map(|_| ())
 }
 
-/// Makes the tables, or checks that they are ours.
+/// Creates the tables, or checks their version and origin.
 pub(super) fn prepare(journal: &mut Journal) -> Result<(), JournalError> {
     let path = journal.path.clone();
     let failed = |e| sqlite(&path, e);

@@ -1,4 +1,4 @@
-//! What the journal promises about order, limits and ownership.
+//! Tests of the journal's ordering, limits and ownership.
 
 use super::*;
 

@@ -1,13 +1,11 @@
-//! Time-stamp authorities (RFC 3161): a second witness of time that needs no chain and no account.
+//! Anchors checkpoints with an RFC 3161 time-stamp authority, which needs no chain or account.
 //!
 //! ```text
 //! checkpoint body  "origin\nsize\nbase64(root)\n"  ──SHA-256──► TimeStampReq ──HTTP POST──► TimeStampResp ──► token
 //! ```
-//! The body is what the log itself signs, so anybody can repeat the check with standard tools:
-//! `openssl ts -verify -data checkpoint.txt -in token.der -token_in -CAfile ca.pem`. An authority is asked for the newest checkpoint; it
-//! keeps nothing, so the log's own bundles are where the token lives.
-//!
-//! Not here: revocation of authorities, and renewal of tokens before a certificate's algorithm falls.
+//! The stamped text is the one that the log signs, so `openssl ts -verify` can check a token too.
+//! The authority stores nothing; tokens are kept in the journal and in proof bundles. Revocation
+//! checks and token renewal are not implemented.
 
 mod parse;
 mod token;
@@ -31,18 +29,18 @@ use crate::journal::{Mark, Subject};
 use crate::limits::TSA_ANSWER_BYTES_MAX;
 use crate::{Anchor, AnchorError, Evidence, Journal, Point, Round, TimeStamp, http};
 
-/// What is configured.
+/// The settings of this anchor.
 #[derive(Clone, Debug)]
 pub struct TsaConfig {
-    /// Where requests are posted.
+    /// The authority's URL.
     pub url: String,
-    /// DER certificates of the authority or of its issuers. Tokens of anybody else are refused.
+    /// The trusted DER certificates of the authority or its issuers.
     pub authorities: Vec<Vec<u8>>,
-    /// Least time between two requests.
+    /// The minimum time between requests.
     pub interval: Duration,
 }
 
-/// An authority at one URL.
+/// A client for one time-stamp authority.
 #[derive(Debug)]
 pub struct TsaAnchor {
     client: Client,
@@ -51,17 +49,17 @@ pub struct TsaAnchor {
     interval: Duration,
 }
 
-/// The lines that a log signs for `point` when it adds none of its own (C2SP tlog-checkpoint).
+/// Returns the checkpoint text for `point`, without extension lines (C2SP tlog-checkpoint).
 #[must_use]
 pub fn checkpoint_body(origin: &str, point: &Point) -> String {
     format!("{origin}\n{}\n{}\n", point.size, BASE64.encode(&point.root))
 }
 
 impl TsaAnchor {
-    /// A client; nothing is contacted yet.
+    /// Creates a client, which requires a valid URL and at least one certificate.
     ///
     /// # Errors
-    /// [`AnchorError::Setting`] for a URL that is none, and without any authority to trust.
+    /// [`AnchorError::Setting`].
     pub fn new(config: TsaConfig) -> Result<Self, AnchorError> {
         if config.authorities.is_empty() {
             return Err(AnchorError::Setting(
@@ -100,7 +98,7 @@ impl TsaAnchor {
     }
 }
 
-/// A request for `body`, and its nonce: 8 random bytes, the first of them 1, so that they are a positive DER integer.
+/// Builds a request and its random nonce. The first byte is 1 to keep the DER integer positive.
 fn request(body: &str) -> Result<(Vec<u8>, [u8; 8]), AnchorError> {
     let mut nonce = [0; 8];
     let random = ring::rand::SystemRandom::new();
@@ -127,7 +125,7 @@ fn request(body: &str) -> Result<(Vec<u8>, [u8; 8]), AnchorError> {
     Ok((request.to_der().map_err(made)?, nonce))
 }
 
-/// The token in an answer, or the words with which it was refused.
+/// Extracts the token from a response, or the reason for the rejection.
 fn token_of(answer: &[u8]) -> Result<Vec<u8>, String> {
     let response =
         TimeStampResp::from_der(answer).map_err(|e| format!("invalid time-stamp response: {e}"))?;

@@ -1,7 +1,7 @@
-//! Checking one time-stamp token (RFC 3161 §2.4.2, RFC 5652 §5.6, RFC 5816).
+//! Verifies time-stamp tokens (RFC 3161 §2.4.2, RFC 5652 §5.6, RFC 5816).
 //!
-//! Imprint → signed attributes → signature by the certificate that the token names by hash → that certificate is for time stamping
-//! only and leads to a trusted one, at the time that the token says.
+//! The checks cover the imprint, the signed attributes, the signature, the certificate's key usage,
+//! and its path to a trusted certificate at the token's time.
 
 use cms::signed_data::SignerInfo;
 use const_oid::ObjectIdentifier;
@@ -30,7 +30,7 @@ const SIGNING_CERTIFICATE: ObjectIdentifier =
 const SIGNING_CERTIFICATE_V2: ObjectIdentifier =
     ObjectIdentifier::new_unwrap("1.2.840.113549.1.9.16.2.47");
 
-/// What is accepted from authorities.
+/// The supported signature algorithms.
 static SIGNATURES: &[&dyn SignatureVerificationAlgorithm] = &[
     webpki::ring::ECDSA_P256_SHA256,
     webpki::ring::ECDSA_P256_SHA384,
@@ -67,7 +67,7 @@ pub fn authorities_from_pem(pem: &[u8]) -> Result<Vec<Vec<u8>>, EvidenceError> {
     }
 }
 
-/// As [`verify`], and fails without trust when authorities are named.
+/// Calls [`verify`] on the text of a checkpoint.
 pub(crate) fn confirm(
     token: &[u8],
     origin: &str,
@@ -77,10 +77,11 @@ pub(crate) fn confirm(
     verify(token, checkpoint_body(origin, point).as_bytes(), authorities)
 }
 
-/// Checks that `token` (DER `TimeStampToken`) is about `data`. Without `authorities` the answer is the token's own word on who made it.
+/// Verifies that a DER `TimeStampToken` covers `data`. Without `authorities`, the signer's name is
+/// unverified.
 ///
 /// # Errors
-/// [`EvidenceError`] naming the first thing that does not hold.
+/// [`EvidenceError`].
 pub fn verify(
     token: &[u8],
     data: &[u8],
@@ -151,7 +152,8 @@ fn check_usage(certificate: &Certificate, time: std::time::Duration) -> Result<(
     Ok(())
 }
 
-/// The certificate whose hash the signer signed: a token cannot be moved to another certificate of the same key.
+/// Finds the certificate whose hash was signed, which prevents substituting another with the same
+/// key.
 fn named_certificate<'h>(
     signer: &SignerInfo,
     held: &'h [Vec<u8>],
@@ -166,7 +168,7 @@ fn named_certificate<'h>(
         .ok_or_else(|| proof("the token does not include the signer's certificate"))
 }
 
-/// ESSCertID and ESSCertIDv2 without what is not used: `SEQUENCE { [hash algorithm DEFAULT sha-256,] hash OCTET STRING, … }`.
+/// Reads the hash algorithm (SHA-256 by default in v2) and the hash from ESSCertID or ESSCertIDv2.
 fn signed_certificate_hash(
     signer: &SignerInfo,
 ) -> Result<(Option<ObjectIdentifier>, Vec<u8>), EvidenceError> {
@@ -193,7 +195,7 @@ fn signed_certificate_hash(
     }
 }
 
-/// RFC 5652 §5.4: signed are the attributes, which contain the digest of the content.
+/// Verifies the signature over the attributes, which include the content's digest (RFC 5652 §5.4).
 fn check_signature(
     signer: &SignerInfo,
     certificate: &[u8],

@@ -1,4 +1,4 @@
-//! Against a real time-stamp authority (`openssl ts`) behind a small HTTP server; and what it gave is checked by `openssl` too.
+//! Tests against `openssl ts` behind a small HTTP server. OpenSSL also verifies the stored tokens.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test says so by failing")]
 
@@ -50,7 +50,7 @@ async fn a_token_is_kept_and_both_we_and_openssl_accept_it() {
         let unnamed = evidence.confirm_point(ORIGIN, &POINT, &[]).unwrap();
         assert!(matches!(unnamed, Finding::Authority { trusted: false, .. }), "nobody was named");
 
-        // Somebody else's program, with the three lines that the log signed.
+        // OpenSSL verifies the token against the checkpoint text.
         let Evidence::TimeStamp(stamp) = &evidence else { panic!() };
         std::fs::write(authority.path("token.der"), &*stamp.token).unwrap();
         std::fs::write(authority.path("checkpoint.txt"), checkpoint_body(ORIGIN, &POINT)).unwrap();
@@ -90,7 +90,7 @@ async fn no_byte_of_a_token_can_be_changed() {
         copy[at] ^= 1;
         let read =
             Evidence::from_bytes(&copy).and_then(|e| e.confirm_point(ORIGIN, &POINT, &roots));
-        // Outside of what is signed are version numbers and names of algorithms that nothing rests on.
+        // Only version numbers and algorithm names are unsigned, and nothing depends on them.
         if let Ok(found) = read {
             assert_eq!(found, finding, "byte {at} changed what the token says");
             harmless += 1;

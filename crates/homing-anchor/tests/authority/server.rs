@@ -38,15 +38,15 @@ digests = sha256
 ess_cert_id_alg = sha256
 ";
 
-/// What the server does next.
+/// How the server handles the next request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Behaviour {
     Good = 0,
     /// Closes the connection.
     Away = 1,
-    /// Answers as an authority that will not.
+    /// Responds with a rejection.
     Refuse = 2,
-    /// Answers something else.
+    /// Responds with HTML.
     Noise = 3,
     /// Answers with a valid token for the same bytes that was made for another request.
     Replay = 4,
@@ -58,7 +58,7 @@ pub(crate) struct Authority {
     behaviour: Arc<AtomicU8>,
 }
 
-/// Whether it succeeded, and what it wrote.
+/// Runs `openssl` and returns whether it succeeded, with its output.
 pub(crate) fn openssl(dir: &Path, args: &[&str]) -> (bool, Vec<u8>) {
     let ran = Command::new("openssl").current_dir(dir).args(args).output().expect("openssl runs");
     if !ran.status.success() {
@@ -68,7 +68,7 @@ pub(crate) fn openssl(dir: &Path, args: &[&str]) -> (bool, Vec<u8>) {
 }
 
 impl Authority {
-    /// `None`, and a word about it, where there is no `openssl`.
+    /// Starts the server, or reports a skipped test if `openssl` is missing.
     pub(crate) async fn start(test: &str, algorithm: &str) -> Option<Self> {
         if Command::new("openssl").arg("version").output().is_err() {
             let line = format!("SKIPPED: {test}: `openssl` is missing\n");
@@ -103,7 +103,7 @@ impl Authority {
     }
 }
 
-/// An authority, one that has nothing to do with it, and the stamping certificate.
+/// Creates a root, an intermediate, the signing certificate and an unrelated root.
 fn make(dir: &Path, algorithm: &str) {
     std::fs::write(dir.join("openssl.cnf"), CONFIG).unwrap();
     std::fs::write(dir.join("serial"), "01\n").unwrap();
@@ -185,7 +185,7 @@ fn stamp(dir: &Path, query: &[u8]) -> Vec<u8> {
     std::fs::read(dir.join("reply.tsr")).unwrap()
 }
 
-/// The same query with another nonce: it is the last integer, before `certReq`.
+/// Changes the query's nonce, which is the last integer before `certReq`.
 fn other_nonce(mut query: Vec<u8>) -> Vec<u8> {
     let at = query.len() - 4;
     query[at] ^= 1;

@@ -1,4 +1,4 @@
-//! A development chain of its own for one test, and questions to it that do not go through the code under test.
+//! Runs a private anvil chain and queries it independently of the code under test.
 
 use std::io::Write as _;
 use std::net::TcpListener;
@@ -10,9 +10,9 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// The first account of every development chain of this kind; worth nothing anywhere else.
+/// The well-known key of anvil's first test account.
 pub(crate) const KEY: &str = "ac0974bec39a17e36ba4a6b4d238ff944bacb478cbed5efcae784d7bf4f2ff80";
-/// Development chains have this id.
+/// Anvil's default chain ID.
 pub(crate) const CHAIN_ID: u64 = 31_337;
 
 pub(crate) struct Anvil {
@@ -20,14 +20,14 @@ pub(crate) struct Anvil {
     pub(crate) port: u16,
 }
 
-/// The chain's binary; says that the test is skipped where there is none.
+/// Finds anvil, or reports the test as skipped.
 pub(crate) fn binary(test: &str) -> Option<PathBuf> {
     let tools = std::env::var_os("HOMING_CHAIN_TOOLS").map(PathBuf::from);
     let packages = tools.map(|t| t.join("node_modules/@foundry-rs"));
     let folders = packages.and_then(|p| std::fs::read_dir(p).ok()).into_iter().flatten().flatten();
     let found = folders.map(|f| f.path().join("bin/anvil")).find(|b| b.is_file());
     if found.is_none() {
-        // Not `println!`, whose output a passing test keeps to itself: then nobody counts it.
+        // `println!` is captured in passing tests, so the skip would not be counted.
         let line = format!(
             "SKIPPED: {test}: HOMING_CHAIN_TOOLS names no folder with a development chain\n"
         );
@@ -41,7 +41,7 @@ pub(crate) fn free_port() -> u16 {
 }
 
 impl Anvil {
-    /// A chain that makes a block of every transaction at once.
+    /// Starts a chain that mines each transaction immediately.
     pub(crate) async fn start(binary: &std::path::Path) -> Self {
         Self::start_on(binary, free_port(), &[]).await
     }
@@ -70,7 +70,6 @@ impl Anvil {
         format!("http://127.0.0.1:{}", self.port)
     }
 
-    /// SIGKILL.
     pub(crate) fn kill(mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
@@ -105,7 +104,7 @@ impl Drop for Anvil {
     }
 }
 
-/// One HTTP/1.1 request on a connection of its own.
+/// Sends one HTTP/1.1 request on a new connection.
 pub(crate) async fn post(port: u16, body: &str) -> std::io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
     let head = format!(
@@ -126,7 +125,7 @@ pub(crate) async fn post(port: u16, body: &str) -> std::io::Result<Vec<u8>> {
     Ok(answer[end + 4..].to_vec())
 }
 
-/// `"0x1f"`
+/// Parses a quantity such as `"0x1f"`.
 pub(crate) fn number(value: &Value) -> u64 {
     u64::from_str_radix(value.as_str().unwrap().trim_start_matches("0x"), 16).unwrap()
 }

@@ -1,4 +1,4 @@
-//! An auditor with the evidence and the contract's address, and nothing else of ours.
+//! Verification by an auditor who has only the evidence and the contract's address.
 
 use homing_anchor::evm::{Mode, standing};
 use homing_anchor::{Evidence, EvidenceError, Finding, Point};
@@ -74,8 +74,8 @@ async fn no_byte_of_evidence_can_be_changed() {
         copy[at] ^= 1;
         let Ok(read) = Evidence::from_bytes(&copy) else { continue };
         let Ok(found) = read.confirm_update(ORIGIN, 2, &update(2)) else { continue };
-        // Chain id, contract, transaction hash and the first log are hints that no hash covers, and say so; whatever of the header
-        // is changed is another block, which the chain does not have.
+        // No hash covers the chain ID, contract, transaction hash or log index. A changed header
+        // yields a block that is not on the chain.
         assert!(found != finding || read != evidence, "byte {at}");
         if found != finding {
             assert!(
@@ -89,7 +89,7 @@ async fn no_byte_of_evidence_can_be_changed() {
     println!("{changed} of {} changes of one byte need the chain to be found", bytes.len());
 }
 
-/// Only the claimed transaction hash differs: nothing rests on it.
+/// Returns whether only the unverified transaction hash differs.
 fn is_hint(found: &Finding, finding: &Finding) -> bool {
     match (found.clone(), finding) {
         (

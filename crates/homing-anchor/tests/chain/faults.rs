@@ -1,4 +1,4 @@
-//! Chains and workers that fail, each at the worst moment.
+//! Chain and worker failures at the worst possible moments.
 
 use homing_anchor::evm::{Finality, Mode};
 use homing_anchor::{AnchorError, Hold};
@@ -62,7 +62,7 @@ async fn anchors_lost_in_a_reorg_are_sent_again() {
             while worker.round().await.unwrap().sent == 0 {}
         }
         worker.round().await.unwrap();
-        // On a slow machine a block may hold none: the marks of the last three blocks are what goes.
+        // On a slow machine some blocks are empty, so count the marks in the last three.
         let last = chain.height().await;
         let open = worker.journal.open_marks(100).unwrap();
         let going = open.iter().filter(|mark| mark.block + 3 > last).count();
@@ -106,7 +106,7 @@ async fn nothing_is_sent_above_the_ceilings_and_all_of_it_below() {
     assert!(matches!(worker.round().await, Err(AnchorError::Gas { ceiling: 25_000, .. })));
     assert_numbers(&chain, contract, 0).await;
 
-    // Enough for some of the hundred: as many as fit go together.
+    // The limit fits only part of the batch, so the batch is split.
     config.max_gas = 300_000;
     let mut worker = Worker::new(config, &journal);
     worker.finish(&chain, false).await;

@@ -1,4 +1,4 @@
-//! Against a real development chain: nothing is lost, nothing is anchored twice, whatever happens to the chain or the worker.
+//! Tests against anvil that no failure loses an anchor or sends it twice.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test says so by failing")]
 

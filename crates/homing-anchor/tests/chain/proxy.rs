@@ -1,4 +1,4 @@
-//! A door between worker and chain that fails when a transaction is sent: before the chain hears of it, or after.
+//! A proxy between worker and chain that injects failures.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -12,11 +12,11 @@ use crate::anvil::post;
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fail {
     Never = 0,
-    /// The chain never hears of the transaction.
+    /// The transaction never reaches the chain.
     BeforeSend = 1,
-    /// The chain has it, the answer is lost.
+    /// The transaction arrives, but the response is lost.
     AfterSend = 2,
-    /// The node answers that it does not take it.
+    /// The node rejects the transaction.
     Refuse = 3,
 }
 
@@ -55,7 +55,7 @@ impl Proxy {
     }
 }
 
-/// One request, one answer, and the end of the connection.
+/// Serves one request and closes the connection.
 async fn carry(mut stream: TcpStream, chain: u16, fail: Arc<AtomicU8>, quirk: Quirk) -> Option<()> {
     let mut request = Vec::new();
     let (start, length) = loop {

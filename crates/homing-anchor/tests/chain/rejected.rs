@@ -1,4 +1,4 @@
-//! Transactions that the node does not take, or the chain takes and reverts.
+//! Rejected and reverted transactions.
 
 use homing_anchor::AnchorError;
 use homing_anchor::evm::Mode;
@@ -42,7 +42,7 @@ async fn a_reverted_transaction_is_reported_and_repeated() {
         let mut worker = Worker::new(config, &dir.path().join("anchor.db"));
         worker.journal.want_point(point(10), "", worker.now_ms).unwrap();
         worker.journal.want_updates(0, &updates(0, 10), worker.now_ms).unwrap();
-        // Between the estimate and the block the contract becomes one that refuses everything.
+        // After the estimate, swap the contract for one that always reverts.
         chain.ask("evm_setAutomine", json!([false])).await;
         assert_eq!(worker.round().await.unwrap().sent, 1);
         let address = format!("0x{}", data_encoding::HEXLOWER.encode(&contract));

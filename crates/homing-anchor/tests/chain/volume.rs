@@ -51,7 +51,7 @@ async fn ten_thousand_updates_as_events_a_thousand_per_transaction() {
     assert!(gas / 10_000 < 9_000);
 }
 
-/// A thousand; `cargo xtask bench anchor` asks for ten thousand, which takes minutes.
+/// Returns 1,000, or 10,000 under `cargo xtask bench anchor`, which takes minutes.
 fn alone() -> u64 {
     let asked = std::env::var("HOMING_BENCH_UPDATES").ok();
     asked.and_then(|count| count.parse().ok()).unwrap_or(1_000)

@@ -1,4 +1,4 @@
-//! A worker as the daemon runs it: an anchor and its journal, round after round.
+//! A test worker that runs rounds as the daemon does.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -17,11 +17,11 @@ pub(crate) const GWEI: u128 = 1_000_000_000;
 pub(crate) struct Worker {
     pub(crate) anchor: EvmAnchor,
     pub(crate) journal: Journal,
-    /// The worker's clock, milliseconds; it jumps where a test wants time to pass.
+    /// The worker's clock in milliseconds, advanced by tests.
     pub(crate) now_ms: u64,
 }
 
-/// A file with the account's key, readable by its owner alone.
+/// Writes the account's key to a private file.
 pub(crate) fn key_file(dir: &Path) -> PathBuf {
     let path = dir.join("account.key");
     std::fs::write(&path, KEY).unwrap();
@@ -63,7 +63,7 @@ impl Worker {
         self.anchor.round(&mut self.journal, self.now_ms).await
     }
 
-    /// Rounds and blocks until nothing waits and everything is final; an error ends the test.
+    /// Runs rounds and mines blocks until everything is final.
     pub(crate) async fn finish(&mut self, chain: &Anvil, points: bool) {
         for _ in 0..200_000 {
             let round = self.round().await.unwrap();
@@ -78,12 +78,12 @@ impl Worker {
     }
 }
 
-/// The log's root at `size`.
+/// Returns the log's root at `size`.
 pub(crate) fn point(size: u64) -> Point {
     Point { size, root: Sha256::digest(size.to_be_bytes()).into() }
 }
 
-/// What update `number` says: digests as they are, not mostly zeros, because zeros are cheaper.
+/// Builds an update with realistic digests, because zero bytes cost less gas.
 pub(crate) fn update(number: u64) -> Update {
     let digest = |what: &str, n: u64| -> [u8; 32] { Sha256::digest(format!("{what} {n}")).into() };
     let signature = [digest("r", number), digest("s", number)].concat().try_into().unwrap();
@@ -99,7 +99,7 @@ pub(crate) fn updates(first: u64, count: u64) -> Vec<Update> {
     (first..first + count).map(update).collect()
 }
 
-/// Gas of every transaction to `contract`, and how many there were, by the chain's own receipts.
+/// Returns the total gas and the count of transactions to `contract`.
 pub(crate) async fn gas(chain: &Anvil, contract: [u8; 20]) -> (u64, u64) {
     let wanted = format!("0x{}", data_encoding::HEXLOWER.encode(&contract));
     let (mut gas, mut count) = (0, 0);
@@ -115,7 +115,7 @@ pub(crate) async fn gas(chain: &Anvil, contract: [u8; 20]) -> (u64, u64) {
     (gas, count)
 }
 
-/// Numbers of all updates that the chain holds, in its order.
+/// Returns the update numbers on the chain, in order.
 async fn numbers(chain: &Anvil, contract: [u8; 20]) -> Vec<u64> {
     let address = format!("0x{}", data_encoding::HEXLOWER.encode(&contract));
     let filter = json!([{ "address": address, "fromBlock": "0x0", "toBlock": "latest" }]);
@@ -124,7 +124,7 @@ async fn numbers(chain: &Anvil, contract: [u8; 20]) -> Vec<u64> {
     topics.map(|topic| number_of_word(&topic)).collect()
 }
 
-/// Sizes of all checkpoints that the chain holds, in its order.
+/// Returns the checkpoint sizes on the chain, in order.
 pub(crate) async fn sizes(chain: &Anvil, contract: [u8; 20]) -> Vec<u64> {
     let address = format!("0x{}", data_encoding::HEXLOWER.encode(&contract));
     let filter = json!([{ "address": address, "fromBlock": "0x0", "toBlock": "latest" }]);
@@ -138,7 +138,7 @@ fn number_of_word(word: &serde_json::Value) -> u64 {
     u64::from_str_radix(&word.as_str().unwrap()[50..], 16).unwrap()
 }
 
-/// The chain holds exactly updates `0..count`, each once and in order.
+/// Asserts that the chain has updates `0..count`, each once and in order.
 pub(crate) async fn assert_numbers(chain: &Anvil, contract: [u8; 20], count: u64) {
     let found = numbers(chain, contract).await;
     let wrong = found.iter().zip(0..).find(|(number, at)| *number != at);

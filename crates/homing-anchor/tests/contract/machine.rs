@@ -1,4 +1,4 @@
-//! An EVM with the contract in it, and calls to it.
+//! An in-process EVM with the contract deployed.
 
 use alloy_sol_types::SolCall;
 use homing_anchor::evm::creation_code;
@@ -16,7 +16,7 @@ mod source {
     alloy_sol_types::sol!("../../contracts/HomingAnchor.sol");
 }
 
-/// The time that updates carry here.
+/// The timestamp of all test updates.
 pub(crate) const TIME_MS: u64 = 1_795_230_000_000;
 
 pub(crate) struct Machine {
@@ -27,7 +27,7 @@ pub(crate) struct Machine {
     pub(crate) deploy_gas: u64,
 }
 
-/// What an accepted transaction did.
+/// The result of a successful transaction.
 pub(crate) struct Did {
     pub(crate) logs: Vec<Log>,
     pub(crate) gas: u64,
@@ -54,7 +54,7 @@ impl Machine {
         machine
     }
 
-    /// An account with money.
+    /// Creates a funded account.
     pub(crate) fn account(&mut self, number: u8) -> Address {
         let address = Address::repeat_byte(number);
         let rich =
@@ -63,7 +63,7 @@ impl Machine {
         address
     }
 
-    /// Sends `input` to the contract. `Err`: it reverted.
+    /// Calls the contract and returns `Err` if it reverts.
     pub(crate) fn call(&mut self, from: Address, input: Bytes) -> Result<Did, Bytes> {
         let result = self.run(from, TxKind::Call(self.contract), input);
         let gas = result.tx_gas_used();
@@ -74,7 +74,7 @@ impl Machine {
         }
     }
 
-    /// Size and start of the root that the contract keeps.
+    /// Returns the stored size and root prefix.
     pub(crate) fn tip(&mut self, owner: Address, origin: [u8; 32]) -> (u64, [u8; 24]) {
         let asker = Address::repeat_byte(0xff);
         let input = HomingAnchor::tipCall { owner, origin: B256::from(origin) }.abi_encode();
@@ -109,7 +109,7 @@ pub(crate) fn anchor(origin: [u8; 32], size: u64, root: [u8; 32]) -> Bytes {
         .into()
 }
 
-/// `count` updates from number `first` on; the n-th leads from `[n + 1; 32]` to `[n + 2; 32]`.
+/// Builds `count` updates from `first`; update n changes `[n + 1; 32]` to `[n + 2; 32]`.
 pub(crate) fn update(origin: [u8; 32], first: u64, count: usize) -> Bytes {
     let updates = (0..count).map(|i| HomingAnchor::Update {
         previous: B256::repeat_byte((i as u8).wrapping_add(1)),

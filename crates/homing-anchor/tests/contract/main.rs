@@ -1,4 +1,4 @@
-//! The contract, run by an EVM inside this process: what it refuses, what it says, and what it costs.
+//! Tests the contract's checks, events and gas costs in an in-process EVM.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test says so by failing")]
 
@@ -11,7 +11,7 @@ use machine::{Machine, anchor, update};
 
 const ORIGIN: [u8; 32] = [0xa1; 32];
 
-/// Gas per operation that was measured when the contract was designed; see `docs/anchoring.md`.
+/// Gas budgets per operation; see `docs/figures.md`.
 const ANCHOR_NEXT_GAS_MAX: u64 = 32_171;
 const ANCHOR_FIRST_GAS_MAX: u64 = 69_397;
 const UPDATE_GAS_MAX: u64 = 30_000;

@@ -1,4 +1,4 @@
-//! Crashes: a cut at any byte, and `kill -9` under load.
+//! Crash recovery after truncation at any byte and after `kill -9` under load.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
@@ -83,7 +83,7 @@ fn segments_rotate_and_old_ones_are_deleted() {
         assert_eq!(reader.entry(index).unwrap(), entries[index as usize].bytes());
         assert_eq!(reader.prove(index).unwrap().verify().unwrap().index, index);
     }
-    // It goes on where it was.
+    // Reopening continues at the same size.
     let log = open(&audit).unwrap();
     assert_eq!(record(&log, 60_000, 60_001)[0].as_ref().unwrap().size, 60_001);
 }
@@ -108,13 +108,13 @@ fn what_happens_before_the_witnesses_answer_is_kept_and_logged_once() {
     let log = open_held();
     assert_eq!(record(&log, 1, 3)[1].as_ref().unwrap().first, None);
     drop(log);
-    // Killed before they answered: nothing is lost.
+    // Stopping before the witnesses respond loses nothing.
     let log = open_held();
     log.release();
     assert_eq!(record(&log, 3, 4)[0].as_ref().unwrap().first, Some(3));
     drop(log);
     assert!(!dir.path().join("pending").exists());
-    // They know more: nothing is signed, and what happens is still kept.
+    // After a refusal nothing is signed, but facts are still stored.
     let log = open_held();
     log.refuse("a witness knows 9 entries".into());
     assert_eq!(record(&log, 4, 5)[0].as_ref().unwrap().first, None);
@@ -139,7 +139,8 @@ fn a_full_log_says_so_and_keeps_what_it_has() {
     assert_eq!(fault(dir.path()), None);
 }
 
-/// The child of the next test: appends until it is killed, and prints what was acknowledged.
+/// Returns the child of the next test: appends until it is killed, and prints what was
+/// acknowledged.
 #[test]
 fn child_that_is_killed() {
     let Ok(dir) = std::env::var("HOMING_AUDIT_VICTIM") else { return };
@@ -188,7 +189,7 @@ fn killed_a_hundred_times_under_load_nothing_acknowledged_is_lost() {
         }
     }
     assert!(acked > 100 * 97, "{acked}");
-    // No torn tile, no gap, every signature.
+    // The whole log still verifies.
     drop(open(dir.path()).unwrap());
     assert_eq!(fault(dir.path()), None);
 }

@@ -1,4 +1,4 @@
-//! Reading beside the writer, and proofs at every size.
+//! Reading during writes, and proofs at every size.
 
 use homing_audit::{LogError, Reader};
 use homing_base::{IdentityKey, Wall};

@@ -39,7 +39,7 @@ fn ct_merkle_agrees_on_roots_and_accepts_our_proofs() {
     }
 }
 
-/// Reads an exported directory as `tlog_tiles` wants it.
+/// Adapts an exported directory for `tlog_tiles`.
 struct Files<'d>(&'d Path);
 
 impl tlog_tiles::TileReader for Files<'_> {
@@ -48,7 +48,7 @@ impl tlog_tiles::TileReader for Files<'_> {
     }
 
     fn read_tiles(&self, tiles: &[tlog_tiles::Tile]) -> Result<Vec<Vec<u8>>, tlog_tiles::Error> {
-        // Its paths name the height; those of C2SP tlog-tiles do not.
+        // Its paths include the tile height, unlike those of C2SP tlog-tiles.
         let path = |tile: &tlog_tiles::Tile| tile.path().replacen("tile/8/", "tile/", 1);
         Ok(tiles.iter().map(|tile| std::fs::read(self.0.join(path(tile))).unwrap()).collect())
     }
@@ -83,7 +83,7 @@ fn signed_note_and_tlog_tiles_read_an_exported_log() {
 #[test]
 fn the_notes_and_tiles_of_go_read_an_exported_log() {
     let Some(modules) = go_modules() else {
-        // Not captured, so that it is counted.
+        // Bypass output capture so that the skip is counted.
         let line = b"SKIPPED: Go's sumdb: `go` is missing\n";
         return std::io::Write::write_all(&mut std::io::stdout(), line).unwrap();
     };
@@ -110,7 +110,7 @@ fn the_notes_and_tiles_of_go_read_an_exported_log() {
     assert_eq!(text.trim_end(), "1000 entries proven");
 }
 
-/// Where the Go distribution keeps `golang.org/x/mod/sumdb`.
+/// Locates the copy of `golang.org/x/mod/sumdb` in the Go distribution.
 fn go_modules() -> Option<PathBuf> {
     let root = Command::new("go").args(["env", "GOROOT"]).output().ok()?;
     let root = PathBuf::from(String::from_utf8(root.stdout).ok()?.trim_end());

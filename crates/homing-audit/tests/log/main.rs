@@ -1,4 +1,4 @@
-//! The log on disk: what is acknowledged stays, what is changed is found, and others read it.
+//! Tests of durability, tamper detection and interoperability.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test says so by failing")]
 

@@ -1,4 +1,4 @@
-//! Facts that wait for the witnesses, when the disk is full.
+//! Pending facts in a log that has reached its size limit.
 
 use std::sync::mpsc;
 
@@ -11,14 +11,14 @@ fn held(dir: &std::path::Path, bytes_max: u64) -> Log {
     Log::open(dir, &identity(), BEGUN, options).unwrap()
 }
 
-/// Acknowledgements of facts `from..to`, none of which may be an entry yet.
+/// Records facts `from..to` and asserts that they stay pending.
 fn keep(log: &Log, from: u64, to: u64) {
     for ack in record(log, from, to) {
         assert_eq!(ack.unwrap().first, None, "kept aside");
     }
 }
 
-/// The first answer after everything that was said before.
+/// Waits until all earlier requests are processed.
 fn settled(log: &Log) -> Result<Ack, LogError> {
     let (sender, answer) = mpsc::channel();
     log.append(Vec::new(), move |ack| drop(sender.send(ack)));
@@ -32,7 +32,7 @@ fn pending_facts_that_find_no_room_wait_for_it() {
     let log = open(&dir).unwrap();
     record(&log, 0, 10).into_iter().for_each(|ack| assert!(ack.is_ok()));
     drop(log);
-    // No byte is left: what waits cannot become entries, and is not forgotten either.
+    // At the limit, pending facts are neither logged nor lost.
     let log = held(&dir, 1);
     keep(&log, 10, 15);
     log.release();
@@ -41,7 +41,7 @@ fn pending_facts_that_find_no_room_wait_for_it() {
     assert!(record(&log, 99, 100)[0].is_err(), "full");
     drop(log);
     assert_eq!(Reader::open(&dir).unwrap().size(), 10);
-    // With room they are logged, each once, before what comes later.
+    // With a higher limit they are logged once each, before newer facts.
     let log = held(&dir, 1 << 30);
     keep(&log, 15, 16);
     log.release();

@@ -1,4 +1,4 @@
-//! Logs to test with.
+//! Helpers that build test logs.
 
 use std::path::Path;
 use std::sync::mpsc;
@@ -42,7 +42,7 @@ pub(crate) fn record_singly(log: &Log, from: u64, to: u64) {
     }
 }
 
-/// A chain of entries of `key` for the log `origin`.
+/// Signs a chain of entries for the log `origin`.
 pub(crate) fn chain(key: &IdentityKey, origin: &str, count: u64) -> Vec<SignedEntry> {
     let mut entries: Vec<SignedEntry> = Vec::new();
     for sequence in 0..count {
@@ -59,7 +59,7 @@ pub(crate) fn chain(key: &IdentityKey, origin: &str, count: u64) -> Vec<SignedEn
     entries
 }
 
-/// The words of what a review of `dir` finds; `None`: nothing is wrong.
+/// Verifies the log in `dir` and returns the error message, if any.
 pub(crate) fn fault(dir: &Path) -> Option<String> {
     let mut source = match Source::at(dir) {
         Ok(source) => source,
@@ -68,7 +68,7 @@ pub(crate) fn fault(dir: &Path) -> Option<String> {
     review(&mut source, &[], |_| {}).err().map(|error| error.to_string())
 }
 
-/// A log of `count` entries, exported.
+/// Creates and exports a log of `count` entries.
 pub(crate) fn exported(count: u64) -> (tempfile::TempDir, std::path::PathBuf) {
     let dir = tempfile::tempdir().unwrap();
     let log = open(&dir.path().join("audit")).unwrap();

@@ -1,4 +1,4 @@
-//! Flip, drop, reorder, truncate, fork, backdate, replay: each is found, and the entry is named.
+//! Tests that each kind of tampering is detected and traced to an entry.
 
 use std::path::Path;
 
@@ -77,7 +77,7 @@ fn changed_tiles_and_heads_are_named() {
     assert!(fault(&to).unwrap().contains("does not match the text"), "{:?}", fault(&to));
 }
 
-/// Reviews entries that hold by themselves, against the head that they lead to.
+/// Verifies validly signed entries against their own checkpoint.
 fn review_all(origin: &str, entries: &[SignedEntry], known: &[Checkpoint]) -> Result<(), String> {
     let mut review = Review::new(origin, known);
     let mut frontier = Frontier::default();
@@ -112,7 +112,7 @@ fn entries_rewritten_by_the_owner_are_detected() {
     replayed.extend(chain(&IdentityKey::from_seed([9; 32]), "homing.audit/other", 1));
     let words = review_all(origin, &replayed, &[]).unwrap_err();
     assert!(words.contains("entry 20 was signed for another log"), "{words}");
-    // Forked, and cut short: both against a head that somebody saw.
+    // Forks and truncation only show against an earlier checkpoint.
     let mut frontier = Frontier::default();
     good[..10].iter().for_each(|entry| frontier.push(entry.leaf()));
     let seen = Checkpoint::new(origin, 10, frontier.root());

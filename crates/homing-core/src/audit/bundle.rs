@@ -1,13 +1,12 @@
-//! One offline proof: everything that an outsider needs to check an entry with no daemon and no network.
+//! A self-contained proof that lets anyone verify an entry offline.
 //!
 //! ```json
 //! {"schema":"homing.audit_proof/v1","entry":"<base64>","proof":"<tlog-proof text>","log_key":"<vkey>",
 //!  "delegations":["<base64>"],"witnesses":["<vkey>"],"anchors":[{"type":"evm","checkpoint":"<note>",
 //!  "consistency":["<base64>"],"body":{"…":"…"}}]}
 //! ```
-//! `delegations` say for which identity the log's key and the witnesses' keys speak. An anchor covers its own
-//! checkpoint, which is the proof's or a newer one that `consistency` leads to; what its `body` proves is
-//! the business of whoever knows its type.
+//! `delegations` tie the keys of the log and its witnesses to identities. Each anchor covers the
+//! proof's checkpoint, or a newer one linked by `consistency`. `homing-anchor` verifies its `body`.
 
 use std::collections::BTreeMap;
 
@@ -28,19 +27,19 @@ use super::{PURPOSE_COSIGNER, PURPOSE_LOG, cosigner_name, is_log_of};
 /// The schema this version writes.
 pub const BUNDLE_SCHEMA: &str = "homing.audit_proof/v1";
 
-/// The bundle, as its JSON has it. Nothing is believed before [`ProofBundle::verify`].
+/// A proof bundle in its JSON form, untrusted until [`ProofBundle::verify`] succeeds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ProofBundle {
-    /// [`BUNDLE_SCHEMA`].
+    /// The format version, always [`BUNDLE_SCHEMA`].
     pub schema: String,
-    /// The signed entry, base64.
+    /// The signed entry, in base64.
     pub entry: String,
     /// Inclusion proof, checkpoint and cosignatures (C2SP tlog-proof).
     pub proof: String,
     /// The log's key (vkey).
     pub log_key: String,
-    /// Signed delegations of the log's and the witnesses' keys, base64.
+    /// Signed delegations of the log's and the witnesses' keys, in base64.
     pub delegations: Vec<String>,
     /// The witnesses' keys (vkeys).
     pub witnesses: Vec<String>,
@@ -52,7 +51,7 @@ pub struct ProofBundle {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Anchor {
-    /// What it is: `evm`, `rfc3161`.
+    /// The anchor type: `evm` or `rfc3161`.
     #[serde(rename = "type")]
     pub kind: String,
     /// The signed checkpoint that was anchored.
@@ -63,29 +62,30 @@ pub struct Anchor {
     pub body: BTreeMap<String, String>,
 }
 
-/// What a verified bundle says.
+/// The contents of a verified bundle.
 #[derive(Clone, Debug)]
 pub struct Verified {
-    /// The entry.
+    /// The proven entry.
     pub entry: SignedEntry,
-    /// Where it stands.
+    /// The entry's index.
     pub index: u64,
-    /// In the log at this head.
+    /// The checkpoint that includes the entry.
     pub checkpoint: Checkpoint,
-    /// Whose log it is.
+    /// The log's owner.
     pub owner: NodeId,
-    /// Who cosigned the head, and when.
+    /// The witnesses and their verified cosignatures.
     pub cosignatures: Vec<(NodeId, Cosignature)>,
-    /// Heads that were anchored, consistent with this one, in the order of [`ProofBundle::anchors`].
+    /// Checkpoints that were anchored, consistent with this one, in the order of
+    /// [`ProofBundle::anchors`].
     pub anchored: Vec<Checkpoint>,
 }
 
 impl ProofBundle {
-    /// Checks everything but what the anchors' bodies say: delegations, the log's signature, inclusion,
-    /// the entry's signature and log, cosignatures and their times.
+    /// Verifies the delegations, signatures, inclusion proof and times, but not the anchors'
+    /// bodies.
     ///
     /// # Errors
-    /// [`BundleError`], naming the part that is wrong.
+    /// [`BundleError`].
     pub fn verify(&self) -> Result<Verified, BundleError> {
         if self.schema != BUNDLE_SCHEMA {
             return Err(BundleError::Schema { got: self.schema.chars().take(64).collect() });
@@ -163,7 +163,7 @@ fn decode(text: &str) -> Option<Vec<u8>> {
     BASE64.decode(text.as_bytes()).ok()
 }
 
-/// The identity that delegated `key`, under this very name and for this purpose.
+/// Returns the identity that delegated `key` under its name for `purpose`.
 fn delegated(delegations: &[Delegation], key: &NoteKey, purpose: &str) -> Option<NodeId> {
     let kind = if purpose == PURPOSE_LOG { KeyType::Ed25519 } else { KeyType::CosignatureV1 };
     let is_own = |d: &Delegation| match kind {
@@ -177,7 +177,7 @@ fn delegated(delegations: &[Delegation], key: &NoteKey, purpose: &str) -> Option
     delegations.iter().find(fits).map(|d| d.identity.node_id())
 }
 
-/// An entry cannot be younger than a head that holds it.
+/// Rejects an entry that is dated after a cosignature covering it.
 fn check_times(entry: Wall, cosignatures: &[(NodeId, Cosignature)]) -> Result<(), BundleError> {
     let Some((who, first)) = cosignatures.iter().min_by_key(|(_, c)| c.time) else {
         return Ok(());
@@ -189,14 +189,14 @@ fn check_times(entry: Wall, cosignatures: &[(NodeId, Cosignature)]) -> Result<()
     Ok(())
 }
 
-/// Why a bundle proves nothing.
+/// An error from verifying a bundle.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum BundleError {
-    /// Something else, or of a later version.
+    /// The schema is unknown.
     #[error("its schema is {got:?}, expected {BUNDLE_SCHEMA:?}")]
     Schema {
-        /// What it says.
+        /// The schema found.
         got: String,
     },
     /// A part is malformed.
@@ -205,19 +205,19 @@ pub enum BundleError {
     /// The log's key is malformed.
     #[error("invalid log key: {0}")]
     LogKey(#[source] NoteError),
-    /// A delegation does not hold.
+    /// A delegation is invalid.
     #[error(transparent)]
     Delegation(#[from] DelegationError),
-    /// Nobody says that the log's key speaks for them.
+    /// The log's key has no delegation.
     #[error("the log's key has no delegation")]
     Undelegated,
-    /// Nobody says that a witness's key speaks for them.
+    /// A witness's key has no delegation.
     #[error("witness {name} has no delegation")]
     Witness {
         /// The witness's name.
         name: String,
     },
-    /// The entry does not hold.
+    /// The entry is invalid.
     #[error("invalid entry: {0}")]
     Entry(#[from] EntryError),
     /// The entry was written for another log.
@@ -226,34 +226,34 @@ pub enum BundleError {
         /// The log it was put into.
         origin: String,
     },
-    /// The inclusion proof or its checkpoint does not hold.
+    /// The inclusion proof or its checkpoint is invalid.
     #[error(transparent)]
     Proof(#[from] ProofError),
     /// A cosignature is wrong.
     #[error("invalid cosignature: {0}")]
     Cosignature(#[source] NoteError),
-    /// The entry claims a later time than a head that holds it.
+    /// The entry is dated after a cosignature that covers it.
     #[error("the entry is dated {entry}, but {who} had already cosigned it at {cosigned}")]
     Postdated {
         /// The entry's time.
         entry: Wall,
         /// The earliest cosignature.
         cosigned: Wall,
-        /// By whom.
+        /// The witness that made it.
         who: NodeId,
     },
-    /// The checkpoint of an anchor is not one of the log.
+    /// An anchor's checkpoint does not belong to the log.
     #[error("anchor {at} has an invalid checkpoint: {source}")]
     AnchorCheckpoint {
-        /// Which anchor, from 0.
+        /// The anchor's index in the bundle.
         at: usize,
-        /// Why.
+        /// The underlying error.
         source: CheckpointError,
     },
-    /// An anchored head does not continue the proven one.
+    /// An anchored checkpoint is inconsistent with the proven one.
     #[error("anchor {at} is inconsistent with the proven checkpoint: the log has forked")]
     AnchorFork {
-        /// Which anchor, from 0.
+        /// The anchor's index in the bundle.
         at: usize,
     },
 }

@@ -11,27 +11,27 @@ use homing_base::Signature;
 use super::note::{KeyType, NoteError, NoteKey, NoteSignature, NoteSigner, SignedNote};
 use super::tree::Hash;
 
-/// The head of a log at one size.
+/// The state of a log at one size.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
-    /// Which log.
+    /// The origin line that identifies the log.
     pub origin: String,
-    /// Entries.
+    /// The number of entries.
     pub size: u64,
     /// The root of the tree of these entries.
     pub root: Hash,
-    /// Lines that others may add; ours has none.
+    /// Optional extension lines, which Homing never writes.
     pub extensions: Vec<String>,
 }
 
 impl Checkpoint {
-    /// A head without extensions.
+    /// Creates a checkpoint without extensions.
     #[must_use]
     pub fn new(origin: &str, size: u64, root: Hash) -> Self {
         Self { origin: origin.into(), size, root, extensions: Vec::new() }
     }
 
-    /// The text that is signed.
+    /// Returns the text that is signed.
     #[must_use]
     pub fn text(&self) -> String {
         let mut text = format!("{}\n{}\n{}\n", self.origin, self.size, self.root.base64());
@@ -61,13 +61,13 @@ impl Checkpoint {
         Ok(Self { origin: origin.into(), size, root, extensions })
     }
 
-    /// Signs the head as the log.
+    /// Signs the checkpoint with the log's key.
     #[must_use]
     pub fn sign(&self, log: &NoteSigner) -> SignedNote {
         SignedNote::sign(self.text(), log)
     }
 
-    /// Reads a note as a checkpoint of the log whose key this is: the only way to believe one.
+    /// Parses a checkpoint and verifies its origin and signature against the log's key.
     ///
     /// # Errors
     /// [`CheckpointError`].
@@ -82,17 +82,17 @@ impl Checkpoint {
     }
 }
 
-/// A number without signs or leading zeroes.
+/// Parses a number without a sign or leading zeros.
 pub(super) fn decimal(text: &str) -> Option<u64> {
     let plain = text == "0" || (text.starts_with(|c| ('1'..='9').contains(&c)));
     let digits = text.bytes().all(|b| b.is_ascii_digit());
     (plain && digits).then(|| text.parse().ok()).flatten()
 }
 
-/// A witness's word: at `time` this was the largest consistent head of the log that it had seen.
+/// A witness's statement that this was the largest consistent checkpoint it had seen at `time`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cosignature {
-    /// When, in seconds since 1970.
+    /// The signing time, in Unix seconds.
     pub time: u64,
     /// The witness's key.
     pub key: NoteKey,
@@ -108,16 +108,16 @@ impl Cosignature {
         Self { time, key: cosigner.key().clone(), line }
     }
 
-    /// The cosignature of `key` under a note, verified; `None`: the note has no line by this key.
+    /// Finds and verifies the cosignature by `key`, or returns `None` if the note has none.
     ///
     /// # Errors
-    /// [`NoteError::Signature`] when there is one and it is wrong.
+    /// [`NoteError::Signature`].
     pub fn find(note: &SignedNote, key: &NoteKey) -> Result<Option<Self>, NoteError> {
         let line = note.signatures.iter().find(|line| line.is_by(key));
         line.map(|line| Self::verify(&note.text, line, key)).transpose()
     }
 
-    /// Verifies a line against the text it stands under.
+    /// Verifies a signature line against a checkpoint's text.
     ///
     /// # Errors
     /// [`NoteError::Signature`].
@@ -138,22 +138,22 @@ fn message(text: &str, time: u64) -> String {
     format!("cosignature/v1\ntime {time}\n{text}")
 }
 
-/// Why a note is no checkpoint of a log.
+/// An error from parsing or verifying a checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CheckpointError {
-    /// Not the lines of a checkpoint.
+    /// The text is malformed.
     #[error("not a checkpoint: {0}")]
     Shape(&'static str),
-    /// Of another log.
+    /// The checkpoint belongs to a different log.
     #[error("the checkpoint belongs to log {got}, not {expected}")]
     Origin {
-        /// Its origin.
+        /// The origin found.
         got: String,
         /// The log that was expected.
         expected: String,
     },
-    /// Not signed as it should be.
+    /// The log's signature is missing or invalid.
     #[error(transparent)]
     Note(#[from] NoteError),
 }

@@ -1,13 +1,13 @@
-//! Entries: what an identity signs about an event, one leaf of the log each.
+//! Signed entries, which form the leaves of the log.
 //!
 //! ```text
 //! COSE_Sign1, external AAD "homing audit entry v1", payload = map {
 //!   1 log: SHA-256(origin) | 2 author: public key | 3 sequence: the author's entries in this log, from 0
 //!   4 previous: the author's previous leaf? | 5 time ms | 6 fact [kind, {…}] }
 //! ```
-//! Sequence and previous leaf chain the entries of one author, so that a dropped, reordered or replayed
-//! entry is found without the tree; the log's digest keeps an entry from passing for one of another log.
-//! Endpoints and addresses appear as digests only, see [`endpoints_digest`]. Normative: `spec/14-audit.md`.
+//! The sequence and previous leaf chain an author's entries, which reveals dropped, reordered or
+//! replayed entries without the tree. The log digest prevents replay into another log. Endpoints
+//! appear only as digests; see [`endpoints_digest`] and `spec/14-audit.md`.
 
 use data_encoding::HEXLOWER;
 use homing_base::cbor::{self, CborError};
@@ -20,26 +20,26 @@ use serde::{Serialize, Serializer};
 use super::limits::{ENTRY_BYTES_MAX, FIELD_BYTES_MAX};
 use super::tree::Hash;
 
-/// What happened.
+/// An event recorded in the log.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, Serialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub enum Fact {
     /// The author's agent record changed.
     #[n(1)]
     Record(#[n(0)] RecordChange),
-    /// A reference of the author points elsewhere.
+    /// One of the author's references changed.
     #[n(2)]
     Reference(#[n(0)] ReferenceUpdate),
     /// Trust between the author and a peer changed.
     #[n(3)]
     Trust(#[n(0)] TrustChange),
-    /// Something about a key of the author.
+    /// An event affected one of the author's keys.
     #[n(4)]
     Key(#[n(0)] KeyEvent),
     /// The author judged evidence.
     #[n(5)]
     Evidence(#[n(0)] EvidenceVerdict),
-    /// The author took a role or left it.
+    /// The author enabled or disabled a role.
     #[n(6)]
     Role(#[n(0)] RoleChange),
 }
@@ -48,19 +48,19 @@ pub enum Fact {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, Serialize)]
 #[cbor(map)]
 pub struct RecordChange {
-    /// Its sequence.
+    /// The record's sequence number.
     #[n(1)]
     pub sequence: u64,
-    /// [`endpoints_digest`] of the record before; `None`: the first.
+    /// The [`endpoints_digest`] of the previous record, if any.
     #[n(2)]
     pub old: Option<Hash>,
-    /// [`endpoints_digest`] of this one.
+    /// The [`endpoints_digest`] of the new record.
     #[n(3)]
     pub new: Hash,
     /// SHA-256 of the signed record.
     #[n(4)]
     pub record: Hash,
-    /// It is a tombstone.
+    /// Whether the record is a tombstone.
     #[n(5)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub withdrawn: Option<bool>,
@@ -76,10 +76,10 @@ pub struct ReferenceUpdate {
     /// The sequence of its record.
     #[n(2)]
     pub sequence: u64,
-    /// The CID or path it pointed to before; `None`: the first version.
+    /// The previous CID or path, if any.
     #[n(3)]
     pub previous: Option<String>,
-    /// The CID or path it points to now; empty: withdrawn.
+    /// The new CID or path, which is empty for a withdrawal.
     #[n(4)]
     pub value: String,
     /// When its owner published it, by the owner's clock.
@@ -94,17 +94,17 @@ pub struct ReferenceUpdate {
     pub record: Hash,
 }
 
-/// A change of trust, in the words of the trust states.
+/// A transition between two trust states.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, Serialize)]
 #[cbor(map)]
 pub struct TrustChange {
-    /// With whom.
+    /// The affected peer.
     #[n(1)]
     pub peer: NodeId,
-    /// The state before.
+    /// The previous state.
     #[n(2)]
     pub from: String,
-    /// The state now.
+    /// The new state.
     #[n(3)]
     pub to: String,
     /// SHA-256 of the author's newest statement about the peer.
@@ -115,17 +115,17 @@ pub struct TrustChange {
     pub theirs: Option<Hash>,
 }
 
-/// An event of a key: `delegated`, `superseded`, `withdrawn`.
+/// A key event, such as `delegated`, `superseded` or `withdrawn`.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, Serialize)]
 #[cbor(map)]
 pub struct KeyEvent {
-    /// What happened to it.
+    /// A description of the event.
     #[n(1)]
     pub event: String,
-    /// What it is for.
+    /// The key's purpose.
     #[n(2)]
     pub purpose: String,
-    /// The key; `None` when only its digest may be told.
+    /// The key, or `None` if only its digest may be disclosed.
     #[n(3)]
     #[serde(serialize_with = "optional_text")]
     pub key: Option<DerivedPublic>,
@@ -134,32 +134,32 @@ pub struct KeyEvent {
     pub digest: Option<Hash>,
 }
 
-/// What the author concluded from evidence: attestation, equivocation, a forked log.
+/// The author's verdict on an attestation, an equivocation or a forked log.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, Serialize)]
 #[cbor(map)]
 pub struct EvidenceVerdict {
-    /// About whom.
+    /// The identity that the evidence concerns.
     #[n(1)]
     pub subject: NodeId,
-    /// What kind of evidence: `tpm2`, `record_equivocation`, `log_fork`.
+    /// The kind of evidence: `tpm2`, `record_equivocation` or `log_fork`.
     #[n(2)]
     pub evidence: String,
     /// SHA-256 of the evidence.
     #[n(3)]
     pub digest: Hash,
-    /// The verdict, in one word.
+    /// A short verdict.
     #[n(4)]
     pub verdict: String,
 }
 
-/// A role of the node: `relay`, `registry`, `dht_server`.
+/// A change of role, such as `relay`, `registry` or `dht_server`.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, Serialize)]
 #[cbor(map)]
 pub struct RoleChange {
-    /// Which role.
+    /// The role's name.
     #[n(1)]
     pub role: String,
-    /// Whether the node has it from now on.
+    /// Whether the role is now enabled.
     #[n(2)]
     pub on: bool,
 }
@@ -176,10 +176,10 @@ fn optional_text<S: Serializer>(key: &Option<DerivedPublic>, s: S) -> Result<S::
 }
 
 impl Fact {
-    /// Every kind, as filters name them.
+    /// The names of all kinds, as used in filters.
     pub const KINDS: [&str; 6] = ["record", "reference", "trust", "key", "evidence", "role"];
 
-    /// The kind, in one word.
+    /// Returns the name of the fact's kind.
     #[must_use]
     pub fn kind(&self) -> &'static str {
         match self {
@@ -192,7 +192,7 @@ impl Fact {
         }
     }
 
-    /// What it is about: a node ID, a reference's name, a key's purpose or a role.
+    /// Returns the node ID, reference name, key purpose or role that the fact concerns.
     #[must_use]
     pub fn subject(&self, author: &PublicKey) -> String {
         match self {
@@ -230,9 +230,8 @@ impl Fact {
     }
 }
 
-/// What stands for the endpoints of a record: SHA-256 over the deterministic CBOR
-/// `[instance, [relay…], [direct…]]`. The instance key is 32 random bytes that only the record tells, so
-/// the digest says nothing to whoever does not hold the record, and nothing new to whoever does.
+/// Hashes a record's endpoints as the deterministic CBOR `[instance, [relay…], [direct…]]`. The
+/// random instance key acts as a salt, so addresses cannot be guessed without the record.
 #[must_use]
 pub fn endpoints_digest(record: &AgentRecord) -> Hash {
     let mut bytes = Vec::new();
@@ -246,26 +245,26 @@ pub fn endpoints_digest(record: &AgentRecord) -> Hash {
     Hash::digest(&bytes)
 }
 
-/// One entry, as its author states it.
+/// The contents of an entry.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Entry {
     /// SHA-256 of the log's origin.
     #[n(1)]
     pub log: Hash,
-    /// Who states it.
+    /// The key that signs the entry.
     #[n(2)]
     pub author: PublicKey,
-    /// How many entries of this author stand before it in this log.
+    /// The number of earlier entries by this author in this log.
     #[n(3)]
     pub sequence: u64,
-    /// The leaf of the author's entry before it.
+    /// The leaf hash of the author's previous entry.
     #[n(4)]
     pub previous: Option<Hash>,
-    /// When, by the author's clock; never before the author's entry before it.
+    /// The time on the author's clock, never earlier than that of the previous entry.
     #[n(5)]
     pub time: Wall,
-    /// What happened.
+    /// The recorded event.
     #[n(6)]
     pub fact: Fact,
 }
@@ -290,7 +289,7 @@ impl Entry {
     }
 }
 
-/// An entry as it came: parsed, nothing believed.
+/// A parsed entry whose signature has not been checked.
 #[derive(Clone, Debug)]
 pub struct UnverifiedEntry {
     content: Entry,
@@ -310,7 +309,7 @@ impl UnverifiedEntry {
         Ok(Self { content, bytes: bytes.to_vec(), signature })
     }
 
-    /// The only way to obtain a [`SignedEntry`] from bytes.
+    /// Verifies the signature, which is the only way to get a [`SignedEntry`] from bytes.
     ///
     /// # Errors
     /// [`EntryError::Signature`].
@@ -323,13 +322,13 @@ impl UnverifiedEntry {
         Ok(SignedEntry { content: self.content, bytes: self.bytes })
     }
 
-    /// What it claims.
+    /// Returns the unverified contents.
     #[must_use]
     pub fn claimed(&self) -> &Entry {
         &self.content
     }
 
-    /// Its bytes.
+    /// Returns the encoded entry.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
@@ -344,19 +343,19 @@ pub struct SignedEntry {
 }
 
 impl SignedEntry {
-    /// The signed bytes: what the log's leaf hashes.
+    /// Returns the signed bytes, from which the leaf hash is computed.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// The signed bytes, and nothing else of it.
+    /// Converts the entry into its signed bytes.
     #[must_use]
     pub fn into_bytes(self) -> Vec<u8> {
         self.bytes
     }
 
-    /// Its leaf.
+    /// Returns the leaf hash.
     #[must_use]
     pub fn leaf(&self) -> Hash {
         Hash::leaf(&self.bytes)
@@ -370,23 +369,23 @@ impl std::ops::Deref for SignedEntry {
     }
 }
 
-/// Why an entry is refused.
+/// An error from parsing, signing or verifying an entry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EntryError {
-    /// Too long, not deterministic CBOR, or no entry.
+    /// The encoding is invalid or too long.
     #[error("not an audit entry: {0}")]
     Encoding(#[from] CborError),
-    /// A text or signature field out of bounds.
+    /// A field is too long or contains control characters.
     #[error("a field is longer than {FIELD_BYTES_MAX} bytes or has control characters")]
     Text,
-    /// Signed with another key than the one it names.
+    /// The signing key is not the author's.
     #[error("the signing key is not the author's key")]
     Key,
-    /// The signature is not its author's.
+    /// The signature is invalid.
     #[error("invalid signature for author {author}")]
     Signature {
-        /// The author that it names.
+        /// The claimed author.
         author: PublicKey,
     },
 }

@@ -1,9 +1,8 @@
-//! What bounds the audit log, its texts and its proofs.
+//! Limits for audit entries, notes, proofs and witnesses.
 
-/// One signed entry, whole. Entry bundles allow 65 535 (C2SP tlog-tiles).
+/// The size of a signed entry. C2SP tlog-tiles allows up to 65,535 bytes.
 pub const ENTRY_BYTES_MAX: usize = 4_096;
-/// A text field of an entry: a reference's name, a CID or path, a role, a verdict. Whatever a reference may
-/// point to is logged.
+/// The size of a text field, large enough for any reference value.
 pub const FIELD_BYTES_MAX: usize = homing_base::limits::IPNS_VALUE_BYTES_MAX;
 /// Hashes in one full tile, entries in one full bundle (C2SP tlog-tiles).
 pub const TILE_WIDTH: u64 = 256;
@@ -11,7 +10,7 @@ pub const TILE_WIDTH: u64 = 256;
 pub const TILE_LEVELS_MAX: usize = 8;
 /// Hashes in one proof: the height of a tree of 2^63 leaves (C2SP tlog-witness).
 pub const PROOF_HASHES_MAX: usize = 63;
-/// Signature lines of one note. C2SP signed-note asks for at least 16.
+/// Signatures per note. C2SP signed-note requires support for at least 16.
 pub const NOTE_SIGNATURES_MAX: usize = 32;
 /// Size of a signed note: enough for 32 ML-DSA-44 or 16 ML-DSA-87 signatures.
 pub const NOTE_BYTES_MAX: usize = 128 * 1_024;
@@ -23,15 +22,15 @@ pub const EXTERNAL_WITNESSES_MAX: usize = 8;
 pub const COSIGNATURES_MAX: usize = NOTE_SIGNATURES_MAX - 1 - EXTERNAL_WITNESSES_MAX;
 /// Peers that receive a new checkpoint right away, for cosigning or for comparison.
 pub const FANOUT: usize = 4;
-/// A proof bundle as JSON, whole.
+/// The size of a proof bundle in JSON.
 pub const BUNDLE_BYTES_MAX: usize = 1_024 * 1_024;
 /// Anchors in one proof bundle.
 pub const ANCHORS_MAX: usize = 16;
 /// Logs that a node witnesses; further ones are not cosigned.
 pub const LOGS_WITNESSED_MAX: usize = 1_024;
-/// Of them, logs of one identity: a log that was lost is followed by another one.
+/// Witnessed logs per identity, since a lost log is replaced by a new one.
 pub const LOGS_PER_OWNER_MAX: usize = 8;
-/// Heads of one log that are remembered, to compare what others saw: with those of the other logs at most some 20 MB.
+/// Checkpoints remembered per log for comparison, about 20 MB across all logs.
 pub const HEADS_SEEN_MAX: usize = 32;
 /// Checkpoints sent to one peer per comparison round, well below a link's message burst.
 pub const HEADS_PER_ROUND_MAX: usize = 64;

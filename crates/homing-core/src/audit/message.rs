@@ -1,4 +1,4 @@
-//! What peers say to each other about logs: the wire form of [`super::witness`].
+//! The wire messages of [`super::witness`].
 
 use homing_base::cbor::{self, CborError};
 use homing_base::limits::MESSAGE_BYTES_MAX;
@@ -6,40 +6,40 @@ use minicbor::{Decode, Encode};
 
 use super::tree::Hash;
 
-/// What is said about logs (`Message::Audit`).
+/// The payload of `Message::Audit`.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 pub enum WitnessMessage {
-    /// "What is the newest head of my log that you cosigned?"
+    /// Requests the latest checkpoint of this origin that the receiver cosigned.
     #[n(1)]
     Ask(#[n(0)] String),
-    /// That head: of this origin, this note; an empty note: none.
+    /// Replies with the origin and that checkpoint, which is empty if there is none.
     #[n(2)]
     Known(#[n(0)] String, #[n(1)] String),
-    /// "Cosign this."
+    /// Requests a cosignature.
     #[n(3)]
     Submit(#[n(0)] Submission),
-    /// The cosignature line of this head of this origin, and the delegation of the cosigner's key.
+    /// Delivers a cosignature.
     #[n(4)]
     Cosigned(#[n(0)] Cosigned),
-    /// Two heads of one log that contradict each other.
+    /// Two checkpoints of one log that contradict each other.
     #[n(5)]
     Fork(#[n(0)] Fork),
-    /// "I saw this head of somebody's log."
+    /// Shares a checkpoint of a third party's log for comparison.
     #[n(6)]
     Seen(#[n(0)] Seen),
 }
 
-/// A head for a witness to cosign.
+/// A checkpoint for a witness to cosign.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
 pub struct Submission {
     /// Delegation of the log's key.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub delegation: Vec<u8>,
-    /// The signed head.
+    /// The signed checkpoint.
     #[n(2)]
     pub note: String,
-    /// Size of the head that the witness holds.
+    /// Size of the checkpoint that the witness holds.
     #[n(3)]
     pub old: u64,
     /// The consistency proof from there, at most 63 hashes.
@@ -62,14 +62,14 @@ pub struct Cosigned {
     pub delegation: Vec<u8>,
 }
 
-/// A head of a log that is neither the sender's nor the reader's.
+/// A third party's checkpoint, or a hub's announcement.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
 pub struct Seen {
     /// Delegation of the log's key.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub delegation: Vec<u8>,
-    /// The signed head.
+    /// The signed checkpoint.
     #[n(2)]
     pub note: String,
     /// Set in a hub's announcement, which has no checkpoint: the first four bytes of the node ID of
@@ -85,25 +85,25 @@ pub struct Fork {
     /// Delegation of the log's key.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub delegation: Vec<u8>,
-    /// One head.
+    /// The first checkpoint.
     #[n(2)]
     pub first: String,
-    /// Another of the same size.
+    /// A checkpoint of the same size with a different root.
     #[n(3)]
     pub second: String,
 }
 
 impl WitnessMessage {
-    /// The wire form.
+    /// Encodes the message as deterministic CBOR.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         cbor::encode(self)
     }
 
-    /// Reads the wire form.
+    /// Decodes a message.
     ///
     /// # Errors
-    /// When the bytes are too long, not deterministic CBOR, or nothing that we know.
+    /// [`CborError`] if it is too long, malformed or unknown.
     pub fn decode(bytes: &[u8]) -> Result<Self, CborError> {
         cbor::decode(bytes, MESSAGE_BYTES_MAX)
     }

@@ -20,34 +20,34 @@ use super::limits::{NOTE_BYTES_MAX, NOTE_SIGNATURES_MAX};
 
 const DASH: &str = "\u{2014} ";
 
-/// What a key of a note signs.
+/// The signature type of a note key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum KeyType {
-    /// The text itself: the log.
+    /// A log's signature over the text.
     Ed25519 = 0x01,
-    /// A time and the text: a witness (C2SP tlog-cosignature).
+    /// A witness's signature over a time and the text (C2SP tlog-cosignature).
     CosignatureV1 = 0x04,
 }
 
-/// A named public key of a note ("vkey"). Text: `name+id+base64`.
+/// A named verifier key (vkey), written as `name+id+base64`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct NoteKey {
-    /// Its name: no white space, no plus.
+    /// The key's name, without white space or `+`.
     pub name: String,
-    /// What it signs.
+    /// The signature type.
     pub kind: KeyType,
-    /// The key.
+    /// The Ed25519 public key.
     pub key: DerivedPublic,
 }
 
 impl NoteKey {
-    /// A key; `None` when the name cannot be one.
+    /// Creates a key, or returns `None` if the name is invalid.
     #[must_use]
     pub fn new(name: &str, kind: KeyType, key: DerivedPublic) -> Option<Self> {
         is_name(name).then(|| Self { name: name.into(), kind, key })
     }
 
-    /// The four bytes by which signature lines name the key.
+    /// Returns the key ID used in signature lines.
     #[must_use]
     pub fn id(&self) -> [u8; 4] {
         let hash = Sha256::new().chain_update(&self.name).chain_update([0x0a, self.kind as u8]);
@@ -96,19 +96,19 @@ pub struct NoteSigner {
 }
 
 impl NoteSigner {
-    /// A signer; `None` when the name cannot be a key's name.
+    /// Creates a signer, or returns `None` if the name is invalid.
     #[must_use]
     pub fn new(name: &str, kind: KeyType, secret: DerivedKey) -> Option<Self> {
         Some(Self { key: NoteKey::new(name, kind, secret.public())?, secret })
     }
 
-    /// The public half.
+    /// Returns the verifier key.
     #[must_use]
     pub fn key(&self) -> &NoteKey {
         &self.key
     }
 
-    /// A signature line of `message`, with `prefix` between key ID and signature.
+    /// Signs `message`, placing `prefix` between the key ID and the signature.
     pub(super) fn line(&self, prefix: &[u8], message: &[u8]) -> NoteSignature {
         let mut bytes = prefix.to_vec();
         bytes.extend(self.secret.sign(message).0);
@@ -123,7 +123,7 @@ pub struct NoteSignature {
     pub name: String,
     /// ID of the key.
     pub id: [u8; 4],
-    /// What follows the ID.
+    /// The bytes after the key ID.
     pub bytes: Vec<u8>,
 }
 
@@ -143,7 +143,7 @@ impl NoteSignature {
         Ok(Self { name: name.into(), id: *id, bytes: bytes.to_vec() })
     }
 
-    /// Whether the line says it is by `key`.
+    /// Returns whether the line has the name and ID of `key`.
     #[must_use]
     pub fn is_by(&self, key: &NoteKey) -> bool {
         self.name == key.name && self.id == key.id()
@@ -158,20 +158,20 @@ impl fmt::Display for NoteSignature {
     }
 }
 
-/// A text and the signatures under it. Parsed; nothing is believed before [`SignedNote::verify`].
+/// A text with signatures, untrusted until [`SignedNote::verify`] succeeds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignedNote {
     /// The text, with its last newline.
     pub text: String,
-    /// The lines under it, at most 32.
+    /// Up to 32 signature lines.
     pub signatures: Vec<NoteSignature>,
 }
 
 impl SignedNote {
-    /// A note with one signature, by an [`KeyType::Ed25519`] key.
+    /// Signs `text` with a [`KeyType::Ed25519`] key.
     ///
     /// # Panics
-    /// When `text` does not end in a newline: our texts do.
+    /// If `text` does not end in a newline.
     #[must_use]
     pub fn sign(text: String, signer: &NoteSigner) -> Self {
         assert!(text.ends_with('\n'), "a note's text ends in a newline");
@@ -224,17 +224,17 @@ impl fmt::Display for SignedNote {
     }
 }
 
-/// Why a text is no signed note, or not signed by whom it should be.
+/// An error from parsing or verifying a note.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum NoteError {
-    /// Out of bounds.
+    /// The note is too long.
     #[error("the note has {len} bytes; the limit is {NOTE_BYTES_MAX}")]
     TooLong {
         /// Bytes found.
         len: usize,
     },
-    /// A control character.
+    /// The note contains a control character.
     #[error("the note contains control characters")]
     Control,
     /// No empty line before signatures.
@@ -243,7 +243,7 @@ pub enum NoteError {
     /// A malformed signature line.
     #[error("a signature line is not \"\u{2014} <name> <base64>\"")]
     Line,
-    /// Out of bounds.
+    /// The note has too many signatures.
     #[error("the note has {len} signatures; the limit is {NOTE_SIGNATURES_MAX}")]
     TooMany {
         /// Lines found.
@@ -252,13 +252,13 @@ pub enum NoteError {
     /// A malformed verifier key.
     #[error("expected an Ed25519 verifier key: \"<name>+<id>+<base64>\" with a matching ID")]
     Key,
-    /// No line by the key that counts.
+    /// The expected key has not signed the note.
     #[error("not signed by {key}")]
     Unsigned {
         /// The key's name.
         key: String,
     },
-    /// A line by the key that counts, with a signature that is not its own.
+    /// The expected key's signature is invalid.
     #[error("the signature of {key} does not match the text")]
     Signature {
         /// The key's name.

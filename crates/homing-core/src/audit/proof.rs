@@ -1,4 +1,4 @@
-//! Proofs about a checkpoint, and their text (C2SP tlog-proof).
+//! Inclusion and consistency proofs, and their text forms (C2SP tlog-proof).
 //!
 //! ```text
 //! c2sp.org/tlog-proof@v1
@@ -20,17 +20,17 @@ use super::tree::{Hash, is_consistent, root_from_inclusion};
 
 const FIRST_LINE: &str = "c2sp.org/tlog-proof@v1";
 
-/// That an entry stands at `index`.
+/// A proof that a tree includes an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inclusion {
-    /// Where the entry stands.
+    /// The entry's index.
     pub index: u64,
-    /// From the leaf's sibling to the root's child.
+    /// The sibling hashes, from the leaf up to the root.
     pub path: Vec<Hash>,
 }
 
 impl Inclusion {
-    /// Whether `leaf` stands at [`Inclusion::index`] of the checkpointed tree.
+    /// Returns whether `leaf` is at [`Inclusion::index`] in the checkpoint's tree.
     #[must_use]
     pub fn proves(&self, leaf: Hash, checkpoint: &Checkpoint) -> bool {
         let root = root_from_inclusion(self.index, checkpoint.size, leaf, &self.path);
@@ -38,7 +38,7 @@ impl Inclusion {
     }
 }
 
-/// That a tree begins with an older one.
+/// A proof that a tree extends an older one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Consistency {
     /// Size of the older tree.
@@ -48,7 +48,7 @@ pub struct Consistency {
 }
 
 impl Consistency {
-    /// Whether `new` begins with `old`.
+    /// Returns whether `new` extends `old`.
     #[must_use]
     pub fn proves(&self, old: &Checkpoint, new: &Checkpoint) -> bool {
         self.old == old.size && is_consistent(old.size, &old.root, new.size, &new.root, &self.path)
@@ -58,9 +58,9 @@ impl Consistency {
 /// A proof of inclusion with the checkpoint it leads to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlogProof {
-    /// Opaque data beside it; not authenticated.
+    /// Opaque, unauthenticated extra data.
     pub extra: Option<Vec<u8>>,
-    /// The path.
+    /// The inclusion proof.
     pub inclusion: Inclusion,
     /// The checkpoint with its signatures.
     pub checkpoint: SignedNote,
@@ -94,7 +94,7 @@ impl TlogProof {
         })
     }
 
-    /// Checks that `entry` is in the log whose key this is.
+    /// Verifies that `entry` is in the log with this key.
     ///
     /// # Errors
     /// [`ProofError`].
@@ -161,23 +161,23 @@ fn parse_path<'t>(lines: impl Iterator<Item = &'t str>) -> Result<Vec<Hash>, Pro
     Ok(path)
 }
 
-/// Why a proof does not hold.
+/// An error from parsing or verifying a proof.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProofError {
-    /// Not the lines of a proof.
+    /// The text is malformed.
     #[error("malformed proof: {0}")]
     Shape(&'static str),
-    /// Its checkpoint is no signed note.
+    /// The checkpoint is not a valid signed note.
     #[error("invalid checkpoint: {0}")]
     Note(#[from] NoteError),
-    /// Its checkpoint is not one of the log.
+    /// The checkpoint does not belong to the log.
     #[error("invalid checkpoint: {0}")]
     Checkpoint(#[from] CheckpointError),
-    /// The hashes lead elsewhere.
+    /// The path does not lead to the checkpoint's root.
     #[error("the entry is not at index {index} in the log of size {size}")]
     NotIncluded {
-        /// Where it should stand.
+        /// The claimed index.
         index: u64,
         /// Size of the log.
         size: u64,

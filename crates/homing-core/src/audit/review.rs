@@ -1,16 +1,6 @@
-//! The review of a whole log: entry by entry, what is wrong is found and named.
+//! Checks a log entry by entry and classifies any tampering as a [`Fault`].
 //!
-//! | done to the log | found as |
-//! |---|---|
-//! | flip | [`Fault::Entry`] (encoding, signature), [`Fault::Leaf`] |
-//! | drop | [`Fault::Missing`] |
-//! | reorder, repeat | [`Fault::OutOfOrder`] |
-//! | truncate | [`Fault::Truncated`] |
-//! | backdate | [`Fault::Backdated`] |
-//! | replay from another log | [`Fault::OtherLog`] |
-//! | fork | [`Fault::Fork`] against a head that was known, [`Fault::Root`] against its own |
-//!
-//! Signatures are checked beside it, by as many threads as there are: [`UnverifiedEntry::verify`].
+//! The caller verifies signatures in parallel with [`UnverifiedEntry::verify`].
 
 use std::collections::BTreeMap;
 
@@ -20,7 +10,7 @@ use super::checkpoint::Checkpoint;
 use super::entry::{Entry, EntryError, UnverifiedEntry};
 use super::tree::{Frontier, Hash};
 
-/// Where an author's entries ended.
+/// The end of an author's chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Last {
     /// The sequence of its newest entry.
@@ -31,14 +21,14 @@ pub struct Last {
     pub time: Wall,
 }
 
-/// Chains of the authors of one log: what the next entry of each must say.
+/// The end of each author's chain in one log.
 #[derive(Clone, Debug, Default)]
 pub struct Chains {
     authors: BTreeMap<PublicKey, Last>,
 }
 
 impl Chains {
-    /// Sets where an author's entries end: from a snapshot, or to take an entry back.
+    /// Sets the end of an author's chain, to load a snapshot or undo an entry.
     pub fn set(&mut self, author: PublicKey, last: Option<Last>) {
         match last {
             Some(last) => self.authors.insert(author, last),
@@ -46,21 +36,21 @@ impl Chains {
         };
     }
 
-    /// Every author, and where its entries end.
+    /// Returns every author with the end of its chain.
     pub fn authors(&self) -> impl ExactSizeIterator<Item = (PublicKey, Last)> + '_ {
         self.authors.iter().map(|(author, last)| (*author, *last))
     }
 
-    /// The newest entry of an author.
+    /// Returns the newest entry of an author.
     #[must_use]
     pub fn last(&self, author: &PublicKey) -> Option<Last> {
         self.authors.get(author).copied()
     }
 
-    /// Checks that `entry` continues its author's chain, and takes it.
+    /// Appends `entry` to its author's chain. On error, the chain is unchanged.
     ///
     /// # Errors
-    /// [`Fault::Missing`], [`Fault::OutOfOrder`], [`Fault::Backdated`]; nothing changes then.
+    /// [`Fault::Missing`], [`Fault::OutOfOrder`], [`Fault::Backdated`].
     pub fn take(&mut self, index: u64, entry: &Entry, leaf: Hash) -> Result<(), Fault> {
         let last = self.last(&entry.author);
         let expected = last.map_or(0, |last| last.sequence + 1);
@@ -89,7 +79,7 @@ pub struct Review {
 }
 
 impl Review {
-    /// A review of the log `origin`; `known` are heads of it that somebody saw at some time.
+    /// Starts checking the log `origin` against the earlier checkpoints in `known`.
     #[must_use]
     pub fn new(origin: &str, known: &[Checkpoint]) -> Self {
         let mut heads: BTreeMap<u64, Vec<Hash>> = BTreeMap::new();
@@ -104,17 +94,17 @@ impl Review {
         }
     }
 
-    /// Takes the next entry; `tile` is its leaf as the tiles have it. The signature is yet to be checked.
+    /// Checks the next entry, except for its signature. `tile` is its stored leaf hash.
     ///
     /// # Errors
-    /// The first [`Fault`] of this entry.
+    /// [`Fault`].
     pub fn take(&mut self, bytes: &[u8], tile: Option<Hash>) -> Result<UnverifiedEntry, Fault> {
         let index = self.frontier.size();
         let entry = UnverifiedEntry::parse(bytes);
         let entry = entry.map_err(|source| Fault::Entry { index, source })?;
         let leaf = Hash::leaf(bytes);
         if let Err(fault) = self.place(index, entry.claimed(), leaf, tile) {
-            // Of an entry that its author did not sign like this, nothing else is true.
+            // A bad signature explains any other fault, so report it instead.
             return Err(match entry.verify() {
                 Err(source) => Fault::Entry { index, source },
                 Ok(_) => fault,
@@ -125,7 +115,7 @@ impl Review {
         Ok(entry)
     }
 
-    /// Whether the entry is of this log, follows its author's last one, and is the one in the tree.
+    /// Checks the entry's log, its position in the author's chain and its leaf hash.
     fn place(
         &mut self,
         index: u64,
@@ -153,13 +143,13 @@ impl Review {
         }
     }
 
-    /// Entries taken.
+    /// Returns the number of entries checked.
     #[must_use]
     pub fn size(&self) -> u64 {
         self.frontier.size()
     }
 
-    /// Ends the review: the entries must be those of `head`.
+    /// Checks that the entries match `head`.
     ///
     /// # Errors
     /// [`Fault::Truncated`], [`Fault::Root`].
@@ -178,24 +168,24 @@ impl Review {
     }
 }
 
-/// What is wrong with a log, and at which entry.
+/// A sign of tampering and its location.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Fault {
     /// An entry is malformed or its signature is wrong: bytes were changed.
     #[error("entry {index} was changed: {source}")]
     Entry {
-        /// Which.
+        /// The entry's index.
         index: u64,
-        /// Why.
+        /// The underlying error.
         source: EntryError,
     },
-    /// An entry is genuine, but not the one that the tree holds at this place.
+    /// A validly signed entry does not match the tree at its index.
     #[error(
         "entry {index} is not the one in the tree: its hash is {got}, but the tile has {expected}"
     )]
     Leaf {
-        /// Which.
+        /// The entry's index.
         index: u64,
         /// The leaf of the entry.
         got: Hash,
@@ -205,39 +195,39 @@ pub enum Fault {
     /// An entry was signed for another log.
     #[error("entry {index} was signed for another log: it was replayed into this one")]
     OtherLog {
-        /// Which.
+        /// The entry's index.
         index: u64,
     },
-    /// Entries of the author are gone.
+    /// Some of the author's entries are missing.
     #[error(
         "before entry {index} something was dropped: expected sequence {expected}, found {got}"
     )]
     Missing {
-        /// The first entry behind the gap.
+        /// The first entry after the gap.
         index: u64,
-        /// The sequence that should come.
+        /// The expected sequence number.
         expected: u64,
-        /// The sequence that came.
+        /// The sequence number found.
         got: u64,
     },
-    /// An entry of the author stands at the wrong place or twice.
+    /// An entry is out of order or repeated.
     #[error("entry {index} is out of order: expected sequence {expected}, found {got}")]
     OutOfOrder {
-        /// Which.
+        /// The entry's index.
         index: u64,
-        /// The sequence that should come.
+        /// The expected sequence number.
         expected: u64,
-        /// The sequence that came.
+        /// The sequence number found.
         got: u64,
     },
-    /// An entry claims an earlier time than its author's entry before it.
+    /// An entry is dated before its author's previous entry.
     #[error("entry {index} is backdated: its time {time} is before the previous entry's, {before}")]
     Backdated {
-        /// Which.
+        /// The entry's index.
         index: u64,
-        /// Its time.
+        /// The entry's time.
         time: Wall,
-        /// The time of the author's entry before it.
+        /// The previous entry's time.
         before: Wall,
     },
     /// Entries are missing at the end.
@@ -245,29 +235,29 @@ pub enum Fault {
     Truncated {
         /// Entries found.
         entries: u64,
-        /// Entries in the head.
+        /// Entries in the checkpoint.
         size: u64,
     },
-    /// The tree is not that of the head.
+    /// The tree does not match the checkpoint.
     #[error("the tree of {size} entries has root {root}, but the checkpoint has {expected}")]
     Root {
-        /// Entries in the head.
+        /// Entries in the checkpoint.
         size: u64,
         /// The root of the entries.
         root: Hash,
-        /// The root in the head.
+        /// The root in the checkpoint.
         expected: Hash,
     },
-    /// Somebody was shown another history.
+    /// An earlier checkpoint shows a different history.
     #[error(
         "the log was forked before entry {size}: its root is {root} here, {other} was shown elsewhere"
     )]
     Fork {
-        /// Entries at which the histories differ.
+        /// The size at which the roots differ.
         size: u64,
-        /// The root here.
+        /// The root computed from the entries.
         root: Hash,
-        /// The root there.
+        /// The root in the earlier checkpoint.
         other: Hash,
     },
 }

@@ -1,4 +1,4 @@
-//! Tiles and entry bundles (C2SP tlog-tiles): where they lie, how they grow, what is in them.
+//! Paths and encodings of tiles and entry bundles (C2SP tlog-tiles).
 //!
 //! ```text
 //! checkpoint                        the newest signed checkpoint
@@ -9,16 +9,16 @@
 use super::limits::{TILE_LEVELS_MAX, TILE_WIDTH};
 use super::tree::{Frontier, Hash};
 
-/// What a file under `tile/` holds.
+/// The kind of a file under `tile/`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TileKind {
     /// Hashes of one level: roots of subtrees of 256^level leaves.
     Hashes(u8),
-    /// Entries.
+    /// A bundle of entries.
     Entries,
 }
 
-/// The path of tile `n`, relative to the log's prefix; `width` below 256: a partial one.
+/// Returns the relative path of tile `n`, which is partial if `width` is below 256.
 #[must_use]
 pub fn tile_path(kind: TileKind, n: u64, width: u64) -> String {
     let mut parts = vec![format!("{:03}", n % 1_000)];
@@ -37,7 +37,7 @@ pub fn tile_path(kind: TileKind, n: u64, width: u64) -> String {
     format!("tile/{level}/{n}{partial}")
 }
 
-/// Width of the last, partial tile of `level` in a tree of `size` leaves; 0: there is none.
+/// Returns the width of the partial tile at `level` in a tree of `size` leaves, or 0.
 #[must_use]
 pub fn partial_width(level: u8, size: u64) -> u64 {
     (size >> (8 * u32::from(level))) % TILE_WIDTH
@@ -46,11 +46,11 @@ pub fn partial_width(level: u8, size: u64) -> u64 {
 /// A full tile of hashes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tile {
-    /// Its level.
+    /// The tile's level; leaves are at level 0.
     pub level: u8,
     /// Its index in the level.
     pub n: u64,
-    /// 256 hashes.
+    /// The tile's 256 hashes.
     pub hashes: Vec<Hash>,
 }
 
@@ -62,8 +62,8 @@ pub struct Edges {
 }
 
 impl Edges {
-    /// The edges of a tree of `size` leaves, from its partial tiles, level 0 first; `None` when a
-    /// level has not as many hashes as the size says.
+    /// Builds the edges from partial tiles, level 0 first. Returns `None` if they do not match
+    /// `size`.
     #[must_use]
     pub fn from_parts(size: u64, levels: Vec<Vec<Hash>>) -> Option<Self> {
         let fits = |level: usize, hashes: &Vec<Hash>| {
@@ -75,13 +75,13 @@ impl Edges {
         all.then_some(Self { size, levels })
     }
 
-    /// Leaves in the tree.
+    /// Returns the number of leaves.
     #[must_use]
     pub fn size(&self) -> u64 {
         self.size
     }
 
-    /// The partial tile of `level`.
+    /// Returns the partial tile of `level`.
     #[must_use]
     pub fn level(&self, level: u8) -> &[Hash] {
         self.levels.get(usize::from(level)).map_or(&[], Vec::as_slice)
@@ -107,7 +107,7 @@ impl Edges {
         }
     }
 
-    /// The roots of the perfect subtrees.
+    /// Returns the roots of the perfect subtrees.
     #[must_use]
     pub fn frontier(&self) -> Frontier {
         let mut roots = Vec::new();
@@ -123,7 +123,7 @@ impl Edges {
     }
 }
 
-/// The root over `hashes`, whose number is a power of two.
+/// Returns the root over `hashes`, whose number is a power of two.
 #[must_use]
 pub fn subtree(hashes: &[Hash]) -> Hash {
     let mut row = hashes.to_vec();
@@ -133,13 +133,13 @@ pub fn subtree(hashes: &[Hash]) -> Hash {
     row.first().copied().unwrap_or_else(Hash::empty)
 }
 
-/// The bytes of a tile.
+/// Encodes a tile.
 #[must_use]
 pub fn tile_bytes(hashes: &[Hash]) -> Vec<u8> {
     hashes.iter().flat_map(|hash| hash.0).collect()
 }
 
-/// The hashes in the bytes of a tile; `None` when they are no whole hashes or more than 256.
+/// Decodes a tile, or returns `None` if it is truncated or has more than 256 hashes.
 #[must_use]
 pub fn parse_tile(bytes: &[u8]) -> Option<Vec<Hash>> {
     let whole = bytes.len().is_multiple_of(32) && bytes.len() as u64 <= TILE_WIDTH * 32;
@@ -154,14 +154,14 @@ pub fn push_entry(bundle: &mut Vec<u8>, entry: &[u8]) {
     bundle.extend(entry);
 }
 
-/// The entries in the bytes of a bundle; `None` when they end inside an entry or are more than 256.
+/// Decodes a bundle, or returns `None` if it is truncated or has more than 256 entries.
 #[must_use]
 pub fn parse_bundle(bytes: &[u8]) -> Option<Vec<&[u8]>> {
     let (entries, rest) = split_bundle(bytes);
     (rest.is_empty() && entries.len() as u64 <= TILE_WIDTH).then_some(entries)
 }
 
-/// The whole entries at the beginning of a bundle, at most one more than it may have, and what is left.
+/// Splits a bundle into up to 257 complete entries and the remaining bytes.
 #[must_use]
 pub fn split_bundle(mut bytes: &[u8]) -> (Vec<&[u8]>, &[u8]) {
     let mut entries = Vec::new();

@@ -12,25 +12,25 @@ use data_encoding::{BASE64, HEXLOWER};
 use minicbor::{Decode, Encode};
 use sha2::{Digest, Sha256};
 
-/// A SHA-256 hash: a leaf, a node or a root. Text: 64 lowercase hex; in notes and proofs base64.
+/// A SHA-256 hash, displayed as lowercase hex, and as base64 in notes and proofs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
 #[cbor(transparent)]
 pub struct Hash(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 32]);
 
 impl Hash {
-    /// The hash of these bytes, without any prefix: digests of records and endpoints.
+    /// Hashes bytes without a domain prefix.
     #[must_use]
     pub fn digest(bytes: &[u8]) -> Self {
         Self(Sha256::digest(bytes).into())
     }
 
-    /// The leaf of an entry.
+    /// Returns the leaf of an entry.
     #[must_use]
     pub fn leaf(entry: &[u8]) -> Self {
         Self(Sha256::new().chain_update([0]).chain_update(entry).finalize().into())
     }
 
-    /// The parent of two nodes.
+    /// Returns the parent of two nodes.
     #[must_use]
     pub fn node(left: &Hash, right: &Hash) -> Self {
         Self(
@@ -43,19 +43,19 @@ impl Hash {
         )
     }
 
-    /// The root of the empty tree.
+    /// Returns the root of the empty tree.
     #[must_use]
     pub fn empty() -> Self {
         Self::digest(&[])
     }
 
-    /// Standard base64, 44 characters.
+    /// Encodes the hash in standard base64.
     #[must_use]
     pub fn base64(&self) -> String {
         BASE64.encode(&self.0)
     }
 
-    /// Reads [`Hash::base64`]; `None` when it is no canonical base64 of 32 bytes.
+    /// Decodes exactly 32 bytes of canonical base64.
     #[must_use]
     pub fn from_base64(text: &str) -> Option<Self> {
         Some(Self(BASE64.decode(text.as_bytes()).ok()?.try_into().ok()?))
@@ -88,14 +88,14 @@ pub struct Frontier {
 }
 
 impl Frontier {
-    /// The frontier of a tree of `size` leaves, from the roots of its perfect subtrees, largest first;
-    /// `None` when their number is not that of the ones in `size`.
+    /// Builds a frontier from subtree roots, largest first. Requires one root per set bit of
+    /// `size`.
     #[must_use]
     pub fn from_parts(size: u64, roots: Vec<Hash>) -> Option<Self> {
         (roots.len() == size.count_ones() as usize).then_some(Self { size, roots })
     }
 
-    /// Leaves in the tree.
+    /// Returns the number of leaves.
     #[must_use]
     pub fn size(&self) -> u64 {
         self.size
@@ -112,7 +112,7 @@ impl Frontier {
         self.size += 1;
     }
 
-    /// The root of the tree.
+    /// Returns the root of the tree.
     #[must_use]
     pub fn root(&self) -> Hash {
         let folded =
@@ -123,10 +123,10 @@ impl Frontier {
 
 /// Roots of perfect subtrees: `hash(level, n)` covers the leaves `n·2^level .. (n+1)·2^level`.
 pub trait HashSource {
-    /// What goes wrong when a hash is not there.
+    /// The error for an unavailable hash.
     type Error;
 
-    /// The root of one perfect subtree.
+    /// Returns the root of one perfect subtree.
     ///
     /// # Errors
     /// When the source does not have it.
@@ -146,16 +146,16 @@ impl HashSource for &[Hash] {
     }
 }
 
-/// A leaf or a tree beyond what there is.
+/// The requested leaf or subtree is outside the tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the tree is not that large")]
 pub struct OutOfRange;
 
-/// The root of the leaves `start..end`, where `start` is a multiple of the smallest power of two that
-/// is not smaller than the length (as all ranges of RFC 9162 proofs are).
+/// Returns the root of the leaves `start..end`, where `start` is a multiple of the smallest power
+/// of two that is not smaller than the length (as all ranges of RFC 9162 proofs are).
 ///
 /// # Errors
-/// What the source says.
+/// Any error from the source.
 pub fn range_root<S: HashSource>(source: &mut S, start: u64, end: u64) -> Result<Hash, S::Error> {
     let mut parts = Vec::new();
     let mut at = start;
@@ -168,15 +168,15 @@ pub fn range_root<S: HashSource>(source: &mut S, start: u64, end: u64) -> Result
     Ok(folded.unwrap_or_else(Hash::empty))
 }
 
-/// The largest power of two smaller than `n`, for `n` ≥ 2.
+/// Returns the largest power of two smaller than `n`, for `n` ≥ 2.
 fn split(n: u64) -> u64 {
     1 << (n - 1).ilog2()
 }
 
-/// `PATH(index, D[size])` of RFC 9162 §2.1.3.1, leaf's sibling first; `index` must be below `size`.
+/// Computes `PATH(index, D[size])` (RFC 9162 §2.1.3.1). `index` must be below `size`.
 ///
 /// # Errors
-/// What the source says.
+/// Any error from the source.
 pub fn inclusion_proof<S: HashSource>(
     source: &mut S,
     index: u64,
@@ -198,10 +198,10 @@ pub fn inclusion_proof<S: HashSource>(
     Ok(path)
 }
 
-/// `PROOF(old, D[size])` of RFC 9162 §2.1.4.1; empty when `old` is 0 or `size`.
+/// Computes `PROOF(old, D[size])` (RFC 9162 §2.1.4.1), which is empty if `old` is 0 or `size`.
 ///
 /// # Errors
-/// What the source says.
+/// Any error from the source.
 pub fn consistency_proof<S: HashSource>(
     source: &mut S,
     old: u64,
@@ -229,7 +229,8 @@ pub fn consistency_proof<S: HashSource>(
     Ok(path)
 }
 
-/// The root that `path` leads to from `leaf`, RFC 9162 §2.1.3.2; `None`: no path of this shape exists.
+/// Computes the root from `leaf` and `path` (RFC 9162 §2.1.3.2), or `None` if the path has the
+/// wrong length.
 #[must_use]
 pub fn root_from_inclusion(index: u64, size: u64, leaf: Hash, path: &[Hash]) -> Option<Hash> {
     if index >= size {
@@ -253,8 +254,7 @@ pub fn root_from_inclusion(index: u64, size: u64, leaf: Hash, path: &[Hash]) -> 
     (last == 0).then_some(root)
 }
 
-/// Whether the tree of `size` leaves and root `root` begins with the one of `old` leaves and root
-/// `old_root`, RFC 9162 §2.1.4.2. From the empty tree every tree grows, with an empty proof.
+/// Verifies a consistency proof (RFC 9162 §2.1.4.2). The proof from an empty tree is empty.
 #[must_use]
 pub fn is_consistent(old: u64, old_root: &Hash, size: u64, root: &Hash, proof: &[Hash]) -> bool {
     if old == 0 {

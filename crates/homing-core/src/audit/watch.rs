@@ -1,8 +1,8 @@
-//! Heads of others' logs that were seen, here or by a peer: two of one size with different roots are a fork.
+//! Remembers recent checkpoints of other logs. Two of the same size with different roots prove a
+//! fork.
 //!
-//! Only what the log's key signed comes in. A log may choose sizes at which nobody can compare; then its witnesses
-//! miss each other, and each of them still sees a history that is consistent in itself. In memory: what was
-//! cosigned is read again at start.
+//! Only verified checkpoints are stored, and only in memory. A log that never shows its witnesses
+//! the same size evades this check, although each witness still sees a consistent history.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,7 +12,7 @@ use super::checkpoint::Checkpoint;
 use super::limits::{HEADS_SEEN_MAX, LOGS_PER_OWNER_MAX, LOGS_WITNESSED_MAX};
 use super::message::Fork;
 
-/// A log, and its newest heads that were seen, by size.
+/// A log and its latest checkpoints, ordered by size.
 #[derive(Debug)]
 struct WatchedLog {
     owner: NodeId,
@@ -20,14 +20,13 @@ struct WatchedLog {
     heads: VecDeque<(Checkpoint, String)>,
 }
 
-/// Every log that was seen.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     logs: BTreeMap<String, WatchedLog>,
 }
 
 impl Watch {
-    /// Remembers a head. The fork that it proves, together with one that was seen before.
+    /// Remembers a checkpoint and returns the fork that it proves, if any.
     pub(super) fn see(
         &mut self,
         owner: NodeId,

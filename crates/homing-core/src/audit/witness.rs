@@ -1,18 +1,15 @@
-//! Witnesses: trusted peers check each other's logs for consistency, cosign them, and remember.
+//! The protocol by which trusted peers check and cosign each other's logs.
 //!
 //! ```text
-//! owner                                        witness (any trusted peer)
-//!   Ask {origin}                  ──────────►    at start, before the first signature
-//!                                 ◄──────────  Known {the newest head that it cosigned, if any}
-//!   Submit {head, old, proof}     ──────────►    consistent with what it holds? then durable, then
-//!                                 ◄──────────  Cosigned {line}, else Known {what it holds}
-//!   Fork {two heads of one log}   ◄─────────►    to every trusted peer, once
-//!                       other trusted peers ◄──  Seen {the head}: who was shown another one says so
+//! owner                              witness
+//!   Ask {origin}               ───►  on every new link
+//!                              ◄───  Known {the latest checkpoint it cosigned}
+//!   Submit {head, old, proof}  ───►  verifies and stores it
+//!                              ◄───  Cosigned {line}, or Known if it does not fit
 //! ```
-//! The witness does what C2SP tlog-witness asks of one, over the mesh. A log is known by the delegation of
-//! its key, and submitted by its owner alone. Two signed heads of one size with different roots prove a fork
-//! by themselves: whoever sees them keeps both. A log whose witness knows a longer history than its owner is a
-//! log restored from an old copy; its owner must not sign. Not here: links, trust, and where proofs come from.
+//! The checks follow C2SP tlog-witness, and only a log's owner may submit. Witnesses compare
+//! checkpoints with `Seen` and spread evidence with `Fork`. If a witness knows a longer history
+//! than the owner, the log was restored from an old copy and must stop signing.
 
 mod comparison;
 mod cosigning;
@@ -35,66 +32,64 @@ use super::watch::Watch;
 use super::{PURPOSE_COSIGNER, PURPOSE_LOG, cosigner_name, is_log_of};
 use crate::io::LinkId;
 
-/// How long a log waits at start for the witnesses that it can reach.
+/// How long a log waits for its witnesses at startup.
 pub const ASK_PATIENCE: Duration = Duration::from_secs(10);
-/// Entries are gathered this long before their head is submitted.
+/// How long entries are batched before their checkpoint is submitted.
 pub const SUBMIT_DELAY: Duration = Duration::from_secs(2);
 /// Replaces [`SUBMIT_DELAY`] on a node with more than [`FANOUT`] peers.
 pub const HUB_SUBMIT_DELAY: Duration = Duration::from_secs(5);
 /// Witnesses beyond the first [`FANOUT`] receive the latest checkpoint after this delay.
 pub const CATCH_UP_DELAY: Duration = Duration::from_secs(30);
-/// A submission without an answer is repeated after this.
+/// The timeout after which an unanswered submission is repeated.
 pub const SUBMIT_AGAIN: Duration = Duration::from_secs(60);
 
-/// A head that this node cosigned, as it is stored.
+/// A checkpoint that this node cosigned, as it is stored.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Held {
     /// Delegation of the log's key.
     pub delegation: Vec<u8>,
-    /// The signed head.
+    /// The signed checkpoint.
     pub note: String,
 }
 
-/// What becomes durable.
+/// Witness state to persist.
 #[derive(Clone, Debug, PartialEq)]
 pub enum WitnessWrite {
-    /// The newest cosigned head of a log, by its origin.
+    /// The newest cosigned checkpoint of a log, by its origin.
     Head {
-        /// Which log.
+        /// The origin line that identifies the log.
         origin: String,
-        /// The head.
+        /// The checkpoint and its delegation.
         held: Held,
     },
     /// Evidence of a fork.
     Fork(Fork),
 }
 
-/// What the machine asks for, in order.
+/// An action for the caller to perform, in order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum WitnessOutput {
-    /// Durable before what follows.
+    /// Persists state before any later output is performed.
     Persist(WitnessWrite),
-    /// Say this to a trusted peer.
+    /// Sends a message to a trusted peer.
     Send(NodeId, WitnessMessage),
-    /// Prove that the own log's head continues the one of `old` entries, and answer with
-    /// [`Witness::on_proof`].
+    /// Requests a consistency proof from size `old`, to be passed to [`Witness::on_proof`].
     Prove {
-        /// For whom.
+        /// The witness that needs the proof.
         witness: NodeId,
-        /// Size of the head that it holds.
+        /// Size of the checkpoint that it holds.
         old: u64,
     },
-    /// The own log may sign: no witness knows a longer history.
+    /// Allows the local log to sign.
     Release,
-    /// The own log must not sign: why.
+    /// Stops the local log from signing, for the given reason.
     Refuse(String),
-    /// The newest cosigned head of the own log: its note with every line, and the witnesses' delegations.
+    /// Stores the local log's latest cosigned checkpoint and the witnesses' delegations.
     Cosigned(SignedNote, Vec<Delegation>),
-    /// A log was forked: whose, and the evidence.
+    /// Reports the owner of a forked log, with the evidence.
     Forked(NodeId, Fork),
 }
 
-/// The own log, from the core's side.
 #[derive(Debug)]
 struct OwnLog {
     key: NoteKey,
@@ -105,13 +100,13 @@ struct OwnLog {
     /// When the witnesses that were skipped receive the latest checkpoint.
     catch_up_at: Option<Mono>,
     witnesses: BTreeMap<NodeId, Peer>,
-    /// The newest text that somebody cosigned, and who.
+    /// The text, size and cosignatures of the latest cosigned checkpoint.
     collected: (String, u64, BTreeMap<NodeId, (NoteSignature, Delegation)>),
 }
 
 #[derive(Debug, PartialEq)]
 enum Gate {
-    /// Waits for those that were asked.
+    /// Waiting for the witnesses to respond.
     Asking {
         until: Mono,
     },
@@ -119,20 +114,20 @@ enum Gate {
     Refused,
 }
 
-/// A witness of the own log.
+/// A witness of the local log.
 #[derive(Debug, Default)]
 struct Peer {
-    /// Size of the head that it holds, once it said so.
+    /// The size of the checkpoint that it holds, once known.
     holds: Option<u64>,
-    /// That head, signed by us: what is submitted must continue it.
+    /// That checkpoint, which every submission must extend.
     head: Option<Checkpoint>,
-    /// Submitted, not answered.
+    /// When the unanswered submission was sent.
     since: Option<Mono>,
-    /// What was submitted: a witness cosigns this and nothing else.
+    /// The submitted checkpoint; cosignatures of any other are ignored.
     submitted: Option<SignedNote>,
 }
 
-/// Another's log.
+/// A log that this node witnesses.
 #[derive(Debug)]
 struct Log {
     key: NoteKey,
@@ -141,7 +136,7 @@ struct Log {
     head: Checkpoint,
 }
 
-/// The machine: the own log's witnesses, and this node as a witness of others' logs.
+/// The state machine for both sides of the witness protocol.
 #[derive(Debug)]
 pub struct Witness {
     me: NodeId,
@@ -152,14 +147,14 @@ pub struct Witness {
     logs: BTreeMap<String, Log>,
     exchanges: BTreeMap<NodeId, Exchange>,
     watch: Watch,
-    /// When peers hear of the heads that were cosigned since.
+    /// When the next comparison round is due.
     compare_at: Option<Mono>,
     forks: Vec<Fork>,
     outputs: VecDeque<WitnessOutput>,
 }
 
 impl Witness {
-    /// The machine of `key`'s node, with what it cosigned before.
+    /// Restores the state machine from stored checkpoints and forks.
     #[must_use]
     pub fn new(key: &IdentityKey, held: Vec<Held>, forks: Vec<Fork>) -> Self {
         let me = key.node_id();
@@ -168,7 +163,7 @@ impl Witness {
         let cosigner = NoteSigner::new(&name, KeyType::CosignatureV1, secret);
         let cosigner = cosigner.expect("a cosigner's name has no white space and no plus");
         let public = cosigner.key().key;
-        // The same statement in every run: nothing in it depends on when it is made.
+        // A fixed time makes the delegation identical in every run.
         let delegation = key.delegate(public, PURPOSE_COSIGNER, &name, Wall(0));
         let read = |held: Held| {
             let (owner, key) = read_log(&held.delegation)?;
@@ -196,7 +191,7 @@ impl Witness {
         }
     }
 
-    /// The own log was opened at this head. It signs nothing before [`WitnessOutput::Release`].
+    /// Registers the local log, which must not sign before [`WitnessOutput::Release`].
     pub fn open(&mut self, now: Now, delegation: &Delegation, note: SignedNote) {
         let Some((_, key)) = read_log(delegation.bytes()) else { return };
         let Ok(head) = Checkpoint::verify(&note, &key) else { return };
@@ -219,7 +214,7 @@ impl Witness {
         up.into_iter().for_each(|peer| self.ask(peer));
     }
 
-    /// The own log has a new head.
+    /// Schedules a new checkpoint of the local log for submission.
     pub fn commit(&mut self, now: Now, note: SignedNote) {
         let delay = if self.is_hub() { HUB_SUBMIT_DELAY } else { SUBMIT_DELAY };
         let Some(own) = &mut self.own else { return };
@@ -230,8 +225,8 @@ impl Witness {
         }
     }
 
-    /// A trusted peer can be told something. Over another link everything begins anew: what was under way on the
-    /// old one may be lost.
+    /// Adds a connected trusted peer. A new link restarts the exchange, since messages may have
+    /// been lost.
     pub fn peer_up(&mut self, peer: NodeId, link: LinkId) {
         if self.up.insert(peer, link) != Some(link) {
             self.ask(peer);
@@ -242,7 +237,7 @@ impl Witness {
         }
     }
 
-    /// A peer went, or trust did.
+    /// Removes a peer that disconnected or is no longer trusted.
     pub fn peer_down(&mut self, peer: NodeId) {
         self.exchanges.remove(&peer);
         self.up.remove(&peer);
@@ -251,7 +246,7 @@ impl Witness {
         }
     }
 
-    /// The peers that can be told something.
+    /// Returns the connected trusted peers.
     pub fn up(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.up.keys().copied()
     }
@@ -263,12 +258,12 @@ impl Witness {
         self.outputs.push_back(WitnessOutput::Send(peer, message));
     }
 
-    /// What to do next; `None`: nothing.
+    /// Returns the next action, if any.
     pub fn poll_output(&mut self) -> Option<WitnessOutput> {
         self.outputs.pop_front()
     }
 
-    /// When [`Witness::wake`] has something to do.
+    /// Returns when [`Witness::wake`] should be called next.
     #[must_use]
     pub fn next_wakeup(&self) -> Option<Mono> {
         self.own_wakeup().into_iter().chain(self.compare_at).min()
@@ -287,7 +282,7 @@ impl Witness {
         }
     }
 
-    /// Time went by.
+    /// Handles expired timers.
     pub fn wake(&mut self, now: Now) {
         if self.compare_at.is_some_and(|at| at <= now.mono) {
             self.compare_at = None;
@@ -299,7 +294,7 @@ impl Witness {
             return;
         }
         for peer in own.witnesses.values_mut() {
-            // An answer was lost: the head that the witness holds is asked for by the next submission.
+            // The reply was lost. Submitting again reveals which checkpoint the witness holds.
             if peer.since.is_some_and(|since| since.after(SUBMIT_AGAIN) <= now.mono) {
                 peer.since = None;
                 own.submit_at.get_or_insert(now.mono);
@@ -319,7 +314,7 @@ impl Witness {
         }
     }
 
-    /// Asks for the proofs that the witnesses who are behind need.
+    /// Requests proofs for the first few witnesses and for new ones, and defers the rest.
     fn submit(&mut self, now: Now) {
         let Some(own) = self.own.as_mut().filter(|own| own.gate == Gate::Open) else { return };
         let size = own.head.1.size;
@@ -337,7 +332,7 @@ impl Witness {
         }
     }
 
-    /// The proof that was asked for, and the head that it leads to.
+    /// Submits a requested proof and its checkpoint to the witness.
     pub fn on_proof(&mut self, witness: NodeId, note: &SignedNote, proof: Consistency) {
         let Some(own) = &mut self.own else { return };
         let Ok(head) = Checkpoint::verify(note, &own.key) else { return };
@@ -366,7 +361,7 @@ impl Witness {
         }
     }
 
-    /// A trusted peer said something.
+    /// Handles a message from a trusted peer.
     pub fn on_message(&mut self, now: Now, from: NodeId, message: WitnessMessage) {
         // Every new link starts with one of these.
         if matches!(message, WitnessMessage::Ask(_) | WitnessMessage::Known(..)) {
@@ -388,7 +383,7 @@ impl Witness {
         self.outputs.push_back(WitnessOutput::Send(from, WitnessMessage::Known(origin, note)));
     }
 
-    /// A witness says what it holds of the own log.
+    /// Compares the checkpoint that a witness holds with the local log.
     fn on_known(&mut self, now: Now, from: NodeId, origin: &str, note: &str) {
         let Some(own) = self.own.as_mut().filter(|own| own.key.name == origin) else { return };
         let Some(peer) = own.witnesses.get_mut(&from) else { return };
@@ -397,7 +392,7 @@ impl Witness {
         if note.is_empty() {
             (peer.holds, peer.head) = (Some(0), None);
         } else {
-            // What we did not sign says nothing about us.
+            // Ignore checkpoints that this log did not sign.
             let Some((theirs, head)) = read_head(note, &own.key) else { return };
             let size = own.head.1.size;
             let contradicts = head.size == size && head.root != own.head.1.root;
@@ -475,7 +470,7 @@ impl Witness {
         self.outputs.push_back(WitnessOutput::Cosigned(note, delegations));
     }
 
-    /// Logs that were seen forked: whose, and the evidence.
+    /// Returns the evidence of all known forks.
     #[must_use]
     pub fn forks(&self) -> &[Fork] {
         &self.forks
@@ -487,14 +482,14 @@ impl Witness {
         self.cosigner.key()
     }
 
-    /// Who this is.
+    /// Returns this node's ID.
     #[must_use]
     pub fn node_id(&self) -> NodeId {
         self.me
     }
 }
 
-/// Whose log a delegation speaks of, and the log's key.
+/// Verifies a delegation and returns the log's owner and key.
 fn read_log(delegation: &[u8]) -> Option<(NodeId, NoteKey)> {
     let said = Delegation::verify(delegation).ok().filter(|d| d.purpose == PURPOSE_LOG)?;
     if !is_log_of(&said.name, &said.identity.node_id()) {
@@ -512,7 +507,7 @@ fn read_head(note: &str, key: &NoteKey) -> Option<(SignedNote, Checkpoint)> {
     (note.to_string().len() <= HEAD_BYTES_MAX).then_some((note, head))
 }
 
-/// Whose log, and which, two heads of one size with different roots show forked.
+/// Verifies evidence of a fork and returns the log's owner and origin.
 #[must_use]
 pub fn proves_fork(fork: &Fork) -> Option<(NodeId, String)> {
     let (owner, key) = read_log(&fork.delegation)?;

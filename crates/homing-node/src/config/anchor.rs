@@ -1,6 +1,7 @@
-//! `[audit.anchor]`: where marks of the audit log are left outside. What each key means: `docs/anchoring.md`.
+//! Settings for anchors and external witnesses; see `docs/anchoring.md` and `docs/audit.md`.
 //!
-//! Keys that need one another are looked at when the anchor is opened, so that they can be set one by one.
+//! Dependencies between keys are checked when the anchor opens, so that keys can be set one at a
+//! time.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -14,16 +15,16 @@ use super::{ConfigError, Layers, Setting, Value};
 
 const WITNESSES: &str = "audit.witnesses";
 
-/// An anchor, as configured.
+/// The `[audit.anchor]` settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AnchorConfig {
-    /// What kind.
+    /// The type of anchor.
     pub kind: AnchorKind,
-    /// Where it is asked. Its path may hold a secret.
+    /// The service's URL, whose path may contain an API key.
     pub url: Option<String>,
-    /// The contract.
+    /// The contract's address.
     pub contract: Option<[u8; 20]>,
-    /// The chain. 0: not set.
+    /// The chain ID, or 0 if unset.
     pub chain_id: u64,
     /// File with the account's private key.
     pub key_file: Option<PathBuf>,
@@ -31,19 +32,19 @@ pub struct AnchorConfig {
     pub keystore: Option<PathBuf>,
     /// File with the passphrase of `keystore`.
     pub passphrase_file: Option<PathBuf>,
-    /// Every update instead of the newest checkpoint. Default: the checkpoint, whose price does not grow with the log.
+    /// Whether to anchor every update. Off by default, because a checkpoint has a fixed cost.
     pub updates: bool,
     /// Updates in one transaction. Default 1.
     pub batch: usize,
-    /// Least time between two anchors. Default ten minutes.
+    /// The minimum time between anchors. Default ten minutes.
     pub interval: Duration,
-    /// The most that is paid per gas, in gwei. Default 50.
+    /// The maximum fee, in gwei per gas. Default 50.
     pub max_fee_gwei: u64,
-    /// The most gas of one transaction. Default 16 million; EIP-7825 allows 2^24.
+    /// The gas limit per transaction. Default 16 million; EIP-7825 allows 2^24.
     pub max_gas: u64,
-    /// Blocks on top before an anchor counts; 0 (default): what the chain calls final.
+    /// The required confirmations. The default, 0, uses the chain's `finalized` block.
     pub confirmations: u64,
-    /// Where a search for lost anchors begins.
+    /// The first block to search for earlier anchors.
     pub start_block: u64,
     /// Certificates of the time-stamp authority.
     pub ca_file: Option<PathBuf>,
@@ -69,7 +70,7 @@ impl Layers {
         let kind = self.maybe("audit.anchor.kind", kind)?;
         let path = |name| self.maybe(name, |text: &str| Ok(PathBuf::from(text)));
         let number = |name, least, most| self.number(name, least, most);
-        // Every value is looked at, also while none is used.
+        // Validate every value, even while anchoring is off.
         let config = AnchorConfig {
             kind: kind.unwrap_or(AnchorKind::Evm),
             url: self.maybe("audit.anchor.url", url)?,
@@ -125,14 +126,14 @@ fn mode(text: &str) -> Result<bool, String> {
 fn url(text: &str) -> Result<String, String> {
     let url = url::Url::parse(text).ok();
     let fits = url.is_some_and(|u| matches!(u.scheme(), "http" | "https") && u.has_host());
-    // Not repeated: it may hold a secret.
+    // The error omits the URL, which may contain an API key.
     fits.then(|| text.to_owned()).ok_or_else(|| "expected https://HOST or http://HOST:PORT".into())
 }
 
-/// `0x` and 40 hexadecimal digits.
+/// Parses a contract address: `0x` and 40 hexadecimal digits.
 ///
 /// # Errors
-/// What was expected.
+/// A description of the expected format.
 pub fn contract(text: &str) -> Result<[u8; 20], String> {
     let digits = text.strip_prefix("0x").unwrap_or(text);
     let bytes = data_encoding::HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok();
@@ -140,7 +141,7 @@ pub fn contract(text: &str) -> Result<[u8; 20], String> {
     address.ok_or_else(|| "expected 0x and 40 hexadecimal digits".into())
 }
 
-/// A URL of a chain node as it may be shown: its path and query often are the key to it.
+/// Redacts a URL's path and query, which often contain an API key.
 #[must_use]
 pub(crate) fn without_path(text: &str) -> String {
     let Ok(url) = url::Url::parse(text) else { return "…".into() };

@@ -1,4 +1,4 @@
-//! `POST /add-checkpoint`: this registry's node cosigns the heads of audit logs of agents that are listed here.
+//! `POST /add-checkpoint`: cosigns the audit logs of listed agents (C2SP tlog-witness).
 //!
 //! ```text
 //! old 20852163                                            the size that the witness is believed to hold
@@ -7,10 +7,10 @@
 //! homing.audit/3a91…/1795230000000                        the signed head
 //! …
 //! ```
-//! After C2SP tlog-witness: 200 with the signature line, 404 for a log that nobody knows, 403 when its key did not
-//! sign, 409 with the size that is held, 422 for a proof that does not hold. The key of a log is derived: the first
-//! submission of a log carries the identity's delegation of it in `Homing-Delegation`, base64. Not here: what is
-//! checked, and where it is kept (the node's witness).
+//! Responds with 200 and the signature line, 404 for an unknown log, 403 for a bad signature, 409
+//! and the stored size, or 422 for an inconsistent checkpoint. A log's first submission carries the
+//! delegation of its key in `Homing-Delegation`, in base64. The node does the checks and stores the
+//! result.
 
 use axum::body::Body;
 use axum::extract::State;
@@ -31,7 +31,6 @@ pub(super) const DELEGATION: &str = "homing-delegation";
 /// Media type of a 409's body.
 pub(super) const TREE_SIZE: &str = "text/x.tlog.size";
 
-/// The operation.
 pub(super) async fn add_checkpoint(
     State(app): State<App>,
     _: Params<Nothing>,
@@ -91,7 +90,7 @@ fn delegation(headers: &HeaderMap) -> Outcome<Vec<u8>> {
     bytes.map_err(|_| Problem::usage("Homing-Delegation is not base64").into())
 }
 
-/// Whose log a head speaks of.
+/// Extracts the log's owner from a checkpoint's origin.
 fn owner(note: &str) -> Option<NodeId> {
     let origin = note.lines().next()?.strip_prefix("homing.audit/")?;
     origin.split('/').next()?.parse().ok()

@@ -1,5 +1,4 @@
-//! `homing audit` and `homing verify`: the log is read from its files, so that both work with a daemon and
-//! without one, here and on an auditor's machine.
+//! `homing audit` and `homing verify`, which read files directly and need no daemon.
 
 mod anchor;
 mod consistency;
@@ -29,7 +28,7 @@ use view::{EntryView, ReviewView, VerifiedView};
 /// How often `-f` looks for new entries.
 const FOLLOW: Duration = Duration::from_millis(200);
 
-/// The audit log: what this agent did, signed, and provable to an outsider
+/// Inspect, verify and prove this agent's signed audit log
 #[derive(Debug, Args)]
 #[command(
     arg_required_else_help = true,
@@ -47,34 +46,34 @@ enum AuditCommand {
         after_help = "Examples:\n  homing audit log\n  homing audit log --kind reference --since 1h\n  homing audit log -f -o jsonl"
     )]
     Log(LogArgs),
-    /// Check every entry, every signature, every tile and the head
+    /// Verify all entries, signatures and tiles of a log
     #[command(
         after_help = "Examples:\n  homing audit verify\n  homing audit verify ./exported --json\n  homing audit verify ./exported --seen last-month/checkpoint"
     )]
     Verify {
         /// An exported log [default: this home's own log]
         dir: Option<PathBuf>,
-        /// A checkpoint of it that somebody saw: the log must continue it; may be repeated
+        /// An earlier checkpoint that the log must extend; may be repeated
         #[arg(long, value_name = "FILE")]
         seen: Vec<PathBuf>,
     },
-    /// Every entry about one node ID, reference, key or role
+    /// List all entries about a node ID, reference, key or role
     #[command(
         after_help = "Examples:\n  homing audit history dht_server\n  homing audit history 3a91c277e0 --json\n  homing audit history planner/checkpoint"
     )]
     History {
-        /// A node ID, an IPNS name, a key's purpose or a role, or the beginning of it; with a daemon also the name of a peer or of a
-        /// reference
+        /// A node ID, IPNS name, key purpose or role, or a prefix of one; peer and reference names
+        /// work while the daemon is running
         subject: String,
     },
-    /// Write the offline proof of one entry
+    /// Create a proof of one entry that can be verified offline
     #[command(
         after_help = "Examples:\n  homing audit prove 17 --to entry-17.json\n  homing audit prove 17 | homing verify -"
     )]
     Prove {
         /// The entry's number, as `homing audit log` shows it
         id: u64,
-        /// Where to write it [default: standard output]
+        /// The output file [default: standard output]
         #[arg(long, value_name = "FILE")]
         to: Option<PathBuf>,
     },
@@ -83,7 +82,7 @@ enum AuditCommand {
         after_help = "Examples:\n  homing audit consistency 17\n  homing audit consistency last-month/checkpoint --json"
     )]
     Consistency(consistency::ConsistencyArgs),
-    /// How far the log is anchored outside, anchoring it at once, and the contract for it
+    /// Anchor the log on a blockchain or with a time-stamp authority
     #[command(
         arg_required_else_help = true,
         after_help = "Examples:\n  homing audit anchor deploy\n  homing audit anchor now\n  homing audit anchor status"
@@ -92,7 +91,7 @@ enum AuditCommand {
         #[command(subcommand)]
         command: anchor::AnchorCommand,
     },
-    /// Write the log as files that standard tools read (C2SP tlog-tiles)
+    /// Export the log as static files (C2SP tlog-tiles)
     #[command(
         after_help = "Examples:\n  homing audit export ./log\n  homing audit export /srv/www/log"
     )]
@@ -104,21 +103,21 @@ enum AuditCommand {
 
 #[derive(Debug, Args)]
 struct LogArgs {
-    /// Only entries about this: as for `homing audit history`
+    /// Show only entries about this subject (see `homing audit history`)
     #[arg(long, value_name = "SUBJECT")]
     subject: Option<String>,
-    /// Only entries of this kind
+    /// Show only entries of this kind
     #[arg(long, value_name = "KIND", value_parser = clap::builder::PossibleValuesParser::new(Fact::KINDS))]
     kind: Option<String>,
-    /// Only entries of the last while: 30m, 24h, 7d
+    /// Show only entries newer than this, such as 30m, 24h or 7d
     #[arg(long, value_name = "DURATION", value_parser = time::parse_duration)]
     since: Option<Duration>,
-    /// Go on as entries come
+    /// Keep printing new entries as they are logged
     #[arg(long, short)]
     follow: bool,
 }
 
-/// Check an offline proof: no daemon and, without --rpc, no network
+/// Verify a proof from `homing audit prove`, offline unless --rpc is given
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing verify entry-17.json\n  homing audit prove 17 | homing verify - --json\n  homing verify entry-17.json --rpc https://rpc.example --contract 0x5fbdb2315678afecb367f032d93f642f64180aa3"
@@ -182,7 +181,7 @@ fn broken(text: String) -> ApiError {
     )
 }
 
-/// Everything about one subject; nothing at all is an error.
+/// Lists all entries about a subject, and fails if there are none.
 async fn history(session: &Session, subject: &str) -> Outcome {
     let wanted = subjects::of(session, subject).await?;
     let mut reader = reader(session)?;
@@ -310,7 +309,7 @@ fn export_log(session: &Session, dir: &Path) -> Outcome {
     Ok(OK)
 }
 
-/// `homing verify`.
+/// Runs `homing verify`.
 pub(crate) async fn verify(session: &Session, args: &VerifyArgs) -> Outcome {
     let json = input::text(&args.bundle)?;
     let what = args.bundle.display();
@@ -341,7 +340,7 @@ fn cosignature(bundle: &ProofBundle, key: &NoteKey) -> Result<Cosignature, ApiEr
     })
 }
 
-/// An entry that is shown, signature checked.
+/// Parses an entry and verifies its signature.
 fn checked(
     bytes: &[u8],
 ) -> Result<homing_core::audit::SignedEntry, homing_core::audit::EntryError> {

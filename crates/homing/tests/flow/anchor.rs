@@ -1,4 +1,4 @@
-//! The audit log of a real daemon, anchored on a real development chain, and an auditor who has the proof alone.
+//! Anchors a daemon's log on anvil and verifies the proofs as an outside auditor.
 
 use std::time::{Duration, Instant};
 
@@ -9,10 +9,10 @@ use crate::chain::{Chain, KEY, KEYSTORE, PASSPHRASE, file};
 use crate::support::{Home, relay};
 
 const PATIENCE: Duration = Duration::from_secs(120);
-/// What `contracts/HomingAnchor.json` takes, as docs/anchoring.md says.
+/// The gas needed to deploy `contracts/HomingAnchor.json`; see docs/figures.md.
 const DEPLOY_GAS: u64 = 304_779;
 
-/// A CID of its own for every number.
+/// Returns a distinct CID for each `n`.
 fn cid(n: usize) -> String {
     format!("bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyk{}", ["u", "e", "a", "q"][n])
 }
@@ -23,7 +23,7 @@ fn set(home: &Home, settings: &[(&str, &str)]) {
     }
 }
 
-/// Everything but account and contract.
+/// Sets all anchor settings except the account and the contract.
 fn configure(home: &Home, chain: &Chain) {
     set(
         home,
@@ -37,7 +37,7 @@ fn configure(home: &Home, chain: &Chain) {
     );
 }
 
-/// The contract of this home's account; the chain has it from here on.
+/// Deploys the contract and stores its address in the home's settings.
 fn deploy(home: &Home) -> String {
     let deployed = home.json(&["audit", "anchor", "deploy"]);
     assert_eq!(deployed["schema"], "homing.audit_contract/v1");
@@ -51,7 +51,7 @@ fn run_daemon(home: &mut Home, relay: &str) {
     home.start(&["--hostname", "owner", "--listen", "127.0.0.1:0", "--relay", relay]);
 }
 
-/// Makes blocks until everything is anchored and final.
+/// Mines blocks until everything is anchored and final.
 fn until_anchored(home: &Home, chain: &Chain, least: u64) -> Value {
     let began = Instant::now();
     loop {
@@ -98,13 +98,13 @@ fn bad_settings_are_reported_before_anything_is_sent() {
     set(&home, &[("chain_id", "31337"), ("max_gas", "100000")]);
     refused("limit_reached", "needs 304779 gas");
     set(&home, &[("max_gas", "1000000")]);
-    // An account without money.
+    // An unfunded account.
     let poor = file(&home.path("poor.key"), &"17".repeat(32), 0o600);
     set(&home, &[("key_file", &poor)]);
     refused("agent_failed", "nsufficient funds");
     refused("agent_failed", "to account 0x");
     set(&home, &[("key_file", &key)]);
-    // No log: nothing to anchor, and it is said.
+    // There is no log to anchor yet.
     assert_eq!(home.failure(&["audit", "anchor", "now"])["code"], "not_found");
     deploy(&home);
     refused("already_exists", "0x");
@@ -183,7 +183,7 @@ fn update_mode_anchors_without_a_daemon() {
     let key = file(&owner.path("account.key"), KEY, 0o600);
     set(&owner, &[("key_file", &key), ("mode", "update")]);
     deploy(&owner);
-    // The daemon does not anchor: the chain it knows is not there.
+    // The daemon cannot anchor because its chain URL is unreachable.
     set(&owner, &[("url", "http://127.0.0.1:1")]);
     run_daemon(&mut owner, &url);
     (0..2).for_each(|n| drop(owner.json(&["publish", "planner/checkpoint", &cid(n)])));

@@ -31,7 +31,7 @@ fn what_an_agent_does_is_logged_cosigned_and_provable_without_a_daemon() {
         (&verified["owner"], &verified["entry"]["leaf"]),
         (&a.node_id().into(), &mutual["leaf"])
     );
-    // By the peer's name while the daemon runs, by its node ID always.
+    // Peer names need a running daemon; node IDs always work.
     let named = a.json(&["audit", "history", "agent-b"]);
     assert!(named["entries"].as_array().unwrap().iter().all(|e| e["subject"] == b.node_id()));
     assert!(!named["entries"].as_array().unwrap().is_empty(), "{named}");
@@ -43,7 +43,7 @@ fn what_an_agent_does_is_logged_cosigned_and_provable_without_a_daemon() {
     assert_eq!(a.json(&["audit", "verify", &export])["owner"], a.node_id());
     let history = a.json(&["audit", "history", &b.node_id()[..10]]);
     assert!(!history["entries"].as_array().unwrap().is_empty(), "{history}");
-    // One changed character, and it proves nothing.
+    // Changing one character invalidates the proof.
     let text = std::fs::read_to_string(&file).unwrap();
     let at = text.find("\"entry\": \"").unwrap() + 200;
     let other = if &text[at..=at] == "A" { "B" } else { "A" };

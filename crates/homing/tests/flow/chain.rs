@@ -1,4 +1,4 @@
-//! A development chain of its own for one test, asked over plain HTTP.
+//! A private anvil chain for one test.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -9,20 +9,20 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-/// The first account of every development chain of this kind; worth nothing anywhere else.
+/// The well-known key of anvil's first test account.
 pub(crate) const KEY: &str = "ac0974bec39a17e36ba4a6b4d238ff944bacb478cbed5efcae784d7bf4f2ff80";
 /// The same key as a Web3 keystore, written by `eth-account` 0.14.
 pub(crate) const KEYSTORE: &str = include_str!("keystore.json");
 pub(crate) const PASSPHRASE: &str = "correct horse";
 
-/// Ended by its pid when it is dropped.
+/// An anvil process, killed on drop.
 pub(crate) struct Chain {
     process: Child,
     port: u16,
 }
 
 impl Chain {
-    /// A chain that makes a block of every transaction; `None`, and said, where there is no program for it.
+    /// Starts a chain that mines each transaction immediately, or reports a skipped test.
     pub(crate) fn start(test: &str) -> Option<Self> {
         let Some(binary) = binary() else {
             let line = format!(
@@ -84,7 +84,7 @@ fn binary() -> Option<PathBuf> {
     folders.flatten().map(|folder| folder.path().join("bin/anvil")).find(|file| file.is_file())
 }
 
-/// A file with this mode.
+/// Writes a file with the given mode and returns its path.
 pub(crate) fn file(path: &Path, text: &str, mode: u32) -> String {
     std::fs::write(path, text).unwrap();
     std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();

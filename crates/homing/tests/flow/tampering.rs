@@ -1,5 +1,5 @@
-//! `homing audit export`, then somebody tampers, then `homing audit verify DIR`: each kind is found, called by its name, and the
-//! entry is told. An outsider has the files; the owner can also sign everything anew.
+//! Tampers with an exported log and checks that `homing audit verify` names the change and the
+//! entry. An outsider can edit the files; the owner can also re-sign them.
 
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
@@ -28,7 +28,7 @@ fn fact(n: u64) -> Fact {
     Fact::Role(RoleChange { role: format!("role {n}"), on: true })
 }
 
-/// A home with a log of forty entries that was begun at `begun`.
+/// Creates a home with a log of forty entries.
 fn logged(begun: Wall) -> Home {
     let home = Home::new();
     let log = Log::open(&home.path("audit"), &identity(), begun, Options::default()).unwrap();
@@ -44,7 +44,7 @@ fn logged(begun: Wall) -> Home {
     home
 }
 
-/// An exported log, and what a tamperer does with it.
+/// An exported log with helpers for tampering.
 struct Export {
     home: Home,
     dir: PathBuf,
@@ -74,12 +74,12 @@ impl Export {
         parse_bundle(&bytes).unwrap().into_iter().map(<[u8]>::to_vec).collect()
     }
 
-    /// An outsider: the entries are others, nothing else is.
+    /// Replaces only the entries, as an outsider could.
     fn put(&self, entries: &[Vec<u8>]) {
         std::fs::write(self.bundle(), bundled(entries)).unwrap();
     }
 
-    /// The owner: tiles and head are made anew around these entries.
+    /// Rebuilds the tiles and the checkpoint too, as the owner could.
     fn sign_anew(&self, entries: &[Vec<u8>]) {
         let count = entries.len() as u64;
         std::fs::remove_dir_all(self.dir.join("tile")).unwrap();
@@ -99,7 +99,7 @@ impl Export {
         key.trim_end().parse::<NoteKey>().unwrap().name
     }
 
-    /// What is said about it.
+    /// Asserts that verification fails with this message.
     #[track_caller]
     fn found(&self, more: &[&str], words: &str) {
         let error = self.home.failure(&[&["audit", "verify", self.dir()], more].concat());
@@ -120,7 +120,7 @@ fn bundled(entries: &[Vec<u8>]) -> Vec<u8> {
     bytes
 }
 
-/// The owner signs entries from `AT` on again, chained; `change` sees each before it is signed.
+/// Re-signs the entries from `AT` onwards after applying `change` to each.
 fn signed_again(good: &[Vec<u8>], change: impl Fn(usize, &mut Entry)) -> Vec<Vec<u8>> {
     let mut entries = good[..AT].to_vec();
     for (at, bytes) in good.iter().enumerate().skip(AT) {
@@ -141,7 +141,7 @@ fn a_flipped_bit_is_traced_to_its_entry() {
         bad[AT][byte] ^= 1 << (byte % 8);
         export.put(&bad);
         export.found(&[], "entry 17 was changed");
-        // Also when the leaf in the tile was made to fit.
+        // It is detected even if the tile is changed to match.
         if byte % 16 == 0 {
             let tile = export.dir.join(format!("tile/0/000.p/{ENTRIES}"));
             let kept = std::fs::read(&tile).unwrap();
@@ -151,7 +151,7 @@ fn a_flipped_bit_is_traced_to_its_entry() {
             write(&tile, &kept);
         }
     }
-    // The length before the entry.
+    // Corrupt the entry's length prefix.
     let mut bytes = bundled(&good);
     let at = bundled(&good[..AT]).len();
     bytes[at] ^= 0x40;
@@ -195,11 +195,11 @@ fn an_earlier_checkpoint_reveals_truncation_and_forks() {
     let good = export.entries();
     let seen = export.home.path("seen").to_str().unwrap().to_owned();
     std::fs::copy(export.dir.join("checkpoint"), &seen).unwrap();
-    // Cut short and signed anew: nothing in it is wrong, except for who saw more.
+    // A truncated and re-signed log fails only against an earlier checkpoint.
     export.sign_anew(&good[..30]);
     assert_eq!(export.home.json(&["audit", "verify", export.dir()])["entries"], 30);
     export.found(&["--seen", &seen], "truncated: entry 30 and later ones up to 40 are missing");
-    // Another history.
+    // Fork the log.
     let other = signed_again(&good, |at, entry| entry.fact = fact(1_000 + at as u64));
     export.sign_anew(&other);
     assert_eq!(export.home.json(&["audit", "verify", export.dir()])["entries"], ENTRIES);

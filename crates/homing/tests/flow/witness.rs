@@ -1,5 +1,4 @@
-//! `POST /add-checkpoint` of a real registry: the heads of a listed agent's log are cosigned as C2SP tlog-witness says, and nothing
-//! else is.
+//! Tests a real registry as a C2SP witness, external witnesses and consistency proofs.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -20,7 +19,7 @@ use crate::support::{Home, PATIENCE};
 
 const BEGUN: Wall = Wall(1_700_000_000_000);
 
-/// A registry on loopback, and where it listens.
+/// Starts a registry on loopback and returns its address.
 fn registry() -> (Home, String) {
     let mut home = Home::new();
     home.spawn(&["registry", "serve", "--listen", "127.0.0.1:0"]);
@@ -35,7 +34,7 @@ fn identity(home: &Home) -> IdentityKey {
     homing_base::identity::from_json(&text).unwrap()
 }
 
-/// Status and body of a POST.
+/// Sends a POST and returns the status and body.
 fn post(place: &str, path: &str, headers: &str, body: &[u8]) -> (u16, String) {
     request("POST", place, path, headers, body)
 }
@@ -54,7 +53,7 @@ fn request(method: &str, place: &str, path: &str, headers: &str, body: &[u8]) ->
     (head.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned())
 }
 
-/// An agent that is listed at the registry.
+/// Creates an agent and registers it.
 fn listed(place: &str) -> Home {
     let agent = Home::new();
     agent.json(&["key", "init"]);
@@ -66,7 +65,7 @@ fn listed(place: &str) -> Home {
     agent
 }
 
-/// Entries `from..to` in the log at `dir`.
+/// Appends entries `from..to` to the log in `dir`.
 fn record(dir: &Path, key: &IdentityKey, from: u64, to: u64) {
     let log = Log::open(dir, key, BEGUN, Options::default()).unwrap();
     let (acks, acked) = mpsc::channel();
@@ -81,7 +80,7 @@ fn record(dir: &Path, key: &IdentityKey, from: u64, to: u64) {
     assert_eq!(acked.iter().count() as u64, to - from);
 }
 
-/// The body for the newest head, after `old` entries.
+/// Builds the request body that leads from size `old` to the latest checkpoint.
 fn submission(dir: &Path, old: u64) -> String {
     let mut reader = Reader::open(dir).unwrap();
     let size = reader.size();
@@ -110,7 +109,7 @@ fn a_registry_cosigns_only_consistent_checkpoints() {
 
     let (status, line) = ask(&header, &first);
     assert_eq!(status, 200, "{line}");
-    // The cosignature is the registry's, over this very text.
+    // The registry's key signed exactly this checkpoint.
     let name = cosigner_name(&witness.node_id());
     let cosigner = witness.derive(PURPOSE_COSIGNER).public();
     let cosigner = NoteKey::new(&name, KeyType::CosignatureV1, cosigner).unwrap();
@@ -118,7 +117,7 @@ fn a_registry_cosigns_only_consistent_checkpoints() {
     let line = NoteSignature::parse(line.strip_suffix('\n').unwrap()).unwrap();
     assert!(Cosignature::verify(&head.text, &line, &cosigner).is_ok());
 
-    // It grows; the delegation is known now.
+    // Later submissions need no delegation.
     let log_key = Reader::open(&dir).unwrap().key().clone();
     let copy = agent.path("copy");
     assert!(
@@ -137,7 +136,7 @@ fn a_registry_cosigns_only_consistent_checkpoints() {
         7
     );
 
-    // Another history of the same log, with as many entries: refused, kept, and shown.
+    // A fork of the same size is rejected and reported.
     record(&copy, &key, 100, 104);
     assert_eq!(ask("", &submission(&copy, 3)).0, 409);
     assert_eq!(ask("", &submission(&copy, 7)).0, 422, "same size, different root");
@@ -146,7 +145,7 @@ fn a_registry_cosigns_only_consistent_checkpoints() {
         assert!(began.elapsed() < PATIENCE, "{}", home.run(&["info"]).stdout);
         std::thread::sleep(std::time::Duration::from_millis(100));
     }
-    // Somebody who is not listed.
+    // An unlisted agent is rejected.
     let stranger = Home::new();
     stranger.json(&["key", "init"]);
     let theirs = stranger.path("audit");
@@ -173,7 +172,7 @@ fn a_role_is_logged_when_it_begins_and_when_it_ends() {
     }
     home.spawn(&["daemon", "run", "--listen", "127.0.0.1:0"]);
     home.until_ok(&["info"]);
-    // What happens before the witnesses had ten seconds to answer is logged after them.
+    // Events at startup are logged after the ten-second wait for witnesses.
     let began = Instant::now();
     while roles(&home).len() < 2 && began.elapsed() < PATIENCE {
         std::thread::sleep(std::time::Duration::from_millis(200));

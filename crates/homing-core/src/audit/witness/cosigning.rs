@@ -1,7 +1,7 @@
-//! This node as a witness of others: what it cosigns, what it tells its peers, what it keeps as evidence.
+//! The witness side: cosigns other logs and keeps evidence of forks.
 //!
-//! The checks are those of C2SP tlog-witness; over the mesh only the owner submits, a registry takes a head from
-//! whoever brings it. Not here: the own log.
+//! The checks follow C2SP tlog-witness. Over the mesh only the owner may submit; at a registry
+//! anyone may.
 
 use homing_base::{NodeId, Now};
 
@@ -15,27 +15,26 @@ use super::{
     proves_fork, read_head, read_log,
 };
 
-/// Why a head is not cosigned, in the terms of C2SP tlog-witness.
+/// The reason for rejecting a checkpoint, as defined by C2SP tlog-witness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Uncosigned {
     /// The log is not known here (404).
     Unknown,
-    /// No key of the log signed the head (403).
+    /// No key of the log signed the checkpoint (403).
     Signature,
-    /// The old size is larger than the head's (400).
+    /// The old size is larger than the checkpoint's (400).
     Malformed,
     /// The old size is not that of the head that is held (409).
     Conflict {
-        /// Size of the head that is held.
+        /// The size of the stored checkpoint.
         held: u64,
     },
-    /// The proof does not lead from the head that is held to this one (422).
+    /// The checkpoint is inconsistent with the stored one (422).
     Proof,
     /// Too many logs are witnessed here.
     Full,
 }
 
-/// A submission that was read.
 struct VerifiedSubmission {
     delegation: Vec<u8>,
     owner: NodeId,
@@ -62,11 +61,11 @@ impl Witness {
         }
     }
 
-    /// Cosigns a head that continues the one that this node holds, whoever brings it; it is durable before the
-    /// cosignature is given away. An empty delegation stands for that of a log which is known.
+    /// Cosigns a checkpoint that extends the stored one, and queues its write. The delegation may
+    /// be empty for a known log.
     ///
     /// # Errors
-    /// [`Uncosigned`]: what C2SP tlog-witness has a witness answer.
+    /// [`Uncosigned`].
     pub fn cosign(&mut self, now: Now, submission: &Submission) -> Result<Cosigned, Uncosigned> {
         let asked = self.read(submission)?;
         let held = self.logs.get(&asked.head.origin).filter(|log| log.key == asked.key);
@@ -90,7 +89,7 @@ impl Witness {
         }
     }
 
-    /// Reads a submission; what it says is signed by the log's key.
+    /// Parses a submission and verifies the log's signature.
     fn read(&self, submission: &Submission) -> Result<VerifiedSubmission, Uncosigned> {
         let known = origin_of(&submission.note).and_then(|origin| self.logs.get(&origin));
         let delegation = match (submission.delegation.is_empty(), known) {
@@ -105,7 +104,7 @@ impl Witness {
             .ok_or(Uncosigned::Malformed)
     }
 
-    /// The fork that a head proves, with the one that is held or another one that was seen.
+    /// Returns a fork if the checkpoint contradicts one seen before.
     fn forked(&mut self, asked: &VerifiedSubmission) -> Option<Fork> {
         let VerifiedSubmission { head, delegation, note, .. } = asked;
         let held = self.logs.get(&head.origin).filter(|log| log.key == asked.key);
@@ -116,7 +115,7 @@ impl Witness {
         self.watch.see(asked.owner, delegation, head, &note.to_string())
     }
 
-    /// Cosigns a head that was found good: it is durable before anybody hears of it.
+    /// Stores and cosigns a verified checkpoint.
     fn take(&mut self, now: Now, asked: VerifiedSubmission) -> Cosigned {
         let VerifiedSubmission { delegation, owner, key, note, head } = asked;
         self.schedule_comparison(now);
@@ -135,14 +134,14 @@ impl Witness {
         self.logs.len() < LOGS_WITNESSED_MAX && same < LOGS_PER_OWNER_MAX
     }
 
-    /// Whether the logs of this identity are anybody's business here.
+    /// Returns whether `owner` is this node, a peer, or the owner of a witnessed log.
     pub(super) fn concerns(&self, owner: NodeId) -> bool {
         owner == self.me
             || self.up.contains_key(&owner)
             || self.logs.values().any(|log| log.owner == owner)
     }
 
-    /// Evidence about identities that nobody here knows would fill the list for those that matter.
+    /// Ignores forks of strangers' logs, which could otherwise fill the list.
     pub(super) fn on_fork(&mut self, fork: Fork) {
         let Some((owner, _)) = proves_fork(&fork) else { return };
         if self.concerns(owner) {
@@ -150,7 +149,7 @@ impl Witness {
         }
     }
 
-    /// Keeps evidence, once per owner, and tells everybody.
+    /// Stores one fork per owner and forwards it to all peers.
     pub(super) fn keep_fork(&mut self, fork: Fork) {
         let Some((owner, _)) = proves_fork(&fork) else { return };
         let known = self.forks.iter().filter_map(proves_fork).any(|(known, _)| known == owner);
@@ -166,7 +165,6 @@ impl Witness {
     }
 }
 
-/// The origin that a head names.
 fn origin_of(note: &str) -> Option<String> {
     let note = SignedNote::parse(note).ok()?;
     Some(Checkpoint::parse(&note.text).ok()?.origin)

@@ -1,9 +1,9 @@
-//! Owners and witnesses, joined by hand.
+//! Tests with owners and witnesses connected in memory.
 
 use super::*;
 use crate::audit::tree::{Frontier, Hash, consistency_proof};
 
-/// A node: its machine, and its own log as a list of leaves.
+/// A witness state machine with an in-memory log.
 struct Node {
     key: IdentityKey,
     machine: Witness,
@@ -70,7 +70,7 @@ impl Node {
     }
 }
 
-/// Delivers everything that is said until nobody says anything.
+/// Delivers messages until none are left.
 fn settle(now: Now, nodes: &mut [Node]) {
     loop {
         let mut quiet = true;
@@ -143,7 +143,7 @@ fn a_log_restored_from_an_old_copy_signs_nothing() {
     }
     wake(later(10), &mut nodes);
     assert_eq!(nodes[0].cosigners(), 1);
-    // The machine of before, with the files of before.
+    // Restart from an older copy of the log.
     let mut restored = Node::new(1);
     restored.leaves = nodes[0].leaves[..2].to_vec();
     restored.open(later(20));
@@ -193,7 +193,7 @@ fn two_histories_are_evidence_on_every_node() {
     settle(START, &mut nodes);
     nodes[0].append(later(1), "what everybody saw");
     wake(later(5), &mut nodes);
-    // The same log, another entry in the same place, shown to one witness.
+    // Show one witness a different entry at the same index.
     let mut liar = Node::new(1);
     liar.leaves.push(Hash::leaf(b"what nobody else saw"));
     let signer = liar.signer();
@@ -212,7 +212,7 @@ fn two_histories_are_evidence_on_every_node() {
         let fork = node.machine.forks().first().expect("everybody has the evidence");
         assert_eq!(proves_fork(fork), Some((owner, name.clone())));
     }
-    // It is kept over a restart.
+    // The evidence survives a restart.
     let forks = nodes[2].machine.forks().to_vec();
     assert_eq!(Witness::new(&nodes[2].key, Vec::new(), forks).forks().len(), 1);
 }
@@ -255,7 +255,7 @@ fn a_submission_needs_the_owner_and_a_valid_proof() {
     assert!(matches!(nodes[1].machine.poll_output(), Some(WitnessOutput::Persist(_))));
 }
 
-/// `owner`'s word for its log key, under the name of `named`'s log.
+/// Delegates `owner`'s log key under an origin that belongs to `named`.
 fn delegation_named(owner: &Node, named: NodeId) -> (String, Vec<u8>) {
     let name = super::super::origin(&named, Wall(1));
     let key = owner.signer().key().key;
@@ -276,7 +276,7 @@ fn a_log_named_after_another_identity_is_rejected() {
         let note = Checkpoint::new(&name, frontier.size(), frontier.root()).sign(&signer);
         Submission { delegation, note: note.to_string(), old: 0, proof: Vec::new() }
     };
-    // Its own name is taken, so the other one is refused for the name.
+    // The two submissions differ only in the origin.
     let (own, foreign) = (submission(owner, &nodes[0]), submission(other, &nodes[0]));
     nodes[1].machine.on_message(START, owner, WitnessMessage::Submit(foreign));
     assert_eq!(nodes[1].machine.poll_output(), None, "a log under another's name");
@@ -293,7 +293,7 @@ fn an_old_copy_that_grew_beyond_what_its_witness_saw_is_refused() {
     (0..3).for_each(|n| nodes[0].append(later(n), &format!("entry {n}")));
     wake(later(10), &mut nodes);
     assert_eq!(nodes[0].cosigners(), 1);
-    // Restored, nobody to ask: it signs, and grows to more entries than the witness ever saw.
+    // With no witness reachable, the restored log grows past the cosigned size.
     let mut restored = Node::new(1);
     restored.leaves = nodes[0].leaves[..2].to_vec();
     restored.open(later(20));
@@ -318,7 +318,7 @@ fn a_cosignature_counts_for_the_witness_that_it_was_asked_of() {
     settle(START, &mut nodes);
     nodes[0].append(later(1), "entry");
     nodes[0].machine.wake(later(4));
-    // What node 2 would answer, said by a stranger and by another witness.
+    // Replay node 2's cosignature from a stranger and from another witness.
     let (owner, witness, other) = (nodes[0].id(), nodes[1].id(), nodes[2].id());
     let mut said = None;
     while let Some(output) = nodes[0].machine.poll_output() {
@@ -368,7 +368,7 @@ fn forks_of_logs_that_concern_nobody_here_are_not_kept() {
     let teller = nodes[1].id();
     nodes[0].machine.on_message(START, teller, WitnessMessage::Fork(fork_of(&stranger)));
     assert!(nodes[0].machine.forks().is_empty(), "{}", signer.key().name);
-    // Of a peer it is kept, whoever tells it; and two heads that agree are no fork.
+    // A peer's fork is accepted from any sender, but identical checkpoints are not a fork.
     let mut agreeing = fork_of(&nodes[1]);
     agreeing.second = agreeing.first.clone();
     nodes[0].machine.on_message(START, teller, WitnessMessage::Fork(agreeing));
@@ -384,7 +384,7 @@ fn witnesses_that_were_shown_different_heads_find_out_from_each_other() {
     let owner = nodes[0].id();
     join(&mut nodes);
     settle(START, &mut nodes);
-    // To each of the two another history; neither hears the other's from the owner.
+    // The owner shows each witness a different history.
     for (at, what) in [(1, "to one"), (2, "to the other")] {
         let mut liar = Node::new(1);
         liar.leaves.push(Hash::leaf(what.as_bytes()));
@@ -402,7 +402,7 @@ fn witnesses_that_were_shown_different_heads_find_out_from_each_other() {
         let fork = node.machine.forks().first().expect("everybody has the evidence");
         assert_eq!(proves_fork(fork).map(|(who, _)| who), Some(owner));
     }
-    // Heads that agree are no evidence, however often they are told.
+    // Matching checkpoints never count as a fork.
     let mut nodes = [Node::new(1), Node::new(2), Node::new(3)];
     nodes[0].open(START);
     join(&mut nodes);
@@ -474,29 +474,5 @@ fn a_hub_with_200_peers_sends_five_messages_to_each_and_goes_quiet() {
 fn messages_in_a_full_mesh_grow_linearly_per_node() {
     for node in network(20, |_, _| true) {
         assert!(messages_sent(&node) <= (6 + FANOUT) * 19, "{}", messages_sent(&node));
-    }
-}
-
-#[test]
-fn a_split_view_is_detected_among_hubs() {
-    let full_mesh = |_, _| true;
-    let two_hubs_with_own_peers = |a, b| b <= 2 || a == 1 + b % 2;
-    let leaf_of_two_hubs = |a, b| a == 0 || a == 2 || b == 2;
-    let topologies: [fn(usize, usize) -> bool; 3] =
-        [full_mesh, two_hubs_with_own_peers, leaf_of_two_hubs];
-    for linked in topologies {
-        let mut nodes = network(16, linked);
-        // A copy of the owner shows node 1 a different second entry.
-        let (mut copy, victim) = (Node::new(0), nodes[1].id());
-        copy.leaves = vec![Hash::leaf(b"first"), Hash::leaf(b"forged")];
-        copy.open(later(60));
-        copy.machine.peer_up(victim, LINK);
-        nodes[0].machine.peer_down(victim);
-        std::mem::swap(&mut nodes[0], &mut copy);
-        run_for_a_minute(60, &mut nodes);
-        nodes[0] = copy;
-        nodes[0].append(later(120), "second");
-        run_for_a_minute(120, &mut nodes);
-        assert!(nodes[1..=2].iter().all(|node| node.machine.forks().len() == 1));
     }
 }

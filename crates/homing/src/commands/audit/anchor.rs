@@ -1,4 +1,4 @@
-//! `homing audit anchor`, and what `homing verify` says of the anchors in a proof.
+//! `homing audit anchor`, and the anchor checks of `homing verify`.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -29,37 +29,37 @@ const POLL_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Subcommand)]
 pub(super) enum AnchorCommand {
-    /// What waits, what is anchored, what was sent
+    /// Show how much of the log is anchored and how much is pending
     #[command(
         after_help = "Examples:\n  homing audit anchor status\n  homing audit anchor status --json"
     )]
     Status,
-    /// Look outside and send what waits, whatever audit.anchor.interval says; a running daemon does it by itself
+    /// Anchor pending entries now, ignoring audit.anchor.interval
     #[command(
         after_help = "Examples:\n  homing audit anchor now\n  homing audit anchor now --wait 20m --json"
     )]
     Now {
-        /// Stay until everything is anchored and final, at most this long
+        /// Wait up to this long for the anchors to become final; exit with 6 on timeout
         #[arg(long, value_name = "DURATION", value_parser = time::parse_duration)]
         wait: Option<Duration>,
     },
-    /// Put the contract on the configured chain, once per chain, and say its address
+    /// Deploy the anchor contract and print its address
     #[command(
         after_help = "Examples:\n  homing audit anchor deploy\n  homing audit anchor deploy -o name"
     )]
     Deploy,
 }
 
-/// What an auditor knows besides the proof.
+/// Options for verifying the anchors in a proof.
 #[derive(Debug, Args)]
 pub(super) struct AuditorArgs {
     /// Ask this chain node whether the anchors' blocks are part of its chain
     #[arg(long, value_name = "URL", requires = "contract")]
     rpc: Option<String>,
-    /// The anchor contract that is expected
+    /// The expected address of the anchor contract
     #[arg(long, value_name = "ADDRESS", value_parser = config::contract)]
     contract: Option<[u8; 20]>,
-    /// PEM certificates of time-stamp authorities, or of their issuers, that are trusted
+    /// Trusted certificates of time-stamp authorities or their issuers (PEM or DER)
     #[arg(long, value_name = "FILE")]
     tsa_ca: Option<PathBuf>,
 }
@@ -122,7 +122,7 @@ async fn now(
     }
 }
 
-/// What went wrong, and what to do: by whose fault it was.
+/// Converts an anchoring error into a user-facing error with a hint.
 pub(super) fn failed(error: &AnchoringError) -> ApiError {
     let (code, text, hint) = match error {
         AnchoringError::Unset(_) | AnchoringError::Both | AnchoringError::File { .. } => {
@@ -186,7 +186,7 @@ struct StatusView {
     removed: u64,
     reverted: u64,
     duplicates: u64,
-    /// Why what waits was not sent by `now`.
+    /// The reason why `now` did not send pending entries.
     #[serde(skip_serializing_if = "Option::is_none")]
     held: Option<String>,
 }
@@ -252,7 +252,7 @@ pub(super) fn add(
     anchoring::add_anchors(session.home.dir(), reader, id, bundle).map_err(|e| failed(&e))
 }
 
-/// One anchor of a proof, checked.
+/// A verified anchor.
 #[derive(Debug, Serialize)]
 pub(super) struct AnchorView {
     #[serde(rename = "type")]
@@ -260,7 +260,7 @@ pub(super) struct AnchorView {
     size: u64,
     time: Stamp,
     by: String,
-    /// What was checked, and what was not.
+    /// A description of which checks were made.
     checked: String,
 }
 
@@ -357,7 +357,7 @@ async fn view(
     Ok(AnchorView { kind: anchor.kind.clone(), size: head.size, time, by, checked })
 }
 
-/// What is known about the block.
+/// Describes the block's status, querying the chain if `--rpc` is given.
 async fn on_chain(args: &AuditorArgs, finding: &Finding) -> Result<String, ApiError> {
     if let (Some(expected), Finding::Chain { contract, .. }) = (args.contract, finding)
         && expected != *contract

@@ -1,4 +1,4 @@
-//! `homing audit anchor deploy`: the contract on the configured chain, paid by the configured account.
+//! `homing audit anchor deploy`: deploys the contract with the configured chain and account.
 
 use homing_api::{ApiError, Code};
 use homing_node::config::{AnchorConfig, AnchorKind};
@@ -54,7 +54,6 @@ async fn deployed(session: &Session, config: &AnchorConfig) -> Outcome {
     Ok(crate::commands::OK)
 }
 
-/// A contract on a chain.
 #[cfg(feature = "evm")]
 #[derive(Debug, serde::Serialize)]
 struct View {

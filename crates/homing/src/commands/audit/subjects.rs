@@ -1,11 +1,10 @@
-//! What a word may mean as the subject of an entry. The log holds node IDs and IPNS names; people say names, which a running daemon
-//! knows.
+//! Resolves peer and reference names to the node IDs and IPNS names that the log contains.
 
 use homing_api::{ApiError, Client, Code};
 
 use crate::session::Session;
 
-/// The beginnings of subjects that `text` may mean: itself, and what it names here.
+/// Returns the subject prefixes for `text`: itself, plus any that a running daemon resolves.
 pub(super) async fn of(session: &Session, text: &str) -> Result<Vec<String>, ApiError> {
     let mut subjects = vec![text.to_owned()];
     match named(session.client()?, text).await {
@@ -16,7 +15,7 @@ pub(super) async fn of(session: &Session, text: &str) -> Result<Vec<String>, Api
     Ok(subjects)
 }
 
-/// Whether a subject begins with one of them.
+/// Returns whether `subject` starts with one of the prefixes.
 pub(super) fn holds(subjects: &[String], subject: &str) -> bool {
     subjects.iter().any(|begin| subject.starts_with(begin.as_str()))
 }

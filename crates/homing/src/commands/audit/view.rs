@@ -1,4 +1,4 @@
-//! What `homing audit` and `homing verify` print.
+//! The output of `homing audit` and `homing verify`.
 
 use std::path::Path;
 use std::time::Duration;
@@ -15,7 +15,6 @@ use crate::render::table::Table;
 use crate::render::{fields, words};
 use crate::session::Session;
 
-/// One entry.
 #[derive(Debug, Serialize)]
 pub(super) struct EntryView {
     schema: &'static str,
@@ -57,7 +56,7 @@ impl EntryView {
         self.wall
     }
 
-    /// A node ID in its short form; whatever else as it is.
+    /// Shortens the subject if it is a node ID.
     fn short_subject(&self) -> String {
         match self.subject.parse::<NodeId>() {
             Ok(id) => id.fmt_short(),
@@ -70,7 +69,7 @@ impl EntryView {
         vec![index, time, self.kind().into(), self.short_subject(), self.what()]
     }
 
-    /// For `-f`.
+    /// Formats the entry as one line, for `--follow`.
     pub(super) fn line(&self) -> String {
         self.cells().join("  ")
     }
@@ -121,7 +120,7 @@ fn table(entries: &[EntryView]) -> String {
     table.render()
 }
 
-/// A review that found nothing wrong.
+/// The result of `audit verify`.
 #[derive(Debug, Serialize)]
 pub(super) struct ReviewView {
     schema: &'static str,
@@ -156,7 +155,6 @@ impl ReviewView {
     }
 }
 
-/// An export.
 #[derive(Debug, Serialize)]
 pub(super) struct ExportView {
     schema: &'static str,
@@ -187,7 +185,7 @@ impl ExportView {
     }
 }
 
-/// A proof that was written.
+/// The result of `audit prove --to`.
 #[derive(Debug, Serialize)]
 pub(super) struct ProvenView {
     schema: &'static str,
@@ -217,7 +215,7 @@ impl ProvenView {
     }
 }
 
-/// A proof that holds.
+/// The result of `verify`.
 #[derive(Debug, Serialize)]
 pub(super) struct VerifiedView {
     schema: &'static str,
