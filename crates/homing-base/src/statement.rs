@@ -3,7 +3,8 @@
 //! ```text
 //! COSE_Sign1, external AAD "homing trust statement v1", payload = map {
 //!   1 kind (1 request, 2 grant, 3 reject, 4 revoke) | 2 from: public key | 3 to: node ID
-//!   4 sequence | 5 issued ms | 6 expires ms? | 7 services [tstr]? (absent: all) | 8 reason? | 9 name? }
+//!   4 sequence | 5 issued ms | 6 expires ms? | 7 services [tstr]? (absent: all) | 8 reason? | 9 name?
+//!   10 requested [tstr]? (empty: all) }
 //! ```
 //! For each ordered pair (from, to) the statement with the highest sequence counts. A request is
 //! also the asker's own consent: when the other side grants, trust is mutual. Normative:
@@ -135,11 +136,27 @@ impl Statement {
     /// [`StatementError::Key`] when `key` is another identity's; [`StatementError::Limit`] or
     /// [`StatementError::Encoding`] when the content is out of bounds.
     pub fn sign(self, key: &IdentityKey) -> Result<SignedStatement, StatementError> {
+        self.sign_requesting(key, None)
+    }
+
+    /// Signs the statement together with a request to use more of the other side's services.
+    ///
+    /// # Errors
+    /// The same as [`Statement::sign`].
+    pub fn sign_requesting(
+        self,
+        key: &IdentityKey,
+        requested: Option<&Scope>,
+    ) -> Result<SignedStatement, StatementError> {
         if key.public() != self.from {
             return Err(StatementError::Key);
         }
         self.check_limits()?;
-        let bytes = sign1::sign(key, Domain::TrustStatement, &cbor::encode(&self));
+        let mut payload = cbor::encode(&self);
+        if let Some(requested) = requested {
+            AccessRequest::append(&mut payload, requested)?;
+        }
+        let bytes = sign1::sign(key, Domain::TrustStatement, &payload);
         if bytes.len() > STATEMENT_BYTES_MAX {
             let max = STATEMENT_BYTES_MAX;
             return Err(StatementError::Encoding(CborError::TooLong { len: bytes.len(), max }));
@@ -161,6 +178,37 @@ impl Statement {
         if self.reason.as_ref().is_some_and(|r| r.chars().any(char::is_control)) {
             return Err(StatementError::ControlCharacter);
         }
+        Ok(())
+    }
+}
+
+/// Field 10 of a statement. It is kept apart because callers build [`Statement`] by literal.
+#[derive(Encode, Decode)]
+#[cbor(map)]
+struct AccessRequest {
+    /// The requested services; empty means all.
+    #[n(10)]
+    services: Vec<Service>,
+}
+
+impl AccessRequest {
+    /// Adds the field to an encoded statement, unless no service is requested.
+    fn append(payload: &mut Vec<u8>, requested: &Scope) -> Result<(), StatementError> {
+        let services: Vec<_> = match requested {
+            Scope::All => Vec::new(),
+            Scope::Only(services) if services.is_empty() => return Ok(()),
+            Scope::Only(services) => services.iter().cloned().collect(),
+        };
+        if services.len() > SERVICES_MAX {
+            return Err(StatementError::Limit {
+                what: "services",
+                len: services.len(),
+                max: SERVICES_MAX,
+            });
+        }
+        // A map of fewer than 24 entries has its length in the first byte (RFC 8949 §3).
+        payload[0] += 1;
+        payload.extend(&cbor::encode(&Self { services })[1..]);
         Ok(())
     }
 }
@@ -211,6 +259,18 @@ pub struct SignedStatement {
 }
 
 impl SignedStatement {
+    /// Returns the services that the signer asks to use. A malformed request counts as none.
+    #[must_use]
+    pub fn requested(&self) -> Option<Scope> {
+        let (payload, _) = sign1::parse(&self.bytes, STATEMENT_BYTES_MAX).ok()?;
+        let AccessRequest { services } = cbor::decode(payload, STATEMENT_BYTES_MAX).ok()?;
+        match services.len() {
+            0 => Some(Scope::All),
+            1..=SERVICES_MAX => Some(Scope::Only(services.into_iter().collect())),
+            _ => None,
+        }
+    }
+
     /// The signed bytes, at most 1 000.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {

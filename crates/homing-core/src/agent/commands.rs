@@ -16,6 +16,7 @@ use crate::limits::{ALIASES_MAX, COMMANDS_MAX, LOOKUP_TIMEOUT_JOINING, SEEDS_MAX
 use crate::message::{AskKey, ByeReason, Refusal};
 use crate::names::Meaning;
 use crate::resolve::Landing;
+use crate::trust::access::{scope_of, services_of, union};
 use crate::trust::{Terms, state::says_yes};
 
 type Outcome = Result<Answer, Failure>;
@@ -191,10 +192,20 @@ impl Agent {
         let state = self.trust.state(now, peer);
         let name = self.settings.name.clone();
         let expires = end_of(now, lifetime)?;
-        let services = checked_services(services)?;
+        let scope = checked_scope(services)?;
+        let pair = self.trust.pair(peer);
+        if state == TrustState::Mutual {
+            return match pair.zip(scope).and_then(|(pair, more)| pair.request_more(now, more)) {
+                Some(terms) => self.give(now, peer, Terms { reason, ..terms }),
+                None => Ok(Answer::Trust { peer, state, changed: false }),
+            };
+        }
+        // Renewing or repeating our consent must not widen it.
+        let previous = pair.and_then(|p| p.ours.as_ref()).filter(|s| says_yes(s));
+        let services = scope.or(previous.map(|s| s.scope())).and_then(services_of);
         let kind = StatementKind::Request;
-        let terms = Terms { kind, services, expires, reason, name, above: Seq(0) };
-        if state == TrustState::Mutual || self.already_asks(peer, state, &terms, lifetime) {
+        let terms = Terms { kind, services, expires, reason, name, above: Seq(0), requested: None };
+        if self.already_asks(peer, state, &terms, lifetime) {
             return Ok(Answer::Trust { peer, state, changed: false });
         }
         self.give(now, peer, terms)
@@ -244,29 +255,33 @@ impl Agent {
         let peer = self.requester(now, reference)?;
         let state = self.trust.state(now, peer);
         let pair = self.trust.pair(peer).cloned().unwrap_or_default();
-        let asked = pair.theirs.filter(|s| s.consents(now));
-        let renews = state == TrustState::Expired && asked.is_some();
-        let base = match state {
-            TrustState::Pending => asked,
-            TrustState::Expired if renews => asked,
-            TrustState::Mutual => {
-                let same_services = services.is_none()
-                    || services == pair.ours.as_ref().and_then(|s| s.services.clone());
-                if same_services && lifetime.is_none() {
+        let scope = checked_scope(services)?;
+        let (default_scope, default_end) = match (state, &pair.ours, &pair.theirs) {
+            (TrustState::Pending, _, Some(asked)) => {
+                (asked.services.clone().map_or(Scope::All, scope_of), asked.expires)
+            }
+            (TrustState::Expired, Some(ours), Some(asked)) if asked.consents(now) => {
+                (ours.scope(), asked.expires)
+            }
+            (TrustState::Mutual, Some(ours), _) => {
+                let more = pair.requested_by_peer(now);
+                let same_scope = scope.as_ref().is_none_or(|scope| *scope == ours.scope());
+                if same_scope && more.is_none() && lifetime.is_none() {
                     return Ok(Answer::Trust { peer, state, changed: false });
                 }
-                pair.ours
+                (union(ours.scope(), more), ours.expires)
             }
             _ => return Err(Failure::NoRequest { what: reference.to_string() }),
         };
-        let services = match checked_services(services)? {
-            None => base.as_ref().and_then(|s| s.services.clone()),
-            given => given,
+        let terms = Terms {
+            kind: StatementKind::Grant,
+            services: services_of(scope.unwrap_or(default_scope)),
+            expires: end_of(now, lifetime)?.or(default_end),
+            reason: None,
+            name: self.settings.name.clone(),
+            above: Seq(0),
+            requested: pair.requested_by_us(now),
         };
-        let expires = end_of(now, lifetime)?.or(base.and_then(|s| s.expires));
-        let name = self.settings.name.clone();
-        let kind = StatementKind::Grant;
-        let terms = Terms { kind, services, expires, reason: None, name, above: Seq(0) };
         let given = self.give(now, peer, terms)?;
         if state == TrustState::Mutual {
             let scope = self.allowed(peer);
@@ -278,6 +293,11 @@ impl Agent {
     fn reject(&mut self, now: Now, reference: &PeerRef) -> Outcome {
         self.check_active()?;
         let peer = self.requester(now, reference)?;
+        // Declining a request for more access leaves the existing grant in force.
+        let asking = self.trust.pair(peer).filter(|pair| pair.requested_by_peer(now).is_some());
+        if let Some(terms) = asking.and_then(|pair| pair.same_grant(now)) {
+            return self.give(now, peer, terms);
+        }
         match self.trust.state(now, peer) {
             TrustState::Pending => self.give(now, peer, Terms::no(StatementKind::Reject)),
             state @ TrustState::RejectedByUs => Ok(Answer::Trust { peer, state, changed: false }),
@@ -440,12 +460,10 @@ fn end_of(now: Now, lifetime: Option<Duration>) -> Result<Option<Wall>, Failure>
     }
 }
 
-fn checked_services(services: Option<Vec<Service>>) -> Result<Option<Vec<Service>>, Failure> {
-    let Some(mut list) = services else { return Ok(None) };
+fn checked_scope(services: Option<Vec<Service>>) -> Result<Option<Scope>, Failure> {
+    let Some(list) = services else { return Ok(None) };
     if list.is_empty() {
         return Err(Failure::Invalid("an empty list of services allows nothing".into()));
     }
-    list.sort();
-    list.dedup();
-    Ok(Some(list))
+    Ok(Some(scope_of(list)))
 }

@@ -286,6 +286,7 @@ impl Agent {
             reason: ours.reason.clone().filter(|_| !mutual),
             name: ours.name.clone(),
             above: Seq(0),
+            requested: pair.requested_by_us(now),
         };
         self.trust.sign(now, &self.key, peer, terms).ok()
     }

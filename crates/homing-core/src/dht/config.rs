@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::limits::{ALPHA, ALPHA_LAST, K, K_MAX, PATHS_MAX};
+use super::limits::{ALPHA, ALPHA_LAST, K, K_MAX, K_MIN, PATHS_MAX};
 use super::store::Quota;
 use crate::cluster::{Bounds, Unbounded};
 
@@ -29,7 +29,7 @@ pub enum Mode {
 #[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
 pub enum Unworkable {
     /// Answers and leafset listings are sized for [`K_MAX`].
-    #[error("k is {k}: a node works with 2 to {K_MAX}")]
+    #[error("k is {k}: a node works with {K_MIN} to {K_MAX}")]
     Width {
         /// What was asked for.
         k: usize,
@@ -64,7 +64,7 @@ pub enum Unworkable {
 /// The settings of one node.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
-    /// Replicas, bucket size, width of lookups: 2 to [`K_MAX`].
+    /// Replicas, bucket size, width of lookups: [`K_MIN`] to [`K_MAX`].
     pub k: usize,
     /// Requests in flight per lookup.
     pub alpha: usize,
@@ -132,7 +132,7 @@ impl Config {
     /// # Errors
     /// [`Unworkable`], naming the first setting that is out of bounds.
     pub fn check(&self) -> Result<(), Unworkable> {
-        if !(2..=K_MAX).contains(&self.k) {
+        if !(K_MIN..=K_MAX).contains(&self.k) {
             return Err(Unworkable::Width { k: self.k });
         }
         for (what, value) in [("alpha", self.alpha), ("alpha_last", self.alpha_last)] {

@@ -6,6 +6,8 @@ use crate::cluster::Bounds;
 
 /// Replicas, bucket size, and width of a lookup: `k` of Kademlia (IPTPS 2002 §2.3).
 pub const K: usize = 20;
+/// The smallest `k` that may be configured.
+pub const K_MIN: usize = 2;
 /// The widest `k` that may be configured: leafset listings, answers and lookups are sized for it.
 pub const K_MAX: usize = 40;
 /// Requests in flight per lookup: `alpha` of Kademlia.

@@ -1,9 +1,8 @@
-//! Names: what a reference means. Alias > pin > a trusted peer's name > claims; never a guess.
+//! Resolves names locally. The order of precedence is alias, pin, trusted peer, any other claim.
 //!
-//! Anybody can claim any name, so a claim decides only while it is the only one. Its first use pins
-//! it: from then on it means that peer, and if the peer stops claiming it while somebody else does,
-//! that is an error to show, not a redirect to follow. An alias settles every dispute.
-//! Not here: who claims what (records), and asking others (`resolve`).
+//! Any agent can claim any name, so a claim is accepted only if it is unique. The first use pins
+//! the name to that peer. If another agent later claims it instead, resolution fails until an alias
+//! settles the conflict. Network lookups are in `resolve`.
 
 #[cfg(test)]
 mod tests;
@@ -22,22 +21,22 @@ pub(crate) struct Names {
     pins: BTreeMap<Name, NodeId>,
 }
 
-/// Who claims a name, as far as is known.
+/// The agents known to claim a name.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Claims {
     /// Peers with mutual trust.
     pub trusted: Vec<NodeId>,
-    /// Everybody, trusted or not.
+    /// All claimants, trusted or not.
     pub all: Vec<NodeId>,
 }
 
-/// What a name means.
+/// The result of resolving a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Meaning {
     pub peer: NodeId,
-    /// Local knowledge is enough: nobody else's claim could change it.
+    /// Whether the result is final without a network lookup.
     pub settled: bool,
-    /// It is to be pinned at its first use.
+    /// Whether to pin the name on first use.
     pub pin: bool,
 }
 
@@ -63,7 +62,7 @@ impl Names {
         self.aliases.values().chain(self.pins.values()).any(|id| *id == peer)
     }
 
-    /// After it was persisted.
+    /// Sets or removes an alias once the change has been persisted.
     pub(crate) fn keep_alias(&mut self, name: Name, peer: Option<NodeId>) {
         match peer {
             Some(peer) => self.aliases.insert(name, peer),
@@ -71,12 +70,12 @@ impl Names {
         };
     }
 
-    /// After it was persisted.
+    /// Records a pin once it has been persisted.
     pub(crate) fn keep_pin(&mut self, name: Name, peer: NodeId) {
         self.pins.insert(name, peer);
     }
 
-    /// What `name` means; `None`: nobody claims it.
+    /// Resolves `name`, or returns `None` if no agent claims it.
     pub(crate) fn meaning(&self, name: &Name, claims: &Claims) -> Result<Option<Meaning>, Failure> {
         let settled = |peer| Ok(Some(Meaning { peer, settled: true, pin: false }));
         if let Some(peer) = self.aliases.get(name) {
@@ -103,7 +102,7 @@ impl Names {
     }
 }
 
-/// The node among `known` that a hexadecimal prefix stands for; `None` when it is no prefix.
+/// Finds the known node whose ID starts with the hexadecimal prefix `text`.
 pub(crate) fn by_prefix(
     text: &Name,
     known: impl Iterator<Item = NodeId>,

@@ -1,4 +1,4 @@
-//! What a name means, case by case.
+//! Tests of name precedence.
 
 use homing_base::{Name, NodeId};
 

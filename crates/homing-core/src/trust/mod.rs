@@ -1,15 +1,14 @@
-//! Trust: per ordered pair of identities the newest statement counts.
+//! Trust between identities. The latest statement in each direction applies, and trust is mutual
+//! while both consent and neither has expired (see [`state`]).
 //!
-//! ```text
-//! me ──ours──► peer        both say yes, neither ran out  ⇒  mutual
-//! me ◄─theirs── peer       everything else: see [`state`]
-//! ```
-//! Both statements are held by both sides. [`Trust::learn`] takes whatever a peer shows, keeps what
-//! is newer and says what it found; so a delivery needs no acknowledgement, a crash between any two
-//! steps repairs itself on the next link, and an agent that lost its store gets its own word back.
-//! What it must not take back are grants from before its *floor*, the time of its last revocation.
-//! Here nothing is written or sent: the caller persists what it is given and then keeps it.
+//! Both sides store both statements, and [`Trust::learn`] compares them with the peer's copies.
+//! Delivery therefore needs no acknowledgement, the next link repairs the effects of a crash, and
+//! an agent that lost its store recovers its own statements. Grants older than the *floor*, the
+//! time of the agent's last revocation, are never recovered.
+//!
+//! This module does no I/O. The caller persists each statement before adding it here.
 
+pub(crate) mod access;
 pub(crate) mod state;
 #[cfg(test)]
 mod tests;
@@ -19,7 +18,7 @@ use std::time::Duration;
 
 use homing_base::statement::SignedStatement;
 use homing_base::{
-    IdentityKey, Name, NodeId, Now, Seq, Service, Statement, StatementError, StatementKind,
+    IdentityKey, Name, NodeId, Now, Scope, Seq, Service, Statement, StatementError, StatementKind,
     UnverifiedStatement, Wall,
 };
 
@@ -28,12 +27,12 @@ use crate::limits::{CLOCK_BACK_MAX, DELIVERY_MAX, PENDING_MAX, SEQUENCE_MAX};
 use crate::message::TrustSync;
 use state::{derive, says_yes};
 
-/// The newest statements of one pair of identities, both directions.
+/// The latest statement in each direction between this agent and a peer.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pair {
     pub ours: Option<SignedStatement>,
     pub theirs: Option<SignedStatement>,
-    /// In this run the peer has shown that it holds `ours`.
+    /// Whether the peer has confirmed `ours` since this daemon started.
     pub confirmed: bool,
     /// The state that was last announced.
     pub announced: Option<TrustState>,
@@ -45,7 +44,7 @@ impl Pair {
     }
 }
 
-/// What a new statement of ours says.
+/// The contents of a statement to be signed.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Terms {
     pub kind: StatementKind,
@@ -53,25 +52,35 @@ pub(crate) struct Terms {
     pub expires: Option<Wall>,
     pub reason: Option<String>,
     pub name: Option<Name>,
-    /// Outranks this sequence, too.
+    /// An additional sequence number that the statement must exceed.
     pub above: Seq,
+    /// Additional services that we ask to use.
+    pub requested: Option<Scope>,
 }
 
 impl Terms {
-    /// A plain "no".
+    /// Returns the terms of a rejection or revocation.
     pub(crate) fn no(kind: StatementKind) -> Self {
-        Self { kind, services: None, expires: None, reason: None, name: None, above: Seq(0) }
+        Self {
+            kind,
+            services: None,
+            expires: None,
+            reason: None,
+            name: None,
+            above: Seq(0),
+            requested: None,
+        }
     }
 }
 
-/// What a peer's [`TrustSync`] taught us.
+/// The new information in a peer's [`TrustSync`].
 #[derive(Debug, Default)]
 pub(crate) struct Lesson {
     /// The peer's own statement, newer than what we held.
     pub theirs: Option<SignedStatement>,
     /// Our own statement that we had lost.
     pub restored: Option<SignedStatement>,
-    /// A consent of ours from before the floor: the peer still believes in it.
+    /// Our own consent from before the floor, which the peer still considers valid.
     pub void: Option<SignedStatement>,
     /// Statements that were refused, and why.
     pub refused: Vec<Refused>,
@@ -80,22 +89,22 @@ pub(crate) struct Lesson {
 /// Why a statement was refused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Refused {
-    /// Bad bytes, bad signature, foreign key, absurd sequence: nobody honest sends it.
+    /// The encoding, signature, key or sequence is invalid, which indicates misbehaviour.
     Invalid(String),
     /// One of the clocks is wrong; ours minus theirs in ms.
     Clock(i64),
-    /// Too many requests wait already.
+    /// Too many requests are pending.
     Full,
 }
 
-/// Everything said between this identity and others.
+/// The trust statements exchanged with all peers.
 #[derive(Debug, Default)]
 pub(crate) struct Trust {
     pairs: BTreeMap<NodeId, Pair>,
 }
 
 impl Trust {
-    /// What was stored; statements that concern others are left out.
+    /// Loads stored statements, ignoring those that do not involve `me`.
     pub(crate) fn new(now: Now, me: NodeId, stored: Vec<SignedStatement>) -> Self {
         let mut trust = Self::default();
         for statement in stored {
@@ -132,8 +141,8 @@ impl Trust {
         self.state(now, peer) == TrustState::Mutual
     }
 
-    /// Signs a statement about `peer` that outranks everything said between the two. It is kept only
-    /// by [`Trust::keep_ours`], after it was persisted.
+    /// Signs a statement that supersedes all earlier ones with `peer`. The caller persists it and
+    /// then calls [`Trust::keep_ours`].
     pub(crate) fn sign(
         &self,
         now: Now,
@@ -144,9 +153,9 @@ impl Trust {
         let pair = self.pairs.get(&peer);
         let newest = |s: Option<&SignedStatement>| s.map_or(Seq(0), |s| s.sequence);
         let ours = newest(pair.and_then(|p| p.ours.as_ref()));
-        // Outranking the peer's word, too, tells a new request from one that was answered.
+        // Exceeding the peer's sequence too distinguishes a new request from an answered one.
         let theirs = newest(pair.and_then(|p| p.theirs.as_ref()));
-        let Terms { kind, services, expires, reason, name, above } = terms;
+        let Terms { kind, services, expires, reason, name, above, requested } = terms;
         Statement {
             kind,
             from: key.public(),
@@ -158,10 +167,10 @@ impl Trust {
             reason,
             name,
         }
-        .sign(key)
+        .sign_requesting(key, requested.as_ref())
     }
 
-    /// Our newest word about its addressee, after it was persisted.
+    /// Records our statement once it has been persisted.
     pub(crate) fn keep_ours(&mut self, statement: SignedStatement) {
         let pair = self.pairs.entry(statement.to).or_default();
         if pair.ours.as_ref().is_none_or(|old| outranks(&statement, old)) {
@@ -170,7 +179,7 @@ impl Trust {
         }
     }
 
-    /// The peer's newest word about us, after it was persisted.
+    /// Records the peer's statement once it has been persisted.
     pub(crate) fn keep_theirs(&mut self, peer: NodeId, statement: SignedStatement) {
         let pair = self.pairs.entry(peer).or_default();
         if pair.theirs.as_ref().is_none_or(|old| outranks(&statement, old)) {
@@ -178,7 +187,7 @@ impl Trust {
         }
     }
 
-    /// What both sides should hold.
+    /// Returns both statements for sending to the peer.
     pub(crate) fn sync(&self, peer: NodeId) -> TrustSync {
         let bytes = |s: Option<&SignedStatement>| s.map(|s| s.bytes().to_vec());
         let pair = self.pairs.get(&peer);
@@ -188,7 +197,7 @@ impl Trust {
         }
     }
 
-    /// Compares what `peer` shows with what is held; changes nothing but the confirmation.
+    /// Compares the peer's statements with ours, updating only the confirmation flag.
     pub(crate) fn learn(
         &mut self,
         now: Now,
@@ -219,7 +228,7 @@ impl Trust {
         lesson
     }
 
-    /// A new request beyond the bound: those that wait already go first.
+    /// Returns whether a new request would exceed the limit. Existing requests have priority.
     fn is_full_for(&self, now: Now, pair: &Pair, statement: &SignedStatement) -> bool {
         let asks = derive(now, pair.ours.as_deref(), Some(&**statement)) == TrustState::Pending;
         if !asks || pair.state(now) == TrustState::Pending {
@@ -228,32 +237,31 @@ impl Trust {
         self.pairs.values().filter(|p| p.state(now) == TrustState::Pending).count() >= PENDING_MAX
     }
 
-    /// Peers whose statement by us has not been confirmed in this run, and is young enough to
-    /// be worth dialling for.
+    /// Lists peers that have not confirmed a statement recent enough to justify dialling them.
     pub(crate) fn undelivered(&self, now: Now) -> impl Iterator<Item = NodeId> {
         self.pairs.iter().filter(move |(_, p)| is_undelivered(now, p)).map(|(peer, _)| *peer)
     }
 
-    /// Peers about whom our word lies in the future, where it still says something.
+    /// Lists peers for which our statement is still relevant but dated in the future.
     pub(crate) fn misdated(&self, now: Now) -> impl Iterator<Item = NodeId> {
         let counts = move |pair: &Pair| {
             pair.ours.as_ref().is_some_and(|s| is_misdated(now, s))
                 && !matches!(
                     pair.state(now),
-                    // Said again, a request would ask again.
+                    // Signing a declined request again would reopen it.
                     TrustState::RejectedByPeer | TrustState::RevokedByPeer | TrustState::None
                 )
         };
         self.pairs.iter().filter(move |(_, pair)| counts(pair)).map(|(peer, _)| *peer)
     }
 
-    /// Peers whose state is not the announced one.
+    /// Lists peers whose state has changed since it was last announced.
     pub(crate) fn unannounced(&self, now: Now) -> Vec<NodeId> {
         let changed = |p: &Pair| p.announced.unwrap_or(TrustState::None) != p.state(now);
         self.pairs.iter().filter(|(_, p)| changed(p)).map(|(peer, _)| *peer).collect()
     }
 
-    /// Time until the next statement runs out.
+    /// Returns the time until the next statement expires.
     pub(crate) fn next_expiry(&self, now: Now) -> Option<Duration> {
         let both = self.pairs.values().flat_map(|p| [p.ours.as_ref(), p.theirs.as_ref()]);
         let ends = both.flatten().filter(|s| says_yes(s)).filter_map(|s| s.expires);
@@ -261,23 +269,23 @@ impl Trust {
     }
 }
 
-/// Whether our word has still to reach the peer.
+/// Returns whether our statement still has to be delivered.
 pub(crate) fn is_undelivered(now: Now, pair: &Pair) -> bool {
     let fresh = |s: &SignedStatement| now.wall.since(s.issued) < DELIVERY_MAX;
     !pair.confirmed && pair.ours.as_ref().is_some_and(fresh)
 }
 
-/// Whether a clock that has since been set right dated the statement.
+/// Returns whether the statement was signed while our clock was ahead.
 pub(crate) fn is_misdated(now: Now, statement: &Statement) -> bool {
     statement.issued.since(now.wall) > CLOCK_BACK_MAX
 }
 
-/// Total order of the statements of one pair: sequence, then the more cautious kind, then bytes.
+/// Orders statements by sequence, then by the more restrictive kind, then by bytes.
 pub(crate) fn outranks(new: &SignedStatement, old: &SignedStatement) -> bool {
     (new.sequence, new.kind, new.bytes()) > (old.sequence, old.kind, old.bytes())
 }
 
-/// The shown statement, verified, if it outranks the held one.
+/// Verifies a received statement and returns it if it supersedes the stored one.
 fn newer(
     now: Now,
     (from, to): (NodeId, NodeId),
@@ -301,7 +309,7 @@ fn newer(
         return Err(Refused::Invalid("the statement concerns another pair of identities".into()));
     }
     if statement.sequence.0 >= SEQUENCE_MAX {
-        return Err(Refused::Invalid("the sequence is no count of milliseconds".into()));
+        return Err(Refused::Invalid("the sequence number is out of range".into()));
     }
     Ok(held.is_none_or(|held| outranks(&statement, held)).then_some(statement))
 }

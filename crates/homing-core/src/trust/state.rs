@@ -1,25 +1,24 @@
-//! Where trust stands, from nothing but the two newest statements and the time.
+//! Derives the trust state from the two latest statements and the current time.
 //!
-//! A request that is newer than the other side's "no" asks again; a grant never does. Newer means
-//! the higher sequence: each side signs above whatever it has seen of the other.
+//! A request with a higher sequence than the other side's refusal reopens the question; a grant
+//! never does. Each side signs with a sequence above all those it has seen.
 
 use homing_base::{Now, Statement, StatementKind};
 
 use crate::io::TrustState;
 
-/// Whether the statement's kind consents, expired or not.
+/// Returns whether the statement is a request or a grant, ignoring expiry.
 pub(crate) fn says_yes(statement: &Statement) -> bool {
     matches!(statement.kind, StatementKind::Request | StatementKind::Grant)
 }
 
-/// Whether `statement` is a live request that nothing said later has answered.
+/// Returns whether `statement` is an unexpired request that is newer than `answer`.
 fn asks_again(now: Now, statement: &Statement, answer: &Statement) -> bool {
     statement.kind == StatementKind::Request
         && statement.consents(now)
         && statement.sequence > answer.sequence
 }
 
-/// The state of one pair.
 pub(crate) fn derive(now: Now, ours: Option<&Statement>, theirs: Option<&Statement>) -> TrustState {
     let (ours, theirs) = match (ours, theirs) {
         (None, None) => return TrustState::None,

@@ -95,7 +95,7 @@ fn statements_of_others_are_not_loaded() {
 }
 
 #[test]
-fn what_is_confirmed_needs_no_delivery() {
+fn a_confirmed_statement_needs_no_delivery() {
     let mut trust = Trust::default();
     let ours = statement((1, 2), Request, 1, None);
     trust.keep_ours(ours.clone());

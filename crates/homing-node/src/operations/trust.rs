@@ -140,7 +140,7 @@ impl Node {
                 let state = self.view(peer).await?.trust.state;
                 Err(ApiError::new(Code::Timeout, format!("trust with {peer} is not mutual yet"))
                     .why(format!("it stands at: {}", words(state)))
-                    .hint("homing trust show says who has to act"))
+                    .hint(format!("homing trust show {peer}")))
             }
         }
     }
@@ -187,13 +187,11 @@ fn words(state: TrustState) -> &'static str {
 }
 
 fn pending_of(view: &PeerView) -> Option<PendingRequest> {
-    if view.trust.state != TrustState::Pending {
-        return None;
-    }
+    let services = view.trust.pending_services()?;
     let asked = view.trust.theirs.as_ref()?;
     Some(PendingRequest {
         peer: summary_of(view),
-        services: asked.services.clone(),
+        services,
         expires: asked.expires.map(Stamp),
         reason: asked.reason.clone(),
         asked: Stamp(asked.issued),

@@ -1,0 +1,99 @@
+//! Requests for more access between peers that already trust each other.
+//!
+//! The requester signs its own grant again and adds the services it asks for. Trust stays mutual and
+//! neither scope changes. The request is open until the other side signs any newer statement.
+
+use homing_base::statement::SignedStatement;
+use homing_base::{Now, Scope, Seq, Service, StatementKind};
+
+use super::{Pair, Terms};
+use crate::io::TrustState;
+use crate::view::TrustView;
+
+/// In a list of services given by a user, this name stands for every service.
+const ALL: &str = "all";
+
+/// Returns the services that `asker` requests and `owner` has not decided on.
+fn open_request(asker: &SignedStatement, owner: &SignedStatement) -> Option<Scope> {
+    let requested = asker.requested().filter(|_| asker.sequence > owner.sequence)?;
+    (!includes(owner.scope(), &requested)).then_some(requested)
+}
+
+fn includes(scope: Scope, other: &Scope) -> bool {
+    union(scope.clone(), Some(other.clone())) == scope
+}
+
+/// Combines two scopes.
+pub(crate) fn union(scope: Scope, more: Option<Scope>) -> Scope {
+    match (scope, more) {
+        (scope, None) => scope,
+        (Scope::Only(a), Some(Scope::Only(b))) => Scope::Only(&a | &b),
+        _ => Scope::All,
+    }
+}
+
+/// Converts a list of services, which may contain [`ALL`], to a scope.
+pub(crate) fn scope_of(services: Vec<Service>) -> Scope {
+    match services.iter().any(|service| service.as_str() == ALL) {
+        true => Scope::All,
+        false => Scope::Only(services.into_iter().collect()),
+    }
+}
+
+/// Converts a scope to the form that statements use, where `None` means all.
+pub(crate) fn services_of(scope: Scope) -> Option<Vec<Service>> {
+    match scope {
+        Scope::All => None,
+        Scope::Only(services) => Some(services.into_iter().collect()),
+    }
+}
+
+impl Pair {
+    /// Returns the additional access that the peer is waiting for.
+    pub(crate) fn requested_by_peer(&self, now: Now) -> Option<Scope> {
+        open_request(self.theirs.as_ref()?, self.ours.as_ref()?)
+            .filter(|_| self.state(now) == TrustState::Mutual)
+    }
+
+    /// Returns the additional access that we are waiting for.
+    pub(crate) fn requested_by_us(&self, now: Now) -> Option<Scope> {
+        open_request(self.ours.as_ref()?, self.theirs.as_ref()?)
+            .filter(|_| self.state(now) == TrustState::Mutual)
+    }
+
+    /// Returns terms that repeat our current grant.
+    pub(crate) fn same_grant(&self, now: Now) -> Option<Terms> {
+        let ours = self.ours.as_ref()?;
+        Some(Terms {
+            kind: StatementKind::Grant,
+            services: ours.services.clone(),
+            expires: ours.expires,
+            reason: None,
+            name: ours.name.clone(),
+            above: Seq(0),
+            requested: self.requested_by_us(now),
+        })
+    }
+
+    /// Returns terms that request `more`, or `None` if it is already granted or requested.
+    pub(crate) fn request_more(&self, now: Now, more: Scope) -> Option<Terms> {
+        let open = self.requested_by_us(now);
+        if includes(union(self.theirs.as_ref()?.scope(), open.clone()), &more) {
+            return None;
+        }
+        Some(Terms { requested: Some(union(more, open)), ..self.same_grant(now)? })
+    }
+}
+
+impl TrustView {
+    /// Returns the services of the peer's pending request, if any. `Some(None)` means all services.
+    #[must_use]
+    pub fn pending_services(&self) -> Option<Option<Vec<Service>>> {
+        let theirs = self.theirs.as_ref()?;
+        match self.state {
+            TrustState::Pending => Some(theirs.services.clone()),
+            TrustState::Mutual => open_request(theirs, self.ours.as_ref()?).map(services_of),
+            _ => None,
+        }
+    }
+}
