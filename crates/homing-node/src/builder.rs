@@ -145,7 +145,7 @@ impl Builder {
         };
         let layers = self.layers(&home)?;
         let config = layers.resolve()?;
-        let home = with_configured_identity(home, &config)?;
+        let home = with_configured_identity(home, &layers)?;
         let socket = if self.no_api { None } else { Some(home.socket()?) };
         home.ensure()?;
         let lock = home.lock()?;
@@ -198,8 +198,8 @@ impl Builder {
 }
 
 /// A key file that the configuration names has to be there: only the home's own is made.
-fn with_configured_identity(home: Home, config: &Config) -> Result<Home, StartError> {
-    let Some(file) = config.identity.as_ref().filter(|_| !home.names_identity()) else {
+fn with_configured_identity(home: Home, layers: &Layers) -> Result<Home, StartError> {
+    let Some(file) = layers.identity().filter(|_| !home.names_identity()) else {
         return Ok(home);
     };
     let path = home.dir().join(file);

@@ -1,4 +1,4 @@
-//! A node as a process: it runs until a signal or `homing down` ends it.
+//! Runs a node until a signal or `homing down` stops it.
 
 use homing_api::{ApiError, Code};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
@@ -8,19 +8,20 @@ use tracing::info;
 use crate::builder::Builder;
 use crate::node::Node;
 
-/// Files that a process of ours has open at once.
+/// The highest open-file limit that the process requests.
 const OPEN_FILES_MAX: u64 = 65_536;
 
-/// Starts the node, calls `ready` once it answers, and runs it until SIGTERM, SIGINT or `stop`.
-/// Every peer is told before this returns.
+/// Starts the node, calls `ready`, and runs until SIGTERM, SIGINT or `stop`. Peers are notified
+/// before this returns.
 ///
 /// # Errors
-/// Why it did not start, or why it had to stop.
+/// Fails if the node cannot start or has to stop.
 pub async fn run(builder: Builder, ready: impl FnOnce(&Node)) -> Result<(), ApiError> {
     raise_open_files();
     let mut terminate = listen(SignalKind::terminate())?;
-    let mut interrupt = listen(SignalKind::interrupt())?;
     let node = builder.start().await.map_err(|error| ApiError::from(&error))?;
+    // Until here, Ctrl-C has its default effect and ends a slow start at once.
+    let mut interrupt = listen(SignalKind::interrupt())?;
     info!(me = %node.node_id().fmt_short(), "running");
     ready(&node);
     tokio::select! {
@@ -31,8 +32,8 @@ pub async fn run(builder: Builder, ready: impl FnOnce(&Node)) -> Result<(), ApiE
     node.stop().await
 }
 
-/// Lets this process have as many files open as the system allows, at most [`OPEN_FILES_MAX`]: a stream to a local
-/// program has two, and the usual soft limit is 1,024. Where it cannot be raised it stays.
+/// Tries to raise the open-file limit, up to [`OPEN_FILES_MAX`]. Each stream to a local program
+/// uses two descriptors, and the usual soft limit is only 1,024.
 pub fn raise_open_files() {
     if let Ok((soft, hard)) = getrlimit(Resource::RLIMIT_NOFILE)
         && soft < hard
@@ -42,6 +43,7 @@ pub fn raise_open_files() {
 }
 
 fn listen(kind: SignalKind) -> Result<Signal, ApiError> {
-    signal(kind)
-        .map_err(|e| ApiError::new(Code::Internal, "signals cannot be received").why(e.to_string()))
+    signal(kind).map_err(|e| {
+        ApiError::new(Code::Internal, "cannot install a signal handler").why(e.to_string())
+    })
 }

@@ -127,6 +127,10 @@ items! {
         "the first one still counts here; homing name alias decides otherwise";
     "key_permissions" Error after 0, None,
         "others than its owner can read the key", "chmod 600 identity.json, and consider the key stolen";
+    "key_world_readable" Warning after 0, None,
+        "all local users can read the key", "anyone who reads it can impersonate this agent";
+    "key_group_readable" Info after 0, None,
+        "members of the key file's group can read the key", "anyone who reads it can impersonate this agent";
     "key_missing" Error after 0, None,
         "the key file is gone", "restore identity.json from your backup before this daemon stops";
     "key_not_backed_up" Info after 0, None,

@@ -1,21 +1,21 @@
-//! `$HOMING_HOME`: where one agent keeps its files, and the lock that makes it one.
+//! The agent's home directory (`$HOMING_HOME`) and the lock that limits it to one daemon.
 //!
 //! ```text
-//! ~/.homing/           0700
-//! ├── identity.json    0600   the key; the only file that must not be lost
-//! ├── config.toml             what the user set
-//! ├── registry.db     0600   the registry role's entities
-//! ├── card.json               the agent card that was published
-//! ├── services.json   0600   what is exposed
-//! ├── homing.db       0600   what was promised: own record, trust, names, peers
-//! ├── audit/         0700   the audit log
-//! ├── homing.sock      0600   the local API (elsewhere with HOMING_SOCKET)
-//! ├── daemon.log              JSON lines
-//! └── daemon.pid              process id of the daemon that holds the lock on this very file
+//! identity.json   the key, which cannot be replaced
+//! config.toml     settings
+//! up.toml         flags saved by `homing up`
+//! registry.db     the registry role's entities
+//! card.json       the published agent card
+//! services.json   exposed services
+//! homing.db       the agent's record, trust, names and peers
+//! audit/          the audit log
+//! homing.sock     the local API, unless HOMING_SOCKET is set
+//! daemon.log      the log, as JSON lines
+//! daemon.pid      the daemon's process ID and lock
 //! ```
-//! The lock is `flock` on `daemon.pid`: it ends with its process however that ends, so there is no
-//! stale state to clean up. A stale socket is removed under the lock only. A `.homing` that others may enter is
-//! closed to them; a directory of any other name is left as its owner made it, its files are 0600 all the same.
+//! The kernel releases the `flock` when the process exits, so it is never stale. A stale socket is
+//! removed only under the lock. A directory named `.homing` is restricted to mode 0700. Others keep
+//! their mode, but private files are always 0600.
 
 use std::fs::{DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, Read, Seek, Write};
@@ -24,8 +24,12 @@ use std::path::{Path, PathBuf};
 
 use nix::fcntl::{Flock, FlockArg};
 
-/// `sun_path` has 108 bytes on Linux, one of them the final zero.
+/// The size of `sun_path` on Linux, minus the terminating NUL.
 pub const SOCKET_PATH_BYTES_MAX: usize = 107;
+
+/// [`Home::holder`] takes the lock for an instant, so a starting daemon has to retry.
+const LOCK_RETRIES: u32 = 10;
+const LOCK_RETRY_DELAY: std::time::Duration = std::time::Duration::from_millis(10);
 
 /// The files of one agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,14 +40,14 @@ pub struct Home {
 }
 
 impl Home {
-    /// The home in `dir`.
+    /// Uses `dir` as the home directory.
     #[must_use]
     pub fn at(dir: impl Into<PathBuf>) -> Self {
         Self { dir: dir.into(), identity: None, socket: None }
     }
 
-    /// The home that the environment names: `flag`, else `HOMING_HOME`, else `~/.homing`; with
-    /// `HOMING_SOCKET` for the socket.
+    /// Locates the home directory from `flag`, `HOMING_HOME` or `~/.homing`, in that order, and
+    /// applies `HOMING_IDENTITY` and `HOMING_SOCKET`.
     ///
     /// # Errors
     /// [`HomeError::Unknown`] when neither `HOMING_HOME` nor `HOME` is set.
@@ -53,94 +57,100 @@ impl Home {
         let dir = dir.or_else(|| set("HOME").map(|home| home.join(".homing")));
         let dir = std::path::absolute(dir.ok_or(HomeError::Unknown)?)
             .map_err(|source| HomeError::Directory { path: PathBuf::from("."), source })?;
-        // The daemon must find it from another directory, too.
+        // The daemon may have a different working directory.
         let identity =
             set("HOMING_IDENTITY").map(|file| std::path::absolute(&file).unwrap_or(file));
         Ok(Self { dir, identity, socket: set("HOMING_SOCKET") })
     }
 
-    /// With the identity file elsewhere.
+    /// Overrides the path of the identity file.
     #[must_use]
     pub fn with_identity(self, path: impl Into<PathBuf>) -> Self {
         Self { identity: Some(path.into()), ..self }
     }
 
-    /// With the socket elsewhere.
+    /// Overrides the path of the socket.
     #[must_use]
     pub fn with_socket(self, path: impl Into<PathBuf>) -> Self {
         Self { socket: Some(path.into()), ..self }
     }
 
-    /// The directory itself.
+    /// Returns the path of the home directory.
     #[must_use]
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// The identity file.
+    /// Returns the path of the identity file.
     #[must_use]
     pub fn identity(&self) -> PathBuf {
         self.identity.clone().unwrap_or_else(|| self.dir.join("identity.json"))
     }
 
-    /// Whether somebody said where the identity file is.
+    /// Returns whether the path of the identity file was overridden.
     #[must_use]
     pub fn names_identity(&self) -> bool {
         self.identity.is_some()
     }
 
-    /// The configuration file.
+    /// Returns the path of the configuration file.
     #[must_use]
     pub fn config(&self) -> PathBuf {
         self.dir.join("config.toml")
     }
 
-    /// The published agent card.
+    /// Returns the path of the flags saved by `homing up`.
+    #[must_use]
+    pub fn saved_flags(&self) -> PathBuf {
+        self.dir.join("up.toml")
+    }
+
+    /// Returns the path of the published agent card.
     #[must_use]
     pub fn card(&self) -> PathBuf {
         self.dir.join("card.json")
     }
 
-    /// What is exposed.
+    /// Returns the path of the list of exposed services.
     #[must_use]
     pub fn services(&self) -> PathBuf {
         self.dir.join("services.json")
     }
 
-    /// The store.
+    /// Returns the path of the agent's database.
     #[must_use]
     pub fn database(&self) -> PathBuf {
         self.dir.join("homing.db")
     }
 
-    /// The entities of the registry role.
+    /// Returns the path of the registry's database.
     #[must_use]
     pub fn registry(&self) -> PathBuf {
         self.dir.join("registry.db")
     }
 
-    /// The audit log.
+    /// Returns the directory of the audit log.
     #[must_use]
     pub fn audit(&self) -> PathBuf {
         self.dir.join("audit")
     }
 
-    /// The daemon's log.
+    /// Returns the path of the daemon's log.
     #[must_use]
     pub fn log(&self) -> PathBuf {
         self.dir.join("daemon.log")
     }
 
-    /// Process id and lock.
+    /// Returns the path of the PID file, which is also the lock.
     #[must_use]
     pub fn pid(&self) -> PathBuf {
         self.dir.join("daemon.pid")
     }
 
-    /// The local API's socket.
+    /// Returns the path of the local API's socket.
     ///
     /// # Errors
-    /// [`HomeError::SocketPath`] when the path is longer than the kernel takes.
+    /// [`HomeError::SocketPath`] if the path exceeds the kernel's limit.
     pub fn socket(&self) -> Result<PathBuf, HomeError> {
         let path = self.socket.clone().unwrap_or_else(|| self.dir.join("homing.sock"));
         match path.as_os_str().len() {
@@ -149,10 +159,10 @@ impl Home {
         }
     }
 
-    /// Makes the directory (0700) unless it is there. One that is named `.homing` and ours becomes 0700.
+    /// Creates the directory with mode 0700, or restricts an existing `.homing` that we own.
     ///
     /// # Errors
-    /// [`HomeError::Directory`] when it cannot be made or is something else.
+    /// [`HomeError::Directory`] if it cannot be created or is not a directory.
     pub fn ensure(&self) -> Result<(), HomeError> {
         let failed = |source| HomeError::Directory { path: self.dir.clone(), source };
         DirBuilder::new().recursive(true).mode(0o700).create(&self.dir).map_err(failed)?;
@@ -162,10 +172,10 @@ impl Home {
         Ok(())
     }
 
-    /// Takes the home for this process, until the lock is dropped.
+    /// Locks the home directory until the returned guard is dropped.
     ///
     /// # Errors
-    /// [`HomeError::Running`] when another process has it.
+    /// [`HomeError::Running`] if another process holds the lock.
     pub fn lock(&self) -> Result<HomeLock, HomeError> {
         let path = self.pid();
         let failed = |source| HomeError::Directory { path: path.clone(), source };
@@ -177,7 +187,14 @@ impl Home {
             .mode(0o600)
             .open(&path)
             .map_err(failed)?;
-        match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
+        let mut locked = Flock::lock(file, FlockArg::LockExclusiveNonblock);
+        for _ in 0..LOCK_RETRIES {
+            locked = locked.or_else(|(file, _)| {
+                std::thread::sleep(LOCK_RETRY_DELAY);
+                Flock::lock(file, FlockArg::LockExclusiveNonblock)
+            });
+        }
+        match locked {
             Ok(mut file) => {
                 write_pid(&mut file).map_err(failed)?;
                 Ok(HomeLock { _file: file })
@@ -189,7 +206,7 @@ impl Home {
         }
     }
 
-    /// The process that holds the home now, if any. `Some(None)`: one does, its id is not known.
+    /// Returns the process that holds the lock, if any. `Some(None)` means that its ID is unknown.
     #[must_use]
     pub fn holder(&self) -> Option<Option<u32>> {
         let file = File::open(self.pid()).ok()?;
@@ -200,8 +217,8 @@ impl Home {
     }
 }
 
-/// Makes a database file and those beside it (`-wal`, `-shm`) the owner's alone; SQLite gives the mode of the first
-/// to the others that it makes.
+/// Restricts a database and its `-wal` and `-shm` files to their owner. SQLite creates those files
+/// with the database's mode.
 pub(crate) fn private_database(path: &Path) -> io::Result<()> {
     OpenOptions::new().append(true).create(true).mode(0o600).open(path)?;
     for end in ["", "-wal", "-shm"] {
@@ -215,7 +232,7 @@ pub(crate) fn private_database(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Takes from others what they may do with `path`, if it is ours.
+/// Removes group and world access from `path` if we own it.
 fn tighten(path: &Path, mode: u32) -> io::Result<()> {
     let found = std::fs::metadata(path)?;
     let ours = found.uid() == nix::unistd::geteuid().as_raw();
@@ -225,7 +242,7 @@ fn tighten(path: &Path, mode: u32) -> io::Result<()> {
     }
 }
 
-/// This process owns the home while it holds this.
+/// An exclusive lock on a home directory.
 #[derive(Debug)]
 pub struct HomeLock {
     _file: Flock<File>,
@@ -247,32 +264,32 @@ fn read_pid(mut file: File) -> Option<u32> {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum HomeError {
-    /// No environment variable says where.
+    /// Neither `HOMING_HOME` nor `HOME` is set.
     #[error("neither HOMING_HOME nor HOME is set")]
     Unknown,
-    /// The directory cannot be made or used.
+    /// The directory cannot be created or used.
     #[error("cannot use {path}")]
     Directory {
-        /// Which file or directory.
+        /// The affected path.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// Another daemon runs on it.
-    #[error("a daemon already runs on {dir}")]
+    /// Another daemon is using the directory.
+    #[error("a daemon is already running in {dir}")]
     Running {
-        /// The home.
+        /// The home directory.
         dir: PathBuf,
         /// Its process id, if it could be read.
         pid: Option<u32>,
     },
-    /// The kernel takes no such long socket path.
-    #[error("the socket path {path} has {bytes} bytes, the kernel takes {SOCKET_PATH_BYTES_MAX}")]
+    /// The socket path exceeds the kernel's limit.
+    #[error("the socket path {path} is {bytes} bytes long; the limit is {SOCKET_PATH_BYTES_MAX}")]
     SocketPath {
-        /// The path.
+        /// The affected path.
         path: PathBuf,
-        /// Its length.
+        /// The length of the path.
         bytes: usize,
     },
 }

@@ -1,31 +1,36 @@
-//! `identity.json` on disk: created once, never overwritten, never half-written, read with every
-//! check. The text format is [`homing_base::identity`]'s.
+//! Creates and reads key files, in the formats of [`homing_base::identity`] and
+//! [`crate::key_format`].
 //!
-//! Creation writes a temporary file (mode 0600) beside the target, syncs it, *links* it to its final
-//! name and syncs the directory. A link fails when the name exists, so that two creators cannot
-//! replace each other's key, and a crash leaves either no identity or a whole one.
+//! A new key is written to a temporary file (mode 0600), synced, and hard-linked to its final name.
+//! Linking fails if the name exists, so a key is never overwritten, and a crash never leaves a
+//! partial file.
 //!
-//! Reading follows symbolic links (secret mounts are links) and judges what they lead to.
+//! Reading follows symbolic links, which secret mounts use, and checks their target.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{File, Metadata, OpenOptions};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use homing_base::IdentityKey;
 use homing_base::identity::{self, IDENTITY_FILE_BYTES_MAX, IdentityError};
+use homing_base::text::{self, EncodingError};
+use nix::sys::statvfs::{FsFlags, statvfs};
 use zeroize::Zeroizing;
 
-/// Permission bits that nobody but the owner may have.
+use crate::health::Health;
+use crate::key_format::{self, KeyFormatError};
+
+/// The group and world permission bits.
 const FOREIGN_BITS: u32 = 0o077;
 
-/// Draws a new identity from the operating system's randomness.
+/// Generates a random identity.
 #[must_use]
 pub fn generate() -> IdentityKey {
     IdentityKey::from_seed(random_seed())
 }
 
-/// 32 bytes of the operating system's randomness.
+/// Returns 32 random bytes from the operating system.
 pub fn random_seed() -> [u8; 32] {
     let mut seed = [0; 32];
     rustls::crypto::ring::default_provider()
@@ -55,7 +60,7 @@ pub fn create(path: &Path, key: &IdentityKey) -> Result<(), IdentityFileError> {
     }
 }
 
-/// The whole content under a name of its own (0600), removed when dropped.
+/// Writes a private temporary file, which is removed when dropped.
 fn draft(dir: &Path, bytes: &[u8]) -> io::Result<tempfile::NamedTempFile> {
     let mut file = tempfile::Builder::new().prefix(".identity.").suffix(".tmp").tempfile_in(dir)?;
     file.write_all(bytes)?;
@@ -66,7 +71,8 @@ fn draft(dir: &Path, bytes: &[u8]) -> io::Result<tempfile::NamedTempFile> {
 /// Gives the finished file its name, which must be free.
 fn publish(temporary: &Path, path: &Path) -> io::Result<()> {
     match std::fs::hard_link(temporary, path) {
-        // File systems without links (FAT, some network mounts): the name was free a moment ago.
+        // FAT and some network mounts lack hard links. The caller has just checked that the name is
+        // free.
         Err(e)
             if e.raw_os_error() == Some(nix::libc::EPERM)
                 || e.kind() == io::ErrorKind::Unsupported =>
@@ -83,7 +89,7 @@ fn publish(temporary: &Path, path: &Path) -> io::Result<()> {
 /// See [`IdentityFileError`]; no error repeats the secret.
 pub fn load(path: &Path) -> Result<IdentityKey, IdentityFileError> {
     let read = |source| IdentityFileError::Read { path: path.into(), source };
-    // Not blocking on a FIFO that somebody put there.
+    // Opening a FIFO must not block.
     let flags = nix::libc::O_NONBLOCK | nix::libc::O_CLOEXEC;
     let file = match OpenOptions::new().read(true).custom_flags(flags).open(path) {
         Err(e) if e.kind() == io::ErrorKind::NotFound && path.symlink_metadata().is_err() => {
@@ -95,39 +101,102 @@ pub fn load(path: &Path) -> Result<IdentityKey, IdentityFileError> {
     if !metadata.is_file() {
         return Err(IdentityFileError::NotAFile { path: path.into() });
     }
+    let key = read_key(path, file);
     let mode = metadata.mode() & 0o777;
-    if mode & FOREIGN_BITS != 0 {
+    let too_open = mode & FOREIGN_BITS != 0 && !is_mounted_secret(path, &metadata);
+    // `chmod` would not make the wrong kind of key usable.
+    if too_open && !matches!(key, Err(IdentityFileError::Format { .. })) {
         return Err(IdentityFileError::Permissions { path: path.into(), mode });
     }
-    if metadata.len() > IDENTITY_FILE_BYTES_MAX {
-        return Err(IdentityFileError::TooLarge { path: path.into(), bytes: metadata.len() });
+    key
+}
+
+/// Reads a key that is about to be copied. Unlike [`load`], this accepts pipes and any permissions.
+///
+/// # Errors
+/// See [`IdentityFileError`].
+pub fn load_for_import(path: &Path) -> Result<IdentityKey, IdentityFileError> {
+    match File::open(path) {
+        Ok(file) => read_key(path, file),
+        Err(e) if e.kind() == io::ErrorKind::NotFound => {
+            Err(IdentityFileError::Missing { path: path.into() })
+        }
+        Err(source) => Err(IdentityFileError::Read { path: path.into(), source }),
     }
-    let mut text = Zeroizing::new(String::new());
-    file.take(IDENTITY_FILE_BYTES_MAX).read_to_string(&mut text).map_err(read)?;
-    identity::from_json(&text)
+}
+
+fn read_key(path: &Path, file: File) -> Result<IdentityKey, IdentityFileError> {
+    let limit = IDENTITY_FILE_BYTES_MAX + 1;
+    // A buffer that grows would leave copies of the secret behind.
+    let mut bytes = Zeroizing::new(Vec::with_capacity(limit as usize));
+    let read = (&file).take(limit).read_to_end(&mut bytes);
+    read.map_err(|source| IdentityFileError::Read { path: path.into(), source })?;
+    if bytes.len() as u64 == limit {
+        let bytes = file.metadata().map_or(limit, |metadata| metadata.len().max(limit));
+        return Err(IdentityFileError::TooLarge { path: path.into(), bytes });
+    }
+    if let Some(key) = key_format::decode(&bytes) {
+        return key.map_err(|source| IdentityFileError::Format { path: path.into(), source });
+    }
+    let text = text::decode(&bytes)
+        .map_err(|source| IdentityFileError::Encoding { path: path.into(), source })?;
+    identity::from_json(&Zeroizing::new(text.into_owned()))
         .map_err(|source| IdentityFileError::Content { path: path.into(), source })
 }
 
-/// Why an identity file was not read or written.
+/// Recognises a secret supplied by a container runtime, whose mode the agent cannot change: it is on
+/// a read-only mount, or it belongs to root and the agent has no write permission.
+fn is_mounted_secret(path: &Path, metadata: &Metadata) -> bool {
+    let write_bits = if nix::unistd::geteuid().is_root() { 0o222 } else { 0o022 };
+    (metadata.uid() == 0 && metadata.mode() & write_bits == 0)
+        || statvfs(path).is_ok_and(|mount| mount.flags().contains(FsFlags::ST_RDONLY))
+}
+
+/// Returns a warning, with advice, if `path` is a mounted secret that other users can read.
+#[must_use]
+pub fn mount_warning(path: &Path) -> Option<String> {
+    let metadata = std::fs::metadata(path).ok().filter(|m| is_mounted_secret(path, m))?;
+    let mode = metadata.mode() & 0o777;
+    let advice = match (mode & 0o007, mode & 0o070) {
+        (0, 0) => return None,
+        (0, _) => format!("make sure that only this agent is in group {}", metadata.gid()),
+        _ => "restrict it where it is mounted (Kubernetes: defaultMode 0400 with fsGroup; Docker: mode 0400 with the agent's uid)".to_owned(),
+    };
+    Some(format!("{} is a mounted secret with mode {mode:04o}; {advice}", path.display()))
+}
+
+/// Updates the health items about the key file.
+pub(crate) fn update_health(health: &Health, path: &Path) {
+    let mode = std::fs::metadata(path).map(|metadata| metadata.mode());
+    let has = |bits: u32| mode.as_ref().is_ok_and(|mode| mode & bits != 0);
+    let warning = mount_warning(path);
+    let (mounted, detail) = (warning.is_some(), || warning.clone().unwrap_or_default());
+    health.set("key_missing", mode.is_err(), || format!("{} is gone", path.display()));
+    health.set("key_permissions", has(FOREIGN_BITS) && !mounted, || path.display().to_string());
+    health.set("key_world_readable", mounted && has(0o007), detail);
+    health.set("key_group_readable", mounted && !has(0o007), detail);
+}
+
+/// A failure to read or write an identity file.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum IdentityFileError {
-    /// There is none.
+    /// The file does not exist.
     #[error("there is no identity at {path}")]
     Missing {
-        /// Where it was looked for.
+        /// The affected path.
         path: PathBuf,
     },
-    /// There is one already; it is never overwritten.
-    #[error("{path} exists already")]
+    /// The file already exists and was not overwritten.
+    #[error("{path} already exists")]
     Exists {
-        /// What exists.
+        /// The affected path.
         path: PathBuf,
     },
-    /// Others than its owner may read or write it.
+    /// Other users can read or write the file.
     #[error("{path} has mode {mode:04o}: others could read or change the key")]
     Permissions {
-        /// Which file.
+        /// The affected path.
         path: PathBuf,
         /// Its permission bits.
         mode: u32,
@@ -135,41 +204,59 @@ pub enum IdentityFileError {
     /// A directory, pipe or device.
     #[error("{path} is not a regular file")]
     NotAFile {
-        /// What was found.
+        /// The affected path.
         path: PathBuf,
     },
-    /// Far more than an identity has.
-    #[error("{path} has {bytes} bytes, an identity has at most {IDENTITY_FILE_BYTES_MAX}")]
+    /// The file exceeds the size limit.
+    #[error("{path} is too large for a key file: {bytes} bytes, limit {IDENTITY_FILE_BYTES_MAX}")]
     TooLarge {
-        /// Which file.
+        /// The affected path.
         path: PathBuf,
-        /// Its size.
+        /// The size of the file.
         bytes: u64,
     },
     /// The operating system refused to read it.
     #[error("cannot read {path}")]
     Read {
-        /// Which file.
+        /// The affected path.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
     /// The operating system refused to write it.
     #[error("cannot write {path}")]
     Write {
-        /// Which file.
+        /// The affected path.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// It was read, and is no identity.
-    #[error("{path} is no usable identity")]
-    Content {
-        /// Which file.
+    /// The file has an unsupported text encoding.
+    #[error("{path} is not UTF-8 text")]
+    Encoding {
+        /// The file's path.
         path: PathBuf,
-        /// Why.
+        /// The encoding that was found.
+        #[source]
+        source: EncodingError,
+    },
+    /// The file holds an OpenSSH or PKCS#8 key that cannot be used.
+    #[error("cannot use the key in {path}")]
+    Format {
+        /// The file's path.
+        path: PathBuf,
+        /// The underlying error.
+        #[source]
+        source: KeyFormatError,
+    },
+    /// The contents are not a valid identity.
+    #[error("{path} is not a valid identity file")]
+    Content {
+        /// The affected path.
+        path: PathBuf,
+        /// The underlying error.
         #[source]
         source: IdentityError,
     },

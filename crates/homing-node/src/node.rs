@@ -315,7 +315,7 @@ impl Node {
 
 /// A peer as a user writes it.
 pub(crate) fn peer_ref(text: &str) -> Result<PeerRef, ApiError> {
-    text.trim().parse().map_err(|e: homing_base::name::LabelError| {
+    crate::spelling::peer(text).parse().map_err(|e: homing_base::name::LabelError| {
         let shown: String = text.chars().take(80).collect();
         ApiError::new(Code::Usage, format!("{shown:?} is no name, address or node ID"))
             .why(e.to_string())

@@ -1,6 +1,6 @@
-//! From what went wrong to what a user is told: code, sentence, cause, next step.
+//! Converts internal failures into user-facing errors with a code, message, cause and hint.
 //!
-//! One place, so that the command line, HTTP and an embedding program say the same.
+//! The command line, the HTTP API and embedding programs all share these texts.
 
 use homing_api::{ApiError, Code};
 use homing_base::{InstanceId, Service, Wall, with_causes};
@@ -9,9 +9,10 @@ use homing_core::io::TrustState;
 use homing_core::message::Refusal;
 
 use crate::builder::StartError;
-use crate::config::ConfigError;
+use crate::config::{ConfigError, Origin};
 use crate::home::HomeError;
 use crate::identity_file::IdentityFileError;
+use crate::key_format::KeyFormatError;
 use crate::registry_role::RegistryStartError;
 use crate::relay::RelayError;
 use crate::store::StoreError;
@@ -19,7 +20,7 @@ use crate::text_file::SAVE_AS_UTF_8;
 use crate::transport::health::RelayHealth;
 use crate::transport::{StreamError, TransportError};
 
-/// A failed command about `what`, as the user wrote it.
+/// Describes a failed command. `what` is its subject as the user typed it.
 pub(crate) fn of_failure(what: &str, failure: &Failure, now: Wall) -> ApiError {
     match failure {
         Failure::NotFound { what, asked } => not_found(what, *asked),
@@ -32,48 +33,48 @@ pub(crate) fn of_failure(what: &str, failure: &Failure, now: Wall) -> ApiError {
         Failure::NameMoved { name, pinned, claimant } => {
             ApiError::new(Code::NameTaken, format!("{name} is now claimed by another agent"))
                 .why(format!(
-                    "here it means {pinned} since its first use; now {claimant} claims it"
+                    "it was pinned to {pinned} on first use, but {claimant} now claims it"
                 ))
-                .hint(format!("if that is right: homing name alias {name} {claimant}"))
+                .hint(format!("to accept the change: homing name alias {name} {claimant}"))
         }
         Failure::Unproven { endpoint } => ApiError::new(
             Code::PeerNotTrusted,
-            format!("nobody has proven to be at endpoint {endpoint}"),
+            format!("no peer has authenticated for endpoint {endpoint}"),
         ),
         Failure::NotTrusted { state, .. } => not_trusted(what, *state),
         Failure::Refused { refusal, .. } => of_refusal(what, *refusal),
         Failure::ScopeDenied { service, scope, .. } => {
             ApiError::new(Code::ScopeDenied, format!("{what} does not allow {service}"))
                 .why(format!("it allows: {scope}"))
-                .hint(format!("ask for more: homing handshake {what} --allow {service}"))
+                .hint(format!("request access: homing handshake {what} --allow {service}"))
         }
         Failure::NoRequest { what } => {
-            ApiError::new(Code::NotFound, format!("there is no pending request of {what}"))
-                .hint("homing pending lists the requests")
+            ApiError::new(Code::NotFound, format!("no pending request from {what}"))
+                .hint("homing pending")
         }
         Failure::Offline { last_seen, tried, .. } => offline(what, *last_seen, tried, now),
         Failure::NoRoute { missing, .. } => {
-            ApiError::new(Code::NoRoute, format!("there is no way to {what}")).why(missing).hint(
-                "give it a relay (--relay) or an address (--peer ADDRESS@HOST:PORT), then retry",
+            ApiError::new(Code::NoRoute, format!("no route to {what}")).why(missing).hint(
+                "add a relay: homing restart --relay URL; or add the peer's ticket: homing up --peer TICKET",
             )
         }
         Failure::Timeout { what } => {
-            ApiError::new(Code::Timeout, format!("{what}: no answer in time"))
-                .hint("homing status shows the path; a longer --timeout waits more")
+            ApiError::new(Code::Timeout, format!("{what}: timed out"))
+                .hint("use a longer --timeout, or check the path: homing status")
         }
         Failure::Myself => ApiError::new(Code::Usage, format!("{what} is this agent itself"))
-            .hint("name another agent"),
+            .hint("specify another agent"),
         Failure::Superseded { by } => in_use(by),
         Failure::Limit { what, max } => {
-            ApiError::new(Code::LimitReached, format!("no more than {max} {what}"))
+            ApiError::new(Code::LimitReached, format!("limit reached: at most {max} {what}"))
         }
         Failure::ReferenceOver { ends: None, .. } => {
             ApiError::new(Code::Withdrawn, format!("{what} was withdrawn by its owner"))
         }
         Failure::ReferenceOver { ends: Some(ends), .. } => {
             ApiError::new(Code::NotFound, format!("{what} has expired"))
-                .why(format!("its owner signed it until {ends}, and nobody else can extend it"))
-                .hint("its owner must come back online: it signs the reference anew by itself")
+                .why(format!("it was valid until {ends}, and only its owner can renew it"))
+                .hint("bring its owner back online, which renews the reference automatically")
         }
         Failure::Disabled { .. } => dht_disabled(),
         Failure::Invalid(why) => ApiError::new(Code::Usage, why),
@@ -81,58 +82,55 @@ pub(crate) fn of_failure(what: &str, failure: &Failure, now: Wall) -> ApiError {
     }
 }
 
-/// Another run of this identity is the one to ask.
 fn in_use(by: &InstanceId) -> ApiError {
-    ApiError::new(Code::IdentityInUse, "a newer instance of this identity runs elsewhere")
-        .why(format!("the newer instance is {by}; this one no longer speaks for the agent"))
-        .hint("stop one of the two: homing down. To take over here: homing down, then homing up --takeover with the flags you started it with")
+    ApiError::new(Code::IdentityInUse, "a newer instance of this identity is running elsewhere")
+        .why(format!("the newer instance is {by}; this one is inactive"))
+        .hint("stop the other instance, or take over here: homing restart --takeover")
 }
 
-/// The configuration leaves the DHT out.
 pub(crate) fn dht_disabled() -> ApiError {
-    ApiError::new(Code::DhtDisabled, "this node takes no part in the DHT")
+    ApiError::new(Code::DhtDisabled, "the DHT is disabled on this node")
         .why("dht.enabled is false")
-        .hint("homing config set dht.enabled true, then: homing down, then homing up with the flags you started it with")
+        .hint("homing config set dht.enabled true, then: homing restart")
 }
 
 fn not_found(what: &str, asked: usize) -> ApiError {
     let why = match asked {
-        0 => "it is not known here, and nobody else was asked: there is no neighbour, or it was looked for a \
-              moment ago"
+        0 => "it is not known locally, and no lookup was sent: either no neighbour is connected or the same lookup just failed"
             .to_owned(),
-        1 => "it is known neither here nor to the one neighbour that was asked".to_owned(),
-        n => format!("it is known neither here nor to the {n} neighbours that were asked"),
+        1 => "it is unknown to this agent and to the one neighbour queried".to_owned(),
+        n => format!("it is unknown to this agent and to the {n} neighbours queried"),
     };
     ApiError::new(Code::NotFound, format!("{what} was not found")).why(why).hint(
-        "join through somebody who knows it: homing up --peer TICKET (from homing info --ticket)",
+        "join through a peer that knows it: homing up --peer TICKET (from homing info --ticket)",
     )
 }
 
-/// Names the clock, where it may be why a peer was not found or reached: records of the future are
-/// refused, and so is their owner.
+/// Adds clock skew as a possible cause of an unreachable peer, since future-dated records are
+/// rejected.
 pub(crate) fn with_wrong_clock(error: ApiError, failure: &Failure, skew: &str) -> ApiError {
-    if !is_loss(failure) {
+    if !is_unreachable(failure) {
         return error;
     }
     let before = error.why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
     error
         .why(format!("{before}the clock of this machine or of a peer is wrong: {skew}"))
-        .hint("set the clock by NTP: timedatectl set-ntp true; then retry")
+        .hint("set the clock with NTP: timedatectl set-ntp true; then retry")
 }
 
-/// Whether a peer was wanted and not found or reached.
-fn is_loss(failure: &Failure) -> bool {
+/// Returns whether a peer could not be found or reached.
+fn is_unreachable(failure: &Failure) -> bool {
     use Failure::{NoRoute, NotFound, Offline, Timeout};
     matches!(failure, NotFound { .. } | NoRoute { .. } | Offline { .. } | Timeout { .. })
 }
 
-/// Names the relays that do not answer, where that may be why a peer was not found or reached.
+/// Adds unresponsive relays as a possible cause of an unreachable peer.
 pub(crate) fn with_dead_relays(
     error: ApiError,
     failure: &Failure,
     relays: &[RelayHealth],
 ) -> ApiError {
-    if !is_loss(failure) || relays.is_empty() {
+    if !is_unreachable(failure) || relays.is_empty() {
         return error;
     }
     let say = |relay: &RelayHealth| {
@@ -143,7 +141,13 @@ pub(crate) fn with_dead_relays(
     let before = error.why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
     error
         .why(format!("{before}no relay answers: {}", dead.join(", ")))
-        .hint("check the relay and the way to it: homing netcheck")
+        .hint("check the relay and your connection to it: homing netcheck")
+}
+
+/// Explains trust that has expired or been withdrawn. Such peers disconnect, but are not offline.
+pub(crate) fn ended_trust(what: &str, state: TrustState) -> Option<ApiError> {
+    use TrustState::{Mutual, None, Pending, Requested};
+    (!matches!(state, None | Pending | Requested | Mutual)).then(|| not_trusted(what, state))
 }
 
 fn not_trusted(what: &str, state: TrustState) -> ApiError {
@@ -151,11 +155,11 @@ fn not_trusted(what: &str, state: TrustState) -> ApiError {
         TrustState::Requested => (
             Code::PeerNotTrusted,
             format!("{what} has not approved you yet"),
-            "ask its owner to run homing approve, or wait: homing wait trusted".to_owned(),
+            format!("ask its owner to approve the request, then: homing wait trusted {what}"),
         ),
         TrustState::Pending => (
             Code::PeerNotTrusted,
-            format!("{what} asks for trust and waits for you"),
+            format!("{what} is waiting for your approval"),
             format!("homing approve {what}"),
         ),
         TrustState::Expired => (
@@ -165,17 +169,17 @@ fn not_trusted(what: &str, state: TrustState) -> ApiError {
         ),
         TrustState::RejectedByPeer | TrustState::RevokedByPeer => (
             Code::PeerNotTrusted,
-            format!("{what} does not trust you any more"),
-            format!("ask again: homing handshake {what} --reason …"),
+            format!("{what} has rejected or revoked trust"),
+            format!("ask again: homing handshake {what}"),
         ),
         TrustState::RejectedByUs | TrustState::RevokedByUs => (
             Code::PeerNotTrusted,
-            format!("you do not trust {what} any more"),
+            format!("you have rejected or revoked trust in {what}"),
             format!("to change that: homing handshake {what}"),
         ),
         _ => (
             Code::PeerNotTrusted,
-            format!("there is no trust with {what}"),
+            format!("{what} is not a trusted peer"),
             format!("homing handshake {what}"),
         ),
     };
@@ -188,16 +192,17 @@ pub(crate) fn of_refusal(what: &str, refusal: Refusal) -> ApiError {
             ApiError::new(Code::PeerNotTrusted, format!("{what} does not trust you"))
                 .hint(format!("homing handshake {what}"))
         }
-        Refusal::ScopeDenied => {
-            ApiError::new(Code::ScopeDenied, format!("{what} does not allow this service to you"))
-                .hint(format!("ask for it: homing handshake {what} --allow SERVICE"))
-        }
+        Refusal::ScopeDenied => ApiError::new(
+            Code::ScopeDenied,
+            format!("{what} does not allow you to use this service"),
+        )
+        .hint(format!("request access: homing handshake {what} --allow SERVICE")),
         Refusal::TrustExpired => {
             ApiError::new(Code::TrustExpired, format!("trust with {what} has expired"))
                 .hint(format!("renew it: homing handshake {what}"))
         }
         Refusal::RateLimited => {
-            ApiError::new(Code::RateLimited, format!("{what} takes no more requests right now"))
+            ApiError::new(Code::RateLimited, format!("{what} is rate-limiting requests"))
                 .retry_after_ms(1_000)
         }
         Refusal::NoSuchService => {
@@ -209,8 +214,8 @@ pub(crate) fn of_refusal(what: &str, refusal: Refusal) -> ApiError {
 
 fn offline(what: &str, last_seen: Option<Wall>, tried: &[String], now: Wall) -> ApiError {
     let seen = match last_seen {
-        Some(at) => format!("last heard {} ago", span(now.since(at))),
-        None => "it was never heard in this home".to_owned(),
+        Some(at) => format!("last seen {} ago", span(now.since(at))),
+        None => "this agent has no record of connecting to it".to_owned(),
     };
     let why = match tried {
         [] => seen,
@@ -221,7 +226,7 @@ fn offline(what: &str, last_seen: Option<Wall>, tried: &[String], now: Wall) -> 
         .hint(format!("homing wait online {what} --timeout 10m"))
 }
 
-/// `41 s`, `4 minutes`, `3 hours`, `2 days`.
+/// Formats a duration, such as `41 s` or `3 hours`.
 pub(crate) fn span(duration: std::time::Duration) -> String {
     let seconds = duration.as_secs();
     let (number, unit) = match seconds {
@@ -233,20 +238,23 @@ pub(crate) fn span(duration: std::time::Duration) -> String {
     format!("{number} {unit}{}", if number == 1 { "" } else { "s" })
 }
 
-/// `what` had less time to take a stream than a living peer may need.
+/// Reports a stream timeout that was too short to conclude that the peer is offline.
 pub(crate) fn too_hasty(what: &str) -> ApiError {
-    ApiError::new(Code::Timeout, format!("{what} did not take the stream in time"))
-        .hint("homing status shows the path; a longer --timeout waits more")
+    ApiError::new(Code::Timeout, format!("{what} did not accept the stream in time"))
+        .hint("use a longer --timeout, or check the path: homing status")
 }
 
-/// `what` neither took nor refused a stream.
+/// Reports a peer that neither accepted nor refused a stream.
 pub(crate) fn silent(what: &str, within: std::time::Duration) -> ApiError {
     ApiError::new(Code::PeerOffline, format!("{what} is not answering"))
-        .why(format!("it neither took nor refused the stream within {:.1} s", within.as_secs_f32()))
+        .why(format!(
+            "it neither accepted nor refused the stream within {:.1} s",
+            within.as_secs_f32()
+        ))
         .hint(format!("homing wait online {what} --timeout 10m"))
 }
 
-/// A stream with `what` that did not open or broke.
+/// Describes a stream that failed to open or broke.
 pub(crate) fn of_stream(what: &str, error: &StreamError) -> ApiError {
     match error {
         StreamError::Refused(refusal) => of_refusal(what, *refusal),
@@ -257,7 +265,7 @@ pub(crate) fn of_stream(what: &str, error: &StreamError) -> ApiError {
         }
         other => ApiError::new(Code::StreamBroken, format!("the stream with {what} broke"))
             .why(other.to_string())
-            .hint("open it again; homing connect --retry does so by itself"),
+            .hint("reconnect, or do so automatically: homing connect PEER SERVICE --retry"),
     }
 }
 
@@ -284,21 +292,49 @@ impl From<&IdentityFileError> for homing_api::ApiError {
                 .why("an identity is never overwritten: its address would be lost")
                 .hint(format!("to start over, move {} away first", path.display())),
             E::Permissions { path, .. } => ApiError::new(Code::KeyPermissions, error.to_string())
-                .why("whoever reads the key can speak as this agent")
+                .why("anyone who reads the key can impersonate this agent")
                 .hint(format!("chmod 600 {}", path.display())),
             E::NotAFile { .. } | E::TooLarge { .. } => {
                 ApiError::new(Code::IdentityInvalid, error.to_string())
-                    .hint("point to the identity.json that `homing key init` made")
+                    .hint("specify an identity.json file or an Ed25519 private key")
             }
             E::Read { source, .. } if source.kind() == std::io::ErrorKind::PermissionDenied => {
-                chained(Code::PermissionDenied, error, "run as its owner, or chown it to this user")
+                chained(
+                    Code::PermissionDenied,
+                    error,
+                    "run as its owner, or give this user read access (Kubernetes: fsGroup; Docker: the secret's uid)",
+                )
             }
             E::Read { .. } => chained(Code::IdentityInvalid, error, "check the file and its disk"),
             E::Write { source, .. } => write_problem(error, source),
+            E::Encoding { .. } => chained(Code::IdentityInvalid, error, SAVE_AS_UTF_8),
+            E::Format { path, source } => {
+                chained(Code::IdentityInvalid, error, &key_format_hint(path, *source))
+            }
             E::Content { .. } => {
                 chained(Code::IdentityInvalid, error, "restore identity.json from your backup")
             }
         }
+    }
+}
+
+fn key_format_hint(path: &std::path::Path, error: KeyFormatError) -> String {
+    let path = path.display();
+    match error {
+        KeyFormatError::EncryptedOpenSsh => {
+            "decrypt a copy of the file: ssh-keygen -p -N '' -f COPY, then: homing key import COPY"
+                .to_owned()
+        }
+        KeyFormatError::EncryptedPkcs8 => {
+            format!("openssl pkey -in '{path}' | homing key import -")
+        }
+        KeyFormatError::Public => {
+            "use the private key file, which usually has the same name without .pub".to_owned()
+        }
+        KeyFormatError::Algorithm => {
+            "use an Ed25519 key, or create one: homing key init".to_owned()
+        }
+        KeyFormatError::Damaged => "copy the file again, including its line breaks".to_owned(),
     }
 }
 
@@ -307,9 +343,19 @@ fn write_problem(error: &dyn std::error::Error, source: &std::io::Error) -> ApiE
         std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded => {
             chained(Code::DiskFull, error, "free some space, then retry")
         }
-        std::io::ErrorKind::PermissionDenied | std::io::ErrorKind::ReadOnlyFilesystem => {
-            chained(Code::PermissionDenied, error, "choose a writable place with HOMING_HOME")
-        }
+        std::io::ErrorKind::PermissionDenied | std::io::ErrorKind::ReadOnlyFilesystem => chained(
+            Code::PermissionDenied,
+            error,
+            "make the directory writable, or choose another with HOMING_HOME",
+        ),
+        std::io::ErrorKind::NotFound
+        | std::io::ErrorKind::AlreadyExists
+        | std::io::ErrorKind::NotADirectory
+        | std::io::ErrorKind::IsADirectory => chained(
+            Code::ConfigInvalid,
+            error,
+            "check the path, or set HOMING_HOME to a writable directory",
+        ),
         _ => chained(Code::Internal, error, "check the directory, or set HOMING_HOME"),
     }
 }
@@ -318,7 +364,7 @@ impl From<&HomeError> for homing_api::ApiError {
     fn from(error: &HomeError) -> Self {
         match error {
             HomeError::Unknown => ApiError::new(Code::ConfigInvalid, error.to_string())
-                .hint("set HOMING_HOME to the directory that shall hold this agent"),
+                .hint("set HOMING_HOME to the directory for this agent's files"),
             HomeError::Directory { source, .. } => write_problem(error, source),
             HomeError::Running { pid, .. } => {
                 let problem = ApiError::new(Code::AlreadyExists, error.to_string())
@@ -329,7 +375,7 @@ impl From<&HomeError> for homing_api::ApiError {
                 }
             }
             HomeError::SocketPath { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
-                .why("a Unix socket path has at most 107 bytes")
+                .why("the kernel limits Unix socket paths to 107 bytes")
                 .hint("set HOMING_HOME or HOMING_SOCKET to a shorter path"),
         }
     }
@@ -345,20 +391,37 @@ impl From<&ConfigError> for homing_api::ApiError {
             ConfigError::Syntax { .. } => ApiError::new(code, error.to_string())
                 .hint("correct it, then: homing config validate"),
             ConfigError::TooLarge { .. } => ApiError::new(code, error.to_string())
-                .hint("homing config path shows which file is read"),
+                .hint("check which file is used: homing config path"),
             ConfigError::UnknownKey { nearest, place, .. } => {
                 let problem = ApiError::new(code, error.to_string()).hint(match nearest {
                     Some(nearest) => format!("did you mean {nearest}?"),
-                    None => "homing config list shows every key".to_owned(),
+                    None => "homing config list".to_owned(),
                 });
                 match place {
-                    Some(place) => problem.why(format!("it stands in {place}")),
+                    Some(place) => problem.why(format!("it appears in {place}")),
                     None => problem,
                 }
             }
-            ConfigError::Value { expected, origin, .. } => ApiError::new(code, error.to_string())
-                .why(format!("the value comes from: {origin}"))
-                .hint(format!("it takes {expected}")),
+            ConfigError::Value { key, expected, origin, .. } => {
+                let (source, hint) = match origin {
+                    Origin::Environment(variable) => {
+                        (variable.as_str(), format!("correct or unset {variable}"))
+                    }
+                    Origin::File => (
+                        "the configuration file",
+                        format!("correct it, or use the default: homing config set {key} --unset"),
+                    ),
+                    Origin::Flag => (
+                        "the command line",
+                        "use a valid value; to see the current settings: homing config list"
+                            .to_owned(),
+                    ),
+                    Origin::Default => ("the defaults", format!("homing config set {key} VALUE")),
+                };
+                ApiError::new(code, error.to_string())
+                    .why(format!("the value comes from {source} ({key}: {expected})"))
+                    .hint(hint)
+            }
         }
     }
 }
@@ -379,12 +442,14 @@ impl From<&StoreError> for homing_api::ApiError {
                 Some(ErrorCode::NotADatabase | ErrorCode::DatabaseCorrupt) => chained(
                     Code::Internal,
                     error,
-                    "move homing.db away: the key stays, peers give their trust statements back",
+                    "move homing.db away: the key is kept, and trust is restored when peers reconnect",
                 ),
-                _ => chained(Code::Internal, error, "check the disk; homing daemon logs says more"),
+                _ => {
+                    chained(Code::Internal, error, "check the disk and the log: homing daemon logs")
+                }
             },
             StoreError::Newer { .. } => ApiError::new(Code::VersionIncompatible, error.to_string())
-                .hint("start the newer version of homing again, or use another HOMING_HOME"),
+                .hint("run the newer version of Homing, or use another HOMING_HOME"),
             StoreError::Foreign { owner, .. } => {
                 ApiError::new(Code::IdentityInvalid, error.to_string())
                     .why("identity.json was swapped, or the store was copied from another agent")
@@ -403,9 +468,9 @@ impl From<&TransportError> for homing_api::ApiError {
     fn from(error: &TransportError) -> Self {
         match error {
             TransportError::PortInUse { .. } => ApiError::new(Code::PortInUse, error.to_string())
-                .hint("choose another: --listen IP:PORT, or homing config set listen IP:PORT, or unset it"),
+                .hint("choose another port with --listen IP:PORT, or use any free port: homing config set listen --unset"),
             TransportError::Bind { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
-                .hint("homing config set listen to an address of this machine"),
+                .hint("give --listen an address of this machine, or use all of them: homing config set listen --unset"),
             TransportError::Roots { .. }
             | TransportError::Proxy { .. }
             | TransportError::Relay { .. } => {
@@ -420,18 +485,16 @@ impl From<&TransportError> for homing_api::ApiError {
 pub(crate) fn trust_ended(peer: homing_base::NodeId) -> ApiError {
     let peer = peer.fmt_short();
     ApiError::new(Code::PeerNotTrusted, format!("trust with {peer} ended"))
-        .why("it was revoked or has expired; its streams end at once")
+        .why("it was revoked or has expired, which closes its streams")
         .hint(format!("homing trust show {peer}"))
 }
 
-/// A grant became narrower.
 pub(crate) fn scope_narrowed(service: &Service) -> ApiError {
-    ApiError::new(Code::ScopeDenied, format!("{service} is no longer allowed to this peer"))
-        .why("its approval was changed; streams outside of it end at once")
+    ApiError::new(Code::ScopeDenied, format!("this peer is no longer allowed to use {service}"))
+        .why("its grant was narrowed, which closes streams to the removed services")
         .hint(format!("homing approve PEER --allow {service}"))
 }
 
-/// The node stops.
 pub(crate) fn stopping() -> ApiError {
     ApiError::new(Code::DaemonNotRunning, "the daemon is stopping").hint("homing up")
 }
@@ -440,11 +503,10 @@ impl From<&RelayError> for homing_api::ApiError {
     fn from(error: &RelayError) -> Self {
         match error {
             RelayError::PortInUse { .. } => ApiError::new(Code::PortInUse, error.to_string()).hint(
-                "choose others: --listen IP:PORT, --quic-port PORT (it and the next), or homing config set \
-                 relay.listen, relay.quic_port",
+                "choose other ports with --listen IP:PORT and --quic-port PORT (which also uses PORT+1), or set relay.listen and relay.quic_port",
             ),
             RelayError::Bind { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
-                .hint("homing config set relay.listen to an address of this machine"),
+                .hint("use an address of this machine: homing config set relay.listen IP:PORT"),
             _ => ApiError::new(Code::ConfigInvalid, error.to_string())
                 .hint("check relay.cert and relay.key: homing config list"),
         }
@@ -462,9 +524,9 @@ impl From<&RegistryStartError> for homing_api::ApiError {
                     .hint("choose another: --listen IP:PORT, or homing config set registry.listen IP:PORT")
             }
             RegistryStartError::Storage(source) => {
-                ApiError::new(Code::ConfigInvalid, error.to_string())
-                    .why(source.to_string())
-                    .hint("check registry.database and that its server answers: homing config list")
+                ApiError::new(Code::ConfigInvalid, error.to_string()).why(source.to_string()).hint(
+                    "check registry.database and that the server is running: homing config list",
+                )
             }
         }
     }
@@ -484,9 +546,9 @@ impl From<&StartError> for homing_api::ApiError {
                 Code::IdentityInvalid,
                 error.to_string(),
             )
-            .why("a new key would be a new address, and nobody would know this agent any more")
+            .why("a new key would give the agent a different address, which no peer trusts")
             .hint(format!(
-                "restore {} from your backup; to give the address up, move homing.db away",
+                "restore {} from your backup, or pass its location with --identity; to give up the address, move homing.db away",
                 path.display()
             )),
             StartError::Socket { source, .. } => write_problem(error, source),
@@ -495,7 +557,7 @@ impl From<&StartError> for homing_api::ApiError {
     }
 }
 
-/// What a system needs before it makes an interface for us.
+/// Explains which prerequisite for a network interface is missing.
 fn no_interface(error: &StartError, name: &str, source: &std::io::Error) -> ApiError {
     use std::io::ErrorKind::{AlreadyExists, NotFound, PermissionDenied, ResourceBusy};
     // EPERM: the capability is missing. EACCES: an address is refused, since IPv6 is off.
@@ -503,7 +565,7 @@ fn no_interface(error: &StartError, name: &str, source: &std::io::Error) -> ApiE
     let (code, hint) = match source.kind() {
         PermissionDenied if not_capable => (
             Code::PermissionDenied,
-            "it needs CAP_NET_ADMIN: sudo setcap cap_net_admin+ep \"$(command -v homing)\", or --cap-add NET_ADMIN in a container; without it: homing up --set tun.enabled=false, and the gateway".to_owned(),
+            "it needs CAP_NET_ADMIN: sudo setcap cap_net_admin+ep \"$(command -v homing)\", or --cap-add NET_ADMIN in a container; without it: homing up --set tun.enabled=false, then use the gateway".to_owned(),
         ),
         NotFound => (
             Code::ConfigInvalid,
@@ -511,11 +573,11 @@ fn no_interface(error: &StartError, name: &str, source: &std::io::Error) -> ApiE
         ),
         ResourceBusy | AlreadyExists => (
             Code::AlreadyExists,
-            format!("something else is called {name}: homing up --tun --set tun.name=homing1"),
+            format!("the interface name {name} is taken: homing up --tun --set tun.name=homing1"),
         ),
         _ => (
             Code::ConfigInvalid,
-            "IPv6 must be on: sysctl net.ipv6.conf.all.disable_ipv6 net.ipv6.conf.default.disable_ipv6".to_owned(),
+            "IPv6 must be enabled; check with: sysctl net.ipv6.conf.all.disable_ipv6 net.ipv6.conf.default.disable_ipv6".to_owned(),
         ),
     };
     ApiError::new(code, error.to_string()).why(source.to_string()).hint(hint)
@@ -526,7 +588,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_an_interface_lacks_is_named() {
+    fn interface_errors_name_the_missing_prerequisite() {
         let hint = |number: i32| {
             let source = std::io::Error::from_raw_os_error(number);
             let error = StartError::Tun { name: "homing0".into(), source };
@@ -538,7 +600,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_clock_is_named_where_it_may_be_why() {
+    fn clock_skew_is_reported_as_a_possible_cause() {
         let lost = Failure::NotFound { what: "gpu-7".into(), asked: 1 };
         let error = with_wrong_clock(of_failure("gpu-7", &lost, Wall(0)), &lost, "by 90.0 s");
         assert!(error.why.unwrap().ends_with("of a peer is wrong: by 90.0 s"));
@@ -549,7 +611,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_not_found_while_no_relay_answers_is_told_which() {
+    fn a_failed_lookup_lists_unreachable_relays() {
         let relay = "https://198.51.100.7:3340/".parse().unwrap();
         let down = [RelayHealth { relay, error: None }];
         let lost = Failure::NotFound { what: "gpu-7".into(), asked: 0 };

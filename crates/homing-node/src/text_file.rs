@@ -1,6 +1,4 @@
-//! Reading a text file that somebody else wrote: whatever an editor saves is read, at a bounded size.
-//!
-//! The encodings are those of [`homing_base::text`].
+//! Reads user-supplied text files, up to a size limit, in the encodings of [`homing_base::text`].
 
 use std::fs::OpenOptions;
 use std::io::{self, Read};
@@ -11,10 +9,10 @@ use homing_api::{ApiError, Code};
 use homing_base::text::{self, EncodingError};
 use zeroize::Zeroizing;
 
-/// Reads the text file at `path`. Pipes work, too: `<(command)` of a shell is one.
+/// Reads a text file or a pipe, such as a shell's `<(command)`.
 ///
 /// # Errors
-/// See [`TextFileError`]; as an [`ApiError`] it says what to do about it.
+/// See [`TextFileError`]. Converting it to [`ApiError`] adds a hint.
 pub fn read(path: &Path, bytes_max: u64) -> Result<String, TextFileError> {
     let failed = |source| TextFileError::Read { path: path.into(), source };
     let mut file = OpenOptions::new()
@@ -33,55 +31,57 @@ pub fn read(path: &Path, bytes_max: u64) -> Result<String, TextFileError> {
     Ok(text.into_owned())
 }
 
-/// Why a text file was not read.
+/// A failure to read a text file.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TextFileError {
-    /// The operating system refused.
+    /// The file cannot be opened or read.
     #[error("cannot read {path}")]
     Read {
-        /// Which file.
+        /// The affected path.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: io::Error,
     },
-    /// More than such a file may have.
+    /// The file exceeds the size limit.
     #[error("{path} has more than {max} bytes")]
     TooLarge {
-        /// Which file.
+        /// The affected path.
         path: PathBuf,
-        /// The most that is read.
+        /// The limit in bytes.
         max: u64,
     },
-    /// Saved in an encoding that is not read.
-    #[error("{path} is not a UTF-8 text")]
+    /// The file has an unsupported encoding.
+    #[error("{path} is not UTF-8 text")]
     Encoding {
-        /// Which file.
+        /// The affected path.
         path: PathBuf,
-        /// What it is instead.
+        /// The encoding that was found.
         #[source]
         source: EncodingError,
     },
 }
 
-/// What helps against any [`EncodingError`].
+/// The hint for any [`EncodingError`].
 pub const SAVE_AS_UTF_8: &str = "save the file as UTF-8";
 
 impl From<&TextFileError> for ApiError {
     fn from(error: &TextFileError) -> Self {
-        let told = |code| ApiError::new(code, error.to_string());
+        let convert = |code| ApiError::new(code, error.to_string());
         match error {
             TextFileError::Read { source, .. } => match source.kind() {
-                io::ErrorKind::NotFound => told(Code::NotFound),
-                io::ErrorKind::PermissionDenied => told(Code::PermissionDenied)
+                io::ErrorKind::NotFound => convert(Code::NotFound),
+                io::ErrorKind::PermissionDenied => convert(Code::PermissionDenied)
                     .hint("run as the file's owner, or let this user read it"),
-                _ => told(Code::Usage),
+                _ => convert(Code::Usage),
             }
             .why(source.to_string()),
-            TextFileError::TooLarge { .. } => told(Code::Usage).hint("name another file"),
+            TextFileError::TooLarge { .. } => {
+                convert(Code::Usage).hint("check that this is the right file")
+            }
             TextFileError::Encoding { source, .. } => {
-                told(Code::Usage).why(source.to_string()).hint(SAVE_AS_UTF_8)
+                convert(Code::Usage).why(source.to_string()).hint(SAVE_AS_UTF_8)
             }
         }
     }
@@ -95,13 +95,13 @@ mod tests {
     fn a_file_is_read_whole_or_refused_with_the_reason() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("notes.txt");
-        let told = |bytes: &[u8], max| {
+        let convert = |bytes: &[u8], max| {
             std::fs::write(&path, bytes).unwrap();
             read(&path, max).map_err(|error| ApiError::from(&error))
         };
-        assert_eq!(told(b"\xef\xbb\xbfabc", 6).unwrap(), "abc");
-        assert!(told(b"abcd", 3).unwrap_err().message.contains("more than 3 bytes"));
-        let latin = told(b"\xe4", 9).unwrap_err();
+        assert_eq!(convert(b"\xef\xbb\xbfabc", 6).unwrap(), "abc");
+        assert!(convert(b"abcd", 3).unwrap_err().message.contains("more than 3 bytes"));
+        let latin = convert(b"\xe4", 9).unwrap_err();
         assert_eq!((latin.code, latin.hint.as_deref()), (Code::Usage, Some(SAVE_AS_UTF_8)));
         let missing = read(&dir.path().join("none"), 9).unwrap_err();
         assert_eq!(ApiError::from(&missing).code, Code::NotFound);

@@ -1,7 +1,7 @@
-//! The command tree: what clap parses, completions complete and `homing schema` lists.
+//! The command tree, used for parsing, shell completion and `homing schema`.
 //!
-//! One variant per command; the arguments of each group live with its code in
-//! [`crate::commands`]. Every `--help` ends with examples; a test parses each of them.
+//! Each command's arguments are defined next to its code in [`crate::commands`]. Every `--help`
+//! ends with examples, which a test parses.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,13 +12,14 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use crate::commands::{
     a2a, audit, card, completions, config, content, daemon, demo, dht, dns, doctor, expose, fetch,
     find, forward, gossip, info, key, lab, listen, mcp, name, ping, record, recv, reference,
-    registry, relay, resolve, run, send, start, status, streams, tools, topic, trust, url, wait,
+    registry, relay, resolve, restart, run, send, start, status, streams, tools, topic, trust, url,
+    wait,
 };
 use crate::output::Format;
 
-/// One permanent address for every agent, derived from its key, wherever it runs today.
+/// Give every agent a permanent address derived from its key
 #[derive(Debug, Parser)]
-#[command(name = "homing", version, disable_help_subcommand = true, max_term_width = 100)]
+#[command(name = "homing", version, disable_help_subcommand = true, term_width = 0)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,
@@ -26,31 +27,31 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-/// Options of every command.
+/// Options accepted by every command.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct Global {
-    /// How results are printed
+    /// Output format
     #[arg(long, short, global = true, default_value = "auto", value_name = "FORMAT", value_parser = output_format())]
     output: OutputWord,
     /// Short for --output json
     #[arg(long, global = true)]
     pub(crate) json: bool,
-    /// The agent's directory [default: $HOMING_HOME, else ~/.homing]
+    /// The agent's directory [default: $HOMING_HOME or ~/.homing]
     #[arg(long, global = true, value_name = "DIR")]
     pub(crate) home: Option<PathBuf>,
-    /// The agent's key file [default: identity.json in its directory]
+    /// The agent's key file [default: the last one used, or identity.json in its directory]
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) identity: Option<PathBuf>,
     /// Give up after this long: 500ms, 10s, 5m, 2h (exit 6)
     #[arg(long, global = true, value_name = "DURATION", value_parser = crate::render::time::parse_duration)]
     pub(crate) timeout: Option<Duration>,
-    /// When to use colour; auto: on a terminal, unless NO_COLOR or TERM=dumb says no
+    /// When to use colour; auto respects NO_COLOR and TERM=dumb
     #[arg(long, global = true, value_enum, default_value_t, value_name = "WHEN")]
     pub(crate) color: Color,
 }
 
-/// What follows `--output`: a format, or a file for the one command that writes one, or TOML for the one that has it.
+/// The value of `--output`: a format or, for the commands that support them, a file or TOML.
 #[derive(Clone, Debug)]
 pub(crate) enum OutputWord {
     Format(Format),
@@ -63,7 +64,6 @@ fn output_format() -> ValueParser {
 }
 
 impl Global {
-    /// The format that was asked for.
     pub(crate) fn format(&self) -> Format {
         match self.output {
             _ if self.json => Format::Json,
@@ -71,31 +71,23 @@ impl Global {
             OutputWord::File(_) | OutputWord::Toml => Format::Auto,
         }
     }
-
-    /// Whether errors are JSON too.
-    pub(crate) fn error_format(&self) -> Format {
-        self.format()
-    }
 }
 
 /// When to use colour.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Color {
-    // On a terminal, unless NO_COLOR or TERM=dumb says no.
     #[default]
     Auto,
-    // Always.
     Always,
-    // Never.
     Never,
 }
 
-/// Every command.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     // START
     Up(start::StartArgs),
     Down(daemon::StopArgs),
+    Restart(restart::RestartArgs),
     Info(info::InfoArgs),
     #[command(alias = "peers")]
     Status(status::StatusArgs),
@@ -163,7 +155,7 @@ pub(crate) enum Command {
 
 /// The groups of `homing --help`, in order.
 pub(crate) const GROUPS: &[(&str, &[&str])] = &[
-    ("Start", &["up", "down", "info", "status", "wait", "doctor", "demo", "daemon"]),
+    ("Start", &["up", "down", "restart", "info", "status", "wait", "doctor", "demo", "daemon"]),
     ("Identity", &["key", "name"]),
     (
         "Discovery",
@@ -187,7 +179,28 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
 ];
 
 impl Command {
-    /// Whether this process becomes a node, which wants several threads.
+    /// Returns whether the command acts as the running agent, so that `--identity` must match it.
+    pub(crate) fn acts_as_daemon(&self) -> bool {
+        use Command::{
+            Completions, Config, Demo, Doctor, Key, Lab, Record, Restart, Schema, Verify,
+        };
+        let offline = matches!(
+            self,
+            Completions(_)
+                | Config(_)
+                | Demo(_)
+                | Doctor(_)
+                | Key(_)
+                | Lab(_)
+                | Record(_)
+                | Restart(_)
+                | Schema(_)
+                | Verify(_)
+        );
+        !offline && !self.serves()
+    }
+
+    /// Returns whether this command runs a node, which needs a multi-threaded runtime.
     pub(crate) fn serves(&self) -> bool {
         match self {
             Command::Daemon(daemon) => daemon.serves(),

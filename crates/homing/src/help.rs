@@ -1,4 +1,4 @@
-//! Parsing and help: the grouped overview, and usage errors in the same form as every other error.
+//! Argument parsing, help output and usage errors.
 
 use std::ffi::OsString;
 use std::process::ExitCode;
@@ -9,6 +9,10 @@ use homing_api::{ApiError, Code};
 
 use crate::args::{Cli, GROUPS};
 use crate::output::{self, Format};
+use crate::render::wrap::wrap;
+
+/// Longer lines of help are hard to read, even on a wide terminal.
+const COLUMNS_MAX: usize = 100;
 
 /// The command tree with its grouped overview.
 pub(crate) fn command() -> clap::Command {
@@ -21,9 +25,9 @@ pub(crate) fn command() -> clap::Command {
 
 const EXAMPLES: &str = "\
 Examples:
-  homing demo                        the whole thing on this machine, in half a minute
-  homing up --hostname planner       start an agent; its address is its key's
-  homing ping planner                reach it, wherever it runs today
+  homing demo                    # see it work on this machine
+  homing up --hostname planner   # start an agent
+  homing ping planner            # reach it from a trusted peer
 
 Every command has --help. Results go to stdout, everything else to stderr.";
 
@@ -41,25 +45,31 @@ fn overview(command: &clap::Command) -> String {
     text
 }
 
-/// Parses the command line. Help, version and errors are printed here; the code says how to exit.
+/// Parses the command line, or prints help, the version or an error and returns the exit code.
 pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, ExitCode> {
     let args: Vec<OsString> = args.into_iter().collect();
     if args.len() <= 1 {
-        output::print(&command().render_help().to_string());
+        print_help(&command().render_help().to_string());
         return Err(ExitCode::SUCCESS);
     }
     let parsed =
         command().try_get_matches_from(&args).and_then(|matches| Cli::from_arg_matches(&matches));
     parsed.map_err(|error| match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
-            output::print(&error.to_string());
+            print_help(&error.to_string());
             ExitCode::SUCCESS
         }
         _ => output::fail(&usage(&error, &args), wanted_format(&args)),
     })
 }
 
-/// The format of an error about arguments that could not be parsed.
+/// Wraps help here, because clap would break the example commands.
+fn print_help(text: &str) {
+    let width = output::width().unwrap_or(output::COLUMNS_DEFAULT).min(COLUMNS_MAX);
+    output::print(&wrap(text, Some(width)));
+}
+
+/// Detects the requested output format in arguments that failed to parse.
 fn wanted_format(args: &[OsString]) -> Format {
     let texts: Vec<_> = args.iter().map(|a| a.to_string_lossy()).collect();
     let json = |value: &str| value.starts_with("json");
@@ -73,7 +83,7 @@ fn wanted_format(args: &[OsString]) -> Format {
 fn usage(error: &clap::Error, args: &[OsString]) -> ApiError {
     if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
         let hint = help_hint(args);
-        // `expose` has both, and is mostly used with its argument.
+        // `expose` has subcommands, but is usually given a target.
         let what = match hint.as_str() {
             "homing expose --help" => "TARGET",
             _ => "a command",
@@ -96,7 +106,7 @@ fn usage(error: &clap::Error, args: &[OsString]) -> ApiError {
     ApiError::new(Code::Usage, message).hint(hint)
 }
 
-/// The message of clap without its `error: ` and usage block.
+/// Returns clap's message without the `error: ` prefix and the usage block.
 fn first_lines(error: &clap::Error) -> String {
     let text = error.to_string();
     let body = text.strip_prefix("error: ").unwrap_or(&text);
@@ -107,14 +117,14 @@ fn first_lines(error: &clap::Error) -> String {
 fn context(error: &clap::Error, kind: ContextKind) -> Option<String> {
     match error.get(kind)? {
         ContextValue::String(text) => Some(text.clone()),
-        // clap sorts by likeness, the best last.
+        // clap puts the closest match last.
         ContextValue::Strings(list) => list.last().cloned(),
         ContextValue::StyledStr(text) => Some(text.to_string()),
         _ => None,
     }
 }
 
-/// `homing trust revoke --help`, as far as the words are commands.
+/// Builds the `--help` command for the deepest subcommand in `args`.
 fn help_hint(args: &[OsString]) -> String {
     let mut command = command();
     let mut path = String::from("homing");
@@ -125,6 +135,9 @@ fn help_hint(args: &[OsString]) -> String {
     }
     format!("{path} --help")
 }
+
+#[cfg(test)]
+mod hint_tests;
 
 #[cfg(test)]
 mod tests {
@@ -143,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn every_visible_command_stands_in_one_group() {
+    fn every_visible_command_is_in_one_group() {
         let grouped: Vec<_> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
         let tree = command();
         let mut visible: Vec<_> =
@@ -175,8 +188,8 @@ mod tests {
         }
     }
 
-    /// Words as a shell splits them, up to a comment, pipe or redirection.
-    fn words(line: &str) -> Vec<String> {
+    /// Splits a line as a shell would, stopping at a comment, pipe or redirection.
+    pub(super) fn words(line: &str) -> Vec<String> {
         let mut words = Vec::new();
         let mut word = String::new();
         let mut quote = false;

@@ -1,12 +1,13 @@
-//! The faces of Homing: one binary, `homing`.
+//! The `homing` command-line program.
 //!
 //! ```text
 //! args ──parse──► Command ──run(session)──► commands::* ──Client──► the daemon's local API
 //!                                               │
 //! stdout ◄── render (table · json · jsonl · name) ──► stderr: errors, hints, progress
 //! ```
-//! The command line has no private powers: what needs the daemon goes through [`homing_api::Client`].
-//! Only `daemon run`, `relay serve`, `key` and `config` touch the node crate directly.
+//!
+//! Commands talk to the daemon only through the public API, using [`homing_api::Client`]. They use
+//! the node crate directly only to run a node or to work with local files.
 
 mod args;
 mod commands;
@@ -24,16 +25,17 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(code) => return code,
     };
+    commands::config::warn_about_typos();
     let session = match session::Session::open(&cli.global) {
         Ok(session) => session,
-        Err(error) => return output::fail(&error, cli.global.error_format()),
+        Err(error) => return output::fail(&error, cli.global.format()),
     };
     let runtime = match session::runtime(cli.command.serves()) {
         Ok(runtime) => runtime,
         Err(error) => return session.fail(&error),
     };
     let outcome = runtime.block_on(commands::run(&session, cli.command));
-    // A thread that waits for the terminal must not keep the process.
+    // A thread blocked on the terminal must not prevent the process from exiting.
     runtime.shutdown_background();
     session.note_version_skew();
     match outcome {
@@ -42,7 +44,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// In every build what the released one does: a broken task must not live on as a daemon that half works.
+/// Aborts on panic, as release builds do, so that a failed task cannot leave a half-working daemon.
 fn abort_on_panic() {
     let tell = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {

@@ -1,7 +1,6 @@
-//! stdout and stderr: formats, errors, colour. Every byte the program prints passes here.
+//! Writes results to stdout, and errors and progress to stderr.
 //!
-//! stdout holds results only. Errors go to stderr in the format of the results: lines for people,
-//! one `homing.error/v1` object for programs.
+//! Errors use the same format as results: plain text, or one `homing.error/v1` object.
 
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
@@ -11,14 +10,17 @@ use homing_api::{ApiError, Code};
 use serde::Serialize;
 
 use crate::args::Color;
+use crate::render::wrap::wrap;
+
+/// The width assumed for a terminal that does not report one.
+pub(crate) const COLUMNS_DEFAULT: usize = 80;
+const COLUMNS_MIN: usize = 40;
 
 /// How results are printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    // What suits people best.
     #[default]
     Auto,
-    // Aligned columns.
     Table,
     // One JSON object.
     Json,
@@ -35,7 +37,7 @@ impl Format {
     }
 }
 
-/// Where results go and how they look.
+/// The output format and colour setting.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Output {
     pub(crate) format: Format,
@@ -65,7 +67,15 @@ impl Output {
             Format::Json => print(&format!("{}\n", pretty(value))),
             Format::Jsonl => self.line(value),
             Format::Name => print(&names().iter().map(|n| format!("{n}\n")).collect::<String>()),
-            Format::Auto | Format::Table => print(&text()),
+            Format::Auto | Format::Table => show(&text()),
+        }
+    }
+
+    /// Prints a single value that people copy or scripts capture. It is never wrapped.
+    pub(crate) fn value<T: Serialize>(&self, value: &T, text: &str) {
+        match self.format.is_json() {
+            true => self.result(value, Vec::new, String::new),
+            false => print(&format!("{text}\n")),
         }
     }
 
@@ -75,7 +85,7 @@ impl Output {
         print(&format!("{text}\n"));
     }
 
-    /// Good, in green where colour is wanted.
+    /// Colours a success message green if colour is enabled.
     pub(crate) fn good(&self, text: &str) -> String {
         self.paint("32", text)
     }
@@ -89,12 +99,31 @@ fn pretty<T: Serialize>(value: &T) -> String {
     serde_json::to_string_pretty(value).expect("our types serialise")
 }
 
-/// Writes to stdout at once. A reader that went away (`| head`) ends the program quietly.
+/// Returns the width of stdout, or `None` for a pipe or file unless `COLUMNS` is set.
+pub(crate) fn width() -> Option<usize> {
+    width_of(io::stdout())
+}
+
+fn width_of(stream: impl IsTerminal + std::os::fd::AsFd) -> Option<usize> {
+    let requested = std::env::var("COLUMNS").ok().and_then(|text| text.parse::<usize>().ok());
+    let terminal = stream.is_terminal().then(|| {
+        terminal_size::terminal_size_of(&stream)
+            .map_or(COLUMNS_DEFAULT, |(width, _)| width.0.into())
+    });
+    requested.filter(|columns| *columns > 0).or(terminal).map(|columns| columns.max(COLUMNS_MIN))
+}
+
+/// Writes human-readable text to stdout, wrapped to the terminal.
+pub(crate) fn show(text: &str) {
+    print(&wrap(text, width()));
+}
+
+/// Writes to stdout and flushes. Exits quietly if the pipe is closed, as with `| head`.
 pub(crate) fn print(text: &str) {
     print_bytes(text.as_bytes());
 }
 
-/// Writes bytes to stdout as they are. A result that cannot be written is none: the program ends with an error.
+/// Writes raw bytes to stdout, and exits with an error if that fails.
 pub(crate) fn print_bytes(bytes: &[u8]) {
     let mut stdout = io::stdout().lock();
     let written = stdout.write_all(bytes).and_then(|()| stdout.flush());
@@ -108,18 +137,21 @@ pub(crate) fn print_bytes(bytes: &[u8]) {
     }
 }
 
-/// One line of conversation, to stderr.
+/// Prints a message to stderr, wrapped to the terminal.
 pub(crate) fn say(text: &str) {
-    let _ = writeln!(io::stderr().lock(), "{text}");
+    let _ = writeln!(io::stderr().lock(), "{}", wrap(text, width_of(io::stderr())));
 }
 
-/// A line to stderr that the next one replaces; for terminals.
+/// Prints a progress line to stderr, overwriting the previous one.
 pub(crate) fn say_over(text: &str) {
+    // Only the last row of a wrapped line could be replaced.
+    let text: String =
+        text.chars().take(width_of(io::stderr()).unwrap_or(usize::MAX) - 1).collect();
     let mut stderr = io::stderr().lock();
     let _ = write!(stderr, "\r\x1b[2K{text}").and_then(|()| stderr.flush());
 }
 
-/// Prints an error in the right form; the code is how to exit.
+/// Prints an error in the given format and returns its exit code.
 pub(crate) fn fail(error: &ApiError, format: Format) -> ExitCode {
     if format.is_json() {
         say(&serde_json::to_string(error).expect("errors serialise"));

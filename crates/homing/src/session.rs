@@ -1,21 +1,22 @@
-//! What every command needs: the home, the client, the output.
+//! State shared by all commands: the home directory, the API client and the output format.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use homing_api::{ApiError, Client, Code};
 use homing_node::home::Home;
+use homing_node::identity_file;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::args::Global;
 use crate::commands::config;
 use crate::output::{self, Output};
 
-/// How long an unreachable peer may keep a command: it must fail in under two seconds.
+/// The default wait for a peer, chosen so that a command fails in under two seconds.
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(1_800);
 
-/// The surroundings of one command.
+/// The context in which a command runs.
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) home: Home,
@@ -44,7 +45,7 @@ impl Session {
         })
     }
 
-    /// The same surroundings at another home.
+    /// Returns a copy of this session for another home directory.
     pub(crate) fn with_home(&self, home: Home) -> Self {
         Self {
             home,
@@ -56,7 +57,7 @@ impl Session {
         }
     }
 
-    /// A client of this home's daemon, running or not.
+    /// Returns the API client, whether or not the daemon is running.
     pub(crate) fn client(&self) -> Result<&Client, ApiError> {
         if let Some(client) = self.client.get() {
             return Ok(client);
@@ -65,7 +66,7 @@ impl Session {
         Ok(self.client.get_or_init(|| Client::new(socket)))
     }
 
-    /// Where this agent's key is: as a flag or variable says, else where the running daemon has it, else as configured.
+    /// Locates the key file from the flag or variable, then the running daemon, then the settings.
     pub(crate) async fn identity_file(&self) -> Result<PathBuf, ApiError> {
         if self.home.names_identity() {
             return Ok(self.home.identity());
@@ -75,8 +76,25 @@ impl Session {
         {
             return Ok(info.identity_file.into());
         }
-        let configured = config::layers(self)?.resolve().map_err(told)?.identity;
+        let configured = config::layers(self)?.identity();
         Ok(configured.map_or_else(|| self.home.identity(), |file| self.home.dir().join(file)))
+    }
+
+    /// Fails if `--identity` names a different key from the one the running daemon uses.
+    pub(crate) async fn check_identity(&self) -> Result<(), ApiError> {
+        if !self.identity_given || self.home.holder().is_none() {
+            return Ok(());
+        }
+        let Ok(info) = self.client()?.info().await else { return Ok(()) };
+        let file = self.home.identity();
+        if file == Path::new(&info.identity_file)
+            || identity_file::load(&file).map_err(told)?.node_id() == info.node_id
+        {
+            return Ok(());
+        }
+        Err(ApiError::new(Code::AlreadyExists, "the daemon is running with a different key")
+            .why(format!("its identity is {}", info.identity_file))
+            .hint("omit --identity, or select the other agent's directory with --home"))
     }
 
     /// How long to wait for a peer: `--timeout`, or just under two seconds.
@@ -84,34 +102,34 @@ impl Session {
         self.timeout.unwrap_or(ANSWER_TIMEOUT)
     }
 
-    /// Prints the error; the code is how to exit.
+    /// Prints the error and returns its exit code.
     pub(crate) fn fail(&self, error: &ApiError) -> ExitCode {
         output::fail(error, self.out.format)
     }
 
-    /// One line when daemon and program are of different versions.
+    /// Prints a note if the daemon's version differs from this program's.
     pub(crate) fn note_version_skew(&self) {
         let here = env!("CARGO_PKG_VERSION");
         let Some(there) = self.client.get().and_then(Client::daemon_version) else { return };
         if there != here {
             output::say(&format!(
-                "note: the daemon is homing {there}, this is {here}; restart it: homing down, then homing up with the flags you started it with"
+                "note: the daemon is version {there}, but this program is {here}; to update it: homing restart"
             ));
         }
     }
 }
 
-/// One thread for a client, several for a node.
+/// Builds a single-threaded runtime for a client, or a multi-threaded one for a node.
 pub(crate) fn runtime(serves: bool) -> Result<Runtime, ApiError> {
     let mut builder =
         if serves { Builder::new_multi_thread() } else { Builder::new_current_thread() };
     builder
         .enable_all()
         .build()
-        .map_err(|e| ApiError::new(Code::Internal, format!("the runtime does not start: {e}")))
+        .map_err(|e| ApiError::new(Code::Internal, format!("cannot start the async runtime: {e}")))
 }
 
-/// What a user is told about an error of the node crate.
+/// Converts an error from the node crate into a user-facing error.
 pub(crate) fn told<E>(error: E) -> ApiError
 where
     ApiError: for<'e> From<&'e E>,

@@ -1,4 +1,4 @@
-//! Errors without a daemon: code, exit code, text; nothing on stdout, nothing changed on disk.
+//! Tests the codes, exit statuses and texts of errors that need no daemon.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test says so by failing")]
 
@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt;
 use support::Home;
 
 #[test]
-fn what_needs_the_daemon_says_that_none_runs() {
+fn commands_report_a_missing_daemon() {
     let home = Home::new();
     for args in [
         &["info"][..],
@@ -54,7 +54,7 @@ fn people_get_lines_with_cause_and_next_step() {
 }
 
 #[test]
-fn a_hostname_that_is_no_label_is_a_usage_error() {
+fn an_invalid_hostname_is_a_usage_error() {
     let home = Home::new();
     for name in ["My_Agent", "", "a b", "-a", &"x".repeat(64)] {
         let error = home.failure(&["up", "--hostname", name]);
@@ -66,7 +66,7 @@ fn a_hostname_that_is_no_label_is_a_usage_error() {
 }
 
 #[test]
-fn typos_name_what_was_meant() {
+fn typos_get_a_suggestion() {
     let home = Home::new();
     let cases = [
         (&["up", "--hostnam", "x"][..], "did you mean --hostname?"),
@@ -82,7 +82,7 @@ fn typos_name_what_was_meant() {
 }
 
 #[test]
-fn what_is_missing_is_named() {
+fn a_missing_argument_is_named() {
     let home = Home::new();
     for (command, message) in [("expose", "TARGET is missing"), ("topic", "a command is missing")] {
         let done = home.run(&[command]);
@@ -92,7 +92,7 @@ fn what_is_missing_is_named() {
 }
 
 #[test]
-fn a_revocation_needs_a_yes_when_nobody_can_be_asked() {
+fn revoking_without_a_terminal_requires_yes() {
     let home = Home::new();
     let error = home.failure(&["trust", "revoke", "agent-b"]);
     assert_eq!((&error["code"], &error["exit"]), (&"usage".into(), &2.into()));
@@ -196,7 +196,7 @@ fn a_socket_path_that_is_too_long_is_refused() {
     assert_eq!((done.code, &done.error()["code"]), (10, &"config_invalid".into()));
 }
 
-/// A daemon of another major version of the local API, as far as anybody asks it.
+/// Uses a mock daemon that reports another major API version.
 #[test]
 fn a_daemon_of_another_api_is_refused_and_named() {
     use std::io::{Read, Write};

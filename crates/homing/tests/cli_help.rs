@@ -36,6 +36,7 @@ fn the_help_of_every_command_is_as_recorded() {
         args.push("--help");
         let shown = home.run(&args);
         assert_eq!((shown.code, shown.stderr.as_str()), (0, ""), "{path:?}");
+        assert!(shown.stdout.lines().all(|line| line.chars().count() <= 80), "{}", shown.stdout);
         let file = golden(&path);
         if update {
             std::fs::create_dir_all(file.parent().unwrap()).unwrap();
@@ -62,5 +63,19 @@ fn silent_aliases_are_accepted() {
         let args: Vec<_> =
             if alias[0] == "untrust" { vec!["untrust", "x", "--yes"] } else { alias.into() };
         assert_eq!(home.failure(&args)["code"], "daemon_not_running", "{alias:?}");
+    }
+}
+
+#[test]
+fn the_schema_lists_aliases_that_work() {
+    let home = Home::new();
+    let schema = home.json(&["schema"]);
+    let aliases = schema["aliases"].as_array().unwrap();
+    for (alias, command) in [("peers", "status"), ("inbox", "recv"), ("untrust", "trust revoke")] {
+        assert!(aliases.iter().any(|entry| entry["alias"] == alias && entry["command"] == command));
+    }
+    for entry in aliases {
+        let words: Vec<_> = entry["alias"].as_str().unwrap().split(' ').chain(["--help"]).collect();
+        assert_eq!(home.run(&words).code, 0, "{entry}");
     }
 }

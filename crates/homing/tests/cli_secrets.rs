@@ -1,4 +1,4 @@
-//! The secret key never leaves `identity.json`: a known one is planted and every output searched.
+//! Checks that a known secret key never appears in any output.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test says so by failing")]
 
@@ -10,7 +10,7 @@ use support::Home;
 
 const SEED: [u8; 32] = *b"a secret that nobody may ever se";
 
-/// The ways in which 32 bytes usually slip out.
+/// Lists the encodings in which the secret could leak.
 fn spellings() -> Vec<String> {
     let hex: String = SEED.iter().map(|b| format!("{b:02x}")).collect();
     let list: Vec<_> = SEED.iter().map(u8::to_string).collect();

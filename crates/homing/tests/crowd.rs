@@ -1,4 +1,4 @@
-//! A thousand streams at once between two daemons as they are started by anybody: with the usual limit of open files.
+//! Opens a thousand concurrent streams between two daemons started with the usual open-file limit.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test says so by failing")]
 
@@ -17,7 +17,7 @@ const STREAMS: usize = 1_000;
 /// The soft limit that most systems start programs with.
 const USUAL_FILES: u64 = 1_024;
 
-/// Here both ends of every connection are open. Whether that many files can be.
+/// Raises the test's own file limit to cover both ends of every connection, if possible.
 fn many_files() -> bool {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
     let wanted = 4 * STREAMS as u64;
@@ -32,7 +32,7 @@ fn many_files() -> bool {
     true
 }
 
-/// Runs with `USUAL_FILES` for what is started by it from now on.
+/// Runs `start` with the file limit lowered to `USUAL_FILES`.
 fn usual_files<T>(start: impl FnOnce() -> T) -> T {
     let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
     setrlimit(Resource::RLIMIT_NOFILE, USUAL_FILES, hard).unwrap();
@@ -47,7 +47,7 @@ fn agent(name: &str, url: &str) -> Home {
     home
 }
 
-/// A server that sends back what it is sent, with a small thread per connection.
+/// Starts an echo server with one small thread per connection.
 fn echo_server() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let place = listener.local_addr().unwrap();
@@ -64,7 +64,7 @@ fn echo_server() -> SocketAddr {
     place
 }
 
-/// Everybody speaks before anybody listens, so that all are open at once; twice.
+/// Writes to every connection before reading from any, twice, so that all are open at once.
 fn converse(to: SocketAddr) {
     let mut open: Vec<TcpStream> = (0..STREAMS).map(|_| TcpStream::connect(to).unwrap()).collect();
     for turn in 0..2 {
@@ -81,7 +81,7 @@ fn converse(to: SocketAddr) {
     }
 }
 
-/// A thousand connections of local programs through `forward` to what the peer exposes, and as many to what it listens to.
+/// Forwards a thousand connections to an `expose` service and as many to a `listen` service.
 #[test]
 fn a_thousand_streams_are_open_at_once() {
     if !many_files() {
@@ -103,7 +103,7 @@ fn a_thousand_streams_are_open_at_once() {
         converse(place.trim().parse().unwrap());
         println!("{service}: {STREAMS} streams answered");
     }
-    // What the daemons had open for them is closed again.
+    // The daemons must release their descriptors afterwards.
     let deadline = std::time::Instant::now() + 2 * PATIENCE;
     loop {
         let streams = b.json(&["status"])["peers"][0]["streams"].as_u64().unwrap();

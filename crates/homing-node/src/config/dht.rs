@@ -1,60 +1,58 @@
-//! `[dht]`: whether and how this node takes part in the distributed hash table.
-//!
-//! What each number means is told in `docs/design/dht.md`. Not here: intervals that follow from the
-//! measured churn, which nobody has to choose.
+//! The `[dht]` settings, explained in `docs/design/dht.md`. Intervals derived from measured churn
+//! are not configurable.
 
 use std::time::Duration;
 
 use homing_base::NodeId;
 use homing_core::cluster::Bounds;
 use homing_core::dht::Mode;
-use homing_core::dht::limits::{ALPHA_LAST, K, K_MAX};
+use homing_core::dht::limits::{ALPHA_LAST, K, K_MAX, K_MIN};
 use homing_core::io::{DhtRole, DhtSettings};
 
 use super::{Config, ConfigError, Layers};
 
-/// Shorter intervals would make every node a flood of its own making.
+/// A shorter interval would flood the network.
 const REPUBLISH_SECONDS_MIN: u64 = 60;
-/// A copy never outlives what its origin signed, and that is at most 24 h.
+/// A stored record cannot outlive its signed lifetime, which is at most 24 h.
 const EXPIRY_SECONDS_MAX: u64 = 86_400;
 
-/// The distributed hash table.
+/// Settings of the distributed hash table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DhtConfig {
-    /// Whether this node takes part. Default `true`: without it only neighbours are asked.
+    /// Whether this node joins the DHT. Default `true`; otherwise lookups reach only neighbours.
     pub enabled: bool,
-    /// How far the neighbourhood reaches. Default `kademlia`: to the k closest.
+    /// The routing mode. Default `kademlia`.
     pub mode: Mode,
-    /// Whose choice of a mode is followed; `None` unless `dht.mode` is `auto`.
+    /// The agent that chooses the mode; `None` unless `dht.mode` is `auto`.
     pub network_key: Option<NodeId>,
-    /// On the agent of `network_key`: whether it chooses by what it measures, and how long a reason must hold
-    /// (10 s to 24 h, default 10 min). Default `None`: its owner publishes the choice.
+    /// How long a condition must persist before the `network_key` agent changes the mode (10 s to
+    /// 24 h, normally 10 min). Default `None`: its owner chooses manually.
     pub decide_after: Option<Duration>,
     /// Whether it serves others. Default `auto`.
     pub server: DhtServer,
-    /// Replicas of a record, size of a bucket, width of a lookup; 2–40. Default 20, Kademlia's.
+    /// The replication factor, bucket size and lookup width, [`K_MIN`] to [`K_MAX`]. Default [`K`].
     pub k: usize,
-    /// Requests in flight per lookup; 1–10, and not above k. Default 3, Kademlia's.
+    /// Concurrent requests per lookup, 1 to 10 and at most `k`. Default 3, as in Kademlia.
     pub alpha: usize,
-    /// The own record is stored anew this often; at least 60 s. Default 1 h.
+    /// How often this agent republishes its record; at least 60 s. Default 1 h.
     pub republish: Duration,
-    /// The longest that a record of others is kept here; at most 24 h. Default 24 h.
+    /// How long other agents' records are stored. The default and maximum is 24 h.
     pub expiry: Duration,
 }
 
-/// Whether a node answers others' questions and keeps their records.
+/// Whether a node answers DHT queries and stores records for others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DhtServer {
-    /// When it can be reached by anybody.
+    /// Serves if the node is publicly reachable.
     Auto,
-    /// Always: for networks whose nodes all see each other, and relayed fleets.
+    /// Always serves, which suits private networks and relayed fleets.
     Always,
-    /// Never: it asks, and stores its own record at others.
+    /// Only sends queries and publishes its own record.
     Never,
 }
 
 impl DhtConfig {
-    /// For the core; `None`: this node takes no part.
+    /// Returns the settings for the core, or `None` if the DHT is disabled.
     #[must_use]
     pub fn settings(&self) -> Option<DhtSettings> {
         let role = match self.server {
@@ -68,7 +66,7 @@ impl DhtConfig {
 }
 
 impl DhtServer {
-    /// As it is configured.
+    /// Returns the value as written in the configuration.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -81,7 +79,7 @@ impl DhtServer {
 
 impl Layers {
     pub(super) fn dht(&self) -> Result<DhtConfig, ConfigError> {
-        let k = self.number("dht.k", 2, K_MAX as u64)?;
+        let k = self.number("dht.k", K_MIN as u64, K_MAX as u64)?;
         let republish = self.number(REPUBLISH, REPUBLISH_SECONDS_MIN, EXPIRY_SECONDS_MAX)?;
         let expiry =
             self.number("dht.expiry_seconds", REPUBLISH_SECONDS_MIN, EXPIRY_SECONDS_MAX)?;
@@ -106,7 +104,7 @@ impl Layers {
         let (min, max) = (u64::from(Bounds::MIN), u64::from(Bounds::MAX));
         let split_above = self.number("dht.cluster_size", min, max)? as u16;
         Ok(match self.one("dht.mode", form)? {
-            // Until the choice is known.
+            // `auto` uses Kademlia until the network's choice is known.
             Form::Kademlia | Form::Auto => Mode::Kademlia,
             Form::Cluster => Mode::Cluster(Bounds { split_above }),
         })
@@ -115,16 +113,16 @@ impl Layers {
     fn network_key(&self) -> Result<Option<NodeId>, ConfigError> {
         let key = self.optional(NETWORK_KEY)?;
         match (self.one("dht.mode", form)?, key) {
-            (Form::Auto, None) => {
-                Err(self
-                    .refuse("dht.mode", format!("it needs {NETWORK_KEY}: whose choice to follow")))
-            }
+            (Form::Auto, None) => Err(self.refuse(
+                "dht.mode",
+                format!("it needs {NETWORK_KEY}, the agent that chooses the mode"),
+            )),
             (Form::Auto, key) => Ok(key),
             (_, _) => Ok(None),
         }
     }
 
-    /// Nobody else can sign the choice of the identity that `dht.network_key` names.
+    /// Rejects `dht.decide` unless this agent holds the key that signs the choice.
     pub(crate) fn check_owner(&self, config: &Config, me: NodeId) -> Result<(), ConfigError> {
         match (config.dht.decide_after, config.dht.network_key) {
             (Some(_), Some(owner)) if owner != me => {
@@ -143,7 +141,7 @@ impl Layers {
         }
     }
 
-    /// A small k brings the default down with it; a number that somebody chose is not bent.
+    /// Caps the default at `k`, but rejects an explicit value above it.
     fn alpha(&self, k: u64) -> Result<u64, ConfigError> {
         match self.is_set("dht.alpha") {
             true => self.number("dht.alpha", 1, k.min(ALPHA_LAST as u64)),

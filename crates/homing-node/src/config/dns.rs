@@ -1,4 +1,4 @@
-//! `[dns]`: names for programs that know nothing of Homing. What is answered is told in `docs/dns.md`.
+//! The `[dns]` settings, explained in `docs/dns.md`.
 
 use std::net::SocketAddr;
 
@@ -8,20 +8,20 @@ use super::{ConfigError, Layers};
 /// The DNS server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DnsConfig {
-    /// UDP and TCP address. Default: none, it is off. Loopback unless others are meant to ask: whoever reaches it
-    /// learns whom this agent trusts.
+    /// The UDP and TCP address; disabled by default. Prefer loopback, because any client can find
+    /// out which peers this agent trusts.
     pub listen: Option<SocketAddr>,
-    /// Whose names are answered. Default [`DnsScope::Trusted`]: a name that any web page makes a browser look up sends
-    /// nothing into the mesh.
+    /// The names to resolve. Default [`DnsScope::Trusted`], so that a web page cannot trigger
+    /// lookups in the mesh.
     pub scope: DnsScope,
 }
 
-/// Whose names the DNS server answers.
+/// The set of names that the DNS server resolves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DnsScope {
-    /// This agent and trusted peers, from what is known here.
+    /// This agent and its trusted peers, resolved locally.
     Trusted,
-    /// Everybody that can be found.
+    /// Any agent that a lookup can find.
     All,
 }
 

@@ -1,4 +1,4 @@
-//! Why a configuration is refused: which key, which value, what was expected.
+//! Configuration errors.
 
 use std::path::PathBuf;
 
@@ -7,73 +7,75 @@ use homing_base::text::EncodingError;
 use super::layers::Origin;
 use crate::text_file::TextFileError;
 
-/// Nothing is changed when one of these is returned.
+/// A failure to read or change the configuration. The file is left unchanged.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
     /// The file cannot be read.
     #[error("cannot read {path}")]
     Read {
-        /// Which file.
+        /// The affected path.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: std::io::Error,
     },
     /// The file cannot be written.
     #[error("cannot write {path}")]
     Write {
-        /// Which file.
+        /// The affected path.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: std::io::Error,
     },
-    /// Not TOML.
+    /// The file is not valid TOML.
     #[error("{path} is not valid TOML: {message}")]
     Syntax {
-        /// Which file.
+        /// The affected path.
         path: PathBuf,
-        /// Where and what.
+        /// The parser's message, including the position.
         message: String,
     },
-    /// Far too large for a configuration.
-    #[error("{path} has more than {max} bytes: that is no configuration")]
+    /// The file exceeds the size limit.
+    #[error("{path} is too large for a configuration file: {bytes} bytes, limit {max}")]
     TooLarge {
-        /// Which file.
+        /// The affected path.
         path: PathBuf,
-        /// The most that is read.
+        /// The size of the file.
+        bytes: u64,
+        /// The limit in bytes.
         max: u64,
     },
-    /// Saved in an encoding that is not read.
-    #[error("{path} is not a UTF-8 text")]
+    /// The file has an unsupported encoding.
+    #[error("{path} is not UTF-8 text")]
     Encoding {
-        /// Which file.
+        /// The affected path.
         path: PathBuf,
-        /// What it is instead.
+        /// The encoding that was found.
         #[source]
         source: EncodingError,
     },
-    /// No such key.
-    #[error("there is no configuration key {key}")]
+    /// The key does not exist.
+    #[error("unknown configuration key {key}")]
     UnknownKey {
-        /// As written.
+        /// The key as written.
         key: String,
-        /// What was probably meant.
+        /// The most similar valid key.
         nearest: Option<&'static str>,
-        /// Where it is written; `None`: on the command line.
+        /// The file that contains the key, or `None` for the command line.
         place: Option<String>,
     },
-    /// A value that the key does not take.
+    /// The value is not valid for its key.
     #[error("{key} = {value} is not valid: {why}")]
     Value {
-        /// The key.
+        /// The name of the setting.
         key: &'static str,
         /// The value as written, cut to 200 characters.
         value: String,
-        /// What is wrong with it.
+        /// The reason the value was rejected.
         why: String,
-        /// What the key takes.
+        /// The description of the setting.
         expected: &'static str,
         /// Where the value comes from.
         origin: Origin,
@@ -84,7 +86,10 @@ impl From<TextFileError> for ConfigError {
     fn from(error: TextFileError) -> Self {
         match error {
             TextFileError::Read { path, source } => Self::Read { path, source },
-            TextFileError::TooLarge { path, max } => Self::TooLarge { path, max },
+            TextFileError::TooLarge { path, max } => {
+                let bytes = path.metadata().map_or(0, |metadata| metadata.len()).max(max + 1);
+                Self::TooLarge { path, bytes, max }
+            }
             TextFileError::Encoding { path, source } => Self::Encoding { path, source },
         }
     }

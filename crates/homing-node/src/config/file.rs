@@ -1,4 +1,4 @@
-//! `config.toml`: reading it into values, and changing one value without touching the rest.
+//! Reads `config.toml`, and edits single values while preserving the rest.
 
 use std::io::{ErrorKind, Write};
 use std::path::Path;
@@ -10,10 +10,10 @@ use super::layers::{Layers, Value, cut, unknown};
 use super::{Config, ConfigError};
 use crate::text_file::{self, TextFileError};
 
-/// An honest configuration has some 2 KiB; tickets are long.
+/// A typical file is about 2 KiB, but tickets can make it much larger.
 const FILE_BYTES_MAX: u64 = 256 * 1_024;
 
-/// Values of the file at `path`; none when there is no file.
+/// Reads the values in a file. A missing file counts as empty.
 pub(super) fn read(path: &Path) -> Result<Vec<(&'static Key, Value)>, ConfigError> {
     let document = document(path)?;
     let mut values = Vec::new();
@@ -29,19 +29,19 @@ pub fn validate(path: &Path) -> Result<Config, ConfigError> {
     Layers::read(path, std::iter::empty())?.resolve()
 }
 
-/// Sets `name` to `text` in the file at `path`, or removes it (`None`: the default counts again).
-/// Comments, order and everything else stay. The new file replaces the old one in one step, and
-/// only when it is valid as a whole. Returns whether anything changed.
+/// Sets `name` to `text`, or removes it if `text` is `None`, and returns whether the file changed.
+/// Comments and order are preserved. The file is replaced atomically, and only if the result is
+/// valid.
 ///
 /// # Errors
-/// See [`ConfigError`]; the file is then as it was.
+/// See [`ConfigError`].
 pub fn set(path: &Path, name: &str, text: Option<&str>) -> Result<bool, ConfigError> {
     let key = Key::find(name).ok_or_else(|| unknown(name))?;
     let mut document = document(path)?;
     let before = document.to_string();
     match text {
         Some(text) => {
-            // Beside what the file says: one value can need another.
+            // Validate against the rest of the file, because values can depend on each other.
             let mut check = layers(path, &document)?;
             check.flag(name, text)?;
             check.resolve()?;
@@ -116,7 +116,7 @@ fn strings(array: &Array) -> Option<Vec<String>> {
     array.iter().map(|value| value.as_str().map(str::to_owned)).collect()
 }
 
-fn insert(document: &mut DocumentMut, key: &Key, value: Value) {
+pub(super) fn insert(document: &mut DocumentMut, key: &Key, value: Value) {
     let item = match value {
         Value::Text(text) => toml_edit::value(text),
         Value::Bool(value) => toml_edit::value(value),
@@ -130,12 +130,15 @@ fn insert(document: &mut DocumentMut, key: &Key, value: Value) {
     };
     let entry = document.entry(table).or_insert_with(|| Item::Table(Table::new()));
     match entry.as_table_like_mut() {
-        Some(inner) => replace_item(inner, name, item),
+        Some(inner) => {
+            let (table, name) = innermost(inner, name);
+            replace_item(table, name, item);
+        }
         None => *entry = Item::Table(Table::from_iter([(name, item)])),
     }
 }
 
-/// Keeps the comments that stand above and beside the old value.
+/// Replaces a value and preserves its comments.
 fn replace_item(table: &mut dyn toml_edit::TableLike, name: &str, mut item: Item) {
     let Some(old) = table.get_mut(name) else {
         table.insert(name, item);
@@ -154,8 +157,25 @@ fn remove(document: &mut DocumentMut, key: &Key) {
         Some(table) => {
             if let Some(inner) = document.get_mut(table).and_then(Item::as_table_like_mut) {
                 inner.remove(name);
+                let (table, name) = innermost(inner, name);
+                table.remove(name);
             }
         }
+    }
+}
+
+/// Descends into a nested table, such as `[audit.anchor]`, if the file has one for `name`.
+fn innermost<'t, 'n>(
+    table: &'t mut dyn toml_edit::TableLike,
+    name: &'n str,
+) -> (&'t mut dyn toml_edit::TableLike, &'n str) {
+    match name.split_once('.') {
+        Some((head, rest))
+            if !table.contains_key(name) && table.get(head).is_some_and(Item::is_table_like) =>
+        {
+            (table.get_mut(head).and_then(Item::as_table_like_mut).expect("just checked"), rest)
+        }
+        _ => (table, name),
     }
 }
 
@@ -174,8 +194,8 @@ fn layers(path: &Path, document: &DocumentMut) -> Result<Layers, ConfigError> {
     Ok(layers)
 }
 
-fn replace(path: &Path, text: &str) -> std::io::Result<()> {
-    // A link leads to the file that is meant; it stays a link.
+pub(super) fn replace(path: &Path, text: &str) -> std::io::Result<()> {
+    // Replace the target of a symbolic link, not the link itself.
     let path = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let dir = path.parent().unwrap_or(Path::new("."));
     let mut file = tempfile::NamedTempFile::new_in(dir)?;

@@ -1,17 +1,17 @@
-//! `[gateway]`: the loopback port for programs that know nothing of Homing. What it serves is told in `docs/gateway.md`.
+//! The `[gateway]` settings, explained in `docs/gateway.md`.
 
 use std::net::SocketAddr;
 
 use super::{ConfigError, Layers};
 
-/// The gateway.
+/// The `[gateway]` settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GatewayConfig {
-    /// Whether this daemon serves it. Default `true`: only processes of the daemon's user get in.
+    /// Whether to run the gateway, which admits only the daemon's own user. Default `true`.
     pub enabled: bool,
-    /// TCP address on loopback. Default: `127.0.0.1:7420`, and any free port when another daemon has that one.
+    /// The loopback TCP address. Default `127.0.0.1:7420`, or any free port if that is taken.
     pub listen: Option<SocketAddr>,
-    /// Whether only agents are reached through its proxies. Default `false`: other hosts are passed through.
+    /// Whether the proxies refuse hosts that are not agents. Default `false`.
     pub mesh_only: bool,
 }
 
@@ -25,7 +25,7 @@ impl Layers {
     }
 }
 
-/// Whoever reaches the gateway speaks as this agent: it never faces a network.
+/// Requires a loopback address, because clients of the gateway act as this agent.
 fn on_loopback(text: &str) -> Result<SocketAddr, String> {
     let expected = "expected a loopback address such as 127.0.0.1:7420";
     match text.parse::<SocketAddr>() {
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_never_faces_a_network() {
+    fn the_gateway_listens_only_on_loopback() {
         let listen = |text: &str| {
             let mut layers = Layers::default();
             layers.flag("gateway.listen", text).unwrap();

@@ -1,8 +1,8 @@
-//! The four layers, and the tree that they make together.
+//! Merges defaults, file, environment and flags into a [`Config`].
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -16,13 +16,14 @@ use super::{
     AuditConfig, Config, ConfigError, ContentConfig, GossipConfig, LogConfig, MessagesConfig,
     ReferencesConfig, RelayAccess, RelayConfig, TrustConfig, file,
 };
+use crate::spelling;
 
-/// A value before its meaning is known.
+/// A typed value that has not been validated yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Value {
     /// A string.
     Text(String),
-    /// A truth value.
+    /// A Boolean value.
     Bool(bool),
     /// A number.
     Number(u64),
@@ -44,13 +45,13 @@ impl fmt::Display for Value {
 /// Where a value comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Origin {
-    /// Built in.
+    /// The built-in default.
     Default,
-    /// `config.toml`.
+    /// The configuration file.
     File,
     /// An environment variable.
     Environment(String),
-    /// A flag of this command.
+    /// A flag, either given now or saved by `homing up`.
     Flag,
 }
 
@@ -65,12 +66,12 @@ impl fmt::Display for Origin {
     }
 }
 
-/// One key with the value in force.
+/// A key with its effective value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Setting {
-    /// The key.
+    /// The name of the setting.
     pub key: &'static str,
-    /// Its value; `None`: not set.
+    /// The value, or `None` if it is unset.
     pub value: Option<Value>,
     /// Where the value comes from.
     pub origin: Origin,
@@ -79,11 +80,11 @@ pub struct Setting {
 /// Values by key, each with its origin; later layers replace earlier ones.
 #[derive(Clone, Debug, Default)]
 pub struct Layers {
-    values: BTreeMap<&'static str, (Value, Origin)>,
+    pub(super) values: BTreeMap<&'static str, (Value, Origin)>,
 }
 
 impl Layers {
-    /// The file at `path` (which may be missing) under the environment's variables.
+    /// Reads the file at `path`, if it exists, and applies the environment on top.
     ///
     /// # Errors
     /// See [`ConfigError`].
@@ -144,7 +145,7 @@ impl Layers {
         self.values.insert(key.name, (value, Origin::File));
     }
 
-    /// Every key with the value in force, in the order of [`KEYS`].
+    /// Lists every key with its effective value, in the order of [`KEYS`].
     #[must_use]
     pub fn settings(&self) -> Vec<Setting> {
         let setting = |key: &Key| match self.values.get(key.name) {
@@ -156,14 +157,19 @@ impl Layers {
         KEYS.iter().map(setting).collect()
     }
 
-    /// The tree, every value checked.
+    /// Returns the configured key file. A relative path starts at the home directory.
+    #[must_use]
+    pub fn identity(&self) -> Option<PathBuf> {
+        self.optional("identity").ok().flatten()
+    }
+
+    /// Validates all values and builds the configuration.
     ///
     /// # Errors
-    /// [`ConfigError::Value`] for the first value that does not hold.
+    /// [`ConfigError::Value`] for the first invalid value.
     pub fn resolve(&self) -> Result<Config, ConfigError> {
         Ok(Config {
-            name: self.optional("name")?,
-            identity: self.optional("identity")?,
+            name: self.maybe("name", spelling::name)?,
             listen: self.optional("listen")?,
             relays: self.list("relays", parsed)?,
             peers: self.list("peers", peer_hint)?,
@@ -239,7 +245,7 @@ impl Layers {
         ConfigError::Value { key: name, value, why: why.into(), expected, origin }
     }
 
-    /// A text value; an empty one counts as not set.
+    /// Parses an optional text value, treating an empty string as unset.
     pub(super) fn maybe<T>(
         &self,
         name: &'static str,
@@ -281,7 +287,7 @@ impl Layers {
         parsed.map_err(|why| self.refuse(name, why))
     }
 
-    /// Whether file, environment or a flag says something about it.
+    /// Returns whether the key was set explicitly.
     pub(super) fn is_set(&self, name: &str) -> bool {
         self.values.contains_key(name)
     }
@@ -319,7 +325,7 @@ fn host(text: &str) -> Result<String, String> {
     let plain = |c: char| c.is_ascii_alphanumeric() || ".-:".contains(c);
     match text.chars().find(|c| !plain(*c)) {
         None => Ok(text.to_owned()),
-        Some(c) => Err(format!("a host name or IP has no {c:?}")),
+        Some(c) => Err(format!("a host name or IP address cannot contain {c:?}")),
     }
 }
 
@@ -339,8 +345,8 @@ fn log_level(text: &str) -> Result<String, String> {
 fn record_lifetime(text: &str) -> Result<Duration, String> {
     let lifetime = duration(text)?;
     match lifetime {
-        l if l < Duration::from_secs(60) => Err("a record lives at least 1m".into()),
-        l if l > RECORD_LIFETIME_MAX => Err("a record lives at most 24h".into()),
+        l if l < Duration::from_secs(60) => Err("the lifetime must be at least 1m".into()),
+        l if l > RECORD_LIFETIME_MAX => Err("the lifetime must be at most 24h".into()),
         l => Ok(l),
     }
 }
@@ -372,9 +378,11 @@ pub(super) fn duration(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// A ticket, or where to dial and (before the `@`) who must answer there.
+/// Parses a ticket or `[PEER@]HOST:PORT`.
 pub(crate) fn peer_hint(text: &str) -> Result<PeerHint, String> {
-    if text.starts_with("homing1") {
+    let unfolded = spelling::peer_list(text).join(",");
+    let text = unfolded.as_str();
+    if text.starts_with(spelling::TICKET_PREFIX) && !text.contains(':') {
         let ticket: Ticket = parsed(text)?;
         let record = UnverifiedRecord::parse(&ticket.record)
             .and_then(UnverifiedRecord::verify_signature)
@@ -382,13 +390,13 @@ pub(crate) fn peer_hint(text: &str) -> Result<PeerHint, String> {
         return Ok(PeerHint::Ticket { record: Box::new(record), direct: ticket.direct });
     }
     let (peer, socket) = match text.rsplit_once('@') {
-        Some((peer, socket)) => (Some(parsed(peer)?), socket),
+        Some((peer, socket)) => (Some(parsed(&spelling::peer(peer))?), socket),
         None => (None, text),
     };
     Ok(PeerHint::At { peer, direct: sockets(socket)? })
 }
 
-/// An IP with port as it stands; a host name is looked up.
+/// Parses a socket address, resolving a host name if necessary.
 fn sockets(text: &str) -> Result<Vec<std::net::SocketAddr>, String> {
     use std::net::ToSocketAddrs;
     if let Ok(socket) = text.parse() {

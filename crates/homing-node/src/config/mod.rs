@@ -1,12 +1,12 @@
-//! Configuration: one tree of plain structs, four layers, the origin of every value.
+//! Layered configuration that tracks the origin of every value.
 //!
 //! ```text
 //! flags  >  HOMING_* environment  >  config.toml  >  default
 //! ```
-//! [`keys::KEYS`] is the list of everything that can be set; the tree, the file, the environment and
-//! `homing config` all read it. An unknown key is an error with a suggestion: a typo must not mean
-//! "default". Not here: `HOMING_HOME` and `HOMING_SOCKET`, which say where the files are
-//! ([`crate::home`]).
+//!
+//! The command line also applies [`SavedFlags`], just below the environment. [`keys::KEYS`] defines
+//! every setting. An unknown key is an error, so that a typo cannot silently select the default.
+//! `HOMING_HOME` and `HOMING_SOCKET` are handled by [`crate::home`].
 
 pub(crate) mod anchor;
 mod dht;
@@ -17,9 +17,11 @@ mod gateway;
 pub mod keys;
 mod layers;
 pub(crate) mod registry;
+mod saved;
 #[cfg(test)]
 mod tests;
 mod tun;
+pub mod variables;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -37,6 +39,7 @@ pub use gateway::GatewayConfig;
 pub(crate) use layers::peer_hint;
 pub use layers::{Layers, Origin, Setting, Value};
 pub use registry::{RegistryConfig, RegistryDatabase};
+pub use saved::SavedFlags;
 pub use tun::TunConfig;
 
 use crate::transport::Congestion;
@@ -46,29 +49,28 @@ use crate::transport::Congestion;
 pub struct Config {
     /// The name to claim. Default: none; peers then use the address.
     pub name: Option<Name>,
-    /// The key file. Default: `identity.json` in the home. [`crate::home::Home::with_identity`] counts for more.
-    pub identity: Option<PathBuf>,
-    /// UDP address of the main door. Default `[::]:0` with both families: any free port, the
-    /// previous run's first, because routers remember mappings.
+    /// The UDP address of the main endpoint. Default: any free port on IPv4 and IPv6, preferring
+    /// the previous run's because routers remember mappings.
     pub listen: Option<SocketAddr>,
-    /// Relays, most wanted first. Default: none; nobody else's relays are ever used.
+    /// Relays in order of preference. There are no built-in relays.
     pub relays: Vec<RelayRef>,
     /// Peers to join through: tickets, `ADDRESS@HOST:PORT`, `NODE_ID@HOST:PORT` or `HOST:PORT`.
     /// Default: none.
     pub peers: Vec<PeerHint>,
-    /// Publish direct addresses in the agent record. Default `false`: a stranger learns no IP of an
-    /// agent that has a relay.
+    /// Whether the record includes direct addresses. Default `false`, which hides the IP address of
+    /// an agent with a relay from untrusted peers.
     pub publish_addresses: bool,
-    /// Services to advertise in the record. Default: none; a hint only, grants decide.
+    /// Services to advertise in the record. This grants no access. Default: none.
     pub services: Vec<Service>,
-    /// How fast to send. Default [`Congestion::Auto`], by measurement.
+    /// The congestion controller. Default [`Congestion::Auto`].
     pub congestion: Congestion,
-    /// Guess ports where hole punching cannot help. Default `true`; it takes two that do so, and their trust.
+    /// Whether to predict ports when hole punching fails. Both peers must enable it and trust each
+    /// other. Default `true`.
     pub port_prediction: bool,
-    /// How long the own record lives. Default 24 h, the most it may: peers find a sleeping laptop
-    /// again, and publishing at half of it costs nothing.
+    /// The lifetime of this agent's record, which is renewed halfway through. The default is the
+    /// maximum, 24 h, so that peers can find a laptop after it has slept.
     pub record_lifetime: Duration,
-    /// Logging.
+    /// The `[log]` settings.
     pub log: LogConfig,
     /// The relay role.
     pub relay: RelayConfig,
@@ -76,15 +78,15 @@ pub struct Config {
     pub dht: DhtConfig,
     /// The audit log.
     pub audit: AuditConfig,
-    /// Where the audit log is anchored; `None`: nowhere.
+    /// The anchoring settings, or `None` if anchoring is disabled.
     pub anchor: Option<AnchorConfig>,
-    /// Gossip.
+    /// The `[gossip]` settings.
     pub gossip: GossipConfig,
     /// Messages between agents.
     pub messages: MessagesConfig,
-    /// References.
+    /// The `[references]` settings.
     pub references: ReferencesConfig,
-    /// Content.
+    /// The `[content]` settings.
     pub content: ContentConfig,
     /// The registry role.
     pub registry: RegistryConfig,
@@ -94,46 +96,46 @@ pub struct Config {
     pub dns: DnsConfig,
     /// The network interface.
     pub tun: TunConfig,
-    /// Trust.
+    /// The `[trust]` settings.
     pub trust: TrustConfig,
 }
 
 /// The audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AuditConfig {
-    /// Whether one is kept. Default `true`: what was not logged cannot be proven later, and an idle log
-    /// costs two sleeping threads.
+    /// Whether to keep the log. Default `true`, because unlogged events cannot be proved later and
+    /// an idle log costs only two sleeping threads.
     pub enabled: bool,
-    /// The most that it may take on disk, in bytes. Default 1 GiB: some three million entries.
+    /// The size limit in bytes. Default 1 GiB, or about three million entries.
     pub bytes_max: u64,
 }
 
-/// Gossip: records travel between trusted peers and public neighbours.
+/// Settings for exchanging records with trusted peers and public neighbours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct GossipConfig {
-    /// Whether this node takes part. Default `true`: names are found at once, and what was
-    /// published is known when its origin is gone. The own record names relays, no addresses.
+    /// Whether this node gossips. Default `true`, so that names resolve immediately and records
+    /// stay available while their publisher is offline. The record lists relays, not addresses.
     pub enabled: bool,
 }
 
 /// Messages between agents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MessagesConfig {
-    /// The largest file that is fetched when a trusted peer sends one, in bytes. Default 1 GiB: a peer must not
-    /// fill the disk by mistake. 0: no files but empty ones.
+    /// The size limit for a received file, in bytes; 0 allows only empty files. Default 1 GiB, so
+    /// that a peer cannot fill the disk by mistake.
     pub file_bytes_max: u64,
-    /// The largest file that is fetched before anybody has asked for messages, in bytes. Default 16 MiB: what
-    /// arrives while nobody looks (16 files per sender) stays small. 0: every file waits.
+    /// The size limit for automatic downloads (at most 16 files per sender), in bytes. Larger files
+    /// wait until messages are read. Default 16 MiB.
     pub unasked_bytes_max: u64,
 }
 
 /// Mutable references.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReferencesConfig {
-    /// How long a record is valid when `publish` says nothing. Default 7 days: it outlives a weekend of its
-    /// owner, and nobody but the owner can extend it.
+    /// The lifetime used when `publish` specifies none. Default 7 days, because only the owner can
+    /// renew a reference and it may be offline for a weekend.
     pub lifetime: Duration,
-    /// References of others to keep alive. Default: none.
+    /// Other agents' references to keep alive. Default: none.
     pub keep: Vec<String>,
     /// Whether trusted peers may ask this agent to keep theirs. Default `true`, at most 64 each.
     pub keep_for_trusted: bool,
@@ -142,14 +144,14 @@ pub struct ReferencesConfig {
 /// Content: files kept under their hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ContentConfig {
-    /// Whether peers that are trusted for it get what is kept. Default `true`: what one has fetched, others need not get
-    /// from its publisher.
+    /// Whether to serve stored content to peers with access. Default `true`, which takes load off
+    /// the publisher.
     pub serve: bool,
-    /// Bytes kept, published and fetched together. Default 10 GiB: a fetch must not fill the disk by mistake.
+    /// The storage limit for published and fetched content, in bytes. Default 10 GiB.
     pub max_bytes: u64,
 }
 
-/// Logging.
+/// The `[log]` settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogConfig {
     /// `error`, `warn`, `info`, `debug`, `trace`, or directives such as `info,homing_core=debug`.
@@ -164,9 +166,9 @@ pub struct RelayConfig {
     pub enabled: bool,
     /// TCP address for HTTPS. Default `[::]:3340`: above 1024, so that no root is needed.
     pub listen: SocketAddr,
-    /// UDP port of QUIC address discovery. Default 7842, iroh's.
+    /// The UDP port for QUIC address discovery. Default 7842, as in iroh.
     pub quic_port: u16,
-    /// PEM certificate chain. Default: a self-made one in the home, pinned by what is printed.
+    /// The PEM certificate chain. Default: a self-signed certificate, pinned in the relay's URL.
     pub cert: Option<PathBuf>,
     /// PEM private key of `cert`.
     pub key: Option<PathBuf>,
@@ -183,17 +185,17 @@ pub struct RelayConfig {
 /// Who may use a relay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RelayAccess {
-    /// Everybody.
+    /// Any agent may use the relay.
     Open,
     /// The node IDs of `relay.allow` only.
     Allow,
 }
 
-/// Trust.
+/// The `[trust]` settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TrustConfig {
-    /// How long a handshake or an approval lasts when the command does not say. Default: until
-    /// revoked, because a fleet that loses trust at night is worse than one that lists it.
+    /// The default lifetime of handshakes and approvals. Unless set, trust lasts until revoked, so
+    /// that a fleet does not lose it unexpectedly.
     pub lifetime: Option<Duration>,
 }
 

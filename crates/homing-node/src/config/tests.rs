@@ -60,7 +60,7 @@ fn the_dht_is_on_and_every_key_of_it_counts() {
 fn an_unknown_key_is_refused_with_what_was_probably_meant() {
     for (text, key, nearest) in [
         ("nmae = \"x\"", "nmae", Some("name")),
-        ("hostname = \"x\"", "hostname", Some("relay.hostname")),
+        ("hostname = \"x\"", "hostname", Some("name")),
         ("[relay]\nlisten_addr = 1", "relay.listen_addr", Some("relay.listen")),
         ("zebra_crossing = 1", "zebra_crossing", None),
     ] {
@@ -81,7 +81,10 @@ fn a_bad_value_names_key_value_and_reason() {
         ("listen = \"nowhere\"", "listen = nowhere is not valid: invalid socket address"),
         ("relays = [\"ftp://x\"]", "relays = ftp://x is not valid: ftp://x: a relay URL begins"),
         ("peers = [\"homing1zz\"]", "peers = homing1zz is not valid"),
-        ("record_lifetime = \"25h\"", "record_lifetime = 25h is not valid: a record lives at most"),
+        (
+            "record_lifetime = \"25h\"",
+            "record_lifetime = 25h is not valid: the lifetime must be at most",
+        ),
         ("[log]\nlevel = \"a=b=c\"", "log.level = a=b=c is not valid"),
         ("[relay]\nquic_port = 70000", "relay.quic_port = 70000 is not valid: expected a number"),
         ("[relay]\nquic_port = -1", "relay.quic_port = -1 is not valid: expected a whole number"),
@@ -117,7 +120,7 @@ fn a_bad_value_names_key_value_and_reason() {
 }
 
 #[test]
-fn what_is_not_toml_is_refused_with_its_place() {
+fn invalid_toml_is_refused_with_its_line() {
     let error = refusal("name = \n");
     assert!(error.contains("not valid TOML") && error.contains("line 1"), "{error}");
     assert!(refusal("a = 1\na = 2").contains("not valid TOML"));
@@ -177,14 +180,15 @@ fn set_writes_nothing_that_is_not_valid() {
 }
 
 #[test]
-fn peers_are_tickets_or_places() {
+fn peers_are_tickets_or_addresses() {
     let id = "3a".repeat(32);
     for text in ["127.0.0.1:5", &format!("{id}@127.0.0.1:5"), "fd3a::1@[::1]:5", "bob@127.0.0.1:5"]
     {
         let PeerHint::At { direct, .. } = layers::peer_hint(text).unwrap() else { panic!() };
         assert_eq!(direct[0].port(), 5);
     }
-    assert!(layers::peer_hint("BOB@127.0.0.1:5").is_err());
+    assert!(layers::peer_hint("BOB@127.0.0.1:5").is_ok());
+    assert!(layers::peer_hint("b_b@127.0.0.1:5").is_err());
     assert!(layers::peer_hint("127.0.0.1").is_err());
 }
 
@@ -197,4 +201,16 @@ fn every_key_has_a_default_of_its_kind_and_a_variable() {
         assert_eq!(Key::find(key.name).map(|k| k.name), Some(key.name));
         assert_eq!(Key::nearest(key.name), Some(key.name));
     }
+}
+
+#[test]
+fn set_and_unset_reach_a_nested_table() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("config.toml");
+    let text = || std::fs::read_to_string(&path).unwrap();
+    std::fs::write(&path, "[audit.anchor]\nbatch = 2\n").unwrap();
+    set(&path, "audit.anchor.batch", Some("3")).unwrap();
+    assert_eq!(text(), "[audit.anchor]\nbatch = 3\n");
+    set(&path, "audit.anchor.batch", None).unwrap();
+    assert_eq!(text(), "[audit.anchor]\n");
 }

@@ -1,20 +1,20 @@
-//! `[tun]`: a network interface on which peers' addresses are reachable. What it carries is told in `docs/tun.md`.
+//! The `[tun]` settings, explained in `docs/tun.md`.
 
 use super::{ConfigError, Layers};
 
-/// Bytes of a device name (Linux `IFNAMSIZ` less the end mark).
+/// Linux's `IFNAMSIZ` minus the terminating NUL.
 const NAME_BYTES_MAX: usize = 15;
 
 /// The network interface.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TunConfig {
-    /// Whether this daemon has one. Default `false`: it needs `CAP_NET_ADMIN`, and opens every port of the machine to
-    /// peers that are trusted for `tun`.
+    /// Whether to create the interface. Default `false`, because it needs `CAP_NET_ADMIN` and opens
+    /// every local port to peers with `tun` access.
     pub enabled: bool,
-    /// Its name. Default `homing0`.
+    /// The interface name. Default `homing0`.
     pub name: String,
-    /// The largest packet in bytes, 1280 to 1500. Default 1280, the least that IPv6 demands (RFC 8200 §5): a packet
-    /// then fits into one datagram on every usual path.
+    /// The MTU, 1280 to 1500. The default is the IPv6 minimum of 1280 (RFC 8200 §5), so that a
+    /// packet fits in one datagram on typical paths.
     pub mtu: u16,
 }
 
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_system_would_not_take_is_refused() {
+    fn invalid_names_and_mtus_are_refused() {
         let resolved = |key: &str, value: &str| {
             let mut layers = Layers::default();
             layers.flag(key, value).unwrap();

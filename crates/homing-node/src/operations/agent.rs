@@ -1,6 +1,5 @@
 //! `info`, `version`, `config`, `metrics`, health.
 
-use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
 use homing_api::agent::{
@@ -141,17 +140,8 @@ impl Node {
     /// Conditions that last, worst first.
     #[must_use]
     pub fn health(&self) -> Vec<HealthItem> {
-        self.look_at_key();
+        crate::identity_file::update_health(&self.shared.health, &self.shared.home.identity());
         self.shared.health.visible()
-    }
-
-    /// The key file may have been moved or opened up since the start.
-    fn look_at_key(&self) {
-        let (health, path) = (&self.shared.health, self.shared.home.identity());
-        let found = std::fs::metadata(&path).map(|metadata| metadata.mode() & 0o777);
-        let open = found.as_ref().is_ok_and(|mode| mode & 0o077 != 0);
-        health.set("key_missing", found.is_err(), || format!("{} is gone", path.display()));
-        health.set("key_permissions", open, || format!("{}", path.display()));
     }
 
     /// The effective configuration of this run.

@@ -130,6 +130,9 @@ fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now) -> Option<Reason>
 const OFFLINE: &str = "offline";
 
 fn why_offline(peer: &PeerView, label: &str, now: Wall) -> Reason {
+    if let Some(error) = crate::problem::ended_trust(label, peer.trust.state) {
+        return Reason { code: error.code.as_str(), text: error.message, hint: error.hint };
+    }
     let record = match &peer.record {
         None => "its record is not known here".to_owned(),
         Some(record) if record.is_withdrawn() => "it has withdrawn its record".to_owned(),

@@ -252,7 +252,7 @@ fn print_entry(session: &Session, view: &EntryView) {
     if session.out.format.is_json() {
         session.out.line(view);
     } else {
-        output::print(&format!("{}\n", view.line()));
+        output::show(&format!("{}\n", view.line()));
     }
 }
 

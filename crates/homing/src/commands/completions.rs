@@ -1,5 +1,5 @@
-//! `homing completions`: a script per shell, from the same definitions as the parser. Where a peer is
-//! expected, the script asks `homing name list -o name`, so peers complete from the daemon.
+//! `homing completions`: generates shell scripts from the parser's definitions. They complete peer
+//! names by calling `homing name list -o name`.
 
 use clap::Args;
 use clap_complete::Shell;
@@ -7,13 +7,13 @@ use clap_complete::Shell;
 use super::{OK, Outcome};
 use crate::{help, output};
 
-/// A completion script for your shell
+/// Print a completion script for your shell
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing completions bash > ~/.local/share/bash-completion/completions/homing\n  homing completions zsh > ~/.zfunc/_homing\n  homing completions fish > ~/.config/fish/completions/homing.fish"
 )]
 pub(crate) struct CompletionsArgs {
-    /// Which shell
+    /// The shell to generate the script for
     #[arg(value_enum)]
     shell: Shell,
 }

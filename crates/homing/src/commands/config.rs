@@ -1,11 +1,11 @@
-//! `homing config`: what is set, by whom, and setting it. It works without a daemon; a change takes
-//! effect at the next start.
+//! `homing config`: shows and changes settings. It needs no daemon; changes apply at the next
+//! start.
 
 use clap::{Args, Subcommand};
-use homing_api::agent::{ConfigView, Origin as Told};
+use homing_api::agent::{ConfigView, Origin as ApiOrigin};
 use homing_api::{ApiError, Code};
 use homing_node::config::keys::{KEYS, Key};
-use homing_node::config::{self, Config, Layers, Origin, Setting, Value};
+use homing_node::config::{self, Config, Layers, Origin, SavedFlags, Setting, Value, variables};
 use serde::Serialize;
 
 use super::start::Settings;
@@ -14,7 +14,7 @@ use crate::output;
 use crate::render::Table;
 use crate::session::{Session, told};
 
-/// What is configured, and by whom
+/// Show or change settings
 #[derive(Debug, Args)]
 #[command(
     arg_required_else_help = true,
@@ -27,40 +27,40 @@ pub(crate) struct ConfigArgs {
 
 #[derive(Debug, Subcommand)]
 enum ConfigCommand {
-    /// Every key, its value and where the value comes from
+    /// Show settings and where each value comes from
     #[command(after_help = "Examples:\n  homing config list\n  homing config list --json")]
     List,
-    /// One value
+    /// Print the value of one setting
     #[command(
         after_help = "Examples:\n  homing config get name\n  homing config get relays --json"
     )]
     Get {
-        /// As `homing config list` shows it
+        /// A key from `homing config list`
         key: String,
     },
-    /// Set a value in the file, or remove it with --unset
+    /// Set or remove a value in config.toml, replacing any flag saved by `homing up`
     #[command(
         after_help = "Examples:\n  homing config set name planner\n  homing config set relays https://relay.example.net:3340/\n  homing config set name --unset"
     )]
     Set {
-        /// As `homing config list` shows it
+        /// A key from `homing config list`
         key: String,
-        /// The value; a list is separated by commas
+        /// The new value; separate list items with commas
         #[arg(required_unless_present = "unset", conflicts_with = "unset")]
         value: Option<String>,
-        /// Remove the value: the default counts again
+        /// Restore the default
         #[arg(long)]
         unset: bool,
     },
-    /// Where the file is
+    /// Print the path of the configuration file
     #[command(after_help = "Examples:\n  homing config path\n  homing config path --json")]
     Path,
-    /// Check the file and the environment
+    /// Check the configuration file and the environment
     #[command(after_help = "Examples:\n  homing config validate\n  homing config validate --json")]
     Validate,
 }
 
-/// One key as it is in force.
+/// A setting with its effective value.
 #[derive(Debug, Serialize)]
 struct Entry {
     key: &'static str,
@@ -69,7 +69,7 @@ struct Entry {
     about: &'static str,
 }
 
-/// `homing.config_value/v1`.
+/// The `homing.config_value/v1` result.
 #[derive(Debug, Serialize)]
 struct One<'e> {
     schema: &'static str,
@@ -77,7 +77,7 @@ struct One<'e> {
     entry: &'e Entry,
 }
 
-/// `homing.config_list/v1`.
+/// The `homing.config_list/v1` result.
 #[derive(Debug, Serialize)]
 struct Listing {
     schema: &'static str,
@@ -85,7 +85,7 @@ struct Listing {
     values: Vec<Entry>,
 }
 
-/// `homing.config_file/v1`.
+/// The `homing.config_file/v1` result.
 #[derive(Debug, Serialize)]
 struct FileFacts {
     schema: &'static str,
@@ -107,36 +107,72 @@ pub(crate) fn run(session: &Session, args: ConfigArgs) -> Outcome {
     }
 }
 
-/// File and environment of this session.
+/// Reads `config.toml`, the saved flags and the environment.
 pub(crate) fn layers(session: &Session) -> Result<Layers, ApiError> {
-    // A variable that is no text cannot be ours.
-    let texts = std::env::vars_os()
-        .filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)));
-    Layers::read(&session.home.config(), texts).map_err(told)
+    Ok(read_layers(session)?.0)
 }
 
-/// Keys whose value in the file is another one than the running daemon has, flags and variables aside.
-pub(crate) fn waiting(session: &Session, now: &ConfigView) -> Result<Vec<&'static str>, ApiError> {
+/// Warns about saved flags that override `config.toml` or are skipped.
+pub(super) fn warn_about_saved_flags(session: &Session) -> Result<(), ApiError> {
+    read_layers(session)?.1.iter().for_each(|text| output::say(&format!("warning: {text}")));
+    Ok(())
+}
+
+/// Warns about environment variables that look like misspellings of ours.
+pub(crate) fn warn_about_typos() {
+    for name in variable_names() {
+        if let Some(intended) = variables::suggestion(&name) {
+            output::say(&format!("warning: ignoring {name}; did you mean {intended}?"));
+        }
+    }
+}
+
+fn variable_names() -> impl Iterator<Item = String> {
+    std::env::vars_os().filter_map(|(name, _)| name.into_string().ok())
+}
+
+fn read_layers(session: &Session) -> Result<(Layers, Vec<String>), ApiError> {
+    // Variables that are not valid UTF-8 are ignored.
+    let texts = std::env::vars_os()
+        .filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)));
+    let mut layers = Layers::read(&session.home.config(), texts).map_err(told)?;
+    let saved = SavedFlags::read(&session.home).map_err(|error| {
+        told(error).hint("correct up.toml, or discard it: homing restart --reset")
+    })?;
+    let warnings = saved.apply(&mut layers);
+    Ok((layers, warnings))
+}
+
+/// Lists the keys that have changed in the file since the daemon started and are not overridden.
+pub(crate) fn unapplied(
+    session: &Session,
+    now: &ConfigView,
+) -> Result<Vec<&'static str>, ApiError> {
     let layers = layers(session)?;
     let settings = layers.settings();
     let of_file = settings.iter().filter(|s| matches!(s.origin, Origin::Default | Origin::File));
     let changed = of_file.map(entry).filter(|entry| {
         let running = now.values.iter().find(|running| running.key == entry.key);
         running.is_some_and(|running| {
-            matches!(running.origin, Told::Default | Told::File)
+            matches!(running.origin, ApiOrigin::Default | ApiOrigin::File)
                 && plain(&running.value) != plain(&entry.value)
         })
     });
     Ok(changed.map(|entry| entry.key).collect())
 }
 
-/// File, environment and these flags together, every value checked.
+/// Combines all layers with `flags` and validates the result.
 pub(crate) fn resolved(session: &Session, flags: &Settings) -> Result<Config, ApiError> {
+    with_flags(session, flags)?.resolve().map_err(told)
+}
+
+/// Adds `flags` on top of all other layers.
+pub(super) fn with_flags(session: &Session, flags: &Settings) -> Result<Layers, ApiError> {
     let mut layers = layers(session)?;
     for (key, value) in flags {
         layers.flag(key, value).map_err(told)?;
     }
-    layers.resolve().map_err(told)
+    Ok(layers)
 }
 
 fn list(session: &Session) -> Outcome {
@@ -151,11 +187,36 @@ fn list(session: &Session) -> Outcome {
 }
 
 fn table(listing: &Listing) -> String {
-    let mut table = Table::new(&["KEY", "VALUE", "FROM", "WHAT IT IS"]);
+    if let Some(width) = output::width() {
+        return terminal_table(listing, width);
+    }
+    let mut table = Table::new(&["KEY", "VALUE", "FROM", "DESCRIPTION"]);
     for entry in &listing.values {
         let value = plain(&entry.value);
         let row = [entry.key.to_owned(), value, entry.origin.clone(), entry.about.to_owned()];
         table.row(row.into());
+    }
+    table.render()
+}
+
+/// Puts each description on its own line and shortens values that do not fit, such as tickets.
+fn terminal_table(listing: &Listing, width: usize) -> String {
+    let keys = listing.values.iter().map(|entry| entry.key.len()).max().unwrap_or(0);
+    let room = width.saturating_sub(keys + "    default".len()).max(16);
+    let mut table = Table::new(&["KEY", "VALUE", "FROM"]);
+    for entry in &listing.values {
+        let mut value = plain(&entry.value);
+        let mut note = entry.about.to_owned();
+        let (origin, variable) = entry.origin.split_once(' ').unwrap_or((&entry.origin, ""));
+        if !variable.is_empty() {
+            note.push_str(&format!("; set by {variable}"));
+        }
+        if value.chars().count() > room {
+            value = value.chars().take(room - 1).chain(['…']).collect();
+            note.push_str(&format!("; full value: homing config get {}", entry.key));
+        }
+        table.row(vec![entry.key.to_owned(), value, origin.to_owned()]);
+        table.note(note);
     }
     table.render()
 }
@@ -167,22 +228,32 @@ fn one(session: &Session, key: &str) -> Outcome {
     let entry = entry(setting);
     let text = plain(&entry.value);
     let one = One { schema: "homing.config_value/v1", entry: &entry };
-    session.out.result(&one, || vec![text.clone()], || format!("{text}\n"));
+    session.out.value(&one, &text);
     Ok(OK)
 }
 
 fn unknown(key: &str) -> ApiError {
-    let error = ApiError::new(Code::ConfigInvalid, format!("there is no configuration key {key}"));
+    let error = ApiError::new(Code::ConfigInvalid, format!("unknown configuration key {key}"));
     match Key::nearest(key) {
         Some(nearest) => error.hint(format!("did you mean {nearest}?")),
-        None => error.hint("homing config list shows every key"),
+        None => error.hint("homing config list"),
     }
 }
 
 fn set(session: &Session, key: &str, value: Option<&str>) -> Outcome {
     session.home.ensure().map_err(told)?;
     let file = session.home.config();
-    let changed = config::set(&file, key, value).map_err(told)?;
+    let mut saved = SavedFlags::read(&session.home).map_err(told)?;
+    let mut changed = config::set(&file, key, value).map_err(told)?;
+    if saved.remove(key) {
+        saved.write().map_err(told)?;
+        changed = true;
+    }
+    if let Some(variable) = Key::find(key).map(Key::variable)
+        && std::env::var_os(&variable).is_some_and(|value| !value.is_empty())
+    {
+        output::say(&format!("warning: {variable} is set and takes precedence"));
+    }
     let facts = facts(session, None, Some(changed));
     let text = match (changed, value) {
         (false, _) => "unchanged\n".to_owned(),
@@ -191,26 +262,31 @@ fn set(session: &Session, key: &str, value: Option<&str>) -> Outcome {
     };
     session.out.result(&facts, || vec![key.to_owned()], || text);
     if changed && session.home.holder().is_some() {
-        output::say(
-            "the daemon runs with the old value until: homing down, then homing up with the flags you started it with",
-        );
+        output::say("to apply this to the running daemon: homing restart");
     }
     Ok(OK)
 }
 
 fn path(session: &Session) -> Outcome {
     let facts = facts(session, None, None);
-    session.out.result(&facts, || vec![facts.file.clone()], || format!("{}\n", facts.file));
+    session.out.value(&facts, &facts.file);
     Ok(OK)
 }
 
 fn validate(session: &Session) -> Outcome {
     config::validate(&session.home.config()).map_err(told)?;
     layers(session)?.resolve().map_err(told)?;
+    warn_about_saved_flags(session)?;
+    // Likely typos have already been reported, as they are for every command.
+    for name in variable_names()
+        .filter(|name| variables::is_unknown(name) && variables::suggestion(name).is_none())
+    {
+        output::say(&format!("warning: ignoring {name}, which is not a setting"));
+    }
     let facts = facts(session, Some(true), None);
     let text = match facts.exists {
         true => format!("✓ {} is valid\n", facts.file),
-        false => format!("✓ there is no {}; the defaults are valid\n", facts.file),
+        false => format!("✓ {} does not exist; the other settings are valid\n", facts.file),
     };
     session.out.result(&facts, || vec![facts.file.clone()], || text);
     Ok(OK)
@@ -232,7 +308,12 @@ fn entry(setting: &Setting) -> Entry {
         Some(Value::List(list)) => list.clone().into(),
     };
     let about = KEYS.iter().find(|k| k.name == setting.key).map_or("", |k| k.about);
-    Entry { key: setting.key, value, origin: setting.origin.to_string(), about }
+    let origin = match &setting.origin {
+        // These commands take no settings as flags, so this is a saved one.
+        Origin::Flag => "up".to_owned(),
+        other => other.to_string(),
+    };
+    Entry { key: setting.key, value, origin, about }
 }
 
 pub(crate) fn plain(value: &serde_json::Value) -> String {

@@ -15,10 +15,10 @@ use super::{OK, Outcome, info};
 use crate::output;
 use crate::session::Session;
 
-/// Goodbyes to peers take a moment.
+/// Gives the daemon time to notify its peers.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The background process of this agent
+/// Manage this agent's daemon
 #[derive(Debug, Args)]
 #[command(
     arg_required_else_help = true,
@@ -31,35 +31,35 @@ pub(crate) struct DaemonArgs {
 
 #[derive(Debug, Subcommand)]
 enum DaemonCommand {
-    /// Start it; the same as `homing up`
+    /// Start the daemon and save its flags; same as `homing up`
     #[command(
         after_help = "Examples:\n  homing daemon start --hostname my-agent\n  homing daemon start --relay 'https://relay.example.net:3340/'"
     )]
     Start(StartArgs),
-    /// Stop it; the same as `homing down`
+    /// Stop the daemon; same as `homing down`
     #[command(after_help = "Examples:\n  homing daemon stop\n  homing daemon stop --timeout 3s")]
     Stop(StopArgs),
-    /// Whether it runs
+    /// Show whether the daemon is running
     #[command(
         after_help = "Examples:\n  homing daemon status\n  homing daemon status --check || homing up"
     )]
     Status {
-        /// Print nothing; exit 0 when it runs and 4 when it does not
+        /// Print nothing; exit 0 if it is running and 4 if not
         #[arg(long)]
         check: bool,
     },
-    /// Be the daemon, in the foreground (for systemd and containers)
+    /// Run the daemon in the foreground, for systemd and containers; flags are not saved
     #[command(
         after_help = "Examples:\n  homing daemon run\n  homing daemon run --hostname my-agent --identity /run/secrets/identity.json"
     )]
     Run(RunArgs),
-    /// What it logged
+    /// Show the daemon's log
     #[command(after_help = "Examples:\n  homing daemon logs\n  homing daemon logs -f -n 20")]
     Logs {
-        /// Go on as more is written
+        /// Keep printing new lines
         #[arg(long, short)]
         follow: bool,
-        /// Begin with this many lines
+        /// Number of recent lines to show
         #[arg(long, short = 'n', default_value_t = 200, value_name = "N")]
         lines: usize,
     },
@@ -67,7 +67,9 @@ enum DaemonCommand {
 
 /// Stop this agent's daemon
 #[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  homing down\n  homing down --json")]
+#[command(
+    after_help = "Same as `homing daemon stop`.\n\nExamples:\n  homing down\n  homing down --json"
+)]
 pub(crate) struct StopArgs {}
 
 impl DaemonArgs {
@@ -88,12 +90,7 @@ pub(crate) async fn run(session: &Session, args: DaemonArgs) -> Outcome {
 }
 
 pub(crate) async fn stop(session: &Session, _: &StopArgs) -> Outcome {
-    let changed = match session.client()?.stop().await {
-        Ok(_) => true,
-        Err(error) if error.code == Code::DaemonNotRunning => terminate(session)?,
-        Err(error) => return Err(error),
-    };
-    until_gone(session).await?;
+    let changed = shut_down(session).await?;
     let state = DaemonState {
         schema: "homing.daemon/v1",
         running: false,
@@ -107,14 +104,28 @@ pub(crate) async fn stop(session: &Session, _: &StopArgs) -> Outcome {
     Ok(OK)
 }
 
-/// The daemon that holds the home but does not answer is asked by signal. Whether there was one.
+/// Stops the daemon, waits for it to exit, and returns whether one was running.
+pub(super) async fn shut_down(session: &Session) -> Result<bool, ApiError> {
+    let changed = match session.client()?.stop().await {
+        Ok(_) => true,
+        Err(error) if matches!(error.code, Code::DaemonNotRunning | Code::VersionIncompatible) => {
+            terminate(session)?
+        }
+        Err(error) => return Err(error),
+    };
+    until_gone(session).await?;
+    Ok(changed)
+}
+
+/// Sends SIGTERM to the daemon that holds the lock, and returns whether there was one.
 fn terminate(session: &Session) -> Result<bool, ApiError> {
     match session.home.holder() {
         None => Ok(false),
-        Some(None) => {
-            Err(ApiError::new(Code::Internal, "a daemon holds this home, its pid is unknown")
-                .hint("find it: ps ax | grep 'homing daemon'"))
-        }
+        Some(None) => Err(ApiError::new(
+            Code::Internal,
+            "a daemon is using this home directory, but its process ID is unknown",
+        )
+        .hint("find it with: pgrep -a homing")),
         Some(Some(pid)) => {
             let target = Pid::from_raw(i32::try_from(pid).unwrap_or(0));
             kill(target, Signal::SIGTERM).map(|()| true).map_err(|e| {
@@ -130,8 +141,11 @@ async fn until_gone(session: &Session) -> Result<(), ApiError> {
     while let Some(pid) = session.home.holder() {
         if Instant::now() >= deadline {
             let pid = pid.map_or_else(|| "PID".to_owned(), |p| p.to_string());
-            return Err(ApiError::new(Code::Timeout, "the daemon is still stopping")
-                .hint(format!("kill -9 {pid} loses nothing that was promised")));
+            return Err(ApiError::new(Code::Timeout, "the daemon is still stopping").hint(
+                format!(
+                    "wait longer: homing down --timeout 5m; or force it to stop: kill -9 {pid}"
+                ),
+            ));
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
@@ -150,7 +164,8 @@ async fn status(session: &Session, check: bool) -> Outcome {
     }
     let text = match &info {
         Some(info) => format!("running (pid {})\n{}", info.pid, info::block(info)),
-        None => "not running: homing up starts it\n".to_owned(),
+        None if session.home.holder().is_some() => "starting or stopping\n".to_owned(),
+        None => "not running; to start it: homing up\n".to_owned(),
     };
     let state = DaemonState {
         schema: "homing.daemon/v1",
@@ -167,7 +182,7 @@ async fn logs(session: &Session, follow: bool, lines: usize) -> Outcome {
     let path = session.home.log();
     let mut file = std::fs::File::open(&path).map_err(|e| {
         ApiError::new(Code::NotFound, format!("{}: {e}", path.display()))
-            .hint("a daemon that runs in the foreground logs to its standard error")
+            .hint("a foreground daemon logs to standard error instead")
     })?;
     let mut text = String::new();
     let broken = |e: std::io::Error| ApiError::new(Code::Internal, format!("daemon.log: {e}"));

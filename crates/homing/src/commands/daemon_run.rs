@@ -1,34 +1,39 @@
-//! Being the daemon: `homing daemon run`, and what `relay serve` shares with it.
+//! Runs a node in this process, for `daemon run`, `relay serve` and `registry serve`.
 //!
-//! ```text
-//! flags + environment + file ──► Node ──► ready: one line on stdout when detached
-//! SIGTERM, SIGINT or POST /v1/stop ──► goodbye to peers ──► exit 0
-//! ```
-//! A failed start is a structured error, on stdout when detached (the starter reads it there), else
-//! on stderr like every other error.
+//! SIGTERM, SIGINT and `POST /v1/stop` make the node notify its peers and exit with status 0. A
+//! detached daemon reports the result of its start on stdout, where `homing up` reads it.
+
+use std::io::Write;
+use std::os::unix::process::CommandExt;
 
 use clap::Args;
 use homing_api::agent::Info;
 use homing_api::{ApiError, Client, Code};
+use homing_node::config::Origin;
+use homing_node::home::HomeError;
 use homing_node::logs::{self, LogTarget};
-use homing_node::{Node, daemon};
+use homing_node::{Node, daemon, identity_file};
 
+use super::launch::{self, Ready};
 use super::start::{Settings, StartArgs, expect_key};
-use super::{OK, Outcome, config};
+use super::{OK, Outcome, config, restart};
 use crate::output;
-use crate::session::Session;
+use crate::session::{Session, told};
 
 /// The flags of `daemon run`.
 #[derive(Debug, Args)]
 pub(crate) struct RunArgs {
     #[command(flatten)]
     start: StartArgs,
-    /// In a session of its own, telling the starter on stdout how the start went
+    /// Start a new session and report readiness on stdout
     #[arg(long, hide = true)]
     detached: bool,
+    /// Save the flags after a successful start
+    #[arg(long, hide = true)]
+    save: bool,
 }
 
-/// What a node is started with.
+/// Options for starting a node.
 #[derive(Debug)]
 pub(crate) struct Serving {
     pub(crate) settings: Settings,
@@ -41,17 +46,83 @@ pub(crate) async fn run(session: &Session, args: &RunArgs) -> Outcome {
         true => LogTarget::File(session.home.log()),
         false => LogTarget::Stderr,
     };
-    let serving = Serving { settings: args.start.settings(), takeover: args.start.takeover, log };
+    let serving = || {
+        Ok::<_, ApiError>(Serving {
+            settings: settings(session, args)?,
+            takeover: args.start.takeover,
+            log,
+        })
+    };
+    let key_file = session.identity_file().await.unwrap_or_else(|_| session.home.identity());
+    let mut notes = Vec::from_iter(left_behind(session).filter(|_| key_file.exists()));
     if !args.detached {
-        return serve(session, serving, |client| drop(tokio::spawn(say_ready(client)))).await;
+        notes
+            .extend(identity_file::mount_warning(&key_file).map(|text| format!("warning: {text}")));
+        let ready = |client| {
+            notes.iter().for_each(|note| output::say(note));
+            tokio::spawn(say_ready(client));
+        };
+        return serve(session, serving()?, ready).await;
     }
-    // Fails only for a process that leads a group already: then it is detached enough.
+    // This fails only for a process group leader, which is sufficiently detached.
     let _ = nix::unistd::setsid();
-    let ready = |_| output::print("{\"ready\":true}\n");
-    serve(session, serving, ready).await.or_else(|error| {
-        output::print(&(serde_json::to_string(&error).expect("errors serialise") + "\n"));
+    let ready = |_| {
+        if args.save
+            && let Err(error) = args.start.save(session)
+        {
+            notes.push(format!(
+                "warning: the flags were not saved: {}",
+                homing_base::with_causes(&error)
+            ));
+        }
+        notify_parent(&Ready { ready: true, notes });
+    };
+    let outcome = async { serve(session, serving()?, ready).await };
+    outcome.await.or_else(|error| {
+        notify_parent(&error);
         Ok(error.exit)
     })
+}
+
+/// Returns the settings for this run. With `--save`, new peers are added to the known ones.
+fn settings(session: &Session, args: &RunArgs) -> Result<Settings, ApiError> {
+    args.start.prepare(session)?;
+    let mut settings = args.start.settings();
+    if args.save && !args.start.peer.is_empty() {
+        let known = config::layers(session)?.settings().into_iter().find(|s| s.key == "peers");
+        let known = known.and_then(|s| s.value).map(|v| v.to_string()).unwrap_or_default();
+        let new = args.start.peer.iter().map(String::as_str);
+        let old = known.split(',').filter(|old| !args.start.peer.iter().any(|new| new == old));
+        settings.push(("peers", new.chain(old).collect::<Vec<_>>().join(",")));
+    }
+    Ok(settings)
+}
+
+/// Reports to the command that spawned this daemon, or to the log if that command has exited.
+fn notify_parent(message: &impl serde::Serialize) {
+    let line = serde_json::to_string(message).expect("our types serialise");
+    if writeln!(std::io::stdout(), "{line}").is_err() {
+        output::say(&line);
+    }
+}
+
+/// Lists the state that a new home directory lacks if only the key was copied into it.
+fn left_behind(session: &Session) -> Option<String> {
+    const STATE: [(&str, &str); 8] = [
+        ("up.toml", "saved flags: name, relays, peers"),
+        ("config.toml", "settings"),
+        ("services.json", "exposed services"),
+        ("card.json", "agent card"),
+        ("homing.db", "aliases, messages, references"),
+        ("inbox/", "received files"),
+        ("content/", "stored content"),
+        ("audit/", "audit log"),
+    ];
+    let missing = STATE.iter().filter(|(file, _)| !session.home.dir().join(file).exists());
+    let list: String = missing.map(|(file, what)| format!("  {file:<14} {what}\n")).collect();
+    (!session.home.database().exists() && !session.home.audit().exists()).then(|| format!(
+        "note: this key is starting in a new home directory. If the agent ran elsewhere before, it keeps its address and trust, but these were left behind:\n{list}To move them too, stop the agent and replace this directory with the old one."
+    ))
 }
 
 async fn say_ready(client: Client) {
@@ -61,22 +132,37 @@ async fn say_ready(client: Client) {
     }
 }
 
-/// Runs a node until it is told to stop; `ready` is called once it answers.
+/// Runs a node until it is stopped, calling `ready` once it accepts requests.
 pub(crate) async fn serve(
     session: &Session,
     serving: Serving,
     ready: impl FnOnce(Client),
 ) -> Outcome {
     expect_key(session)?;
-    let level = config::resolved(session, &serving.settings)?.log.level;
-    logs::init(&serving.log, &level).map_err(|e| {
-        ApiError::new(Code::Internal, "the log cannot be written").why(e.to_string())
+    let layers = config::with_flags(session, &serving.settings)?;
+    let level = layers.resolve().map_err(told)?.log.level;
+    logs::init(&serving.log, &level).map_err(|source| match serving.log {
+        LogTarget::File(path) => told(HomeError::Directory { path, source }),
+        LogTarget::Stderr => {
+            ApiError::new(Code::Internal, format!("cannot start logging: {source}"))
+        }
     })?;
     let home = session.home.clone();
     let mut builder = Node::builder().home_at(home).environment(true).takeover(serving.takeover);
-    for (key, value) in serving.settings {
-        builder = builder.set(key, value);
+    for setting in layers.settings() {
+        if let (Origin::Flag, Some(value)) = (setting.origin, setting.value) {
+            builder = builder.set(setting.key, value.to_string());
+        }
     }
     let client = session.client()?.clone();
-    daemon::run(builder, |_| ready(client)).await.map(|()| OK)
+    // Once an upgrade has replaced the binary, its path can no longer be looked up.
+    let program = std::env::current_exe();
+    // A request left over from a crash is not meant for this process.
+    restart::take_request(session);
+    daemon::run(builder, |_| ready(client)).await?;
+    if !restart::take_request(session) {
+        return Ok(OK);
+    }
+    let mut command = std::process::Command::new(program.map_err(launch::cannot_run)?);
+    Err(launch::cannot_run(command.args(std::env::args_os().skip(1)).exec()))
 }

@@ -1,4 +1,4 @@
-//! `homing info`: this agent. Also the block that `up` and `daemon start` print.
+//! `homing info`, and the summary of the agent that `up` also prints.
 
 use clap::Args;
 use homing_api::agent::{Info, Severity};
@@ -9,11 +9,11 @@ use super::{OK, Outcome};
 use crate::render::{fields, time, words};
 use crate::session::Session;
 
-/// Who and where this agent is
+/// Show this agent's address, name and reachability
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  homing info\n  homing info --ticket\n  homing info --json")]
 pub(crate) struct InfoArgs {
-    /// Print only what another node needs to join: key, addresses and relays in one word
+    /// Print only the ticket that other agents pass to --peer
     #[arg(long)]
     ticket: bool,
 }
@@ -31,21 +31,21 @@ pub(crate) async fn run(session: &Session, args: &InfoArgs) -> Outcome {
 }
 
 fn no_ticket() -> ApiError {
-    ApiError::new(Code::NoRoute, "there is nothing to put into a ticket yet")
-        .why("this agent has not published a record: no relay answered so far")
+    ApiError::new(Code::NoRoute, "no ticket is available yet")
+        .why("this agent has not published a record because no relay has responded")
         .hint("homing wait online, then homing info --ticket")
 }
 
-/// The agent in aligned lines.
+/// Formats the agent's details as aligned lines.
 pub(crate) fn block(info: &Info) -> String {
     let name = info.name.as_ref().map_or_else(|| "none".to_owned(), ToString::to_string);
-    let address = format!("{}     the same on any machine that holds this key", info.address);
+    let address = format!("{} (permanent)", info.address);
     let mut pairs = vec![
         ("address", address),
         ("name", name),
         ("node ID", info.node_id.to_string()),
         ("reachable", reachable(info)),
-        ("key", format!("{} (keep a copy: it is the address)", tilde(&info.identity_file))),
+        ("key", format!("{} (keep a backup)", tilde(&info.identity_file))),
     ];
     if let Some(dht) = &info.dht {
         pairs.push(("DHT", self::dht(dht)));
@@ -58,25 +58,25 @@ pub(crate) fn block(info: &Info) -> String {
     }
     if let Some(gateway) = &info.gateway {
         let url = &gateway.url;
-        pairs.push(("gateway", format!("{url}/@NAME/SERVICE/ for programs on this machine")));
+        pairs.push(("gateway", format!("{url}/@NAME/SERVICE/ for local programs")));
     }
     fields(&pairs)
 }
 
-/// `server, 37 contacts`, `client, nobody known yet`.
+/// Summarises the DHT state, such as `server, 37 contacts`.
 fn dht(dht: &DhtBrief) -> String {
     let role = dht.role.as_str();
     match (dht.contacts, dht.joined) {
-        (0, _) => format!("{role}, nobody known yet"),
+        (0, _) => format!("{role}, no contacts yet"),
         (n, true) => format!("{role}, {}", words::count(n, "contact")),
         (n, false) => format!("{role}, {}, none has answered yet", words::count(n, "contact")),
     }
 }
 
-/// How others reach this agent, in one line.
+/// Describes how other agents can reach this one.
 pub(crate) fn reachable(info: &Info) -> String {
     if info.superseded {
-        return "no: a newer instance of this identity runs elsewhere".into();
+        return "no: a newer instance of this identity is running elsewhere".into();
     }
     let mut ways: Vec<String> =
         info.direct.first().map(|a| format!("direct udp {a}")).into_iter().collect();
@@ -107,7 +107,7 @@ fn health(info: &Info) -> String {
         .collect()
 }
 
-/// A path under the user's home with `~`.
+/// Abbreviates the user's home directory to `~`.
 pub(crate) fn tilde(path: &str) -> String {
     let home = std::env::var("HOME").unwrap_or_default();
     match path.strip_prefix(&home) {

@@ -6,13 +6,15 @@ use clap::{Args, Subcommand};
 use homing_api::{ApiError, Code};
 use homing_base::{Address, IdentityKey, NodeId, PublicKey};
 use homing_node::identity_file::{self, IdentityFileError};
+use homing_node::store::Store;
 use serde::Serialize;
 
 use super::{OK, Outcome, info};
+use crate::output;
 use crate::render::fields;
 use crate::session::{Session, told};
 
-/// This agent's key, which is its address
+/// Create, import or inspect this agent's key
 #[derive(Debug, Args)]
 #[command(
     arg_required_else_help = true,
@@ -25,25 +27,33 @@ pub(crate) struct KeyArgs {
 
 #[derive(Debug, Subcommand)]
 enum KeyCommand {
-    /// Draw a new identity, unless there is one
+    /// Create an identity unless one exists
     #[command(
         after_help = "Examples:\n  homing key init\n  homing key init --identity /mnt/keys/identity.json"
     )]
     Init,
-    /// Address, node ID and public key of the identity; never the secret
+    /// Use an existing Ed25519 key as this agent's identity
+    #[command(
+        after_help = "Examples:\n  homing key import ~/.ssh/agent_ed25519\n  homing key import - < key.pem"
+    )]
+    Import {
+        /// Private key in OpenSSH, PKCS#8 or identity.json format, or - for standard input
+        file: PathBuf,
+    },
+    /// Show the address, node ID and public key
     #[command(after_help = "Examples:\n  homing key show\n  homing key show --json")]
     Show,
-    /// Check that a file is a whole, private, consistent identity
+    /// Check the contents and permissions of a key file
     #[command(
         after_help = "Examples:\n  homing key check\n  homing key check /mnt/keys/identity.json"
     )]
     Check {
-        /// Which file [default: identity.json in the home]
+        /// The file to check [default: this agent's key file]
         file: Option<PathBuf>,
     },
 }
 
-/// `homing.key/v1`.
+/// The `homing.key/v1` result.
 #[derive(Debug, Serialize)]
 struct KeyFacts {
     schema: &'static str,
@@ -75,38 +85,63 @@ impl KeyFacts {
 
 pub(crate) async fn run(session: &Session, args: KeyArgs) -> Outcome {
     match args.command {
-        KeyCommand::Init => init(session, &session.identity_file().await?),
+        KeyCommand::Init => create(session, &session.identity_file().await?, None),
+        KeyCommand::Import { file } => {
+            let file = if file == Path::new("-") { "/dev/stdin".into() } else { file };
+            let key = identity_file::load_for_import(&file).map_err(|error| match error {
+                IdentityFileError::Missing { .. } => told(error).hint("check the path"),
+                _ => told(error),
+            })?;
+            create(session, &session.identity_file().await?, Some(key))
+        }
         KeyCommand::Show => show(session, &session.identity_file().await?, ""),
         KeyCommand::Check { file } => {
             let file = match file {
                 Some(file) => file,
                 None => session.identity_file().await?,
             };
-            show(session, &file, "✓ a whole, private identity\n")
+            show(session, &file, "✓ the identity is valid\n")
         }
     }
 }
 
-/// The key of this agent.
+/// Loads this agent's key.
 pub(crate) async fn own(session: &Session) -> Result<IdentityKey, ApiError> {
     load(&session.identity_file().await?)
 }
 
-fn init(session: &Session, path: &Path) -> Outcome {
-    if *path == session.home.identity() {
+/// Writes the imported key, or a new one, to `path`. An existing key is never replaced.
+fn create(session: &Session, path: &Path, imported: Option<IdentityKey>) -> Outcome {
+    if path.starts_with(session.home.dir()) {
         session.home.ensure().map_err(told)?;
     }
-    let drawn = identity_file::generate();
-    let (key, changed) = match identity_file::create(path, &drawn) {
-        Ok(()) => (drawn, true),
-        Err(IdentityFileError::Exists { .. }) => (load(path)?, false),
+    let is_import = imported.is_some();
+    let new = imported.unwrap_or_else(identity_file::generate);
+    let configured = super::config::layers(session).ok().and_then(|layers| layers.identity());
+    let own = session.home.dir().join(configured.unwrap_or_else(|| "identity.json".into()));
+    if path == own
+        && !path.exists()
+        && let Ok(Some(owner)) = Store::owner(&session.home.database())
+        && owner != new.node_id()
+    {
+        // The daemon would refuse to start with a different key.
+        return Err(told(homing_node::StartError::IdentityLost { path: path.into(), owner }));
+    }
+    let (key, changed) = match identity_file::create(path, &new) {
+        Ok(()) => (new, true),
+        Err(error @ IdentityFileError::Exists { .. }) => match load(path)? {
+            existing if is_import && existing.node_id() != new.node_id() => {
+                return Err(told(error).hint("import it as a separate agent with --home DIR"));
+            }
+            existing => (existing, false),
+        },
         Err(error) => return Err(told(error)),
     };
     let facts = KeyFacts::of(&key, path, Some(changed));
     let head = if changed {
-        "✓ new identity; keep a copy of the file: it is the address\n"
+        "✓ identity saved; back up the file, because the address depends on it\n"
     } else {
-        "unchanged: there is an identity already\n"
+        "unchanged: the identity already exists\n"
     };
     let text = || format!("{head}{}", facts.text());
     session.out.result(&facts, || vec![facts.node_id.to_string()], text);
@@ -115,6 +150,9 @@ fn init(session: &Session, path: &Path) -> Outcome {
 
 fn show(session: &Session, path: &Path, head: &str) -> Outcome {
     let facts = KeyFacts::of(&load(path)?, path, None);
+    if let Some(warning) = identity_file::mount_warning(path) {
+        output::say(&format!("warning: {warning}"));
+    }
     let text = || format!("{head}{}", facts.text());
     session.out.result(&facts, || vec![facts.node_id.to_string()], text);
     Ok(OK)
@@ -122,7 +160,10 @@ fn show(session: &Session, path: &Path, head: &str) -> Outcome {
 
 fn load(path: &Path) -> Result<IdentityKey, ApiError> {
     identity_file::load(path).map_err(|error| match told(error) {
-        missing if missing.code == Code::NotFound => missing.hint("homing key init, or homing up"),
+        missing if missing.code == Code::NotFound => missing.hint(format!(
+            "restore the file, or create a new key: homing key init --identity {}",
+            path.display()
+        )),
         other => other,
     })
 }

@@ -1,4 +1,4 @@
-//! One file per command group: its arguments, what it asks the daemon, how the answer looks.
+//! The commands. Each file holds the arguments, logic and output of one group.
 
 pub(crate) mod a2a;
 pub(crate) mod audit;
@@ -21,6 +21,7 @@ pub(crate) mod gossip;
 pub(crate) mod info;
 pub(crate) mod key;
 pub(crate) mod lab;
+mod launch;
 pub(crate) mod listen;
 pub(crate) mod mcp;
 pub(crate) mod name;
@@ -31,6 +32,7 @@ pub(crate) mod reference;
 pub(crate) mod registry;
 pub(crate) mod relay;
 pub(crate) mod resolve;
+pub(crate) mod restart;
 mod role;
 pub(crate) mod run;
 pub(crate) mod send;
@@ -50,17 +52,20 @@ use crate::args::Command;
 use crate::output;
 use crate::session::Session;
 
-/// An exit code, or the error that decides it.
+/// A command's exit code or error.
 pub(crate) type Outcome = Result<u8, ApiError>;
 
-/// Everything went as asked.
 pub(crate) const OK: u8 = 0;
 
 /// Runs one command.
 pub(crate) async fn run(session: &Session, command: Command) -> Outcome {
+    if command.acts_as_daemon() {
+        session.check_identity().await?;
+    }
     match command {
         Command::Up(args) => start::up(session, &args).await,
         Command::Down(args) => daemon::stop(session, &args).await,
+        Command::Restart(args) => restart::run(session, args).await,
         Command::Info(args) => info::run(session, &args).await,
         Command::Status(args) => status::run(session, &args).await,
         Command::Wait(args) => wait::run(session, &args).await,
@@ -114,7 +119,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> Outcome {
     }
 }
 
-/// Says so when a peer is not known here: the name may be misspelt, or whoever bears it come later.
+/// Warns about an unknown peer. This is not an error, because the peer may appear later.
 pub(crate) async fn warn_if_unknown(session: &Session, peer: &str) {
     let Ok(client) = session.client() else { return };
     let Err(error) = client.status(Some(peer)).await else { return };

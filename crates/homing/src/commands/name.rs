@@ -1,4 +1,4 @@
-//! `homing name`: what names mean here.
+//! `homing name`: lists peer names and manages aliases.
 
 use clap::{Args, Subcommand};
 use homing_api::agent::Done;
@@ -9,7 +9,7 @@ use super::{OK, Outcome};
 use crate::render::Table;
 use crate::session::Session;
 
-/// What names mean on this machine
+/// List peer names and manage local aliases
 #[derive(Debug, Args)]
 #[command(
     arg_required_else_help = true,
@@ -22,20 +22,20 @@ pub(crate) struct NameArgs {
 
 #[derive(Debug, Subcommand)]
 enum NameCommand {
-    /// Names that mean somebody here: aliases, trusted peers' names, pins
+    /// List aliases, pinned names and the names of trusted peers
     #[command(after_help = "Examples:\n  homing name list\n  homing name list --json")]
     List,
-    /// Call a peer by a name of your own; it outranks what anybody claims
+    /// Give a peer a local alias, which overrides claimed names
     #[command(
         after_help = "Examples:\n  homing name alias gpu agent-b\n  homing name alias gpu --remove"
     )]
     Alias {
-        /// The name: lowercase letters, digits, inner hyphens
+        /// The alias: lowercase letters, digits and hyphens
         name: Name,
         /// Name, address or node ID of the peer
         #[arg(required_unless_present = "remove", conflicts_with = "remove")]
         peer: Option<String>,
-        /// Forget the alias
+        /// Remove the alias
         #[arg(long)]
         remove: bool,
     },
@@ -79,7 +79,7 @@ fn text(aliases: &Aliases) -> String {
 fn changed(done: &Done, request: &AliasRequest) -> String {
     let mark = if done.changed { "✓" } else { "unchanged:" };
     match &request.peer {
-        Some(peer) => format!("{mark} {} means {peer} here\n", request.name),
-        None => format!("{mark} {} is no alias\n", request.name),
+        Some(peer) => format!("{mark} {} is an alias for {peer}\n", request.name),
+        None => format!("{mark} {} is not an alias\n", request.name),
     }
 }

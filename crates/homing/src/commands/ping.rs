@@ -1,7 +1,7 @@
-//! `homing ping`: round trips to a trusted peer, and which path they took.
+//! `homing ping`: measures round trips to a trusted peer and shows their path.
 //!
-//! Exit 0 when at least one was answered, 7 when none was. A peer that is known to be away fails at
-//! once, with when it was last seen.
+//! Exits with 0 if any ping was answered and 7 if none was. Fails immediately if the peer is known
+//! to be offline.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::output;
 use crate::render::{time, words};
 use crate::session::Session;
 
-/// Round trips to a trusted peer
+/// Measure the round-trip time to a trusted peer
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing ping my-agent\n  homing ping my-agent -c 1 --timeout 500ms\n  homing ping fd3a:91c2:77e0:4b1d:9f02:6c8a:e511:d04e --until-direct"
@@ -24,18 +24,18 @@ use crate::session::Session;
 pub(crate) struct PingArgs {
     /// Name, address or node ID
     peer: String,
-    /// Stop after this many
+    /// Number of pings to send
     #[arg(long, short, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..))]
     count: u32,
-    /// Time between two pings
+    /// Time between pings
     #[arg(long, short, default_value = "1s", value_parser = time::parse_duration)]
     interval: Duration,
-    /// Stop at the first answer over a direct path (then --count is the most that are sent)
+    /// Stop at the first reply over a direct path, or after --count pings
     #[arg(long)]
     until_direct: bool,
 }
 
-/// One ping and what became of it.
+/// The result of one ping.
 #[derive(Debug, Serialize)]
 struct Attempt {
     seq: u32,
@@ -54,7 +54,7 @@ struct Line<'a> {
     attempt: &'a Attempt,
 }
 
-/// `homing.ping/v1`.
+/// The `homing.ping/v1` result.
 #[derive(Debug, Serialize)]
 struct Report {
     schema: &'static str,
@@ -66,12 +66,11 @@ struct Report {
     avg_ms: f64,
     max_ms: f64,
     direct_after_ms: Option<f64>,
-    /// Of the newest answer, with its reason.
+    /// The path of the latest reply.
     path: Option<Path>,
     attempts: Vec<Attempt>,
 }
 
-/// What has happened so far.
 struct Run<'a> {
     session: &'a Session,
     client: &'a Client,
@@ -80,7 +79,7 @@ struct Run<'a> {
     attempts: Vec<Attempt>,
     direct_after: Option<Duration>,
     last_error: Option<ApiError>,
-    /// Of the newest answer.
+    /// The path of the latest reply.
     path: Option<Path>,
 }
 
@@ -97,29 +96,46 @@ pub(crate) async fn run(session: &Session, args: &PingArgs) -> Outcome {
         last_error: None,
         path: None,
     };
-    for seq in 1..=args.count {
-        run.once(seq, args).await?;
-        if run.direct_after.is_some() && args.until_direct {
-            break;
-        }
-        if seq < args.count {
-            tokio::time::sleep_until(started + args.interval * seq).await;
-        }
+    // `biased` installs the signal handler before the first ping is sent.
+    let interrupted = tokio::select! { biased;
+        Ok(()) = tokio::signal::ctrl_c() => true,
+        sent = run.send_all(args) => sent.map(|()| false)?,
+    };
+    if interrupted && run.peer.is_none() {
+        return Err(ApiError::new(Code::Interrupted, "interrupted before the first reply")
+            .why(format!("{} sent, 0 received", run.attempts.len().max(1))));
     }
-    run.finish(args)
+    run.finish(args).map(|code| if interrupted { Code::Interrupted.exit() } else { code })
 }
 
 impl Run<'_> {
-    async fn once(&mut self, seq: u32, args: &PingArgs) -> Result<(), ApiError> {
-        match self.client.ping(&args.peer, self.session.answer_timeout()).await {
-            Ok(pong) => self.on_pong(seq, pong),
-            Err(error) if self.is_final(&error) => return Err(error),
-            Err(error) => self.on_silence(seq, error),
+    async fn send_all(&mut self, args: &PingArgs) -> Result<(), ApiError> {
+        for seq in 1..=args.count {
+            self.once(seq, args).await?;
+            if self.direct_after.is_some() && args.until_direct {
+                break;
+            }
+            if seq < args.count {
+                tokio::time::sleep_until(self.started + args.interval * seq).await;
+            }
         }
         Ok(())
     }
 
-    /// An error that pinging again will not change; a peer that once answered may come back.
+    async fn once(&mut self, seq: u32, args: &PingArgs) -> Result<(), ApiError> {
+        match self.client.ping(&args.peer, self.session.answer_timeout()).await {
+            Ok(pong) => self.on_pong(seq, pong),
+            Err(error) if error.code == Code::ScopeDenied => {
+                return Err(error
+                    .hint(format!("request access: homing handshake {} --allow ping", args.peer)));
+            }
+            Err(error) if self.is_final(&error) => return Err(error),
+            Err(error) => self.on_failure(seq, error),
+        }
+        Ok(())
+    }
+
+    /// Returns whether retrying is pointless. A peer that has already replied may come back.
     fn is_final(&self, error: &ApiError) -> bool {
         let away = matches!(error.code, Code::PeerOffline | Code::NoRoute);
         let silent = matches!(error.code, Code::Timeout | Code::RelayUnavailable);
@@ -127,20 +143,20 @@ impl Run<'_> {
     }
 
     fn on_pong(&mut self, seq: u32, pong: Pong) {
-        if self.people() {
+        if self.prints_text() {
             if self.peer.is_none() {
                 let peer = &pong.peer;
-                output::print(&format!("PING {} ({})\n", peer.label(), peer.address.fmt_short()));
+                output::show(&format!("PING {} ({})\n", peer.label(), peer.address.fmt_short()));
             }
             let line =
                 format!("seq={seq} {} {}\n", time::millis(pong.rtt_ms), words::via(&pong.path));
-            output::print(&line);
+            output::show(&line);
         }
         if pong.path.kind == PathKind::Direct && self.direct_after.is_none() {
             self.direct_after = Some(self.started.elapsed());
         }
         self.path = Some(pong.path.clone());
-        self.keep(Attempt {
+        self.record(Attempt {
             seq,
             rtt_ms: Some(pong.rtt_ms),
             path: Some(pong.path.kind),
@@ -151,11 +167,11 @@ impl Run<'_> {
         self.peer = Some(pong.peer);
     }
 
-    fn on_silence(&mut self, seq: u32, error: ApiError) {
-        if self.people() {
-            output::print(&format!("seq={seq} no answer: {error}\n"));
+    fn on_failure(&mut self, seq: u32, error: ApiError) {
+        if self.prints_text() {
+            output::show(&format!("seq={seq} no answer: {error}\n"));
         }
-        self.keep(Attempt {
+        self.record(Attempt {
             seq,
             rtt_ms: None,
             path: None,
@@ -166,7 +182,7 @@ impl Run<'_> {
         self.last_error = Some(error);
     }
 
-    fn keep(&mut self, attempt: Attempt) {
+    fn record(&mut self, attempt: Attempt) {
         if self.session.out.format == output::Format::Jsonl {
             let schema = "homing.ping_attempt/v1";
             self.session.out.line(&Line { schema, attempt: &attempt });
@@ -174,13 +190,13 @@ impl Run<'_> {
         self.attempts.push(attempt);
     }
 
-    fn people(&self) -> bool {
+    fn prints_text(&self) -> bool {
         matches!(self.session.out.format, output::Format::Auto | output::Format::Table)
     }
 
     fn finish(self, args: &PingArgs) -> Outcome {
         let times: Vec<f64> = self.attempts.iter().filter_map(|a| a.rtt_ms).collect();
-        let Some(peer) = self.peer else { return Err(nobody(args, self.last_error)) };
+        let Some(peer) = self.peer else { return Err(no_reply(args, self.last_error)) };
         let sent = u32::try_from(self.attempts.len()).unwrap_or(u32::MAX);
         let received = u32::try_from(times.len()).unwrap_or(u32::MAX);
         let report = Report {
@@ -223,8 +239,8 @@ fn summary(report: &Report) -> String {
     )
 }
 
-/// Nothing was answered: exit 7 whatever each ping failed with.
-fn nobody(args: &PingArgs, last: Option<ApiError>) -> ApiError {
+/// Builds the error for a run without replies, which always exits with 7.
+fn no_reply(args: &PingArgs, last: Option<ApiError>) -> ApiError {
     let why = last.map_or_else(|| "no ping was answered".to_owned(), |e| e.message);
     ApiError::new(Code::PeerOffline, format!("{} is not answering", args.peer))
         .why(why)

@@ -114,7 +114,7 @@ fn print(out: Output, info: &Info) -> Result<(), ApiError> {
         out.line(&ready);
         return Ok(());
     }
-    output::print(&format!("✓ registry running (pid {})\n{}", ready.pid, block(&ready)));
+    output::show(&format!("✓ registry running (pid {})\n{}", ready.pid, block(&ready)));
     output::say(&format!("\ntry it:\n  curl {}/v1/entities\n", ready.url));
     Ok(())
 }

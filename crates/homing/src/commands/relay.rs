@@ -112,7 +112,7 @@ fn print(out: Output, info: &Info) -> Result<(), ApiError> {
         out.line(&ready);
         return Ok(());
     }
-    output::print(&format!("✓ relay running (pid {})\n{}", ready.pid, block(&ready)));
+    output::show(&format!("✓ relay running (pid {})\n{}", ready.pid, block(&ready)));
     output::say(&format!("\nagents use it with:\n  {}\n", ready.command));
     Ok(())
 }

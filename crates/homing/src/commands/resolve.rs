@@ -40,7 +40,7 @@ async fn is_own_reference(session: &Session, what: &str) -> Result<bool, homing_
 
 /// An agent's name, address or node ID has no slash; an IPNS name is longer than any name.
 fn is_reference(what: &str) -> bool {
-    what.contains('/') || what.parse::<homing_base::IpnsName>().is_ok()
+    homing_node::spelling::peer(what).contains('/') || what.parse::<homing_base::IpnsName>().is_ok()
 }
 
 fn text(found: &Resolution) -> String {

@@ -1,86 +1,80 @@
-//! `homing up` and `homing daemon start`: bring this home's daemon into the state asked for.
+//! `homing up` and `homing daemon start`: start the daemon and save its flags for later starts.
 //!
-//! ```text
-//! running already ─► same settings: unchanged · new --peer: added · other settings: conflict (exit 8)
-//! not running ─► spawn `homing daemon run --detached` (own session, stderr to daemon.log)
-//!                └─ its first line on stdout is "ready" or its structured error: no guessing
-//! ```
+//! If the daemon is already running, matching flags change nothing, a new `--peer` is added, and any
+//! other difference is a conflict (exit 8). [`super::launch`] spawns the process.
 
-use std::ffi::{OsStr, OsString};
-use std::fs::{File, OpenOptions};
 use std::net::SocketAddr;
-use std::os::unix::fs::OpenOptionsExt;
-use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::time::Duration;
 
 use clap::Args;
-use homing_api::agent::{ConfigView, Info};
+use homing_api::agent::{ConfigView, Info, Severity};
 use homing_api::peers::PathKind;
 use homing_api::{ApiError, Code};
 use homing_base::{Name, RelayRef};
 use homing_node::config::keys::Key;
+use homing_node::config::{ConfigError, SavedFlags};
+use homing_node::spelling;
 use serde::Serialize;
-use tokio::io::{AsyncBufReadExt, BufReader};
-use tokio::process::{Child, Command};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
+use super::launch::{self, running};
 use super::{OK, Outcome, config, info};
 use crate::output;
 use crate::session::{Session, told};
 
-/// A start takes a fraction of a second; a disk that hangs takes longer.
-const START_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long the answer waits for a relay before it says "not yet".
+/// How long `up` waits for a relay before reporting that the agent is not reachable yet.
 const ONLINE_TIMEOUT: Duration = Duration::from_millis(900);
-const ONLINE_LOOK_EVERY: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Start this agent, or bring it into the state that the flags describe
+/// Start this agent in the background
 #[derive(Clone, Debug, Default, Args)]
 #[command(
-    after_help = "Examples:\n  homing up --hostname planner\n  homing up --relay 'https://relay.example.net:3340/'\n  homing up --identity /mnt/keys/identity.json --takeover"
+    after_help = "Same as `homing daemon start`. The flags are saved, so `homing up` alone brings the agent back after a reboot. Use `homing restart` to change them while the agent is running.\n\nExamples:\n  homing up --hostname planner\n  homing up --relay 'https://relay.example.net:3340/'\n  homing up --identity /mnt/keys/identity.json --takeover"
 )]
 pub(crate) struct StartArgs {
-    /// The name to claim: 1 to 63 of a-z, 0-9 and inner hyphens
-    #[arg(long, value_name = "NAME")]
+    /// The agent's name: up to 63 letters, digits and hyphens. A host name is lowercased and its domain is dropped
+    #[arg(long, value_name = "NAME", value_parser = spelling::hostname)]
     pub(crate) hostname: Option<Name>,
-    /// A relay, as `homing relay serve` prints it; may be repeated
+    /// Relay URL printed by `homing relay serve`; may be repeated
     #[arg(long, value_name = "URL")]
     pub(crate) relay: Vec<RelayRef>,
     /// A peer to join through: TICKET, ADDRESS@HOST:PORT, NODEID@HOST:PORT or HOST:PORT; may be repeated
     #[arg(long, value_name = "PEER")]
     pub(crate) peer: Vec<String>,
-    /// Replace an instance that still runs elsewhere without a gap: publish only once reachable
+    /// Take over from an instance running elsewhere, without downtime
     #[arg(long)]
     pub(crate) takeover: bool,
     /// The UDP address to use [default: any free port on every interface]
     #[arg(long, value_name = "IP:PORT")]
     pub(crate) listen: Option<SocketAddr>,
-    /// Make a network interface on which trusted peers' addresses are reachable; needs CAP_NET_ADMIN
+    /// Create a network interface that routes to trusted peers; requires CAP_NET_ADMIN
     #[arg(long)]
     pub(crate) tun: bool,
-    /// Any configuration key, for this run; may be repeated
+    /// Set a configuration key; may be repeated
     #[arg(long, value_name = "KEY=VALUE", value_parser = setting)]
     pub(crate) set: Vec<Setting>,
+    /// Forget the flags saved by earlier starts, except --identity
+    #[arg(long)]
+    pub(crate) reset: bool,
 }
 
-/// A key of `homing config list` and its value as text.
+/// A configuration key and its unparsed value.
 type Setting = (&'static str, String);
 
-/// Reads `dht.enabled=false`.
+/// Parses `KEY=VALUE`.
 fn setting(text: &str) -> Result<Setting, String> {
     let (name, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
     match (Key::find(name), Key::nearest(name)) {
         (Some(key), _) => Ok((key.name, value.to_owned())),
-        (None, Some(nearest)) => Err(format!("there is no key {name}; did you mean {nearest}?")),
-        (None, None) => Err(format!("there is no key {name}; homing config list shows every key")),
+        (None, Some(nearest)) => Err(format!("unknown key {name}; did you mean {nearest}?")),
+        (None, None) => Err(format!("unknown key {name}; to list the keys: homing config list")),
     }
 }
 
 /// Configuration keys and their values as flags.
 pub(crate) type Settings = Vec<Setting>;
 
-/// `homing.daemon/v1`.
+/// The `homing.daemon/v1` result.
 #[derive(Debug, Serialize)]
 pub(crate) struct DaemonState {
     pub(crate) schema: &'static str,
@@ -94,7 +88,7 @@ pub(crate) struct DaemonState {
 }
 
 impl StartArgs {
-    /// The flags as configuration keys; lists are separated by commas.
+    /// Converts the flags to configuration keys, joining lists with commas.
     pub(crate) fn settings(&self) -> Settings {
         let mut settings = Vec::new();
         let mut put = |key, value| settings.push((key, value));
@@ -117,19 +111,45 @@ impl StartArgs {
         settings
     }
 
-    /// The same flags for the process that becomes the daemon.
-    fn to_flags(&self) -> Vec<OsString> {
-        let mut flags: Vec<OsString> = Vec::new();
-        let mut push = |flag: &str, value: OsString| flags.extend([flag.into(), value]);
+    /// Saves the flags for later starts.
+    pub(super) fn save(&self, session: &Session) -> Result<(), ConfigError> {
+        let mut saved = SavedFlags::read(&session.home)?;
+        for (key, value) in self.settings() {
+            match key {
+                "peers" if !self.peer.is_empty() => saved.add_peers(&value),
+                _ => saved.set(key, &value),
+            }
+        }
+        if session.identity_given {
+            // A relative path keeps working when the home directory is moved.
+            let file = session.home.identity();
+            let file = file.strip_prefix(session.home.dir()).unwrap_or(&file);
+            saved.set("identity", &file.to_string_lossy());
+        }
+        saved.write()
+    }
+
+    /// Applies `--reset` and validates the settings, before any daemon is started or stopped.
+    pub(super) fn prepare(&self, session: &Session) -> Result<(), ApiError> {
+        if self.reset {
+            SavedFlags::reset(&session.home).map_err(told)?;
+        }
+        config::resolved(session, &self.settings())?;
+        expect_key(session)
+    }
+
+    pub(super) fn to_flags(&self) -> Vec<String> {
+        let mut flags: Vec<String> = Vec::new();
+        let mut push = |flag: &str, value: String| flags.extend([flag.into(), value]);
         if let Some(name) = &self.hostname {
             push("--hostname", name.as_str().into());
         }
-        self.relay.iter().for_each(|r| push("--relay", r.to_string().into()));
+        self.relay.iter().for_each(|r| push("--relay", r.to_string()));
         self.peer.iter().for_each(|p| push("--peer", p.into()));
         if let Some(listen) = &self.listen {
-            push("--listen", listen.to_string().into());
+            push("--listen", listen.to_string());
         }
-        self.set.iter().for_each(|(key, value)| push("--set", format!("{key}={value}").into()));
+        self.set.iter().for_each(|(key, value)| push("--set", format!("{key}={value}")));
         if self.tun {
             flags.push("--tun".into());
         }
@@ -141,16 +161,26 @@ impl StartArgs {
 }
 
 pub(crate) async fn up(session: &Session, args: &StartArgs) -> Outcome {
-    // What cannot be read or makes no sense must not need a daemon to say so.
-    config::resolved(session, &args.settings())?;
+    args.prepare(session)?;
     let changed = match running(session).await? {
-        Some(info) => keep(session, args, &info).await?,
-        None => begin(session, args).await?,
+        Some(info) => update(session, args, &info).await?,
+        None => match launch::spawn(session, args, &[]).await {
+            // Another command started the daemon first.
+            Err(error) if error.code == Code::AlreadyExists => {
+                update(session, args, &running(session).await?.ok_or(error)?).await?
+            }
+            started => started.map(|()| true)?,
+        },
     };
     if !changed {
-        say_what_waits(session).await?;
+        note_unapplied(session).await?;
     }
-    let info = once_online(session).await?;
+    report(session, changed).await
+}
+
+/// Prints the state of the running daemon, followed by any warnings.
+pub(super) async fn report(session: &Session, changed: bool) -> Outcome {
+    let info = wait_until_online(session).await?;
     let pid = Some(info.pid);
     let head = match changed {
         true => format!("{} daemon running (pid {})\n", session.out.good("✓"), info.pid),
@@ -166,63 +196,65 @@ pub(crate) async fn up(session: &Session, args: &StartArgs) -> Outcome {
     };
     let names = || state.info.iter().map(|i| i.node_id.to_string()).collect();
     session.out.result(&state, names, || text);
+    config::warn_about_saved_flags(session)?;
+    for item in state.info.iter().flat_map(|info| &info.health) {
+        let notable = item.severity != Severity::Info
+            || ["no_relay", "key_group_readable"].contains(&item.code.as_str());
+        if changed && notable && !session.out.format.is_json() {
+            output::say(&format!("warning: {}: {}", item.title, item.text));
+        }
+    }
     Ok(OK)
 }
 
-/// Settings that were changed since the daemon started need another start.
-async fn say_what_waits(session: &Session) -> Result<(), ApiError> {
-    let waiting = config::waiting(session, &session.client()?.config().await?)?;
+/// Lists changed settings that take effect only after a restart.
+async fn note_unapplied(session: &Session) -> Result<(), ApiError> {
+    let waiting = config::unapplied(session, &session.client()?.config().await?)?;
     if !waiting.is_empty() {
         output::say(&format!(
-            "note: {} changed since this daemon started and is not in force: homing down, then homing up with the flags you started it with",
+            "note: {} changed since this daemon started; to apply: homing restart",
             waiting.join(", ")
         ));
     }
     Ok(())
 }
 
-/// What the running daemon says of itself; `None` when none runs.
-pub(crate) async fn running(session: &Session) -> Result<Option<Info>, ApiError> {
-    let deadline = Instant::now() + session.timeout.unwrap_or(START_TIMEOUT);
-    loop {
-        match session.client()?.info().await {
-            Ok(info) => return Ok(Some(info)),
-            Err(error) if error.code != Code::DaemonNotRunning => return Err(error),
-            Err(_) if session.home.holder().is_none() => return Ok(None),
-            Err(error) if Instant::now() >= deadline => {
-                return Err(ApiError::new(
-                    Code::Timeout,
-                    "a daemon holds this home but does not answer",
-                )
-                .why(error.why.unwrap_or(error.message))
-                .hint("homing daemon stop, or homing daemon logs"));
-            }
-            // It is starting or stopping at this moment.
-            Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
-        }
-    }
-}
-
-/// The daemon runs: whether it is as asked for, and what can be added is.
-async fn keep(session: &Session, args: &StartArgs, info: &Info) -> Result<bool, ApiError> {
+/// Checks the flags against the running daemon, adds new peers, and returns whether any were added.
+async fn update(session: &Session, args: &StartArgs, info: &Info) -> Result<bool, ApiError> {
     expect_own(info)?;
-    let mut different = differences(session, args, info);
+    let mut different = differences(args, info);
     if args.listen.is_some() || args.tun || !args.set.is_empty() {
-        different.extend(set_otherwise(args, &session.client()?.config().await?));
+        different.extend(differing_settings(args, &session.client()?.config().await?));
     }
     if !different.is_empty() {
-        return Err(ApiError::new(Code::AlreadyExists, "the daemon runs with other settings")
-            .why(different.join("; "))
-            .hint("homing down, then homing up with these flags and those you started it with"));
+        return Err(ApiError::new(
+            Code::AlreadyExists,
+            "the daemon is running with different settings",
+        )
+        .why(different.join("; "))
+        .hint(format!("homing restart {}", shell_words(&args.to_flags()))));
     }
     let mut changed = false;
     for peer in &args.peer {
         changed |= session.client()?.add_peer(peer).await?.changed;
     }
+    args.save(session).map_err(told)?;
+    if args.reset {
+        output::say("note: the daemon keeps its current settings until you run: homing restart");
+    }
     Ok(changed)
 }
 
-fn differences(session: &Session, args: &StartArgs, info: &Info) -> Vec<String> {
+fn shell_words(words: &[String]) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/=@".contains(c);
+    let quote = |word: &String| match word.chars().all(is_plain) {
+        true => word.clone(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    };
+    words.iter().map(quote).collect::<Vec<_>>().join(" ")
+}
+
+fn differences(args: &StartArgs, info: &Info) -> Vec<String> {
     let mut list = Vec::new();
     if let Some(name) = args.hostname.as_ref().filter(|n| info.name.as_ref() != Some(*n)) {
         let now = info.name.as_ref().map_or("none", Name::as_str);
@@ -233,15 +265,11 @@ fn differences(session: &Session, args: &StartArgs, info: &Info) -> Vec<String> 
             list.push(format!("it does not use relay {}", relay.authority()));
         }
     }
-    let identity = session.home.identity();
-    if session.identity_given && same_file(&identity) != same_file(Path::new(&info.identity_file)) {
-        list.push(format!("its identity is {}", info.identity_file));
-    }
     list
 }
 
-/// Keys of `--set`, `--listen` and `--tun` that the running daemon has other values for.
-fn set_otherwise(args: &StartArgs, running: &ConfigView) -> Vec<String> {
+/// Describes where `--set`, `--listen` and `--tun` differ from the running daemon.
+fn differing_settings(args: &StartArgs, running: &ConfigView) -> Vec<String> {
     let differs = |(name, text): &Setting| {
         let wanted = Key::find(name).and_then(|key| key.parse(text)).map(|v| v.to_string());
         let now = running.values.iter().find(|v| v.key == *name);
@@ -253,116 +281,50 @@ fn set_otherwise(args: &StartArgs, running: &ConfigView) -> Vec<String> {
     args.set.iter().chain(&listen).chain(&tun).filter_map(differs).collect()
 }
 
-/// The running daemon speaks for its identity: one that was superseded is not what `up` or `wait online` asks for.
+/// Fails if a newer instance has superseded the running daemon.
 pub(crate) fn expect_own(info: &Info) -> Result<(), ApiError> {
     let Some(item) = info.health.iter().find(|item| item.code == Code::IdentityInUse.as_str())
     else {
         return Ok(());
     };
     Err(ApiError::new(Code::IdentityInUse, item.title.clone())
-        .why(format!("{}; the daemon here (pid {}) no longer speaks for the agent", item.text, info.pid))
-        .hint("stop one of the two: homing down. To take over here: homing down, then homing up --takeover with the flags you started it with"))
+        .why(format!("{}; the daemon here (pid {}) is inactive", item.text, info.pid))
+        .hint("stop the other instance, or take over here: homing restart --takeover"))
 }
 
-/// A key file that was named is there: a slip of the pen must not become another agent.
+/// Fails if the `--identity` file is missing, so that a typo cannot create a new agent.
 pub(crate) fn expect_key(session: &Session) -> Result<(), ApiError> {
     let file = session.home.identity();
     if !session.identity_given || !matches!(file.try_exists(), Ok(false)) {
         return Ok(());
     }
     let file = file.display();
-    Err(ApiError::new(Code::NotFound, format!("there is no key file {file}"))
-        .why("only identity.json of the home is made by itself")
+    Err(ApiError::new(Code::NotFound, format!("key file {file} does not exist"))
+        .why("only the default identity.json is created automatically")
         .hint(format!("homing key init --identity {file}")))
 }
 
-fn same_file(path: &Path) -> PathBuf {
-    path.canonicalize().unwrap_or_else(|_| path.to_owned())
-}
-
-/// Spawns the daemon and waits for its first word.
-async fn begin(session: &Session, args: &StartArgs) -> Result<bool, ApiError> {
-    expect_key(session)?;
-    session.home.ensure().map_err(told)?;
-    let mut child = spawn(session, args)?;
-    let stdout = child.stdout.take().expect("stdout was asked for");
-    let mut lines = BufReader::new(stdout).lines();
-    let wait = session.timeout.unwrap_or(START_TIMEOUT);
-    let line = match timeout(wait, lines.next_line()).await {
-        Ok(line) => line.ok().flatten(),
-        Err(_) => {
-            return Err(ApiError::new(Code::Timeout, "the daemon is not ready yet")
-                .why(format!("waited {} s", wait.as_secs()))
-                .hint("homing daemon status, homing daemon logs"));
-        }
-    };
-    let Some(line) = line else { return Err(died(session, &mut child).await) };
-    let Ok(error) = serde_json::from_str::<ApiError>(&line) else { return Ok(true) };
-    // Somebody else was faster: then the daemon is running, which is what was asked for.
-    if error.code == Code::AlreadyExists
-        && let Some(info) = running(session).await?
-    {
-        return keep(session, args, &info).await;
-    }
-    Err(error)
-}
-
-fn spawn(session: &Session, args: &StartArgs) -> Result<Child, ApiError> {
-    let broken = |what: &str, e: std::io::Error| {
-        ApiError::new(Code::Internal, format!("{what}: {e}")).hint("homing daemon run says more")
-    };
-    let program = std::env::current_exe().map_err(|e| broken("this program's own path", e))?;
-    let log = open_log(&session.home.log()).map_err(|e| broken("daemon.log", e))?;
-    let identity = session.identity_given.then(|| session.home.identity());
-    Command::new(program)
-        .arg("--home")
-        .arg(session.home.dir())
-        .args(identity.iter().flat_map(|file| [OsStr::new("--identity"), file.as_os_str()]))
-        .args(["daemon", "run", "--detached"])
-        .args(args.to_flags())
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(log)
-        .spawn()
-        .map_err(|e| broken("the daemon's process", e))
-}
-
-fn open_log(path: &Path) -> std::io::Result<File> {
-    OpenOptions::new().create(true).append(true).mode(0o600).open(path)
-}
-
-async fn died(session: &Session, child: &mut Child) -> ApiError {
-    let status = child.wait().await.map_or_else(|e| e.to_string(), |s| s.to_string());
-    let log = std::fs::read_to_string(session.home.log()).unwrap_or_default();
-    let last = log.lines().last().unwrap_or("it left no word in its log").to_owned();
-    ApiError::new(Code::Internal, format!("the daemon ended at its start ({status})"))
-        .why(last)
-        .hint("homing daemon run shows it in the foreground")
-}
-
-/// The agent's facts as soon as it is reachable, or after a short while anyway.
-async fn once_online(session: &Session) -> Result<Info, ApiError> {
+/// Waits briefly for the agent to become reachable, then returns its details.
+async fn wait_until_online(session: &Session) -> Result<Info, ApiError> {
     let deadline = Instant::now() + session.timeout.unwrap_or(ONLINE_TIMEOUT).min(ONLINE_TIMEOUT);
     loop {
         let info = session.client()?.info().await?;
-        let reachable =
-            info.online && (info.relays.is_empty() || is_known_to_somebody(session).await?);
+        let reachable = info.online && (info.relays.is_empty() || has_link(session).await?);
         if reachable || Instant::now() >= deadline {
             return Ok(info);
         }
-        tokio::time::sleep(ONLINE_LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// A link stands, so a neighbour holds this agent's record and others can find it by name.
-async fn is_known_to_somebody(session: &Session) -> Result<bool, ApiError> {
+/// Returns whether a neighbour is connected, so that others can find this agent by name.
+async fn has_link(session: &Session) -> Result<bool, ApiError> {
     let status = session.client()?.status(None).await?;
     Ok(status.peers.iter().any(|p| matches!(p.path.kind, PathKind::Direct | PathKind::Relay)))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use crate::args::{Cli, Command as Words};
     use clap::Parser;
 
@@ -383,6 +345,6 @@ mod tests {
         ];
         let words = ["homing", "up"].into_iter().chain(given);
         let Words::Up(args) = Cli::try_parse_from(words).unwrap().command else { panic!() };
-        assert_eq!(args.to_flags(), given.map(OsString::from));
+        assert_eq!(args.to_flags(), given.map(String::from));
     }
 }

@@ -1,4 +1,4 @@
-//! `homing status`: the peers of this agent, and why each path is what it is.
+//! `homing status`: lists peers and explains the path to each.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use super::{OK, Outcome};
 use crate::render::{Table, fields, time, words};
 use crate::session::Session;
 
-/// The peers of this agent: path, round trip, trust, and why
+/// Show the path, latency and trust state of each peer
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing status\n  homing status agent-b\n  homing status --watch -o jsonl"
@@ -20,7 +20,7 @@ use crate::session::Session;
 pub(crate) struct StatusArgs {
     /// Name, address or node ID of one peer
     peer: Option<String>,
-    /// Print again whenever it changed, until interrupted
+    /// Print again after every change, until interrupted
     #[arg(long, short)]
     watch: bool,
 }
@@ -63,7 +63,7 @@ async fn watch(session: &Session, args: &StatusArgs) -> Outcome {
     }
 }
 
-/// What counts as a change: not the counters and times.
+/// Summarises the status for change detection, ignoring counters and times.
 fn signature(status: &Status) -> String {
     let peer = |p: &PeerStatus| {
         format!("{}{:?}{:?}{:?}{:?}", p.peer.node_id, p.path, p.trust, p.why, p.instance)
@@ -75,21 +75,21 @@ fn signature(status: &Status) -> String {
 fn table(status: &Status) -> String {
     let headings = ["NAME", "ADDRESS", "PATH", "RTT", "LAST", "TRUST", "RX/TX"];
     let mut table = Table::new(&headings);
-    let (passers_by, known): (Vec<_>, Vec<_>) = status.peers.iter().partition(|p| only_dht(p));
+    let (dht_only, known): (Vec<_>, Vec<_>) = status.peers.iter().partition(|p| only_dht(p));
     for peer in known {
         table.row(row(peer));
         if let Some(why) = &peer.why {
-            let hint = peer.hint.as_ref().map(|h| format!(" try: {h}")).unwrap_or_default();
-            table.note(format!("why: {why}.{hint}"));
+            table.note(format!("why: {why}"));
+            peer.hint.iter().for_each(|hint| table.note(format!("try: {hint}")));
         }
     }
     let mut text = match table.is_empty() {
-        true => "no peers yet: homing handshake PEER asks one for trust\n".to_owned(),
+        true => "no peers yet; to add one: homing handshake PEER\n".to_owned(),
         false => table.render(),
     };
-    if !passers_by.is_empty() {
-        let nodes = words::count(passers_by.len() as u64, "node");
-        text.push_str(&format!("and {nodes} of the DHT: homing dht peers\n"));
+    if !dht_only.is_empty() {
+        let nodes = words::count(dht_only.len() as u64, "node");
+        text.push_str(&format!("and {nodes} in the DHT: homing dht peers\n"));
     }
     if !status.online {
         text.push_str("this agent is not reachable: homing doctor\n");
@@ -103,7 +103,7 @@ fn table(status: &Status) -> String {
     text
 }
 
-/// The network interface and what it carried.
+/// Formats the traffic counters of the network interface.
 fn interface(tun: &TunFacts) -> String {
     let dropped: u64 = tun.dropped.values().sum();
     let reasons: Vec<_> = tun.dropped.iter().map(|(why, n)| format!("{why} {n}")).collect();
@@ -121,7 +121,7 @@ fn interface(tun: &TunFacts) -> String {
     )
 }
 
-/// A node that this agent meets in the DHT and nowhere else.
+/// Returns whether the peer is only a DHT contact.
 fn only_dht(peer: &PeerStatus) -> bool {
     peer.dht && peer.trust.state == TrustState::None
 }
@@ -175,7 +175,6 @@ fn one(peer: &PeerStatus) -> String {
     fields(&pairs)
 }
 
-/// The status of exactly one peer.
 pub(crate) async fn of(session: &Session, peer: &str) -> Result<Option<PeerStatus>, ApiError> {
     Ok(session.client()?.status(Some(peer)).await?.peers.into_iter().next())
 }

@@ -1,5 +1,4 @@
-//! Small windows on the daemon and on this program: `netcheck`, `events`, `metrics`, `api`,
-//! `schema`.
+//! Diagnostic commands: `netcheck`, `events`, `metrics`, `api` and `schema`.
 
 use std::io::Read;
 
@@ -13,7 +12,7 @@ use crate::render::{Table, fields_in, time, words};
 use crate::session::Session;
 use crate::{help, output};
 
-/// What the network does to this agent, or to the path with one peer
+/// Check UDP, NAT and relays, or the path to one peer
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing netcheck\n  homing netcheck agent-b\n  homing netcheck --json"
@@ -23,46 +22,46 @@ pub(crate) struct NetcheckArgs {
     peer: Option<String>,
 }
 
-/// What happens, as it happens
+/// Print the daemon's events as they occur
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing events\n  homing events -o jsonl\n  homing events --count 1 --timeout 1m"
 )]
 pub(crate) struct EventsArgs {
-    /// Stop after this many
+    /// Stop after this many events
     #[arg(long, short, value_parser = clap::value_parser!(u32).range(1..))]
     count: Option<u32>,
 }
 
-/// Counters of the daemon, in the Prometheus text format
+/// Print the daemon's metrics in Prometheus text format
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  homing metrics\n  homing metrics | grep homing_links")]
 pub(crate) struct MetricsArgs {}
 
-/// One request to the daemon's local API, as it is
+/// Send a raw request to the daemon's local API
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  homing api /v1/info\n  homing api POST /v1/ping --data '{\"peer\":\"agent-b\",\"timeout_ms\":1000}'\n  homing schema operations             # what there is"
+    after_help = "Examples:\n  homing api /v1/info\n  homing api POST /v1/ping --data '{\"peer\":\"agent-b\",\"timeout_ms\":1000}'\n  homing schema operations   # list the endpoints"
 )]
 pub(crate) struct ApiArgs {
-    /// GET or POST; may be left out
+    /// GET or POST; optional
     #[arg(value_name = "METHOD")]
     first: String,
-    /// /v1/…
+    /// The request path, such as /v1/info
     #[arg(value_name = "PATH")]
     second: Option<String>,
-    /// JSON body, or - for standard input; makes it a POST
+    /// JSON body, or - for standard input; implies POST
     #[arg(long, short)]
     data: Option<String>,
 }
 
-/// What programs need to know: operations, error codes, commands
+/// List API operations, error codes and commands
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing schema\n  homing schema errors\n  homing schema commands --json"
 )]
 pub(crate) struct SchemaArgs {
-    /// Only this part
+    /// Print only this part
     #[arg(value_enum)]
     part: Option<Part>,
 }
@@ -84,25 +83,25 @@ pub(crate) async fn netcheck(session: &Session, args: &NetcheckArgs) -> Outcome 
     Ok(OK)
 }
 
-/// The longest label of a netcheck: `seen from outside`.
-const NETCHECK_WIDTH: usize = 17;
+/// The longest label of a netcheck: `UDP over IPv4`.
+const NETCHECK_WIDTH: usize = 13;
 
 fn netcheck_text(check: &Netcheck) -> String {
     let yes = |fact: Option<bool>| match fact {
         Some(true) => "yes",
         Some(false) => "no",
-        None => "not known",
+        None => "unknown",
     };
     let direct: Vec<_> = check.direct.iter().map(ToString::to_string).collect();
     let mut pairs = vec![
         ("UDP over IPv4", yes(check.network.udp_v4).to_owned()),
         ("UDP over IPv6", yes(check.network.udp_v6).to_owned()),
         ("NAT", check.nat.clone()),
-        ("seen from outside", check.global_v4.map_or_else(|| "–".to_owned(), |a| a.to_string())),
+        ("public IPv4", check.global_v4.map_or_else(|| "–".to_owned(), |a| a.to_string())),
         ("addresses", direct.join(", ")),
     ];
     if let Some(v6) = check.global_v6 {
-        pairs.insert(4, ("and over IPv6", v6.to_string()));
+        pairs.insert(4, ("public IPv6", v6.to_string()));
     }
     let mut text = fields_in(NETCHECK_WIDTH, &pairs);
     let mut relays = Table::new(&["RELAY", "STATE", "RTT"]);
@@ -120,7 +119,7 @@ fn netcheck_text(check: &Netcheck) -> String {
     }
     if let Some(peer) = &check.peer {
         let dash = || "–".to_owned();
-        text.push_str(&format!("path with {}\n", peer.peer.label()));
+        text.push_str(&format!("path to {}\n", peer.peer.label()));
         text.push_str(&fields_in(
             NETCHECK_WIDTH,
             &[
@@ -141,9 +140,11 @@ pub(crate) async fn events(session: &Session, args: &EventsArgs) -> Outcome {
     while args.count.is_none_or(|count| seen < count) {
         let next = match deadline {
             None => events.recv_event().await,
-            Some(deadline) => tokio::time::timeout_at(deadline, events.recv_event())
-                .await
-                .map_err(|_| ApiError::new(Code::Timeout, "no further event in time"))?,
+            Some(deadline) => {
+                tokio::time::timeout_at(deadline, events.recv_event()).await.map_err(|_| {
+                    ApiError::new(Code::Timeout, "timed out waiting for the next event")
+                })?
+            }
         };
         let Some(event) = next? else { break };
         seen += 1;
@@ -152,7 +153,7 @@ pub(crate) async fn events(session: &Session, args: &EventsArgs) -> Outcome {
             false => {
                 let at = event.at.to_string();
                 let who = event.peer.map(|p| format!(" {}", p.label())).unwrap_or_default();
-                output::print(&format!("{at}  {:<18}{who}  {}\n", event.kind, event.message));
+                output::show(&format!("{at}  {:<18}{who}  {}\n", event.kind, event.message));
             }
         }
     }
@@ -179,21 +180,21 @@ pub(crate) async fn api(session: &Session, args: &ApiArgs) -> Outcome {
         None => (if args.data.is_some() { "POST" } else { "GET" }.to_owned(), args.first.as_str()),
     };
     if !path.starts_with('/') {
-        return Err(ApiError::new(Code::Usage, format!("{path:?} is no path"))
-            .hint("homing schema operations lists them, e.g. /v1/info"));
+        return Err(ApiError::new(Code::Usage, format!("{path:?} is not an API path"))
+            .hint("list the paths: homing schema operations"));
     }
     if OPERATIONS
         .iter()
         .any(|o| o.path == path && matches!(o.kind, homing_api::operations::Kind::Events))
     {
         return Err(ApiError::new(Code::Usage, format!("{path} is a stream of events"))
-            .hint("homing events, homing listen"));
+            .hint("homing events, or homing listen SERVICE"));
     }
     let body = args.data.as_deref().map(body).transpose()?;
     let answer = session.client()?.raw(&method, path, body).await?;
     if answer.status >= 400 {
         return Err(serde_json::from_slice(&answer.body).unwrap_or_else(|_| {
-            ApiError::new(Code::Internal, format!("the daemon answered HTTP {}", answer.status))
+            ApiError::new(Code::Internal, format!("the daemon returned HTTP {}", answer.status))
         }));
     }
     let text = match serde_json::from_slice::<Value>(&answer.body) {
@@ -226,12 +227,34 @@ pub(crate) fn schema(session: &Session, args: &SchemaArgs) -> Outcome {
     }
     if wanted(Part::Commands) {
         all["commands"] = command_facts(&help::command());
+        all["aliases"] = aliases()
+            .into_iter()
+            .map(|(alias, command)| json!({"alias": alias, "command": command}))
+            .collect();
     }
     match (session.out.format, args.part) {
         (output::Format::Auto | output::Format::Table, Some(part)) => output::print(&table(part)),
         _ => output::print(&(serde_json::to_string_pretty(&all).expect("plain values") + "\n")),
     }
     Ok(OK)
+}
+
+/// Lists every alternative spelling of a command, with the command it stands for.
+fn aliases() -> Vec<(String, String)> {
+    fn collect(parent: &clap::Command, path: &str, into: &mut Vec<(String, String)>) {
+        for sub in parent.get_subcommands() {
+            let name = format!("{path}{}", sub.get_name());
+            into.extend(
+                sub.get_all_aliases().map(|alias| (format!("{path}{alias}"), name.clone())),
+            );
+            collect(sub, &format!("{name} "), into);
+        }
+    }
+    // clap cannot express an alias at another level of the command tree.
+    let others = [("daemon start", "up"), ("daemon stop", "down"), ("untrust", "trust revoke")];
+    let mut all = Vec::from(others.map(|(alias, command)| (alias.to_owned(), command.to_owned())));
+    collect(&help::command(), "", &mut all);
+    all
 }
 
 fn error_facts(code: Code) -> Value {
@@ -254,6 +277,7 @@ fn command_facts(command: &clap::Command) -> Value {
     };
     json!({
         "name": command.get_name(),
+        "aliases": command.get_all_aliases().collect::<Vec<_>>(),
         "about": command.get_about().map(ToString::to_string),
         "arguments": arguments.map(argument).collect::<Vec<_>>(),
         "commands": visible.map(command_facts).collect::<Vec<_>>(),
@@ -262,9 +286,18 @@ fn command_facts(command: &clap::Command) -> Value {
 
 fn table(part: Part) -> String {
     let (headings, rows): (&[&'static str], Vec<Vec<String>>) = match part {
-        Part::Operations => (&["METHOD", "PATH", "RESPONSE", "WHAT IT DOES"], operation_rows()),
+        Part::Operations => (&["METHOD", "PATH", "RESPONSE", "DESCRIPTION"], operation_rows()),
         Part::Errors => (&["CODE", "EXIT", "HTTP", "RETRY", "MEANING"], error_rows()),
-        Part::Commands => (&["COMMAND", "WHAT IT DOES"], command_rows(&help::command(), "homing")),
+        Part::Commands => {
+            let mut rows = command_rows(&help::command(), "homing");
+            for (alias, command) in aliases() {
+                let alias = format!("homing {alias}");
+                if !rows.iter().any(|row| row[0] == alias) {
+                    rows.push(vec![alias, format!("Same as `homing {command}`")]);
+                }
+            }
+            (&["COMMAND", "DESCRIPTION"], rows)
+        }
     };
     let mut table = Table::new(headings);
     rows.into_iter().for_each(|row| table.row(row));

@@ -12,15 +12,15 @@ use homing_api::{ApiError, Code};
 use homing_base::Service;
 use tokio::time::Instant;
 
-use super::{OK, Outcome, status};
+use super::{OK, Outcome};
 use crate::output;
 use crate::render::{Table, fields, time, words};
 use crate::session::Session;
 
-/// How long `--wait` waits unless `--timeout` says otherwise.
 const WAIT_DEFAULT: Duration = Duration::from_secs(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Ask a peer for trust, and give yours
+/// Request trust from a peer, or access to more of its services
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing handshake agent-b\n  homing handshake agent-b --allow mcp --allow 8080 --expires 30d --reason 'nightly reports'\n  homing handshake agent-b --wait --timeout 10m"
@@ -28,11 +28,11 @@ const WAIT_DEFAULT: Duration = Duration::from_secs(300);
 pub(crate) struct HandshakeArgs {
     /// Name, address or node ID
     peer: String,
-    /// Why, for its owner to read
+    /// A reason to show to the peer's owner
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
-    /// Only these services and ports; may be repeated [default: all]
-    #[arg(long, value_name = "SERVICE")]
+    /// Services or ports to request, or `all`; may be repeated. A first handshake offers the peer the same ones [default: as before, initially all]
+    #[arg(long, value_name = "SERVICE", value_delimiter = ',')]
     allow: Vec<Service>,
     /// End the trust after this long: 12h, 30d [default: until revoked]
     #[arg(long, value_name = "DURATION", value_parser = time::parse_duration)]
@@ -42,12 +42,12 @@ pub(crate) struct HandshakeArgs {
     wait: bool,
 }
 
-/// Requests that wait for your decision
+/// List requests awaiting your approval
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  homing pending\n  homing pending -o name")]
 pub(crate) struct PendingArgs {}
 
-/// Say yes to a request
+/// Approve a request, or change what a trusted peer may use
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing approve my-agent\n  homing approve 3a91c277e0 --allow ping\n  homing approve agent-a agent-b --expires 30d"
@@ -56,15 +56,15 @@ pub(crate) struct ApproveArgs {
     /// Name, address or node ID; several may be given
     #[arg(required = true)]
     peers: Vec<String>,
-    /// Only these services and ports; may be repeated [default: what was asked for]
-    #[arg(long, value_name = "SERVICE")]
+    /// Allow exactly these services or ports, or `all`; may be repeated [default: as requested]
+    #[arg(long, value_name = "SERVICE", value_delimiter = ',')]
     allow: Vec<Service>,
-    /// End the trust after this long [default: as asked for]
+    /// End the trust after this long [default: as requested]
     #[arg(long, value_name = "DURATION", value_parser = time::parse_duration)]
     expires: Option<Duration>,
 }
 
-/// Say no to a request
+/// Reject a request
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing reject stranger\n  homing reject fd3a:91c2:77e0:4b1d:9f02:6c8a:e511:d04e"
@@ -74,7 +74,7 @@ pub(crate) struct RejectArgs {
     peer: String,
 }
 
-/// Whom this agent trusts, and who trusts it
+/// List, inspect or revoke trust
 #[derive(Debug, Args)]
 #[command(
     arg_required_else_help = true,
@@ -87,10 +87,10 @@ pub(crate) struct TrustArgs {
 
 #[derive(Debug, Subcommand)]
 enum TrustCommand {
-    /// Where trust stands with everybody
+    /// List the trust state of every peer; -o name lists only trusted peers
     #[command(after_help = "Examples:\n  homing trust list\n  homing trust list --json")]
     List,
-    /// Where trust stands with one peer, and what each side signed
+    /// Show one peer's trust state and what each side signed
     #[command(
         after_help = "Examples:\n  homing trust show agent-b\n  homing trust show agent-b --json"
     )]
@@ -98,19 +98,19 @@ enum TrustCommand {
         /// Name, address or node ID
         peer: String,
     },
-    /// Take trust back; its live streams close at once
+    /// Revoke trust and close the peer's open streams
     #[command(
         after_help = "Examples:\n  homing trust revoke agent-b\n  homing trust revoke agent-b --yes"
     )]
     Revoke(RevokeArgs),
 }
 
-/// Take trust back; its live streams close at once
+/// Revoke trust and close the peer's open streams
 #[derive(Debug, Args)]
 pub(crate) struct RevokeArgs {
     /// Name, address or node ID
     peer: String,
-    /// Do not ask
+    /// Skip the confirmation prompt
     #[arg(long, short)]
     yes: bool,
 }
@@ -131,45 +131,108 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
         lifetime_s: args.expires.map(|d| d.as_secs()),
     };
     let mut change = session.client()?.handshake(&request).await?;
-    if args.wait && change.state != TrustState::Mutual {
-        let name = change.peer.label();
-        output::say(&format!("asked {name}; waiting for its approval"));
-        change.state = wait_mutual(session, &change.peer.node_id.to_string()).await?;
+    let (name, id) = (change.peer.label(), change.peer.node_id.to_string());
+    let mut needs_more = change.state == TrustState::Mutual
+        && !grants(&session.client()?.trust_show(&id).await?.entry, &args.allow);
+    if args.wait && (needs_more || change.state != TrustState::Mutual) {
+        output::say(&format!("waiting for {name} to approve the request"));
+        wait_for_approval(session, &id, if needs_more { &args.allow } else { &[] }).await?;
+        (change.state, needs_more) = (TrustState::Mutual, false);
     }
-    print_change(session, &change, |c| {
-        let name = c.peer.label();
-        match (c.state, c.delivered) {
-            (TrustState::Mutual, _) => format!("trust with {name} is mutual"),
-            (_, true) => format!("asked {name}; its owner decides"),
-            (_, false) => {
-                format!("asked {name}; the request is on its way, now or when it returns")
-            }
-        }
+    print_change(session, &change, |c| match (c.state, c.delivered) {
+        _ if needs_more => format!("asked {name} for more access; its owner has to approve"),
+        (TrustState::Mutual, _) => format!("trust with {name} is mutual"),
+        (_, true) => format!("asked {name}; its owner has to approve"),
+        (_, false) => format!("asked {name}; the request is delivered as soon as it is reachable"),
     });
+    let has_terms = !args.allow.is_empty() || args.expires.is_some();
+    if change.state == TrustState::Mutual && !change.changed && !needs_more && has_terms {
+        output::say(&format!(
+            "note: to change what {name} may use here, or for how long: homing approve {name} --allow SERVICE --expires DURATION"
+        ));
+    }
     Ok(OK)
 }
 
-/// Waits until trust is mutual, or the peer says no.
-pub(crate) async fn wait_mutual(session: &Session, peer: &str) -> Result<TrustState, ApiError> {
+/// Returns whether the peer lets us use all of `services`.
+fn grants(entry: &TrustEntry, services: &[Service]) -> bool {
+    entry
+        .trust
+        .allowed_by_peer
+        .as_ref()
+        .is_none_or(|allowed| services.iter().all(|s| allowed.contains(s)))
+}
+
+/// Waits until trust is mutual and covers `services`, or the peer declines.
+pub(super) async fn wait_for_approval(
+    session: &Session,
+    peer: &str,
+    services: &[Service],
+) -> Result<(), ApiError> {
     let deadline = Instant::now() + session.timeout.unwrap_or(WAIT_DEFAULT);
-    loop {
-        let state = status::of(session, peer).await?.map_or(TrustState::None, |p| p.trust.state);
-        match state {
-            TrustState::Mutual => return Ok(state),
-            TrustState::RejectedByPeer | TrustState::RevokedByPeer => {
-                let message = format!("{peer} said no");
-                return Err(ApiError::new(Code::PeerNotTrusted, message)
-                    .why(format!("trust is {}", words::trust_state(state)))
-                    .hint(format!("talk to its owner, then homing handshake {peer}")));
-            }
-            _ if Instant::now() >= deadline => {
-                return Err(ApiError::new(Code::Timeout, format!("{peer} has not approved yet"))
-                    .why(format!("trust is {}", words::trust_state(state)))
-                    .hint("on the other side: homing pending, then homing approve"));
-            }
-            _ => tokio::time::sleep(Duration::from_millis(100)).await,
-        }
+    while !is_approved(&session.client()?.trust_show(peer).await?.entry, services, deadline)? {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
+    Ok(())
+}
+
+/// Waits until every open request of ours is approved and at least one peer is trusted.
+pub(super) async fn wait_for_all(session: &Session) -> Result<(), ApiError> {
+    let deadline = Instant::now() + session.timeout.unwrap_or(WAIT_DEFAULT);
+    let mut asked = std::collections::BTreeSet::new();
+    loop {
+        let entries = session.client()?.trust_list().await?.entries;
+        let open = entries.iter().filter(|e| e.trust.state == TrustState::Requested);
+        asked.extend(open.map(|entry| entry.peer.node_id));
+        let mut done = entries.iter().any(|entry| entry.trust.state == TrustState::Mutual);
+        for entry in entries.iter().filter(|entry| asked.contains(&entry.peer.node_id)) {
+            done &= is_approved(entry, &[], deadline)?;
+        }
+        if done {
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            return Err(ApiError::new(Code::Timeout, "no peer is trusted yet")
+                .hint("homing handshake PEER"));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Checks one peer, and fails if it has declined or the deadline has passed.
+fn is_approved(
+    entry: &TrustEntry,
+    services: &[Service],
+    deadline: Instant,
+) -> Result<bool, ApiError> {
+    let (peer, state) = (entry.peer.label(), entry.trust.state);
+    let sequence = |statement: &Option<StatementFacts>| statement.as_ref().map(|s| s.sequence);
+    let (code, message, hint) = match state {
+        TrustState::Mutual if grants(entry, services) => return Ok(true),
+        TrustState::Mutual if sequence(&entry.theirs) >= sequence(&entry.ours) => (
+            Code::ScopeDenied,
+            "did not grant the requested access",
+            format!("homing trust show {peer}"),
+        ),
+        TrustState::RejectedByPeer | TrustState::RevokedByPeer => (
+            Code::PeerNotTrusted,
+            "declined",
+            format!("contact its owner, then: homing handshake {peer}"),
+        ),
+        _ if Instant::now() < deadline => return Ok(false),
+        TrustState::Mutual | TrustState::Requested => (
+            Code::Timeout,
+            "has not approved yet",
+            "ask its owner to run: homing pending".to_owned(),
+        ),
+        TrustState::Pending => {
+            (Code::Timeout, "is waiting for your approval", format!("homing approve {peer}"))
+        }
+        _ => (Code::Timeout, "is not trusted", format!("homing handshake {peer}")),
+    };
+    Err(ApiError::new(code, format!("{peer} {message}"))
+        .why(format!("trust: {}", words::trust_state(state)))
+        .hint(hint))
 }
 
 pub(crate) async fn pending(session: &Session) -> Outcome {
@@ -177,16 +240,16 @@ pub(crate) async fn pending(session: &Session) -> Outcome {
     let names = || pending.requests.iter().map(|r| r.peer.node_id.to_string()).collect();
     session.out.result(&pending, names, || pending_text(&pending));
     if !pending.requests.is_empty() && !session.out.format.is_json() {
-        let first = unmistakable(session, &pending).await?;
+        let first = unique_label(session, &pending).await?;
         output::say(&format!(
-            "approve with: homing approve {first}        (or --allow SERVICE for less)"
+            "approve with: homing approve {first} (add --allow SERVICE to limit access)"
         ));
     }
     Ok(OK)
 }
 
-/// How to call the first who asks: by its name, unless somebody else has the same.
-async fn unmistakable(session: &Session, pending: &Pending) -> Result<String, ApiError> {
+/// Returns the first requester's name, or its node ID if the name is ambiguous.
+async fn unique_label(session: &Session, pending: &Pending) -> Result<String, ApiError> {
     let first = &pending.requests[0].peer;
     let trusted = session.client()?.trust_list().await?.entries;
     let others =
@@ -223,11 +286,15 @@ pub(crate) async fn approve(session: &Session, args: &ApproveArgs) -> Outcome {
             lifetime_s: args.expires.map(|d| d.as_secs()),
         };
         let change = session.client()?.approve(&request).await?;
+        let entry = session.client()?.trust_show(&change.peer.node_id.to_string()).await?.entry;
+        let allowed = words::services(&entry.trust.allowed);
         print_change(session, &change, |c| {
             let (name, id) = (c.peer.label(), c.peer.node_id.fmt_short());
             match c.delivered {
-                true => format!("{name} ({id}) is trusted"),
-                false => format!("{name} ({id}) is trusted; it learns so when it returns"),
+                true => format!("{name} ({id}) is trusted (allowed: {allowed})"),
+                false => format!(
+                    "{name} ({id}) is trusted (allowed: {allowed}); it will be notified when it is online"
+                ),
             }
         });
     }
@@ -236,23 +303,23 @@ pub(crate) async fn approve(session: &Session, args: &ApproveArgs) -> Outcome {
 
 pub(crate) async fn reject(session: &Session, args: &RejectArgs) -> Outcome {
     let change = session.client()?.reject(&args.peer).await?;
-    print_change(session, &change, |c| format!("the request of {} is rejected", c.peer.label()));
+    print_change(session, &change, |c| format!("rejected the request from {}", c.peer.label()));
     Ok(OK)
 }
 
 pub(crate) async fn revoke(session: &Session, args: &RevokeArgs) -> Outcome {
     if !args.yes {
-        confirm(&format!("revoke the trust of {}? Its streams close at once", args.peer))?;
+        confirm(&format!("revoke trust in {} and close its streams?", args.peer))?;
     }
     let change = session.client()?.revoke(&args.peer).await?;
     print_change(session, &change, |c| format!("{} is no longer trusted", c.peer.label()));
     Ok(OK)
 }
 
-/// Asks on a terminal; refuses without one.
+/// Asks for confirmation, and fails if there is no terminal.
 fn confirm(question: &str) -> Result<(), ApiError> {
     if !(std::io::stdin().is_terminal() && std::io::stderr().is_terminal()) {
-        return Err(ApiError::new(Code::Usage, "this needs --yes when nobody can be asked")
+        return Err(ApiError::new(Code::Usage, "--yes is required in non-interactive use")
             .why("standard input or standard error is not a terminal"));
     }
     output::say(&format!("{question} [y/N]"));
@@ -272,7 +339,8 @@ fn print_change(session: &Session, change: &TrustChange, text: impl Fn(&TrustCha
 
 async fn list(session: &Session) -> Outcome {
     let list = session.client()?.trust_list().await?;
-    let names = || list.entries.iter().map(|e| e.peer.node_id.to_string()).collect();
+    let trusted = list.entries.iter().filter(|e| e.trust.state == TrustState::Mutual);
+    let names = || trusted.map(|e| e.peer.node_id.to_string()).collect();
     session.out.result(&list, names, || list_text(&list));
     Ok(OK)
 }
@@ -292,7 +360,7 @@ fn list_text(list: &TrustList) -> String {
             entry.trust.expires.map_or_else(|| "never".to_owned(), time::left),
         ]);
     }
-    if table.is_empty() { "no trust with anybody yet\n".to_owned() } else { table.render() }
+    if table.is_empty() { "no trusted peers yet\n".to_owned() } else { table.render() }
 }
 
 async fn show(session: &Session, peer: &str) -> Outcome {

@@ -1,36 +1,35 @@
-//! `homing wait`: returns when something has become true, or exits 6.
+//! `homing wait`: blocks until a condition holds, or exits with status 6 on timeout.
 
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use homing_api::peers::PathKind;
+use homing_api::trust::TrustState;
 use homing_api::{ApiError, Code};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::{OK, Outcome, start, status, trust};
+use super::{OK, Outcome, launch, start, status, trust};
 use crate::render::words;
 use crate::session::Session;
 
-/// How long to wait unless `--timeout` says otherwise.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
-/// How often to look; the daemon answers such a question in well under a millisecond.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Wait until this agent or a peer is online, trusted or direct (60s unless --timeout)
+/// Wait for a connection, an approval or a direct path
 #[derive(Debug, Args)]
 #[command(
     arg_required_else_help = true,
-    after_help = "Examples:\n  homing wait online\n  homing wait online gpu-7 --timeout 10m\n  homing wait trusted agent-b && homing ping agent-b"
+    after_help = "The default --timeout is 60s, or 5m for `trusted`.\n\nExamples:\n  homing wait online\n  homing wait online gpu-7 --timeout 10m\n  homing wait trusted agent-b && homing ping agent-b"
 )]
 pub(crate) struct WaitArgs {
     #[command(subcommand)]
-    what: What,
+    what: Condition,
 }
 
 #[derive(Debug, Subcommand)]
-enum What {
-    /// Until this agent is reachable, or a trusted peer is connected
+enum Condition {
+    /// Wait until this agent is reachable, or a trusted peer is connected
     #[command(
         after_help = "Examples:\n  homing wait online\n  homing wait online gpu-7 --timeout 10m"
     )]
@@ -38,15 +37,15 @@ enum What {
         /// Name, address or node ID [default: this agent]
         peer: Option<String>,
     },
-    /// Until trust with a peer is mutual
+    /// Wait until trust with a peer is mutual
     #[command(
         after_help = "Examples:\n  homing wait trusted agent-b\n  homing wait trusted agent-b --timeout 1h"
     )]
     Trusted {
-        /// Name, address or node ID
-        peer: String,
+        /// Name, address or node ID [default: every peer this agent has asked]
+        peer: Option<String>,
     },
-    /// Until packets to a peer go directly
+    /// Wait until the path to a peer is direct
     #[command(
         after_help = "Examples:\n  homing wait direct agent-b\n  homing wait direct agent-b --timeout 10s"
     )]
@@ -56,9 +55,9 @@ enum What {
     },
 }
 
-/// `homing.wait/v1`.
+/// The `homing.wait/v1` result.
 #[derive(Debug, Serialize)]
-struct Waited {
+struct WaitResult {
     schema: &'static str,
     reached: bool,
     elapsed_ms: u128,
@@ -66,17 +65,19 @@ struct Waited {
 
 pub(crate) async fn run(session: &Session, args: &WaitArgs) -> Outcome {
     let started = Instant::now();
+    launch::running(session).await?;
     match &args.what {
-        What::Trusted { peer } => {
-            trust::wait_mutual(session, peer).await?;
+        Condition::Trusted { peer: Some(peer) } => {
+            trust::wait_for_approval(session, peer, &[]).await?
         }
-        What::Online { peer: None } => self_online(session).await?,
-        What::Online { peer: Some(peer) } => {
+        Condition::Trusted { peer: None } => trust::wait_for_all(session).await?,
+        Condition::Online { peer: None } => self_online(session).await?,
+        Condition::Online { peer: Some(peer) } => {
             path(session, peer, &[PathKind::Direct, PathKind::Relay]).await?;
         }
-        What::Direct { peer } => path(session, peer, &[PathKind::Direct]).await?,
+        Condition::Direct { peer } => path(session, peer, &[PathKind::Direct]).await?,
     }
-    let waited = Waited {
+    let waited = WaitResult {
         schema: "homing.wait/v1",
         reached: true,
         elapsed_ms: started.elapsed().as_millis(),
@@ -95,10 +96,10 @@ async fn self_online(session: &Session) -> Result<(), ApiError> {
         }
         if Instant::now() >= deadline {
             return Err(ApiError::new(Code::Timeout, "this agent is not reachable yet")
-                .why("none of its relays answers")
+                .why("none of its relays is responding")
                 .hint("homing netcheck"));
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -110,12 +111,24 @@ async fn path(session: &Session, peer: &str, wanted: &[PathKind]) -> Result<(), 
             return Ok(());
         }
         if Instant::now() >= deadline {
-            let now = status.map_or_else(|| "not known".to_owned(), |s| words::path(&s.path));
-            let what = if wanted.len() == 1 { "reached directly" } else { "online" };
+            let why = status.as_ref().map_or_else(
+                || "the peer is unknown".to_owned(),
+                |s| {
+                    s.why
+                        .clone()
+                        .unwrap_or_else(|| format!("its path is: {}", words::path(&s.path)))
+                },
+            );
+            // Waiting longer does not help if trust is missing.
+            let hint = status
+                .filter(|s| s.trust.state != TrustState::Mutual)
+                .and_then(|s| s.hint)
+                .filter(|hint| !hint.contains("wait online"));
+            let what = if wanted.len() == 1 { "directly connected" } else { "online" };
             return Err(ApiError::new(Code::Timeout, format!("{peer} is not {what} yet"))
-                .why(format!("its path is: {now}"))
-                .hint(format!("homing status {peer}")));
+                .why(why)
+                .hint(hint.unwrap_or_else(|| format!("homing status {peer}"))));
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,9 +1,10 @@
-//! Results as text for people: aligned tables, relative times, short forms.
+//! Human-readable output: tables, relative times and abbreviations.
 //!
-//! Columns do not move between versions. Meaning is never by colour alone.
+//! Column order is stable across versions, and colour is never the only indicator of meaning.
 
 pub(crate) mod table;
 pub(crate) mod time;
 pub(crate) mod words;
+pub(crate) mod wrap;
 
 pub(crate) use table::{Table, fields, fields_in};

@@ -1,4 +1,13 @@
-//! Aligned columns.
+//! Aligned columns that fit the terminal.
+//!
+//! A table that is too wide wraps its widest cells. If that is not enough, each row becomes a block
+//! of labelled lines. Nothing is truncated.
+
+use super::wrap::{columns, phrases, wrap};
+
+const GAP: &str = "  ";
+/// Wrapping cells narrower than this would make them hard to read.
+const WRAPPED_COLUMNS_MIN: usize = 14;
 
 /// Rows under headings, two spaces apart, no trailing spaces. Notes follow their row.
 #[derive(Debug)]
@@ -25,7 +34,7 @@ impl Table {
         self.rows.push(Row { cells: cells.into_iter().map(shown).collect(), notes: Vec::new() });
     }
 
-    /// Adds a line under the last row, below its second column.
+    /// Adds an indented note under the last row.
     pub(crate) fn note(&mut self, text: String) {
         if let Some(row) = self.rows.last_mut() {
             row.notes.push(text);
@@ -37,40 +46,91 @@ impl Table {
     }
 
     pub(crate) fn render(&self) -> String {
-        let width = |i: usize| {
-            let cells = self.rows.iter().map(|r| r.cells[i].chars().count());
-            cells.chain([self.headings[i].chars().count()]).max().unwrap_or(0)
-        };
-        let widths: Vec<usize> = (0..self.headings.len()).map(width).collect();
-        let line = |cells: &mut dyn Iterator<Item = &str>| {
-            let padded: Vec<_> = cells.zip(&widths).map(|(c, w)| pad(c, *w)).collect();
-            format!("{}\n", padded.join("  ").trim_end())
-        };
-        let mut text = line(&mut self.headings.iter().copied());
+        self.render_within(crate::output::width())
+    }
+
+    fn render_within(&self, limit: Option<usize>) -> String {
+        let Some(widths) = self.widths(limit) else { return wrap(&self.blocks(), limit) };
+        let indent = " ".repeat(widths[0].min(limit.map_or(usize::MAX, |limit| limit / 8)));
+        let mut text = row_lines(self.headings.iter().copied(), &widths);
         for row in &self.rows {
-            text.push_str(&line(&mut row.cells.iter().map(String::as_str)));
+            text.push_str(&row_lines(row.cells.iter().map(String::as_str), &widths));
             for note in &row.notes {
-                text.push_str(&format!("{}  └ {note}\n", " ".repeat(widths[0])));
+                text.push_str(&wrap(&format!("{indent}{GAP}└ {note}\n"), limit));
             }
         }
         text
     }
+
+    /// Chooses the column widths, or returns `None` if the columns cannot fit.
+    fn widths(&self, limit: Option<usize>) -> Option<Vec<usize>> {
+        let longest_phrase =
+            |text: &str| phrases(text).iter().map(|p| columns(&p.join(" "))).max().unwrap_or(0);
+        let mut widths: Vec<_> = self.headings.iter().map(|text| columns(text)).collect();
+        let mut minimum: Vec<_> = self.headings.iter().map(|text| longest_phrase(text)).collect();
+        for (i, cell) in self.rows.iter().flat_map(|row| row.cells.iter().enumerate()) {
+            widths[i] = widths[i].max(columns(cell));
+            minimum[i] =
+                minimum[i].max(longest_phrase(cell)).max(columns(cell).min(WRAPPED_COLUMNS_MIN));
+        }
+        let total = widths.iter().sum::<usize>() + GAP.len() * (widths.len() - 1);
+        for _ in limit.unwrap_or(total)..total {
+            let loosest = (0..widths.len())
+                .filter(|i| widths[*i] > minimum[*i])
+                .max_by_key(|i| widths[*i] - minimum[*i])?;
+            widths[loosest] -= 1;
+        }
+        Some(widths)
+    }
+
+    fn blocks(&self) -> String {
+        let block = |row: &Row| {
+            let cells = self.headings.iter().copied().zip(row.cells.iter().cloned());
+            let notes = row.notes.iter().map(|note| ("", note.clone()));
+            fields(&cells.chain(notes).collect::<Vec<_>>())
+        };
+        self.rows.iter().map(block).collect::<Vec<_>>().join("\n")
+    }
 }
 
-/// `label  value` lines, indented by two, values aligned.
+fn row_lines<'c>(cells: impl Iterator<Item = &'c str>, widths: &[usize]) -> String {
+    let cells: Vec<_> = cells.zip(widths).map(|(cell, width)| cell_lines(cell, *width)).collect();
+    let line = |n: usize| {
+        let parts = cells.iter().map(|lines| lines.get(n).map_or("", String::as_str));
+        let padded: Vec<_> = parts.zip(widths).map(|(part, width)| pad(part, *width)).collect();
+        format!("{}\n", padded.join(GAP).trim_end())
+    };
+    (0..cells.iter().map(Vec::len).max().unwrap_or(0)).map(line).collect()
+}
+
+fn cell_lines(cell: &str, width: usize) -> Vec<String> {
+    if columns(cell) <= width {
+        return vec![cell.to_owned()];
+    }
+    let mut lines: Vec<String> = Vec::new();
+    for phrase in phrases(cell).iter().map(|words| words.join(" ")) {
+        match lines.last_mut() {
+            Some(line) if columns(line) + columns(&phrase) < width => line.extend([" ", &phrase]),
+            _ => lines.push(phrase),
+        }
+    }
+    lines
+}
+
+/// Formats indented `label  value` lines with the values aligned.
 pub(crate) fn fields(pairs: &[(&str, String)]) -> String {
     let width = pairs.iter().map(|(label, _)| label.chars().count()).max().unwrap_or(0);
     fields_in(width, pairs)
 }
 
-/// The same where several blocks stand below each other: labels as wide as the widest of all.
+/// Formats [`fields`] with a fixed label width, so that several blocks line up.
 pub(crate) fn fields_in(width: usize, pairs: &[(&str, String)]) -> String {
     let line = |(label, value): &(&str, String)| format!("  {}  {value}\n", pad(label, width));
     pairs.iter().map(line).collect()
 }
 
 fn pad(text: &str, width: usize) -> String {
-    format!("{text}{}", " ".repeat(width.saturating_sub(text.chars().count())))
+    format!("{text}{}", " ".repeat(width.saturating_sub(columns(text))))
 }
 
 #[cfg(test)]
@@ -85,7 +145,18 @@ mod tests {
         table.row(vec!["é".into(), String::new()]);
         let expected =
             "NAME     PATH\nagent-b  relay\n         └ why: udp is blocked\né        –\n";
-        assert_eq!(table.render(), expected);
+        assert_eq!(table.render_within(None), expected);
+    }
+
+    #[test]
+    fn a_wide_table_wraps_and_then_becomes_blocks() {
+        let mut table = Table::new(&["NAME", "REASON"]);
+        table.row(vec!["a-long-agent-name".into(), "nightly reports for sales".into()]);
+        let wrapped = "NAME               REASON\na-long-agent-name  nightly reports\n                   for sales\n";
+        assert_eq!(table.render_within(Some(35)), wrapped);
+        let blocks =
+            "  NAME    a-long-agent-name\n  REASON  nightly reports for\n          sales\n";
+        assert_eq!(table.render_within(Some(30)), blocks);
     }
 
     #[test]

@@ -22,7 +22,7 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
     Duration::try_from_secs_f64(seconds).map_err(|e| e.to_string())
 }
 
-/// One unit, rounded down: `12s`, `4m`, `3h`, `21d`.
+/// Formats a duration in its largest unit, rounded down, such as `4m`.
 pub(crate) fn short(duration: Duration) -> String {
     match duration.as_secs() {
         s @ 0..=59 => format!("{s}s"),
@@ -32,18 +32,17 @@ pub(crate) fn short(duration: Duration) -> String {
     }
 }
 
-/// `now`, `12s ago`, `4m ago`.
+/// Formats a past time, such as `now` or `12s ago`.
 pub(crate) fn ago(stamp: Stamp) -> String {
     let elapsed = clock::wall().since(stamp.0);
     if elapsed < Duration::from_secs(3) { "now".into() } else { format!("{} ago", short(elapsed)) }
 }
 
-/// Time since, without `ago`.
 pub(crate) fn age(stamp: Stamp) -> String {
     short(clock::wall().since(stamp.0))
 }
 
-/// `21d left`, or `expired`; what has just begun to run has not lost a whole day.
+/// Formats the remaining time to the nearest unit, such as `21d left`, or as `expired`.
 pub(crate) fn left(stamp: Stamp) -> String {
     match stamp.0.since(clock::wall()) {
         Duration::ZERO => "expired".into(),
@@ -51,7 +50,7 @@ pub(crate) fn left(stamp: Stamp) -> String {
     }
 }
 
-/// Half of the unit in which [`short`] says it.
+/// Returns half of the unit that [`short`] would use.
 fn rounding(rest: Duration) -> Duration {
     Duration::from_secs(match rest.as_secs() {
         0..=59 => 0,
@@ -61,7 +60,7 @@ fn rounding(rest: Duration) -> Duration {
     })
 }
 
-/// Milliseconds in three digits: `0.42 ms`, `12.1 ms`, `238 ms`.
+/// Formats milliseconds with three digits, such as `0.42 ms` or `238 ms`.
 pub(crate) fn millis(ms: f64) -> String {
     match ms {
         ms if ms < 10.0 => format!("{ms:.2} ms"),

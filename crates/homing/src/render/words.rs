@@ -1,4 +1,4 @@
-//! Peers, paths, trust and sizes in words.
+//! Formats paths, trust states, counts and sizes.
 
 use homing_api::peers::{Path, PathKind};
 use homing_api::trust::{TrustFacts, TrustState};
@@ -6,7 +6,7 @@ use homing_base::Service;
 
 use crate::render::time;
 
-/// `direct 203.0.113.7:41641`, `relay  eu-1:3340`, `offline`.
+/// Formats a path, such as `direct 203.0.113.7:41641` or `offline`.
 pub(crate) fn path(path: &Path) -> String {
     let remote = path.remote.as_deref().unwrap_or("");
     let kind = match path.kind {
@@ -22,7 +22,7 @@ pub(crate) fn path(path: &Path) -> String {
     format!("{kind} {remote}{how}").trim_end().to_owned()
 }
 
-/// As a sentence part of `ping`: `via relay eu-1`, `direct 203.0.113.7:41641`.
+/// Formats a path for a `ping` line, such as `via relay eu-1`.
 pub(crate) fn via(path: &Path) -> String {
     match path.kind {
         PathKind::Relay => format!("via {}", self::path(path)),
@@ -30,12 +30,11 @@ pub(crate) fn via(path: &Path) -> String {
     }
 }
 
-/// A trust state as tables show it.
 pub(crate) fn trust_state(state: TrustState) -> &'static str {
     match state {
         TrustState::None => "none",
         TrustState::Requested => "requested",
-        TrustState::Pending => "asks for trust",
+        TrustState::Pending => "pending",
         TrustState::Mutual => "mutual",
         TrustState::Expired => "expired",
         TrustState::RejectedByUs => "rejected by us",
@@ -45,7 +44,7 @@ pub(crate) fn trust_state(state: TrustState) -> &'static str {
     }
 }
 
-/// `mutual (mcp), 21d left`.
+/// Summarises trust, such as `mutual (mcp), 21d left`.
 pub(crate) fn trust(facts: &TrustFacts) -> String {
     let mut text = trust_state(facts.state).to_owned();
     let granted = facts.allowed.as_ref().filter(|services| !services.is_empty());
@@ -58,12 +57,12 @@ pub(crate) fn trust(facts: &TrustFacts) -> String {
     text
 }
 
-/// `mcp, ssh`, or `all`.
+/// Formats a scope, such as `mcp, ssh` or `all`.
 pub(crate) fn services(services: &Option<Vec<Service>>) -> String {
     services.as_ref().map_or_else(|| "all".to_owned(), |s| list(s))
 }
 
-/// `1 node`, `2 nodes`.
+/// Formats a count with a singular or plural noun.
 pub(crate) fn count(count: u64, what: &str) -> String {
     match (count, what.strip_suffix('y')) {
         (1, _) => format!("{count} {what}"),
@@ -73,18 +72,23 @@ pub(crate) fn count(count: u64, what: &str) -> String {
 }
 
 fn list(services: &[Service]) -> String {
-    let texts: Vec<_> = services.iter().map(Service::as_str).collect();
+    // A grant from an earlier version may name a service that is literally called `all`.
+    let texts: Vec<_> = services
+        .iter()
+        .map(Service::as_str)
+        .map(|s| if s == "all" { "\"all\"" } else { s })
+        .collect();
     texts.join(", ")
 }
 
-/// `3 in (1.2K bytes), 4 out (900 bytes)`: messages and their bytes.
+/// Formats message counts, such as `3 in (1.2K bytes), 4 out (900 bytes)`.
 pub(crate) fn messages(received: (u64, u64), sent: (u64, u64)) -> String {
     let one = |(count, size): (u64, u64)| (count, bytes(size));
     let ((ins, in_bytes), (outs, out_bytes)) = (one(received), one(sent));
     format!("{ins} in ({in_bytes} bytes), {outs} out ({out_bytes} bytes)")
 }
 
-/// `92K`, `4.1M`.
+/// Formats a size, such as `92K` or `4.1M`.
 pub(crate) fn bytes(count: u64) -> String {
     const UNITS: [&str; 5] = ["", "K", "M", "G", "T"];
     let mut value = count as f64;

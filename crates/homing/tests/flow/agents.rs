@@ -1,4 +1,4 @@
-//! Two real agents and a relay: the article's commands, streams, revocation.
+//! Tests handshakes, pings, streams and revocation with two agents and a relay.
 
 use std::io::Write;
 
@@ -62,13 +62,13 @@ fn streams_carry_bytes_both_ways_until_trust_ends() {
 }
 
 #[test]
-fn a_dead_peer_fails_fast_and_returns_without_a_word() {
+fn a_dead_peer_fails_fast_and_reconnects_automatically() {
     let (_relay, url) = relay();
     let (a, mut b) = (agent("my-agent", &url), agent("agent-b", &url));
     befriend(&a, &b, "agent-b");
     a.until_ok(&["ping", "agent-b", "-c", "1"]);
     b.kill();
-    // The death is noticed within two seconds; after that the answer is immediate.
+    // The crash is detected within two seconds; after that, commands fail immediately.
     let gone = (0..20)
         .map(|_| a.failure(&["ping", "agent-b", "-c", "1"]))
         .find(|e| e["code"] == "peer_offline");

@@ -1,4 +1,5 @@
-//! What users do, with real daemons on loopback. One program: it is linked once, and tests of all files wait side by side.
+//! End-to-end tests with real daemons on loopback. They share one binary so that they link once and
+//! run concurrently.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test says so by failing")]
 
@@ -15,6 +16,7 @@ mod expose;
 mod forward;
 mod gateway;
 mod gossip;
+mod keys;
 mod mcp;
 mod messages;
 mod moves;
@@ -23,8 +25,11 @@ mod postgres_cluster;
 mod python;
 mod references;
 mod registry;
+mod settings;
 mod start;
 #[path = "../support/mod.rs"]
 mod support;
 mod tampering;
+mod terminal;
+mod trust;
 mod witness;

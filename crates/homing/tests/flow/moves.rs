@@ -1,5 +1,5 @@
-//! Eleven moves: `kill -9`, then the same key on a new home and another loopback address, with
-//! nothing else kept. The peer reconfigures nothing. How fast it is, `cargo xtask bench` says.
+//! Kills an agent and restarts it at a new address with only its key, eleven times, without
+//! reconfiguring its peer. `cargo xtask bench` measures the speed.
 
 use std::time::Instant;
 
@@ -26,7 +26,7 @@ fn an_agent_keeps_its_address_over_eleven_moves() {
         assert_eq!(info["address"], address, "move {host}");
         let trust = watcher.json(&["trust", "show", "mover"]);
         assert_eq!(trust["trust"]["state"], "mutual", "move {host}");
-        // The reborn agent learns its own grant back from its peer.
+        // The moved agent recovers its own grant from its peer.
         next.json(&["wait", "trusted", "watcher", "--timeout", "30s"]);
         mover = next;
     }
@@ -35,7 +35,7 @@ fn an_agent_keeps_its_address_over_eleven_moves() {
 }
 
 #[test]
-fn the_demo_does_what_it_says() {
+fn the_demo_moves_an_agent() {
     let home = Home::new();
     let told = home.json(&["demo"]);
     assert_eq!(told["schema"], "homing.demo/v1");

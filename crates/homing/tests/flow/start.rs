@@ -23,7 +23,7 @@ fn start_is_idempotent_and_stop_too() {
 }
 
 #[test]
-fn other_flags_than_the_running_daemons_are_a_conflict_not_a_silence() {
+fn flags_that_differ_from_the_running_daemon_are_a_conflict() {
     let home = Home::new();
     home.json(&["up", "--hostname", "one", "--listen", "127.0.0.1:0"]);
     let error = home.failure(&["up", "--hostname", "two"]);
@@ -44,7 +44,7 @@ fn other_flags_than_the_running_daemons_are_a_conflict_not_a_silence() {
 }
 
 #[test]
-fn a_daemon_that_says_nothing_is_found_out() {
+fn an_unresponsive_daemon_is_detected() {
     let home = Home::new();
     let pid = home.json(&["up", "--listen", "127.0.0.1:0"])["pid"].to_string();
     let signal = |name: &str| {
@@ -97,7 +97,7 @@ fn an_unknown_peer_is_not_found_and_a_raw_request_answers_as_the_command() {
 }
 
 #[test]
-fn settings_changed_since_the_start_are_said_to_wait() {
+fn up_reports_settings_that_need_a_restart() {
     let home = Home::new();
     home.json(&["up", "--listen", "127.0.0.1:0"]);
     assert!(!home.run(&["up"]).stderr.contains("note:"));
@@ -105,13 +105,13 @@ fn settings_changed_since_the_start_are_said_to_wait() {
     let again = home.run(&["up"]);
     assert!(again.stdout.starts_with("unchanged"), "{again:?}");
     assert!(again.stderr.contains("dns.listen changed since this daemon started"), "{again:?}");
-    // The files for the resolver are printed, and that nobody answers yet is said.
+    // The resolver files are printed with a note that the server is not running yet.
     let setup = home.run(&["dns", "setup", "--print"]);
     assert!(setup.code == 0 && setup.stderr.contains("nothing answers on 127.0.0.1:55399 yet"));
 }
 
 #[test]
-fn a_relay_serves_as_its_flags_say() {
+fn a_relay_applies_its_flags() {
     let mut home = Home::new();
     let place = ["relay", "serve", "--listen", "127.0.0.1:0", "--quic-port", "0"];
     let (host, id) = (["--hostname", "127.0.0.1"], "5".repeat(64));
@@ -133,7 +133,7 @@ fn a_relay_serves_as_its_flags_say() {
     assert_eq!(value("relay.access"), "\"allow\"");
     assert!(value("relay.allow").contains(&id));
     assert!(value("relay.rate_limit_bytes_per_second").contains("100000"));
-    // Whom it does not know it does not carry.
+    // The relay refuses agents that are not on its list.
     let url = home.json(&["info"])["serving_relay"]["relay"].as_str().unwrap().to_owned();
     let mut stranger = Home::new();
     stranger.spawn(&["daemon", "run", "--listen", "127.0.0.1:0", "--relay", &url]);

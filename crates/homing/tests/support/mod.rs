@@ -1,4 +1,4 @@
-//! The real binary in homes of its own. Every process is ended by its pid when its home is dropped.
+//! Runs the real binary in temporary home directories. Dropping a home stops its processes.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test says so by failing")]
 #![allow(dead_code, reason = "each test binary uses its part")]
@@ -11,10 +11,9 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// Generous: a busy machine must not fail a test.
+/// A generous timeout, so that tests pass on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
-/// How a command ended.
 #[derive(Debug)]
 pub(crate) struct Finished {
     pub(crate) code: i32,
@@ -50,7 +49,7 @@ impl Home {
         self.dir.path()
     }
 
-    /// This program with this home and nothing of the tester's own settings.
+    /// Builds a command for this home that ignores the developer's own settings.
     pub(crate) fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_homing"));
         for (name, _) in std::env::vars_os() {
@@ -67,14 +66,14 @@ impl Home {
         finished(self.command(args).output().unwrap())
     }
 
-    /// A command that must succeed, as JSON.
+    /// Runs a command that must succeed and returns its JSON output.
     pub(crate) fn json(&self, args: &[&str]) -> Value {
         let done = self.run(&[args, &["--json"]].concat());
         assert_eq!(done.code, 0, "homing {}: {done:?}", args.join(" "));
         serde_json::from_str(&done.stdout).unwrap_or_else(|e| panic!("{e}: {done:?}"))
     }
 
-    /// A command that must fail: its error object, which must agree with the exit code.
+    /// Runs a command that must fail and returns its error object.
     pub(crate) fn failure(&self, args: &[&str]) -> Value {
         let done = self.run(&[args, &["--json"]].concat());
         assert_eq!(done.stdout, "", "homing {}", args.join(" "));
@@ -82,6 +81,31 @@ impl Home {
         assert_eq!(error["schema"], "homing.error/v1");
         assert_eq!(error["exit"], done.code, "{error}");
         error
+    }
+
+    /// Repeats a command until it fails with `code`, and returns the error.
+    pub(crate) fn until_error(&self, args: &[&str], code: &str) -> Value {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let done = self.run(&[args, &["--json"]].concat());
+            if done.code != 0 && done.error()["code"] == code {
+                return done.error();
+            }
+            assert!(Instant::now() < deadline, "homing {}: {done:?}", args.join(" "));
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
+
+    /// Runs every command in the error's hint, in order. Each must succeed.
+    pub(crate) fn follow_hint(&self, error: &Value) {
+        let hint = error["hint"].as_str().unwrap();
+        assert!(hint.contains("homing "), "{error}");
+        for rest in hint.split("homing ").skip(1) {
+            let command = rest.split([',', ';', '(']).next().unwrap();
+            let words: Vec<_> = command.split_whitespace().map(|w| w.trim_matches('\'')).collect();
+            let done = self.run(&words);
+            assert_eq!(done.code, 0, "{hint}: {done:?}");
+        }
     }
 
     /// Repeats a command until it succeeds.
@@ -104,13 +128,12 @@ impl Home {
         self.child = Some(command.stdout(Stdio::null()).stderr(log).spawn().unwrap());
     }
 
-    /// A daemon in the foreground of a child, reachable when this returns.
+    /// Starts a foreground daemon as a child process and waits until it is online.
     pub(crate) fn start(&mut self, args: &[&str]) {
         self.spawn(&[&["daemon", "run"], args].concat());
         self.until_ok(&["wait", "online", "--timeout", "1s"]);
     }
 
-    /// `kill -9`.
     pub(crate) fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
             child.kill().unwrap();
@@ -118,7 +141,7 @@ impl Home {
         }
     }
 
-    /// The same identity, and nothing else, in a new home.
+    /// Creates a new home that contains only this one's key.
     pub(crate) fn reborn(&self) -> Self {
         let next = Self::new();
         std::fs::copy(self.path("identity.json"), next.path("identity.json")).unwrap();
@@ -133,7 +156,7 @@ impl Home {
 impl Drop for Home {
     fn drop(&mut self) {
         self.kill();
-        // A daemon that was started detached ends by itself, or by its pid.
+        // A background daemon is not our child, so it has to be stopped separately.
         if self.path("daemon.pid").exists() {
             self.run(&["down", "--timeout", "5s"]);
         }
@@ -150,7 +173,7 @@ impl Drop for Running {
     }
 }
 
-/// `homing listen`, with the service in place when this returns; what it says later appears in the test's output.
+/// Starts `homing listen`, waits until it is ready, and forwards its messages to the test output.
 pub(crate) fn listening(home: &Home, args: &[&str]) -> Running {
     let mut command = home.command(&[&["listen"], args].concat());
     let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
@@ -162,7 +185,7 @@ pub(crate) fn listening(home: &Home, args: &[&str]) -> Running {
     Running(child)
 }
 
-/// Starts a program whose input is the test's to write, and whose output is the test's to read.
+/// Spawns a program with all three standard streams piped.
 pub(crate) fn converse_with(command: &mut Command) -> Child {
     let piped = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     piped.spawn().unwrap()
@@ -176,7 +199,7 @@ pub(crate) fn finished(output: Output) -> Finished {
     }
 }
 
-/// A relay on loopback; the second value is what `--relay` takes.
+/// Starts a relay on loopback and returns it with its URL.
 pub(crate) fn relay() -> (Home, String) {
     let mut home = Home::new();
     let place = ["--listen", "127.0.0.1:0", "--quic-port", "0", "--hostname", "127.0.0.1"];
@@ -193,7 +216,7 @@ pub(crate) fn agent(name: &str, relay: &str) -> Home {
     home
 }
 
-/// `asker` asks by name, `owner` approves by node ID, both know it.
+/// Establishes mutual trust: `asker` requests by name and `owner` approves by node ID.
 pub(crate) fn befriend(asker: &Home, owner: &Home, owner_name: &str) {
     asker.until_ok(&["handshake", owner_name, "--reason", "a test"]);
     let id = asker.node_id();

@@ -1,14 +1,11 @@
-//! `homing demo`: the main job on one machine, with real daemons, told as it happens.
+//! `homing demo`: moves an agent between loopback addresses, using real daemons.
 //!
-//! ```text
-//! relay (127.0.0.1) ── my-agent (127.0.0.2, later 127.0.0.3) ── agent-b (127.0.0.1)
-//! 1 start three nodes   2 handshake, approve   3 ping   4 kill -9 and rebirth elsewhere   5 ping again
-//! ```
-//! Everything lives in a temporary directory and ends with this command. Exit 0 only when all of it
-//! happened.
+//! It starts a relay and two agents, establishes trust, kills one agent, restarts it elsewhere and
+//! pings it again. Everything runs in a temporary directory. The exit status is 0 only if every
+//! step succeeds.
 
-mod stage;
-mod story;
+mod sandbox;
+mod steps;
 
 use clap::Args;
 use serde::Serialize;
@@ -17,14 +14,14 @@ use super::{OK, Outcome};
 use crate::output;
 use crate::session::Session;
 
-/// The main job on this machine, told as it happens, in under half a minute
+/// Demonstrate moving an agent, using only this machine
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  homing demo\n  homing demo --json")]
 pub(crate) struct DemoArgs {}
 
-/// `homing.demo/v1`.
+/// The `homing.demo/v1` result.
 #[derive(Debug, Serialize)]
-struct Told {
+struct Report {
     schema: &'static str,
     address: homing_base::Address,
     same_address: bool,
@@ -35,32 +32,32 @@ struct Told {
 }
 
 pub(crate) async fn run(session: &Session, _: &DemoArgs) -> Outcome {
-    let stage = stage::Stage::open()?;
-    let narrator = Narrator { to_stderr: session.out.format.is_json() };
-    let told = tokio::select! {
-        told = story::tell(&stage, &narrator) => told,
+    let sandbox = sandbox::Sandbox::open()?;
+    let printer = Printer { to_stderr: session.out.format.is_json() };
+    let report = tokio::select! {
+        report = steps::run(&sandbox, &printer) => report,
         _ = tokio::signal::ctrl_c() => {
             Err(homing_api::ApiError::new(homing_api::Code::Interrupted, "the demo was stopped"))
         }
     };
-    stage.close().await;
-    let told = told?;
+    sandbox.close().await;
+    let report = report?;
     if session.out.format.is_json() {
-        session.out.result(&told, Vec::new, String::new);
+        session.out.result(&report, Vec::new, String::new);
     }
     Ok(OK)
 }
 
-/// Where the story is told: the story is the result, unless JSON is.
-struct Narrator {
+/// Prints the demo's progress to stdout, or to stderr when the result is JSON.
+struct Printer {
     to_stderr: bool,
 }
 
-impl Narrator {
+impl Printer {
     fn say(&self, text: &str) {
         match self.to_stderr {
             true => output::say(text),
-            false => output::print(&format!("{text}\n")),
+            false => output::show(&format!("{text}\n")),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The demo's surroundings: a temporary directory and the processes in it, ended by their pids.
+//! The demo's temporary directory and child processes.
 
 use std::net::UdpSocket;
 use std::path::{Path, PathBuf};
@@ -10,22 +10,22 @@ use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::sync::Mutex;
 
-/// Every process of the demo starts in well under this.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A temporary directory; its processes end with [`Stage::close`].
+/// A temporary directory; its processes end with [`Sandbox::close`].
 #[derive(Debug)]
-pub(super) struct Stage {
+pub(super) struct Sandbox {
     dir: PathBuf,
     program: PathBuf,
     children: Mutex<Vec<(String, Child)>>,
 }
 
-impl Stage {
+impl Sandbox {
     pub(super) fn open() -> Result<Self, ApiError> {
         let dir = std::env::temp_dir().join(format!("homing-demo-{}", std::process::id()));
-        std::fs::create_dir(&dir).map_err(|e| broken(&dir.display().to_string(), &e))?;
-        let program = std::env::current_exe().map_err(|e| broken("this program's path", &e))?;
+        std::fs::create_dir(&dir).map_err(|e| internal_error(&dir.display().to_string(), &e))?;
+        let program =
+            std::env::current_exe().map_err(|e| internal_error("this program's path", &e))?;
         Ok(Self { dir, program, children: Mutex::default() })
     }
 
@@ -37,11 +37,12 @@ impl Stage {
         Client::new(self.home(name).join("homing.sock"))
     }
 
-    /// Starts a process of this program in the home `name`; its first line on stdout.
+    /// Runs this program in the home directory `name` and returns its first line of output.
     pub(super) async fn start(&self, name: &str, args: &[&str]) -> Result<String, ApiError> {
         let home = self.home(name);
-        std::fs::create_dir_all(&home).map_err(|e| broken(name, &e))?;
-        let log = std::fs::File::create(home.join("run.log")).map_err(|e| broken(name, &e))?;
+        std::fs::create_dir_all(&home).map_err(|e| internal_error(name, &e))?;
+        let log =
+            std::fs::File::create(home.join("run.log")).map_err(|e| internal_error(name, &e))?;
         let mut child = self
             .command(&home)
             .args(args)
@@ -49,8 +50,8 @@ impl Stage {
             .stdout(Stdio::piped())
             .stderr(log)
             .spawn()
-            .map_err(|e| broken(name, &e))?;
-        let stdout = child.stdout.take().expect("stdout was asked for");
+            .map_err(|e| internal_error(name, &e))?;
+        let stdout = child.stdout.take().expect("stdout is piped");
         self.children.lock().await.push((name.to_owned(), child));
         let mut lines = BufReader::new(stdout).lines();
         let line = tokio::time::timeout(START_TIMEOUT, lines.next_line()).await;
@@ -59,11 +60,11 @@ impl Stage {
                 Ok(error) => Err(error),
                 Err(_) => Ok(line),
             },
-            None => Err(silent(name, &home)),
+            None => Err(start_failure(name, &home)),
         }
     }
 
-    /// A command of this program that knows nothing of the user's own settings.
+    /// Builds a command that ignores the user's `HOMING_*` variables.
     fn command(&self, home: &Path) -> Command {
         let mut command = Command::new(&self.program);
         for (name, _) in std::env::vars_os() {
@@ -75,19 +76,19 @@ impl Stage {
         command
     }
 
-    /// `kill -9`, by pid, without a goodbye.
+    /// Sends SIGKILL to a process and returns its ID.
     pub(super) async fn kill(&self, name: &str) -> Result<u32, ApiError> {
         let mut children = self.children.lock().await;
         let at = children.iter().position(|(n, _)| n == name).expect("it was started");
         let (_, mut child) = children.remove(at);
         let pid = child
             .id()
-            .ok_or_else(|| ApiError::new(Code::Internal, format!("{name} ended by itself")))?;
-        child.kill().await.map_err(|e| broken(name, &e))?;
+            .ok_or_else(|| ApiError::new(Code::Internal, format!("{name} exited unexpectedly")))?;
+        child.kill().await.map_err(|e| internal_error(name, &e))?;
         Ok(pid)
     }
 
-    /// Ends what was started and removes the directory.
+    /// Kills the remaining processes and removes the directory.
     pub(super) async fn close(self) {
         for (_, mut child) in self.children.lock().await.drain(..) {
             let _ = child.kill().await;
@@ -96,19 +97,19 @@ impl Stage {
     }
 }
 
-/// A UDP port that is free now, with the next one.
+/// Finds two consecutive free UDP ports and returns the first.
 pub(super) fn free_udp_pair() -> Result<u16, ApiError> {
     for _ in 0..64 {
-        let first = UdpSocket::bind("127.0.0.1:0").map_err(|e| broken("a UDP port", &e))?;
-        let port = first.local_addr().map_err(|e| broken("a UDP port", &e))?.port();
+        let first = UdpSocket::bind("127.0.0.1:0").map_err(|e| internal_error("a UDP port", &e))?;
+        let port = first.local_addr().map_err(|e| internal_error("a UDP port", &e))?.port();
         if port < u16::MAX && UdpSocket::bind(("127.0.0.1", port + 1)).is_ok() {
             return Ok(port);
         }
     }
-    Err(ApiError::new(Code::PortInUse, "no two neighbouring UDP ports are free"))
+    Err(ApiError::new(Code::PortInUse, "cannot find two consecutive free UDP ports"))
 }
 
-fn silent(name: &str, home: &Path) -> ApiError {
+fn start_failure(name: &str, home: &Path) -> ApiError {
     let log = std::fs::read_to_string(home.join("run.log")).unwrap_or_default();
     let error = ApiError::new(Code::Internal, format!("{name} did not start"));
     match log.lines().last() {
@@ -117,6 +118,6 @@ fn silent(name: &str, home: &Path) -> ApiError {
     }
 }
 
-pub(super) fn broken(what: &str, error: &dyn std::fmt::Display) -> ApiError {
+pub(super) fn internal_error(what: &str, error: &dyn std::fmt::Display) -> ApiError {
     ApiError::new(Code::Internal, format!("{what}: {error}"))
 }

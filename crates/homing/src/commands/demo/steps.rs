@@ -1,4 +1,4 @@
-//! What happens in the demo, in order. Each step is checked; the first that fails ends it.
+//! The steps of the demo. The first failure ends it.
 
 use std::time::Duration;
 
@@ -8,28 +8,28 @@ use homing_api::trust::{ApproveRequest, HandshakeRequest, TrustState};
 use homing_api::{ApiError, Client, Code};
 use tokio::time::Instant;
 
-use super::stage::{Stage, broken, free_udp_pair};
-use super::{Narrator, Told};
+use super::sandbox::{Sandbox, free_udp_pair, internal_error};
+use super::{Printer, Report};
 use crate::render::{time, words};
 
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 const PING_TIMEOUT: Duration = Duration::from_millis(1_800);
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-pub(super) async fn tell(stage: &Stage, to: &Narrator) -> Result<Told, ApiError> {
+pub(super) async fn run(sandbox: &Sandbox, to: &Printer) -> Result<Report, ApiError> {
     let began = Instant::now();
-    let relay = open_relay(stage, to).await?;
-    let a = start_agent(stage, to, "host-1", "my-agent", "127.0.0.2:0", &relay).await?;
-    start_agent(stage, to, "host-2", "agent-b", "127.0.0.1:0", &relay).await?;
-    befriend(stage, to, &a).await?;
-    let first = until_pong(&stage.client("host-2"), "my-agent", STEP_TIMEOUT).await?;
+    let relay = open_relay(sandbox, to).await?;
+    let a = start_agent(sandbox, to, "host-1", "my-agent", "127.0.0.2:0", &relay).await?;
+    start_agent(sandbox, to, "host-2", "agent-b", "127.0.0.1:0", &relay).await?;
+    establish_trust(sandbox, to, &a).await?;
+    let first = until_pong(&sandbox.client("host-2"), "my-agent", STEP_TIMEOUT).await?;
     to.say("\nagent-b reaches it by name:");
     say_ping(to, &first);
 
-    let (moved, gap, silence) = reborn(stage, to, &relay).await?;
+    let (moved, gap, silence) = move_agent(sandbox, to, &relay).await?;
     let same_address = moved.address == a.address && moved.node_id == a.node_id;
-    let trust = stage.client("host-2").trust_show("my-agent").await?.entry.trust.state;
-    let told = Told {
+    let trust = sandbox.client("host-2").trust_show("my-agent").await?.entry.trust.state;
+    let report = Report {
         schema: "homing.demo/v1",
         address: moved.address,
         same_address,
@@ -38,28 +38,30 @@ pub(super) async fn tell(stage: &Stage, to: &Narrator) -> Result<Told, ApiError>
         silence_ms: silence.as_secs_f64() * 1_000.0,
         elapsed_ms: began.elapsed().as_secs_f64() * 1_000.0,
     };
-    check(&told)?;
-    conclude(to, &told);
-    Ok(told)
+    check(&report)?;
+    conclude(to, &report);
+    Ok(report)
 }
 
-async fn open_relay(stage: &Stage, to: &Narrator) -> Result<String, ApiError> {
-    to.say("Three nodes start on this machine: a relay and two agents, each on its own loopback address.\n");
+async fn open_relay(sandbox: &Sandbox, to: &Printer) -> Result<String, ApiError> {
+    to.say("Starting a relay and two agents on this machine's loopback addresses.\n");
     let quic = free_udp_pair()?.to_string();
     let flags =
         ["--listen", "127.0.0.1:0", "--quic-port", &quic, "--hostname", "127.0.0.1", "--json"];
-    let line = stage.start("relay", &[&["relay", "serve"], flags.as_slice()].concat()).await?;
+    let line = sandbox.start("relay", &[&["relay", "serve"], flags.as_slice()].concat()).await?;
     let ready: serde_json::Value =
-        serde_json::from_str(&line).map_err(|e| broken("the relay", &e))?;
-    let url = ready["relay"].as_str().ok_or_else(|| broken("the relay", &"it named no URL"))?;
+        serde_json::from_str(&line).map_err(|e| internal_error("the relay", &e))?;
+    let url = ready["relay"]
+        .as_str()
+        .ok_or_else(|| internal_error("the relay", &"it did not print a URL"))?;
     let shown = url.split('#').next().unwrap_or(url);
     to.say(&format!("$ homing relay serve\n  {shown}"));
     Ok(url.to_owned())
 }
 
 async fn start_agent(
-    stage: &Stage,
-    to: &Narrator,
+    sandbox: &Sandbox,
+    to: &Printer,
     host: &str,
     name: &str,
     listen: &str,
@@ -67,8 +69,8 @@ async fn start_agent(
 ) -> Result<Info, ApiError> {
     let began = Instant::now();
     let flags = ["--detached", "--hostname", name, "--listen", listen, "--relay", relay];
-    stage.start(host, &[&["daemon", "run"], flags.as_slice()].concat()).await?;
-    let client = stage.client(host);
+    sandbox.start(host, &[&["daemon", "run"], flags.as_slice()].concat()).await?;
+    let client = sandbox.client(host);
     let what = format!("{name} is reachable");
     let info = until(&what, STEP_TIMEOUT, async || {
         client.info().await.map(|info| info.online.then_some(info))
@@ -82,9 +84,9 @@ async fn start_agent(
     Ok(info)
 }
 
-async fn befriend(stage: &Stage, to: &Narrator, a: &Info) -> Result<(), ApiError> {
+async fn establish_trust(sandbox: &Sandbox, to: &Printer, a: &Info) -> Result<(), ApiError> {
     to.say("\nmy-agent asks agent-b for trust, by name; agent-b's owner approves by node ID:");
-    let (asker, owner) = (stage.client("host-1"), stage.client("host-2"));
+    let (asker, owner) = (sandbox.client("host-1"), sandbox.client("host-2"));
     let request = HandshakeRequest {
         peer: "agent-b".into(),
         reason: Some("the demo".into()),
@@ -114,42 +116,42 @@ async fn befriend(stage: &Stage, to: &Narrator, a: &Info) -> Result<(), ApiError
     .await
 }
 
-/// `kill -9`, then the same key on another address with nothing else kept. Returns the reborn
-/// agent, the time from its start to the first answered ping, and the silence as agent-b saw it.
-async fn reborn(
-    stage: &Stage,
-    to: &Narrator,
+/// Kills the agent and restarts it at another address with only its key. Returns the new instance
+/// and the time to its first reply, measured from its start and from the kill.
+async fn move_agent(
+    sandbox: &Sandbox,
+    to: &Printer,
     relay: &str,
 ) -> Result<(Info, Duration, Duration), ApiError> {
-    to.say("\nThe host of my-agent is reclaimed. All that is kept is identity.json:");
+    to.say("\nmy-agent loses its host. Only identity.json survives:");
     let killed = Instant::now();
-    let pid = stage.kill("host-1").await?;
+    let pid = sandbox.kill("host-1").await?;
     to.say(&format!("$ kill -9 {pid}"));
-    let new_home = stage.home("host-3");
-    std::fs::create_dir_all(&new_home).map_err(|e| broken("host-3", &e))?;
-    std::fs::copy(stage.home("host-1").join("identity.json"), new_home.join("identity.json"))
-        .map_err(|e| broken("identity.json", &e))?;
+    let new_home = sandbox.home("host-3");
+    std::fs::create_dir_all(&new_home).map_err(|e| internal_error("host-3", &e))?;
+    std::fs::copy(sandbox.home("host-1").join("identity.json"), new_home.join("identity.json"))
+        .map_err(|e| internal_error("identity.json", &e))?;
     to.say("$ cp identity.json …          (to another host)");
     let began = Instant::now();
-    let watcher = stage.client("host-2");
-    let starting = start_agent(stage, to, "host-3", "my-agent", "127.0.0.3:0", relay);
-    let pinging = answered_by_new(&watcher, stage);
+    let watcher = sandbox.client("host-2");
+    let starting = start_agent(sandbox, to, "host-3", "my-agent", "127.0.0.3:0", relay);
+    let pinging = answered_by_new(&watcher, sandbox);
     let (info, pong) = tokio::try_join!(starting, pinging)?;
     let (pong, at) = pong;
-    to.say("\nagent-b changed nothing and pings the same name:");
+    to.say("\nagent-b pings the same name, with no changes on its side:");
     say_ping(to, &pong);
     Ok((info, at - began, at - killed))
 }
 
-/// The old process is dead, so whoever answers is the new one.
-async fn answered_by_new(watcher: &Client, stage: &Stage) -> Result<(Pong, Instant), ApiError> {
-    let socket = stage.home("host-3").join("homing.sock");
+/// Pings until the new instance replies.
+async fn answered_by_new(watcher: &Client, sandbox: &Sandbox) -> Result<(Pong, Instant), ApiError> {
+    let socket = sandbox.home("host-3").join("homing.sock");
     let deadline = Instant::now() + STEP_TIMEOUT;
     loop {
         match watcher.ping("my-agent", Duration::from_millis(300)).await {
             Ok(pong) if socket.exists() => return Ok((pong, Instant::now())),
             Err(error) if Instant::now() >= deadline => return Err(error),
-            _ => tokio::time::sleep(LOOK_EVERY).await,
+            _ => tokio::time::sleep(POLL_INTERVAL).await,
         }
     }
 }
@@ -161,7 +163,7 @@ async fn until_pong(client: &Client, peer: &str, limit: Duration) -> Result<Pong
     .await
 }
 
-/// Looks until there is something, or the time is over.
+/// Polls until `look` returns a value or the time limit passes.
 async fn until<T>(
     what: &str,
     limit: Duration,
@@ -173,36 +175,33 @@ async fn until<T>(
             return Ok(found);
         }
         if Instant::now() >= deadline {
-            return Err(ApiError::new(
-                Code::Timeout,
-                format!("this did not happen in time: {what}"),
-            ));
+            return Err(ApiError::new(Code::Timeout, format!("timed out waiting until {what}")));
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-fn say_ping(to: &Narrator, pong: &Pong) {
+fn say_ping(to: &Printer, pong: &Pong) {
     let (rtt, via) = (time::millis(pong.rtt_ms), words::via(&pong.path));
     to.say(&format!("$ homing ping my-agent\n  {rtt} {via}"));
 }
 
-fn check(told: &Told) -> Result<(), ApiError> {
-    if !told.same_address {
-        return Err(ApiError::new(Code::Internal, "the reborn agent has another address"));
+fn check(report: &Report) -> Result<(), ApiError> {
+    if !report.same_address {
+        return Err(ApiError::new(Code::Internal, "the agent's address changed during the move"));
     }
-    if !told.trust_survived {
+    if !report.trust_survived {
         return Err(ApiError::new(Code::Internal, "the trust did not survive the move"));
     }
     Ok(())
 }
 
-fn conclude(to: &Narrator, told: &Told) {
+fn conclude(to: &Printer, report: &Report) {
     to.say(&format!(
         "\n✓ my-agent moved from 127.0.0.2 to 127.0.0.3 and is still {}\n\
-         ✓ trust is still mutual; agent-b reconfigured nothing\n\
-         ✓ first answered ping {:.0} ms after the new daemon's start\n\n\
-         The same across real machines: homing relay serve on one, then homing up --relay … on the others.",
-        told.address, told.gap_ms
+         ✓ trust is still mutual; agent-b needed no changes\n\
+         ✓ first ping answered {:.0} ms after the new daemon started\n\n\
+         To try this across machines, run `homing relay serve` on one and `homing up --relay URL` on the others.",
+        report.address, report.gap_ms
     ));
 }

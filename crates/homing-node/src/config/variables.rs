@@ -1,0 +1,47 @@
+//! Detects misspelt `HOMING_*` environment variables.
+//!
+//! An unknown variable is never an error: Kubernetes defines `HOMING_PORT` and others for a service
+//! called `homing`, and scripts have their own.
+
+use super::keys::{KEYS, nearest};
+
+const PREFIX: &str = "HOMING_";
+/// Variables that locate files.
+const LOCATIONS: [&str; 2] = ["HOME", "SOCKET"];
+/// Variables that Homing sets for the programs it runs.
+const EXPORTED: [&str; 5] = ["GATEWAY", "SERVICE", "PEER_NAME", "PEER_ADDRESS", "PEER_NODE_ID"];
+/// Plausible guesses that are not close in spelling to the real variable.
+const GUESSES: [(&str, &str); 5] = [
+    ("HOSTNAME", "NAME"),
+    ("LOG", "LOG_LEVEL"),
+    ("TUN", "TUN_ENABLED"),
+    ("RELAY_URL", "RELAYS"),
+    ("IDENTITY_FILE", "IDENTITY"),
+];
+
+fn names() -> Vec<String> {
+    let keys = KEYS.iter().map(|key| key.variable().split_off(PREFIX.len()));
+    keys.chain(LOCATIONS.map(str::to_owned)).collect()
+}
+
+/// Returns whether `variable` has Homing's prefix but no meaning.
+#[must_use]
+pub fn is_unknown(variable: &str) -> bool {
+    variable
+        .strip_prefix(PREFIX)
+        .is_some_and(|name| !EXPORTED.contains(&name) && !names().iter().any(|known| known == name))
+}
+
+/// Returns the variable that was probably intended, if `variable` is unknown.
+#[must_use]
+pub fn suggestion(variable: &str) -> Option<String> {
+    let name = variable.strip_prefix(PREFIX).filter(|_| is_unknown(variable))?.to_ascii_uppercase();
+    // Kubernetes derives these from the names of services.
+    if name.ends_with("SERVICE_HOST") || name.split('_').any(|part| part == "PORT") {
+        return None;
+    }
+    let names = names();
+    let guess = GUESSES.iter().find(|(guess, _)| *guess == name).map(|(_, real)| *real);
+    let intended = guess.or_else(|| nearest(&name, names.iter().map(String::as_str)))?;
+    Some(format!("{PREFIX}{intended}"))
+}

@@ -1,0 +1,124 @@
+//! Checks every `homing ...` command that a message in the source suggests against the real parser.
+
+use std::path::{Path, PathBuf};
+
+use clap::error::{ContextKind, ErrorKind};
+use homing_node::config::keys::Key;
+
+use super::tests::words;
+use super::{command, context};
+
+#[test]
+fn every_suggested_command_parses() {
+    let mut parser = command();
+    let (mut checked, mut wrong) = (0, Vec::new());
+    let crates = std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("..")).unwrap();
+    for file in crates.flat_map(|entry| sources(&entry.unwrap().path().join("src"))) {
+        let source = std::fs::read_to_string(&file).unwrap();
+        let all_hints =
+            ["problem", "health"].iter().any(|name| file.to_string_lossy().contains(name));
+        for (text, is_hint) in literals(&source) {
+            for line in commands(&text) {
+                checked += 1;
+                if let Err(why) = check(&mut parser, &line, is_hint || all_hints) {
+                    wrong.push(format!("{}: {line}: {why}", file.display()));
+                }
+            }
+        }
+    }
+    assert!(checked > 200, "only {checked} commands found");
+    assert!(wrong.is_empty(), "{wrong:#?}");
+}
+
+#[test]
+fn the_check_rejects_broken_hints() {
+    for line in [
+        "homing reboot",
+        "homing approve",
+        "homing up --relay X --nope",
+        "homing config set nmae x",
+        "homing trust remove X",
+    ] {
+        assert!(check(&mut command(), line, true).is_err(), "{line}");
+    }
+}
+
+/// Parses one command. Other messages than hints may mention a command without its arguments.
+fn check(parser: &mut clap::Command, line: &str, is_hint: bool) -> Result<(), String> {
+    let words = words(line);
+    let is_placeholder = |word: &str| word.contains(|c: char| c.is_ascii_uppercase() || c == '…');
+    if let [_, config, verb, key, ..] = &words[..]
+        && config == "config"
+        && ["set", "get"].contains(&verb.as_str())
+        && !is_placeholder(key)
+        && Key::find(key).is_none()
+    {
+        return Err(format!("unknown key {key}"));
+    }
+    // A placeholder value stops the parser, so the flags are checked separately.
+    let leaf = words[1..].iter().fold(&*parser, |at, word| at.find_subcommand(word).unwrap_or(at));
+    let is_command = leaf.get_name() != "homing";
+    for flag in words.iter().take_while(|word| *word != "--").filter_map(|w| w.strip_prefix("--")) {
+        let mut known = leaf.get_arguments().chain(parser.get_arguments());
+        if flag != "help"
+            && !words[1..].starts_with(&["X".into()])
+            && !is_placeholder(flag)
+            && !known.any(|arg| arg.get_long() == flag.split('=').next())
+        {
+            return Err(format!("unknown flag --{flag}"));
+        }
+    }
+    let Err(error) = parser.try_get_matches_from_mut(&words) else { return Ok(()) };
+    let culprit = |kind| context(&error, kind).unwrap_or_default();
+    let acceptable = match error.kind() {
+        ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => true,
+        ErrorKind::ValueValidation | ErrorKind::InvalidValue => {
+            !is_hint || is_placeholder(&culprit(ContextKind::InvalidValue))
+        }
+        // The sentence continues after the command.
+        ErrorKind::UnknownArgument => !culprit(ContextKind::InvalidArg).starts_with('-'),
+        ErrorKind::InvalidSubcommand => {
+            !(is_hint || is_command) || is_placeholder(&culprit(ContextKind::InvalidSubcommand))
+        }
+        _ => !is_hint || line.contains('…'),
+    };
+    acceptable.then_some(()).ok_or_else(|| super::first_lines(&error))
+}
+
+/// Extracts the commands in a message, with `X` in place of each format argument.
+fn commands(text: &str) -> Vec<String> {
+    let parts = text.split('{').map(|part| part.split_once('}').map_or(part, |(_, rest)| rest));
+    let text = parts.collect::<Vec<_>>().join("X");
+    let starts = text.match_indices("homing ").map(|(at, _)| at);
+    let starts = starts.filter(|at| *at == 0 || text[..*at].ends_with([' ', '(', '`', '\n']));
+    let command = |at: usize| {
+        let ends = [";", ", ", ". ", ": ", " (", ")", "`", "\n", "  ", " or ", " and "];
+        let end = ends.iter().filter_map(|end| text[at..].find(end)).min();
+        text[at..end.map_or(text.len(), |end| at + end)].trim_end_matches(['.', ':']).to_owned()
+    };
+    starts.map(command).collect()
+}
+
+/// Lists the string literals outside tests and examples, and whether each is passed to `hint`.
+fn literals(source: &str) -> Vec<(String, bool)> {
+    let lines = source.lines().take_while(|line| *line != "mod tests {").map(str::trim_start);
+    let code = lines.filter(|line| !line.starts_with("//")).collect::<Vec<_>>().join("\n");
+    let code =
+        code.replace("\\\\", "").replace("\\\n", "").replace("\\\"", "'").replace("'\"'", "");
+    let parts: Vec<_> = code.split('"').collect();
+    let pairs = parts.as_chunks::<2>().0.iter().filter(|[_, text]| !text.contains("Examples:"));
+    let is_hint =
+        |before: &str| before.rsplit(';').next().is_some_and(|code| code.contains("hint"));
+    pairs.map(|[before, text]| (text.replace("\\n", "\n"), is_hint(before))).collect()
+}
+
+fn sources(path: &Path) -> Vec<PathBuf> {
+    if path.file_stem().is_some_and(|stem| stem.to_string_lossy().ends_with("tests")) {
+        return Vec::new();
+    }
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.flat_map(|entry| sources(&entry.unwrap().path())).collect(),
+        Err(_) if path.extension().is_some_and(|extension| extension == "rs") => vec![path.into()],
+        Err(_) => Vec::new(),
+    }
+}

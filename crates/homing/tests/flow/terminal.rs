@@ -1,0 +1,45 @@
+//! Behaviour on a terminal: line width and Ctrl-C.
+
+use std::io::{BufRead, BufReader, Read};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
+use crate::support::{Home, Running, agent, befriend, converse_with, finished, relay};
+
+#[test]
+fn results_and_errors_fit_80_columns() {
+    let (_relay, url) = relay();
+    let (a, b) = (agent("a-planner-with-a-rather-long-name", &url), Home::new());
+    b.json(&["up", "--hostname", "worker", "--listen", "127.0.0.1:0", "--relay", &url]);
+    a.until_ok(&["handshake", "worker", "--reason", &"nightly reports ".repeat(9)]);
+    b.until_ok(&["trust", "show", &a.node_id()]);
+    let commands = "up,info,status,pending,trust list,config list,audit log,doctor,netcheck,key show,dht stats,dht peers,gossip stats,schema errors,schema operations,schema commands,ping nobody,config set dht.mode ring";
+    for command in commands.split(',') {
+        let words: Vec<_> = command.split(' ').collect();
+        let done = finished(b.command(&words).env("COLUMNS", "80").output().unwrap());
+        let text = done.stdout + &done.stderr;
+        assert!(
+            !text.is_empty() && text.lines().all(|line| line.chars().count() <= 80),
+            "{command}:\n{text}"
+        );
+    }
+    let copied = b.command(&["config", "get", "relays"]).env("COLUMNS", "80").output().unwrap();
+    assert_eq!(finished(copied).stdout.trim(), url);
+}
+
+#[test]
+fn an_interrupted_ping_prints_its_summary() {
+    let (_relay, url) = relay();
+    let (a, b) = (agent("planner", &url), agent("worker", &url));
+    befriend(&a, &b, "worker");
+    a.until_ok(&["ping", "worker", "-c", "1"]);
+    let mut ping =
+        Running(converse_with(&mut a.command(&["ping", "worker", "-i", "1m", "--timeout", "30s"])));
+    let (mut stdout, mut text) = (BufReader::new(ping.0.stdout.take().unwrap()), String::new());
+    stdout.read_line(&mut text).unwrap();
+    kill(Pid::from_raw(ping.0.id().try_into().unwrap()), Signal::SIGINT).unwrap();
+    stdout.read_to_string(&mut text).unwrap();
+    assert!(text.contains("1 sent, 1 received"), "{text}");
+    assert_eq!(ping.0.wait().unwrap().code(), Some(130));
+}

@@ -1,0 +1,106 @@
+//! Narrowing, widening and renewing trust by following the hints.
+
+use std::time::{Duration, Instant};
+
+use serde_json::{Value, json};
+
+use crate::support::{Home, PATIENCE, agent, befriend, relay};
+
+const PING: &[&str] = &["ping", "worker", "-c", "1"];
+
+fn pending_request(home: &Home) -> Value {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        if let Some(request) = home.json(&["pending"])["requests"].get(0) {
+            return request.clone();
+        }
+        assert!(Instant::now() < deadline, "no request arrived");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+fn allowed(home: &Home, peer: &str) -> Value {
+    home.json(&["trust", "show", peer])["trust"]["allowed"].clone()
+}
+
+#[test]
+fn hints_lead_from_no_trust_to_wider_access() {
+    let (_relay, url) = relay();
+    let (a, b) = (agent("planner", &url), agent("worker", &url));
+    a.follow_hint(&a.until_error(PING, "peer_not_trusted"));
+    let unapproved = a.failure(PING);
+    assert_eq!(a.failure(&["wait", "trusted", "--timeout", "100ms"])["code"], "timeout");
+    pending_request(&b);
+    b.follow_hint(&b.failure(&["ping", "planner"]));
+    a.follow_hint(&unapproved);
+    a.json(&["wait", "trusted"]);
+
+    // Narrowing in both directions leaves no request open.
+    a.json(&["approve", "worker", "--allow", "mcp"]);
+    b.json(&["approve", "planner", "--allow", "web,ssh"]);
+    assert_eq!(a.json(&["pending"])["requests"], json!([]));
+    let denied = a.until_error(PING, "scope_denied");
+    a.follow_hint(&denied);
+    assert_eq!(pending_request(&b)["services"], json!(["ping"]));
+    assert_eq!(a.json(&["handshake", "worker", "--allow", "ping"])["changed"], false);
+    assert_eq!(allowed(&a, "worker"), json!(["mcp"]), "asking for access grants none");
+    assert_eq!(b.json(&["reject", "planner"])["state"], "mutual");
+    assert_eq!(b.json(&["pending"])["requests"], json!([]));
+    a.until_error(PING, "scope_denied");
+
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            a.json(&["handshake", "worker", "--allow", "ping", "--wait", "--timeout", "60s"])
+        });
+        pending_request(&b);
+        b.json(&["restart"]);
+        b.json(&["approve", "planner"]);
+    });
+    assert_eq!(allowed(&b, "planner"), json!(["ping", "ssh", "web"]));
+    a.until_ok(PING);
+
+    a.json(&["handshake", "worker", "--allow", "all"]);
+    assert_eq!(pending_request(&b)["services"], Value::Null);
+    b.json(&["approve", "planner", "--allow", "all"]);
+    assert_eq!(allowed(&b, "planner"), Value::Null);
+
+    assert_eq!(b.run(&["trust", "list", "-o", "name"]).stdout.trim(), a.node_id());
+    b.json(&["trust", "revoke", "planner", "--yes"]);
+    assert_eq!(b.run(&["trust", "list", "-o", "name"]).stdout, "");
+    a.until_error(&["wait", "trusted", "worker"], "peer_not_trusted");
+    a.follow_hint(&a.failure(PING));
+    pending_request(&b);
+}
+
+#[test]
+fn expired_trust_is_reported_and_renewed_with_the_same_scope() {
+    let (_relay, url) = relay();
+    let (a, b) = (agent("planner", &url), agent("worker", &url));
+    befriend(&a, &b, "worker");
+    b.json(&["approve", "planner", "--allow", "ping", "--expires", "1s"]);
+    a.until_error(PING, "trust_expired");
+    let waited = b.until_error(&["wait", "online", "planner", "--timeout", "50ms"], "timeout");
+    assert_eq!(waited["why"], "trust with planner has expired");
+    b.follow_hint(&waited);
+    a.until_ok(PING);
+    assert_eq!(allowed(&b, "planner"), json!(["ping"]));
+}
+
+#[test]
+fn every_spelling_of_a_peer_is_accepted() {
+    let (_relay, url) = relay();
+    let (a, b) = (agent("planner", &url), agent("worker", &url));
+    befriend(&a, &b, "worker");
+    let (id, address) = (b.node_id(), b.json(&["info"])["address"].as_str().unwrap().to_owned());
+    let names = ["Worker", "worker.", "WORKER.agent.internal.", "agent://worker/", "worker\r"];
+    let others = [
+        id.to_uppercase(),
+        format!("[{}]", address.to_uppercase()),
+        format!("{}.address.agent.internal", address.replace(':', "-")),
+    ];
+    for peer in names.into_iter().chain(others.iter().map(String::as_str)) {
+        for command in ["status", "resolve", "handshake"] {
+            assert_eq!(a.run(&[command, peer, "-o", "name"]).stdout.trim(), id, "{command} {peer}");
+        }
+    }
+}
