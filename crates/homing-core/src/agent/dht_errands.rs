@@ -35,7 +35,6 @@ impl Guests {
 }
 
 impl Agent {
-
     /// Lists the neighbours that can query the DHT for us; empty if we can do it ourselves.
     pub(super) fn errand_links(&self) -> impl Iterator<Item = LinkId> {
         let hides = self.settings.main != self.settings.instance && self.finding.is_some();
@@ -53,7 +52,6 @@ impl Agent {
             }
         }
     }
-
 
     /// Starts a DHT lookup for a neighbour; returns `true` if the answer will be sent later.
     pub(super) fn runs_errand(&mut self, now: Now, link: LinkId, ask: &Ask) -> bool {

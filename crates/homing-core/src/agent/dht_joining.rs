@@ -79,7 +79,6 @@ impl Joining {
 }
 
 impl Agent {
-
     /// Switches between server and client as needed and announces the change on every link.
     pub(super) fn tend_role(&mut self, now: Now) {
         let fits = self.should_serve();
@@ -156,7 +155,6 @@ impl Agent {
     pub(super) fn dht_word(&self) -> Option<bool> {
         self.finding.as_deref().filter(|_| self.active()).map(|f| f.serving)
     }
-
 
     /// Queues a newly seen server; on a DHT-only link, only if it is among our k closest.
     pub(super) fn meet_server(&mut self, id: LinkId, peer: NodeId) {

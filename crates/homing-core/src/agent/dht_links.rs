@@ -268,7 +268,6 @@ impl Agent {
         }
     }
 
-
     /// Whether a dial was made for the DHT only.
     pub(super) fn is_dht_dial(&self, link: &Link) -> bool {
         let goal = link.dial.and_then(|dial| self.dials.get(&dial));

@@ -239,7 +239,6 @@ impl Agent {
         self.trim_dht_links(now);
     }
 
-
     /// Schedules a store of this agent's new record.
     pub(super) fn publish_in_dht(&mut self, now: Now) {
         if let Some(finding) = self.finding() {
@@ -269,7 +268,6 @@ impl Agent {
             self.pump_dht(now);
         }
     }
-
 
     fn on_dht_done(
         &mut self,
@@ -341,7 +339,6 @@ impl Agent {
         }
     }
 
-
     /// Starts the resolver's DHT lookup and returns its timeout; `None` without contacts or after a
     /// cached miss.
     pub(super) fn ask_dht(&mut self, now: Now, key: &AskKey) -> Option<Duration> {
@@ -410,7 +407,6 @@ impl Agent {
         self.wait(now, request, Stage::DhtLookup, now.mono.after(timeout));
         self.pump_dht(now);
     }
-
 
     /// Switches between plain Kademlia and cluster mode.
     pub(super) fn set_dht_mode(&mut self, now: Now, mode: Mode) -> Answer {

@@ -61,7 +61,6 @@ impl Agent {
         }
     }
 
-
     /// Returns the link for gossip with `peer`, if the peer is eligible.
     fn gossip_link(&self, now: Now, peer: NodeId) -> Option<LinkId> {
         let may =
@@ -111,7 +110,6 @@ impl Agent {
         }
     }
 
-
     /// Gossips this agent's new record.
     pub(super) fn publish_in_gossip(&mut self, now: Now) {
         if let Some(record) = self.own.record().cloned() {
@@ -140,7 +138,6 @@ impl Agent {
         self.tell_gossip(now, GossipInput::Publish(record));
         Ok(Answer::Done { changed: !known })
     }
-
 
     fn pump_gossip(&mut self, now: Now) {
         let mut batch = Batch::new();
@@ -198,7 +195,6 @@ impl Agent {
             self.notify(Event::Misbehaviour { link, what });
         }
     }
-
 
     fn gossiped(&self, peer: &NodeId) -> Option<&Record> {
         let entry = self.gossiping.as_deref()?.gossip.table().current(self.last, peer)?;

@@ -34,7 +34,6 @@ impl Messaging {
 }
 
 impl Agent {
-
     /// Returns the best link to a trusted peer, with the peer's instance.
     pub(super) fn mail_link(&self, now: Now, peer: NodeId) -> Option<(LinkId, InstanceId)> {
         let main = self.candidates.get(&peer).map(|door| door.endpoint);
@@ -107,7 +106,6 @@ impl Agent {
         }
     }
 
-
     /// Queues a message for a peer whose grant allows it.
     pub(super) fn send_message(
         &mut self,
@@ -158,7 +156,6 @@ impl Agent {
         answer
     }
 
-
     fn pump_messages(&mut self, now: Now) {
         let mut batch = Batch::new();
         while let Some(output) = self.messaging.messages.poll_output() {
@@ -182,7 +179,6 @@ impl Agent {
             self.wake_by(at);
         }
     }
-
 
     /// Unread messages, oldest first; files that are not fetched yet included.
     pub fn inbox(&self) -> impl Iterator<Item = &Incoming> {

@@ -61,7 +61,6 @@ impl Referring {
 }
 
 impl Agent {
-
     /// Returns the link for reference messages to `peer`.
     fn note_link(&self, peer: NodeId) -> Option<LinkId> {
         let main = self.candidates.get(&peer).map(|door| door.endpoint);
@@ -121,7 +120,6 @@ impl Agent {
         self.pump_references(now);
     }
 
-
     pub(super) fn on_reference_command(
         &mut self,
         now: Now,
@@ -146,7 +144,6 @@ impl Agent {
         self.referring.references.resolve(now, request, key, timeout);
         self.pump_references(now);
     }
-
 
     /// Returns the next deadline, once this agent has published its record.
     pub(super) fn references_deadline(&self) -> Option<Mono> {
@@ -239,7 +236,6 @@ impl Agent {
         self.referring.references.handle(now, input);
         self.pump_references(now);
     }
-
 
     /// References of this identity and those kept for others.
     #[must_use]

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use homing_base::{NodeId, Now};
 
 use super::Agent;
+use crate::io::TrustState;
+use crate::trust::access::{open_request, services_of};
 use crate::view::{LinkView, PeerView, TrustView};
 
 impl Agent {
@@ -48,5 +50,18 @@ impl Agent {
             })
         };
         self.links.of(peer).filter_map(view).collect()
+    }
+}
+
+impl TrustView {
+    /// Returns the services of the peer's pending request, if any. `Some(None)` means all services.
+    #[must_use]
+    pub fn pending_services(&self) -> Option<Option<Vec<homing_base::Service>>> {
+        let theirs = self.theirs.as_ref()?;
+        match self.state {
+            TrustState::Pending => Some(theirs.services.clone()),
+            TrustState::Mutual => open_request(theirs, self.ours.as_ref()?).map(services_of),
+            _ => None,
+        }
     }
 }

@@ -8,13 +8,12 @@ use homing_base::{Now, Scope, Seq, Service, StatementKind};
 
 use super::{Pair, Terms};
 use crate::io::TrustState;
-use crate::view::TrustView;
 
 /// In a list of services given by a user, this name stands for every service.
 const ALL: &str = "all";
 
 /// Returns the services that `asker` requests and `owner` has not decided on.
-fn open_request(asker: &SignedStatement, owner: &SignedStatement) -> Option<Scope> {
+pub(crate) fn open_request(asker: &SignedStatement, owner: &SignedStatement) -> Option<Scope> {
     let requested = asker.requested().filter(|_| asker.sequence > owner.sequence)?;
     (!includes(owner.scope(), &requested)).then_some(requested)
 }
@@ -82,18 +81,5 @@ impl Pair {
             return None;
         }
         Some(Terms { requested: Some(union(more, open)), ..self.same_grant(now)? })
-    }
-}
-
-impl TrustView {
-    /// Returns the services of the peer's pending request, if any. `Some(None)` means all services.
-    #[must_use]
-    pub fn pending_services(&self) -> Option<Option<Vec<Service>>> {
-        let theirs = self.theirs.as_ref()?;
-        match self.state {
-            TrustState::Pending => Some(theirs.services.clone()),
-            TrustState::Mutual => open_request(theirs, self.ours.as_ref()?).map(services_of),
-            _ => None,
-        }
     }
 }
