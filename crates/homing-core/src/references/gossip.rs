@@ -13,7 +13,7 @@ use homing_base::{Mono, NodeId, Now, Reference};
 use minicbor::bytes::ByteVec;
 
 use super::kept::Known;
-use super::limits::{HAVE_MAX, PASS_WAIT, WANT_MAX};
+use super::limits::{FORWARD_INTERVAL, HAVE_MAX, WANT_MAX};
 use super::wire::{Have, Item, Note, Tell, Want};
 use super::{References, Standing};
 use crate::io::Slot;
@@ -37,17 +37,17 @@ fn prefix(slot: &Slot) -> u64 {
 
 impl Known {
     /// Schedules it for everybody but whom it came from, if from anybody.
-    pub(super) fn pass_on(&mut self, now: Now, from: Option<NodeId>) {
+    pub(super) fn schedule_forward(&mut self, now: Now, from: Option<NodeId>) {
         self.heard |= from.is_some();
         let ends = self.ends();
         self.told.extend(from.map(|from| (from, ends)));
-        let earliest = self.passed.map_or(now.mono, |at| at.after(PASS_WAIT));
-        self.pass_at = Some(earliest.max(now.mono));
+        let earliest = self.passed.map_or(now.mono, |at| at.after(FORWARD_INTERVAL));
+        self.forward_at = Some(earliest.max(now.mono));
     }
 
-    fn travels(&self) -> Option<&Reference> {
-        let travels = self.heard || self.known.kept.is_some();
-        self.known.reference.as_ref().filter(|r| travels && r.binding.is_some())
+    fn for_gossip(&self) -> Option<&Reference> {
+        let for_gossip = self.heard || self.known.kept.is_some();
+        self.known.reference.as_ref().filter(|r| for_gossip && r.binding.is_some())
     }
 }
 
@@ -58,15 +58,16 @@ impl References {
     }
 
     /// What this agent would tell a trusted peer.
-    fn travelling(&self, now: Now) -> impl Iterator<Item = &Reference> {
+    fn gossip_references(&self, now: Now) -> impl Iterator<Item = &Reference> {
         let own = self.own.values().map(|own| &own.stored.reference);
-        let known = self.known.values().filter_map(Known::travels);
+        let known = self.known.values().filter_map(Known::for_gossip);
         own.chain(known).filter(move |r| r.record.ends() > now.wall)
     }
 
     /// A trusted peer is told what is held here, even if that is nothing: it asks for what it lacks, and tells the rest.
-    pub(super) fn greet_with_have(&mut self, now: Now, peer: NodeId) {
-        let items: Vec<Item> = self.travelling(now).filter_map(Item::of).take(HAVE_MAX).collect();
+    pub(super) fn send_have(&mut self, now: Now, peer: NodeId) {
+        let items: Vec<Item> =
+            self.gossip_references(now).filter_map(Item::of).take(HAVE_MAX).collect();
         self.send(peer, Note::Have(Have::of(&items)));
     }
 
@@ -75,7 +76,7 @@ impl References {
             self.refused += 1;
             return;
         };
-        let held: Vec<Item> = self.travelling(now).filter_map(Item::of).collect();
+        let held: Vec<Item> = self.gossip_references(now).filter_map(Item::of).collect();
         let wanted = newer(&items, &held, now);
         if !wanted.is_empty() {
             self.send(from, Note::Want(Want::of(&wanted)));
@@ -93,7 +94,7 @@ impl References {
 
     fn tell_all(&mut self, now: Now, peer: NodeId, prefixes: &[u64]) {
         let is_wanted = |r: &&Reference| prefixes.contains(&prefix(&Slot::reference(r)));
-        let told: Vec<_> = self.travelling(now).filter(is_wanted).map(tell).collect();
+        let told: Vec<_> = self.gossip_references(now).filter(is_wanted).map(tell).collect();
         told.into_iter().take(WANT_MAX).for_each(|note| self.send(peer, note));
     }
 
@@ -106,27 +107,27 @@ impl References {
         };
         let slot = Slot::reference(&reference);
         if self.is_own(&slot) {
-            return self.follow_delegate(now, &reference);
+            return self.follow_delegate(now, &reference.record);
         }
         if !self.remember(now, slot, &reference, Some(from)) {
             return;
         }
         if let Some(known) = self.known.get_mut(&slot) {
-            known.pass_on(now, Some(from));
+            known.schedule_forward(now, Some(from));
         }
-        self.tend_passing(now);
+        self.tick_gossip(now);
     }
 
     /// Passes on what is due.
-    pub(super) fn tend_passing(&mut self, now: Now) {
-        let due = |k: &Known| k.pass_at.is_some_and(|at| at <= now.mono);
+    pub(super) fn tick_gossip(&mut self, now: Now) {
+        let due = |k: &Known| k.forward_at.is_some_and(|at| at <= now.mono);
         let slots: Vec<Slot> =
             self.known.iter().filter(|(_, k)| due(k)).map(|(slot, _)| *slot).collect();
         for slot in slots {
             let Some(known) = self.known.get_mut(&slot) else { continue };
-            (known.pass_at, known.passed) = (None, Some(now.mono));
+            (known.forward_at, known.passed) = (None, Some(now.mono));
             let ends = known.ends();
-            let Some(reference) = known.travels().filter(|_| ends > now.wall).cloned() else {
+            let Some(reference) = known.for_gossip().filter(|_| ends > now.wall).cloned() else {
                 continue;
             };
             let trusted = self.peers.iter().filter(|(_, s)| s.trusted).map(|(peer, _)| *peer);
@@ -138,8 +139,8 @@ impl References {
     }
 
     /// When the next one is due.
-    pub(super) fn passing_deadline(&self) -> Option<Mono> {
-        self.known.values().filter_map(|k| k.pass_at).min()
+    pub(super) fn gossip_deadline(&self) -> Option<Mono> {
+        self.known.values().filter_map(|k| k.forward_at).min()
     }
 }
 

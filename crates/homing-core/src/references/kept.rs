@@ -15,7 +15,7 @@ use super::limits::{
 };
 use super::own::first_name;
 use super::wire::{Ask, Held, Note, Show};
-use super::{References, ReferencesOutput, Spread, Standing};
+use super::{References, ReferencesOutput, Replication, Standing};
 use crate::io::{
     Answer, Failure, Keep, KnownReference, ReferenceEvent, ReferenceKey, ReferenceView,
     ReferenceWrite, Slot, StoredReferences,
@@ -28,7 +28,7 @@ pub(super) struct Known {
     pub(super) point: Option<NodeId>,
     /// When it is looked for and announced again; `None`: it is only remembered.
     pub(super) announce_at: Option<Mono>,
-    pub(super) spread: Spread,
+    pub(super) replication: Replication,
     pub(super) told: BTreeMap<NodeId, Wall>,
     /// End of the newest record that a public neighbour holds.
     pub(super) held: Option<Wall>,
@@ -39,7 +39,7 @@ pub(super) struct Known {
     /// A trusted peer told it, so trusted peers are told.
     pub(super) heard: bool,
     /// When it is passed on, and when it last was.
-    pub(super) pass_at: Option<Mono>,
+    pub(super) forward_at: Option<Mono>,
     pub(super) passed: Option<Mono>,
 }
 
@@ -50,18 +50,18 @@ impl Known {
             known,
             point,
             announce_at: None,
-            spread: Spread::default(),
+            replication: Replication::default(),
             told: BTreeMap::new(),
             held: None,
             shown_by: None,
             resolved: None,
             heard: false,
-            pass_at: None,
+            forward_at: None,
             passed: None,
         }
     }
 
-    fn is_spare(&self) -> bool {
+    fn is_evictable(&self) -> bool {
         self.known.kept.is_none() && self.resolved.is_none()
     }
 
@@ -70,7 +70,7 @@ impl Known {
     }
 
     pub(super) fn on_stored(&mut self, now: Now, replicas: usize, asked: usize, wait: Duration) {
-        let next = self.spread.on_stored(now, (replicas, asked), self.ends(), wait);
+        let next = self.replication.on_stored(now, (replicas, asked), self.ends(), wait);
         if self.known.kept.is_some() {
             self.announce_at = next.or(self.announce_at);
         }
@@ -85,7 +85,7 @@ impl Known {
             own: false,
             lifetime: ends.map_or(Duration::ZERO, |ends| ends.since(self.known.since)),
             keepers: Vec::new(),
-            replicas: self.spread.replicas,
+            replicas: self.replication.replicas,
             // The keeper itself is one who holds it.
             outside: ends,
             next: self.announce_at.map(|at| now.wall.after(at.since(now.mono))),
@@ -165,10 +165,16 @@ impl References {
     /// A verified record that a registry's client brought.
     pub(super) fn offer(&mut self, now: Now, reference: Reference) -> Answer {
         let slot = Slot::reference(&reference);
+        if self.is_own(&slot) {
+            let before = self.newest(&slot);
+            self.follow_delegate(now, &reference.record);
+            return Answer::Done { changed: self.newest(&slot) != before };
+        }
         let changed = self.remember(now, slot, &reference, None);
+        self.merge_record(now, &reference.record);
         if changed {
             if let Some(known) = self.known.get_mut(&slot).filter(|_| reference.binding.is_some()) {
-                known.pass_on(now, None);
+                known.schedule_forward(now, None);
             }
             self.outputs.push_back(ReferencesOutput::Put(Box::new(reference)));
         }
@@ -180,6 +186,8 @@ impl References {
     pub(super) fn on_show(&mut self, now: Now, from: NodeId, standing: Standing, show: &Show) {
         let reference = match Reference::verify(&show.reference, now) {
             Ok(reference) if standing.trusted || self.public => reference,
+            // A registry passes on what a delegate published there.
+            Ok(reference) if self.is_own(&Slot::reference(&reference)) => reference,
             _ => {
                 self.refused += 1;
                 return;
@@ -187,7 +195,7 @@ impl References {
         };
         let slot = Slot::reference(&reference);
         if self.is_own(&slot) {
-            return self.follow_delegate(now, &reference);
+            return self.follow_delegate(now, &reference.record);
         }
         let owner = reference.owner().map(|(owner, name)| (owner, name.clone()));
         if let Some((owner, name)) = owner
@@ -205,13 +213,13 @@ impl References {
         let passes = news && self.gossips(standing);
         let Some(known) = self.known.get_mut(&slot) else { return };
         if passes {
-            known.pass_on(now, Some(from));
+            known.schedule_forward(now, Some(from));
         }
         let (ends, keeps) = (known.ends(), known.known.kept.is_some());
-        let stale = known.spread.stored < Some(ends);
+        let stale = known.replication.stored < Some(ends);
         let held = Held { kind: slot.kind as u8, key: slot.key, ends, keeps };
         self.send(from, Note::Held(held));
-        self.tend_passing(now);
+        self.tick_gossip(now);
         if (news || stale) && self.public && !keeps {
             self.outputs.push_back(ReferencesOutput::Put(Box::new(reference)));
         }
@@ -237,7 +245,7 @@ impl References {
         }
         let empty = KnownReference { slot, reference: None, since: now.wall, kept: None };
         let entry = self.known.entry(slot).or_insert_with(|| Known::new(empty));
-        if entry.is_spare() {
+        if entry.is_evictable() {
             entry.shown_by = from.or(entry.shown_by);
         }
         self.adopt(now, slot, reference)
@@ -251,7 +259,7 @@ impl References {
         if self.known.values().filter(shown).count() >= share {
             return false;
         }
-        let spare = self.known.iter().filter(|(_, k)| k.is_spare());
+        let spare = self.known.iter().filter(|(_, k)| k.is_evictable());
         if spare.clone().count() >= KNOWN_MAX
             && let Some(slot) =
                 spare.min_by_key(|(_, k)| (k.heard, k.known.since)).map(|(slot, _)| *slot)
@@ -320,18 +328,18 @@ impl References {
 
     // ---- keeping alive
 
-    pub(super) fn tend_kept(&mut self, now: Now) {
+    pub(super) fn tick_kept(&mut self, now: Now) {
         let announce = self.settings.announce;
         let due = |k: &Known| k.announce_at.is_some_and(|at| at <= now.mono);
         let slots: Vec<Slot> =
             self.known.iter().filter(|(_, k)| due(k)).map(|(slot, _)| *slot).collect();
         for slot in slots {
             let Some(entry) = self.known.get_mut(&slot) else { continue };
-            entry.announce_at = Some(now.mono.after(entry.spread.retry(announce)));
+            entry.announce_at = Some(now.mono.after(entry.replication.retry(announce)));
             if let Some(keep) = entry.known.kept.clone() {
                 self.ask_owner(&keep.key);
             }
-            self.outputs.push_back(ReferencesOutput::Find(slot));
+            self.find_by_both_names(slot);
         }
     }
 

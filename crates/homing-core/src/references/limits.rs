@@ -26,7 +26,7 @@ pub const HAVE_MAX: usize = 1_024;
 /// References asked for in one message; what is told then fits the budget of a link.
 pub const WANT_MAX: usize = 256;
 /// News of one reference are passed on at most this often; the newest then.
-pub const PASS_WAIT: Duration = Duration::from_secs(5);
+pub const FORWARD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Shortest life of a record: a clock that is off must not end it at once.
 pub const LIFETIME_MIN: Duration = Duration::from_secs(30);
@@ -53,15 +53,15 @@ pub const RESOLUTIONS_MAX: usize = 256;
 /// Peers that one resolution asks directly.
 pub const ASKED_MAX: usize = 8;
 /// A peer that was asked and has not answered by then does not know.
-pub const PEER_PATIENCE: Duration = Duration::from_millis(700);
+pub const PEER_TIMEOUT: Duration = Duration::from_millis(700);
 /// When a peer has answered, the DHT is waited for this long.
-pub const DHT_PATIENCE: Duration = Duration::from_secs(2);
+pub const DHT_TIMEOUT: Duration = Duration::from_secs(2);
 /// A public node that asks the DHT for a neighbour answers by then.
-pub const ERRAND_PATIENCE: Duration = Duration::from_secs(3);
+pub const PROXY_LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// Questions of neighbours that a public node asks the DHT at once.
-pub const ERRANDS_MAX: usize = 64;
+pub const PROXY_LOOKUPS_MAX: usize = 64;
 /// Of these, the ones of one neighbour.
-pub const ERRANDS_PER_PEER_MAX: usize = 8;
+pub const PROXY_LOOKUPS_PER_PEER_MAX: usize = 8;
 
 const _: () = assert!(32 * HAVE_MAX + 16 < homing_base::limits::MESSAGE_BYTES_MAX);
 const _: () = assert!(HEARD_PER_PEER_MAX < KNOWN_MAX && WANT_MAX <= HEARD_PER_PEER_MAX);

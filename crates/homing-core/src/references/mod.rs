@@ -14,6 +14,7 @@
 mod gossip;
 mod kept;
 pub mod limits;
+mod merge;
 mod own;
 mod resolve;
 #[cfg(test)]
@@ -33,7 +34,7 @@ use crate::io::{
 };
 use kept::Known;
 use own::Own;
-use resolve::{Errand, Resolution};
+use resolve::{ProxyLookup, Resolution};
 use wire::Note;
 
 /// What a peer with a live link is to us.
@@ -129,10 +130,10 @@ pub struct References {
     known: BTreeMap<Slot, Known>,
     peers: BTreeMap<NodeId, Standing>,
     resolutions: BTreeMap<RequestId, Resolution>,
-    errands: Vec<Errand>,
+    proxy_lookups: Vec<ProxyLookup>,
     next_ask: u32,
     outputs: VecDeque<ReferencesOutput>,
-    chance: ChaCha8Rng,
+    rng: ChaCha8Rng,
     /// Notes that did not verify, or came from nobody who may say such a thing.
     refused: u64,
     /// When the next thing is due; kept, since whoever drives the machine asks at every turn.
@@ -159,10 +160,10 @@ impl References {
             known: BTreeMap::new(),
             peers: BTreeMap::new(),
             resolutions: BTreeMap::new(),
-            errands: Vec::new(),
+            proxy_lookups: Vec::new(),
             next_ask: 0,
             outputs: VecDeque::new(),
-            chance: ChaCha8Rng::from_seed(seed),
+            rng: ChaCha8Rng::from_seed(seed),
             refused: 0,
             due: None,
         };
@@ -195,8 +196,8 @@ impl References {
     pub fn command(&mut self, now: Now, command: ReferenceCommand) -> Result<Answer, Failure> {
         let answer = match command {
             ReferenceCommand::Publish { name, value, lifetime, ttl, keepers } => {
-                let terms = own::Terms { lifetime, ttl, keepers };
-                self.publish(now, name, value, terms)
+                let options = own::PublishOptions { lifetime, ttl, keepers };
+                self.publish(now, name, value, options)
             }
             ReferenceCommand::Renew(name) => self.renew_now(now, &name),
             ReferenceCommand::Withdraw(name) => self.withdraw(now, &name),
@@ -223,9 +224,9 @@ impl References {
         let own = self.own.values().filter_map(Own::deadline);
         let known = self.known.values().filter_map(|k| k.announce_at);
         let resolutions = self.resolutions.values().map(Resolution::deadline);
-        let errands = self.errands.iter().map(|e| e.ends);
-        let passing = self.passing_deadline();
-        own.chain(known).chain(resolutions).chain(errands).chain(passing).min()
+        let proxy_lookups = self.proxy_lookups.iter().map(|e| e.ends);
+        let passing = self.gossip_deadline();
+        own.chain(known).chain(resolutions).chain(proxy_lookups).chain(passing).min()
     }
 
     /// References of this identity and those kept for others.
@@ -265,23 +266,23 @@ impl References {
     fn on_peer_up(&mut self, now: Now, peer: NodeId, standing: Standing) {
         self.peers.insert(peer, standing);
         // What was said over a link that is gone may be lost.
-        self.forget_told(peer);
+        self.forget_sent(peer);
         self.show_own_to(now, peer);
         if self.gossips(standing) {
-            self.greet_with_have(now, peer);
+            self.send_have(now, peer);
         }
         self.ask_for_kept_of(peer);
     }
 
-    fn forget_told(&mut self, peer: NodeId) {
+    fn forget_sent(&mut self, peer: NodeId) {
         self.own.values_mut().for_each(|own| own.told.retain(|p, _| *p != peer));
         self.known.values_mut().for_each(|known| known.told.retain(|p, _| *p != peer));
     }
 
     fn on_peer_down(&mut self, now: Now, peer: NodeId) {
         self.peers.remove(&peer);
-        self.forget_told(peer);
-        self.errands.retain(|e| e.from != peer);
+        self.forget_sent(peer);
+        self.proxy_lookups.retain(|e| e.from != peer);
         self.on_peer_silent(now, peer);
     }
 
@@ -324,23 +325,26 @@ impl References {
         let newest = values.into_iter().max_by(|a, b| a.precedence(b));
         if let Some(reference) = &newest {
             if self.is_own(&slot) {
-                self.follow_delegate(now, reference);
-            } else if self.errands.iter().any(|errand| errand.slot == slot) {
+                self.follow_delegate(now, &reference.record);
+            } else if self.proxy_lookups.iter().any(|lookup| lookup.slot == slot) {
                 self.remember(now, slot, reference, None);
             } else {
                 self.adopt(now, slot, reference);
             }
+            if reference.binding.is_none() {
+                self.merge_record(now, &reference.record);
+            }
         }
         self.announce_kept(now, slot);
-        self.finish_errands(now, |errand| errand.slot == slot);
+        self.finish_proxy_lookups(now, |lookup| lookup.slot == slot);
         self.on_replicas(now, slot, newest.as_ref(), (replicas, agreed));
     }
 
     fn on_wakeup(&mut self, now: Now) {
-        self.tend_own(now);
-        self.tend_kept(now);
-        self.tend_passing(now);
-        self.finish_errands(now, |errand| errand.ends <= now.mono);
+        self.tick_own(now);
+        self.tick_kept(now);
+        self.tick_gossip(now);
+        self.finish_proxy_lookups(now, |lookup| lookup.ends <= now.mono);
         self.finish_resolutions(now);
     }
 
@@ -360,7 +364,7 @@ impl References {
 
     /// `duration` ± 25 %, so that many agents do not act in step.
     fn jitter(&mut self, duration: Duration) -> Duration {
-        duration.mul_f64(0.75 + f64::from(self.chance.next_u32() % 501) / 1_000.0)
+        duration.mul_f64(0.75 + f64::from(self.rng.next_u32() % 501) / 1_000.0)
     }
 }
 
@@ -372,7 +376,7 @@ fn belongs(reference: &Reference, slot: &Slot) -> bool {
 
 /// How the last announcement went, and when the next is due.
 #[derive(Clone, Debug, Default)]
-struct Spread {
+struct Replication {
     /// Nodes of the DHT that took the last copy, of so many that were asked.
     replicas: Option<(usize, usize)>,
     /// End of the newest record that the DHT took.
@@ -381,7 +385,7 @@ struct Spread {
     backoff: Duration,
 }
 
-impl Spread {
+impl Replication {
     /// The end of a `Put`; returns when the next is due.
     fn on_stored(
         &mut self,

@@ -6,7 +6,9 @@ use std::time::Duration;
 use homing_base::ipns::{IpnsContent, validity_text};
 use homing_base::limits::IPNS_VALUE_BYTES_MAX;
 use homing_base::reference::{Binding, EMPTY_PATH, SignedBinding};
-use homing_base::{IdentityKey, IpnsName, Mono, NodeId, Now, Reference, ReferenceName, Seq, Wall};
+use homing_base::{
+    IdentityKey, IpnsName, IpnsRecord, Mono, NodeId, Now, Reference, ReferenceName, Seq, Wall,
+};
 use minicbor::bytes::ByteVec;
 
 use super::gossip::tell;
@@ -14,15 +16,16 @@ use super::limits::{
     AWAY_SHARE, HISTORY_MAX, KEEPERS_MAX, LIFETIME_MAX, LIFETIME_MIN, OWN_MAX, RENEW_SHARE,
     SETTLE_TIME, START_WAIT, TTL_DEFAULT,
 };
+use super::merge::{can_bind, supersedes};
 use super::wire::{Held, Note, Show};
-use super::{References, ReferencesOutput, Spread};
+use super::{References, ReferencesOutput, Replication};
 use crate::io::{
     Answer, Failure, OwnReference, ReferenceEvent, ReferenceKey, ReferenceView, ReferenceWrite,
     Slot, Version,
 };
 
 /// What a user says beside name and value; `None`: as before, or the default.
-pub(super) struct Terms {
+pub(super) struct PublishOptions {
     pub(super) lifetime: Option<Duration>,
     pub(super) ttl: Option<Duration>,
     pub(super) keepers: Option<Vec<NodeId>>,
@@ -35,7 +38,7 @@ pub(super) struct Own {
     pub(super) renew_at: Option<Mono>,
     /// When it is announced again; `None`: a tombstone that nobody needs any more.
     pub(super) announce_at: Option<Mono>,
-    pub(super) spread: Spread,
+    pub(super) replication: Replication,
     /// End of the record that each connected peer was told of.
     pub(super) told: BTreeMap<NodeId, Wall>,
     /// What peers said they hold.
@@ -53,7 +56,7 @@ impl Own {
             stored,
             renew_at: None,
             announce_at: None,
-            spread: Spread::default(),
+            replication: Replication::default(),
             told: BTreeMap::new(),
             held: BTreeMap::new(),
             away: None,
@@ -69,13 +72,13 @@ impl Own {
     }
 
     pub(super) fn on_stored(&mut self, now: Now, replicas: usize, asked: usize, wait: Duration) {
-        let next = self.spread.on_stored(now, (replicas, asked), self.ends(), wait);
+        let next = self.replication.on_stored(now, (replicas, asked), self.ends(), wait);
         self.announce_at = next.or(self.announce_at);
     }
 
     /// End of the newest record that somebody else holds.
     fn outside(&self) -> Option<Wall> {
-        self.held.values().map(|h| h.ends).chain(self.spread.stored).max()
+        self.held.values().map(|h| h.ends).chain(self.replication.stored).max()
     }
 
     pub(super) fn view(&self, me: NodeId, name: &ReferenceName, now: Now) -> ReferenceView {
@@ -88,7 +91,7 @@ impl Own {
             own: true,
             lifetime: self.stored.lifetime,
             keepers: keepers.collect(),
-            replicas: self.spread.replicas,
+            replicas: self.replication.replicas,
             outside: self.outside(),
             next: next.map(|at| now.wall.after(at.since(now.mono))),
             history: self.stored.history.clone(),
@@ -104,7 +107,7 @@ impl References {
         now: Now,
         name: ReferenceName,
         value: String,
-        terms: Terms,
+        options: PublishOptions,
     ) -> Result<Answer, Failure> {
         let before = self.own.get(&name).map(|own| own.stored.clone());
         let fresh = before.as_ref().is_none_or(|b| b.reference.is_withdrawn());
@@ -112,11 +115,11 @@ impl References {
             return Err(Failure::Limit { what: "references", max: OWN_MAX });
         }
         let usual = before.as_ref().map_or(self.settings.lifetime, |b| b.lifetime);
-        let lifetime = terms.lifetime.unwrap_or(usual);
+        let lifetime = options.lifetime.unwrap_or(usual);
         // Only a time that somebody chose is refused when it does not fit.
         let usual_ttl = before.as_ref().map_or(TTL_DEFAULT, |b| b.ttl).min(lifetime);
-        let ttl = terms.ttl.unwrap_or(usual_ttl);
-        let keepers = terms.keepers.or_else(|| before.as_ref().map(|b| b.keepers.clone()));
+        let ttl = options.ttl.unwrap_or(usual_ttl);
+        let keepers = options.keepers.or_else(|| before.as_ref().map(|b| b.keepers.clone()));
         let mut keepers = keepers.unwrap_or_default();
         keepers.retain(|peer| *peer != self.me);
         keepers.sort();
@@ -142,25 +145,33 @@ impl References {
         let history = before.map_or(Vec::new(), |b| b.history);
         let stored = OwnReference { generation, lifetime, ttl, keepers, reference, history };
         let version = (!unchanged).then(|| self.version(now, &stored, &value, fresh));
-        self.settle_own(now, &name, stored, version);
+        self.commit_own(now, &name, stored, version);
         self.own_answer(now, &name)
     }
 
     /// Somebody who has this reference's key published a newer version: a delegate. Ours follows, and is signed anew
     /// from there.
-    pub(super) fn follow_delegate(&mut self, now: Now, reference: &Reference) {
-        let Some(name) = reference.owner().map(|(_, name)| name.clone()) else { return };
-        let Some(own) = self.own.get(&name) else { return };
-        let ours = &own.stored.reference;
-        if reference.binding != ours.binding || !reference.precedence(ours).is_gt() {
-            return;
-        }
-        let moved = reference.record.sequence != ours.record.sequence;
-        let mut stored = own.stored.clone();
-        stored.reference = reference.clone();
-        let value = reference.record.value_text();
+    pub(super) fn follow_delegate(&mut self, now: Now, record: &IpnsRecord) {
+        let outdated = self.own.iter().find(|(_, own)| supersedes(record, &own.stored.reference));
+        let Some((name, own)) = outdated else { return };
+        let (name, mut stored) = (name.clone(), own.stored.clone());
+        let ours = &stored.reference.record;
+        let moved = (record.sequence, &record.value) != (ours.sequence, &ours.value);
+        stored.reference.record = if can_bind(now, record) {
+            record.clone()
+        } else {
+            // IPFS tools allow longer lifetimes than a binding does: keep the value, shorten that.
+            let validity = validity_text(now.wall.after(stored.lifetime));
+            let sequence = record.sequence.saturating_add(1);
+            let content = IpnsContent { validity, sequence, ..(**record).clone() };
+            match content.sign(&name.derive_key(&self.key, stored.generation)) {
+                Ok(shortened) if moved => shortened,
+                _ => return,
+            }
+        };
+        let value = record.value_text();
         let version = moved.then(|| self.version(now, &stored, &value, false));
-        self.settle_own(now, &name, stored, version);
+        self.commit_own(now, &name, stored, version);
     }
 
     /// A binding of `name`, newer than `old`.
@@ -197,7 +208,7 @@ impl References {
     }
 
     /// Persists a signed record, then tells everybody.
-    fn settle_own(
+    fn commit_own(
         &mut self,
         now: Now,
         name: &ReferenceName,
@@ -228,7 +239,7 @@ impl References {
         let own =
             self.own.entry(name.clone()).or_insert_with(|| Own::new(stored.clone(), now.mono));
         if own.stored.generation != stored.generation {
-            own.spread = Spread::default();
+            own.replication = Replication::default();
             own.held.clear();
         }
         own.stored = stored;
@@ -277,12 +288,12 @@ impl References {
         if own.stored.reference.is_withdrawn() {
             return Err(Failure::ReferenceOver { what: name.to_string(), ends: None });
         }
-        self.sign_anew(now, name);
+        self.renew_record(now, name);
         self.own_answer(now, name)
     }
 
     /// The same value and sequence with a later end (IPNS specification, "Record Selection").
-    fn sign_anew(&mut self, now: Now, name: &ReferenceName) {
+    fn renew_record(&mut self, now: Now, name: &ReferenceName) {
         let Some(own) = self.own.get(name) else { return };
         let mut stored = own.stored.clone();
         let record = &stored.reference.record;
@@ -293,9 +304,9 @@ impl References {
             IpnsContent { validity: validity_text(ends), ttl: stored.ttl, ..(**record).clone() };
         match content.sign(&key) {
             Ok(record) => stored.reference.record = record,
-            Err(error) => return tracing::warn!(%name, %error, "a reference cannot be signed anew"),
+            Err(error) => return tracing::warn!(%name, %error, "cannot renew a reference"),
         }
-        self.settle_own(now, name, stored, None);
+        self.commit_own(now, name, stored, None);
     }
 
     pub(super) fn withdraw(&mut self, now: Now, name: &ReferenceName) -> Result<Answer, Failure> {
@@ -315,7 +326,7 @@ impl References {
         let binding = self.bind(now, name, &key, old, true);
         stored.reference = Reference { record, binding: Some(binding) };
         let version = self.version(now, &stored, EMPTY_PATH, false);
-        self.settle_own(now, name, stored, Some(version));
+        self.commit_own(now, name, stored, Some(version));
         self.own_answer(now, name)
     }
 
@@ -324,18 +335,18 @@ impl References {
         Ok(Answer::Reference(Box::new(own.view(self.me, name, now))))
     }
 
-    pub(super) fn tend_own(&mut self, now: Now) {
+    pub(super) fn tick_own(&mut self, now: Now) {
         let due = |at: Option<Mono>| at.is_some_and(|at| at <= now.mono);
         let renew: Vec<_> =
             self.own.iter().filter(|(_, o)| due(o.renew_at)).map(|(n, _)| n.clone()).collect();
-        renew.iter().for_each(|name| self.sign_anew(now, name));
+        renew.iter().for_each(|name| self.renew_record(now, name));
         let announce: Vec<_> =
             self.own.iter().filter(|(_, o)| due(o.announce_at)).map(|(n, _)| n.clone()).collect();
         for name in &announce {
             self.announce_own(now, name);
             // A delegate that is no peer of ours may have published since.
             let slot = self.own.get(name).map(|own| Slot::reference(&own.stored.reference));
-            self.outputs.extend(slot.map(ReferencesOutput::Find));
+            slot.into_iter().for_each(|slot| self.find_by_both_names(slot));
         }
     }
 
@@ -347,7 +358,7 @@ impl References {
             own.announce_at = None;
             return;
         }
-        own.announce_at = Some(now.mono.after(own.spread.retry(announce)));
+        own.announce_at = Some(now.mono.after(own.replication.retry(announce)));
         // A peer that only gossips has it already.
         let (all, keepers) = (&self.peers, &own.stored.keepers);
         own.told.retain(|p, _| !keepers.contains(p) && all.get(p).is_some_and(|s| !s.public));
@@ -397,7 +408,7 @@ impl References {
             }
             if held.ends >= own.ends() && own.announce_at.is_some() {
                 own.announce_at = Some(now.mono.after(wait));
-                own.spread.backoff = Duration::ZERO;
+                own.replication.backoff = Duration::ZERO;
             }
             let known = own.held.contains_key(&from) || own.held.len() < 4 * KEEPERS_MAX;
             if known {
@@ -411,7 +422,7 @@ impl References {
 
 /// Above its last, and above what a delegate published meanwhile and we have not heard of.
 fn next_sequence(now: Now, reference: &Reference) -> u64 {
-    (reference.record.sequence + 1).max(now.wall.0)
+    reference.record.sequence.saturating_add(1).max(now.wall.0)
 }
 
 fn content(value: &str, sequence: u64, ends: Wall, ttl: Duration) -> IpnsContent {
@@ -430,14 +441,17 @@ fn check(
 ) -> Result<(), Failure> {
     let bad = value.len() > IPNS_VALUE_BYTES_MAX || value.chars().any(char::is_control);
     if bad || !value.starts_with('/') {
-        let why = format!("a value is a content path of at most {IPNS_VALUE_BYTES_MAX} bytes");
+        let why =
+            format!("the value must be a content path of at most {IPNS_VALUE_BYTES_MAX} bytes");
         return Err(Failure::Invalid(why));
     }
     if !(LIFETIME_MIN..=LIFETIME_MAX).contains(&lifetime) {
-        return Err(Failure::Invalid("a record is valid for 30 seconds to 366 days".into()));
+        return Err(Failure::Invalid(
+            "the lifetime must be between 30 seconds and 366 days".into(),
+        ));
     }
     if ttl > lifetime {
-        return Err(Failure::Invalid("readers cannot keep a record beyond its lifetime".into()));
+        return Err(Failure::Invalid("the TTL must not exceed the lifetime".into()));
     }
     if keepers.len() > KEEPERS_MAX {
         return Err(Failure::Limit { what: "keepers of one reference", max: KEEPERS_MAX });

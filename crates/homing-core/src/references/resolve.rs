@@ -11,8 +11,8 @@ use homing_base::{Mono, NodeId, Now, Reference};
 use minicbor::bytes::ByteVec;
 
 use super::limits::{
-    ASKED_MAX, DHT_PATIENCE, ERRAND_PATIENCE, ERRANDS_MAX, ERRANDS_PER_PEER_MAX, PEER_PATIENCE,
-    RESOLUTIONS_MAX,
+    ASKED_MAX, DHT_TIMEOUT, PEER_TIMEOUT, PROXY_LOOKUP_TIMEOUT, PROXY_LOOKUPS_MAX,
+    PROXY_LOOKUPS_PER_PEER_MAX, RESOLUTIONS_MAX,
 };
 use super::wire::{Answer as NoteAnswer, Ask, Note, slot};
 use super::{References, ReferencesOutput, Standing};
@@ -33,21 +33,21 @@ pub(super) struct Resolution {
     /// Peers that had the newest.
     peers: BTreeSet<NodeId>,
     /// The owner itself has answered.
-    owner_told: bool,
+    owner_answered: bool,
 }
 
 impl Resolution {
     pub(super) fn deadline(&self) -> Mono {
         let told = !self.peers.is_empty();
-        let patience = match (self.replicas.is_some(), self.best.is_some()) {
+        let timeout = match (self.replicas.is_some(), self.best.is_some()) {
             // Nobody knows better than the owner: the DHT is only asked who agrees.
-            (false, true) if self.owner_told => PEER_PATIENCE,
-            (false, true) if told => DHT_PATIENCE,
+            (false, true) if self.owner_answered => PEER_TIMEOUT,
+            (false, true) if told => DHT_TIMEOUT,
             (false, _) => return self.ends,
-            (true, true) => PEER_PATIENCE,
-            (true, false) => ERRAND_PATIENCE,
+            (true, true) => PEER_TIMEOUT,
+            (true, false) => PROXY_LOOKUP_TIMEOUT,
         };
-        self.started.after(patience).min(self.ends)
+        self.started.after(timeout).min(self.ends)
     }
 
     fn is_over(&self, now: Now) -> bool {
@@ -72,7 +72,7 @@ impl Resolution {
 }
 
 /// A question of a neighbour, which this node asks the DHT.
-pub(super) struct Errand {
+pub(super) struct ProxyLookup {
     pub(super) from: NodeId,
     pub(super) slot: Slot,
     pub(super) ends: Mono,
@@ -93,7 +93,7 @@ impl References {
         key: ReferenceKey,
         timeout: Duration,
     ) {
-        let place = key.slot();
+        let target = key.slot();
         if self.resolutions.len() >= RESOLUTIONS_MAX {
             let what = "references being resolved";
             let full = Failure::Limit { what, max: RESOLUTIONS_MAX };
@@ -108,32 +108,32 @@ impl References {
             replicas: None,
             best: None,
             peers: BTreeSet::new(),
-            owner_told: false,
+            owner_answered: false,
         };
-        if let Some(known) = self.newest(&place) {
-            let heard = self.known.get(&place).is_some_and(|known| known.heard);
+        if let Some(known) = self.merged(now, &target) {
+            let heard = self.known.get(&target).is_some_and(|known| known.heard);
             let layer = if heard { Layer::Gossip } else { Layer::Local };
             resolution.learn(&known, layer, None);
         }
-        if self.is_own(&place) {
+        if self.is_own(&target) {
             // Nobody can know it better than we do.
             resolution.replicas = Some((0, 0));
             self.resolutions.insert(request, resolution);
             return self.finish_resolutions(now);
         }
-        for peer in self.whom_to_ask(&resolution.key) {
+        for peer in self.peers_to_ask(&resolution.key) {
             let id = self.ask_id();
             resolution.asked.push((id, peer));
             resolution.asked_peers += 1;
-            let ask = Ask { id, kind: place.kind as u8, key: place.key };
+            let ask = Ask { id, kind: target.kind as u8, key: target.key };
             self.send(peer, Note::Ask(ask));
         }
         self.resolutions.insert(request, resolution);
-        self.outputs.push_back(ReferencesOutput::Find(place));
+        self.outputs.push_back(ReferencesOutput::Find(target));
     }
 
     /// The owner, then public neighbours, then other trusted peers.
-    fn whom_to_ask(&self, key: &ReferenceKey) -> Vec<NodeId> {
+    fn peers_to_ask(&self, key: &ReferenceKey) -> Vec<NodeId> {
         let owner = match key {
             ReferenceKey::Bound { owner, .. } => Some(*owner),
             ReferenceKey::Ipns(_) => None,
@@ -163,7 +163,7 @@ impl References {
             if let Some(reference) = in_slot(reference, wanted) {
                 resolution.learn(&reference, Layer::Neighbours, Some(from));
                 let owner = reference.owner().map(|(owner, _)| owner);
-                resolution.owner_told |= owner == Some(from);
+                resolution.owner_answered |= owner == Some(from);
             }
             return self.finish_resolutions(now);
         }
@@ -184,11 +184,11 @@ impl References {
     pub(super) fn on_replicas(
         &mut self,
         now: Now,
-        place: Slot,
+        target: Slot,
         newest: Option<&Reference>,
         counts: (u32, u32),
     ) {
-        for resolution in self.resolutions.values_mut().filter(|r| r.key.slot() == place) {
+        for resolution in self.resolutions.values_mut().filter(|r| r.key.slot() == target) {
             let Some(reference) = newest else {
                 resolution.replicas = Some((0, 0));
                 continue;
@@ -227,6 +227,11 @@ impl References {
         if !self.is_own(&slot) {
             self.note_resolved(now, slot, &reference);
         }
+        let newer = self.merged(now, &slot).filter(|merged| merged.precedence(&reference).is_gt());
+        let (reference, layer, agreed, peers) = match newer {
+            Some(newer) => (newer, Layer::Local, 0, Vec::new()),
+            None => (reference, layer, agreed, resolution.peers.into_iter().collect()),
+        };
         if reference.is_withdrawn() {
             return Err(Failure::ReferenceOver { what, ends: None });
         }
@@ -239,7 +244,7 @@ impl References {
             layer,
             replicas,
             agreed,
-            peers: resolution.peers.into_iter().collect(),
+            peers,
             elapsed: now.mono.since(resolution.started),
         })))
     }
@@ -251,43 +256,44 @@ impl References {
     // ---- questions of others
 
     pub(super) fn on_ask(&mut self, now: Now, from: NodeId, standing: Standing, ask: Ask) {
-        let Some(place) = slot(ask.kind, ask.key).filter(|_| standing.trusted || self.public)
+        let Some(target) = slot(ask.kind, ask.key).filter(|_| standing.trusted || self.public)
         else {
             self.refused += 1;
             return;
         };
-        let is_own = self.is_own(&place);
-        let of_peer = self.errands.iter().filter(|errand| errand.from == from).count();
-        let room = self.errands.len() < ERRANDS_MAX && of_peer < ERRANDS_PER_PEER_MAX;
+        let is_own = self.is_own(&target);
+        let of_peer = self.proxy_lookups.iter().filter(|lookup| lookup.from == from).count();
+        let room =
+            self.proxy_lookups.len() < PROXY_LOOKUPS_MAX && of_peer < PROXY_LOOKUPS_PER_PEER_MAX;
         if self.public && !is_own && room {
-            let ends = now.mono.after(ERRAND_PATIENCE);
-            self.errands.push(Errand { from, slot: place, ends, id: ask.id });
-            return self.outputs.push_back(ReferencesOutput::Find(place));
+            let ends = now.mono.after(PROXY_LOOKUP_TIMEOUT);
+            self.proxy_lookups.push(ProxyLookup { from, slot: target, ends, id: ask.id });
+            return self.outputs.push_back(ReferencesOutput::Find(target));
         }
-        self.reply_with_known(now, from, ask.id, place);
+        self.reply_with_known(now, from, ask.id, target);
     }
 
-    pub(super) fn finish_errands(&mut self, now: Now, over: impl Fn(&Errand) -> bool) {
-        let (done, open) = std::mem::take(&mut self.errands).into_iter().partition(over);
-        self.errands = open;
-        for Errand { from, slot, id, .. } in done {
+    pub(super) fn finish_proxy_lookups(&mut self, now: Now, over: impl Fn(&ProxyLookup) -> bool) {
+        let (done, open) = std::mem::take(&mut self.proxy_lookups).into_iter().partition(over);
+        self.proxy_lookups = open;
+        for ProxyLookup { from, slot, id, .. } in done {
             self.reply_with_known(now, from, id, slot);
         }
     }
 
-    fn reply_with_known(&mut self, now: Now, to: NodeId, id: u32, place: Slot) {
-        let newest = self.newest(&place).filter(|r| r.record.ends() > now.wall);
+    fn reply_with_known(&mut self, now: Now, to: NodeId, id: u32, target: Slot) {
+        let newest = self.merged(now, &target).filter(|r| r.record.ends() > now.wall);
         let reference = newest.map(|r| ByteVec::from(r.to_bytes()));
         self.send(to, Note::Answer(NoteAnswer { id, reference }));
     }
 }
 
 /// The reference as it belongs into a slot: a bound one also answers for its IPNS name.
-fn in_slot(reference: Option<Reference>, place: Slot) -> Option<Reference> {
+fn in_slot(reference: Option<Reference>, target: Slot) -> Option<Reference> {
     let reference = reference?;
-    if Slot::reference(&reference) == place {
+    if Slot::reference(&reference) == target {
         return Some(reference);
     }
     let plain = reference.unbound();
-    (Slot::reference(&plain) == place).then_some(plain)
+    (Slot::reference(&plain) == target).then_some(plain)
 }

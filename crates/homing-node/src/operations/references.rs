@@ -22,9 +22,11 @@ use super::peers::{layer_name, within};
 use crate::node::{Node, peer_ref, unexpected};
 
 /// How long an agent's name may take to be found while a reference is read.
-const OWNER_PATIENCE: Duration = Duration::from_secs(5);
+const OWNER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Between two attempts to keep what the configuration names: its owner may not be found yet.
-const KEEP_AGAIN: Duration = Duration::from_secs(30);
+const KEEP_RETRY: Duration = Duration::from_secs(30);
+/// Time allowed for checking the IPNS name after resolving `OWNER/NAME`.
+const IPNS_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Node {
     /// Points a reference of this agent somewhere: durable when this returns, announced at once.
@@ -38,10 +40,10 @@ impl Node {
         let name = reference_name(&request.name)?;
         let value = content_path(request.value.trim()).map_err(|e| {
             ApiError::new(Code::Usage, e.to_string())
-                .hint("publish a CID or a path; a file's content: homing publish NAME --file PATH")
+                .hint("publish a CID or a path; for a file, use: homing publish NAME --file PATH")
         })?;
         if name.as_str() == SETTING_NAME && Mode::from_setting(&value).is_none() {
-            return Err(ApiError::new(Code::Usage, format!("{value} is no mode of the DHT"))
+            return Err(ApiError::new(Code::Usage, format!("{value} is not a valid DHT mode"))
                 .why(format!("agents whose dht.network_key is this one follow {SETTING_NAME}"))
                 .hint("/homing/dht/kademlia, or /homing/dht/cluster/64"));
         }
@@ -102,10 +104,9 @@ impl Node {
         if self.query(is_known).await? {
             return Ok(());
         }
-        match self.newest_reference(what, key.clone(), OWNER_PATIENCE).await {
+        match self.newest_reference(what, key.clone(), OWNER_LOOKUP_TIMEOUT).await {
             Err(error) if error.code == Code::NotFound => {
-                Err(error
-                    .hint("keep it when its owner has published it; see homing ref list there"))
+                Err(error.hint("check the name by running homing ref list on its owner"))
             }
             _ => Ok(()),
         }
@@ -128,15 +129,14 @@ impl Node {
     /// # Errors
     /// `signature_invalid`, `stale_sequence` when a newer one is known, `limit_reached`.
     pub async fn take_reference(&self, request: &TakeReference) -> Result<Done, ApiError> {
-        let refused = |why: String| {
-            ApiError::new(Code::SignatureInvalid, "this reference is refused").why(why)
-        };
+        let refused =
+            |why: String| ApiError::new(Code::SignatureInvalid, "invalid reference").why(why);
         let bytes = BASE64.decode(request.signed.as_bytes()).map_err(|e| refused(e.to_string()))?;
         let reference =
             Reference::verify(&bytes, self.now()).map_err(|e| refused(e.to_string()))?;
         let Some((owner, name)) = reference.owner().map(|(owner, name)| (owner, name.clone()))
         else {
-            return Err(refused("nobody says whose it is".into()));
+            return Err(refused("it has no binding to an owner".into()));
         };
         let key = ReferenceKey::Bound { owner, name };
         let changed = self.offer_reference(reference.clone()).await?;
@@ -144,10 +144,12 @@ impl Node {
         let newest = self.query(move |agent| agent.known_reference(&wanted)).await?;
         if newest.as_ref() != Some(&reference) {
             return Err(ApiError::new(Code::StaleSequence, "a newer version is known")
-                .hint("homing resolve shows it; publish again to come after it"));
+                .hint("homing resolve shows it; publish again to replace it"));
         }
-        let command = ReferenceCommand::Keep { key, keep: true };
-        self.command("the reference", Command::Reference(command)).await?;
+        if owner != self.node_id() {
+            let command = ReferenceCommand::Keep { key, keep: true };
+            self.command("the reference", Command::Reference(command)).await?;
+        }
         Ok(Done { schema: Schema::new(), changed })
     }
 
@@ -192,7 +194,7 @@ impl Node {
         };
         let view = views.iter().find(is_it).ok_or_else(|| {
             ApiError::new(Code::NotFound, format!("this agent has no reference {name}"))
-                .hint("homing ref list shows what it has")
+                .hint("homing ref list")
         })?;
         let version = |v: &homing_core::io::Version| ReferenceVersion {
             sequence: v.sequence,
@@ -215,7 +217,7 @@ impl Node {
         let known = self.query(move |agent| agent.known_reference(&key)).await?;
         let reference = known.ok_or_else(|| {
             ApiError::new(Code::NotFound, format!("no record of {text} is known here"))
-                .hint(format!("homing resolve {text} asks others for it"))
+                .hint(format!("look it up first: homing resolve {text}"))
         })?;
         Ok(ReferenceRecord {
             schema: Schema::new(),
@@ -277,6 +279,33 @@ impl Node {
         key: ReferenceKey,
         timeout: Duration,
     ) -> Result<homing_core::io::ReferenceResolution, ApiError> {
+        let started = self.now().mono;
+        let by_name = self.look_up_reference(what, key.clone(), timeout).await;
+        let known = |key: ReferenceKey| self.query(move |agent| agent.known_reference(&key));
+        let bound = known(key.clone()).await?.filter(|r| r.binding.is_some() && !r.is_withdrawn());
+        let Some(bound) = bound else { return by_name };
+        // A delegate may have published under the IPNS name only. The core merges what this finds.
+        let left = timeout.saturating_sub(self.now().mono.since(started)).min(IPNS_CHECK_TIMEOUT);
+        let ipns = ReferenceKey::Ipns(*bound.record.name());
+        match (self.look_up_reference(what, ipns, left).await, known(key).await?) {
+            (Ok(mut found), Some(merged))
+                if merged.record != bound.record
+                    && merged.record == found.reference.record
+                    && !merged.is_withdrawn() =>
+            {
+                (found.reference, found.elapsed) = (merged, self.now().mono.since(started));
+                Ok(found)
+            }
+            _ => by_name,
+        }
+    }
+
+    async fn look_up_reference(
+        &self,
+        what: &str,
+        key: ReferenceKey,
+        timeout: Duration,
+    ) -> Result<homing_core::io::ReferenceResolution, ApiError> {
         match self.command(what, Command::ResolveReference { key, timeout }).await? {
             Answer::ReferenceResolved(found) => Ok(*found),
             other => Err(unexpected(&other)),
@@ -305,7 +334,7 @@ impl Node {
                 Code::NotFound,
                 format!("this agent has no reference {text}"),
             )
-            .hint("another agent's is written AGENT/NAME, an IPNS name begins with k51"));
+            .hint("for another agent's reference, use AGENT/NAME or its IPNS name (k51…)"));
         };
         let name = reference_name(name)?;
         Ok(ReferenceKey::Bound { owner: self.owner_id(owner).await?, name })
@@ -320,7 +349,7 @@ impl Node {
         if let Ok(id) = self.query(move |agent| agent.find_known(&known)).await? {
             return Ok(id);
         }
-        let command = Command::Resolve { peer, timeout: OWNER_PATIENCE };
+        let command = Command::Resolve { peer, timeout: OWNER_LOOKUP_TIMEOUT };
         match self.command(text, command).await? {
             Answer::Resolved(found) => Ok(found.record.node_id()),
             other => Err(unexpected(&other)),
@@ -386,7 +415,7 @@ impl Node {
                 match self.keep_reference(&request).await {
                     Ok(_) => {}
                     Err(error) if error.code == Code::Usage => {
-                        tracing::warn!(%reference, %error, "references.keep names what cannot be kept");
+                        tracing::warn!(%reference, %error, "invalid entry in references.keep");
                     }
                     Err(error) => {
                         tracing::debug!(%reference, %error, "not kept yet");
@@ -397,7 +426,7 @@ impl Node {
             open = left;
             tokio::select! {
                 _ = self.ended() => return,
-                () = tokio::time::sleep(KEEP_AGAIN) => {}
+                () = tokio::time::sleep(KEEP_RETRY) => {}
             }
         }
     }
@@ -425,8 +454,8 @@ pub(crate) fn state_of(view: &ReferenceView, now: Wall) -> ReferenceState {
 fn reference_name(text: &str) -> Result<ReferenceName, ApiError> {
     text.trim().parse().map_err(|e: homing_base::reference::ReferenceNameError| {
         let shown: String = text.chars().take(80).collect();
-        ApiError::new(Code::Usage, format!("{shown:?} is no name of a reference"))
+        ApiError::new(Code::Usage, format!("{shown:?} is not a valid reference name"))
             .why(e.to_string())
-            .hint("a name is a path of words, such as planner/checkpoint")
+            .hint("use lowercase segments separated by /, such as planner/checkpoint")
     })
 }

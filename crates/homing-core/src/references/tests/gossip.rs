@@ -92,7 +92,7 @@ fn three_that_know_and_a_fourth() -> Row {
 }
 
 #[test]
-fn who_was_away_gets_what_it_missed_when_a_link_comes_up() {
+fn a_reconnecting_peer_catches_up() {
     let mut row = three_that_know_and_a_fourth();
     // What both hold; what is wanted; the reference, told and asked for.
     assert_eq!(row.talk(at(1)), 5);
@@ -106,7 +106,7 @@ fn who_was_away_gets_what_it_missed_when_a_link_comes_up() {
 }
 
 #[test]
-fn one_end_that_speaks_before_the_other_listens_is_enough() {
+fn one_have_message_synchronises_both_peers() {
     for deaf in [3, 4] {
         let mut row = three_that_know_and_a_fourth();
         // What the ready one said is lost: the other end was not.
@@ -124,7 +124,7 @@ fn a_burst_of_versions_is_passed_on_as_its_newest() {
         row.0[0].1.command(at(0), publish(&format!("/{n}"), &[])).unwrap();
     }
     row.talk(at(0));
-    let later = Now { mono: at(0).mono.after(limits::PASS_WAIT), ..at(0) };
+    let later = Now { mono: at(0).mono.after(limits::FORWARD_INTERVAL), ..at(0) };
     row.0[1].1.handle(later, ReferencesInput::Wakeup);
     assert_eq!(row.talk(later), 1);
     let known = row.0[2].1.newest(&of(1).slot()).unwrap();
@@ -164,7 +164,7 @@ fn a_stranger_and_a_peer_that_tells_too_much_do_not_fill_the_memory() {
 }
 
 #[test]
-fn notes_of_gossip_have_these_bytes_and_whatever_comes_is_bounded() {
+fn gossip_messages_have_pinned_bytes_and_bounded_sizes() {
     let item = wire::Item { prefix: 1, binding: 2, sequence: 3, ends: Wall(4) };
     let have = wire::encode(&Note::Have(wire::Have::of(&[item])));
     let words = [1_u64, 2, 3, 4].map(u64::to_be_bytes).concat();

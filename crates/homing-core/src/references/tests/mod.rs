@@ -1,6 +1,7 @@
 //! Properties of the machine, without links and DHT.
 
 mod gossip;
+mod merge;
 
 use homing_base::reference::Binding;
 use homing_base::{IdentityKey, ReferenceName, Seq};
@@ -146,7 +147,7 @@ fn a_lost_store_does_not_lower_the_sequence() {
 }
 
 #[test]
-fn it_is_signed_anew_long_before_it_ends() {
+fn a_record_is_renewed_long_before_it_expires() {
     let mut owner = new(1);
     owner.command(at(0), publish("/a", &[])).unwrap();
     outputs(&mut owner);
@@ -164,7 +165,7 @@ fn it_is_signed_anew_long_before_it_ends() {
 }
 
 #[test]
-fn what_nobody_took_is_announced_again_soon_and_counts_as_dark() {
+fn an_unreplicated_record_is_retried_soon_and_counts_as_unavailable() {
     let mut owner = new(1);
     owner.command(at(0), publish("/a", &[])).unwrap();
     let slot = of(1).slot();
@@ -211,7 +212,7 @@ fn a_keeper_keeps_what_a_trusted_owner_asks_and_serves_it_when_the_owner_is_gone
 }
 
 #[test]
-fn a_stranger_or_another_than_the_owner_cannot_make_anybody_keep() {
+fn only_a_trusted_owner_can_appoint_a_keeper() {
     let (mut owner, mut other) = (new(1), new(2));
     owner.command(at(0), publish("/a", &[])).unwrap();
     let reference = view(&owner, at(0)).reference.unwrap();
@@ -252,7 +253,7 @@ fn the_newest_wins_over_more_replicas_of_an_older_one() {
 }
 
 #[test]
-fn what_has_expired_is_not_served_and_says_when() {
+fn an_expired_record_is_refused_with_its_expiry_time() {
     let (mut owner, mut reader) = (new(1), new(3));
     owner.command(at(0), publish("/a", &[])).unwrap();
     let reference = view(&owner, at(0)).reference.unwrap();
@@ -267,7 +268,7 @@ fn what_has_expired_is_not_served_and_says_when() {
 }
 
 #[test]
-fn a_withdrawn_reference_is_over_and_comes_back_under_another_key() {
+fn a_withdrawn_reference_is_republished_under_a_new_key() {
     let (mut owner, mut reader) = (new(1), new(3));
     owner.command(at(0), publish("/a", &[])).unwrap();
     let first = view(&owner, at(0)).reference.unwrap();
@@ -287,7 +288,7 @@ fn a_withdrawn_reference_is_over_and_comes_back_under_another_key() {
 }
 
 #[test]
-fn a_restart_signs_anew_what_is_old_and_keeps_on_keeping() {
+fn a_restart_renews_old_records_and_restores_kept_ones() {
     let mut owner = new(1);
     owner.command(at(0), publish("/a", &[])).unwrap();
     let reference = view(&owner, at(0)).reference.unwrap();
@@ -368,7 +369,7 @@ fn bounds_are_refused_and_change_nothing() {
 }
 
 #[test]
-fn a_binding_of_another_owner_does_not_take_the_place() {
+fn a_binding_of_another_owner_does_not_occupy_the_slot() {
     // Somebody claims our IPNS name as a reference of its own: it lands in its own slot, not in ours.
     let mut owner = new(1);
     owner.command(at(0), publish("/a", &[])).unwrap();
@@ -387,7 +388,7 @@ fn a_binding_of_another_owner_does_not_take_the_place() {
 }
 
 #[test]
-fn what_was_resolved_is_remembered_whatever_strangers_show_afterwards() {
+fn strangers_cannot_evict_a_resolved_reference() {
     let (mut owner, mut reader) = (new(1), agent(9, true, StoredReferences::default(), at(0)));
     owner.command(at(0), publish("/a", &[])).unwrap();
     let old = view(&owner, at(0)).reference.unwrap();
@@ -489,7 +490,7 @@ fn whatever_can_be_published_can_be_logged() {
 }
 
 #[test]
-fn one_neighbour_has_only_its_share_of_errands() {
+fn proxy_lookups_are_limited_per_neighbour() {
     let mut relay = agent(9, true, StoredReferences::default(), at(0));
     for peer in [3, 4] {
         let (peer, standing) = (key(peer).node_id(), Standing::default());
@@ -502,12 +503,12 @@ fn one_neighbour_has_only_its_share_of_errands() {
         outputs(&mut relay).iter().any(|o| matches!(o, ReferencesOutput::Find(_)))
     };
     let asked = (0..32).filter(|id| ask(3, *id)).count();
-    assert_eq!(asked, limits::ERRANDS_PER_PEER_MAX);
+    assert_eq!(asked, limits::PROXY_LOOKUPS_PER_PEER_MAX);
     assert!(ask(4, 99), "another neighbour still has its share");
 }
 
 #[test]
-fn nobody_holds_what_it_was_not_told() {
+fn receipts_for_unsent_records_are_ignored() {
     let mut owner = new(1);
     up(&mut owner, at(0), 2);
     owner.command(at(0), publish("/a", &[2])).unwrap();
