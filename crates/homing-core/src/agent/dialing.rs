@@ -230,7 +230,12 @@ impl Agent {
         if let Some(record) = record.filter(|r| !(has_main && same_endpoint(r))) {
             ways.extend(self.ways_to_instance(record));
         }
-        if let Some(direct) = self.last_addresses.get(&peer).filter(|_| trusted && !has_main) {
+        // A peer that restarted without its store has a new endpoint key and will not dial us.
+        // Without a relay, the only way to learn that key is to ask at the old addresses.
+        let restarted = self.candidates.get(&peer).is_some_and(|door| door.relays.is_empty())
+            && self.goals.get(&Goal::Peer(peer)).is_some_and(|redial| redial.failures() > 0);
+        let ask_addresses = trusted && (!has_main || restarted);
+        if let Some(direct) = self.last_addresses.get(&peer).filter(|_| ask_addresses) {
             ways.extend(sockets(direct));
         }
         ways
