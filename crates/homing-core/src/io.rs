@@ -21,7 +21,9 @@ use crate::audit::witness::{Fork, Held, WitnessWrite};
 pub use crate::dht::{Contact, Kind, Reach, Slot};
 use crate::message::{ByeReason, Message, Network};
 pub use audit::{LogNews, LogOrder};
-pub use commands::{Answer, Command, Failure, Layer, PeerRef, Resolution, TrustState};
+pub use commands::{
+    Answer, Command, Failure, Layer, PeerRef, Resolution, StorageFault, TrustState,
+};
 pub use discovery::{
     Convergence, DhtContactView, DhtKey, DhtLookup, DhtRole, DhtSettings, DhtView,
 };

@@ -92,7 +92,7 @@ fn the_bytes_are_pinned_and_read_back() {
 }
 
 #[test]
-fn what_exceeds_a_bound_is_refused() {
+fn oversized_messages_are_refused() {
     let full = parcel(MessageKind::Text, &vec![b'x'; BODY_BYTES_MAX]);
     assert!(decode(&encode(&Mail::Deliver(vec![full]))).is_ok());
     let long = parcel(MessageKind::Text, &vec![b'x'; BODY_BYTES_MAX + 1]);

@@ -293,6 +293,7 @@ impl Ground {
             next_request: 0,
             stopping: false,
             deferred: Deferred::default(),
+            outage: None,
             dht: DhtWatch::default(),
             references: ReferenceWatch::default(),
             heard: heard.clone(),

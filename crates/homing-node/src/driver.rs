@@ -3,15 +3,14 @@
 //! ```text
 //! loop: drain outputs in order (Persist is awaited) → wait for a command, an event or the deadline
 //! ```
-//! Local commands go before what peers send. A deadline that has passed is served after every
-//! input, however busy the peers are. The first failed write ends the loop: a promise that cannot
-//! be kept is not made.
+//! Local commands take priority over peer traffic, and expired deadlines are served after every
+//! input. A temporary write failure starts an [`Outage`]; only a damaged database ends the loop.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use homing_base::{Mono, Record};
-use homing_core::io::{Event, LinkId, LogNews, PortNews, RequestId};
+use homing_core::io::{Event, LinkId, LogNews, MessageCommand, PortNews, RequestId, StorageFault};
 use homing_core::{Agent, Answer, Batch, Command, Failure, Input, Output};
 use tokio::sync::{broadcast, mpsc, oneshot};
 use tracing::{debug, error, info, warn};
@@ -24,7 +23,7 @@ use crate::health::Health;
 use crate::mailroom::Mailroom;
 use crate::reference_watch::ReferenceWatch;
 use crate::relay_role::RelayRole;
-use crate::store::{Deferred, Store, StoreCounts, StoreError};
+use crate::store::{Deferred, Outage, Store, StoreCounts, StoreError, needs_store, remedy};
 use crate::streams::Streams;
 use crate::transport::{Transport, TransportEvent, Via};
 
@@ -34,6 +33,13 @@ pub(crate) enum Request {
     Command(Command, oneshot::Sender<Result<Answer, Failure>>),
     /// A look at the state.
     Query(Box<dyn FnOnce(&Agent) + Send>),
+}
+
+/// A caller that is waiting for the result of a command.
+pub(crate) struct PendingReply {
+    sender: oneshot::Sender<Result<Answer, Failure>>,
+    /// Whether success means that a change is on disk.
+    durable: bool,
 }
 
 /// Everything that one agent's outputs need.
@@ -49,10 +55,12 @@ pub(crate) struct Driver {
     pub(crate) audit: Arc<AuditRoom>,
     pub(crate) relay: Option<Arc<RelayRole>>,
     pub(crate) store_counts: Arc<StoreCounts>,
-    pub(crate) replies: BTreeMap<RequestId, oneshot::Sender<Result<Answer, Failure>>>,
+    pub(crate) replies: BTreeMap<RequestId, PendingReply>,
     pub(crate) next_request: u64,
     pub(crate) stopping: bool,
     pub(crate) deferred: Deferred,
+    /// Present while the store cannot be written.
+    pub(crate) outage: Option<Outage>,
     pub(crate) dht: DhtWatch,
     pub(crate) references: ReferenceWatch,
     /// Records that gossip brings, for whoever lists them.
@@ -74,7 +82,7 @@ impl Driver {
         }
         let ended = self.turn(&mut requests, &mut wire).await;
         if let Err(failure) = &ended {
-            error!(error = %failure, "the store failed; stopping");
+            error!(error = %failure, "the database is unusable; stopping");
             self.health.raise("store_failed", failure.to_string());
         }
         self.streams.end_all();
@@ -89,16 +97,24 @@ impl Driver {
     ) -> Result<(), StoreError> {
         let mut head = self.audit.head();
         loop {
+            if self.outage.as_ref().is_some_and(|outage| outage.retry_at <= self.clock.mono()) {
+                self.retry_writes().await?;
+            }
             self.perform_all().await?;
             if self.stopping {
                 let rest = self.deferred.take(self.clock.mono());
-                return self.store_all(rest.into_iter().collect()).await;
+                self.store_all(rest.into_iter().collect()).await?;
+                self.retry_writes().await?;
+                if let Some(outage) = &self.outage {
+                    warn!(error = %outage.fault, "stopping with unsaved changes");
+                }
+                return Ok(());
             }
             let due = self.deferred.take_due(self.clock.mono());
             self.store_all(due).await?;
             tokio::select! { biased;
                 request = requests.recv() => match request {
-                    Some(request) => self.on_request(request),
+                    Some(request) => self.on_request(request).await?,
                     None => self.command(Command::Stop, None),
                 },
                 // Before what peers say of it: the core must not be behind its own log.
@@ -121,7 +137,8 @@ impl Driver {
     }
 
     fn next_deadline(&self) -> Option<Mono> {
-        let deadlines = [self.agent.next_wakeup(), self.deferred.due()];
+        let retry = self.outage.as_ref().map(|outage| outage.retry_at);
+        let deadlines = [self.agent.next_wakeup(), self.deferred.due(), retry];
         deadlines.into_iter().flatten().min()
     }
 
@@ -141,18 +158,28 @@ impl Driver {
         }
     }
 
-    fn on_request(&mut self, request: Request) {
-        match request {
-            Request::Command(command, reply) => self.command(command, Some(reply)),
-            Request::Query(look) => look(&self.agent),
+    async fn on_request(&mut self, request: Request) -> Result<(), StoreError> {
+        let (command, sender) = match request {
+            Request::Command(command, sender) => (command, sender),
+            Request::Query(query) => {
+                query(&self.agent);
+                return Ok(());
+            }
+        };
+        let durable = needs_store(&command, &self.agent);
+        if durable {
+            self.retry_writes().await?;
         }
+        // A revocation must lock the peer out even if it cannot be saved yet.
+        let refusable = durable && !matches!(command, Command::Revoke { .. });
+        match self.lasting_fault().filter(|_| refusable) {
+            Some(fault) => drop(sender.send(Err(Failure::Storage { fault, applied: false }))),
+            None => self.command(command, Some(PendingReply { sender, durable })),
+        }
+        Ok(())
     }
 
-    fn command(
-        &mut self,
-        command: Command,
-        reply: Option<oneshot::Sender<Result<Answer, Failure>>>,
-    ) {
+    fn command(&mut self, command: Command, reply: Option<PendingReply>) {
         let request = RequestId(self.next_request);
         self.next_request += 1;
         self.stopping |= matches!(command, Command::Stop);
@@ -180,12 +207,12 @@ impl Driver {
             }
             TransportEvent::Stream(stream) => self.streams.on_incoming(stream),
             TransportEvent::RelayDown { relay, error } => {
-                warn!(relay = %relay.authority(), %error, "relay does not answer");
+                warn!(relay = %relay.authority(), %error, "relay is not responding");
                 self.health.on_relays(&self.transport.relays());
                 self.events.relay(&relay, Some(&error));
             }
             TransportEvent::RelayUp { relay } => {
-                info!(relay = %relay.authority(), "relay answers");
+                info!(relay = %relay.authority(), "relay is reachable");
                 self.health.on_relays(&self.transport.relays());
                 self.events.relay(&relay, None);
             }
@@ -215,13 +242,24 @@ impl Driver {
     }
 
     async fn perform_all(&mut self) -> Result<(), StoreError> {
-        while let Some(output) = self.agent.poll_output() {
-            self.perform(output).await?;
+        loop {
+            // Consecutive writes share one transaction.
+            let (mut batch, mut next) = (Batch::new(), self.agent.poll_output());
+            while let Some(Output::Persist(writes)) = next {
+                batch.extend(writes);
+                next = self.agent.poll_output();
+            }
+            self.perform(Output::Persist(batch)).await?;
+            match next {
+                Some(output) => self.perform(output).await?,
+                None if self.fail_unsaved_commands() => {}
+                None => return Ok(()),
+            }
         }
-        Ok(())
     }
 
     async fn perform(&mut self, output: Output) -> Result<(), StoreError> {
+        let Some(output) = self.unless_held(output) else { return Ok(()) };
         match output {
             Output::Persist(batch) => {
                 let batch = self.deferred.sort(batch, self.clock.mono());
@@ -237,11 +275,7 @@ impl Driver {
             Output::Confine { peer, scope } => self.streams.confine(peer, scope),
             Output::Admit { endpoint, peer } => self.transport.admit(endpoint, peer),
             Output::Expel { endpoint } => self.transport.expel(endpoint),
-            Output::Reply { request, answer } => {
-                if let Some(reply) = self.replies.remove(&request) {
-                    let _ = reply.send(answer);
-                }
-            }
+            Output::Reply { request, answer } => self.reply(request, answer),
             Output::Notify(event) => self.on_notice(event),
             // Nobody listens on most nodes.
             Output::Heard { record, .. } => drop(self.heard.send(*record)),
@@ -256,8 +290,89 @@ impl Driver {
         Ok(())
     }
 
-    async fn store_all(&self, batch: Batch) -> Result<(), StoreError> {
-        if batch.is_empty() { Ok(()) } else { self.store.persist(batch).await }
+    fn reply(&mut self, request: RequestId, answer: Result<Answer, Failure>) {
+        if let Some(reply) = self.replies.remove(&request) {
+            let _ = reply.sender.send(answer);
+        }
+    }
+
+    /// Commits a batch, or queues it if the store is temporarily unwritable.
+    async fn store_all(&mut self, batch: Batch) -> Result<(), StoreError> {
+        if let Some(outage) = &mut self.outage {
+            outage.add(batch);
+        } else if !batch.is_empty() {
+            let batch = Arc::new(batch);
+            if let Some(fault) = self.try_write(batch.clone()).await? {
+                warn!(error = %fault, "cannot write the database; retrying");
+                let now = self.clock.now();
+                self.outage.insert(Outage::new(fault, now.mono)).add(Arc::unwrap_or_clone(batch));
+                self.agent.set_store_writable(now, false);
+            }
+        }
+        Ok(())
+    }
+
+    /// Attempts a write. A temporary fault is returned and reported as a health condition.
+    async fn try_write(&mut self, batch: Arc<Batch>) -> Result<Option<StorageFault>, StoreError> {
+        let Err(error) = self.store.try_persist(batch).await else { return Ok(None) };
+        let fault = error.fault().ok_or(error)?;
+        self.health.raise("store_failed", format!("{fault}: {}", remedy(fault).1));
+        Ok(Some(fault))
+    }
+
+    /// Tries to end the outage, if there is one.
+    async fn retry_writes(&mut self) -> Result<(), StoreError> {
+        let Some(mut outage) = self.outage.take() else { return Ok(()) };
+        if let Some(fault) = self.try_write(Arc::new(outage.batch())).await? {
+            outage.on_failed_retry(self.clock.mono(), fault);
+            self.outage = Some(outage);
+            return Ok(());
+        }
+        info!("the database is writable again");
+        self.health.clear("store_failed");
+        for output in outage.finish() {
+            self.perform(output).await?;
+        }
+        self.agent.set_store_writable(self.clock.now(), true);
+        Ok(())
+    }
+
+    /// Returns the cause of the outage once commands should no longer wait for it to end.
+    fn lasting_fault(&self) -> Option<StorageFault> {
+        let outage = self.outage.as_ref()?;
+        (!outage.in_grace_period(self.clock.mono())).then_some(outage.fault)
+    }
+
+    /// Returns `output` unless it has to wait for an unsaved write.
+    fn unless_held(&mut self, output: Output) -> Option<Output> {
+        let Some(outage) = &mut self.outage else { return Some(output) };
+        match output {
+            Output::Reply { request, answer: Ok(answer) }
+                if self.replies.get(&request).is_some_and(|r| r.durable)
+                    && outage.affects(&answer) =>
+            {
+                outage.replies.push((request, answer));
+                None
+            }
+            other => outage.filter(other),
+        }
+    }
+
+    /// Fails the commands that cannot wait any longer, and returns whether there were any.
+    fn fail_unsaved_commands(&mut self) -> bool {
+        let (Some(fault), Some(outage)) = (self.lasting_fault(), &mut self.outage) else {
+            return false;
+        };
+        let replies = std::mem::take(&mut outage.replies);
+        for (request, answer) in &replies {
+            // The caller will send the message again, so this copy must never be delivered.
+            if let Answer::Sent { id, .. } = answer {
+                self.command(Command::Messages(MessageCommand::Cancel(*id)), None);
+            }
+            let applied = !matches!(answer, Answer::Sent { .. });
+            self.reply(*request, Err(Failure::Storage { fault, applied }));
+        }
+        !replies.is_empty()
     }
 
     /// Keeps the relay's answer to "who runs this?" current.

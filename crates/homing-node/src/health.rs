@@ -12,10 +12,11 @@ use std::time::Duration;
 use homing_api::Stamp;
 use homing_api::agent::{HealthItem, Severity};
 use homing_base::{Mono, Wall};
-use homing_core::io::{EndpointFacts, Event};
+use homing_core::io::{EndpointFacts, Event, MessageEvent};
 use homing_core::view::DhtView;
 
 use crate::clock;
+use crate::disk::Disk;
 use crate::transport::health::RelayHealth;
 
 /// A condition as declared.
@@ -47,7 +48,10 @@ macro_rules! items {
 
 items! {
     "store_failed" Error after 0, None,
-        "the store cannot be written", "free space or repair the disk, then start the daemon again";
+        "the database cannot be written",
+        "connections keep working, and saving resumes automatically";
+    "disk_full" Error after 0, Some("store_failed"),
+        "the disk is full", "free some disk space; no restart is needed";
     "identity_in_use" Error after 0, None,
         "a newer instance of this identity runs elsewhere",
         "stop one of the two: homing down. One identity has one home";
@@ -71,6 +75,12 @@ items! {
     "store_damaged" Warning after 0, None,
         "parts of the store could not be read",
         "what was damaged was left out; peers give trust statements back by themselves";
+    "file_waiting" Warning after 0, None,
+        "an incoming file cannot be saved", "the download resumes automatically once this is fixed";
+    "file_offered" Info after 0, None,
+        "a large incoming file is waiting to be accepted", "download it: homing recv";
+    "message_failed" Info after 0, None,
+        "a message failed in the last hour", "send it again if it is still needed";
     "content_damaged" Warning after 0, None,
         "content on this disk has changed and is not served any more",
         "check the disk; homing fetch CID repairs it from a peer, homing content rm CID forgets it";
@@ -140,6 +150,8 @@ items! {
 
 /// A complaint about clocks is repeated every minute while it holds.
 const COMPLAINT_LASTS: Duration = Duration::from_secs(90);
+/// How long a failed message is reported.
+const FAILURE_SHOWN: Duration = Duration::from_secs(3_600);
 
 #[derive(Clone, Debug)]
 struct Active {
@@ -213,6 +225,12 @@ impl Health {
         active.map(|active| active.text.clone())
     }
 
+    /// Reports a full disk even if no write has failed yet.
+    pub(crate) fn check_disk(&self, home: &std::path::Path) {
+        let full = Disk::of(home).is_some_and(Disk::is_full);
+        self.set("disk_full", full, || format!("no space is left for {}", home.display()));
+    }
+
     pub(crate) fn on_facts(&self, facts: &EndpointFacts) {
         let network = facts.network;
         let blocked = network.udp_v4 == Some(false) && network.udp_v6 != Some(true);
@@ -255,6 +273,10 @@ impl Health {
                 // A peer that refuses our clock lets us see its record first, so a connection
                 // proves nothing: the condition ends when nobody complains any more.
                 self.raise_until("clock_skew", offset, clock::since_boot().after(COMPLAINT_LASTS));
+            }
+            Event::Message(MessageEvent::Failed { to, id, why }) if *why != "cancelled" => {
+                let text = format!("message {id} to {}: {why}", to.fmt_short());
+                self.raise_until("message_failed", text, clock::since_boot().after(FAILURE_SHOWN));
             }
             Event::LogForked { owner } => self.raise("audit_fork", format!("of {owner}")),
             Event::Equivocation { peer, .. } => self.raise("equivocation", format!("by {peer}")),
@@ -306,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn what_another_condition_explains_is_hidden() {
+    fn a_dependent_condition_is_hidden() {
         let health = Health::default();
         for code in ["relay_unreachable", "relay_degraded"] {
             health.raise(code, "");

@@ -25,6 +25,7 @@ pub mod daemon;
 mod dht_choice;
 mod dht_setting;
 mod dht_watch;
+pub mod disk;
 mod dns;
 mod driver;
 mod events;

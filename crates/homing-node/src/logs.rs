@@ -35,7 +35,9 @@ pub enum LogTarget {
 /// When the file cannot be opened, the level is not valid, or logging has started already.
 pub fn init(target: &LogTarget, level: &str) -> io::Result<()> {
     let filter = EnvFilter::try_new(quiet_libraries(level)).map_err(io::Error::other)?;
-    let format = tracing_subscriber::fmt().json().with_env_filter(filter);
+    // Reporting a failed write on stderr would panic if stderr is on a full disk.
+    let format =
+        tracing_subscriber::fmt().log_internal_errors(false).json().with_env_filter(filter);
     let started = match target {
         LogTarget::File(path) => format.with_writer(LogFile::open(path)?).try_init(),
         LogTarget::Stderr => format.with_writer(io::stderr).try_init(),
@@ -78,15 +80,23 @@ impl LogFile {
     fn append(&self, line: &[u8]) -> io::Result<()> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         if state.bytes > 0 && state.bytes + line.len() as u64 > self.bytes_max {
-            self.turn_over()?;
+            // The file is missing if the previous rotation could not create it.
+            if self.path.exists() {
+                self.rotate()?;
+            }
             *state = State::open(&self.path)?;
         }
-        state.file.write_all(line)?;
+        let length = state.file.metadata()?.len();
+        if let Err(error) = state.file.write_all(line) {
+            // On a full disk, a partial line would corrupt the next one.
+            let _ = state.file.set_len(length);
+            return Err(error);
+        }
         state.bytes += line.len() as u64;
         Ok(())
     }
 
-    fn turn_over(&self) -> io::Result<()> {
+    fn rotate(&self) -> io::Result<()> {
         for age in (0..FILES_KEPT).rev() {
             let from = self.aged(age);
             if from.exists() {
@@ -150,7 +160,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_turns_over_and_two_old_ones_are_kept() {
+    fn rotation_keeps_two_old_files() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("daemon.log");
         let mut log = LogFile::open(&path).unwrap();
@@ -170,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bare_level_is_about_us_only() {
+    fn a_bare_level_applies_only_to_our_crates() {
         assert!(quiet_libraries("debug").starts_with("error,homing=debug"));
         assert_eq!(quiet_libraries("info,iroh=debug"), "info,iroh=debug");
         assert!(EnvFilter::try_new(quiet_libraries("trace")).is_ok());

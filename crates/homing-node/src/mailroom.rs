@@ -135,15 +135,15 @@ impl Mailroom {
 
 /// Which messages a follower wants.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Wanted {
+pub(crate) struct InboxFilter {
     /// Of this sender only.
     pub(crate) from: Option<NodeId>,
     /// Events of this topic; `None`: everything that is no event.
     pub(crate) topic: Option<Topic>,
 }
 
-impl Wanted {
-    pub(crate) fn fits(&self, message: &Incoming) -> bool {
+impl InboxFilter {
+    pub(crate) fn matches(&self, message: &Incoming) -> bool {
         self.from.is_none_or(|from| from == message.from)
             && self.topic == message.parcel.topic
             && message.is_complete()
@@ -158,32 +158,32 @@ impl Wanted {
 
     /// What of this is in the inbox.
     pub(crate) fn unread(&self, agent: &Agent) -> Vec<Incoming> {
-        agent.inbox().filter(|message| self.fits(message)).cloned().collect()
+        agent.inbox().filter(|message| self.matches(message)).cloned().collect()
     }
 }
 
 /// The inbox as it is, then what arrives.
 pub(crate) struct Follower {
     node: Node,
-    wanted: Wanted,
+    filter: InboxFilter,
     arrivals: broadcast::Receiver<Arc<Incoming>>,
     ready: VecDeque<Incoming>,
     shown: BTreeSet<u64>,
-    _listening: Option<Listening>,
-    _reading: Option<Reading>,
+    _listening: Option<TopicGuard>,
+    _reading: Option<ReaderGuard>,
 }
 
 impl Follower {
     /// Begins to follow; nothing that arrives from now on is missed.
-    pub(crate) async fn begin(node: &Node, wanted: Wanted) -> Result<Self, ApiError> {
-        let listening = match wanted.topic.clone() {
-            Some(topic) => Some(Listening::begin(node, topic).await?),
+    pub(crate) async fn begin(node: &Node, filter: InboxFilter) -> Result<Self, ApiError> {
+        let listening = match filter.topic.clone() {
+            Some(topic) => Some(TopicGuard::begin(node, topic).await?),
             None => None,
         };
-        let reading = wanted.topic.is_none().then(|| Reading::begin(node, wanted.from));
+        let reading = filter.topic.is_none().then(|| ReaderGuard::begin(node, filter.from));
         let mut follower = Self {
             node: node.clone(),
-            wanted,
+            filter,
             arrivals: node.shared.mailroom.arrivals.subscribe(),
             ready: VecDeque::new(),
             shown: BTreeSet::new(),
@@ -206,7 +206,7 @@ impl Follower {
             };
             match arrived {
                 Ok(message) => {
-                    if self.wanted.fits(&message) && self.shown.insert(message.number) {
+                    if self.filter.matches(&message) && self.shown.insert(message.number) {
                         self.ready.push_back((*message).clone());
                     }
                 }
@@ -220,8 +220,8 @@ impl Follower {
     }
 
     async fn read_inbox(&mut self) -> Result<(), ApiError> {
-        let wanted = self.wanted.clone();
-        let unread = self.node.query(move |agent| wanted.unread(agent)).await?;
+        let filter = self.filter.clone();
+        let unread = self.node.query(move |agent| filter.unread(agent)).await?;
         let numbers: BTreeSet<u64> = unread.iter().map(|message| message.number).collect();
         let news = unread.into_iter().filter(|message| !self.shown.contains(&message.number));
         self.ready.extend(news);
@@ -231,12 +231,12 @@ impl Follower {
 }
 
 /// Somebody here follows the inbox as long as this lives: what is offered meanwhile was asked for.
-struct Reading {
+struct ReaderGuard {
     node: Node,
     from: Option<NodeId>,
 }
 
-impl Reading {
+impl ReaderGuard {
     fn begin(node: &Node, from: Option<NodeId>) -> Self {
         *node.shared.mailroom.state().readers.entry(from).or_default() += 1;
         node.shared.mailroom.offered.notify_one();
@@ -244,7 +244,7 @@ impl Reading {
     }
 }
 
-impl Drop for Reading {
+impl Drop for ReaderGuard {
     fn drop(&mut self) {
         let mut state = self.node.shared.mailroom.state();
         if let Some(count) = state.readers.get_mut(&self.from) {
@@ -257,23 +257,23 @@ impl Drop for Reading {
 }
 
 /// Somebody here listens to a topic as long as this lives.
-struct Listening {
+struct TopicGuard {
     node: Node,
     topic: Topic,
     /// Whoever drops this need not be a task.
     runtime: Handle,
 }
 
-impl Listening {
+impl TopicGuard {
     async fn begin(node: &Node, topic: Topic) -> Result<Self, ApiError> {
         *node.shared.mailroom.state().followers.entry(topic.clone()).or_default() += 1;
         let listening = Self { node: node.clone(), topic, runtime: Handle::current() };
-        listening.node.tell_listening().await?;
+        listening.node.sync_topics().await?;
         Ok(listening)
     }
 }
 
-impl Drop for Listening {
+impl Drop for TopicGuard {
     fn drop(&mut self) {
         let mailroom = &self.node.shared.mailroom;
         let mut state = mailroom.state();
@@ -282,7 +282,7 @@ impl Drop for Listening {
             if *count == 0 {
                 state.followers.remove(&self.topic);
                 let node = self.node.clone();
-                self.runtime.spawn(async move { drop(node.tell_listening().await) });
+                self.runtime.spawn(async move { drop(node.sync_topics().await) });
             }
         }
     }
@@ -290,7 +290,7 @@ impl Drop for Listening {
 
 impl Node {
     /// Tells the core which topics have followers now.
-    async fn tell_listening(&self) -> Result<(), ApiError> {
+    async fn sync_topics(&self) -> Result<(), ApiError> {
         let topics = self.shared.mailroom.state().followers.keys().cloned().collect();
         self.command("the topics", Command::Messages(MessageCommand::Listen(topics))).await?;
         Ok(())

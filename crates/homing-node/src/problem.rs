@@ -15,7 +15,6 @@ use crate::identity_file::IdentityFileError;
 use crate::key_format::KeyFormatError;
 use crate::registry_role::RegistryStartError;
 use crate::relay::RelayError;
-use crate::store::StoreError;
 use crate::text_file::SAVE_AS_UTF_8;
 use crate::transport::health::RelayHealth;
 use crate::transport::{StreamError, TransportError};
@@ -76,6 +75,7 @@ pub(crate) fn of_failure(what: &str, failure: &Failure, now: Wall) -> ApiError {
                 .why(format!("it was valid until {ends}, and only its owner can renew it"))
                 .hint("bring its owner back online, which renews the reference automatically")
         }
+        Failure::Storage { fault, applied } => crate::store::unsaved(*fault, *applied),
         Failure::Disabled { .. } => dht_disabled(),
         Failure::Invalid(why) => ApiError::new(Code::Usage, why),
         other => ApiError::new(Code::Internal, format!("{what}: {other:?}")),
@@ -422,44 +422,6 @@ impl From<&ConfigError> for homing_api::ApiError {
                     .why(format!("the value comes from {source} ({key}: {expected})"))
                     .hint(hint)
             }
-        }
-    }
-}
-
-impl From<&StoreError> for homing_api::ApiError {
-    fn from(error: &StoreError) -> Self {
-        use rusqlite::ErrorCode;
-        match error {
-            StoreError::Sqlite { source, .. } => match source.sqlite_error_code() {
-                Some(ErrorCode::DiskFull) => chained(
-                    Code::DiskFull,
-                    error,
-                    "free some space, then start again; nothing was half-written",
-                ),
-                Some(ErrorCode::ReadOnly | ErrorCode::CannotOpen | ErrorCode::PermissionDenied) => {
-                    chained(Code::PermissionDenied, error, "make the home writable for this user")
-                }
-                Some(ErrorCode::NotADatabase | ErrorCode::DatabaseCorrupt) => chained(
-                    Code::Internal,
-                    error,
-                    "move homing.db away: the key is kept, and trust is restored when peers reconnect",
-                ),
-                _ => {
-                    chained(Code::Internal, error, "check the disk and the log: homing daemon logs")
-                }
-            },
-            StoreError::Newer { .. } => ApiError::new(Code::VersionIncompatible, error.to_string())
-                .hint("run the newer version of Homing, or use another HOMING_HOME"),
-            StoreError::Foreign { owner, .. } => {
-                ApiError::new(Code::IdentityInvalid, error.to_string())
-                    .why("identity.json was swapped, or the store was copied from another agent")
-                    .hint(format!(
-                        "put back the identity.json of {}, or move homing.db away to start afresh",
-                        owner.fmt_short()
-                    ))
-            }
-            StoreError::Thread { .. } => chained(Code::Internal, error, "raise the process limit"),
-            StoreError::Closed => ApiError::new(Code::Internal, error.to_string()),
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::health::Health;
 use crate::operations::references::state_of;
 
 /// Between two looks; a look copies all views.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// References that one condition names.
 const NAMED_MAX: usize = 5;
 
@@ -27,7 +27,7 @@ impl ReferenceWatch {
         if now.mono < self.next {
             return;
         }
-        self.next = now.mono.after(LOOK_EVERY);
+        self.next = now.mono.after(CHECK_INTERVAL);
         let views = agent.references(now);
         let conditions = [
             ("reference_expired", ReferenceState::Expired),

@@ -156,6 +156,12 @@ impl Agent {
         answer
     }
 
+    /// Reports whether the store is writable. While it is not, new messages stay with their senders.
+    pub fn set_store_writable(&mut self, now: Now, writable: bool) {
+        self.messaging.messages.set_writable(writable);
+        self.pump_messages(now);
+    }
+
     fn pump_messages(&mut self, now: Now) {
         let mut batch = Batch::new();
         while let Some(output) = self.messaging.messages.poll_output() {

@@ -403,9 +403,33 @@ pub enum Failure {
         /// When it expired; `None`: it was withdrawn.
         ends: Option<Wall>,
     },
+    /// The command needs the store, which cannot be written at the moment.
+    Storage {
+        /// The cause of the failure.
+        fault: StorageFault,
+        /// Whether the change took effect in memory and is waiting to be saved.
+        applied: bool,
+    },
     /// The configuration disables this feature.
     Disabled {
         /// The disabled feature.
         what: &'static str,
     },
+}
+
+/// A storage failure that may clear without a restart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StorageFault {
+    /// No space is left.
+    #[error("the disk is full")]
+    Full,
+    /// Another process holds the write lock.
+    #[error("the database is locked by another program")]
+    Busy,
+    /// Writing is not permitted.
+    #[error("the database or its file system is read-only")]
+    ReadOnly,
+    /// Any other I/O error, including an exceeded quota.
+    #[error("the disk reported an I/O error, or a quota was exceeded")]
+    Io,
 }

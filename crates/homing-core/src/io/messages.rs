@@ -256,7 +256,8 @@ pub enum MessageCommand {
         from: NodeId,
         /// The message ID.
         id: MessageId,
-        /// The file's path, or the reason it was not fetched.
+        /// The file's path, or the reason for failure. `Full` (waiting for disk space) and
+        /// `Accepted` (download resumed) only update the sender; the offer stays open.
         outcome: Result<String, Verdict>,
     },
     /// Replaces the list of topics with live subscribers.
@@ -313,6 +314,8 @@ pub enum OutgoingState {
     Refused(Verdict),
     /// The receiver is fetching the file.
     Fetching,
+    /// The receiver accepted the offer but has no disk space for the file.
+    NoSpace,
 }
 
 /// Counters and sizes.

@@ -16,7 +16,7 @@ use crate::io::{Incoming, MessageKind, Parcel, Seen, Verdict};
 
 /// What one sender takes of the inbox.
 #[derive(Clone, Copy, Debug, Default)]
-struct Share {
+struct Usage {
     count: usize,
     bytes: usize,
     files: usize,
@@ -27,7 +27,7 @@ struct Share {
 pub(super) struct Inbox {
     entries: BTreeMap<u64, Incoming>,
     by_id: BTreeMap<(NodeId, MessageId), u64>,
-    shares: BTreeMap<NodeId, Share>,
+    shares: BTreeMap<NodeId, Usage>,
     bytes: usize,
     next_number: u64,
 }
@@ -104,14 +104,14 @@ impl Inbox {
 
 /// What was answered for.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Memory {
+pub(super) struct ReceiptCache {
     by_id: BTreeMap<(NodeId, MessageId), Seen>,
     by_number: BTreeMap<u64, (NodeId, MessageId)>,
     by_sender: BTreeMap<NodeId, BTreeMap<u64, MessageId>>,
     next_number: u64,
 }
 
-impl Memory {
+impl ReceiptCache {
     pub(super) fn restore(&mut self, stored: Vec<Seen>) {
         for seen in stored {
             self.next_number = self.next_number.max(seen.number + 1);

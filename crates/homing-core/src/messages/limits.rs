@@ -54,7 +54,7 @@ pub const RETRY_FIRST: Duration = Duration::from_secs(2);
 /// Longest wait between two attempts on one link.
 pub const RETRY_MAX: Duration = Duration::from_secs(60);
 /// An offered file whose fate is unknown is offered again this often.
-pub const OFFER_AGAIN: Duration = Duration::from_secs(300);
+pub const REOFFER_INTERVAL: Duration = Duration::from_secs(300);
 /// The outbox is searched for what has expired at least this often: wall clocks jump.
 pub const SWEEP: Duration = Duration::from_secs(60);
 

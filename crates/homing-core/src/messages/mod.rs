@@ -25,7 +25,7 @@ pub mod wire;
 #[cfg(test)]
 mod tests;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use homing_base::{InstanceId, MessageId, Mono, NodeId, Now, Topic};
 use rand_chacha::ChaCha8Rng;
@@ -35,10 +35,10 @@ use crate::io::{
     Draft, Incoming, MessageEvent, MessageKind, MessageWrite, MessagesView, Outgoing,
     OutgoingState, Parcel, StoredMessages, Verdict,
 };
-use inbox::{Inbox, Memory};
+use inbox::{Inbox, ReceiptCache};
 use limits::{BODY_BYTES_MAX, LIFETIME_MAX, LIVE_EVENT_LIFETIME, SWEEP};
 pub use outbox::Full;
-use outbox::{Left, Outbox};
+use outbox::{Outbox, Removed};
 use topics::Topics;
 use wire::{Mail, Receipt};
 
@@ -112,11 +112,13 @@ pub enum MessagesOutput {
 /// One agent's messages.
 #[derive(Debug)]
 pub struct Messages {
-    chance: ChaCha8Rng,
+    rng: ChaCha8Rng,
     outbox: Outbox,
     inbox: Inbox,
-    memory: Memory,
+    receipts: ReceiptCache,
     topics: Topics,
+    /// Senders refused since the store became unwritable; `None` while it is writable.
+    paused: Option<BTreeSet<NodeId>>,
     sweep_at: Mono,
     outputs: VecDeque<MessagesOutput>,
     stats: MessagesView,
@@ -127,18 +129,19 @@ impl Messages {
     #[must_use]
     pub fn new(me: NodeId, seed: [u8; 32], stored: StoredMessages, now: Now) -> Self {
         let mut messages = Self {
-            chance: ChaCha8Rng::from_seed(seed),
+            rng: ChaCha8Rng::from_seed(seed),
             outbox: Outbox::default(),
             inbox: Inbox::default(),
-            memory: Memory::default(),
+            receipts: ReceiptCache::default(),
             topics: Topics::new(me, stored.subscribers),
+            paused: None,
             sweep_at: now.mono,
             outputs: VecDeque::new(),
             stats: MessagesView::default(),
         };
         messages.outbox.restore(stored.outgoing);
         messages.inbox.restore(stored.incoming);
-        messages.memory.restore(stored.seen);
+        messages.receipts.restore(stored.seen);
         messages
     }
 
@@ -148,7 +151,7 @@ impl Messages {
             MessagesInput::PeerUp { peer, instance } => {
                 self.outbox.on_up(peer);
                 self.topics.on_up(peer, instance);
-                self.tell_topics(peer);
+                self.send_topics_if_any(peer);
             }
             MessagesInput::PeerDown { peer } => self.outbox.on_down(peer),
             MessagesInput::Mail { from, mail, rights } => self.on_mail(now, from, mail, rights),
@@ -169,6 +172,15 @@ impl Messages {
         [sweep, self.outbox.deadline()].into_iter().flatten().min()
     }
 
+    /// Refuses new messages while the store is unwritable, and prompts their senders afterwards.
+    pub fn set_writable(&mut self, writable: bool) {
+        if !writable {
+            self.paused.get_or_insert_default();
+        } else if let Some(refused) = self.paused.take() {
+            refused.into_iter().for_each(|peer| self.send_topics(peer));
+        }
+    }
+
     // ---- what the user wants
 
     /// Takes a message for a trusted peer; durable before the ID is answered.
@@ -177,13 +189,13 @@ impl Messages {
     /// [`Full`] when there is no room; [`SendError::Long`] or [`SendError::Malformed`] for what no receiver takes.
     pub fn send(&mut self, now: Now, to: NodeId, draft: Draft) -> Result<MessageId, SendError> {
         let Draft { kind, body, source, lifetime } = draft;
-        let parcel = Parcel { id: self.draw_id(), created: now.wall, kind, topic: None, body };
+        let parcel = Parcel { id: self.random_id(), created: now.wall, kind, topic: None, body };
         check(&parcel)?;
         let id = parcel.id;
         let expires = now.wall.after(lifetime.min(LIFETIME_MAX));
         let make = |number| Outgoing { number, to, parcel, expires, source };
         let message = self.outbox.put(to, true, make)?;
-        self.look_at_expiry(now, &message);
+        self.schedule_expiry(now, &message);
         self.persist(MessageWrite::Outgoing(message));
         self.pump(now);
         Ok(id)
@@ -201,7 +213,7 @@ impl Messages {
         may: impl Fn(NodeId) -> bool,
     ) -> Result<usize, SendError> {
         let subscribers = self.topics.subscribers(topic);
-        let id = self.draw_id();
+        let id = self.random_id();
         let (kind, created) = (MessageKind::Event, now.wall);
         let parcel = Parcel { id, created, kind, topic: Some(topic.clone()), body: body.to_vec() };
         check(&parcel)?;
@@ -217,7 +229,7 @@ impl Messages {
                 self.stats.refused += 1;
                 continue;
             };
-            self.look_at_expiry(now, &message);
+            self.schedule_expiry(now, &message);
             if keep {
                 self.persist(MessageWrite::Outgoing(message));
             }
@@ -230,7 +242,7 @@ impl Messages {
     /// Takes a message back that was not delivered. `false`: there is none.
     pub fn cancel(&mut self, id: MessageId) -> bool {
         let Some(left) = self.outbox.cancel(id) else { return false };
-        self.on_left(&left);
+        self.on_removed(&left);
         self.fail(&left, "cancelled");
         true
     }
@@ -269,6 +281,7 @@ impl Messages {
                 self.notify(MessageEvent::Arrived(Box::new(message)));
                 Verdict::Fetched
             }
+            Err(interim @ (Verdict::Full | Verdict::Accepted)) => interim,
             Err(verdict) => {
                 let number = message.number;
                 self.inbox.remove(from, id);
@@ -314,7 +327,7 @@ impl Messages {
             Mail::Deliver(parcels) => self.on_deliver(now, from, parcels, rights),
             Mail::Receipts(receipts) => {
                 for (left, verdict) in self.outbox.on_receipts(now, from, &receipts) {
-                    self.on_left(&left);
+                    self.on_removed(&left);
                     match verdict.is_success() {
                         true => self.succeed(&left),
                         false => self.fail(&left, verdict.label()),
@@ -322,6 +335,7 @@ impl Messages {
                 }
             }
             Mail::Topics(list) => {
+                self.outbox.retry_now(from);
                 let list = if rights.trusted && rights.topic { list } else { Vec::new() };
                 for write in self.topics.on_list(from, list) {
                     self.persist(write);
@@ -336,7 +350,7 @@ impl Messages {
         let mut events = Vec::new();
         for parcel in parcels {
             let id = parcel.id;
-            let verdict = self.take_in(now, from, parcel, rights, &mut events);
+            let verdict = self.receive(now, from, parcel, rights, &mut events);
             receipts.push(Receipt { id, verdict });
             if verdict.is_temporary() {
                 self.stats.refused += 1;
@@ -347,7 +361,7 @@ impl Messages {
         events.into_iter().for_each(|event| self.notify(event));
     }
 
-    fn take_in(
+    fn receive(
         &mut self,
         now: Now,
         from: NodeId,
@@ -360,7 +374,7 @@ impl Messages {
             return refused;
         }
         let pending = self.inbox.find(from, id).map(|_| Verdict::Accepted);
-        if let Some(verdict) = self.memory.verdict(from, id).or(pending) {
+        if let Some(verdict) = self.receipts.verdict(from, id).or(pending) {
             self.stats.duplicates += 1;
             return verdict;
         }
@@ -373,9 +387,13 @@ impl Messages {
                 events.push(MessageEvent::Arrived(Box::new(message)));
             } else {
                 // We subscribed once; the publisher has not heard that this is over.
-                self.tell_topics_anew(from);
+                self.send_topics(from);
             }
             return Verdict::Accepted;
+        }
+        if let Some(refused) = &mut self.paused {
+            refused.insert(from);
+            return Verdict::Full;
         }
         if !self.inbox.has_room(from, &parcel) {
             return Verdict::Full;
@@ -400,7 +418,7 @@ impl Messages {
         if self.sweep_at <= now.mono {
             self.sweep_at = now.mono.after(SWEEP);
             for left in self.outbox.expire(now.wall) {
-                self.on_left(&left);
+                self.on_removed(&left);
                 self.fail(&left, "expired");
             }
             let next = self.outbox.iter().map(|m| m.expires).min();
@@ -416,24 +434,24 @@ impl Messages {
         }
     }
 
-    fn look_at_expiry(&mut self, now: Now, message: &Outgoing) {
+    fn schedule_expiry(&mut self, now: Now, message: &Outgoing) {
         let left = message.expires.since(now.wall).min(SWEEP);
         self.sweep_at = self.sweep_at.min(now.mono.after(left));
     }
 
-    fn on_left(&mut self, left: &Left) {
+    fn on_removed(&mut self, left: &Removed) {
         if left.durable {
             self.persist(MessageWrite::ForgetOutgoing(left.message.number));
         }
     }
 
-    fn succeed(&mut self, left: &Left) {
+    fn succeed(&mut self, left: &Removed) {
         self.stats.delivered += 1;
         let (to, id) = (left.message.to, left.message.parcel.id);
         self.notify(MessageEvent::Delivered { to, id });
     }
 
-    fn fail(&mut self, left: &Left, why: &'static str) {
+    fn fail(&mut self, left: &Removed, why: &'static str) {
         if left.durable {
             let (to, id) = (left.message.to, left.message.parcel.id);
             self.notify(MessageEvent::Failed { to, id, why });
@@ -441,7 +459,7 @@ impl Messages {
     }
 
     fn remember(&mut self, from: NodeId, id: MessageId, verdict: Verdict, durable: bool) {
-        let (seen, forgotten) = self.memory.put(from, id, verdict);
+        let (seen, forgotten) = self.receipts.put(from, id, verdict);
         if durable {
             self.persist(MessageWrite::Seen(seen));
         }
@@ -450,9 +468,9 @@ impl Messages {
         }
     }
 
-    fn draw_id(&mut self) -> MessageId {
+    fn random_id(&mut self) -> MessageId {
         let mut bytes = [0; 16];
-        self.chance.fill_bytes(&mut bytes);
+        self.rng.fill_bytes(&mut bytes);
         MessageId(bytes)
     }
 

@@ -14,8 +14,8 @@ use std::time::Duration;
 use homing_base::{MessageId, Mono, NodeId, Now, Wall};
 
 use super::limits::{
-    BATCH_BYTES_MAX, BATCH_MAX, LIVE_EVENTS_PEER_MAX, OFFER_AGAIN, OUTBOX_BYTES_MAX, OUTBOX_MAX,
-    OUTBOX_PEER_BYTES_MAX, OUTBOX_PEER_MAX, RETRY_FIRST, RETRY_MAX,
+    BATCH_BYTES_MAX, BATCH_MAX, LIVE_EVENTS_PEER_MAX, OUTBOX_BYTES_MAX, OUTBOX_MAX,
+    OUTBOX_PEER_BYTES_MAX, OUTBOX_PEER_MAX, REOFFER_INTERVAL, RETRY_FIRST, RETRY_MAX,
 };
 use super::wire::Receipt;
 use crate::io::messages::cost;
@@ -32,23 +32,25 @@ pub struct Full {
 
 /// A message and whether it outlives this run.
 #[derive(Clone, Debug)]
-struct Held {
+struct Entry {
     message: Outgoing,
     durable: bool,
 }
 
 /// What waits for one peer.
 #[derive(Clone, Debug, Default)]
-struct Lane {
+struct PeerQueue {
     up: bool,
-    queue: BTreeMap<u64, Held>,
+    queue: BTreeMap<u64, Entry>,
     bytes: usize,
     live: usize,
     /// Files that the peer knows of, and when to ask again what became of them.
     offered: BTreeMap<u64, Mono>,
+    /// Offered files for which the peer has no disk space.
+    no_space: BTreeSet<u64>,
     in_flight: BTreeSet<u64>,
     /// Nothing is sent before this.
-    again: Option<Mono>,
+    retry_at: Option<Mono>,
     attempts: u32,
     refused: Option<Verdict>,
 }
@@ -56,7 +58,7 @@ struct Lane {
 /// Everything that waits.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Outbox {
-    lanes: BTreeMap<NodeId, Lane>,
+    peers: BTreeMap<NodeId, PeerQueue>,
     count: usize,
     bytes: usize,
     next_number: u64,
@@ -64,7 +66,7 @@ pub(super) struct Outbox {
 
 /// A message that left the outbox.
 #[derive(Clone, Debug)]
-pub(super) struct Left {
+pub(super) struct Removed {
     pub(super) message: Outgoing,
     pub(super) durable: bool,
 }
@@ -73,7 +75,7 @@ impl Outbox {
     pub(super) fn restore(&mut self, stored: Vec<Outgoing>) {
         for message in stored {
             self.next_number = self.next_number.max(message.number + 1);
-            self.hold(Held { message, durable: true });
+            self.hold(Entry { message, durable: true });
         }
     }
 
@@ -87,14 +89,14 @@ impl Outbox {
         let message = make(self.next_number);
         self.check(to, durable, cost(&message.parcel))?;
         self.next_number += 1;
-        self.hold(Held { message: message.clone(), durable });
+        self.hold(Entry { message: message.clone(), durable });
         Ok(message)
     }
 
     fn check(&self, to: NodeId, durable: bool, bytes: usize) -> Result<(), Full> {
         let full = |what, max| Err(Full { what, max });
         let (count, used, live) =
-            self.lanes.get(&to).map_or((0, 0, 0), |l| (l.queue.len(), l.bytes, l.live));
+            self.peers.get(&to).map_or((0, 0, 0), |l| (l.queue.len(), l.bytes, l.live));
         match () {
             () if !durable && live >= LIVE_EVENTS_PEER_MAX => {
                 full("events for this peer", LIVE_EVENTS_PEER_MAX)
@@ -111,76 +113,88 @@ impl Outbox {
         }
     }
 
-    fn hold(&mut self, held: Held) {
+    fn hold(&mut self, held: Entry) {
         let bytes = cost(&held.message.parcel);
-        let lane = self.lanes.entry(held.message.to).or_default();
-        lane.bytes += bytes;
-        lane.live += usize::from(!held.durable);
+        let pending = self.peers.entry(held.message.to).or_default();
+        pending.bytes += bytes;
+        pending.live += usize::from(!held.durable);
         self.bytes += bytes;
         self.count += 1;
-        lane.queue.insert(held.message.number, held);
+        pending.queue.insert(held.message.number, held);
     }
 
-    fn remove(&mut self, peer: NodeId, number: u64) -> Option<Left> {
-        let lane = self.lanes.get_mut(&peer)?;
-        let Held { message, durable } = lane.queue.remove(&number)?;
+    fn remove(&mut self, peer: NodeId, number: u64) -> Option<Removed> {
+        let pending = self.peers.get_mut(&peer)?;
+        let Entry { message, durable } = pending.queue.remove(&number)?;
         let bytes = cost(&message.parcel);
-        lane.bytes -= bytes;
-        lane.live -= usize::from(!durable);
-        lane.offered.remove(&number);
-        lane.in_flight.remove(&number);
+        pending.bytes -= bytes;
+        pending.live -= usize::from(!durable);
+        pending.offered.remove(&number);
+        pending.no_space.remove(&number);
+        pending.in_flight.remove(&number);
         self.bytes -= bytes;
         self.count -= 1;
-        if lane.queue.is_empty() && !lane.up {
-            self.lanes.remove(&peer);
+        if pending.queue.is_empty() && !pending.up {
+            self.peers.remove(&peer);
         }
-        Some(Left { message, durable })
+        Some(Removed { message, durable })
     }
 
     /// A link is new: everything unanswered is said again over it.
     pub(super) fn on_up(&mut self, peer: NodeId) {
-        let lane = self.lanes.entry(peer).or_default();
-        lane.up = true;
-        lane.again = None;
-        lane.attempts = 0;
-        lane.refused = None;
-        lane.offered.clear();
-        lane.in_flight.clear();
+        let pending = self.peers.entry(peer).or_default();
+        pending.up = true;
+        pending.retry_at = None;
+        pending.attempts = 0;
+        pending.refused = None;
+        pending.offered.clear();
+        pending.in_flight.clear();
     }
 
     pub(super) fn on_down(&mut self, peer: NodeId) {
-        if let Some(lane) = self.lanes.get_mut(&peer) {
-            lane.up = false;
-            lane.in_flight.clear();
-            if lane.queue.is_empty() {
-                self.lanes.remove(&peer);
+        if let Some(pending) = self.peers.get_mut(&peer) {
+            pending.up = false;
+            pending.in_flight.clear();
+            if pending.queue.is_empty() {
+                self.peers.remove(&peer);
             }
         }
     }
 
+    /// Ends the backoff for a peer that last reported a full inbox.
+    pub(super) fn retry_now(&mut self, peer: NodeId) {
+        if let Some(pending) = self.peers.get_mut(&peer)
+            && pending.refused == Some(Verdict::Full)
+            && pending.in_flight.is_empty()
+        {
+            (pending.retry_at, pending.attempts) = (None, 0);
+        }
+    }
+
     pub(super) fn is_up(&self, peer: NodeId) -> bool {
-        self.lanes.get(&peer).is_some_and(|lane| lane.up)
+        self.peers.get(&peer).is_some_and(|pending| pending.up)
     }
 
     /// Peers to which something may be sent now.
     pub(super) fn due(&self, now: Mono) -> Vec<NodeId> {
-        let due = |lane: &Lane| lane.deadline().is_some_and(|at| at <= now);
-        self.lanes.iter().filter(|(_, lane)| due(lane)).map(|(peer, _)| *peer).collect()
+        let due = |pending: &PeerQueue| pending.deadline().is_some_and(|at| at <= now);
+        self.peers.iter().filter(|(_, pending)| due(pending)).map(|(peer, _)| *peer).collect()
     }
 
     pub(super) fn deadline(&self) -> Option<Mono> {
-        self.lanes.values().filter_map(Lane::deadline).min()
+        self.peers.values().filter_map(PeerQueue::deadline).min()
     }
 
     /// The next batch for a peer; empty: nothing is due.
     pub(super) fn batch(&mut self, now: Now, peer: NodeId) -> Vec<Parcel> {
-        let Some(lane) = self.lanes.get_mut(&peer) else { return Vec::new() };
-        if lane.deadline().is_none_or(|at| at > now.mono) {
+        let Some(pending) = self.peers.get_mut(&peer) else { return Vec::new() };
+        if pending.deadline().is_none_or(|at| at > now.mono) {
             return Vec::new();
         }
-        lane.offered.retain(|_, again| *again > now.mono);
+        pending.offered.retain(|_, retry_at| *retry_at > now.mono);
         let mut bytes = 0;
-        let waiting = lane.queue.iter().filter(|(number, _)| !lane.offered.contains_key(number));
+        let waiting =
+            pending.queue.iter().filter(|(number, _)| !pending.offered.contains_key(number));
         let batch: Vec<(u64, Parcel)> = waiting
             .map(|(number, held)| (*number, held.message.parcel.clone()))
             .take(BATCH_MAX)
@@ -189,9 +203,9 @@ impl Outbox {
                 bytes <= BATCH_BYTES_MAX
             })
             .collect();
-        lane.in_flight = batch.iter().map(|(number, _)| *number).collect();
-        lane.again = Some(now.mono.after(backoff(lane.attempts)));
-        lane.attempts += 1;
+        pending.in_flight = batch.iter().map(|(number, _)| *number).collect();
+        pending.retry_at = Some(now.mono.after(backoff(pending.attempts)));
+        pending.attempts += 1;
         batch.into_iter().map(|(_, parcel)| parcel).collect()
     }
 
@@ -201,9 +215,9 @@ impl Outbox {
         now: Now,
         peer: NodeId,
         receipts: &[Receipt],
-    ) -> Vec<(Left, Verdict)> {
-        let Some(lane) = self.lanes.get_mut(&peer) else { return Vec::new() };
-        let by_id: BTreeMap<MessageId, (u64, bool)> = lane
+    ) -> Vec<(Removed, Verdict)> {
+        let Some(pending) = self.peers.get_mut(&peer) else { return Vec::new() };
+        let by_id: BTreeMap<MessageId, (u64, bool)> = pending
             .queue
             .values()
             .map(|held| &held.message)
@@ -214,44 +228,51 @@ impl Outbox {
         let mut refused = None;
         for receipt in receipts {
             let Some((number, is_file)) = by_id.get(&receipt.id).copied() else { continue };
-            answers |= lane.in_flight.contains(&number);
+            answers |= pending.in_flight.contains(&number);
             match receipt.verdict {
+                Verdict::Full if pending.offered.contains_key(&number) => {
+                    pending.no_space.insert(number);
+                }
                 verdict if verdict.is_temporary() => refused = Some(verdict),
                 Verdict::Accepted if is_file => {
-                    lane.offered.insert(number, now.mono.after(OFFER_AGAIN));
+                    pending.no_space.remove(&number);
+                    pending.offered.insert(number, now.mono.after(REOFFER_INTERVAL));
                 }
                 verdict => settled.push((number, verdict)),
             }
         }
         if answers {
-            lane.on_answer(now, refused);
+            pending.on_answer(now, refused);
         }
         let left = settled.into_iter();
         left.filter_map(|(number, verdict)| Some((self.remove(peer, number)?, verdict))).collect()
     }
 
-    pub(super) fn cancel(&mut self, id: MessageId) -> Option<Left> {
+    pub(super) fn cancel(&mut self, id: MessageId) -> Option<Removed> {
         let (peer, number) = self.iter().find(|m| m.parcel.id == id).map(|m| (m.to, m.number))?;
         self.remove(peer, number)
     }
 
     /// What is too old by now.
-    pub(super) fn expire(&mut self, now: Wall) -> Vec<Left> {
+    pub(super) fn expire(&mut self, now: Wall) -> Vec<Removed> {
         let old: Vec<_> =
             self.iter().filter(|m| m.expires <= now).map(|m| (m.to, m.number)).collect();
         old.into_iter().filter_map(|(peer, number)| self.remove(peer, number)).collect()
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Outgoing> {
-        self.lanes.values().flat_map(|lane| lane.queue.values()).map(|held| &held.message)
+        self.peers.values().flat_map(|pending| pending.queue.values()).map(|held| &held.message)
     }
 
     pub(super) fn state(&self, message: &Outgoing) -> OutgoingState {
-        let lane = self.lanes.get(&message.to).filter(|lane| lane.up);
-        match lane {
+        let pending = self.peers.get(&message.to).filter(|pending| pending.up);
+        match pending {
             None => OutgoingState::Waiting,
-            Some(lane) if lane.offered.contains_key(&message.number) => OutgoingState::Fetching,
-            Some(lane) => lane.refused.map_or(OutgoingState::Sending, OutgoingState::Refused),
+            Some(pending) if pending.no_space.contains(&message.number) => OutgoingState::NoSpace,
+            Some(pending) if pending.offered.contains_key(&message.number) => {
+                OutgoingState::Fetching
+            }
+            Some(pending) => pending.refused.map_or(OutgoingState::Sending, OutgoingState::Refused),
         }
     }
 
@@ -264,7 +285,7 @@ impl Outbox {
     }
 }
 
-impl Lane {
+impl PeerQueue {
     /// When something is to be sent; `None`: nothing, or to nobody.
     fn deadline(&self) -> Option<Mono> {
         if !self.up {
@@ -273,13 +294,13 @@ impl Lane {
         let waits = self.queue.len() > self.offered.len();
         let asks = self.offered.values().min().copied();
         let next = if waits { Some(Mono::default()) } else { asks };
-        next.map(|at| at.max(self.again.unwrap_or_default()))
+        next.map(|at| at.max(self.retry_at.unwrap_or_default()))
     }
 
     fn on_answer(&mut self, now: Now, refused: Option<Verdict>) {
         self.in_flight.clear();
         self.refused = refused;
-        self.again = refused.map(|_| now.mono.after(backoff(self.attempts)));
+        self.retry_at = refused.map(|_| now.mono.after(backoff(self.attempts)));
         if refused.is_none() {
             self.attempts = 0;
         }

@@ -108,7 +108,7 @@ impl Messages {
         check(live.union(&self.topics.kept).count())?;
         let before = self.topics.list();
         self.topics.live = live;
-        Ok(self.tell_all(&before))
+        Ok(self.broadcast_topics(&before))
     }
 
     /// Begins or ends to keep a topic. Whether that changed anything.
@@ -131,7 +131,7 @@ impl Messages {
                 false => MessageWrite::ForgetSubscriber(me, topic),
             });
         }
-        self.tell_all(&before);
+        self.broadcast_topics(&before);
         Ok(changed)
     }
 
@@ -150,23 +150,23 @@ impl Messages {
         lists.flat_map(|(peer, list)| list.iter().map(|s| (*peer, one(s)))).collect()
     }
 
-    fn tell_all(&mut self, before: &[Subscription]) -> bool {
+    fn broadcast_topics(&mut self, before: &[Subscription]) -> bool {
         let changed = self.topics.list() != before;
         if changed {
             let there = self.topics.peers().into_iter().filter(|p| self.outbox.is_up(*p));
-            there.collect::<Vec<_>>().into_iter().for_each(|peer| self.tell_topics_anew(peer));
+            there.collect::<Vec<_>>().into_iter().for_each(|peer| self.send_topics(peer));
         }
         changed
     }
 
     /// A new link: the peer knows nothing, or what it keeps.
-    pub(super) fn tell_topics(&mut self, peer: NodeId) {
+    pub(super) fn send_topics_if_any(&mut self, peer: NodeId) {
         if !self.topics.list().is_empty() {
-            self.tell_topics_anew(peer);
+            self.send_topics(peer);
         }
     }
 
-    pub(super) fn tell_topics_anew(&mut self, to: NodeId) {
+    pub(super) fn send_topics(&mut self, to: NodeId) {
         let mail = Mail::Topics(self.topics.list());
         self.outputs.push_back(MessagesOutput::Send { to, mail });
     }

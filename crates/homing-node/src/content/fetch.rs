@@ -6,7 +6,7 @@
 //!    │ not here, not trusted, lied: never again      │ broke: what came stays, the next holder goes on
 //! ```
 //! Nothing is written that its proof does not cover, so who gave it does not matter afterwards. While bytes have come,
-//! holders are tried again for [`PATIENCE`]; a fetch that nobody can begin ends at once.
+//! holders are tried again for [`RETRY_WINDOW`]; a fetch that nobody can begin ends at once.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,8 +26,8 @@ use tokio::time::timeout;
 use tracing::{debug, warn};
 
 use super::limits::{
-    AGAIN_MAX, CONNECT_TIMEOUT, HOLDERS_MAX, PACE_BYTES, PACE_TIME, PATIENCE, PIECE_BYTES,
-    RANGES_MAX, STALL_MAX,
+    CONNECT_TIMEOUT, HOLDERS_MAX, PACE_BYTES, PACE_TIME, PIECE_BYTES, RANGES_MAX, RETRY_MAX,
+    RETRY_WINDOW, STALL_MAX,
 };
 use super::pipe::{PipeReader, pipe};
 use super::store::{Partial, failed};
@@ -40,7 +40,7 @@ use crate::streams::Stream;
 
 /// What somebody wants.
 #[derive(Clone, Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct FetchSpec {
     pub(crate) cid: ContentId,
     /// Asked before all others.
     pub(crate) from: Vec<String>,
@@ -69,38 +69,38 @@ pub(crate) struct Done {
 
 /// One content on its way; who wants the same waits and finds it here.
 #[derive(Debug, Default)]
-pub(super) struct Flight {
+pub(super) struct Download {
     pub(super) gate: tokio::sync::Mutex<()>,
     progress: Mutex<Progress>,
 }
 
 /// Why a holder did not give it.
-enum Miss {
+enum FetchError {
     /// It will not help to ask this one again.
-    Never(Code, String),
+    Unavailable(Code, String),
     /// It sent what is not this content.
-    Lied(String),
+    Invalid(String),
     /// It may go on later.
-    Broke(String),
+    Interrupted(String),
     /// It will not help to ask anybody.
-    Over(ApiError),
+    Fatal(ApiError),
 }
 
-impl From<io::Error> for Miss {
+impl From<io::Error> for FetchError {
     fn from(error: io::Error) -> Self {
-        Miss::Broke(error.to_string())
+        FetchError::Interrupted(error.to_string())
     }
 }
 
 impl Content {
-    pub(super) fn flight(&self, cid: ContentId) -> Arc<Flight> {
-        let mut flights = self.flights.lock().unwrap_or_else(PoisonError::into_inner);
-        flights.retain(|_, flight| Arc::strong_count(flight) > 1);
-        flights.entry(cid).or_default().clone()
+    pub(super) fn download(&self, cid: ContentId) -> Arc<Download> {
+        let mut downloads = self.downloads.lock().unwrap_or_else(PoisonError::into_inner);
+        downloads.retain(|_, download| Arc::strong_count(download) > 1);
+        downloads.entry(cid).or_default().clone()
     }
 }
 
-impl Flight {
+impl Download {
     fn set(&self, change: impl FnOnce(&mut Progress)) {
         change(&mut self.progress.lock().unwrap_or_else(PoisonError::into_inner));
     }
@@ -109,8 +109,8 @@ impl Flight {
 /// A fetch under way, and the part of its state that others may look at.
 struct Fetch<'a> {
     node: &'a Node,
-    flight: Arc<Flight>,
-    wanted: Wanted,
+    download: Arc<Download>,
+    wanted: FetchSpec,
     partial: Option<Partial>,
     done: Done,
 }
@@ -118,7 +118,7 @@ struct Fetch<'a> {
 impl Node {
     /// How far the fetch of `cid` is.
     pub(crate) fn fetch_progress(&self, cid: ContentId) -> Progress {
-        *self.shared.content.flight(cid).progress.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.shared.content.download(cid).progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Makes content whole here, and verifies it. Ends when the caller is gone; what has arrived stays.
@@ -126,15 +126,15 @@ impl Node {
     /// # Errors
     /// `not_found` when nobody has it, `content_invalid` when somebody lied and nobody else has it, `limit_reached`,
     /// `disk_full`, and why the holders could not be asked.
-    pub(crate) async fn fetch_content(&self, wanted: Wanted) -> Result<Done, ApiError> {
+    pub(crate) async fn fetch_content(&self, wanted: FetchSpec) -> Result<Done, ApiError> {
         let content = &self.shared.content;
-        let flight = content.flight(wanted.cid);
-        let _gate = flight.gate.lock().await;
-        let _place = content.fetching.acquire().await.expect("never closed");
-        flight.set(|progress| *progress = Progress::default());
+        let download = content.download(wanted.cid);
+        let _gate = download.gate.lock().await;
+        let _permit = content.fetching.acquire().await.expect("never closed");
+        download.set(|progress| *progress = Progress::default());
         let mut fetch = Fetch {
             node: self,
-            flight: flight.clone(),
+            download: download.clone(),
             wanted,
             partial: None,
             done: Done::default(),
@@ -193,7 +193,7 @@ impl Fetch<'_> {
 
     async fn ask_holders(&mut self) -> Result<(), ApiError> {
         let mut holders = self.node.holders(&self.wanted.from).await?;
-        let mut notes: BTreeMap<String, Miss> = BTreeMap::new();
+        let mut notes: BTreeMap<String, FetchError> = BTreeMap::new();
         let clock = self.node.shared.clock;
         let (mut last_byte, mut wait) = (clock.mono(), Duration::from_millis(250));
         loop {
@@ -201,9 +201,9 @@ impl Fetch<'_> {
             for holder in std::mem::take(&mut holders) {
                 match self.ask(&holder).await {
                     Ok(()) => return Ok(()),
-                    Err(Miss::Over(error)) => return Err(error),
+                    Err(FetchError::Fatal(error)) => return Err(error),
                     Err(miss) => {
-                        if matches!(miss, Miss::Broke(_)) {
+                        if matches!(miss, FetchError::Interrupted(_)) {
                             holders.push(holder.clone());
                         }
                         notes.insert(holder, miss);
@@ -213,31 +213,36 @@ impl Fetch<'_> {
             if self.done.fetched > before {
                 (last_byte, wait) = (clock.mono(), Duration::from_millis(250));
             }
-            let waits = self.done.fetched > 0 && clock.mono().since(last_byte) < PATIENCE;
+            let waits = self.done.fetched > 0 && clock.mono().since(last_byte) < RETRY_WINDOW;
             if holders.is_empty() || !waits {
-                return Err(self.nobody(&notes).await);
+                return Err(self.final_error(&notes).await);
             }
             tokio::time::sleep(wait).await;
-            wait = (2 * wait).min(AGAIN_MAX);
+            wait = (2 * wait).min(RETRY_MAX);
         }
     }
 
     /// Gets everything that is missing from one holder.
-    async fn ask(&mut self, holder: &str) -> Result<(), Miss> {
+    async fn ask(&mut self, holder: &str) -> Result<(), FetchError> {
         self.node.shared.content.counts.asked.add(1);
         let (mut stream, size) =
             self.open(holder, &Request { cid: self.wanted.cid, groups: None }).await?;
         let peer = stream.peer();
-        self.flight.set(|progress| progress.from = Some(peer));
+        self.download.set(|progress| progress.from = Some(peer));
         let asked = self.take(holder, &mut stream, size).await;
-        if let Err(Miss::Lied(why)) = &asked {
-            warn!(peer = %peer.fmt_short(), cid = %self.wanted.cid, why, "a peer sent what is not this content");
+        if let Err(FetchError::Invalid(why)) = &asked {
+            warn!(peer = %peer.fmt_short(), cid = %self.wanted.cid, why, "a peer sent invalid content");
             self.done.blamed.push(peer);
         }
         asked
     }
 
-    async fn take(&mut self, holder: &str, stream: &mut Stream, size: u64) -> Result<(), Miss> {
+    async fn take(
+        &mut self,
+        holder: &str,
+        stream: &mut Stream,
+        size: u64,
+    ) -> Result<(), FetchError> {
         let cid = self.wanted.cid;
         let last = last_group(size);
         let items = Arc::new(Mutex::new(Vec::new()));
@@ -250,18 +255,21 @@ impl Fetch<'_> {
         // From here on the size is proven.
         let items = std::mem::take(&mut *items.lock().unwrap_or_else(PoisonError::into_inner));
         let peer = stream.peer();
-        self.begin(peer, size, items).await.map_err(Miss::Over)?;
+        self.begin(peer, size, items).await.map_err(FetchError::Fatal)?;
         while let Some(wanted) = self.next_ranges() {
             let (mut stream, again) = self.open(holder, &Request::new(cid, &wanted)).await?;
             if again != size {
-                return Err(Miss::Lied("it says another size than it had proven".into()));
+                return Err(FetchError::Invalid("reported inconsistent sizes".into()));
             }
             self.groups(&mut stream, peer, &wanted).await?;
         }
         let Some(partial) = self.partial.take() else { return Ok(()) };
         let content = self.node.shared.content.clone();
-        let settled = tokio::task::spawn_blocking(move || content.store.settle(cid, &partial.tree));
-        settled.await.map_err(|e| Miss::Over(super::lost(&e)))?.map_err(Miss::Over)?;
+        let settled = tokio::task::spawn_blocking(move || content.store.commit(cid, &partial.tree));
+        settled
+            .await
+            .map_err(|e| FetchError::Fatal(super::read_error(&e)))?
+            .map_err(FetchError::Fatal)?;
         self.node.note_damage(cid, false);
         Ok(())
     }
@@ -280,10 +288,10 @@ impl Fetch<'_> {
         self.done.size = size;
         let (content, cid) = (self.node.shared.content.clone(), self.wanted.cid);
         let opened = tokio::task::spawn_blocking(move || content.store.partial(cid, size)).await;
-        let mut partial = opened.map_err(|e| super::lost(&e))??;
-        let mut sink = partial.sink().map_err(|e| failed("the content cannot be kept", &e))?;
+        let mut partial = opened.map_err(|e| super::read_error(&e))??;
+        let mut sink = partial.sink().map_err(|e| failed("cannot store the content", &e))?;
         for item in items {
-            sink(item).map_err(|e| failed("the content cannot be kept", &e))?;
+            sink(item).map_err(|e| failed("cannot store the content", &e))?;
         }
         let last = groups(size) - 1;
         if partial.missing.last().is_some_and(|(_, to)| *to > last) {
@@ -294,7 +302,7 @@ impl Fetch<'_> {
             partial.missing.retain(|(from, to)| from < to);
         }
         let received = size - bytes_in(&partial.missing, size);
-        self.flight.set(|progress| (progress.size, progress.received) = (size, received));
+        self.download.set(|progress| (progress.size, progress.received) = (size, received));
         self.partial = Some(partial);
         Ok(())
     }
@@ -310,12 +318,12 @@ impl Fetch<'_> {
         stream: &mut Stream,
         peer: NodeId,
         wanted: &[(u64, u64)],
-    ) -> Result<(), Miss> {
+    ) -> Result<(), FetchError> {
         let partial = self.partial.as_mut().expect("begun");
         let size = self.done.size;
         let mut write = partial.sink()?;
         let reached = Arc::new(AtomicU64::new(0));
-        let (noted, flight) = (reached.clone(), self.flight.clone());
+        let (noted, download) = (reached.clone(), self.download.clone());
         let keep = move |item: BaoContentItem| {
             let leaf = match &item {
                 BaoContentItem::Leaf(leaf) => Some((leaf.offset, leaf.data.len() as u64)),
@@ -324,7 +332,7 @@ impl Fetch<'_> {
             write(item)?;
             if let Some((offset, bytes)) = leaf {
                 noted.store(offset / GROUP_BYTES + 1, Ordering::Release);
-                flight.set(|progress| progress.received += bytes);
+                download.set(|progress| progress.received += bytes);
             }
             Ok(())
         };
@@ -343,12 +351,12 @@ impl Fetch<'_> {
     }
 
     /// A stream on which the holder has said yes, and the size it claims.
-    async fn open(&self, holder: &str, request: &Request) -> Result<(Stream, u64), Miss> {
+    async fn open(&self, holder: &str, request: &Request) -> Result<(Stream, u64), FetchError> {
         let service: Service = Service::CONTENT.parse().expect("a service name");
         let connected = self.node.connect(holder, &service, CONNECT_TIMEOUT).await;
         let mut stream = connected.map_err(|error| match error.retryable {
-            true => Miss::Broke(error.message),
-            false => Miss::Never(error.code, error.message),
+            true => FetchError::Interrupted(error.message),
+            false => FetchError::Unavailable(error.code, error.message),
         })?;
         let said = async {
             write_frame(&mut stream, request).await?;
@@ -360,10 +368,12 @@ impl Fetch<'_> {
         let reply = Reply::decode(&frame.unwrap_or_default()).ok().and_then(Reply::outcome);
         match reply {
             Some(Ok(size)) => Ok((stream, size)),
-            Some(Err(NOT_HERE)) => Err(Miss::Never(Code::NotFound, "it does not have it".into())),
-            Some(Err(BUSY)) => Err(Miss::Broke("it serves as many as it can".into())),
-            Some(Err(other)) => Err(Miss::Broke(format!("it refused with {other}"))),
-            None => Err(Miss::Broke("its answer makes no sense".into())),
+            Some(Err(NOT_HERE)) => {
+                Err(FetchError::Unavailable(Code::NotFound, "does not have this content".into()))
+            }
+            Some(Err(BUSY)) => Err(FetchError::Interrupted("busy with other transfers".into())),
+            Some(Err(other)) => Err(FetchError::Interrupted(format!("refused with code {other}"))),
+            None => Err(FetchError::Interrupted("sent an invalid reply".into())),
         }
     }
 
@@ -371,15 +381,15 @@ impl Fetch<'_> {
         match self.wanted.size_max {
             Some(max) if size > max => {
                 Err(ApiError::new(Code::LimitReached, format!("{} is too large", self.wanted.cid))
-                    .why(format!("it has {size} bytes, at most {max} were wanted"))
-                    .hint("allow more with --max-size"))
+                    .why(format!("it is {size} bytes; the limit is {max}"))
+                    .hint("raise --max-size"))
             }
             _ => Ok(()),
         }
     }
 
     /// Nobody gave it: the reason that says most, and what each one said.
-    async fn nobody(&self, notes: &BTreeMap<String, Miss>) -> ApiError {
+    async fn final_error(&self, notes: &BTreeMap<String, FetchError>) -> ApiError {
         let mut said = Vec::new();
         let mut code = Code::NotFound;
         let weight = |code: Code| match code {
@@ -390,10 +400,10 @@ impl Fetch<'_> {
         };
         for (holder, miss) in notes {
             let (this, text) = match miss {
-                Miss::Never(code, text) => (*code, text.clone()),
-                Miss::Lied(text) => (Code::ContentInvalid, text.clone()),
-                Miss::Broke(text) => (Code::PeerOffline, text.clone()),
-                Miss::Over(_) => continue,
+                FetchError::Unavailable(code, text) => (*code, text.clone()),
+                FetchError::Invalid(text) => (Code::ContentInvalid, text.clone()),
+                FetchError::Interrupted(text) => (Code::PeerOffline, text.clone()),
+                FetchError::Fatal(_) => continue,
             };
             if weight(this) > weight(code) {
                 code = this;
@@ -402,8 +412,8 @@ impl Fetch<'_> {
         }
         let cid = self.wanted.cid;
         let message = match (code, self.done.fetched) {
-            (_, 1..) => format!("{cid} did not come whole"),
-            (Code::NotFound, _) => format!("nobody who was asked has {cid}"),
+            (_, 1..) => format!("the download of {cid} is incomplete"),
+            (Code::NotFound, _) => format!("none of the peers asked has {cid}"),
             _ => format!("{cid} could not be fetched"),
         };
         let why = if said.is_empty() {
@@ -412,15 +422,11 @@ impl Fetch<'_> {
             said.join("; ")
         };
         let hint = match (&self.partial, code) {
-            (Some(_), _) => {
-                "what has arrived is kept: run the same command again, or name a holder with --from"
-            }
+            (Some(_), _) => "run the same command again to resume, or try another peer with --from",
             (None, Code::PeerNotTrusted | Code::ScopeDenied | Code::TrustExpired) => {
-                "content goes to trusted peers only: homing handshake PEER --allow content, which its owner approves"
+                "request access: homing handshake PEER --allow content"
             }
-            (None, _) => {
-                "name a peer that has it with --from PEER; homing status shows who is there"
-            }
+            (None, _) => "name a peer that has it with --from PEER; homing status lists your peers",
         };
         ApiError::new(code, message).why(why).hint(hint)
     }
@@ -452,18 +458,18 @@ async fn receive(
     (cid, size): (ContentId, u64),
     groups: &[(u64, u64)],
     mut keep: impl FnMut(BaoContentItem) -> io::Result<()> + Send + 'static,
-) -> Result<(), Miss> {
+) -> Result<(), FetchError> {
     let (pieces, arriving) = pipe();
     let ranges = ranges(groups);
     let decoding = tokio::task::spawn_blocking(move || {
         let mut from = PipeReader::new(arriving);
         let items = DecodeResponseIter::new(cid.0.into(), geometry(size), &mut from, &ranges);
         for item in items {
-            let kept = keep(item.map_err(|e| broke_or_lied(&e))?);
-            kept.map_err(|e| Miss::Over(failed("the content cannot be kept", &e)))?;
+            let kept = keep(item.map_err(|e| classify(&e))?);
+            kept.map_err(|e| FetchError::Fatal(failed("cannot store the content", &e)))?;
         }
         match from.has_more() {
-            true => Err(Miss::Lied("it sent more than was asked for".into())),
+            true => Err(FetchError::Invalid("sent more data than requested".into())),
             false => Ok(()),
         }
     });
@@ -489,9 +495,9 @@ async fn receive(
     }
     .await;
     drop(pieces);
-    let decoded = decoding.await.map_err(|e| Miss::Over(super::lost(&e)))?;
+    let decoded = decoding.await.map_err(|e| FetchError::Fatal(super::read_error(&e)))?;
     match (decoded, read) {
-        (Err(Miss::Broke(_)), Err(error)) => Err(error.into()),
+        (Err(FetchError::Interrupted(_)), Err(error)) => Err(error.into()),
         (decoded, _) => decoded,
     }
 }
@@ -519,22 +525,22 @@ impl Pace {
     }
 }
 
-fn broke_or_lied(error: &DecodeError) -> Miss {
+fn classify(error: &DecodeError) -> FetchError {
     match error {
         DecodeError::ParentHashMismatch(node) => {
             let from = node.chunk_range().start.to_bytes();
-            Miss::Lied(format!("it sent a wrong proof for the bytes from {from} on"))
+            FetchError::Invalid(format!("sent an invalid proof at offset {from}"))
         }
         DecodeError::LeafHashMismatch(chunk) => {
             let (from, to) = (chunk.to_bytes(), chunk.to_bytes() + GROUP_BYTES);
-            Miss::Lied(format!("it sent wrong bytes between {from} and {to}"))
+            FetchError::Invalid(format!("it sent wrong bytes between {from} and {to}"))
         }
         DecodeError::LeafNotFound(chunk) => {
-            Miss::Broke(format!("it ended before byte {}", chunk.to_bytes()))
+            FetchError::Interrupted(format!("the stream ended before byte {}", chunk.to_bytes()))
         }
         other => {
             debug!(%other, "an encoding ended early");
-            Miss::Broke("it ended early".into())
+            FetchError::Interrupted("the stream ended early".into())
         }
     }
 }

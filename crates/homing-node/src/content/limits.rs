@@ -13,7 +13,7 @@ pub(super) const PIECE_BYTES: usize = 256 * 1_024;
 /// Such pieces between the two; with the next they are all the memory that a transfer takes.
 pub(super) const PIECES_MAX: usize = 4;
 /// The other side must say something within this.
-pub(super) const SILENCE_MAX: Duration = Duration::from_secs(30);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// A holder of whom nothing comes for so long is left for the next one; what came stays.
 pub(super) const STALL_MAX: Duration = Duration::from_secs(5);
 /// A holder that is waited for so long …
@@ -31,10 +31,8 @@ pub(super) const FETCHED_MAX: usize = 4;
 /// Peers that are asked for one file.
 pub(super) const HOLDERS_MAX: usize = 32;
 /// After the last byte of a fetch that had begun, holders are tried again for so long.
-pub(super) const PATIENCE: Duration = Duration::from_secs(60);
+pub(super) const RETRY_WINDOW: Duration = Duration::from_secs(60);
 /// Between two rounds through the holders: 250 ms, doubled up to this.
-pub(super) const AGAIN_MAX: Duration = Duration::from_secs(4);
-/// Left free on the disk.
-pub(super) const SPARE_BYTES: u64 = 64 << 20;
+pub(super) const RETRY_MAX: Duration = Duration::from_secs(4);
 /// Entries that are listed.
 pub(super) const LISTED_MAX: usize = 10_000;

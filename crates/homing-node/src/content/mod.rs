@@ -32,15 +32,15 @@ use homing_base::ContentId;
 use tokio::sync::Semaphore;
 use tracing::warn;
 
-use self::fetch::Flight;
-pub(crate) use self::fetch::Wanted;
+use self::fetch::Download;
+pub(crate) use self::fetch::FetchSpec;
 use crate::node::Node;
 
 /// Everything about content that one node holds.
 #[derive(Debug)]
 pub(crate) struct Content {
     store: store::Store,
-    flights: Mutex<BTreeMap<ContentId, Arc<Flight>>>,
+    downloads: Mutex<BTreeMap<ContentId, Arc<Download>>>,
     fetching: Semaphore,
     damaged: Mutex<BTreeSet<ContentId>>,
     serving: Arc<Semaphore>,
@@ -52,7 +52,7 @@ impl Content {
     pub(crate) fn open(home: &Path, max_bytes: u64) -> Arc<Self> {
         Arc::new(Self {
             store: store::Store::open(home, max_bytes),
-            flights: Mutex::default(),
+            downloads: Mutex::default(),
             fetching: Semaphore::new(limits::FETCHED_MAX),
             damaged: Mutex::default(),
             serving: Arc::new(Semaphore::new(limits::SERVED_MAX)),
@@ -77,7 +77,7 @@ impl Node {
         let (still, content) = (Arc::downgrade(&wanted), self.shared.content.clone());
         let added = tokio::task::spawn_blocking(move || content.store.add(&path, &still)).await;
         drop(wanted);
-        let added = added.map_err(|e| lost(&e))??;
+        let added = added.map_err(|e| read_error(&e))??;
         self.note_damage(added.0, false);
         Ok(added)
     }
@@ -91,20 +91,22 @@ impl Node {
     pub(crate) async fn kept_content(&self) -> Result<ContentList, ApiError> {
         let content = self.shared.content.clone();
         let listed = blocking(move || Ok((content.store.list()?, content.store.used_bytes()?)));
-        let (items, used_bytes): (Vec<ContentItem>, u64) = listed.await.map_err(|e| lost(&e))?;
+        let (items, used_bytes): (Vec<ContentItem>, u64) =
+            listed.await.map_err(|e| read_error(&e))?;
         let max_bytes = self.shared.content.store.max_bytes();
         Ok(ContentList { schema: Schema::new(), items, used_bytes, max_bytes })
     }
 
     /// Keeps it no longer. Whether it was here.
     pub(crate) async fn drop_content(&self, cid: ContentId) -> Result<bool, ApiError> {
-        let flight = self.shared.content.flight(cid);
-        let _gate = flight.gate.try_lock().map_err(|_| {
-            ApiError::new(Code::AlreadyExists, "it is being fetched right now")
-                .hint("end the fetch first")
+        let download = self.shared.content.download(cid);
+        let _gate = download.gate.try_lock().map_err(|_| {
+            ApiError::new(Code::AlreadyExists, "this content is being downloaded")
+                .hint("stop the download first")
         })?;
         let content = self.shared.content.clone();
-        let removed = blocking(move || content.store.remove(cid)).await.map_err(|e| lost(&e))?;
+        let removed =
+            blocking(move || content.store.remove(cid)).await.map_err(|e| read_error(&e))?;
         self.note_damage(cid, false);
         Ok(removed)
     }
@@ -123,7 +125,7 @@ impl Node {
 
 /// A file is not what its name says: it is served no longer, and said so.
 async fn on_damaged(node: &Node, cid: ContentId) {
-    warn!(%cid, "content on this disk has changed and is not served any more");
+    warn!(%cid, "stored content is corrupt and no longer served");
     node.note_damage(cid, true);
     let content = node.shared.content.clone();
     if let Err(error) = blocking(move || content.store.demote(cid)).await {
@@ -137,6 +139,6 @@ async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(io::Error::other)?
 }
 
-fn lost(error: &dyn std::fmt::Display) -> ApiError {
+fn read_error(error: &dyn std::fmt::Display) -> ApiError {
     ApiError::new(Code::Internal, "the content cannot be read").why(error.to_string())
 }

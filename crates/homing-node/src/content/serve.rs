@@ -12,7 +12,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
-use super::limits::{SERVED_PER_PEER, SILENCE_MAX};
+use super::limits::{IDLE_TIMEOUT, SERVED_PER_PEER};
 use super::pipe::{PipeWriter, pipe};
 use super::tree::{Tree, groups};
 use super::wire::{BUSY, NOT_HERE, Reply, Request, read_frame, write_frame};
@@ -26,33 +26,33 @@ impl Node {
         let service = Service::CONTENT.parse().expect("a service name");
         let mut listener = match self.shared.streams.listen_built_in(service, Protocol::Bytes) {
             Ok(listener) => listener,
-            Err(error) => return warn!(%error, "content is not served"),
+            Err(error) => return warn!(%error, "cannot start the content service"),
         };
         let slots = self.shared.content.serving.clone();
         let shares = Shares::of(SERVED_PER_PEER);
         while let Some(mut stream) = listener.accept().await {
-            let place = shares.take(stream.peer()).zip(slots.clone().try_acquire_owned().ok());
+            let permit = shares.take(stream.peer()).zip(slots.clone().try_acquire_owned().ok());
             let node = self.clone();
             tokio::spawn(async move {
                 let (peer, severed) = (stream.peer().fmt_short(), stream.severed());
                 let served = tokio::select! {
-                    served = serve(&node, &mut stream, place.is_some()) => served,
+                    served = serve(&node, &mut stream, permit.is_some()) => served,
                     () = severed => Err(io::Error::other("trust has ended")),
                 };
                 if let Err(error) = served {
-                    debug!(%peer, %error, "content was not served whole");
+                    debug!(%peer, %error, "content upload interrupted");
                     stream.abort();
                 }
-                drop(place);
+                drop(permit);
             });
         }
     }
 }
 
-async fn serve(node: &Node, stream: &mut Stream, has_place: bool) -> io::Result<()> {
-    let frame = timeout(SILENCE_MAX, read_frame(stream)).await??;
+async fn serve(node: &Node, stream: &mut Stream, has_permit: bool) -> io::Result<()> {
+    let frame = timeout(IDLE_TIMEOUT, read_frame(stream)).await??;
     let request = Request::decode(&frame.unwrap_or_default()).map_err(io::Error::other)?;
-    let whole = match has_place {
+    let whole = match has_permit {
         true => {
             let (content, cid) = (node.shared.content.clone(), request.cid);
             super::blocking(move || content.store.whole(cid)).await?
@@ -65,7 +65,7 @@ async fn serve(node: &Node, stream: &mut Stream, has_place: bool) -> io::Result<
     let Some(tree) = whole else { return refuse(stream, NOT_HERE).await };
     let size = tree.pairs.tree.size();
     let wanted = request.wanted(groups(size));
-    let wanted = wanted.ok_or_else(|| io::Error::other("it asks for what cannot be"))?;
+    let wanted = wanted.ok_or_else(|| io::Error::other("the requested range is invalid"))?;
     write_frame(stream, &Reply::yes(size)).await?;
     node.shared.content.counts.served.add(1);
     send(node, stream, request.cid, tree, wanted).await?;
@@ -93,7 +93,7 @@ async fn send(
     });
     while let Some(piece) = made.recv().await {
         let bytes = piece.len() as u64;
-        timeout(SILENCE_MAX, stream.write_piece(piece)).await??;
+        timeout(IDLE_TIMEOUT, stream.write_piece(piece)).await??;
         node.shared.content.counts.served_bytes.add(bytes);
     }
     match encoding.await.map_err(io::Error::other)? {
@@ -119,6 +119,6 @@ fn is_damage(error: &EncodeError) -> bool {
 /// Ends our half, and waits until the peer has it all.
 async fn finish(stream: &mut Stream) -> io::Result<()> {
     stream.shutdown().await?;
-    timeout(SILENCE_MAX, stream.send.stopped()).await.ok();
+    timeout(IDLE_TIMEOUT, stream.send.stopped()).await.ok();
     Ok(())
 }

@@ -24,7 +24,7 @@ use homing_base::{ContentId, Wall};
 use nix::fcntl::OFlag;
 use tempfile::NamedTempFile;
 
-use super::limits::{CONTENT_BYTES_MAX, LISTED_MAX, SPARE_BYTES};
+use super::limits::{CONTENT_BYTES_MAX, LISTED_MAX};
 use super::tree::{Tree, geometry, groups};
 
 /// What a file that is being copied in is called until its CID is known.
@@ -99,11 +99,11 @@ impl Store {
             let missing = if known { tree.missing()? } else { vec![(0, groups(size))] };
             Ok(Partial { tree, missing })
         })();
-        opened.map_err(|e| failed("the content cannot be kept", &e))
+        opened.map_err(|e| failed("cannot store the content", &e))
     }
 
     /// Gives content that is whole and verified its name.
-    pub(super) fn settle(&self, cid: ContentId, tree: &Tree) -> Result<(), ApiError> {
+    pub(super) fn commit(&self, cid: ContentId, tree: &Tree) -> Result<(), ApiError> {
         let (from, to) = (self.partial_path(cid), self.path(cid));
         let settled = (|| {
             tree.data.sync_all()?;
@@ -112,7 +112,7 @@ impl Store {
             std::fs::rename(&from, &to)?;
             File::open(&self.dir)?.sync_all()
         })();
-        settled.map_err(|e| failed("the content cannot be kept", &e))
+        settled.map_err(|e| failed("cannot store the content", &e))
     }
 
     /// What is here is not what its name says any more: it counts as partial, and what is still true of it need not be
@@ -131,7 +131,7 @@ impl Store {
         wanted: &Weak<()>,
     ) -> Result<(ContentId, u64, bool), ApiError> {
         let (file, size) = source(text)?;
-        let failed = |e: io::Error| failed("the content cannot be kept", &e);
+        let failed = |e: io::Error| failed("cannot store the content", &e);
         self.prepare().map_err(failed)?;
         let incoming = || tempfile::Builder::new().prefix(INCOMING).tempfile_in(self.partial_dir());
         let (data, pairs) = (incoming().map_err(failed)?, incoming().map_err(failed)?);
@@ -216,19 +216,15 @@ impl Store {
     }
 
     fn check_room(&self, what: &str, size: u64, before: u64) -> Result<(), ApiError> {
-        let failed = |e| failed("the content cannot be counted", &e);
+        let failed = |e| failed("cannot measure the stored content", &e);
         let used = self.used_bytes().map_err(failed)?.saturating_sub(before);
         if used.saturating_add(size) > self.max_bytes {
             let left = self.max_bytes.saturating_sub(used);
-            return Err(ApiError::new(Code::LimitReached, format!("there is no room for {what}"))
-                .why(format!("it has {size} bytes, {left} of {} are free", self.max_bytes))
+            return Err(ApiError::new(Code::LimitReached, format!("{what} exceeds the content quota"))
+                .why(format!("it needs {size} bytes; {left} of {} are free", self.max_bytes))
                 .hint("homing content rm CID, or homing config set content.max_bytes BYTES and start the daemon again"));
         }
-        let free = free_bytes(self.dir.parent().unwrap_or(&self.dir));
-        if size.saturating_sub(before) > free.saturating_sub(SPARE_BYTES) {
-            return Err(disk_full(format!("it has {size} bytes, the disk has {free} left")));
-        }
-        Ok(())
+        crate::disk::check_space(&self.dir, size.saturating_sub(before)).map_err(disk_full)
     }
 
     fn prepare(&self) -> io::Result<()> {
@@ -268,7 +264,7 @@ fn source(text: &str) -> Result<(File, u64), ApiError> {
         |why: String| ApiError::new(Code::Usage, format!("{text} cannot be published")).why(why);
     let path = Path::new(text);
     if !path.is_absolute() {
-        return Err(refuse("it is no absolute path".into()));
+        return Err(refuse("the path is not absolute".into()));
     }
     // A pipe without a writer is not waited for.
     let mut options = OpenOptions::new();
@@ -299,7 +295,7 @@ fn copy(
     let mut outboard =
         PreOrderOutboard { root: [0; 32].into(), tree, data: pairs.as_file().try_clone()? };
     let from = BufReader::with_capacity(1 << 20, from);
-    let mut copying = Copying { from, to: BufWriter::with_capacity(1 << 20, data), wanted };
+    let mut copying = TeeReader { from, to: BufWriter::with_capacity(1 << 20, data), wanted };
     outboard.init_from(&mut copying)?;
     copying.to.flush()?;
     drop(copying);
@@ -309,16 +305,16 @@ fn copy(
 }
 
 /// What is read is written, for as long as somebody waits for what comes of it.
-struct Copying<'a> {
+struct TeeReader<'a> {
     from: BufReader<&'a File>,
     to: BufWriter<&'a NamedTempFile>,
     wanted: &'a Weak<()>,
 }
 
-impl Read for Copying<'_> {
+impl Read for TeeReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.wanted.strong_count() == 0 {
-            return Err(io::Error::other("nobody waits for it any more"));
+            return Err(io::Error::other("the request was cancelled"));
         }
         let read = self.from.read(buffer)?;
         self.to.write_all(&buffer[..read])?;
@@ -330,7 +326,7 @@ impl Read for Copying<'_> {
 pub(super) fn failed(message: &str, error: &io::Error) -> ApiError {
     match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => disk_full(error.to_string()),
-        ErrorKind::PermissionDenied => {
+        ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => {
             ApiError::new(Code::PermissionDenied, message).why(error.to_string())
         }
         _ => ApiError::new(Code::Internal, message).why(error.to_string()),
@@ -338,21 +334,13 @@ pub(super) fn failed(message: &str, error: &io::Error) -> ApiError {
 }
 
 fn disk_full(why: String) -> ApiError {
-    ApiError::new(Code::DiskFull, "the disk is full")
+    ApiError::new(Code::DiskFull, "not enough disk space for this content")
         .why(why)
         .hint("free space, or remove content: homing content list")
 }
 
 fn being_written(text: &str) -> ApiError {
     ApiError::new(Code::Usage, format!("{text} cannot be published"))
-        .why("somebody is writing to it")
+        .why("it changed while it was being read")
         .hint("publish it when it is complete")
-}
-
-/// Bytes that may still be written to the file system of `dir`.
-fn free_bytes(dir: &Path) -> u64 {
-    let Ok(stat) = nix::sys::statvfs::statvfs(dir) else { return u64::MAX };
-    #[allow(clippy::useless_conversion, reason = "the types differ between systems")]
-    let (blocks, size) = (u64::from(stat.blocks_available()), u64::from(stat.fragment_size()));
-    blocks.saturating_mul(size)
 }

@@ -18,7 +18,7 @@ use super::wire::{Reply, Request, read_frame, write_frame};
 use crate::node::Node;
 use crate::streams::Stream;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const RETRY_WINDOW: Duration = Duration::from_secs(60);
 
 /// 40 groups and a bit.
 fn content() -> Vec<u8> {
@@ -122,8 +122,8 @@ async fn befriend(asker: &Node, owner: &Node) {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, approved).await.unwrap();
-    asker.trusted(&owner_id, PATIENCE).await.unwrap();
+    tokio::time::timeout(RETRY_WINDOW, approved).await.unwrap();
+    asker.trusted(&owner_id, RETRY_WINDOW).await.unwrap();
 }
 
 async fn fetch_from_liar(lie: Lie) -> (TempDir, Node, ContentId, Result<(), ApiError>) {
@@ -212,7 +212,8 @@ async fn a_holder_that_trickles_is_left_for_the_next_one() {
     let from = vec!["liar".to_owned()];
     let request = FetchRequest { what: cid.to_string(), from, ..FetchRequest::default() };
     // 650 KB at one byte a second would take a week.
-    let fetched = tokio::time::timeout(2 * PATIENCE, node.fetch(request)).await.unwrap().unwrap();
+    let fetched =
+        tokio::time::timeout(2 * RETRY_WINDOW, node.fetch(request)).await.unwrap().unwrap();
     assert!(std::fs::read(&fetched.path).unwrap() == content());
     assert!(fetched.from.iter().any(|peer| peer.label() == "honest") && fetched.blamed.is_empty());
 }

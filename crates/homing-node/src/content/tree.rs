@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_pair_takes_its_groups_along() {
+    fn a_damaged_pair_invalidates_its_groups() {
         use std::os::unix::fs::FileExt;
         let tree = tree(&[7; 163_840]);
         let pairs = tree.pairs.data.metadata().unwrap().len();

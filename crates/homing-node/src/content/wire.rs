@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn senseless_groups_and_perturbed_bytes_are_refused() {
+    fn invalid_ranges_and_perturbed_bytes_are_refused() {
         let cid = ContentId([1; 32]);
         let of = |groups: &[u64]| Request { cid, groups: Some(groups.to_vec()) };
         for groups in [&[][..], &[0], &[1, 1], &[2, 1], &[0, 2, 1, 3], &[0, 11]] {

@@ -19,20 +19,21 @@ use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
-use super::place::Place;
-use super::{
-    ANSWER_BYTES, ANSWER_CHANGED, CHUNK_BYTES, FETCHED_MAX, GIVE_UP, SILENCE_MAX, SPARE_BYTES,
-};
+use super::inbox_dir::InboxDir;
+use super::{ANSWER_BYTES, ANSWER_CHANGED, CHUNK_BYTES, FETCHED_MAX, GIVE_UP, IDLE_TIMEOUT};
+use crate::health::Health;
 #[cfg(doc)]
 use crate::mailroom::Mailroom;
 use crate::node::Node;
 
 /// How often offers are looked at while there are any.
-const LOOK: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a connection for a file may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest wait between two attempts.
-const AGAIN_MAX: Duration = Duration::from_secs(60);
+const RETRY_MAX: Duration = Duration::from_secs(60);
+/// The retry interval while the local disk blocks a download.
+const BLOCKED_RETRY: Duration = Duration::from_secs(2);
 
 /// So much in one attempt is progress: each attempt hashes again what is there.
 const PROGRESS_BYTES: u64 = 1 << 20;
@@ -44,13 +45,15 @@ const PACE_BYTES: u64 = 64 << 10;
 type Key = (NodeId, MessageId);
 
 /// How an attempt ended.
-enum Ended {
+enum Outcome {
     /// The file is here.
-    Whole(String),
+    Complete(String),
     /// It never will be.
-    Never(Verdict),
+    Failed(Verdict),
     /// Not yet; some bytes may have come.
-    Broke { why: String, progress: bool },
+    Interrupted { why: String, progress: bool },
+    /// The file cannot be written to the local disk at the moment.
+    Blocked(io::Error),
 }
 
 /// Attempts at one file.
@@ -58,20 +61,24 @@ enum Ended {
 struct Attempts {
     running: bool,
     failures: u32,
-    again: Mono,
+    retry_at: Mono,
+    /// The local error that blocked the last attempt.
+    blocked: Option<String>,
 }
 
 impl Node {
     /// Fetches files until the node stops.
     pub(crate) async fn fetch_files(self) {
         let mut attempts: BTreeMap<Key, Attempts> = BTreeMap::new();
-        let mut running: JoinSet<Ended> = JoinSet::new();
+        let mut running: JoinSet<Outcome> = JoinSet::new();
         let mut fetching: BTreeMap<Id, Key> = BTreeMap::new();
         loop {
             let Ok(mut offers) = self.query(offers).await else { return };
             let unasked = self.shared.config.messages.unasked_bytes_max;
+            let offered = offers.len();
             self.shared.mailroom.keep_wanted(&mut offers, unasked);
             attempts.retain(|key, a| a.running || offers.iter().any(|o| key_of(o) == *key));
+            report(&self.shared.health, &attempts, offered - offers.len());
             for offer in &offers {
                 if running.len() >= FETCHED_MAX {
                     break;
@@ -80,12 +87,13 @@ impl Node {
                     continue;
                 }
                 let attempt = attempts.entry(key_of(offer)).or_default();
-                if attempt.again > self.shared.clock.mono() {
+                if attempt.retry_at > self.shared.clock.mono() {
                     continue;
                 }
                 attempt.running = true;
                 let (node, key, offer) = (self.clone(), key_of(offer), offer.clone());
-                let task = running.spawn(async move { fetch(&node, &offer).await });
+                let was_blocked = attempt.blocked.is_some();
+                let task = running.spawn(async move { fetch(&node, &offer, was_blocked).await });
                 fetching.insert(task.id(), key);
             }
             let idle = offers.is_empty() && running.is_empty();
@@ -97,36 +105,59 @@ impl Node {
                     }
                 }
                 () = self.shared.mailroom.offered.notified() => {}
-                () = tokio::time::sleep(LOOK), if !idle => {}
+                () = tokio::time::sleep(POLL_INTERVAL), if !idle => {}
                 _ = self.ended() => return,
             }
         }
     }
 
-    async fn on_fetched(&self, (from, id): Key, ended: Ended, attempt: &mut Attempts) {
+    async fn on_fetched(&self, (from, id): Key, ended: Outcome, attempt: &mut Attempts) {
         attempt.running = false;
+        let was_blocked = attempt.blocked.take().is_some();
         let outcome = match ended {
-            Ended::Whole(path) => Ok(path),
-            Ended::Never(verdict) => Err(verdict),
-            Ended::Broke { why, progress } => {
-                debug!(peer = %from.fmt_short(), error = %why, "a file is not whole yet");
+            Outcome::Complete(path) => Ok(path),
+            Outcome::Failed(verdict) => Err(verdict),
+            Outcome::Blocked(error) => {
+                if !was_blocked {
+                    warn!(peer = %from.fmt_short(), %error, "cannot save an incoming file");
+                }
+                attempt.blocked = Some(format!("file from {}: {error}", from.fmt_short()));
+                attempt.retry_at = self.shared.clock.mono().after(BLOCKED_RETRY);
+                return self.report_download((from, id), Err(Verdict::Full)).await;
+            }
+            Outcome::Interrupted { why, progress } => {
+                debug!(peer = %from.fmt_short(), error = %why, "download interrupted");
                 attempt.failures = if progress { 0 } else { attempt.failures + 1 };
-                let wait = Duration::from_secs(1 << attempt.failures.min(6)).min(AGAIN_MAX);
-                attempt.again = self.shared.clock.mono().after(wait);
+                let wait = Duration::from_secs(1 << attempt.failures.min(6)).min(RETRY_MAX);
+                attempt.retry_at = self.shared.clock.mono().after(wait);
                 return;
             }
         };
-        info!(peer = %from.fmt_short(), ok = outcome.is_ok(), "a file was fetched, or never will be");
+        info!(peer = %from.fmt_short(), ok = outcome.is_ok(), "download ended");
+        self.report_download((from, id), outcome).await;
+    }
+
+    /// Passes the state of a download to the core, which informs the sender.
+    async fn report_download(&self, (from, id): Key, outcome: Result<String, Verdict>) {
         let command = Command::Messages(MessageCommand::Fetched { from, id, outcome });
         if let Err(error) = self.command("the file", command).await {
-            warn!(%error, "the end of a file could not be noted");
+            warn!(%error, "cannot record the state of a download");
         }
     }
 }
 
+/// Updates the health conditions for blocked downloads and for files that need `homing recv`.
+fn report(health: &Health, attempts: &BTreeMap<Key, Attempts>, unrequested: usize) {
+    let blocked = attempts.values().find_map(|attempt| attempt.blocked.clone());
+    health.set("file_waiting", blocked.is_some(), || blocked.unwrap_or_default());
+    health.set("file_offered", unrequested > 0, || {
+        format!("files larger than messages.unasked_bytes_max: {unrequested}")
+    });
+}
+
 /// A task that did not come to its end is an attempt that broke.
-fn outcome(joined: Result<(Id, Ended), JoinError>) -> (Id, Ended) {
-    joined.unwrap_or_else(|error| (error.id(), broke(&error, false)))
+fn outcome(joined: Result<(Id, Outcome), JoinError>) -> (Id, Outcome) {
+    joined.unwrap_or_else(|error| (error.id(), interrupted(&error, false)))
 }
 
 fn key_of(message: &Incoming) -> Key {
@@ -138,58 +169,66 @@ fn offers(agent: &Agent) -> Vec<Incoming> {
     agent.inbox().filter(|message| !message.is_complete()).cloned().collect()
 }
 
-async fn fetch(node: &Node, message: &Incoming) -> Ended {
+async fn fetch(node: &Node, message: &Incoming, was_blocked: bool) -> Outcome {
     let Some(offer) = file_offer(&message.parcel.body) else {
-        return Ended::Never(Verdict::Corrupt);
+        return Outcome::Failed(Verdict::Corrupt);
     };
     if offer.size > node.shared.config.messages.file_bytes_max {
-        return Ended::Never(Verdict::TooLarge);
+        return Outcome::Failed(Verdict::TooLarge);
     }
     if node.shared.clock.now().wall.since(message.received) > GIVE_UP {
-        return Ended::Never(Verdict::GaveUp);
+        return Outcome::Failed(Verdict::GaveUp);
     }
     let home = node.home().dir().to_owned();
-    let place = tokio::task::spawn_blocking(move || Place::open(&home)).await;
-    let place = match place.map_err(io::Error::other).and_then(|place| place) {
-        Ok(place) => Arc::new(place),
-        Err(error) => return broke(&error, false),
+    let ((from, id), size) = (key_of(message), offer.size);
+    let opened = blocking(move || {
+        let inbox_dir = InboxDir::open(&home)?;
+        inbox_dir.check_space(from, id, size)?;
+        Ok(inbox_dir)
+    });
+    let inbox_dir = match opened.await {
+        Ok(inbox_dir) => Arc::new(inbox_dir),
+        Err(error) => return Outcome::Blocked(error),
     };
+    if was_blocked {
+        // Ending this attempt clears the condition on both sides before a long download starts.
+        node.report_download((from, id), Err(Verdict::Accepted)).await;
+        return interrupted(&"the download was blocked", true);
+    }
     let mut progress = false;
-    match attempt(node, message, &offer, &place, &mut progress).await {
+    match attempt(node, message, &offer, &inbox_dir, &mut progress).await {
         Ok(ended) => ended,
-        Err(error) => broke(&error, progress),
+        Err(error) if error.raw_os_error().is_some() => Outcome::Blocked(error),
+        Err(error) => interrupted(&error, progress),
     }
 }
 
-fn broke(why: &dyn std::fmt::Display, progress: bool) -> Ended {
-    Ended::Broke { why: why.to_string(), progress }
+fn interrupted(why: &dyn std::fmt::Display, progress: bool) -> Outcome {
+    Outcome::Interrupted { why: why.to_string(), progress }
 }
 
 async fn attempt(
     node: &Node,
     message: &Incoming,
     offer: &FileOffer,
-    place: &Arc<Place>,
+    inbox_dir: &Arc<InboxDir>,
     progress: &mut bool,
-) -> io::Result<Ended> {
+) -> io::Result<Outcome> {
     let (from, id) = key_of(message);
-    let (there, size) = (place.clone(), offer.size);
+    let (there, size) = (inbox_dir.clone(), offer.size);
     let (file, mut sha256, start) = blocking(move || there.partial(from, id, size)).await?;
     let mut at = start;
     if at < size {
-        if size - at > place.free_bytes().saturating_sub(SPARE_BYTES) {
-            return Ok(broke(&"the disk has no room for it", false));
-        }
         let service = Service::FILES.parse().expect("a service name");
         let connected = node.connect(&from.to_string(), &service, CONNECT_TIMEOUT).await;
         let mut stream = connected.map_err(io::Error::other)?;
         let request = [&id.0[..], &at.to_be_bytes()].concat();
         stream.write_all(&request).await?;
         stream.shutdown().await?;
-        match timeout(SILENCE_MAX, stream.read_u8()).await?? {
+        match timeout(IDLE_TIMEOUT, stream.read_u8()).await?? {
             ANSWER_BYTES => {}
-            ANSWER_CHANGED => return Ok(give_up(place, from, id, Verdict::Changed)),
-            _ => return Ok(give_up(place, from, id, Verdict::GaveUp)),
+            ANSWER_CHANGED => return Ok(give_up(inbox_dir, from, id, Verdict::Changed)),
+            _ => return Ok(give_up(inbox_dir, from, id, Verdict::GaveUp)),
         }
         let mut to = tokio::fs::File::from_std(file.try_clone()?);
         let mut buffer = vec![0; CHUNK_BYTES];
@@ -197,9 +236,9 @@ async fn attempt(
         let mut pace = (clock.mono().after(PACE), at + PACE_BYTES);
         while at < size {
             let most = usize::try_from(size - at).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
-            let read = timeout(SILENCE_MAX, stream.read(&mut buffer[..most])).await??;
+            let read = timeout(IDLE_TIMEOUT, stream.read(&mut buffer[..most])).await??;
             if read == 0 {
-                return Ok(broke(&"the sender ended too early", *progress));
+                return Ok(interrupted(&"the sender closed the stream early", *progress));
             }
             to.write_all(&buffer[..read]).await?;
             to.flush().await?;
@@ -209,29 +248,29 @@ async fn attempt(
             if at >= pace.1 {
                 pace = (clock.mono().after(PACE), at + PACE_BYTES);
             } else if clock.mono() > pace.0 {
-                return Ok(broke(&"it comes too slowly", *progress));
+                return Ok(interrupted(&"the sender is too slow", *progress));
             }
         }
     }
     if *sha256.finalize() != offer.sha256 {
         // Parts of different versions, or of a disk that lost some: once more from the beginning.
-        place.discard(from, id);
+        inbox_dir.discard(from, id);
         return Ok(match start {
-            0 => Ended::Never(Verdict::Corrupt),
-            _ => broke(&"what had arrived before was damaged", false),
+            0 => Outcome::Failed(Verdict::Corrupt),
+            _ => interrupted(&"the partial download was corrupt", false),
         });
     }
-    let (there, offer) = (place.clone(), offer.clone());
+    let (there, offer) = (inbox_dir.clone(), offer.clone());
     let path = blocking(move || {
         file.sync_all()?;
-        there.settle(from, id, &offer)
+        there.commit(from, id, &offer)
     });
-    Ok(Ended::Whole(path.await?.to_string_lossy().into_owned()))
+    Ok(Outcome::Complete(path.await?.to_string_lossy().into_owned()))
 }
 
-fn give_up(place: &Place, from: NodeId, id: MessageId, verdict: Verdict) -> Ended {
-    place.discard(from, id);
-    Ended::Never(verdict)
+fn give_up(inbox_dir: &InboxDir, from: NodeId, id: MessageId, verdict: Verdict) -> Outcome {
+    inbox_dir.discard(from, id);
+    Outcome::Failed(verdict)
 }
 
 async fn blocking<T: Send + 'static>(
@@ -245,11 +284,11 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_panic_is_an_attempt_that_broke_and_not_the_last() {
-        let mut running: JoinSet<Ended> = JoinSet::new();
+    async fn a_panicked_attempt_is_retried() {
+        let mut running: JoinSet<Outcome> = JoinSet::new();
         let task = running.spawn(async { panic!("on purpose") });
         let (id, ended) = outcome(running.join_next_with_id().await.unwrap());
         assert_eq!(id, task.id());
-        assert!(matches!(ended, Ended::Broke { progress: false, .. }));
+        assert!(matches!(ended, Outcome::Interrupted { progress: false, .. }));
     }
 }

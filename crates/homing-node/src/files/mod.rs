@@ -11,7 +11,7 @@
 //! arrives and the outcome is told ([`homing_core::messages`]). Format: `spec/12-messages.md`.
 
 mod fetch;
-mod place;
+mod inbox_dir;
 mod serve;
 
 use std::fs::OpenOptions;
@@ -28,12 +28,14 @@ use homing_core::messages::limits::FILE_NAME_BYTES_MAX;
 use nix::fcntl::OFlag;
 use sha2::{Digest, Sha256};
 
+pub(crate) use inbox_dir::current_path;
+
 /// Read and written at once.
 const CHUNK_BYTES: usize = 256 * 1_024;
 /// A request: message ID and offset, big-endian.
 const REQUEST_BYTES: usize = 24;
 /// The other side must say something within this.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Files served at once; further streams wait in the listener's backlog.
 const SERVED_MAX: usize = 8;
 /// Of those, to one peer.
@@ -44,8 +46,6 @@ const FETCHED_MAX: usize = 4;
 const GIVE_UP: Duration = Duration::from_secs(31 * 24 * 3_600);
 /// The largest file that is offered: the most that a receiver can be told to take.
 const OFFERED_BYTES_MAX: u64 = 1 << 50;
-/// Left free on the disk.
-const SPARE_BYTES: u64 = 64 << 20;
 
 /// The bytes follow.
 const ANSWER_BYTES: u8 = 0;
@@ -62,22 +62,22 @@ pub(crate) async fn offer(path: &str) -> Result<(Vec<u8>, FileSource), ApiError>
     let path = path.to_owned();
     let wanted = Arc::new(());
     let still = Arc::downgrade(&wanted);
-    let looked = tokio::task::spawn_blocking(move || look(&path, &still)).await;
+    let looked = tokio::task::spawn_blocking(move || inspect(&path, &still)).await;
     drop(wanted);
     looked.map_err(|e| {
         ApiError::new(Code::Internal, "the file could not be read").why(e.to_string())
     })?
 }
 
-fn look(text: &str, wanted: &Weak<()>) -> Result<(Vec<u8>, FileSource), ApiError> {
+fn inspect(text: &str, wanted: &Weak<()>) -> Result<(Vec<u8>, FileSource), ApiError> {
     let refuse =
         |why: String| Err(ApiError::new(Code::Usage, format!("{text} cannot be sent")).why(why));
     let path = Path::new(text);
     let Some(name) = path.file_name().and_then(|name| name.to_str()) else {
-        return refuse("it has no name in UTF-8".into());
+        return refuse("its name is not valid UTF-8".into());
     };
     if !path.is_absolute() || name.len() > FILE_NAME_BYTES_MAX {
-        return refuse("it is no absolute path with a name of at most 255 bytes".into());
+        return refuse("the path must be absolute and the name at most 255 bytes".into());
     }
     let looked = (|| {
         // A pipe without a writer is not waited for.
@@ -88,9 +88,10 @@ fn look(text: &str, wanted: &Weak<()>) -> Result<(Vec<u8>, FileSource), ApiError
             return Err(io::Error::other("it is not a file"));
         }
         if before.len() > OFFERED_BYTES_MAX {
-            return Err(io::Error::other("nobody takes a file of that size"));
+            return Err(io::Error::other("it exceeds the maximum file size"));
         }
-        let sha256 = hash(&mut Wanted { file: &file, wanted }, before.len())?.finalize().into();
+        let sha256 =
+            hash(&mut CancellableReader { file: &file, wanted }, before.len())?.finalize().into();
         Ok::<_, io::Error>((before, sha256, file.metadata()?))
     })();
     let (before, sha256, after) = match looked {
@@ -99,22 +100,22 @@ fn look(text: &str, wanted: &Weak<()>) -> Result<(Vec<u8>, FileSource), ApiError
     };
     let modified_ns = modified_ns(&after);
     if (before.len(), self::modified_ns(&before)) != (after.len(), modified_ns) {
-        return refuse("somebody is writing to it".into());
+        return refuse("it changed while it was being read".into());
     }
     let offer = FileOffer { name: name.to_owned(), size: after.len(), sha256 };
     Ok((cbor::encode(&offer), FileSource { path: text.to_owned(), modified_ns }))
 }
 
 /// A file that is read for as long as somebody waits for what comes of it.
-struct Wanted<'a> {
+struct CancellableReader<'a> {
     file: &'a std::fs::File,
     wanted: &'a Weak<()>,
 }
 
-impl io::Read for Wanted<'_> {
+impl io::Read for CancellableReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if self.wanted.strong_count() == 0 {
-            return Err(io::Error::other("nobody waits for it any more"));
+            return Err(io::Error::other("the request was cancelled"));
         }
         self.file.read(buffer)
     }
@@ -145,22 +146,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_never_ends_is_not_read() {
+    fn only_regular_files_are_offered() {
         let wanted = Arc::new(());
         let still = Arc::downgrade(&wanted);
         let dir = tempfile::tempdir().unwrap();
         let pipe = dir.path().join("pipe");
         nix::unistd::mkfifo(&pipe, nix::sys::stat::Mode::S_IRWXU).unwrap();
         for path in ["/dev/zero", pipe.to_str().unwrap(), dir.path().to_str().unwrap()] {
-            let error = look(path, &still).unwrap_err();
+            let error = inspect(path, &still).unwrap_err();
             assert_eq!(error.code, Code::Usage);
             assert_eq!(error.why.as_deref(), Some("it is not a file"), "{path}");
         }
         let file = dir.path().join("file");
         std::fs::write(&file, b"content").unwrap();
-        assert!(look(file.to_str().unwrap(), &still).is_ok());
+        assert!(inspect(file.to_str().unwrap(), &still).is_ok());
         drop(wanted);
-        let why = look(file.to_str().unwrap(), &still).unwrap_err().why;
-        assert_eq!(why.as_deref(), Some("nobody waits for it any more"));
+        let why = inspect(file.to_str().unwrap(), &still).unwrap_err().why;
+        assert_eq!(why.as_deref(), Some("the request was cancelled"));
     }
 }

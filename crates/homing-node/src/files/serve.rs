@@ -15,8 +15,8 @@ use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
 use super::{
-    ANSWER_BYTES, ANSWER_CHANGED, ANSWER_UNKNOWN, CHUNK_BYTES, REQUEST_BYTES, SERVED_MAX,
-    SERVED_PER_PEER, SILENCE_MAX, modified_ns,
+    ANSWER_BYTES, ANSWER_CHANGED, ANSWER_UNKNOWN, CHUNK_BYTES, IDLE_TIMEOUT, REQUEST_BYTES,
+    SERVED_MAX, SERVED_PER_PEER, modified_ns,
 };
 use crate::node::Node;
 use crate::shares::Shares;
@@ -28,7 +28,7 @@ impl Node {
         let service = Service::FILES.parse().expect("a service name");
         let mut listener = match self.shared.streams.listen_built_in(service, Protocol::Bytes) {
             Ok(listener) => listener,
-            Err(error) => return warn!(%error, "files are not served"),
+            Err(error) => return warn!(%error, "cannot start the file service"),
         };
         let slots = Arc::new(tokio::sync::Semaphore::new(SERVED_MAX));
         let shares = Shares::of(SERVED_PER_PEER);
@@ -40,7 +40,7 @@ impl Node {
             tokio::spawn(async move {
                 let peer = stream.peer().fmt_short();
                 if let Err(error) = serve(&node, stream).await {
-                    debug!(%peer, %error, "a file was not fetched whole");
+                    debug!(%peer, %error, "file upload interrupted");
                 }
                 drop((slot, share));
             });
@@ -48,24 +48,29 @@ impl Node {
     }
 
     /// A file that was sent to this peer and has not been fetched whole.
-    async fn sent_file(&self, to: NodeId, id: MessageId) -> Option<(FileOffer, FileSource)> {
-        let look = move |agent: &homing_core::Agent| {
+    async fn sent_file(
+        &self,
+        to: NodeId,
+        id: MessageId,
+    ) -> std::io::Result<Option<(FileOffer, FileSource)>> {
+        let inspect = move |agent: &homing_core::Agent| {
             let (message, _) = agent.outgoing(id).filter(|(message, _)| message.to == to)?;
             let offer = file_offer(&message.parcel.body);
             let is_file = message.parcel.kind == MessageKind::File;
             offer.filter(|_| is_file).zip(message.source.clone())
         };
-        self.query(look).await.ok()?
+        // A stopping daemon must not answer "unknown": the receiver would discard the file.
+        self.query(inspect).await.map_err(std::io::Error::other)
     }
 }
 
 async fn serve(node: &Node, mut stream: Stream) -> std::io::Result<()> {
     let mut request = [0; REQUEST_BYTES];
-    timeout(SILENCE_MAX, stream.read_exact(&mut request)).await??;
+    timeout(IDLE_TIMEOUT, stream.read_exact(&mut request)).await??;
     let (id, offset) = request.split_at(16);
     let id = MessageId(id.try_into().expect("16 bytes"));
     let offset = u64::from_be_bytes(offset.try_into().expect("8 bytes"));
-    let Some((offer, source)) = node.sent_file(stream.peer(), id).await else {
+    let Some((offer, source)) = node.sent_file(stream.peer(), id).await? else {
         return answer(stream, ANSWER_UNKNOWN).await;
     };
     let Some(mut file) = unchanged(&offer, &source).await.filter(|_| offset <= offer.size) else {
@@ -82,7 +87,7 @@ async fn serve(node: &Node, mut stream: Stream) -> std::io::Result<()> {
         if read == 0 {
             break;
         }
-        timeout(SILENCE_MAX, stream.write_all(&buffer[..read])).await??;
+        timeout(IDLE_TIMEOUT, stream.write_all(&buffer[..read])).await??;
         at += read as u64;
         node.shared.mailroom.note_fetched(id, at);
     }
@@ -97,7 +102,7 @@ async fn answer(mut stream: Stream, what: u8) -> std::io::Result<()> {
 /// Ends our half, and waits until the peer has it all.
 async fn finish(mut stream: Stream) -> std::io::Result<()> {
     stream.shutdown().await?;
-    timeout(SILENCE_MAX, stream.send.stopped()).await.ok();
+    timeout(IDLE_TIMEOUT, stream.send.stopped()).await.ok();
     Ok(())
 }
 

@@ -141,6 +141,7 @@ impl Node {
     #[must_use]
     pub fn health(&self) -> Vec<HealthItem> {
         crate::identity_file::update_health(&self.shared.health, &self.shared.home.identity());
+        self.shared.health.check_disk(self.shared.home.dir());
         self.shared.health.visible()
     }
 

@@ -10,7 +10,7 @@ use homing_api::references::ResolveReference;
 use homing_api::{ApiError, Code, Schema};
 use homing_base::{ContentId, NodeId};
 
-use crate::content::Wanted;
+use crate::content::FetchSpec;
 use crate::node::Node;
 
 /// How long a reference may take to be resolved.
@@ -63,7 +63,7 @@ impl Node {
         };
         let text = found.value.strip_prefix("/ipfs/").unwrap_or(&found.value);
         let cid: homing_base::Cid =
-            text.parse().map_err(|_| not_content("that is no CID of content"))?;
+            text.parse().map_err(|_| not_content("that value is not a CID"))?;
         let peers = found.owner.iter().chain(&found.peers);
         Ok((content_id(what, &cid)?, peers.map(|peer| peer.node_id.to_string()).collect()))
     }
@@ -77,7 +77,7 @@ impl Node {
         let begun = self.shared.clock.mono();
         let (cid, likely) = self.content_meant(&request.what).await?;
         let from = [request.from, likely].concat();
-        let wanted = Wanted { cid, from, size_max: request.max_size_bytes };
+        let wanted = FetchSpec { cid, from, size_max: request.max_size_bytes };
         let done = self.fetch_content(wanted).await?;
         let elapsed = self.shared.clock.mono().since(begun);
         Ok(Fetched {

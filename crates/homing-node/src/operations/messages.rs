@@ -18,7 +18,7 @@ use homing_core::messages::limits::{LIFETIME, LIFETIME_MAX};
 use homing_core::messages::wire::file_offer;
 use homing_core::{Agent, Answer, Command};
 
-use crate::mailroom::{Follower, Wanted};
+use crate::mailroom::{Follower, InboxFilter};
 use crate::node::{Node, peer_ref, unexpected};
 
 /// Messages acknowledged at once.
@@ -34,7 +34,10 @@ impl Node {
         let SendRequest { peer, text, json, file, lifetime_ms } = request;
         let lifetime = lifetime_ms.map_or(LIFETIME, Duration::from_millis);
         if lifetime.is_zero() || lifetime > LIFETIME_MAX {
-            return Err(ApiError::new(Code::Usage, "a message waits at most 30 days"));
+            return Err(ApiError::new(
+                Code::Usage,
+                "the expiry must be greater than zero and at most 30 days",
+            ));
         }
         let reference = peer_ref(&peer)?;
         let (kind, body, source) = match (text, json, file) {
@@ -45,7 +48,7 @@ impl Node {
                 (MessageKind::File, offer, Some(source))
             }
             _ => {
-                return Err(ApiError::new(Code::Usage, "a message is a text, JSON or a file")
+                return Err(ApiError::new(Code::Usage, "a message needs text, JSON or a file")
                     .why("exactly one of them must be given"));
             }
         };
@@ -83,9 +86,9 @@ impl Node {
             return self.outbox_entry(&message, state).await;
         }
         let outcome = self.shared.mailroom.outcome(id).ok_or_else(|| {
-            ApiError::new(Code::NotFound, format!("no message {id} waits here"))
-                .why("it was delivered or given up before this daemon started, or never sent here")
-                .hint("homing outbox lists what is not delivered yet")
+            ApiError::new(Code::NotFound, format!("message {id} is not in the outbox"))
+                .why("its outcome is no longer recorded, or this agent never sent it")
+                .hint("homing outbox lists undelivered messages")
         })?;
         let state = match outcome.failed {
             None => DeliveryState::Delivered,
@@ -117,6 +120,7 @@ impl Node {
             OutgoingState::Sending => (DeliveryState::Sending, None),
             OutgoingState::Refused(verdict) => (DeliveryState::Refused, Some(verdict.label())),
             OutgoingState::Fetching => (DeliveryState::Fetching, None),
+            OutgoingState::NoSpace => (DeliveryState::Refused, Some("disk_full")),
         };
         let offer = file_offer(&parcel.body).filter(|_| parcel.kind == MessageKind::File);
         Ok(OutboxMessage {
@@ -142,8 +146,8 @@ impl Node {
         let command = Command::Messages(MessageCommand::Cancel(id));
         match self.command("the message", command).await? {
             Answer::Done { changed: true } => Ok(Done { schema: Schema::new(), changed: true }),
-            _ => Err(ApiError::new(Code::NotFound, format!("no message {id} waits here"))
-                .hint("homing outbox lists what is not delivered yet")),
+            _ => Err(ApiError::new(Code::NotFound, format!("message {id} is not in the outbox"))
+                .hint("homing outbox lists undelivered messages")),
         }
     }
 
@@ -153,8 +157,8 @@ impl Node {
     /// # Errors
     /// As for finding the peer.
     pub async fn inbox(&self, from: Option<&str>) -> Result<InboxList, ApiError> {
-        let wanted = Wanted { from: self.sender(from).await?, topic: None };
-        let look = move |agent: &Agent| (wanted.unread(agent), wanted.offered(agent));
+        let filter = InboxFilter { from: self.sender(from).await?, topic: None };
+        let look = move |agent: &Agent| (filter.unread(agent), filter.offered(agent));
         let (unread, offered) = self.query(look).await?;
         let fetching = offered.len() as u64;
         self.shared.mailroom.ask_for(offered);
@@ -171,7 +175,7 @@ impl Node {
     /// `usage` for more than 1,024 at once.
     pub async fn acknowledge(&self, request: &AckRequest) -> Result<Done, ApiError> {
         if request.messages.len() > ACK_MAX {
-            let message = format!("at most {ACK_MAX} messages are acknowledged at once");
+            let message = format!("at most {ACK_MAX} messages can be acknowledged at once");
             return Err(ApiError::new(Code::Usage, message));
         }
         let list = request.messages.iter().map(|message| (message.from, message.id)).collect();
@@ -185,7 +189,7 @@ impl Node {
         topic: Option<Topic>,
     ) -> Result<Follower, ApiError> {
         let from = self.sender(from).await?;
-        Follower::begin(self, Wanted { from, topic }).await
+        Follower::begin(self, InboxFilter { from, topic }).await
     }
 
     /// Tells everybody who subscribed to a topic.
@@ -250,7 +254,7 @@ impl Node {
                 name: offer.name,
                 size_bytes: offer.size,
                 sha256: HEXLOWER.encode(&offer.sha256),
-                path,
+                path: crate::files::current_path(self.home().dir(), &path),
             }),
         })
     }

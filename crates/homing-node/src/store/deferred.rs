@@ -29,15 +29,15 @@ pub(crate) struct Deferred {
 impl Deferred {
     /// Splits a batch: what may wait is kept here, the rest is to be written now, with what waits.
     pub(crate) fn sort(&mut self, batch: Batch, now: Mono) -> Batch {
-        let (may_wait, mut now_or_never): (Batch, Batch) =
+        let (may_wait, mut urgent): (Batch, Batch) =
             batch.into_iter().partition(|write| matches!(write, Write::DhtContacts(_)));
         if let Some(newest) = may_wait.into_iter().last() {
             self.waiting = Some(newest);
         }
-        if !now_or_never.is_empty() {
-            now_or_never.extend(self.take(now));
+        if !urgent.is_empty() {
+            urgent.extend(self.take(now));
         }
-        now_or_never
+        urgent
     }
 
     /// When [`Deferred::take_due`] has something.
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_is_written_at_once_and_takes_them_along() {
+    fn an_urgent_write_also_flushes_the_contacts() {
         let mut deferred = Deferred::default();
         deferred.sort(vec![contacts()], at(0));
         assert_eq!(deferred.take_due(at(0)).len(), 1);

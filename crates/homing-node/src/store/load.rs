@@ -63,7 +63,7 @@ pub(super) fn rows<T>(
     connection: &Connection,
     sql: &str,
     damaged: &mut usize,
-    read: impl Fn(&Row<'_>) -> Option<T>,
+    mut read: impl FnMut(&Row<'_>) -> Option<T>,
 ) -> rusqlite::Result<Vec<T>> {
     let mut statement = connection.prepare(sql)?;
     let mut rows = statement.query([])?;

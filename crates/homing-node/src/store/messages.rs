@@ -20,13 +20,13 @@ pub(super) const TABLES: &str = "
 -- Messages that are not delivered yet, oldest first; `path` and `modified_ns` of a file that is offered.
 CREATE TABLE outbox (number INTEGER PRIMARY KEY, node_id BLOB NOT NULL, expires INTEGER NOT NULL,
   path TEXT, modified_ns INTEGER, parcel BLOB NOT NULL);
--- Messages that nobody has taken in yet; `file` is where a fetched file is.
+-- Unread messages; `file` is the path of a downloaded file.
 CREATE TABLE inbox (number INTEGER PRIMARY KEY, node_id BLOB NOT NULL, received INTEGER NOT NULL,
   file TEXT, parcel BLOB NOT NULL);
--- Messages that were answered for, so that copies are known.
+-- Receipts sent, used to detect duplicates.
 CREATE TABLE seen (number INTEGER PRIMARY KEY, node_id BLOB NOT NULL, id BLOB NOT NULL, verdict BLOB NOT NULL,
   UNIQUE (node_id, id));
--- Subscriptions that are kept: the own ones, and those of peers.
+-- Persistent subscriptions of this agent and its peers.
 CREATE TABLE subscribers (node_id BLOB NOT NULL, topic TEXT NOT NULL, PRIMARY KEY (node_id, topic)) WITHOUT ROWID;
 ";
 

@@ -1,18 +1,18 @@
-//! The store: what was promised, in SQLite. One writer, one transaction per batch.
+//! The agent's durable state in SQLite, with one writer and one transaction per batch.
 //!
 //! ```text
 //! driver ── Persist(batch) ──► writer thread ── BEGIN IMMEDIATE … COMMIT (synchronous=FULL) ──► driver
 //! ```
-//! WAL mode, so that a crash at any instruction leaves either the whole batch or nothing. The
-//! driver waits for the commit before it performs anything that follows: what a peer was told
-//! stands on the disk. The first failed write is final ([`StoreError`]); a daemon that cannot keep
-//! promises stops making them.
-//!
-//! Not here: which record or statement is newer (the core decides); the tables (`schema`).
+//! In WAL mode a crash leaves either the whole batch or none of it. The driver waits for the commit
+//! before it acknowledges anything. `outage` describes what happens while writes fail.
 
+mod check;
 mod deferred;
+mod error;
 mod load;
 mod messages;
+mod outage;
+mod port;
 mod references;
 mod schema;
 #[cfg(test)]
@@ -20,10 +20,11 @@ mod tests;
 mod witness;
 mod write;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use homing_base::{NodeId, Now};
 use homing_core::Batch;
@@ -31,11 +32,21 @@ use homing_core::io::Stored;
 use rusqlite::Connection;
 use tokio::sync::{mpsc, oneshot};
 
+pub use check::{verify, verify_pages};
 pub(crate) use deferred::Deferred;
+pub use error::StoreError;
+pub(crate) use error::{remedy, unsaved};
+pub(crate) use outage::{Outage, needs_store};
 pub use schema::SCHEMA_VERSION;
 
 /// Batches that may wait for the writer; the driver awaits each, so one slot is the rule.
 const QUEUE_MAX: usize = 16;
+/// How long to wait for another program's lock.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
+/// The driver's lock timeout, which is short because no link is served during the wait.
+const DRIVER_LOCK_TIMEOUT: Duration = Duration::from_millis(10);
+/// Keeps the write-ahead log near 1 MiB; SQLite's default of 4 MiB could fill a small disk.
+const WAL_PAGES_MAX: i64 = 256;
 
 /// The open store of one identity.
 #[derive(Debug)]
@@ -67,8 +78,8 @@ impl StoreCounts {
 }
 
 enum Job {
-    Batch(Batch, oneshot::Sender<Result<(), StoreError>>),
-    Meta(&'static str, String, oneshot::Sender<Result<(), StoreError>>),
+    Batch(Arc<Batch>, Duration, oneshot::Sender<Result<(), StoreError>>),
+    Port(u16, oneshot::Sender<Result<(), StoreError>>),
 }
 
 /// What a store holds at start.
@@ -93,10 +104,15 @@ impl Store {
         let failed = |source| StoreError::Sqlite { path: path.into(), source };
         // What keeps it from being private keeps SQLite from opening it, which says it better.
         let _ = crate::home::private_database(path);
+        check::prepare_files(path)?;
         let mut connection = open_connection(path).map_err(failed)?;
         schema::prepare(&mut connection, path)?;
         schema::claim(&connection, path, owner)?;
-        let contents = load::contents(&connection, owner, now).map_err(failed)?;
+        let mut contents = load::contents(&connection, owner, now).map_err(failed)?;
+        match contents.last_port {
+            Some(last) => port::write(path, last),
+            None => contents.last_port = port::read(path),
+        }
         let (jobs, queue) = mpsc::channel(QUEUE_MAX);
         let counts = Arc::new(StoreCounts::default());
         let (path, shared) = (path.to_owned(), counts.clone());
@@ -116,7 +132,7 @@ impl Store {
         if !path.exists() {
             return Ok(None);
         }
-        let connection = open_connection(path).map_err(failed)?;
+        let connection = check::open_read_only(path).map_err(failed)?;
         schema::owner(&connection).map_err(failed)
     }
 
@@ -125,7 +141,12 @@ impl Store {
     /// # Errors
     /// [`StoreError::Sqlite`] when nothing of it was written: full disk, read-only file system.
     pub async fn persist(&self, batch: Batch) -> Result<(), StoreError> {
-        self.submit(|done| Job::Batch(batch, done)).await
+        self.submit(|done| Job::Batch(Arc::new(batch), LOCK_TIMEOUT, done)).await
+    }
+
+    /// Like [`Store::persist`], but fails quickly on a lock and lets the caller keep the batch.
+    pub(crate) async fn try_persist(&self, batch: Arc<Batch>) -> Result<(), StoreError> {
+        self.submit(|done| Job::Batch(batch, DRIVER_LOCK_TIMEOUT, done)).await
     }
 
     /// Remembers the UDP port of this run.
@@ -133,7 +154,7 @@ impl Store {
     /// # Errors
     /// As [`Store::persist`].
     pub async fn remember_port(&self, port: u16) -> Result<(), StoreError> {
-        self.submit(|done| Job::Meta("last_port", port.to_string(), done)).await
+        self.submit(|done| Job::Port(port, done)).await
     }
 
     /// Counts since the store was opened.
@@ -165,9 +186,10 @@ impl Drop for Store {
 
 fn open_connection(path: &Path) -> rusqlite::Result<Connection> {
     let connection = Connection::open(path)?;
-    connection.busy_timeout(std::time::Duration::from_secs(2))?;
+    connection.busy_timeout(LOCK_TIMEOUT)?;
     connection.pragma_update(None, "journal_mode", "WAL")?;
     connection.pragma_update(None, "synchronous", "FULL")?;
+    connection.pragma_update(None, "wal_autocheckpoint", WAL_PAGES_MAX)?;
     // An idle daemon needs no 2 MB page cache.
     connection.pragma_update(None, "cache_size", -512)?;
     Ok(connection)
@@ -182,52 +204,15 @@ fn write_all(
     let failed = |source| StoreError::Sqlite { path: path.to_owned(), source };
     while let Some(job) = queue.blocking_recv() {
         let (result, done) = match job {
-            Job::Batch(batch, done) => (write::batch(connection, &batch, counts), done),
-            Job::Meta(key, value, done) => (schema::set_meta(connection, key, &value), done),
+            Job::Batch(batch, lock_timeout, done) => {
+                let ready = connection.busy_timeout(lock_timeout);
+                (ready.and_then(|()| write::batch(connection, &batch, counts)), done)
+            }
+            Job::Port(number, done) => {
+                port::write(path, number);
+                (schema::set_meta(connection, "last_port", &number.to_string()), done)
+            }
         };
         let _ = done.send(result.map_err(failed));
     }
-}
-
-/// Why the store cannot be used, or did not keep a batch.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum StoreError {
-    /// SQLite refused.
-    #[error("the store {path} failed")]
-    Sqlite {
-        /// Which file.
-        path: PathBuf,
-        /// What SQLite says.
-        #[source]
-        source: rusqlite::Error,
-    },
-    /// Written by a newer version of this program.
-    #[error("the store {path} has schema {found}, this version knows up to {SCHEMA_VERSION}")]
-    Newer {
-        /// Which file.
-        path: PathBuf,
-        /// Its schema version.
-        found: i64,
-    },
-    /// It belongs to another identity.
-    #[error("the store {path} belongs to {owner}, the identity is {identity}")]
-    Foreign {
-        /// Which file.
-        path: PathBuf,
-        /// Whose it is.
-        owner: NodeId,
-        /// Who wanted it.
-        identity: NodeId,
-    },
-    /// The writer thread could not be started.
-    #[error("the store's writer cannot start")]
-    Thread {
-        /// Why.
-        #[source]
-        source: std::io::Error,
-    },
-    /// The store was closed.
-    #[error("the store is closed")]
-    Closed,
 }

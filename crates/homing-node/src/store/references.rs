@@ -2,10 +2,11 @@
 //!
 //! A row holds the signed form; it is verified again when it is read, except for its end of life.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use homing_base::time::Mono;
-use homing_base::{NodeId, Now, Reference, Wall};
+use homing_base::{IpnsName, NodeId, Now, Reference, Wall};
 use homing_core::io::{
     Keep, Kind, KnownReference, OwnReference, ReferenceKey, ReferenceWrite, Slot, StoredReferences,
     Version,
@@ -21,7 +22,7 @@ pub(super) const TABLES: &str = "
 -- References of this identity: the newest signed form, and how it is published. Keepers: node IDs, space-separated.
 CREATE TABLE own_references (name TEXT PRIMARY KEY, generation INTEGER NOT NULL, lifetime_ms INTEGER NOT NULL,
   ttl_ms INTEGER NOT NULL, keepers TEXT NOT NULL, reference BLOB NOT NULL) WITHOUT ROWID;
--- What they pointed to, in order.
+-- Their version history.
 CREATE TABLE reference_versions (number INTEGER PRIMARY KEY, name TEXT NOT NULL, sequence INTEGER NOT NULL,
   value TEXT NOT NULL, previous TEXT, at INTEGER NOT NULL, ipns TEXT NOT NULL, withdrawn INTEGER NOT NULL);
 -- Others' references, by slot; `asked` is NULL for those that are not kept alive, else whether the owner asked;
@@ -29,6 +30,14 @@ CREATE TABLE reference_versions (number INTEGER PRIMARY KEY, name TEXT NOT NULL,
 CREATE TABLE known_references (kind INTEGER NOT NULL, point BLOB NOT NULL, since INTEGER NOT NULL, asked INTEGER,
   key TEXT, reference BLOB, PRIMARY KEY (kind, point)) WITHOUT ROWID;
 ";
+
+/// Lets [`PRUNE`] skip the history of other references.
+pub(super) const INDEX: &str =
+    "CREATE INDEX IF NOT EXISTS reference_versions_by_name ON reference_versions (name)";
+
+/// Deletes all but the latest `?2` versions of the reference `?1`.
+pub(super) const PRUNE: &str = "DELETE FROM reference_versions WHERE name = ?1 AND number <= \
+    (SELECT number FROM reference_versions WHERE name = ?1 ORDER BY number DESC LIMIT 1 OFFSET ?2)";
 
 /// Performs one change.
 pub(super) fn write(t: &Transaction<'_>, write: &ReferenceWrite) -> rusqlite::Result<()> {
@@ -47,9 +56,7 @@ pub(super) fn write(t: &Transaction<'_>, write: &ReferenceWrite) -> rusqlite::Re
             let columns = "(name, sequence, value, previous, at, ipns, withdrawn)";
             let places = "(?1, ?2, ?3, ?4, ?5, ?6, ?7)";
             run(t, &format!("INSERT INTO reference_versions {columns} VALUES {places}"), values)?;
-            let old = "DELETE FROM reference_versions WHERE name = ?1 AND number NOT IN \
-                (SELECT number FROM reference_versions WHERE name = ?1 ORDER BY number DESC LIMIT ?2)";
-            run(t, old, params![name.as_str(), HISTORY_MAX as i64])
+            run(t, PRUNE, params![name.as_str(), HISTORY_MAX as i64])
         }
         ReferenceWrite::Known(known) => put_known(t, known),
         ReferenceWrite::Forget(slot) => run(
@@ -97,13 +104,16 @@ pub(super) fn load(
 ) -> rusqlite::Result<StoredReferences> {
     let sql = "SELECT name, sequence, value, previous, at, ipns, withdrawn FROM reference_versions \
                ORDER BY number";
-    let versions = rows(connection, sql, damaged, version_of)?;
+    let mut histories: BTreeMap<String, Vec<Version>> = BTreeMap::new();
+    let mut ipns_names = BTreeMap::new();
+    for (name, version) in rows(connection, sql, damaged, |row| version_of(row, &mut ipns_names))? {
+        histories.entry(name).or_default().push(version);
+    }
     let sql =
         "SELECT name, generation, lifetime_ms, ttl_ms, keepers, reference FROM own_references";
     let own = rows(connection, sql, damaged, |row| {
         let name: String = row.get(0).ok()?;
-        let of_name = versions.iter().filter(|(n, _)| *n == name);
-        own_of(row, of_name.map(|(_, version)| version.clone()).collect())
+        own_of(row, histories.remove(&name).unwrap_or_default())
     })?;
     let sql = "SELECT kind, point, since, asked, key, reference FROM known_references";
     Ok(StoredReferences { own, known: rows(connection, sql, damaged, known_of)? })
@@ -121,14 +131,18 @@ fn own_of(row: &Row<'_>, history: Vec<Version>) -> Option<OwnReference> {
     })
 }
 
-fn version_of(row: &Row<'_>) -> Option<(String, Version)> {
-    let ipns: String = row.get(5).ok()?;
+/// Reads a history row. `ipns_names` caches parsed names, which repeat and are slow to parse.
+fn version_of(
+    row: &Row<'_>,
+    ipns_names: &mut BTreeMap<String, Option<IpnsName>>,
+) -> Option<(String, Version)> {
+    let ipns = *ipns_names.entry(row.get(5).ok()?).or_insert_with_key(|text| text.parse().ok());
     let version = Version {
         sequence: number(row, 1)?,
         value: row.get(2).ok()?,
         previous: row.get(3).ok()?,
         at: Wall(number(row, 4)?),
-        ipns: ipns.parse().ok()?,
+        ipns: ipns?,
         withdrawn: row.get(6).ok()?,
     };
     Some((row.get(0).ok()?, version))

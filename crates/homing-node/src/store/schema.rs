@@ -8,7 +8,7 @@ use std::path::Path;
 use homing_base::NodeId;
 use rusqlite::{Connection, OptionalExtension};
 
-use super::StoreError;
+use super::error::StoreError;
 
 /// The schema that this version writes.
 pub const SCHEMA_VERSION: i64 = MIGRATIONS.len() as i64;
@@ -30,11 +30,11 @@ CREATE TABLE last_addresses (node_id BLOB PRIMARY KEY, direct TEXT NOT NULL) WIT
 -- Unix milliseconds by our clock.
 CREATE TABLE last_seen (node_id BLOB PRIMARY KEY, at INTEGER NOT NULL) WITHOUT ROWID;
 ", "
--- DHT nodes to begin with at the next start, best first. Hearsay: who they are, they prove anew.
+-- Bootstrap contacts for the next start, best first. They are authenticated on connection.
 CREATE TABLE dht_contacts (place INTEGER PRIMARY KEY, node_id BLOB NOT NULL, instance BLOB NOT NULL,
   direct TEXT, relay TEXT);
 ", "
--- What gossip holds of others; local = 1 for what was registered here.
+-- Gossiped records; local = 1 for those registered here.
 CREATE TABLE gossip_entries (node_id BLOB PRIMARY KEY, local INTEGER NOT NULL, record BLOB NOT NULL) WITHOUT ROWID;
 ", super::messages::TABLES, super::references::TABLES, super::witness::TABLES];
 
@@ -51,10 +51,15 @@ pub(super) fn prepare(connection: &mut Connection, path: &Path) -> Result<(), St
         transaction.pragma_update(None, "user_version", index as i64 + 1).map_err(failed)?;
         transaction.commit().map_err(failed)?;
     }
+    // An index is not a format change, so older versions can still open the file. If the disk is
+    // full, the next start creates it.
+    if let Err(error) = connection.execute_batch(super::references::INDEX) {
+        tracing::warn!(%error, "cannot index the reference history");
+    }
     Ok(())
 }
 
-fn version(connection: &Connection) -> rusqlite::Result<i64> {
+pub(super) fn version(connection: &Connection) -> rusqlite::Result<i64> {
     connection.pragma_query_value(None, "user_version", |row| row.get(0))
 }
 

@@ -73,7 +73,7 @@ fn contacts(seed: u8) -> Vec<Contact<Reach>> {
 }
 
 #[tokio::test]
-async fn what_was_persisted_is_read_back() {
+async fn persisted_state_is_read_back() {
     let dir = tempfile::tempdir().unwrap();
     let (store, contents) = open(dir.path(), 1);
     assert_eq!(contents.stored.own_record, None);
@@ -97,7 +97,7 @@ async fn what_was_persisted_is_read_back() {
 }
 
 #[tokio::test]
-async fn contacts_of_the_dht_replace_the_list_before() {
+async fn dht_contacts_replace_the_previous_list() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path(), 1);
     store.persist(vec![Write::DhtContacts(contacts(3))]).await.unwrap();
@@ -192,7 +192,7 @@ fn a_newer_schema_is_refused_and_left_alone() {
 }
 
 #[test]
-fn a_file_that_is_no_database_is_refused() {
+fn a_file_that_is_not_a_database_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("homing.db");
     std::fs::write(&path, "this is no database, it only has its name ".repeat(50)).unwrap();
@@ -281,4 +281,64 @@ async fn a_failed_write_changes_nothing_and_says_so() {
     let (_store, contents) = open(dir.path(), 1);
     assert_eq!(contents.stored.own_record, Some(record(1, 1)));
     assert!(contents.stored.records.is_empty());
+}
+
+#[test]
+fn pruning_a_history_keeps_the_latest_versions_and_scans_no_other_reference() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(open(dir.path(), 1));
+    let raw = Connection::open(dir.path().join("homing.db")).unwrap();
+    let fill = "WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n WHERE i < 1000)
+        INSERT INTO reference_versions SELECT i, 'r' || (i % 10), i, '/v', NULL, 0, '', 0 FROM n";
+    raw.execute_batch(fill).unwrap();
+    let mut prune = raw.prepare(references::PRUNE).unwrap();
+    assert_eq!(prune.execute(("r0", 98)).unwrap(), 2);
+    assert_eq!(prune.get_status(rusqlite::StatementStatus::FullscanStep), 0);
+    let oldest = "SELECT min(number) FROM reference_versions WHERE name = 'r0'";
+    assert_eq!(raw.query_row(oldest, [], |row| row.get::<_, i64>(0)).unwrap(), 30);
+}
+
+#[tokio::test]
+async fn the_port_survives_the_loss_of_the_database() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _) = open(dir.path(), 1);
+    store.remember_port(4242).await.unwrap();
+    drop(store);
+    std::fs::remove_file(dir.path().join("homing.db")).unwrap();
+    assert_eq!(open(dir.path(), 1).1.last_port, Some(4242));
+}
+
+#[test]
+fn an_outage_holds_back_only_messages_that_depend_on_unsaved_writes() {
+    use homing_core::io::{LinkId, Output, StorageFault};
+    use homing_core::message::{Message, TrustSync};
+    let send = |message| Output::Send { link: LinkId(1), message };
+    let trust = |statement: &SignedStatement| {
+        send(Message::Trust(TrustSync { mine: Some(statement.bytes().to_vec()), yours: None }))
+    };
+    let (saved, unsaved) = (statement(1, key(2).node_id(), 1), statement(1, key(3).node_id(), 1));
+    let mut outage = Outage::new(StorageFault::Full, NOW.mono);
+    outage.add(vec![Write::Statement(unsaved.clone())]);
+    assert!(outage.filter(send(Message::Pong(1))).is_some());
+    assert!(outage.filter(trust(&saved)).is_some());
+    assert!(outage.filter(trust(&unsaved)).is_none() && outage.filter(trust(&unsaved)).is_none());
+    assert_eq!(outage.finish().count(), 1);
+}
+
+#[test]
+fn an_outage_bounds_its_backlog_without_dropping_or_reordering_promises() {
+    let mut outage = Outage::new(homing_core::io::StorageFault::Full, NOW.mono);
+    let peer = key(2).node_id();
+    let latest = [Write::ForgetRecord(peer), Write::Record(record(2, 2))];
+    outage.add(vec![Write::Record(record(2, 1))]);
+    outage.add(latest.to_vec());
+    assert_eq!(outage.batch(), latest);
+    for n in 0..2 * outage::WRITES_MAX as u64 {
+        let mut id = [0; 32];
+        id[..8].copy_from_slice(&n.to_be_bytes());
+        outage.add(vec![Write::ForgetGossip(NodeId(id))]);
+    }
+    let promise = Write::Statement(statement(1, peer, 1));
+    outage.add(vec![promise.clone()]);
+    assert_eq!(outage.batch()[outage::WRITES_MAX..], [promise]);
 }

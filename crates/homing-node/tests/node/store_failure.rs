@@ -1,33 +1,60 @@
-//! A store that cannot be written ends the daemon, with a reason and nothing half-written.
+//! A database that another program has locked delays or refuses changes but never stops the node.
 
+use homing_api::Code;
 use homing_api::peers::AliasRequest;
+use homing_node::Node;
 
-use crate::common::{self, PATIENCE, befriend, pair};
+use crate::common::{self, befriend, pair, ping, until};
+
+fn alias(name: &str) -> AliasRequest {
+    AliasRequest { name: name.parse().unwrap(), peer: Some("agent-b".into()) }
+}
+
+fn reports_lock(node: &Node) -> bool {
+    node.health().iter().any(|item| item.code == "store_failed" && item.text.contains("locked"))
+}
 
 #[tokio::test]
-async fn a_write_that_fails_stops_the_node_and_is_not_answered_as_done() {
+async fn a_short_lock_is_waited_out_and_a_long_one_refuses_changes_until_it_ends() {
     let (home_a, home_b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(home_a.path(), home_b.path()).await;
     befriend(&a, &b).await;
-    let database = a.home().database();
-    let holder = rusqlite::Connection::open(&database).unwrap();
-    // Nobody else can write now; the writer gives up after two seconds.
-    holder.execute_batch("BEGIN IMMEDIATE").unwrap();
-    let alias = AliasRequest { name: "boss".parse().unwrap(), peer: Some("agent-b".into()) };
-    let refused = a.set_alias(alias).await;
-    assert!(refused.is_err(), "{refused:?}");
-    let end = tokio::time::timeout(PATIENCE, a.stopped()).await.unwrap().unwrap_err();
-    assert!(end.message.contains("the store"), "{end:?}");
-    assert!(a.health().iter().any(|item| item.code == "store_failed"));
-    assert_eq!(a.info().await.unwrap_err(), end, "every later request is told why");
+    let backup = rusqlite::Connection::open(a.home().database()).unwrap();
+    backup.execute_batch("BEGIN IMMEDIATE").unwrap();
+    let (delayed, ()) = tokio::join!(a.set_alias(alias("delayed")), async {
+        until("the lock is reported", || async { reports_lock(&a) }).await;
+        backup.execute_batch("ROLLBACK").unwrap();
+    });
+    delayed.unwrap();
 
-    holder.execute_batch("ROLLBACK").unwrap();
-    drop((holder, a));
+    backup.execute_batch("BEGIN IMMEDIATE").unwrap();
+    for (name, message) in [("pending", "not saved yet"), ("refused", "cannot save")] {
+        let error = a.set_alias(alias(name)).await.unwrap_err();
+        assert!(error.code == Code::Timeout && error.message.contains(message), "{error:?}");
+    }
+    ping(&b, &a).await.unwrap();
+    drop(backup);
+    until("the condition clears", || async { !reports_lock(&a) }).await;
+
+    a.stop().await.unwrap();
     let a = common::start(home_a.path(), "agent-a").await;
     let names = a.aliases().await.unwrap().names;
-    assert!(names.iter().all(|entry| entry.name.as_str() != "boss"), "nothing half-written");
-    let trust = a.trust_show("agent-b").await.unwrap().entry.trust.state;
-    assert_eq!(trust, homing_api::trust::TrustState::Mutual);
+    let saved = |name| names.iter().any(|entry| entry.name.as_str() == name);
+    assert_eq!(["delayed", "pending", "refused"].map(saved), [true, true, false]);
     a.stop().await.unwrap();
+    b.stop().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_damaged_database_stops_the_node_with_the_cause() {
+    let (home_a, home_b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (a, b) = pair(home_a.path(), home_b.path()).await;
+    befriend(&a, &b).await;
+    let database = rusqlite::Connection::open(a.home().database()).unwrap();
+    database.execute_batch("BEGIN IMMEDIATE; DROP TABLE aliases; COMMIT").unwrap();
+    a.set_alias(alias("boss")).await.unwrap_err();
+    let end = tokio::time::timeout(common::PATIENCE, a.stopped()).await.unwrap().unwrap_err();
+    assert!(end.why.as_ref().unwrap().contains("damaged"), "{end:?}");
+    assert_eq!(a.info().await.unwrap_err(), end, "later requests report the same cause");
     b.stop().await.unwrap();
 }

@@ -17,21 +17,22 @@ use sha2::{Digest, Sha256};
 
 use super::hash;
 
+const DIRECTORY: &str = "inbox";
 /// A file name on this machine: room is left for a number.
 const NAME_BYTES_MAX: usize = 200;
 /// Files of one name.
-const NAMESAKES_MAX: u32 = 10_000;
+const NAME_COLLISIONS_MAX: u32 = 10_000;
 
 /// The folder of fetched files.
 #[derive(Clone, Debug)]
-pub(super) struct Place(PathBuf);
+pub(super) struct InboxDir(PathBuf);
 
-impl Place {
+impl InboxDir {
     /// The one in a home; made if it is missing.
     pub(super) fn open(home: &Path) -> io::Result<Self> {
-        let place = Self(home.join("inbox"));
-        DirBuilder::new().recursive(true).mode(0o700).create(place.0.join(".partial"))?;
-        Ok(place)
+        let inbox_dir = Self(home.join(DIRECTORY));
+        DirBuilder::new().recursive(true).mode(0o700).create(inbox_dir.0.join(".partial"))?;
+        Ok(inbox_dir)
     }
 
     /// What has arrived of a file, the hash over it, and its length; the file stands at its end.
@@ -59,15 +60,15 @@ impl Place {
 
     /// Gives a whole file its name. A file of that name with the same content is the same file: a crash may
     /// have come after it got its name.
-    pub(super) fn settle(
+    pub(super) fn commit(
         &self,
         from: NodeId,
         id: MessageId,
         offer: &FileOffer,
     ) -> io::Result<PathBuf> {
         let partial = self.partial_path(from, id);
-        for number in 1..NAMESAKES_MAX {
-            let path = self.0.join(numbered(&harmless(&offer.name), number));
+        for number in 1..NAME_COLLISIONS_MAX {
+            let path = self.0.join(numbered(&sanitize(&offer.name), number));
             match std::fs::hard_link(&partial, &path) {
                 Ok(()) => {}
                 Err(e) if e.kind() == io::ErrorKind::AlreadyExists => match is_same(&path, offer) {
@@ -83,17 +84,23 @@ impl Place {
         Err(io::Error::other("there are too many files of this name"))
     }
 
-    /// Bytes that may still be written.
-    pub(super) fn free_bytes(&self) -> u64 {
-        let Ok(stat) = nix::sys::statvfs::statvfs(&self.0) else { return u64::MAX };
-        #[allow(clippy::useless_conversion, reason = "the types differ between systems")]
-        let (blocks, size) = (u64::from(stat.blocks_available()), u64::from(stat.fragment_size()));
-        blocks.saturating_mul(size)
+    /// Checks that the rest of a file of `size` bytes fits on the disk.
+    pub(super) fn check_space(&self, from: NodeId, id: MessageId, size: u64) -> io::Result<()> {
+        let received = self.partial_path(from, id).metadata().map_or(0, |file| file.len());
+        crate::disk::check_space(&self.0, size.saturating_sub(received)).map_err(|figures| {
+            io::Error::new(io::ErrorKind::StorageFull, format!("not enough disk space ({figures})"))
+        })
     }
 
     fn partial_path(&self, from: NodeId, id: MessageId) -> PathBuf {
         self.0.join(".partial").join(format!("{from}-{id}.part"))
     }
+}
+
+/// Returns the path of a received file. The stored path is stale if the home has moved since.
+pub(crate) fn current_path(home: &Path, stored: &str) -> String {
+    let name = Path::new(stored).file_name().unwrap_or_default();
+    home.join(DIRECTORY).join(name).to_string_lossy().into_owned()
 }
 
 fn is_same(path: &Path, offer: &FileOffer) -> bool {
@@ -104,7 +111,7 @@ fn is_same(path: &Path, offer: &FileOffer) -> bool {
 
 /// A peer's name for a file as one plain name: the last part, without control characters, those that turn or hide
 /// what is shown (Unicode's bidirectional and zero-width ones), leading dots or spaces.
-pub(super) fn harmless(name: &str) -> String {
+pub(super) fn sanitize(name: &str) -> String {
     let last = name.rsplit(['/', '\\']).next().unwrap_or_default();
     let hides = |c| matches!(c, '\u{200B}'..='\u{200F}' | '\u{2028}'..='\u{202E}' | '\u{2060}'..='\u{2069}' | '\u{FEFF}');
     let clean = |c: char| match c.is_control() || hides(c) || "<>:\"|?*".contains(c) {
@@ -137,11 +144,11 @@ mod tests {
         FileOffer { name: name.into(), size: content.len() as u64, sha256 }
     }
 
-    fn arrive(place: &Place, n: u8, name: &str, content: &[u8]) -> PathBuf {
+    fn arrive(inbox_dir: &InboxDir, n: u8, name: &str, content: &[u8]) -> PathBuf {
         let (from, id) = (NodeId([1; 32]), MessageId([n; 16]));
-        let (mut file, ..) = place.partial(from, id, content.len() as u64).unwrap();
+        let (mut file, ..) = inbox_dir.partial(from, id, content.len() as u64).unwrap();
         io::Write::write_all(&mut file, content).unwrap();
-        place.settle(from, id, &offer(name, content)).unwrap()
+        inbox_dir.commit(from, id, &offer(name, content)).unwrap()
     }
 
     #[test]
@@ -160,32 +167,32 @@ mod tests {
             ("dir/", "file"),
             ("Bericht März.pdf", "Bericht März.pdf"),
         ] {
-            assert_eq!(harmless(name), plain, "{name:?}");
+            assert_eq!(sanitize(name), plain, "{name:?}");
         }
-        assert!(harmless(&"ä".repeat(250)).len() <= NAME_BYTES_MAX);
+        assert!(sanitize(&"ä".repeat(250)).len() <= NAME_BYTES_MAX);
     }
 
     #[test]
-    fn two_senders_whose_ids_begin_alike_do_not_share_what_has_arrived() {
+    fn senders_with_a_common_id_prefix_have_separate_partial_files() {
         let home = tempfile::tempdir().unwrap();
-        let place = Place::open(home.path()).unwrap();
+        let inbox_dir = InboxDir::open(home.path()).unwrap();
         let (mut one, mut other) = ([1; 32], [1; 32]);
         (one[31], other[31]) = (1, 2);
         let id = MessageId([7; 16]);
-        let (mut file, ..) = place.partial(NodeId(one), id, 4).unwrap();
+        let (mut file, ..) = inbox_dir.partial(NodeId(one), id, 4).unwrap();
         io::Write::write_all(&mut file, b"half").unwrap();
-        let (_, _, length) = place.partial(NodeId(other), id, 4).unwrap();
+        let (_, _, length) = inbox_dir.partial(NodeId(other), id, 4).unwrap();
         assert_eq!(length, 0);
     }
 
     #[test]
-    fn no_file_is_written_over_and_the_same_file_is_one() {
+    fn files_are_deduplicated_and_never_overwritten() {
         let home = tempfile::tempdir().unwrap();
-        let place = Place::open(home.path()).unwrap();
-        let first = arrive(&place, 1, "../x.txt", b"one");
+        let inbox_dir = InboxDir::open(home.path()).unwrap();
+        let first = arrive(&inbox_dir, 1, "../x.txt", b"one");
         assert_eq!(first, home.path().join("inbox/x.txt"));
-        assert_eq!(arrive(&place, 2, "x.txt", b"two"), home.path().join("inbox/x (2).txt"));
-        assert_eq!(arrive(&place, 3, "x.txt", b"one"), first);
+        assert_eq!(arrive(&inbox_dir, 2, "x.txt", b"two"), home.path().join("inbox/x (2).txt"));
+        assert_eq!(arrive(&inbox_dir, 3, "x.txt", b"one"), first);
         assert_eq!(std::fs::read(first).unwrap(), b"one");
         let left = std::fs::read_dir(home.path().join("inbox/.partial")).unwrap().count();
         assert_eq!(left, 0);
@@ -194,10 +201,10 @@ mod tests {
     #[test]
     fn a_link_with_the_right_content_behind_it_is_not_the_file() {
         let home = tempfile::tempdir().unwrap();
-        let place = Place::open(home.path()).unwrap();
+        let inbox_dir = InboxDir::open(home.path()).unwrap();
         let elsewhere = home.path().join("elsewhere");
         std::fs::write(&elsewhere, b"one").unwrap();
         std::os::unix::fs::symlink(&elsewhere, home.path().join("inbox/x")).unwrap();
-        assert_eq!(arrive(&place, 1, "x", b"one"), home.path().join("inbox/x (2)"));
+        assert_eq!(arrive(&inbox_dir, 1, "x", b"one"), home.path().join("inbox/x (2)"));
     }
 }
