@@ -10,7 +10,7 @@ use super::{OK, Outcome};
 use crate::render::{Table, time};
 use crate::session::Session;
 
-/// Files kept under their hash and served to trusted peers
+/// Store files by hash and serve them to trusted peers
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing content add model.bin        # prints its CID; peers: homing fetch CID\n  homing content list\n  homing content rm bafkr4ifpcne3t5pzugtkaqcn5i3nzskjtpfslsnnyejlpte2spfoihzsmi"
@@ -22,25 +22,25 @@ pub(crate) struct ContentArgs {
 
 #[derive(Debug, Subcommand)]
 enum ContentCommand {
-    /// Keep a copy of a file; trusted peers may fetch it by its CID
+    /// Store a copy of a file so that trusted peers can fetch it by CID
     #[command(
-        after_help = "Examples:\n  homing content add model.bin\n  homing content add model.bin -o name        # the CID and nothing else"
+        after_help = "Examples:\n  homing content add model.bin\n  homing content add model.bin -o name        # print only the CID"
     )]
     Add {
-        /// The file
+        /// The file to store
         file: PathBuf,
     },
-    /// What is kept
+    /// List stored content
     #[command(
         after_help = "Examples:\n  homing content list\n  homing content list --json\n  homing content list -o name"
     )]
     List,
-    /// Keep and serve it no longer
+    /// Remove stored content
     #[command(
         after_help = "Examples:\n  homing content rm bafkr4ifpcne3t5pzugtkaqcn5i3nzskjtpfslsnnyejlpte2spfoihzsmi\n  homing content list -o name | xargs homing content rm"
     )]
     Rm {
-        /// Which
+        /// The content to remove
         #[arg(required = true, value_name = "CID")]
         cids: Vec<ContentId>,
     },
@@ -76,7 +76,7 @@ async fn list(session: &Session) -> Outcome {
             table.row(vec![
                 item.cid.to_string(),
                 item.size_bytes.to_string(),
-                if item.whole { "whole" } else { "partial" }.to_owned(),
+                if item.whole { "complete" } else { "partial" }.to_owned(),
                 time::age(item.since),
             ]);
         }
@@ -92,8 +92,8 @@ async fn remove(session: &Session, cids: &[ContentId]) -> Outcome {
             &done,
             || vec![cid.to_string()],
             || match done.changed {
-                true => format!("{cid} is kept no longer\n"),
-                false => format!("{cid} was not here, unchanged\n"),
+                true => format!("{cid} removed\n"),
+                false => format!("{cid} is not stored, unchanged\n"),
             },
         );
     }
@@ -107,6 +107,6 @@ pub(crate) fn whole_path(path: &Path) -> Result<String, ApiError> {
         ApiError::new(Code::Usage, format!("{shown} cannot be read")).why(e.to_string())
     })?;
     whole.into_os_string().into_string().map_err(|_| {
-        ApiError::new(Code::Usage, format!("{shown} is no path in UTF-8")).hint("rename it")
+        ApiError::new(Code::Usage, format!("{shown} is not a valid UTF-8 path")).hint("rename it")
     })
 }

@@ -34,7 +34,7 @@ const GENERATIONS_MAX: u32 = 4_096;
 const FILE_BYTES_MAX: u64 = 4_096;
 const LIFETIME: Duration = Duration::from_secs(7 * 24 * 3_600);
 const TTL: Duration = Duration::from_secs(300);
-const PATIENCE_MS: u64 = 10_000;
+const RESOLVE_TIMEOUT_MS: u64 = 10_000;
 
 /// What is in the file.
 #[derive(Serialize, Deserialize)]
@@ -66,8 +66,8 @@ pub(super) async fn delegate(session: &Session, name: &str, to: &Path) -> Outcom
         .map(|generation| reference.derive_key(&owner, generation))
         .find(|key| IpnsName::of(key.public()).to_string() == known.ipns);
     let (key, binding) = key.zip(known.binding).ok_or_else(|| {
-        ApiError::new(Code::Usage, format!("{name} is no reference of this agent"))
-            .hint("homing ref list shows what it has")
+        ApiError::new(Code::Usage, format!("{name} is not one of this agent's references"))
+            .hint("homing ref list")
     })?;
     let delegation = Delegation {
         schema: SCHEMA.to_owned(),
@@ -82,7 +82,7 @@ pub(super) async fn delegate(session: &Session, name: &str, to: &Path) -> Outcom
     let written = Written { schema, reference, ipns: known.ipns, file };
     let text = || {
         format!(
-            "{} lets its holder point {name} anywhere until you withdraw it; hand it over: homing send PEER --file {}\n",
+            "anyone with {} can update {name} until you withdraw it\nto share it: homing send PEER --file {}\n",
             written.file, written.file
         )
     };
@@ -100,7 +100,8 @@ pub(super) async fn publish(
 ) -> Outcome {
     let delegation = read(file)?;
     if delegation.name != parse(name)? {
-        let message = format!("{} is about {}, not {name}", file.display(), delegation.name);
+        let message =
+            format!("{} is a delegation for {}, not {name}", file.display(), delegation.name);
         return Err(ApiError::new(Code::Usage, message));
     }
     let value = content_path(value.trim())
@@ -110,8 +111,8 @@ pub(super) async fn publish(
     let sequence = next_sequence(session, &reference, &value).await?;
     let (lifetime, ttl) = (times.0.unwrap_or(LIFETIME), times.1.unwrap_or(TTL));
     if lifetime > REFERENCE_LIFETIME_MAX {
-        return Err(ApiError::new(Code::Usage, "a reference lives 366 days at most")
-            .hint("a shorter --lifetime, and publish again before it ends"));
+        return Err(ApiError::new(Code::Usage, "the lifetime must not exceed 366 days")
+            .hint("use a shorter --lifetime and publish again before it expires"));
     }
     let ends = clock::wall().after(lifetime);
     let content =
@@ -123,7 +124,7 @@ pub(super) async fn publish(
     let until = homing_api::Stamp(ends);
     let text = || {
         format!(
-            "{reference} points to {}, sequence {sequence}; nobody signs it anew: publish again before {until}\n",
+            "{reference} points to {}, sequence {sequence}\nunless the owner renews it, publish again before {until}\n",
             signed.record.value_text()
         )
     };
@@ -133,7 +134,7 @@ pub(super) async fn publish(
 
 /// One above the newest, so that the owner and its delegates take turns; the same value keeps it.
 async fn next_sequence(session: &Session, what: &str, value: &str) -> Result<u64, ApiError> {
-    let request = ResolveReference { reference: what.to_owned(), timeout_ms: PATIENCE_MS };
+    let request = ResolveReference { reference: what.to_owned(), timeout_ms: RESOLVE_TIMEOUT_MS };
     match session.client()?.resolve_reference(&request).await {
         Ok(newest) if newest.value == value => Ok(newest.sequence),
         Ok(newest) => Ok((newest.sequence + 1).max(clock::wall().0)),
@@ -144,7 +145,7 @@ async fn next_sequence(session: &Session, what: &str, value: &str) -> Result<u64
 
 fn parse(name: &str) -> Result<ReferenceName, ApiError> {
     name.trim().parse().map_err(|e: homing_base::reference::ReferenceNameError| {
-        ApiError::new(Code::Usage, "this is no name of a reference").why(e.to_string())
+        ApiError::new(Code::Usage, "invalid reference name").why(e.to_string())
     })
 }
 
@@ -157,14 +158,14 @@ fn open(file: &Path, delegation: &Delegation) -> Result<(IdentityKey, SignedBind
     let bytes = |text: &str| BASE64.decode(text.as_bytes()).map_err(|e| broken(e.to_string()));
     let seed = Zeroizing::new(bytes(&delegation.key)?);
     let seed: &[u8; 32] =
-        seed.as_slice().try_into().map_err(|_| broken("the key has not 32 bytes".into()))?;
+        seed.as_slice().try_into().map_err(|_| broken("the key is not 32 bytes long".into()))?;
     let key = IdentityKey::from_seed(*seed);
     let now = Now { mono: clock::since_boot(), wall: clock::wall() };
     let binding = SignedBinding::verify(&bytes(&delegation.binding)?, now)
         .map_err(|e| broken(e.to_string()))?;
     let about = (binding.owner.node_id(), &binding.name, binding.key);
     if about != (delegation.owner, &delegation.name, key.public()) {
-        return Err(broken("the owner's word is about something else".into()));
+        return Err(broken("the binding does not match the owner, name or key".into()));
     }
     Ok((key, binding))
 }
@@ -188,6 +189,6 @@ fn write(to: &Path, delegation: &Delegation) -> Result<(), ApiError> {
     file.and_then(|mut file| file.write_all(text.as_bytes())).map_err(|e| {
         ApiError::new(Code::Usage, format!("{} cannot be written", to.display()))
             .why(e.to_string())
-            .hint("name a file that does not exist yet")
+            .hint("choose a new file in a writable directory")
     })
 }

@@ -6,26 +6,34 @@ use clap::Args;
 use homing_api::Code;
 use homing_api::network::{Check, Doctor, Outcome as Verdict};
 use homing_api::{ApiError, Schema};
-use homing_node::identity_file;
-use nix::sys::statvfs::statvfs;
+use homing_base::Now;
+use homing_node::disk::{Disk, size_text};
+use homing_node::home::Home;
+use homing_node::store::{self, Store};
+use homing_node::{clock, health, identity_file};
 
 use super::{OK, Outcome, config, info};
 use crate::render::Table;
 use crate::session::{Session, told};
 
-/// The store writes a few kilobytes; logs and SQLite's journal want room.
-const DISK_FREE_BYTES_MIN: u64 = 64 * 1_024 * 1_024;
-
-/// Find out what is wrong, and what to do about it
+/// Diagnose common problems and suggest fixes
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:\n  homing doctor\n  homing doctor --json")]
 pub(crate) struct DoctorArgs {}
 
 pub(crate) async fn run(session: &Session, _: &DoctorArgs) -> Outcome {
     let key_file = session.identity_file().await.unwrap_or_else(|_| session.home.identity());
-    let mut checks =
-        vec![identity(&key_file), configuration(session), socket(session), disk(session)];
-    checks.extend(daemon(session).await);
+    let home = &session.home;
+    let mut checks = vec![
+        identity(home, &key_file),
+        configuration(session),
+        socket(session),
+        disk(home),
+        database(home, &key_file),
+    ];
+    checks.extend(registry_database(home));
+    let can_start = checks.iter().all(|check| check.outcome != Verdict::Fail);
+    checks.extend(daemon(session, can_start).await);
     let worst = checks.iter().map(|c| c.outcome).max().unwrap_or(Verdict::Ok);
     let doctor = Doctor { schema: Schema::new(), checks };
     let names = || {
@@ -37,8 +45,11 @@ pub(crate) async fn run(session: &Session, _: &DoctorArgs) -> Outcome {
 }
 
 fn text(doctor: &Doctor) -> String {
-    let mut table = Table::new(&["CHECK", "RESULT", "FOUND"]);
-    for check in &doctor.checks {
+    let mut table = Table::new(&["CHECK", "RESULT", "DETAILS"]);
+    let inactive = |check: &Check| {
+        check.outcome == Verdict::Ok && health::ITEMS.iter().any(|item| item.code == check.name)
+    };
+    for check in doctor.checks.iter().filter(|check| !inactive(check)) {
         let result = match check.outcome {
             Verdict::Ok => "ok",
             Verdict::Warn => "warn",
@@ -63,16 +74,24 @@ fn failed(name: &str, error: &ApiError) -> Check {
     }
 }
 
-fn identity(path: &Path) -> Check {
+fn identity(home: &Home, path: &Path) -> Check {
     let shown = info::tilde(&path.display().to_string());
     match identity_file::load(path).map_err(told) {
         Ok(key) => {
             let id = key.node_id().fmt_short();
-            Check::new("identity", Verdict::Ok, format!("{shown} is whole and private ({id})"))
+            Check::new("identity", Verdict::Ok, format!("{shown} is valid ({id})"))
+        }
+        Err(error) if error.code == Code::NotFound && was_used(home) => {
+            let owner = Store::owner(&home.database()).ok().flatten();
+            let owner =
+                owner.map_or("an existing agent".to_owned(), |id| id.fmt_short().to_string());
+            let detail = format!("the key {shown} is missing, but this home belongs to {owner}");
+            Check::new("identity", Verdict::Fail, detail)
+                .hint("restore it from your backup, or pass its location with --identity")
         }
         Err(error) if error.code == Code::NotFound => {
-            Check::new("identity", Verdict::Warn, format!("there is none yet at {shown}"))
-                .hint("homing up makes one; to move an agent here, copy its identity.json first")
+            Check::new("identity", Verdict::Warn, format!("no key yet at {shown}"))
+                .hint("homing up creates one; to move an agent here, copy its identity.json first")
         }
         Err(error) => failed("identity", &error),
     }
@@ -93,30 +112,64 @@ fn socket(session: &Session) -> Check {
     }
 }
 
-fn disk(session: &Session) -> Check {
-    let existing = session.home.dir().ancestors().find(|p| p.exists());
-    let Some(Ok(stat)) = existing.map(statvfs) else {
-        return Check::new("disk", Verdict::Warn, "free space is not known");
+/// Whether an agent has run in this home before.
+fn was_used(home: &Home) -> bool {
+    home.database().exists() || home.audit().exists()
+}
+
+fn disk(home: &Home) -> Check {
+    let Some(disk) = Disk::of(home.dir()) else {
+        return Check::new("disk", Verdict::Warn, "cannot determine the free space");
     };
-    let free = stat.blocks_available().saturating_mul(stat.fragment_size());
-    let mib = free / (1_024 * 1_024);
-    match free {
-        0..DISK_FREE_BYTES_MIN => {
-            Check::new("disk", Verdict::Fail, format!("only {mib} MiB are free"))
-                .hint("free some space: without it nothing can be promised to peers")
-        }
-        _ => Check::new("disk", Verdict::Ok, format!("{mib} MiB are free")),
+    let (free, reserve) = (size_text(disk.free_bytes), size_text(disk.reserve_bytes));
+    let fail = |detail: String| Check::new("disk", Verdict::Fail, detail);
+    if disk.read_only {
+        fail("the file system is read-only".into()).hint("remount it read-write")
+    } else if disk.is_full() {
+        fail(format!("the disk is full ({free} free)")).hint("free some disk space")
+    } else if disk.free_bytes < disk.reserve_bytes {
+        fail(format!("the disk is almost full ({free} free)"))
+            .hint(format!("free some space: files are only stored if {reserve} stay free"))
+    } else {
+        Check::new("disk", Verdict::Ok, format!("{free} free"))
     }
 }
 
-async fn daemon(session: &Session) -> Vec<Check> {
+fn database(home: &Home, key_file: &Path) -> Check {
+    let path = home.database();
+    if !path.metadata().is_ok_and(|file| file.len() > 0) {
+        return match home.audit().exists() {
+            true => Check::new("database", Verdict::Warn, "homing.db is missing or empty")
+                .hint("restore it from a backup; peers can restore trust, but not messages"),
+            false => Check::new("database", Verdict::Ok, "not created yet"),
+        };
+    }
+    let identity = identity_file::load(key_file).ok().map(|key| key.node_id());
+    match store::verify(&path, identity, Now { mono: clock::since_boot(), wall: clock::wall() }) {
+        Ok(0) => Check::new("database", Verdict::Ok, "homing.db is intact"),
+        Ok(rows) => Check::new("database", Verdict::Warn, format!("damaged rows: {rows}"))
+            .hint("the daemon skips them; restore homing.db from a backup to recover them"),
+        Err(error) => failed("database", &told(error)),
+    }
+}
+
+fn registry_database(home: &Home) -> Option<Check> {
+    let path = Some(home.registry()).filter(|path| path.exists())?;
+    Some(match store::verify_pages(&path).map_err(told) {
+        Ok(()) => Check::new("registry", Verdict::Ok, "registry.db is intact"),
+        Err(error) if error.code == Code::Internal => failed("registry", &error)
+            .hint("restore registry.db from a backup, or move it aside and register agents again"),
+        Err(error) => failed("registry", &error),
+    })
+}
+
+async fn daemon(session: &Session, can_start: bool) -> Vec<Check> {
     let Ok(client) = session.client() else { return Vec::new() };
     let info = match client.info().await {
         Ok(info) => info,
         Err(error) if error.code == Code::DaemonNotRunning => {
-            return vec![
-                Check::new("daemon", Verdict::Warn, "it is not running").hint("homing up"),
-            ];
+            let hint = if can_start { "homing up" } else { "fix the failed checks first" };
+            return vec![Check::new("daemon", Verdict::Warn, "not running").hint(hint)];
         }
         Err(error) => return vec![failed("daemon", &error)],
     };

@@ -1,25 +1,20 @@
 //! `homing fetch`: content from whoever has it, verified while it comes.
 
-use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use clap::Args;
 use clap::builder::{TypedValueParser, ValueParser};
 use homing_api::client::{FetchEvent, Fetching};
-use homing_api::content::{FetchProgress, FetchRequest, Fetched};
+use homing_api::content::{FetchRequest, Fetched};
 use homing_api::{ApiError, Code};
-use tokio::time::{Instant, timeout_at};
 
+use super::progress::{Progress, cancelled};
 use super::{OK, Outcome};
 use crate::args::OutputWord;
 use crate::output;
 use crate::session::Session;
 
-/// How often progress is shown where it is no terminal.
-const SAY_EVERY: Duration = Duration::from_secs(5);
-
-/// Get content from whoever has it; what breaks off is resumed by the same command
+/// Download content from trusted peers, resuming if interrupted
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing fetch planner/checkpoint\n  homing fetch agent-b/planner/checkpoint -o model.bin\n  homing fetch bafkr4ifpcne3t5pzugtkaqcn5i3nzskjtpfslsnnyejlpte2spfoihzsmi --from agent-b --max-size 2GiB"
@@ -27,13 +22,13 @@ const SAY_EVERY: Duration = Duration::from_secs(5);
 pub(crate) struct FetchArgs {
     /// A CID, or a reference: NAME, AGENT/NAME, k51…
     what: String,
-    /// Ask this peer before all others: name, address or node ID
+    /// Try this peer first: name, address or node ID
     #[arg(long, value_name = "PEER")]
     from: Vec<String>,
-    /// Write a copy here; without it the path where it is kept is printed. For JSON results: --json
+    /// Copy the content to this file instead of printing its stored path (for JSON, use --json)
     #[arg(id = "output", long, short = 'o', value_name = "FILE", value_parser = file())]
     output: Option<OutputWord>,
-    /// Refuse what is larger: 500MB, 2GiB, or bytes
+    /// Refuse content larger than this: 500MB, 2GiB, or bytes
     #[arg(long, value_name = "SIZE", value_parser = size)]
     max_size: Option<u64>,
 }
@@ -57,11 +52,13 @@ fn size(text: &str) -> Result<u64, String> {
         "GiB" => 1 << 30,
         "TiB" => 1 << 40,
         other => {
-            return Err(format!("{other:?} is no unit: B, kB, MB, GB, TB, KiB, MiB, GiB, TiB"));
+            return Err(format!(
+                "unknown unit {other:?}; use B, kB, MB, GB, TB, KiB, MiB, GiB, TiB"
+            ));
         }
     };
-    let number: u64 = digits.parse().map_err(|_| format!("{digits:?} is no whole number"))?;
-    number.checked_mul(unit).ok_or_else(|| "that is too large".to_owned())
+    let number: u64 = digits.parse().map_err(|_| format!("{digits:?} is not a whole number"))?;
+    number.checked_mul(unit).ok_or_else(|| "the size is too large".to_owned())
 }
 
 pub(crate) async fn run(session: &Session, args: &FetchArgs) -> Outcome {
@@ -72,15 +69,20 @@ pub(crate) async fn run(session: &Session, args: &FetchArgs) -> Outcome {
     let (what, from) = (args.what.clone(), args.from.clone());
     let request = FetchRequest { what, from, max_size_bytes: args.max_size };
     let fetching = session.client()?.fetch_content(&request).await?;
-    let mut fetched = followed(session, fetching).await?;
+    let mut fetched = wait_for_download(session, fetching).await?;
     for peer in &fetched.blamed {
-        output::say(&format!("warning: {} sent something else and was left out", peer.label()));
+        output::say(&format!("warning: {} sent invalid data and was skipped", peer.label()));
     }
     if let Some(target) = target {
         let from = PathBuf::from(&fetched.path);
         fetched.path = target.path.to_string_lossy().into_owned();
-        let written = tokio::task::spawn_blocking(move || target.write(&from)).await;
-        written.map_err(|e| ApiError::new(Code::Internal, format!("the copy: {e}")))??;
+        tokio::select! {
+            written = target.write(&from) => written?,
+            code = cancelled(None) => {
+                return Err(ApiError::new(code, format!("{} was not written", fetched.path))
+                    .why(format!("interrupted; the verified download is at {}", from.display())));
+            }
+        }
     }
     session.out.result(&fetched, || vec![fetched.path.clone()], || text(&fetched));
     Ok(OK)
@@ -89,49 +91,28 @@ pub(crate) async fn run(session: &Session, args: &FetchArgs) -> Outcome {
 fn text(fetched: &Fetched) -> String {
     let from: Vec<_> = fetched.from.iter().map(|peer| peer.label()).collect();
     let origin = match from.is_empty() {
-        true => "it was here".to_owned(),
+        true => "already stored".to_owned(),
         false => format!("{} bytes from {}", fetched.fetched_bytes, from.join(", ")),
     };
     format!("{}  {} bytes, ✓ verified, {origin}\n", fetched.path, fetched.size_bytes)
 }
 
 /// Shows progress until it is here.
-async fn followed(session: &Session, mut fetching: Fetching) -> Result<Fetched, ApiError> {
-    let deadline = session.timeout.map(|timeout| Instant::now() + timeout);
-    let mut shown = Shown { said: Instant::now(), percent: None };
-    loop {
-        let next = match deadline {
-            None => fetching.recv().await,
-            Some(deadline) => timeout_at(deadline, fetching.recv()).await.map_err(|_| {
-                ApiError::new(Code::Timeout, "it is not whole yet")
-                    .hint("what has arrived is kept: run the same command again")
-            })?,
-        };
-        match next? {
-            FetchEvent::Progress(progress) => shown.show(&progress),
-            FetchEvent::Done(fetched) => return Ok(*fetched),
+async fn wait_for_download(session: &Session, mut fetching: Fetching) -> Result<Fetched, ApiError> {
+    let mut cancelled = std::pin::pin!(cancelled(session.timeout));
+    let mut progress = Progress::new();
+    let code = loop {
+        tokio::select! {
+            code = &mut cancelled => break code,
+            event = fetching.recv() => match event? {
+                FetchEvent::Progress(now) => progress.show(now.received_bytes, now.size_bytes),
+                FetchEvent::Done(fetched) => return Ok(*fetched),
+            },
         }
-    }
-}
-
-struct Shown {
-    said: Instant,
-    percent: Option<u64>,
-}
-
-impl Shown {
-    fn show(&mut self, progress: &FetchProgress) {
-        let (done, all) = (progress.received_bytes, progress.size_bytes);
-        let percent = done.saturating_mul(100).checked_div(all);
-        let pause = if std::io::stderr().is_terminal() { Duration::ZERO } else { SAY_EVERY };
-        if percent == self.percent || (self.percent.is_some() && self.said.elapsed() < pause) {
-            return;
-        }
-        (self.percent, self.said) = (percent, Instant::now());
-        let from = progress.from.as_ref().map(|p| format!("  from {}", p.label()));
-        let percent = percent.unwrap_or(100);
-        output::say(&format!("{percent:3} %  {done} of {all} bytes{}", from.unwrap_or_default()));
-    }
+    };
+    Err(ApiError::new(code, "the download is incomplete")
+        .why(format!("stopped at {}", progress.text.as_deref().unwrap_or("the start")))
+        .hint("run the same command again to resume"))
 }
 
 /// Where a copy goes.
@@ -148,7 +129,7 @@ impl Target {
         };
         let absolute = std::path::absolute(path).map_err(|e| refuse(e.to_string()))?;
         if absolute.is_dir() || absolute.file_name().is_none() {
-            return Err(refuse("it is a directory".into()).hint("name a file in it"));
+            return Err(refuse("it is a directory".into()).hint("give the path of a file"));
         }
         let dir = absolute.parent().unwrap_or(Path::new("/")).to_owned();
         match dir.is_dir() {
@@ -158,14 +139,14 @@ impl Target {
     }
 
     /// Copies beside the target, then takes its name in one step.
-    fn write(&self, from: &Path) -> Result<(), ApiError> {
-        let written = (|| {
+    async fn write(&self, from: &Path) -> Result<(), ApiError> {
+        let written = async {
             let temporary = tempfile::Builder::new().prefix(".homing-").tempfile_in(&self.dir)?;
             // A copy by reference where the file system can do that.
-            std::fs::copy(from, temporary.path())?;
+            tokio::fs::copy(from, temporary.path()).await?;
             temporary.persist(&self.path).map_err(|e| e.error)
-        })();
-        written.map(drop).map_err(|e: std::io::Error| {
+        };
+        written.await.map(drop).map_err(|e: std::io::Error| {
             let code = match e.kind() {
                 std::io::ErrorKind::StorageFull => Code::DiskFull,
                 std::io::ErrorKind::PermissionDenied => Code::PermissionDenied,
@@ -173,7 +154,7 @@ impl Target {
             };
             ApiError::new(code, format!("{} could not be written", self.path.display()))
                 .why(e.to_string())
-                .hint(format!("it is here, whole and verified: {}", from.display()))
+                .hint(format!("the verified download is at {}", from.display()))
         })
     }
 }

@@ -26,6 +26,7 @@ pub(crate) mod listen;
 pub(crate) mod mcp;
 pub(crate) mod name;
 pub(crate) mod ping;
+mod progress;
 pub(crate) mod record;
 pub(crate) mod recv;
 pub(crate) mod reference;

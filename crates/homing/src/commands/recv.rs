@@ -11,22 +11,22 @@ use super::{OK, Outcome};
 use crate::output::{self, Format};
 use crate::session::Session;
 
-/// Messages that trusted peers have sent
+/// Read messages from trusted peers
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  homing recv                       # what is there; it leaves the inbox\n  homing recv -f --json             # and what comes, one line each\n  homing recv --from agent-b --peek\n  homing recv -f --count 1 --timeout 1m"
+    after_help = "Examples:\n  homing recv                       # print and remove unread messages\n  homing recv -f --json             # follow, one line per message\n  homing recv --from agent-b --peek\n  homing recv -f --count 1 --timeout 1m"
 )]
 pub(crate) struct RecvArgs {
-    /// Wait for what comes
+    /// Keep waiting for new messages
     #[arg(long, short)]
     follow: bool,
     /// Only from this peer: name, address or node ID
     #[arg(long, value_name = "PEER")]
     from: Option<String>,
-    /// Leave them in the inbox; -o name does too, as it prints only their IDs
+    /// Leave the messages in the inbox (implied by -o name)
     #[arg(long)]
     peek: bool,
-    /// Stop after this many
+    /// Stop after this many messages
     #[arg(long, short, value_parser = clap::value_parser!(u32).range(1..))]
     count: Option<u32>,
 }
@@ -40,8 +40,9 @@ pub(crate) async fn run(session: &Session, args: &RecvArgs) -> Outcome {
     let InboxList { messages: unread, fetching, .. } = client.inbox(args.from.as_deref()).await?;
     if fetching > 0 {
         output::say(&format!(
-            "files that are being fetched: {fetching}; to wait for them: homing recv -f"
+            "files not downloaded yet: {fetching}; to wait for them: homing recv -f"
         ));
+        super::send::mention_condition(session, "file_waiting").await;
     }
     let count = args.count.map_or(usize::MAX, |count| count as usize);
     for message in unread.iter().take(count) {
@@ -67,7 +68,7 @@ pub(crate) async fn follow(
             None => events.recv().await,
             Some(deadline) => timeout_at(deadline, events.recv())
                 .await
-                .map_err(|_| ApiError::new(Code::Timeout, "no further message in time"))?,
+                .map_err(|_| ApiError::new(Code::Timeout, "timed out waiting for a message"))?,
         };
         let Some(event) = next? else {
             return Err(
@@ -78,8 +79,9 @@ pub(crate) async fn follow(
             output::say("waiting for messages");
             continue;
         }
-        let message: InboxMessage = serde_json::from_str(&event.data)
-            .map_err(|e| ApiError::new(Code::Internal, format!("a message: {e}")))?;
+        let message: InboxMessage = serde_json::from_str(&event.data).map_err(|e| {
+            ApiError::new(Code::Internal, format!("the daemon sent an invalid message: {e}"))
+        })?;
         show(session, &message);
         if !peek && shows_bodies(session) {
             acknowledge(session, &message).await?;
@@ -108,9 +110,11 @@ fn show(session: &Session, message: &InboxMessage) {
         return output::print(&format!("{}\n", message.id));
     }
     let body = match (&message.text, &message.json, &message.file) {
-        (Some(text), ..) => harmless(text.trim_end_matches('\n')),
+        (Some(text), ..) => escape_controls(text.trim_end_matches('\n')),
         (_, Some(json), _) => json.to_string(),
-        (_, _, Some(file)) => harmless(&format!("{} ({} bytes)", file.path, file.size_bytes)),
+        (_, _, Some(file)) => {
+            escape_controls(&format!("{} ({} bytes)", file.path, file.size_bytes))
+        }
         _ => String::new(),
     };
     let topic = message.topic.as_ref().map(|topic| format!(" {topic}")).unwrap_or_default();
@@ -119,7 +123,7 @@ fn show(session: &Session, message: &InboxMessage) {
 }
 
 /// A peer's text cannot steer the terminal, nor pass for a line of ours.
-fn harmless(text: &str) -> String {
+fn escape_controls(text: &str) -> String {
     let shown = |c: char| match c {
         '\n' => "\n    ".to_owned(),
         '\t' => "\t".to_owned(),
@@ -134,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_peer_does_not_steer_the_terminal() {
-        assert_eq!(harmless("a\x1b[2Jb\nc\td\r"), "a\\u{1b}[2Jb\n    c\td\\u{d}");
+    fn control_characters_from_a_peer_are_escaped() {
+        assert_eq!(escape_controls("a\x1b[2Jb\nc\td\r"), "a\\u{1b}[2Jb\n    c\td\\u{d}");
     }
 }

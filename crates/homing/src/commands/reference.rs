@@ -13,35 +13,35 @@ use crate::render::time::parse_duration;
 use crate::render::{Table, fields, time};
 use crate::session::Session;
 
-/// Point a reference of this agent somewhere
+/// Create or update a reference: a signed name that points to content
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing publish planner/checkpoint bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku\n  homing publish models/current /ipfs/bafkqaaa --keepers beta,gamma\n  homing publish planner/checkpoint bafkqaaa --lifetime 30d --json\n  homing publish planner/checkpoint --file model.bin     # others: homing fetch AGENT/planner/checkpoint -o model.bin"
 )]
 pub(crate) struct PublishArgs {
-    /// A path of words: a-z, 0-9 and . _ -, with / between them
+    /// The reference name: segments of a-z, 0-9 and . _ - separated by /
     name: String,
     /// A CID, an IPNS name, or a path that begins with /
     #[arg(required_unless_present = "file", conflicts_with = "file")]
     value: Option<String>,
-    /// Point it to this file: a copy is kept and served, others get it with homing fetch
+    /// Store a copy of this file and point the reference to it
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// The record is valid so long without a renewal [default: 7d]
+    /// How long the record stays valid without renewal [default: 7d]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     lifetime: Option<Duration>,
-    /// Readers may keep it so long without asking [default: 5m]
+    /// How long readers may cache the record [default: 5m]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     ttl: Option<Duration>,
-    /// Publish in the owner's place, with what homing ref delegate wrote there
+    /// Publish on the owner's behalf, using a file from homing ref delegate
     #[arg(long, value_name = "FILE", conflicts_with = "keepers")]
     delegation: Option<PathBuf>,
-    /// Ask these trusted peers to keep it alive while this agent is away
+    /// Ask these trusted peers to republish it while this agent is offline
     #[arg(long, value_name = "PEER", value_delimiter = ',')]
     keepers: Option<Vec<String>>,
 }
 
-/// References: list, history, renew, withdraw, export, delegate, keep
+/// Manage references
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing ref list\n  homing ref keep agent-b/planner/checkpoint"
@@ -53,36 +53,36 @@ pub(crate) struct RefArgs {
 
 #[derive(Debug, Subcommand)]
 enum RefCommand {
-    /// Own references, and those kept for others, with the life that is left
+    /// List this agent's references and those it keeps for others
     #[command(after_help = "Examples:\n  homing ref list\n  homing ref list --json")]
     List,
-    /// What a reference of this agent pointed to
+    /// Show the previous values of a reference
     #[command(
         after_help = "Examples:\n  homing ref history planner/checkpoint\n  homing ref history planner/checkpoint --json"
     )]
     History {
-        /// Its name
+        /// The reference name
         name: String,
     },
-    /// Sign and announce a reference anew now; the daemon does so by itself
+    /// Renew a reference now instead of waiting for the automatic renewal
     #[command(
         after_help = "Examples:\n  homing ref renew planner/checkpoint\n  homing ref renew planner/checkpoint --json"
     )]
     Renew {
-        /// Its name
+        /// The reference name
         name: String,
     },
-    /// Take a reference back for good: its key is not used again
+    /// Withdraw a reference and retire its key
     #[command(
         after_help = "Examples:\n  homing ref withdraw planner/checkpoint\n  homing ref withdraw planner/checkpoint --json"
     )]
     Withdraw {
-        /// Its name
+        /// The reference name
         name: String,
     },
-    /// Write the signed IPNS record, for any IPNS tool
+    /// Export the signed IPNS record for use with IPFS tools
     #[command(
-        after_help = "Examples:\n  homing ref export planner/checkpoint --to checkpoint.ipns-record\n  homing ref export planner/checkpoint --json     # base64, with the owner's statement about the name"
+        after_help = "Examples:\n  homing ref export planner/checkpoint --to checkpoint.ipns-record\n  homing ref export planner/checkpoint --json     # base64, with the binding"
     )]
     Export {
         /// NAME, AGENT/NAME or k51…
@@ -91,25 +91,25 @@ enum RefCommand {
         #[arg(long, value_name = "FILE")]
         to: Option<PathBuf>,
     },
-    /// Let another agent publish this one reference: writes its key to a file
+    /// Write a reference's key to a file so that another agent can publish it
     #[command(
-        after_help = "Examples:\n  homing ref delegate planner/checkpoint --to planner.delegation\n  homing send agent-b --file planner.delegation\n  homing publish planner/checkpoint bafkqaaa --delegation planner.delegation     # there\n  homing ref withdraw planner/checkpoint     # takes it back"
+        after_help = "Examples:\n  homing ref delegate planner/checkpoint --to planner.delegation\n  homing send agent-b --file planner.delegation\n  homing publish planner/checkpoint bafkqaaa --delegation planner.delegation     # on agent-b\n  homing ref withdraw planner/checkpoint     # ends the delegation"
     )]
     Delegate {
-        /// Its name
+        /// The reference name
         name: String,
-        /// File to write, for you alone (0600); it must not exist
+        /// File to write (mode 0600); it must not exist
         #[arg(long, value_name = "FILE")]
         to: PathBuf,
     },
-    /// Keep a reference of another agent alive while its owner is away
+    /// Keep another agent's reference available while its owner is offline
     #[command(
         after_help = "Examples:\n  homing ref keep agent-b/planner/checkpoint\n  homing ref keep agent-b/planner/checkpoint --stop"
     )]
     Keep {
         /// AGENT/NAME or k51…
         reference: String,
-        /// Keep it no longer
+        /// Stop keeping it
         #[arg(long)]
         stop: bool,
     },
@@ -151,7 +151,7 @@ pub(crate) async fn run(session: &Session, args: RefArgs) -> Outcome {
         RefCommand::Withdraw { name } => {
             let reference = client.withdraw_reference(&name).await?;
             let text =
-                || format!("{name} is withdrawn; published anew, it has another IPNS name\n");
+                || format!("{name} is withdrawn; publishing it again gives it a new IPNS name\n");
             session.out.result(&reference, || vec![name.clone()], text);
             Ok(OK)
         }
@@ -160,7 +160,7 @@ pub(crate) async fn run(session: &Session, args: RefArgs) -> Outcome {
         RefCommand::Keep { reference, stop } => {
             let done = client.keep_reference(&reference, !stop).await?;
             let text = match (stop, done.changed) {
-                (false, _) => format!("{reference} is kept alive here, as its owner signs it\n"),
+                (false, _) => format!("keeping {reference} available\n"),
                 (true, true) => format!("{reference} is no longer kept\n"),
                 (true, false) => format!("{reference} was not kept\n"),
             };
@@ -182,7 +182,7 @@ pub(crate) async fn resolve(session: &Session, what: &str) -> Outcome {
 fn resolved(found: &ReferenceResolution) -> String {
     let owner = found.owner.as_ref().map_or_else(
         || "– (a plain IPNS record)".to_owned(),
-        |owner| format!("{}  ✓ signed statement about the name", owner.label()),
+        |owner| format!("{}  ✓ ownership verified", owner.label()),
     );
     let peers: Vec<_> = found.peers.iter().map(homing_api::peers::PeerSummary::label).collect();
     let mut by = vec![found.layer.clone()];
@@ -190,7 +190,7 @@ fn resolved(found: &ReferenceResolution) -> String {
         by.push(format!("{} of {} replicas agree", found.agreed, found.replicas));
     }
     if !peers.is_empty() {
-        by.push(format!("told by {}", peers.join(", ")));
+        by.push(format!("confirmed by {}", peers.join(", ")));
     }
     by.push(time::millis(found.elapsed_ms));
     fields(&[
@@ -210,10 +210,10 @@ fn show(session: &Session, reference: &Reference) {
         None if !k.trusted => {
             format!("{0} (not trusted, so not asked: homing handshake {0})", k.peer.label())
         }
-        None => format!("{} (asked, has not answered yet)", k.peer.label()),
+        None => format!("{} (not confirmed yet)", k.peer.label()),
     };
     let keepers: Vec<_> = reference.keepers.iter().map(keeper).collect();
-    let away = "nobody: it is dark once the DHT's copies are gone; --keepers PEER asks somebody";
+    let away = "nobody; use --keepers PEER to keep it available while offline";
     let text = || {
         fields(&[
             ("reference", reference.reference.clone()),
@@ -290,6 +290,6 @@ fn write_new(path: &std::path::Path, bytes: &[u8]) -> Result<(), ApiError> {
     file.and_then(|mut file| file.write_all(bytes)).map_err(|e| {
         ApiError::new(Code::Usage, format!("{} cannot be written", path.display()))
             .why(e.to_string())
-            .hint("name a file that does not exist yet")
+            .hint("choose a new file in a writable directory")
     })
 }

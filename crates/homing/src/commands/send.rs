@@ -1,15 +1,15 @@
 //! `homing send` and `homing outbox`: messages to trusted peers, and what became of them.
 
-use std::io::{IsTerminal, Read};
+use std::io::Read;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use homing_api::messages::{DeliveryState, OutboxMessage, SendRequest};
 use homing_api::{ApiError, Client, Code};
 use homing_base::MessageId;
-use tokio::time::Instant;
 
 use super::content::whole_path;
+use super::progress::{Progress, cancelled};
 use super::{OK, Outcome};
 use crate::output;
 use crate::render::{Table, time};
@@ -18,11 +18,9 @@ use crate::session::Session;
 /// Bytes of one body; what is larger is a file.
 const BODY_BYTES_MAX: usize = 32 * 1_024;
 /// How often `--wait` looks.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// How often progress is shown where it is no terminal.
-const SAY_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Send a message to a trusted peer; it is kept until the peer has it
+/// Send a message or file to a trusted peer, even if it is offline
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing send agent-b 'the report is ready'\n  homing send agent-b - < notes.txt          # at most 32 KiB\n  homing send agent-b --json-body '{\"job\":7}' --wait\n  homing send agent-b --file model.bin --wait --timeout 10m"
@@ -36,18 +34,18 @@ pub(crate) struct SendArgs {
     /// A JSON value, or - for standard input
     #[arg(long, value_name = "JSON", conflicts_with = "file")]
     json_body: Option<String>,
-    /// A file; it stays where it is until the peer has fetched it
+    /// Send this file; leave it unchanged until the peer has downloaded it
     #[arg(long, value_name = "FILE")]
     file: Option<std::path::PathBuf>,
-    /// Give the message up after this long [default: 7d]
+    /// Stop trying to deliver after this long [default: 7d]
     #[arg(long, value_name = "DURATION", value_parser = time::parse_duration)]
     expires: Option<Duration>,
-    /// Wait until the peer has it
+    /// Wait until the peer confirms delivery
     #[arg(long, short)]
     wait: bool,
 }
 
-/// Messages that are not delivered yet
+/// List or cancel undelivered messages
 #[derive(Debug, Args)]
 #[command(
     subcommand_required = false,
@@ -60,12 +58,12 @@ pub(crate) struct OutboxArgs {
 
 #[derive(Debug, Subcommand)]
 enum OutboxCommand {
-    /// Take a message back; what is on its way may still arrive
+    /// Cancel a message; one that is already in transit may still arrive
     #[command(
         after_help = "Examples:\n  homing outbox cancel 5f1d0c0a9b3e4f7782c4d1e0a9b3e4f7\n  homing outbox -o name | xargs -n1 homing outbox cancel"
     )]
     Cancel {
-        /// Its ID
+        /// The message ID
         id: MessageId,
     },
 }
@@ -81,7 +79,7 @@ pub(crate) async fn send(session: &Session, args: &SendArgs) -> Outcome {
     let client = session.client()?;
     let sent = client.send_message(&request).await?;
     let message = match args.wait {
-        true => delivered(session, client, sent.id).await?,
+        true => wait_for_delivery(session, client, sent.id).await?,
         false => client.outbox_message(sent.id).await?,
     };
     let name = || vec![message.id.to_string()];
@@ -101,63 +99,70 @@ fn failed(message: &OutboxMessage) -> ApiError {
         "too_large" => Code::LimitReached,
         _ => Code::StreamBroken,
     };
-    ApiError::new(code, format!("{} did not get it", message.to.label()))
-        .why(why)
-        .hint("send it again once that is put right")
+    ApiError::new(code, format!("delivery to {} failed", message.to.label()))
+        .why(explanation(message))
+        .hint("fix the cause, then send it again")
 }
 
 /// Waits until nothing changes any more; shows the progress of files on stderr.
-async fn delivered(
+async fn wait_for_delivery(
     session: &Session,
     client: &Client,
     id: MessageId,
 ) -> Result<OutboxMessage, ApiError> {
-    let deadline = session.timeout.map(|timeout| Instant::now() + timeout);
-    let mut progress = Progress { said: Instant::now(), percent: 0 };
-    loop {
-        let message = client.outbox_message(id).await?;
-        progress.show(&message);
-        if message.state.is_final() {
-            return Ok(message);
+    let mut cancelled = std::pin::pin!(cancelled(session.timeout));
+    let mut progress = Progress::new();
+    let mut message = client.outbox_message(id).await?;
+    while !message.state.is_final() {
+        if message.fetched_bytes > 0 {
+            progress.show(message.fetched_bytes, message.size_bytes);
         }
-        if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-            let to = message.to.label();
-            return Err(ApiError::new(Code::Timeout, format!("{to} does not have it yet"))
-                .why(state(&message))
-                .hint(format!(
-                    "it is kept and sent: homing outbox; or homing outbox cancel {id}"
-                )));
-        }
-        tokio::time::sleep(LOOK_EVERY).await;
-    }
-}
-
-struct Progress {
-    said: Instant,
-    percent: u64,
-}
-
-impl Progress {
-    fn show(&mut self, message: &OutboxMessage) {
-        if message.state != DeliveryState::Fetching || message.size_bytes == 0 {
-            return;
-        }
-        let percent = message.fetched_bytes.saturating_mul(100) / message.size_bytes;
-        let terminal = std::io::stderr().is_terminal();
-        let pause = if terminal { Duration::ZERO } else { SAY_EVERY };
-        if percent != self.percent && self.said.elapsed() >= pause {
-            (self.percent, self.said) = (percent, Instant::now());
-            let (done, all) = (message.fetched_bytes, message.size_bytes);
-            output::say(&format!("{percent:3} %  {done} of {all} bytes"));
+        let poll = async {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            client.outbox_message(id).await
+        };
+        tokio::select! {
+            latest = poll => message = latest?,
+            code = &mut cancelled => {
+                let to = message.to.label();
+                return Err(ApiError::new(code, format!("{to} has not confirmed delivery yet"))
+                    .why(explanation(&message))
+                    .hint(format!("delivery continues; to stop it: homing outbox cancel {id}")));
+            }
         }
     }
+    Ok(message)
+}
+
+/// Explains why a message has not been delivered.
+fn explanation(message: &OutboxMessage) -> String {
+    let reason = message.why.as_deref().unwrap_or(message.state.as_str());
+    let text = match reason {
+        "waiting" => "the peer is offline or no longer trusted",
+        "sending" => "the peer has not sent a receipt",
+        "fetching" if message.fetched_bytes == 0 => {
+            "not started; large files wait for homing recv on the peer"
+        }
+        "fetching" => &format!("{} of {} bytes sent", message.fetched_bytes, message.size_bytes),
+        "disk_full" => "the peer has too little disk space, or cannot write to it",
+        "inbox_full" => "the peer's inbox is full, or it cannot write to its disk",
+        "not_trusted" => "the peer does not trust this agent",
+        "scope_denied" => "the peer does not accept messages from this agent",
+        "too_large" => "the file exceeds the peer's messages.file_bytes_max",
+        "file_changed" => "the file was modified, moved or made unreadable",
+        "file_corrupt" => "the received data did not match the checksum",
+        "gave_up" => "the peer abandoned the download",
+        "expired" => "the peer did not confirm delivery in time",
+        _ => return reason.to_owned(),
+    };
+    format!("{reason}: {text}")
 }
 
 pub(crate) async fn outbox(session: &Session, args: &OutboxArgs) -> Outcome {
     let client = session.client()?;
     if let Some(OutboxCommand::Cancel { id }) = &args.command {
         let done = client.cancel_message(*id).await?;
-        session.out.result(&done, || vec![id.to_string()], || format!("{id} was taken back\n"));
+        session.out.result(&done, || vec![id.to_string()], || format!("{id} cancelled\n"));
         return Ok(OK);
     }
     let list = client.outbox().await?;
@@ -170,13 +175,27 @@ pub(crate) async fn outbox(session: &Session, args: &OutboxArgs) -> Outcome {
                 message.to.label(),
                 message.kind.map_or("", homing_api::messages::BodyKind::as_str).to_owned(),
                 message.size_bytes.to_string(),
-                state(message),
+                message.state.as_str().to_owned(),
                 message.created.map(time::age).unwrap_or_default(),
             ]);
+            if matches!(message.state, DeliveryState::Refused | DeliveryState::Fetching) {
+                table.note(explanation(message));
+            }
         }
-        if table.is_empty() { "everything was delivered\n".to_owned() } else { table.render() }
+        if table.is_empty() { "the outbox is empty\n".to_owned() } else { table.render() }
     });
+    mention_condition(session, "message_failed").await;
     Ok(OK)
+}
+
+/// Prints the health condition `code` to stderr if it is active.
+pub(super) async fn mention_condition(session: &Session, code: &str) {
+    if let Ok(client) = session.client()
+        && let Ok(info) = client.info().await
+        && let Some(item) = info.health.iter().find(|item| item.code == code)
+    {
+        output::say(&format!("note: {}\n  {}", item.title, item.text));
+    }
 }
 
 /// The state in words, with its reason.
@@ -195,14 +214,14 @@ fn body(text: &str) -> Result<String, ApiError> {
     let mut input = String::new();
     let read = std::io::stdin().take(BODY_BYTES_MAX as u64 + 1).read_to_string(&mut input);
     read.map_err(|e| {
-        ApiError::new(Code::Usage, "standard input is no text")
+        ApiError::new(Code::Usage, "standard input is not UTF-8 text")
             .why(e.to_string())
-            .hint("homing send PEER --file FILE sends any bytes")
+            .hint("send binary data as a file: homing send PEER --file FILE")
     })?;
     Ok(input)
 }
 
 fn json_body(text: &str) -> Result<serde_json::Value, ApiError> {
     serde_json::from_str(&body(text)?)
-        .map_err(|e| ApiError::new(Code::Usage, "the body is no JSON").why(e.to_string()))
+        .map_err(|e| ApiError::new(Code::Usage, "the body is not valid JSON").why(e.to_string()))
 }

@@ -7,10 +7,10 @@ use super::{OK, Outcome, recv};
 use crate::render::Table;
 use crate::session::Session;
 
-/// Events: tell everybody who wants to hear of something, or hear of it
+/// Publish events or subscribe to them
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  homing topic sub builds              # in one terminal\n  homing topic pub builds 'main is green'   # at a peer that trusts this one"
+    after_help = "Examples:\n  homing topic sub builds              # in one terminal\n  homing topic pub builds 'main is green'   # on a trusted peer"
 )]
 pub(crate) struct TopicArgs {
     #[command(subcommand)]
@@ -19,42 +19,42 @@ pub(crate) struct TopicArgs {
 
 #[derive(Debug, Subcommand)]
 enum TopicCommand {
-    /// Tell every trusted peer that has subscribed
+    /// Publish an event to all subscribed trusted peers
     #[command(
         after_help = "Examples:\n  homing topic pub builds 'main is green'\n  homing topic pub builds/main '{\"commit\":\"5f1d0c0\"}' --json"
     )]
     Pub {
-        /// a-z, 0-9 and . _ - /
+        /// The topic name: a-z, 0-9 and . _ - /
         topic: Topic,
-        /// What happened, at most 32 KiB
+        /// The event text, at most 32 KiB
         text: String,
     },
-    /// Hear what trusted peers publish, as long as this runs
+    /// Subscribe to a topic and print its events
     #[command(
-        after_help = "Examples:\n  homing topic sub builds\n  homing topic sub builds --from ci --json\n  homing topic sub builds --keep     # also what was published meanwhile"
+        after_help = "Examples:\n  homing topic sub builds\n  homing topic sub builds --from ci --json\n  homing topic sub builds --keep     # also collect events between runs"
     )]
     Sub {
-        /// a-z, 0-9 and . _ - /
+        /// The topic name: a-z, 0-9 and . _ - /
         topic: Topic,
         /// Only from this peer: name, address or node ID
         #[arg(long, value_name = "PEER")]
         from: Option<String>,
-        /// Also while this does not run, until homing topic drop
+        /// Stay subscribed after this command exits, until homing topic drop
         #[arg(long)]
         keep: bool,
-        /// Stop after this many
+        /// Stop after this many events
         #[arg(long, short, value_parser = clap::value_parser!(u32).range(1..))]
         count: Option<u32>,
     },
-    /// Who hears of what
+    /// List subscriptions and subscribers
     #[command(after_help = "Examples:\n  homing topic list\n  homing topic list --json")]
     List,
-    /// End a subscription that was kept
+    /// End a subscription made with --keep
     #[command(
         after_help = "Examples:\n  homing topic drop builds\n  homing topic drop builds --json"
     )]
     Drop {
-        /// Which
+        /// The topic name
         topic: Topic,
     },
 }
@@ -74,8 +74,8 @@ pub(crate) async fn run(session: &Session, args: TopicArgs) -> Outcome {
         TopicCommand::Drop { topic } => {
             let done = session.client()?.keep_topic(topic.clone(), false).await?;
             let text = match done.changed {
-                true => format!("{topic} is no longer kept\n"),
-                false => format!("{topic} was not kept\n"),
+                true => format!("unsubscribed from {topic}\n"),
+                false => format!("no persistent subscription to {topic}\n"),
             };
             session.out.result(&done, || vec![topic.to_string()], || text);
             Ok(OK)
@@ -84,11 +84,11 @@ pub(crate) async fn run(session: &Session, args: TopicArgs) -> Outcome {
 }
 
 async fn publish(session: &Session, topic: Topic, text: String) -> Outcome {
-    let told = session.client()?.publish(topic.clone(), text).await?;
-    session.out.result(&told, Vec::new, || match told.peers {
-        0 => format!("nobody hears of {topic}\n"),
-        1 => "1 peer is told\n".to_owned(),
-        n => format!("{n} peers are told\n"),
+    let published = session.client()?.publish(topic.clone(), text).await?;
+    session.out.result(&published, Vec::new, || match published.peers {
+        0 => format!("no subscriber of {topic} can receive the event\n"),
+        1 => "queued for 1 peer\n".to_owned(),
+        n => format!("queued for {n} peers\n"),
     });
     Ok(OK)
 }
@@ -98,7 +98,7 @@ async fn list(session: &Session) -> Outcome {
     let all = || topics.subscriptions.iter().chain(&topics.subscribers);
     let names = || all().map(|s| s.topic.to_string()).collect();
     session.out.result(&topics, names, || {
-        let mut table = Table::new(&["TOPIC", "HEARD BY", "KEPT"]);
+        let mut table = Table::new(&["TOPIC", "SUBSCRIBER", "PERSISTENT"]);
         for subscription in all() {
             let who = subscription.peer.as_ref().map_or("this agent".to_owned(), |p| p.label());
             let kept = if subscription.keep { "yes" } else { "no" };

@@ -155,7 +155,7 @@ fn fetching(home: &Home, cid: &str, enough: u64) -> Child {
 const LARGE: usize = 64 << 20;
 
 #[test]
-fn a_fetch_goes_on_after_kill_of_either_side_without_what_was_verified() {
+fn a_fetch_resumes_after_either_side_is_killed() {
     let (_relay, url) = relay();
     let (mut a, mut b) = publisher_and_fetcher(&url);
     let content = bytes(LARGE);
@@ -190,7 +190,7 @@ fn flip(path: &Path, at: u64) {
 }
 
 #[test]
-fn a_holder_whose_disk_lies_serves_what_is_true_and_the_next_one_the_rest() {
+fn a_corrupt_holder_serves_only_valid_data_and_another_serves_the_rest() {
     let (_relay, url) = relay();
     let (a, b) = publisher_and_fetcher(&url);
     let c = agent("third", &url);
@@ -221,7 +221,7 @@ fn a_holder_whose_disk_lies_serves_what_is_true_and_the_next_one_the_rest() {
 }
 
 #[test]
-fn what_is_revoked_ends_at_once_and_stays_refused() {
+fn revoking_trust_aborts_a_transfer() {
     let (_relay, url) = relay();
     let (a, b) = publisher_and_fetcher(&url);
     let cid = add(&a, &bytes(LARGE));
@@ -234,7 +234,7 @@ fn what_is_revoked_ends_at_once_and_stays_refused() {
 }
 
 #[test]
-fn several_fetches_at_once_of_one_and_of_many_files_all_come_whole() {
+fn concurrent_fetches_download_each_file_once() {
     let (_relay, url) = relay();
     let (a, b) = publisher_and_fetcher(&url);
     let cids: Vec<_> = (0..6).map(|n| add(&a, &bytes(2_000_000 + n))).collect();

@@ -113,7 +113,7 @@ fn a_message_waits_for_a_peer_that_is_away_and_survives_both_daemons() {
     let ids = b.run(&["recv", "-o", "name"]).stdout;
     assert_eq!((ids.lines().count(), ids.contains("four")), (1, false), "{ids}");
     assert_eq!(b.run(&["recv"]).stdout.matches("four").count(), 1);
-    assert!(a.run(&["outbox"]).stdout.contains("everything was delivered"));
+    assert!(a.run(&["outbox"]).stdout.contains("the outbox is empty"));
 }
 
 #[test]
@@ -251,7 +251,7 @@ fn a_large_file_waits_until_somebody_reads() {
     assert!(!b.path("inbox/large.txt").exists());
     let read = b.run(&["recv"]);
     assert!(read.stdout.contains("small.txt"), "{read:?}");
-    assert!(read.stderr.contains("files that are being fetched: 1"), "{read:?}");
+    assert!(read.stderr.contains("files not downloaded yet: 1"), "{read:?}");
     arrives("large.txt");
 }
 

@@ -29,7 +29,7 @@ fn labels(peers: &Value) -> Vec<&str> {
 }
 
 #[test]
-fn a_reference_is_found_by_others_survives_its_owner_and_ends_with_its_life() {
+fn a_reference_resolves_while_its_owner_is_offline_until_it_expires() {
     let (_relay, url) = relay();
     let mut a = agent("agent-a", &url);
     let (mut b, c) = (agent("agent-b", &url), agent("agent-c", &url));
@@ -125,7 +125,7 @@ fn a_reference_is_found_by_others_survives_its_owner_and_ends_with_its_life() {
 }
 
 #[test]
-fn a_withdrawn_reference_is_over_and_its_record_is_a_file_for_other_tools() {
+fn a_reference_can_be_exported_and_withdrawn() {
     let (_relay, url) = relay();
     let (a, b) = (agent("agent-a", &url), agent("agent-b", &url));
     befriend(&a, &b, "agent-b");

@@ -1,0 +1,57 @@
+//! Transfer progress on stderr: one updating line on a terminal, an occasional line elsewhere.
+
+use std::io::IsTerminal;
+use std::time::Duration;
+
+use homing_node::disk::size_text;
+use tokio::time::Instant;
+
+use crate::output;
+
+/// The interval between lines when stderr is not a terminal.
+const LOG_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A progress line that is erased when dropped.
+pub(super) struct Progress {
+    /// The latest progress, such as `40% (4 MiB of 10 MiB)`.
+    pub(super) text: Option<String>,
+    logged: Instant,
+    terminal: bool,
+}
+
+impl Progress {
+    pub(super) fn new() -> Self {
+        Self { text: None, logged: Instant::now(), terminal: std::io::stderr().is_terminal() }
+    }
+
+    pub(super) fn show(&mut self, done: u64, total: u64) {
+        let percent = done.saturating_mul(100).checked_div(total).unwrap_or(100);
+        let text = format!("{percent}% ({} of {})", size_text(done), size_text(total));
+        if self.text.as_ref() == Some(&text) {
+            return;
+        }
+        if self.terminal {
+            output::say_over(&text);
+        } else if self.logged.elapsed() >= LOG_INTERVAL {
+            self.logged = Instant::now();
+            output::say(&text);
+        }
+        self.text = Some(text);
+    }
+}
+
+impl Drop for Progress {
+    fn drop(&mut self) {
+        if self.terminal && self.text.is_some() {
+            output::say_over("");
+        }
+    }
+}
+
+/// Waits for Ctrl-C or the timeout, and returns the matching error code.
+pub(super) async fn cancelled(timeout: Option<Duration>) -> homing_api::Code {
+    match tokio::time::timeout(timeout.unwrap_or(Duration::MAX), tokio::signal::ctrl_c()).await {
+        Ok(_) => homing_api::Code::Interrupted,
+        Err(_) => homing_api::Code::Timeout,
+    }
+}
