@@ -1,0 +1,114 @@
+//! Homes that were written by an earlier version, moved, damaged or partly lost.
+//!
+//! `fixtures/home-v6` holds the first release's formats and a throwaway key. Never regenerate it;
+//! add another fixture when a format changes.
+
+use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::process::Command;
+
+use homing_base::{Mono, Now, Wall};
+use homing_node::store::Store;
+use homing_registry::storage::{SqliteStorage, Storage};
+use serde_json::Value;
+
+use crate::disks::{peer_of, start};
+use crate::support::Home;
+
+/// The time at which the fixture was written.
+const WRITTEN: Now = Now { mono: Mono(0), wall: Wall(1_798_151_714_000) };
+const OWNER: &str = "745c74e91e5589d444f4d437c7db53f407670aafe32643ad808affec5479984a";
+const FRIEND: &str = "237ac74942f37808d3893718fb36c40f7eba6749e222191755a0b9b9298eb94b";
+const CONTENT: &str = "bafkr4ibslckbzs4jamdkszwuk7wjmorsnqjwjhazqr7qakbzqcipnfgwtm";
+
+fn old_home() -> Home {
+    let home = Home::new();
+    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/home-v6/.");
+    assert!(Command::new("cp").args(["-R", fixture]).arg(home.dir()).status().unwrap().success());
+    std::fs::set_permissions(home.path("identity.json"), PermissionsExt::from_mode(0o600)).unwrap();
+    home
+}
+
+fn doctor(home: &Home, name: &str) -> Value {
+    let report: Value = serde_json::from_str(&home.run(&["doctor", "--json"]).stdout).unwrap();
+    report["checks"].as_array().unwrap().iter().find(|check| check["name"] == name).unwrap().clone()
+}
+
+#[tokio::test]
+async fn every_row_of_an_old_home_is_read_back() {
+    let home = old_home();
+    assert_eq!(home.node_id(), OWNER);
+    let (_, contents) =
+        Store::open(&home.path("homing.db"), OWNER.parse().unwrap(), WRITTEN).unwrap();
+    assert_eq!(contents.damaged_rows, 0);
+    let stored = contents.stored;
+    assert_eq!(stored.own_record.unwrap().name, "keeper".parse().ok());
+    assert_eq!(stored.aliases, [("buddy".parse().unwrap(), FRIEND.parse().unwrap())]);
+    assert_eq!([stored.records.len(), stored.pins.len(), stored.heads.len()], [1, 1, 1]);
+    assert_eq!(stored.statements.iter().filter(|s| s.consents(WRITTEN)).count(), 2);
+    let (mail, references) = (stored.messages, stored.references);
+    assert_eq!([mail.incoming.len(), mail.seen.len(), mail.subscribers.len()], [2, 2, 1]);
+    assert_eq!(mail.outgoing[0].parcel.body, b"undelivered");
+    assert_eq!(references.own[0].reference.record.value_text(), "/second");
+    assert_eq!(references.known[0].reference.as_ref().unwrap().record.value_text(), "/kept");
+
+    let registry = SqliteStorage::open(home.path("registry.db")).unwrap();
+    registry.check().await.unwrap();
+    assert_eq!(registry.by_name(WRITTEN, &"oracle".parse().unwrap()).await.unwrap().len(), 1);
+    assert_eq!(home.json(&["audit", "verify"])["entries"], 7);
+}
+
+#[test]
+fn a_daemon_runs_on_an_old_home_at_a_new_path() {
+    let mut home = old_home();
+    // The fixture's peer is gone, and another program may be using its port.
+    let database = rusqlite::Connection::open(home.path("homing.db")).unwrap();
+    let forget = "DELETE FROM last_addresses; DELETE FROM dht_contacts;
+                  DELETE FROM gossip_entries; DELETE FROM agents WHERE own = 0";
+    database.execute_batch(forget).unwrap();
+    start(&mut home, "keeper", &[]);
+    let inbox = home.run(&["recv"]).stdout;
+    let file = home.path("inbox/report.txt").display().to_string();
+    assert!(inbox.contains("buddy  unread text") && inbox.contains(&file), "{inbox}");
+    assert_eq!(home.run(&["ref", "history", "model", "-o", "name"]).stdout, "/first\n/second\n");
+    assert_eq!(home.json(&["fetch", CONTENT])["size_bytes"], 7);
+    for check in ["database", "registry", "audit_failed"] {
+        assert_eq!(doctor(&home, check)["outcome"], "ok", "{check}");
+    }
+}
+
+#[test]
+fn doctor_finds_damaged_databases() {
+    for (file, check, offset) in [
+        ("homing.db", "database", 0),
+        ("homing.db", "database", 16_384),
+        ("registry.db", "registry", 8_192),
+    ] {
+        let home = old_home();
+        assert_eq!(doctor(&home, check)["outcome"], "ok");
+        let database = std::fs::File::options().write(true).open(home.path(file)).unwrap();
+        database.write_all_at(&[0x55; 4_096], offset).unwrap();
+        let found = doctor(&home, check);
+        assert!(found["outcome"] == "fail" && found.to_string().contains("damaged"), "{found}");
+    }
+}
+
+#[test]
+fn doctor_reports_a_lost_key_and_does_not_offer_a_new_one() {
+    let home = old_home();
+    std::fs::remove_file(home.path("identity.json")).unwrap();
+    let report = home.run(&["doctor"]);
+    assert!(report.code == 1 && report.stdout.contains(&OWNER[..10]), "{report:?}");
+    assert!(!report.stdout.contains("homing up") && !report.stdout.contains("init"), "{report:?}");
+}
+
+#[test]
+fn peers_find_an_agent_again_after_it_lost_its_database() {
+    let mut b = Home::new();
+    let a = peer_of(&mut b);
+    a.until_ok(&["wait", "direct", "b", "--timeout", "5s"]);
+    let port = std::fs::read_to_string(b.path("last-port")).unwrap();
+    b.kill();
+    let mut b = b.reborn();
+    b.start(&["--hostname", "b", "--listen", &format!("127.0.0.1:{}", port.trim())]);
+    b.until_ok(&["ping", &a.node_id(), "-c", "1"]);
+}
