@@ -132,7 +132,7 @@ impl From<&StoreError> for ApiError {
             StoreError::Newer { .. } => problem(Code::VersionIncompatible)
                 .hint("run the newer version of homing, or use another HOMING_HOME"),
             StoreError::Foreign { owner, .. } => problem(Code::IdentityInvalid)
-                .why("the key was replaced, or the database was copied from another agent")
+                .why("the key was swapped, or the database was copied from another agent")
                 .hint(format!(
                     "restore the identity.json of {}, or move homing.db away to start over",
                     owner.fmt_short()

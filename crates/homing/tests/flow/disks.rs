@@ -101,7 +101,8 @@ struct Workload {
     to_a: Vec<String>,
     to_b: Vec<String>,
     published: Vec<String>,
-    trusted: Vec<String>,
+    /// The extra service in each new grant; later names sort higher.
+    granted: Vec<String>,
     failed_commands: BTreeSet<String>,
 }
 
@@ -113,13 +114,16 @@ impl Workload {
 
     fn step(&mut self, a: &Home, b: &Home) {
         let kind = self.random(4);
-        let value =
-            if kind == 3 { format!("{:064x}", self.draws) } else { format!("/{}", self.draws) };
+        let value = format!("{}{:05}", if kind == 3 { "s" } else { "/" }, self.draws);
         let (home, args, acknowledged): (_, &[&str], _) = match kind {
             0 => (a, &["send", "b"], &mut self.to_b),
             1 => (b, &["send", "a"], &mut self.to_a),
             2 => (b, &["publish", "model"], &mut self.published),
-            _ => (b, &["handshake"], &mut self.trusted),
+            _ => (
+                b,
+                &["approve", "a", "--allow", "message", "--allow", "ping", "--allow"],
+                &mut self.granted,
+            ),
         };
         let done = home.run(&[args, &[&value, "--json"]].concat());
         if done.code == 0 {
@@ -158,6 +162,10 @@ fn a_disk_that_fills_at_20_random_moments_loses_nothing_that_was_acknowledged() 
             start(&mut b, "b", &[]);
         }
         wait_until(|| condition(&b, "store_failed").is_none());
+        let trust = b.json(&["trust", "show", "a"]);
+        let allowed = trust["trust"]["allowed"].as_array().into_iter().flatten();
+        let latest = allowed.filter_map(Value::as_str).max();
+        assert!(latest >= work.granted.last().map(String::as_str), "{trust}");
         if round == 19 {
             assert_eq!(work.failed_commands.len(), 3, "{:?}", work.failed_commands);
         }
@@ -167,10 +175,8 @@ fn a_disk_that_fills_at_20_random_moments_loses_nothing_that_was_acknowledged() 
     }
     assert_eq!((inbox(&a), inbox(&b)), (work.to_a, work.to_b));
     let history = b.run(&["ref", "history", "model", "-o", "name"]).stdout;
-    let trust = b.json(&["trust", "list"]).to_string();
-    assert!(!work.published.is_empty() && !work.trusted.is_empty());
+    assert!(!work.published.is_empty() && !work.granted.is_empty());
     assert!(work.published.iter().all(|v| history.lines().any(|line| line == v)), "{history}");
-    assert!(work.trusted.iter().all(|id| trust.contains(id)), "{trust}");
     b.json(&["audit", "verify"]);
 }
 
