@@ -1,4 +1,4 @@
-//! The messages about messages from outside: bytes pinned in `spec/vectors/messages.json`.
+//! Tests the messaging wire format against `spec/vectors/messages.json`.
 
 #[path = "../../homing-base/tests/formats/vectors_file.rs"]
 mod vectors_file;

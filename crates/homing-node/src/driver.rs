@@ -27,11 +27,11 @@ use crate::store::{Deferred, Outage, Store, StoreCounts, StoreError, needs_store
 use crate::streams::Streams;
 use crate::transport::{Transport, TransportEvent, Via};
 
-/// What a face asks of the agent.
+/// A request to the agent from the API or a role.
 pub(crate) enum Request {
-    /// Something with effects.
+    /// A command that may change state.
     Command(Command, oneshot::Sender<Result<Answer, Failure>>),
-    /// A look at the state.
+    /// A read-only query.
     Query(Box<dyn FnOnce(&Agent) + Send>),
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct PendingReply {
     durable: bool,
 }
 
-/// Everything that one agent's outputs need.
+/// The event loop that connects the core to the store and the network.
 pub(crate) struct Driver {
     pub(crate) agent: Agent,
     pub(crate) clock: Clock,
@@ -63,15 +63,15 @@ pub(crate) struct Driver {
     pub(crate) outage: Option<Outage>,
     pub(crate) dht: DhtWatch,
     pub(crate) references: ReferenceWatch,
-    /// Records that gossip brings, for whoever lists them.
+    /// Broadcasts the records received through gossip.
     pub(crate) heard: broadcast::Sender<Record>,
 }
 
-/// Records that a slow listener may fall behind; after that it reads the table again.
+/// How many records a subscriber may lag before it must reread the table.
 pub(crate) const HEARD_MAX: usize = 4_096;
 
 impl Driver {
-    /// Runs until the agent was stopped, every handle to it is gone, or the store failed.
+    /// Runs until the agent stops, all handles are dropped, or the database is damaged.
     pub(crate) async fn run(
         mut self,
         mut requests: mpsc::Receiver<Request>,
@@ -117,7 +117,7 @@ impl Driver {
                     Some(request) => self.on_request(request).await?,
                     None => self.command(Command::Stop, None),
                 },
-                // Before what peers say of it: the core must not be behind its own log.
+                // The core must see its own log's head before peers refer to it.
                 Ok(()) = head.changed() => {
                     if let Some(opened) = self.audit.opened() {
                         self.agent.handle(self.clock.now(), Input::Audit(Box::new(opened)));
@@ -142,7 +142,7 @@ impl Driver {
         deadlines.into_iter().flatten().min()
     }
 
-    /// Conditions and events of the DHT, looked at now and then: its own timers wake this loop.
+    /// Updates the DHT's health conditions and events. The DHT's timers keep this running.
     fn watch_dht(&mut self) {
         let now = self.clock.now();
         let Some(view) = self.dht.look(&self.agent, now) else { return };
@@ -221,7 +221,7 @@ impl Driver {
         }
     }
 
-    /// The core wants to know whom a relay carries.
+    /// Tells the core whether a link is relayed.
     fn tell_path(&mut self, link: LinkId) {
         let Some(path) = self.transport.path(link) else { return };
         let relayed = matches!(path.via, Via::Relay(_));
@@ -277,7 +277,7 @@ impl Driver {
             Output::Expel { endpoint } => self.transport.expel(endpoint),
             Output::Reply { request, answer } => self.reply(request, answer),
             Output::Notify(event) => self.on_notice(event),
-            // Nobody listens on most nodes.
+            // Most nodes have no subscriber.
             Output::Heard { record, .. } => drop(self.heard.send(*record)),
             Output::Ports(order) => self.transport.ports(order),
             Output::AuditLog(order) => {
@@ -375,7 +375,7 @@ impl Driver {
         !replies.is_empty()
     }
 
-    /// Keeps the relay's answer to "who runs this?" current.
+    /// Updates the record that the relay serves to identify itself.
     fn introduce(&self) {
         if let (Some(relay), Some(record)) = (&self.relay, self.agent.own_record()) {
             relay.publish(record, &self.transport.facts().direct);

@@ -1,9 +1,7 @@
-//! Conditions that last: what is wrong, since when, what to try. The same list in `status`, over
-//! HTTP and in `doctor`.
+//! Health conditions, as shown by `status`, `doctor` and the API.
 //!
-//! [`ITEMS`] declares every condition. One becomes visible when it has lasted `time_to_visible`
-//! (what heals by itself in a second is not news), and stays hidden while a condition that explains
-//! it (`depends_on`) is visible.
+//! [`ITEMS`] declares them. A condition appears after `time_to_visible`, which hides brief
+//! glitches, and is suppressed while its likely cause (`depends_on`) is visible.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -19,20 +17,20 @@ use crate::clock;
 use crate::disk::Disk;
 use crate::transport::health::RelayHealth;
 
-/// A condition as declared.
+/// The definition of a health condition.
 #[derive(Clone, Copy, Debug)]
 pub struct Item {
-    /// Stable.
+    /// The stable identifier.
     pub code: &'static str,
-    /// How bad.
+    /// How serious the condition is.
     pub severity: Severity,
-    /// One line.
+    /// A one-line summary.
     pub title: &'static str,
-    /// What to try.
+    /// The suggested next step.
     pub advice: &'static str,
-    /// Hidden while this one is visible.
+    /// The condition that suppresses this one.
     pub depends_on: Option<&'static str>,
-    /// Hidden until it has lasted this long.
+    /// How long the condition must last before it is shown.
     pub time_to_visible: Duration,
 }
 
@@ -148,7 +146,7 @@ items! {
         "copy identity.json to a safe place, then: touch key-backed-up beside it";
 }
 
-/// A complaint about clocks is repeated every minute while it holds.
+/// Outlasts the one-minute interval at which clock skew is reported.
 const COMPLAINT_LASTS: Duration = Duration::from_secs(90);
 /// How long a failed message is reported.
 const FAILURE_SHOWN: Duration = Duration::from_secs(3_600);
@@ -161,23 +159,23 @@ struct Active {
     until: Mono,
 }
 
-/// What is wrong now.
+/// The set of active health conditions.
 #[derive(Debug, Default)]
 pub struct Health {
     active: Mutex<BTreeMap<&'static str, Active>>,
 }
 
 impl Health {
-    /// A condition holds (still).
+    /// Activates a condition or updates its text.
     ///
     /// # Panics
-    /// When `code` is not declared in [`ITEMS`].
+    /// If `code` is not declared in [`ITEMS`].
     pub fn raise(&self, code: &'static str, text: impl Into<String>) {
         assert!(ITEMS.iter().any(|item| item.code == code), "{code} is not declared");
         self.raise_until(code, text.into(), Mono::MAX);
     }
 
-    /// [`Health::raise`] for a condition that is only ever reported, never reported as over.
+    /// Activates a condition that expires by itself.
     fn raise_until(&self, code: &'static str, text: String, until: Mono) {
         let mut table = self.table();
         let fresh = || Active { since: clock::wall(), text: String::new(), until };
@@ -185,12 +183,12 @@ impl Health {
         (active.text, active.until) = (text, until);
     }
 
-    /// A condition is over.
+    /// Deactivates a condition.
     pub fn clear(&self, code: &'static str) {
         self.table().remove(code);
     }
 
-    /// [`Health::raise`] or [`Health::clear`].
+    /// Raises the condition if `holds` is true and clears it otherwise.
     pub fn set(&self, code: &'static str, holds: bool, text: impl FnOnce() -> String) {
         if holds { self.raise(code, text()) } else { self.clear(code) }
     }
@@ -212,13 +210,13 @@ impl Health {
         visible.map(|item| describe(item, &table[item.code])).collect()
     }
 
-    /// Whether a condition holds, visible or not.
+    /// Returns whether a condition is active, even if it is hidden.
     #[must_use]
     pub fn holds(&self, code: &str) -> bool {
         self.table().contains_key(code)
     }
 
-    /// What is said about a condition that holds.
+    /// Returns the details of an active condition.
     pub(crate) fn text_of(&self, code: &str) -> Option<String> {
         let table = self.table();
         let active = table.get(code).filter(|active| active.until > clock::since_boot());
@@ -270,8 +268,8 @@ impl Health {
                     Some(ms) => format!("this clock differs by {:.1} s", *ms as f64 / 1_000.0),
                     None => "a record lies in the future".to_owned(),
                 };
-                // A peer that refuses our clock lets us see its record first, so a connection
-                // proves nothing: the condition ends when nobody complains any more.
+                // A peer connects before it rejects our clock, so a connection does not clear this.
+                // It expires once the reports stop.
                 self.raise_until("clock_skew", offset, clock::since_boot().after(COMPLAINT_LASTS));
             }
             Event::Message(MessageEvent::Failed { to, id, why }) if *why != "cancelled" => {

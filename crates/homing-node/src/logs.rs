@@ -1,8 +1,6 @@
-//! Logs: one JSON object per line, to `daemon.log` or to stderr. Never on stdout, never a secret:
-//! key types print without their secret half.
+//! Logging as JSON lines to `daemon.log` or stderr. Key types never print their secrets.
 //!
-//! The file is bounded: at [`FILE_BYTES_MAX`] it becomes `daemon.log.1`, the one before `daemon.log.2`,
-//! and the third is gone.
+//! The file is rotated at [`FILE_BYTES_MAX`], keeping `daemon.log.1` and `daemon.log.2`.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
@@ -13,26 +11,25 @@ use std::sync::{Mutex, PoisonError};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
 
-/// A log file is turned over at this size.
+/// The size at which the log file is rotated.
 pub const FILE_BYTES_MAX: u64 = 10 * 1_024 * 1_024;
-/// Old files kept.
+/// The number of rotated files to keep.
 pub const FILES_KEPT: usize = 2;
 
 /// Where logs go.
 #[derive(Clone, Debug)]
 pub enum LogTarget {
-    /// A bounded file; its siblings `.1` and `.2` are older.
+    /// A file that is rotated by size.
     File(PathBuf),
     /// Standard error, for a daemon in the foreground.
     Stderr,
 }
 
-/// Starts logging for this process, once. `level` as in the configuration's `log.level`; libraries
-/// are held at `error` unless the level names them: what their warnings mean for a user is an event
-/// or a condition of ours.
+/// Starts logging with the filter `level` (`log.level`). Libraries only log errors unless the
+/// filter names them, because events and health conditions cover their warnings.
 ///
 /// # Errors
-/// When the file cannot be opened, the level is not valid, or logging has started already.
+/// If the file cannot be opened, the level is invalid, or logging has already started.
 pub fn init(target: &LogTarget, level: &str) -> io::Result<()> {
     let filter = EnvFilter::try_new(quiet_libraries(level)).map_err(io::Error::other)?;
     // Reporting a failed write on stderr would panic if stderr is on a full disk.
@@ -45,7 +42,7 @@ pub fn init(target: &LogTarget, level: &str) -> io::Result<()> {
     started.map_err(io::Error::other)
 }
 
-/// A bare level is about us; libraries that log at it would bury what a user wants to read.
+/// Applies a bare level to our crates only, so that library output does not bury ours.
 fn quiet_libraries(level: &str) -> String {
     if level.contains(['=', ',']) || matches!(level, "error" | "warn") {
         return level.to_owned();
@@ -53,7 +50,7 @@ fn quiet_libraries(level: &str) -> String {
     format!("error,homing={level},homing_node={level},homing_core={level},homing_base={level}")
 }
 
-/// A log file that turns itself over.
+/// A log file with size-based rotation.
 #[derive(Debug)]
 pub struct LogFile {
     path: PathBuf,
@@ -122,7 +119,7 @@ impl State {
     }
 }
 
-/// One event; written whole when dropped.
+/// A buffered log line that is written when dropped.
 #[derive(Debug)]
 pub struct LogLine<'a> {
     file: &'a LogFile,

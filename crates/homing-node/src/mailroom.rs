@@ -1,12 +1,7 @@
-//! What the faces wait for: messages that arrive, what became of those that were sent, how far files are.
+//! Distributes incoming messages, delivery outcomes and file progress to API clients.
 //!
-//! ```text
-//! core ──Event::Message──► driver ──► Mailroom ─┬─► Follower: the inbox as it is, then what arrives
-//!                                               ├─► outcomes of the last 256 messages sent
-//!                                               └─► "a file waits", for the fetching task
-//! ```
-//! Everything here is gone with the process; what must not be lost is in the store. A follower that falls
-//! behind reads the inbox again, so that it misses nothing but events that nobody keeps.
+//! This state is in memory only. A follower that lags rereads the inbox, so it can only miss events
+//! of non-persistent subscriptions.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,27 +16,26 @@ use tokio::sync::broadcast::{self, error::RecvError};
 
 use crate::node::Node;
 
-/// Messages that a slow follower may fall behind.
+/// How many messages a follower may lag.
 const ARRIVALS_MAX: usize = 1_024;
-/// Messages that have left the outbox and can still be asked for.
+/// The number of recent delivery outcomes that can be queried.
 const OUTCOMES_MAX: usize = 256;
-/// Numbers that a follower remembers before it looks which of them still matter.
+/// The size at which a follower prunes its set of shown messages.
 const SHOWN_MAX: usize = 32_768;
 
-/// What became of a message.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Outcome {
     pub(crate) to: NodeId,
     pub(crate) id: MessageId,
-    /// `None`: delivered.
+    /// The failure reason, or `None` if the message was delivered.
     pub(crate) failed: Option<&'static str>,
 }
 
-/// Shared by driver, faces and file tasks.
+/// Message state shared by the driver, the API and file transfers.
 #[derive(Debug)]
 pub(crate) struct Mailroom {
     arrivals: broadcast::Sender<Arc<Incoming>>,
-    /// A file was offered.
+    /// Wakes the download task.
     pub(crate) offered: tokio::sync::Notify,
     state: Mutex<State>,
 }
@@ -53,9 +47,9 @@ struct State {
     fetched: BTreeMap<MessageId, u64>,
     /// How many followers each topic has.
     followers: BTreeMap<Topic, usize>,
-    /// Who follows the inbox, by the sender that it wants; `None`: every one.
+    /// Inbox follower counts by sender filter; `None` matches all senders.
     readers: BTreeMap<Option<NodeId>, usize>,
-    /// Files that somebody has asked for in this run, however large.
+    /// Files requested in this run, which are downloaded regardless of size.
     asked: BTreeSet<(NodeId, MessageId)>,
 }
 
@@ -70,10 +64,9 @@ impl Default for Mailroom {
 }
 
 impl Mailroom {
-    /// Something happened to a message.
     pub(crate) fn on_event(&self, event: &MessageEvent) {
         match event {
-            // Nobody may follow at the moment.
+            // Sending fails if there are no followers.
             MessageEvent::Arrived(message) => {
                 drop(self.arrivals.send(Arc::new((**message).clone())));
             }
@@ -96,7 +89,7 @@ impl Mailroom {
         self.state().outcomes.iter().rev().find(|outcome| outcome.id == id).copied()
     }
 
-    /// A peer has fetched so much of a file.
+    /// Records the upload progress of a file.
     pub(crate) fn note_fetched(&self, id: MessageId, bytes: u64) {
         self.state().fetched.insert(id, bytes);
     }
@@ -105,13 +98,13 @@ impl Mailroom {
         self.state().fetched.get(&id).copied().unwrap_or_default()
     }
 
-    /// Somebody looks at the inbox: files of these wait no longer at their senders.
+    /// Requests the download of these files regardless of size.
     pub(crate) fn ask_for(&self, offers: impl IntoIterator<Item = (NodeId, MessageId)>) {
         self.state().asked.extend(offers);
         self.offered.notify_one();
     }
 
-    /// Of the files that are not here yet, those that are wanted now: small ones, and what somebody has asked for.
+    /// Retains the offers to download now: small files and requested ones.
     pub(crate) fn keep_wanted(&self, offers: &mut Vec<Incoming>, unasked_bytes_max: u64) {
         let mut state = self.state();
         let open: BTreeSet<_> = offers.iter().map(|offer| (offer.from, offer.parcel.id)).collect();
@@ -133,12 +126,10 @@ impl Mailroom {
     }
 }
 
-/// Which messages a follower wants.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct InboxFilter {
-    /// Of this sender only.
     pub(crate) from: Option<NodeId>,
-    /// Events of this topic; `None`: everything that is no event.
+    /// The topic to match; `None` matches everything except events.
     pub(crate) topic: Option<Topic>,
 }
 
@@ -149,20 +140,19 @@ impl InboxFilter {
             && message.is_complete()
     }
 
-    /// Files among it that are not here yet.
+    /// Returns the matching files that are not downloaded yet.
     pub(crate) fn offered(&self, agent: &Agent) -> Vec<(NodeId, MessageId)> {
         let open = agent.inbox().filter(|message| !message.is_complete());
         let ours = open.filter(|message| self.from.is_none_or(|from| from == message.from));
         ours.map(|message| (message.from, message.parcel.id)).collect()
     }
 
-    /// What of this is in the inbox.
     pub(crate) fn unread(&self, agent: &Agent) -> Vec<Incoming> {
         agent.inbox().filter(|message| self.matches(message)).cloned().collect()
     }
 }
 
-/// The inbox as it is, then what arrives.
+/// A stream of the current inbox followed by new messages.
 pub(crate) struct Follower {
     node: Node,
     filter: InboxFilter,
@@ -174,7 +164,7 @@ pub(crate) struct Follower {
 }
 
 impl Follower {
-    /// Begins to follow; nothing that arrives from now on is missed.
+    /// Starts following the inbox without missing concurrent arrivals.
     pub(crate) async fn begin(node: &Node, filter: InboxFilter) -> Result<Self, ApiError> {
         let listening = match filter.topic.clone() {
             Some(topic) => Some(TopicGuard::begin(node, topic).await?),
@@ -230,7 +220,7 @@ impl Follower {
     }
 }
 
-/// Somebody here follows the inbox as long as this lives: what is offered meanwhile was asked for.
+/// Marks all offered files as requested until it is dropped.
 struct ReaderGuard {
     node: Node,
     from: Option<NodeId>,
@@ -256,11 +246,11 @@ impl Drop for ReaderGuard {
     }
 }
 
-/// Somebody here listens to a topic as long as this lives.
+/// Keeps a topic subscribed until it is dropped.
 struct TopicGuard {
     node: Node,
     topic: Topic,
-    /// Whoever drops this need not be a task.
+    /// Allows the guard to be dropped outside the runtime.
     runtime: Handle,
 }
 

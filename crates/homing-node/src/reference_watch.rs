@@ -1,4 +1,4 @@
-//! Looks at references now and then: conditions that say it before one goes dark.
+//! Periodically checks references and warns before they become unavailable.
 
 use std::time::Duration;
 
@@ -10,19 +10,18 @@ use homing_core::io::ReferenceView;
 use crate::health::Health;
 use crate::operations::references::state_of;
 
-/// Between two looks; a look copies all views.
+/// The interval between checks, each of which copies all reference views.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// References that one condition names.
+/// The maximum number of references listed in one condition.
 const NAMED_MAX: usize = 5;
 
-/// When to look again.
 #[derive(Debug, Default)]
 pub(crate) struct ReferenceWatch {
     next: Mono,
 }
 
 impl ReferenceWatch {
-    /// Raises and clears what `health` says about references.
+    /// Updates the health conditions for references if a check is due.
     pub(crate) fn look(&mut self, agent: &Agent, health: &Health, now: Now) {
         if now.mono < self.next {
             return;

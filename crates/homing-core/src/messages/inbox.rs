@@ -1,7 +1,7 @@
-//! What has arrived and was not read yet, and what was answered for.
+//! Unread messages, and the receipt cache that detects duplicates.
 //!
-//! The inbox refuses what it has no room for, so that the sender keeps it. The memory of answers is bounded per
-//! sender: the oldest is forgotten first. A copy of a message is one that the memory or the inbox knows.
+//! A full inbox refuses messages, so they stay with the sender. The cache is bounded per sender and
+//! evicts its oldest entries first.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,7 @@ use super::limits::{
 use crate::io::messages::cost;
 use crate::io::{Incoming, MessageKind, Parcel, Seen, Verdict};
 
-/// What one sender takes of the inbox.
+/// One sender's share of the inbox.
 #[derive(Clone, Copy, Debug, Default)]
 struct Usage {
     count: usize,
@@ -40,7 +40,6 @@ impl Inbox {
         }
     }
 
-    /// Whether there is room for it.
     pub(super) fn has_room(&self, from: NodeId, parcel: &Parcel) -> bool {
         let share = self.shares.get(&from).copied().unwrap_or_default();
         let bytes = cost(parcel);
@@ -51,7 +50,7 @@ impl Inbox {
             && (parcel.kind != MessageKind::File || share.files < FILES_PEER_MAX)
     }
 
-    /// A message as it will stand in the inbox; not in it yet.
+    /// Assigns a number and arrival time without inserting the message.
     pub(super) fn stamp(&mut self, now: Now, from: NodeId, parcel: Parcel) -> Incoming {
         let number = self.next_number;
         self.next_number += 1;
@@ -102,7 +101,6 @@ impl Inbox {
     }
 }
 
-/// What was answered for.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ReceiptCache {
     by_id: BTreeMap<(NodeId, MessageId), Seen>,
@@ -123,7 +121,7 @@ impl ReceiptCache {
         self.by_id.get(&(from, id)).map(|seen| seen.verdict)
     }
 
-    /// Remembers an answer. Returns it with its number, and what had to be forgotten for it.
+    /// Records a verdict, and returns the new entry and any evicted one.
     pub(super) fn put(
         &mut self,
         from: NodeId,

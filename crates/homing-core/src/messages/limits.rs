@@ -1,61 +1,61 @@
-//! Every number that bounds messages between agents, with its unit and its reason.
+//! Limits for messages between agents.
 
 use std::time::Duration;
 
 use homing_base::limits::MESSAGE_BYTES_MAX;
 
-/// One body. What is larger travels as a file.
+/// The maximum body size; larger data is sent as a file.
 pub const BODY_BYTES_MAX: usize = 32 * 1_024;
-/// What a message costs beside its body, in every bound that counts bytes.
+/// The per-message overhead that counts towards every byte limit.
 pub const OVERHEAD_BYTES: usize = 128;
-/// Messages in one batch.
+/// The maximum number of messages per batch.
 pub const BATCH_MAX: usize = 32;
-/// Bytes in one batch, overhead included; one message of full size fits.
+/// The maximum batch size including overhead, enough for one full-size message.
 pub const BATCH_BYTES_MAX: usize = 48 * 1_024;
-/// A file's name as the sender gives it.
+/// The maximum length of an offered file's name.
 pub const FILE_NAME_BYTES_MAX: usize = 255;
 
-/// Messages that wait for one peer.
+/// The maximum number of queued messages per peer.
 pub const OUTBOX_PEER_MAX: usize = 1_024;
-/// Their bytes.
+/// The maximum size of the queued messages per peer.
 pub const OUTBOX_PEER_BYTES_MAX: usize = 4 << 20;
-/// Messages that wait for all peers.
+/// The maximum number of queued messages in total.
 pub const OUTBOX_MAX: usize = 8_192;
-/// Their bytes. They are held in memory.
+/// The maximum size of the outbox, which is held in memory.
 pub const OUTBOX_BYTES_MAX: usize = 16 << 20;
-/// Unread messages of one sender.
+/// The maximum number of unread messages per sender.
 pub const INBOX_PEER_MAX: usize = 1_024;
-/// Their bytes.
+/// The maximum size of the unread messages per sender.
 pub const INBOX_PEER_BYTES_MAX: usize = 4 << 20;
-/// Unread messages of all senders.
+/// The maximum number of unread messages in total.
 pub const INBOX_MAX: usize = 8_192;
-/// Their bytes. They are held in memory.
+/// The maximum size of the inbox, which is held in memory.
 pub const INBOX_BYTES_MAX: usize = 16 << 20;
-/// Unread files of one sender, fetched or not.
+/// The maximum number of unread files per sender, including pending downloads.
 pub const FILES_PEER_MAX: usize = 16;
-/// Answered messages of one sender that are remembered. Copies are of the batch in flight, or of files
-/// that are being fetched; the rest of this is for restored backups of a sender.
+/// The number of receipts cached per sender. This covers the batch and files in flight, with a
+/// margin for senders restored from a backup.
 pub const SEEN_PEER_MAX: usize = 1_024;
-/// Answered messages of all senders that are remembered.
+/// The number of receipts cached in total.
 pub const SEEN_MAX: usize = 32_768;
-/// Topics that one agent subscribes to.
+/// The maximum number of subscriptions per agent.
 pub const TOPICS_MAX: usize = 64;
-/// Events that wait for one peer which keeps nothing while it is away.
+/// The maximum number of queued non-persistent events per peer.
 pub const LIVE_EVENTS_PEER_MAX: usize = 256;
 
-/// How long a message waits for its receiver if nobody says otherwise.
+/// The default time until an undelivered message expires.
 pub const LIFETIME: Duration = Duration::from_secs(7 * 24 * 3_600);
-/// The longest that anybody may say.
+/// The longest lifetime that a sender may choose.
 pub const LIFETIME_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
-/// An event that nobody keeps is stale after this.
+/// The lifetime of a non-persistent event.
 pub const LIVE_EVENT_LIFETIME: Duration = Duration::from_secs(30);
-/// A batch without an answer is sent again after this; doubles.
+/// The initial retransmission delay, which doubles with each attempt.
 pub const RETRY_FIRST: Duration = Duration::from_secs(2);
 /// Longest wait between two attempts on one link.
 pub const RETRY_MAX: Duration = Duration::from_secs(60);
-/// An offered file whose fate is unknown is offered again this often.
+/// How often a file is offered again until its final receipt arrives.
 pub const REOFFER_INTERVAL: Duration = Duration::from_secs(300);
-/// The outbox is searched for what has expired at least this often: wall clocks jump.
+/// The longest interval between expiry checks, in case the wall clock jumps.
 pub const SWEEP: Duration = Duration::from_secs(60);
 
 const _: () = assert!(BODY_BYTES_MAX + OVERHEAD_BYTES <= BATCH_BYTES_MAX);

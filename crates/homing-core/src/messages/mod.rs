@@ -1,20 +1,13 @@
-//! Messages between agents that trust each other: delivered at least once, shown once, in order, kept
-//! while the peer is away.
+//! Ordered, deduplicated, at-least-once messages between trusted agents (`spec/12-messages.md`).
 //!
 //! ```text
-//! send · publish · cancel        PeerUp · PeerDown · Mail · Wakeup          consume · fetched · listen · keep
-//!        │                               │                                        │
-//!      outbox ── Deliver [batch] ──► link ──► inbox ── Persist (row + answer) ── Receipts ──► outbox
-//!        one lane per peer,                      refuses when full,              the row leaves
-//!        one batch in flight                     knows copies by (sender, ID)
+//! outbox ── Deliver [batch] ──► inbox ── Persist (message + receipt) ── Receipts ──► outbox
 //! ```
-//! A message is in the sender's outbox, durable, until the receiver says that it is in its inbox, durable; and in
-//! the inbox until somebody took it in. So nothing is lost by a crash between any two outputs, and what
-//! is sent again is known as a copy. Of a file only the offer travels here; the receiver fetches it, and says so.
-//! Events go to whoever subscribed: like messages to those who keep a topic, else only while the subscriber listens.
+//! A message stays in the sender's outbox until the receiver has saved it, and in the inbox until
+//! it is read, so a crash loses nothing. For a file, only the offer is sent here. Events are stored
+//! like messages for persistent subscribers, and otherwise reach only current listeners.
 //!
-//! Contract as for the whole crate. Formats: `spec/12-messages.md`. Not here: who may send (the agent asks trust),
-//! names, the bytes of files.
+//! The agent checks trust, and the node transfers file data.
 
 mod inbox;
 pub mod limits;
@@ -42,14 +35,14 @@ use outbox::{Outbox, Removed};
 use topics::Topics;
 use wire::{Mail, Receipt};
 
-/// What a peer may do here.
+/// A peer's messaging permissions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rights {
     /// Trust is mutual.
     pub trusted: bool,
-    /// It may send messages.
+    /// Whether the peer may send messages.
     pub message: bool,
-    /// It may subscribe.
+    /// Whether the peer may subscribe to topics.
     pub topic: bool,
 }
 
@@ -57,7 +50,7 @@ impl Rights {
     fn of(self, kind: MessageKind) -> Result<(), Verdict> {
         match kind {
             _ if !self.trusted => Err(Verdict::NotTrusted),
-            // Whoever subscribed has said yes.
+            // Subscribing implies consent.
             MessageKind::Event => Ok(()),
             _ if !self.message => Err(Verdict::ScopeDenied),
             _ => Ok(()),
@@ -65,51 +58,51 @@ impl Rights {
     }
 }
 
-/// What happened.
+/// An input to the message state machine.
 #[derive(Clone, Debug, PartialEq)]
 pub enum MessagesInput {
-    /// A trusted peer has a link, or another one than before.
+    /// A trusted peer connected or switched links.
     PeerUp {
-        /// Who.
+        /// The connected peer.
         peer: NodeId,
-        /// Its run.
+        /// The peer's current instance.
         instance: InstanceId,
     },
-    /// The last link is gone, or the trust.
+    /// A peer disconnected or is no longer trusted.
     PeerDown {
-        /// Who.
+        /// The affected peer.
         peer: NodeId,
     },
-    /// A peer says something.
+    /// A protocol message arrived.
     Mail {
-        /// Who, proven by the link.
+        /// The sender, authenticated by the link.
         from: NodeId,
-        /// What.
+        /// The decoded message.
         mail: Mail,
-        /// What it may do.
+        /// The sender's permissions.
         rights: Rights,
     },
     /// Time has passed.
     Wakeup,
 }
 
-/// What to do, in this order.
+/// An action for the caller to perform, in order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum MessagesOutput {
-    /// Durable before anything that follows.
+    /// Saves a change before any later output is performed.
     Persist(MessageWrite),
-    /// To a peer, if it is there.
+    /// Sends a protocol message if the peer is connected.
     Send {
-        /// To whom.
+        /// The receiving peer.
         to: NodeId,
-        /// What.
+        /// The message to send.
         mail: Mail,
     },
-    /// For whoever waits for it.
+    /// Reports an event to local subscribers.
     Notify(MessageEvent),
 }
 
-/// One agent's messages.
+/// The state machine for one agent's messages.
 #[derive(Debug)]
 pub struct Messages {
     rng: ChaCha8Rng,
@@ -125,7 +118,7 @@ pub struct Messages {
 }
 
 impl Messages {
-    /// With what an earlier run persisted; `seed` feeds the message IDs.
+    /// Restores the saved state. `seed` is used to generate message IDs.
     #[must_use]
     pub fn new(me: NodeId, seed: [u8; 32], stored: StoredMessages, now: Now) -> Self {
         let mut messages = Self {
@@ -145,7 +138,7 @@ impl Messages {
         messages
     }
 
-    /// Decides; queues outputs.
+    /// Processes an input and queues the resulting outputs.
     pub fn handle(&mut self, now: Now, input: MessagesInput) {
         match input {
             MessagesInput::PeerUp { peer, instance } => {
@@ -160,12 +153,12 @@ impl Messages {
         self.pump(now);
     }
 
-    /// The next thing to do.
+    /// Returns the next queued output.
     pub fn poll_output(&mut self) -> Option<MessagesOutput> {
         self.outputs.pop_front()
     }
 
-    /// When to call [`Messages::handle`] with [`MessagesInput::Wakeup`] at the latest.
+    /// Returns when [`MessagesInput::Wakeup`] is next due.
     #[must_use]
     pub fn next_wakeup(&self) -> Option<Mono> {
         let sweep = (self.outbox.len().0 > 0).then_some(self.sweep_at);
@@ -181,12 +174,12 @@ impl Messages {
         }
     }
 
-    // ---- what the user wants
+    // ---- commands
 
-    /// Takes a message for a trusted peer; durable before the ID is answered.
+    /// Queues and persists a message for a trusted peer.
     ///
     /// # Errors
-    /// [`Full`] when there is no room; [`SendError::Long`] or [`SendError::Malformed`] for what no receiver takes.
+    /// If the outbox is full, or the body is too long or malformed.
     pub fn send(&mut self, now: Now, to: NodeId, draft: Draft) -> Result<MessageId, SendError> {
         let Draft { kind, body, source, lifetime } = draft;
         let parcel = Parcel { id: self.random_id(), created: now.wall, kind, topic: None, body };
@@ -201,10 +194,11 @@ impl Messages {
         Ok(id)
     }
 
-    /// Tells every subscriber that `may` hear of it; how many that are.
+    /// Queues an event for each subscriber that `may` allows and returns their number. Subscribers
+    /// with a full queue are skipped.
     ///
     /// # Errors
-    /// [`SendError::Long`] or [`SendError::Malformed`]. A subscriber without room misses the event.
+    /// If the body is too long or malformed.
     pub fn publish(
         &mut self,
         now: Now,
@@ -239,7 +233,7 @@ impl Messages {
         Ok(told)
     }
 
-    /// Takes a message back that was not delivered. `false`: there is none.
+    /// Cancels an undelivered message and returns whether it existed.
     pub fn cancel(&mut self, id: MessageId) -> bool {
         let Some(left) = self.outbox.cancel(id) else { return false };
         self.on_removed(&left);
@@ -247,7 +241,7 @@ impl Messages {
         true
     }
 
-    /// These were taken in; how many were there.
+    /// Removes read messages from the inbox and returns how many were found.
     pub fn consume(&mut self, list: &[(NodeId, MessageId)]) -> usize {
         let mut consumed = 0;
         for (from, id) in list {
@@ -261,7 +255,7 @@ impl Messages {
         consumed
     }
 
-    /// A file was fetched, or will not be. `false`: nobody offered it.
+    /// Reports the state of a download to its sender. Returns `false` for an unknown offer.
     pub fn fetched(
         &mut self,
         from: NodeId,
@@ -294,25 +288,25 @@ impl Messages {
         true
     }
 
-    // ---- what it shows
+    // ---- queries
 
-    /// The inbox, oldest first; files that are not fetched yet included.
+    /// Iterates over the inbox, oldest first, including pending downloads.
     pub fn inbox(&self) -> impl Iterator<Item = &Incoming> {
         self.inbox.iter()
     }
 
-    /// The outbox, and how far each message is.
+    /// Iterates over the outbox with each message's delivery state.
     pub fn outbox(&self) -> impl Iterator<Item = (&Outgoing, OutgoingState)> {
         self.outbox.iter().map(|message| (message, self.outbox.state(message)))
     }
 
-    /// One message of the outbox.
+    /// Looks up a message in the outbox.
     #[must_use]
     pub fn outgoing(&self, id: MessageId) -> Option<(&Outgoing, OutgoingState)> {
         self.outbox.find(id).map(|message| (message, self.outbox.state(message)))
     }
 
-    /// Sizes and counts.
+    /// Returns queue sizes and counters.
     #[must_use]
     pub fn view(&self) -> MessagesView {
         let (outbox, outbox_bytes) = self.outbox.len();
@@ -320,7 +314,7 @@ impl Messages {
         MessagesView { outbox, outbox_bytes, inbox, inbox_bytes, ..self.stats }
     }
 
-    // ---- what peers say
+    // ---- peer messages
 
     fn on_mail(&mut self, now: Now, from: NodeId, mail: Mail, rights: Rights) {
         match mail {
@@ -344,7 +338,7 @@ impl Messages {
         }
     }
 
-    /// Takes messages in order, up to the first that it must refuse.
+    /// Accepts messages in order, stopping at the first refusal.
     fn on_deliver(&mut self, now: Now, from: NodeId, parcels: Vec<Parcel>, rights: Rights) {
         let mut receipts = Vec::new();
         let mut events = Vec::new();
@@ -386,7 +380,7 @@ impl Messages {
                 let message = self.inbox.stamp(now, from, parcel);
                 events.push(MessageEvent::Arrived(Box::new(message)));
             } else {
-                // We subscribed once; the publisher has not heard that this is over.
+                // The publisher has an outdated subscription list.
                 self.send_topics(from);
             }
             return Verdict::Accepted;
@@ -412,7 +406,7 @@ impl Messages {
         Verdict::Accepted
     }
 
-    // ---- the machine
+    // ---- timers and outputs
 
     fn pump(&mut self, now: Now) {
         if self.sweep_at <= now.mono {
@@ -487,14 +481,14 @@ impl Messages {
     }
 }
 
-/// Why a message was not taken.
+/// The reason a message could not be queued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SendError {
-    /// There is no room.
+    /// The outbox is full.
     Full(Full),
-    /// The body has so many bytes, which is too many.
+    /// The body has this length, which exceeds the limit.
     Long(usize),
-    /// The body is not what its kind says.
+    /// The body does not match its kind.
     Malformed,
 }
 

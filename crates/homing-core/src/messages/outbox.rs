@@ -1,12 +1,8 @@
-//! What waits for its receiver: one lane per peer, oldest first, one batch in flight.
+//! Undelivered messages, with one queue and at most one batch in flight per peer.
 //!
-//! ```text
-//! lane: 17 18 [19: file, offered] 20 21 …        batch = the first messages that are not offered files
-//!       └─ in flight ─┘ until Receipts, or again after 2 s, 4 s … 60 s; at once when the link is new
-//! ```
-//! Every batch begins with the oldest message, and the receiver takes messages of a batch in order up to the first
-//! that it refuses: so they arrive in order without sequence numbers. An offered file waits beside the queue for
-//! its fetching. Not here: what is durable ([`super`]).
+//! Each batch starts with the oldest message and the receiver stops at its first refusal, which
+//! preserves order without sequence numbers. Accepted file offers do not block the queue. Retries
+//! back off from 2 s to 60 s and restart on a new link.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -21,30 +17,29 @@ use super::wire::Receipt;
 use crate::io::messages::cost;
 use crate::io::{MessageKind, Outgoing, OutgoingState, Parcel, Verdict};
 
-/// A bound that was reached: what it bounds, and its value.
+/// A limit that was reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Full {
-    /// What there is too much of.
+    /// The name of the limited resource.
     pub what: &'static str,
-    /// How much there may be.
+    /// The value of the limit.
     pub max: usize,
 }
 
-/// A message and whether it outlives this run.
+/// A queued message and whether it is persisted.
 #[derive(Clone, Debug)]
 struct Entry {
     message: Outgoing,
     durable: bool,
 }
 
-/// What waits for one peer.
 #[derive(Clone, Debug, Default)]
 struct PeerQueue {
     up: bool,
     queue: BTreeMap<u64, Entry>,
     bytes: usize,
     live: usize,
-    /// Files that the peer knows of, and when to ask again what became of them.
+    /// Accepted file offers, with the time to offer each one again.
     offered: BTreeMap<u64, Mono>,
     /// Offered files for which the peer has no disk space.
     no_space: BTreeSet<u64>,
@@ -55,7 +50,6 @@ struct PeerQueue {
     refused: Option<Verdict>,
 }
 
-/// Everything that waits.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Outbox {
     peers: BTreeMap<NodeId, PeerQueue>,
@@ -79,7 +73,7 @@ impl Outbox {
         }
     }
 
-    /// Takes a message in. `durable` is false for events that nobody keeps.
+    /// Queues a message. `durable` is false for non-persistent events.
     pub(super) fn put(
         &mut self,
         to: NodeId,
@@ -140,7 +134,7 @@ impl Outbox {
         Some(Removed { message, durable })
     }
 
-    /// A link is new: everything unanswered is said again over it.
+    /// Schedules all unacknowledged messages for retransmission on a new link.
     pub(super) fn on_up(&mut self, peer: NodeId) {
         let pending = self.peers.entry(peer).or_default();
         pending.up = true;
@@ -175,7 +169,7 @@ impl Outbox {
         self.peers.get(&peer).is_some_and(|pending| pending.up)
     }
 
-    /// Peers to which something may be sent now.
+    /// Returns the peers that have a batch due.
     pub(super) fn due(&self, now: Mono) -> Vec<NodeId> {
         let due = |pending: &PeerQueue| pending.deadline().is_some_and(|at| at <= now);
         self.peers.iter().filter(|(_, pending)| due(pending)).map(|(peer, _)| *peer).collect()
@@ -185,7 +179,7 @@ impl Outbox {
         self.peers.values().filter_map(PeerQueue::deadline).min()
     }
 
-    /// The next batch for a peer; empty: nothing is due.
+    /// Returns the next batch for a peer, which is empty if nothing is due.
     pub(super) fn batch(&mut self, now: Now, peer: NodeId) -> Vec<Parcel> {
         let Some(pending) = self.peers.get_mut(&peer) else { return Vec::new() };
         if pending.deadline().is_none_or(|at| at > now.mono) {
@@ -209,7 +203,7 @@ impl Outbox {
         batch.into_iter().map(|(_, parcel)| parcel).collect()
     }
 
-    /// What a peer says about messages for it. Those that are settled leave; others stay.
+    /// Applies receipts and removes the messages that have a final verdict.
     pub(super) fn on_receipts(
         &mut self,
         now: Now,
@@ -253,7 +247,7 @@ impl Outbox {
         self.remove(peer, number)
     }
 
-    /// What is too old by now.
+    /// Removes and returns the expired messages.
     pub(super) fn expire(&mut self, now: Wall) -> Vec<Removed> {
         let old: Vec<_> =
             self.iter().filter(|m| m.expires <= now).map(|m| (m.to, m.number)).collect();
@@ -286,7 +280,7 @@ impl Outbox {
 }
 
 impl PeerQueue {
-    /// When something is to be sent; `None`: nothing, or to nobody.
+    /// Returns when the next batch is due, if the peer is connected.
     fn deadline(&self) -> Option<Mono> {
         if !self.up {
             return None;
@@ -307,7 +301,6 @@ impl PeerQueue {
     }
 }
 
-/// The wait after so many attempts.
 fn backoff(attempts: u32) -> Duration {
     RETRY_FIRST.saturating_mul(1 << attempts.min(8)).min(RETRY_MAX)
 }

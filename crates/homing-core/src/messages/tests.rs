@@ -1,4 +1,4 @@
-//! Two machines and a wire between them that the test holds in its hand.
+//! Tests with two state machines joined by a simulated link.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -35,7 +35,7 @@ fn topic(text: &str) -> Topic {
     text.parse().unwrap()
 }
 
-/// Two agents; what they persist and what they notice.
+/// Two connected agents and the events they report.
 struct Pair {
     now: Now,
     ends: [Messages; 2],
@@ -75,7 +75,7 @@ impl Pair {
         sent
     }
 
-    /// Carries everything until nobody has anything to say.
+    /// Delivers messages until both sides are idle.
     fn settle(&mut self) {
         loop {
             for side in [0, 1] {
@@ -176,7 +176,7 @@ fn a_retransmission_after_a_lost_receipt_is_deduplicated() {
     pair.settle();
     assert_eq!(pair.inbox(), ["once"]);
     assert_eq!(pair.ends[1].view().duplicates, 2);
-    // Read, and replayed much later: still known.
+    // A late replay of a read message is still detected.
     assert_eq!(pair.read_all(), 1);
     pair.ends[1].handle(pair.now, MessagesInput::Mail { from: id(0), mail, rights: ALL });
     assert!(pair.inbox().is_empty());
@@ -247,9 +247,9 @@ fn a_file_is_shown_when_it_was_fetched_and_does_not_hold_up_the_rest() {
     let shown: Vec<_> = pair.ends[1].inbox().filter(|m| m.is_complete()).collect();
     assert_eq!(shown.len(), 1);
     assert_eq!(pair.ends[0].outgoing(sent).unwrap().1, OutgoingState::Fetching);
-    // Unfetched, it cannot be taken out of the inbox.
+    // A file cannot be consumed before it is downloaded.
     assert_eq!(pair.read_all(), 1);
-    // The sender's new run asks again; the answer is the same.
+    // After a reconnect, the repeated offer gets the same verdict.
     pair.link();
     assert!(pair.ends[1].fetched(id(0), sent, Ok("there".into())));
     assert!(!pair.ends[1].fetched(id(0), sent, Ok("there".into())));

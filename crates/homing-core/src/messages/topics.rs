@@ -1,7 +1,7 @@
-//! Who wants to hear of what: this agent's subscriptions, and peers' subscriptions to this agent's topics.
+//! This agent's topic subscriptions and subscribers.
 //!
-//! A subscription without `keep` lives as long as the subscriber's run says so; one with `keep` is durable on
-//! both sides until the subscriber ends it.
+//! A subscription with `keep` is saved on both sides until the subscriber ends it. Others end when
+//! the subscriber stops listening or restarts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,17 +13,16 @@ use super::wire::Mail;
 use super::{Messages, MessagesOutput};
 use crate::io::{MessageWrite, Subscription};
 
-/// What is wanted.
 #[derive(Debug)]
 pub(super) struct Topics {
     me: NodeId,
-    /// Heard as long as somebody here listens.
+    /// Topics that currently have a local listener.
     live: BTreeSet<Topic>,
-    /// Heard always.
+    /// Topics with a persistent subscription.
     kept: BTreeSet<Topic>,
-    /// What peers want, and whether they want it kept.
+    /// Each peer's subscriptions and whether they are persistent.
     subscribers: BTreeMap<NodeId, BTreeMap<Topic, bool>>,
-    /// The runs of peers, as they were last met.
+    /// The last known instance of each peer.
     instances: BTreeMap<NodeId, InstanceId>,
 }
 
@@ -53,13 +52,13 @@ impl Topics {
         self.live.contains(topic)
     }
 
-    /// Who wants to hear of it, and whether also while it is away.
+    /// Returns a topic's subscribers and whether each is persistent.
     pub(super) fn subscribers(&self, topic: &Topic) -> Vec<(NodeId, bool)> {
         let wanting = self.subscribers.iter();
         wanting.filter_map(|(peer, list)| Some((*peer, *list.get(topic)?))).collect()
     }
 
-    /// A peer is there; another run of it wants nothing yet but what it keeps.
+    /// Drops a peer's non-persistent subscriptions if it has restarted.
     pub(super) fn on_up(&mut self, peer: NodeId, instance: InstanceId) {
         if self.instances.insert(peer, instance) == Some(instance) {
             return;
@@ -69,7 +68,7 @@ impl Topics {
         }
     }
 
-    /// A peer says all that it wants.
+    /// Replaces a peer's subscriptions and returns the changes to persist.
     pub(super) fn on_list(&mut self, peer: NodeId, list: Vec<Subscription>) -> Vec<MessageWrite> {
         let new: BTreeMap<Topic, bool> =
             list.into_iter().map(|Subscription { topic, keep }| (topic, keep)).collect();
@@ -99,10 +98,10 @@ impl Topics {
 }
 
 impl Messages {
-    /// These are heard now, beside what is kept.
+    /// Replaces the non-persistent subscriptions.
     ///
     /// # Errors
-    /// [`Full`] beyond [`TOPICS_MAX`]; nothing changed then.
+    /// [`Full`] if the total would exceed [`TOPICS_MAX`].
     pub fn listen(&mut self, topics: Vec<Topic>) -> Result<bool, Full> {
         let live: BTreeSet<Topic> = topics.into_iter().collect();
         check(live.union(&self.topics.kept).count())?;
@@ -111,10 +110,10 @@ impl Messages {
         Ok(self.broadcast_topics(&before))
     }
 
-    /// Begins or ends to keep a topic. Whether that changed anything.
+    /// Starts or ends a persistent subscription and returns whether anything changed.
     ///
     /// # Errors
-    /// [`Full`] beyond [`TOPICS_MAX`]; nothing changed then.
+    /// [`Full`] if the total would exceed [`TOPICS_MAX`].
     pub fn keep(&mut self, topic: Topic, keep: bool) -> Result<bool, Full> {
         let before = self.topics.list();
         let changed = match keep {
@@ -135,13 +134,13 @@ impl Messages {
         Ok(changed)
     }
 
-    /// Own subscriptions.
+    /// Returns this agent's subscriptions.
     #[must_use]
     pub fn subscriptions(&self) -> Vec<Subscription> {
         self.topics.list()
     }
 
-    /// Peers' subscriptions to own topics.
+    /// Returns peers' subscriptions to this agent's topics.
     #[must_use]
     pub fn subscribers(&self) -> Vec<(NodeId, Subscription)> {
         let lists = self.topics.subscribers.iter();
@@ -159,7 +158,7 @@ impl Messages {
         changed
     }
 
-    /// A new link: the peer knows nothing, or what it keeps.
+    /// Sends the subscription list over a new link unless it is empty.
     pub(super) fn send_topics_if_any(&mut self, peer: NodeId) {
         if !self.topics.list().is_empty() {
             self.send_topics(peer);

@@ -1,9 +1,9 @@
-//! The byte form of what agents say about messages: deterministic CBOR inside mesh message 15.
+//! The messaging wire format: deterministic CBOR in mesh message 15 (`spec/12-messages.md`).
 //!
 //! ```text
 //! 1 Deliver [parcel…]     2 Receipts [{id, verdict}…]     3 Topics [{topic, keep}…]
 //! ```
-//! No sender stands in it: the link proves who speaks. Normative: `spec/12-messages.md`.
+//! There is no sender field because the link authenticates the sender.
 
 use homing_base::MessageId;
 use homing_base::cbor::{self, CborError};
@@ -13,42 +13,42 @@ use minicbor::{Decode, Encode};
 use super::limits::{BATCH_MAX, BODY_BYTES_MAX, FILE_NAME_BYTES_MAX, TOPICS_MAX};
 use crate::io::{FileOffer, MessageKind, Parcel, Subscription, Verdict};
 
-/// What one agent says to another.
+/// A message of the messaging protocol.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 pub enum Mail {
     /// Messages in order, 1 to [`BATCH_MAX`]. Answered by one [`Mail::Receipts`].
     #[n(1)]
     Deliver(#[n(0)] Vec<Parcel>),
-    /// What became of messages of the receiver's. Also unasked, when a file was fetched.
+    /// Verdicts on delivered messages, also sent when the state of a download changes.
     #[n(2)]
     Receipts(#[n(0)] Vec<Receipt>),
-    /// All topics of the receiver's that the sender wants to hear of; replaces the list before.
+    /// The sender's complete subscription list, replacing the previous one.
     #[n(3)]
     Topics(#[n(0)] Vec<Subscription>),
 }
 
-/// What became of one message.
+/// The receiver's verdict on one message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Receipt {
-    /// Which.
+    /// The message ID.
     #[n(1)]
     pub id: MessageId,
-    /// What.
+    /// The delivery outcome.
     #[n(2)]
     pub verdict: Verdict,
 }
 
-/// The bytes of a message about messages.
+/// Encodes a protocol message.
 #[must_use]
 pub fn encode(mail: &Mail) -> Vec<u8> {
     cbor::encode(mail)
 }
 
-/// Reads one.
+/// Decodes a protocol message.
 ///
 /// # Errors
-/// When the bytes are too long, not deterministic CBOR, nothing that we know, or out of bounds.
+/// If the input is not deterministic CBOR, has an unknown type or exceeds a limit.
 pub fn decode(bytes: &[u8]) -> Result<Mail, CborError> {
     let mail = cbor::decode(bytes, MESSAGE_BYTES_MAX)?;
     let sound = match &mail {
@@ -63,7 +63,7 @@ pub fn decode(bytes: &[u8]) -> Result<Mail, CborError> {
     if sound { Ok(mail) } else { Err(CborError::OutOfBounds) }
 }
 
-/// Whether a body is what its kind says, as far as bytes tell. JSON is not parsed here.
+/// Checks that a body matches its kind. JSON is only checked for valid UTF-8.
 #[must_use]
 pub fn is_well_formed(parcel: &Parcel) -> bool {
     let Parcel { kind, topic, body, .. } = parcel;
@@ -76,7 +76,7 @@ pub fn is_well_formed(parcel: &Parcel) -> bool {
         }
 }
 
-/// The offer in the body of a message of kind file.
+/// Decodes the body of a file message.
 #[must_use]
 pub fn file_offer(body: &[u8]) -> Option<FileOffer> {
     let offer: FileOffer = cbor::decode(body, BODY_BYTES_MAX).ok()?;

@@ -1,13 +1,11 @@
-//! References that travel from trusted peer to trusted peer, so that they are known where no DHT reaches.
+//! Gossips references between trusted peers, independently of the DHT (`spec/17-references.md`).
 //!
-//! ```text
-//! link up      Have ─► Want ─► Tell               what we lack or have older
-//!                   └────────► Tell               what the other one does
-//! news         Tell ─► every other trusted peer   at most every PASS_WAIT per reference, the newest then
-//! ```
-//! Only bound references travel, tombstones like others, each until its end. What a stranger shows a public node does
-//! not. Both ends send Have, and either suffices: the end that is ready first speaks to one that does not listen yet.
-//! A peer fills at most its share of what is remembered. Normative: `spec/17-references.md`.
+//! On a new link both sides send `Have`, then exchange the differences with `Want` and `Tell`. One
+//! `Have` is enough, since the other side may not be ready yet. Updates are forwarded to all other
+//! trusted peers at most once per [`FORWARD_INTERVAL`].
+//!
+//! Only unexpired bound references and tombstones are gossiped, and never those received from
+//! strangers. Each peer has a cache quota.
 
 use homing_base::{Mono, NodeId, Now, Reference};
 use minicbor::bytes::ByteVec;
@@ -19,7 +17,7 @@ use super::{References, Standing};
 use crate::io::Slot;
 
 impl Item {
-    /// What is said of a reference that is held; `None`: nobody owns it.
+    /// Summarises a reference, or returns `None` if it has no binding.
     fn of(reference: &Reference) -> Option<Self> {
         let binding = reference.binding.as_ref()?;
         Some(Self {
@@ -36,7 +34,7 @@ fn prefix(slot: &Slot) -> u64 {
 }
 
 impl Known {
-    /// Schedules it for everybody but whom it came from, if from anybody.
+    /// Schedules forwarding to every peer except the source.
     pub(super) fn schedule_forward(&mut self, now: Now, from: Option<NodeId>) {
         self.heard |= from.is_some();
         let ends = self.ends();
@@ -52,19 +50,19 @@ impl Known {
 }
 
 impl References {
-    /// Whether references travel to and from this peer.
+    /// Whether references are gossiped with this peer.
     pub(super) fn gossips(&self, standing: Standing) -> bool {
         standing.trusted && self.settings.gossip
     }
 
-    /// What this agent would tell a trusted peer.
+    /// Iterates over the references that are eligible for gossip.
     fn gossip_references(&self, now: Now) -> impl Iterator<Item = &Reference> {
         let own = self.own.values().map(|own| &own.stored.reference);
         let known = self.known.values().filter_map(Known::for_gossip);
         own.chain(known).filter(move |r| r.record.ends() > now.wall)
     }
 
-    /// A trusted peer is told what is held here, even if that is nothing: it asks for what it lacks, and tells the rest.
+    /// Sends the inventory to a trusted peer. An empty one still prompts it to send its references.
     pub(super) fn send_have(&mut self, now: Now, peer: NodeId) {
         let items: Vec<Item> =
             self.gossip_references(now).filter_map(Item::of).take(HAVE_MAX).collect();
@@ -118,7 +116,7 @@ impl References {
         self.tick_gossip(now);
     }
 
-    /// Passes on what is due.
+    /// Forwards the updates that are due.
     pub(super) fn tick_gossip(&mut self, now: Now) {
         let due = |k: &Known| k.forward_at.is_some_and(|at| at <= now.mono);
         let slots: Vec<Slot> =
@@ -138,13 +136,12 @@ impl References {
         }
     }
 
-    /// When the next one is due.
     pub(super) fn gossip_deadline(&self) -> Option<Mono> {
         self.known.values().filter_map(|k| k.forward_at).min()
     }
 }
 
-/// What one side has, and the other lacks or has older; as many as one Want asks for.
+/// Returns up to [`WANT_MAX`] prefixes that are missing or outdated in `others`.
 fn newer(these: &[Item], others: &[Item], now: Now) -> Vec<u64> {
     let is_news = |item: &&Item| {
         let other = others.iter().find(|other| other.prefix == item.prefix);
@@ -153,7 +150,6 @@ fn newer(these: &[Item], others: &[Item], now: Now) -> Vec<u64> {
     these.iter().filter(is_news).map(|item| item.prefix).take(WANT_MAX).collect()
 }
 
-/// The note that tells a reference.
 pub(super) fn tell(reference: &Reference) -> Note {
     Note::Tell(Tell { reference: ByteVec::from(reference.to_bytes()) })
 }

@@ -1,7 +1,7 @@
-//! References of others: what is kept alive for them, and what is remembered only.
+//! Other agents' references, either kept available or just cached.
 //!
-//! Nobody but the owner can change or extend one, so a keeper's work is to find the newest and to see that
-//! enough others have it. A copy counts for as long as its owner signed.
+//! A keeper cannot change or extend a record. It finds the latest version and replicates it until
+//! it expires.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,24 +21,24 @@ use crate::io::{
     ReferenceWrite, Slot, StoredReferences,
 };
 
-/// One reference of another.
+/// Another agent's reference.
 pub(super) struct Known {
     pub(super) known: KnownReference,
-    /// Where its IPNS name is found.
+    /// The DHT key of its IPNS name.
     pub(super) point: Option<NodeId>,
-    /// When it is looked for and announced again; `None`: it is only remembered.
+    /// The time of the next refresh and announcement; `None` if it is only cached.
     pub(super) announce_at: Option<Mono>,
     pub(super) replication: Replication,
     pub(super) told: BTreeMap<NodeId, Wall>,
-    /// End of the newest record that a public neighbour holds.
+    /// The expiry of the latest record held by a public neighbour.
     pub(super) held: Option<Wall>,
-    /// Who showed it, while it is only remembered.
+    /// The peer whose cache quota this entry counts against.
     shown_by: Option<NodeId>,
-    /// When the local user last resolved it: what others show never drives it out.
+    /// When the local user last resolved it. Peers cannot evict such entries.
     resolved: Option<Wall>,
-    /// A trusted peer told it, so trusted peers are told.
+    /// Whether it came from a trusted peer, which makes it eligible for gossip.
     pub(super) heard: bool,
-    /// When it is passed on, and when it last was.
+    /// When it is next forwarded.
     pub(super) forward_at: Option<Mono>,
     pub(super) passed: Option<Mono>,
 }
@@ -86,7 +86,7 @@ impl Known {
             lifetime: ends.map_or(Duration::ZERO, |ends| ends.since(self.known.since)),
             keepers: Vec::new(),
             replicas: self.replication.replicas,
-            // The keeper itself is one who holds it.
+            // The keeper's own copy counts.
             outside: ends,
             next: self.announce_at.map(|at| now.wall.after(at.since(now.mono))),
             history: Vec::new(),
@@ -103,13 +103,13 @@ impl References {
             let kept = known.kept.is_some();
             let mut entry = Known::new(known);
             entry.announce_at = kept.then(|| now.mono.after(START_WAIT));
-            // Nothing else is stored.
+            // Only kept and resolved references are persisted.
             entry.resolved = (!kept).then_some(entry.known.since);
             self.known.insert(entry.known.slot, entry);
         }
     }
 
-    // ---- what the user wants
+    // ---- commands
 
     pub(super) fn keep(&mut self, now: Now, key: ReferenceKey) -> Result<Answer, Failure> {
         if matches!(&key, ReferenceKey::Bound { owner, .. } if *owner == self.me) {
@@ -150,7 +150,7 @@ impl References {
         entry.known.kept = None;
         entry.announce_at = None;
         let write = match entry.known.reference {
-            // What was known of it is not unlearned.
+            // Retain the latest version to prevent rollback.
             Some(_) => ReferenceWrite::Known(Box::new(entry.known.clone())),
             None => {
                 self.known.remove(&slot);
@@ -162,7 +162,7 @@ impl References {
         Answer::Done { changed: true }
     }
 
-    /// A verified record that a registry's client brought.
+    /// Accepts a verified record from a registry client or a delegate.
     pub(super) fn offer(&mut self, now: Now, reference: Reference) -> Answer {
         let slot = Slot::reference(&reference);
         if self.is_own(&slot) {
@@ -181,7 +181,7 @@ impl References {
         Answer::Done { changed }
     }
 
-    // ---- what others show
+    // ---- announcements from peers
 
     pub(super) fn on_show(&mut self, now: Now, from: NodeId, standing: Standing, show: &Show) {
         let reference = match Reference::verify(&show.reference, now) {
@@ -206,7 +206,7 @@ impl References {
             && self.asked_by(from) < KEPT_PER_PEER_MAX
         {
             let key = ReferenceKey::Bound { owner, name };
-            // No room is no error: the answer says that it is not kept.
+            // At the limit, the reply tells the owner that it is not kept.
             let _ = self.keep_slot(now, slot, Keep { key, asked: true });
         }
         let news = self.remember(now, slot, &reference, Some(from));
@@ -232,7 +232,7 @@ impl References {
         self.known.values().filter(|k| k.known.kept.as_ref().is_some_and(by_peer)).count()
     }
 
-    /// Keeps the newest in memory, and in the store if it is kept alive. `true`: it is news.
+    /// Caches a reference, persisting it if it is kept, and returns whether it was new.
     pub(super) fn remember(
         &mut self,
         now: Now,
@@ -251,7 +251,7 @@ impl References {
         self.adopt(now, slot, reference)
     }
 
-    /// Makes room for one that is only remembered; `false`: this peer has its share.
+    /// Frees a cache slot, or returns `false` if the peer has used its quota.
     fn make_room(&mut self, from: Option<NodeId>) -> bool {
         let shown = |k: &&Known| from.is_some() && k.shown_by == from;
         let trusted = from.and_then(|from| self.peers.get(&from)).is_some_and(|s| s.trusted);
@@ -269,7 +269,7 @@ impl References {
         true
     }
 
-    /// The local user resolved one more: the one resolved longest ago is forgotten if need be.
+    /// Marks a reference as resolved, evicting the least recently resolved one if necessary.
     fn note_use(&mut self, now: Now, slot: Slot) -> bool {
         let Some(entry) = self.known.get_mut(&slot) else { return false };
         let first = entry.resolved.replace(now.wall).is_none();
@@ -286,7 +286,7 @@ impl References {
         first
     }
 
-    /// The newest of something we keep or remember; `true`: it is news.
+    /// Updates an existing entry and returns whether the reference was newer.
     pub(super) fn adopt(&mut self, now: Now, slot: Slot, reference: &Reference) -> bool {
         let Some(entry) = self.known.get_mut(&slot) else { return false };
         let newer = |known: &Reference| reference.precedence(known).is_gt();
@@ -314,7 +314,7 @@ impl References {
         true
     }
 
-    /// What was resolved is remembered durably: an older one is not believed later.
+    /// Persists a resolved version so that older ones are rejected later.
     pub(super) fn note_resolved(&mut self, now: Now, slot: Slot, reference: &Reference) {
         let news = self.remember(now, slot, reference, None);
         let first = self.note_use(now, slot);
@@ -352,7 +352,7 @@ impl References {
         }
     }
 
-    /// The network was asked for the newest: now others are to have it, too.
+    /// Announces a kept reference after its DHT lookup has finished.
     pub(super) fn announce_kept(&mut self, now: Now, slot: Slot) {
         let Some(entry) = self.known.get_mut(&slot) else { return };
         let kept = entry.known.kept.is_some();
@@ -369,7 +369,7 @@ impl References {
         }
     }
 
-    /// An owner is back: what we keep for it may have moved.
+    /// Asks a reconnected owner for updates to the references kept for it.
     pub(super) fn ask_for_kept_of(&mut self, peer: NodeId) {
         let of_peer =
             |key: &ReferenceKey| matches!(key, ReferenceKey::Bound { owner, .. } if *owner == peer);
@@ -378,7 +378,7 @@ impl References {
         keys.iter().for_each(|key| self.ask_owner(key));
     }
 
-    /// The IPNS name of a reference of ours: what it has, or what its first version will have.
+    /// Returns the IPNS name that a local reference has, or will have once published.
     #[must_use]
     pub fn ipns_name(&self, name: &homing_base::ReferenceName) -> homing_base::IpnsName {
         let own = self.own.get(name).map(|own| *own.stored.reference.record.name());

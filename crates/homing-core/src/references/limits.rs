@@ -1,66 +1,65 @@
-//! Every number that bounds references, with its unit and its reason.
+//! Limits for references.
 
 use std::time::Duration;
 
-/// References of one identity.
+/// The maximum number of references per identity.
 pub const OWN_MAX: usize = 256;
-/// Versions of one reference that its owner lists; the audit log keeps all.
+/// The number of versions in a reference's history; the audit log keeps all of them.
 pub const HISTORY_MAX: usize = 256;
-/// Keepers of one reference.
+/// The maximum number of keepers per reference.
 pub const KEEPERS_MAX: usize = 16;
-/// References of others that are kept alive here.
+/// The maximum number of references kept for other agents.
 pub const KEPT_MAX: usize = 1_024;
-/// Of these, the ones that one peer has asked for.
+/// The maximum number of references kept at one peer's request.
 pub const KEPT_PER_PEER_MAX: usize = 64;
-/// References of others that the local user has resolved: what is newer is remembered for good, so that nobody
-/// can bring an older one back. The one resolved longest ago goes first.
+/// The number of resolved references saved to prevent rollback. The least recently resolved one is
+/// evicted first.
 pub const RESOLVED_MAX: usize = 4_096;
-/// References of others that are remembered only; the one known longest goes first.
+/// The size of the reference cache, which evicts its oldest entry first.
 pub const KNOWN_MAX: usize = 1_024;
-/// Of these, the ones that one peer showed a public node.
+/// The cache quota of an untrusted peer on a public node.
 pub const SHOWN_PER_PEER_MAX: usize = 64;
-/// Of these, the ones that came through one trusted peer.
+/// The cache quota of a trusted peer.
 pub const HEARD_PER_PEER_MAX: usize = 512;
-/// References of which one message says that they are held: 32 KiB.
+/// The maximum number of items in a `Have` message (32 KiB).
 pub const HAVE_MAX: usize = 1_024;
-/// References asked for in one message; what is told then fits the budget of a link.
+/// The maximum number of items in a `Want` message, so that the replies fit a link's rate limit.
 pub const WANT_MAX: usize = 256;
-/// News of one reference are passed on at most this often; the newest then.
+/// The minimum interval between forwarded updates of one reference.
 pub const FORWARD_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Shortest life of a record: a clock that is off must not end it at once.
+/// The minimum record lifetime, long enough to tolerate some clock skew.
 pub const LIFETIME_MIN: Duration = Duration::from_secs(30);
-/// Longest life of a record.
+/// The maximum record lifetime.
 pub const LIFETIME_MAX: Duration = homing_base::limits::REFERENCE_LIFETIME_MAX;
-/// Readers may keep a record this long without asking, unless the owner says otherwise (IPNS
-/// specification: 5 minutes).
+/// How long readers may cache a record by default, as the IPNS specification suggests.
 pub const TTL_DEFAULT: Duration = Duration::from_secs(5 * 60);
-/// A record is signed anew after this share of its life at the latest.
+/// A record is renewed after its lifetime divided by this number, or sooner.
 pub const RENEW_SHARE: u32 = 8;
-/// An owner that has not signed anew for so many intervals was away.
+/// The number of missed renewals after which the owner counts as having been offline.
 pub const AWAY_SHARE: u32 = 2;
-/// First wait before a record that nobody took is announced again; doubles.
+/// The initial delay after a failed announcement, which doubles with each attempt.
 pub const RETRY_FIRST: Duration = Duration::from_secs(5);
-/// A record is announced not sooner than this after a start: links and the DHT come first.
+/// The delay before the first announcement, which lets links and the DHT start up.
 pub const START_WAIT: Duration = Duration::from_millis(500);
-/// So long after a start, or the first publication, nobody can be expected to hold it yet.
+/// The grace period after startup or first publication before missing replicas are reported.
 pub const SETTLE_TIME: Duration = Duration::from_secs(60);
-/// Fewer replicas than this share of those asked: announced again at half the interval.
+/// The replication success rate below which the announcement interval is halved.
 pub const REPLICAS_GOOD: f64 = 0.5;
 
-/// Resolutions under way.
+/// The maximum number of concurrent resolutions.
 pub const RESOLUTIONS_MAX: usize = 256;
-/// Peers that one resolution asks directly.
+/// The maximum number of peers queried per resolution.
 pub const ASKED_MAX: usize = 8;
-/// A peer that was asked and has not answered by then does not know.
+/// How long to wait for a peer's answer.
 pub const PEER_TIMEOUT: Duration = Duration::from_millis(700);
-/// When a peer has answered, the DHT is waited for this long.
+/// How long to wait for the DHT if a peer has answered.
 pub const DHT_TIMEOUT: Duration = Duration::from_secs(2);
-/// A public node that asks the DHT for a neighbour answers by then.
+/// The timeout of a DHT lookup on behalf of a neighbour.
 pub const PROXY_LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
-/// Questions of neighbours that a public node asks the DHT at once.
+/// The maximum number of concurrent DHT lookups on behalf of neighbours.
 pub const PROXY_LOOKUPS_MAX: usize = 64;
-/// Of these, the ones of one neighbour.
+/// The maximum number of concurrent DHT lookups for one neighbour.
 pub const PROXY_LOOKUPS_PER_PEER_MAX: usize = 8;
 
 const _: () = assert!(32 * HAVE_MAX + 16 < homing_base::limits::MESSAGE_BYTES_MAX);

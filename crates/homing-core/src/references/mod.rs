@@ -1,15 +1,14 @@
-//! Mutable references that do not go dark: when to sign anew, whom to tell, what to keep for others.
+//! Publishes, renews, replicates and resolves mutable references.
 //!
 //! ```text
 //! own      publish, renew ── Persist ──► Show to keepers and public neighbours, Put in the DHT
-//! kept     every hour: Find ──► the newest ──► Put, Show          (signed by the owner: nothing to change)
-//! resolve  Find in the DHT (5 replicas) ∥ Ask the owner, public neighbours, peers ──► the newest
-//! gossip   news from a trusted peer ──► every other trusted peer; what was missed, when a link comes up
+//! kept     every hour: Find ──► latest version ──► Put, Show
+//! resolve  Find in the DHT (5 replicas) ∥ Ask the owner and peers ──► latest version
+//! gossip   update from a trusted peer ──► all other trusted peers
 //! ```
-//! A record is signed anew after an eighth of its life, at the same sequence with a later end; a new value
-//! raises the sequence, durably before anybody sees it. What nobody took is announced again soon, what few
-//! took sooner than usual. Not here: links and the DHT ([`crate::agent`]), bytes
-//! ([`homing_base::reference`]).
+//! A renewal keeps the sequence and extends the expiry. A new value raises the sequence and is
+//! saved before it is announced. Poorly replicated records are announced more often.
+//! [`crate::agent`] provides links and the DHT; [`homing_base::reference`] defines the format.
 
 mod gossip;
 mod kept;
@@ -37,85 +36,85 @@ use own::Own;
 use resolve::{ProxyLookup, Resolution};
 use wire::Note;
 
-/// What a peer with a live link is to us.
+/// A connected peer's relationship to this agent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Standing {
     /// Trust is mutual.
     pub trusted: bool,
-    /// It serves the public: it may be asked, and shown what others shall find.
+    /// Whether the peer is a public node, which accepts queries and announcements from anyone.
     pub public: bool,
 }
 
-/// What can happen.
+/// An input to the reference state machine.
 #[derive(Clone, Debug)]
 pub enum ReferencesInput {
-    /// A peer can be told and asked things, over another link than before, or its standing changed.
+    /// A peer connected, switched links or changed its standing.
     PeerUp {
-        /// Who.
+        /// The connected peer.
         peer: NodeId,
-        /// What it is to us.
+        /// Its relationship to this agent.
         standing: Standing,
     },
-    /// It cannot any more.
+    /// A peer is no longer available.
     PeerDown {
-        /// Who.
+        /// The affected peer.
         peer: NodeId,
     },
-    /// A peer said something.
+    /// A protocol message arrived.
     Note {
-        /// Who.
+        /// The sending peer.
         from: NodeId,
-        /// What.
+        /// The decoded message.
         note: Note,
     },
     /// A `Put` has ended.
     Stored {
-        /// Where.
+        /// The DHT slot that was written.
         slot: Slot,
-        /// Nodes that have it now.
+        /// The number of nodes that stored the record.
         replicas: usize,
-        /// Nodes that were asked.
+        /// The number of nodes contacted.
         asked: usize,
     },
     /// A `Find` has ended.
     Found {
-        /// Where.
+        /// The DHT slot that was queried.
         slot: Slot,
-        /// What was found.
+        /// The references found.
         values: Vec<Reference>,
-        /// Replicas that had one.
+        /// The number of replicas that returned a value.
         replicas: u32,
-        /// Of these, the ones that had the newest.
+        /// The number of replicas that returned the latest version.
         agreed: u32,
     },
     /// A deadline passed.
     Wakeup,
 }
 
-/// What is asked for, in order.
+/// An action for the caller to perform, in order.
 #[derive(Clone, Debug)]
 pub enum ReferencesOutput {
-    /// Write durably before what follows.
+    /// Saves a change before any later output is performed.
     Persist(ReferenceWrite),
-    /// Tell a peer something.
+    /// Sends a protocol message.
     Send {
-        /// Whom.
+        /// The receiving peer.
         to: NodeId,
-        /// What.
+        /// The message to send.
         note: Note,
     },
-    /// Store it in the DHT, at each of its slots; ends in `Stored` for its own slot.
+    /// Stores a reference in all of its DHT slots; `Stored` reports on the primary slot.
     Put(Box<Reference>),
-    /// Look in the DHT; ends in `Found`.
+    /// Starts a DHT lookup, which is answered by `Found`.
     Find(Slot),
     /// The answer to a resolution.
     Reply {
-        /// Which.
+        /// The request being answered.
         request: RequestId,
-        /// The answer.
+        /// The result of the resolution.
         answer: Result<Answer, Failure>,
     },
-    /// Something a user would notice.
+    /// Reports a user-visible event.
     Notify(ReferenceEvent),
 }
 
@@ -124,7 +123,7 @@ pub struct References {
     key: IdentityKey,
     me: NodeId,
     settings: ReferenceSettings,
-    /// This node serves the public.
+    /// Whether this is a public node.
     public: bool,
     own: BTreeMap<homing_base::ReferenceName, Own>,
     known: BTreeMap<Slot, Known>,
@@ -134,14 +133,14 @@ pub struct References {
     next_ask: u32,
     outputs: VecDeque<ReferencesOutput>,
     rng: ChaCha8Rng,
-    /// Notes that did not verify, or came from nobody who may say such a thing.
+    /// The number of invalid or unauthorised messages.
     refused: u64,
-    /// When the next thing is due; kept, since whoever drives the machine asks at every turn.
+    /// The next deadline, cached because the caller polls it after every input.
     due: Option<Mono>,
 }
 
 impl References {
-    /// The references of an earlier run; `seed` feeds the jitter.
+    /// Restores the saved references. `seed` is used for jitter.
     #[must_use]
     pub fn new(
         settings: ReferenceSettings,
@@ -172,7 +171,7 @@ impl References {
         references
     }
 
-    /// Decides; queues outputs.
+    /// Processes an input and queues the resulting outputs.
     pub fn handle(&mut self, now: Now, input: ReferencesInput) {
         match input {
             ReferencesInput::PeerUp { peer, standing } => self.on_peer_up(now, peer, standing),
@@ -189,10 +188,10 @@ impl References {
         self.due = self.soonest();
     }
 
-    /// What the local user wants.
+    /// Runs a local command.
     ///
     /// # Errors
-    /// [`Failure`], with nothing changed.
+    /// A [`Failure`], in which case nothing was changed.
     pub fn command(&mut self, now: Now, command: ReferenceCommand) -> Result<Answer, Failure> {
         let answer = match command {
             ReferenceCommand::Publish { name, value, lifetime, ttl, keepers } => {
@@ -236,15 +235,15 @@ impl References {
         own.chain(self.known.values().filter_map(|known| known.view(now))).collect()
     }
 
-    /// The newest that is known here of a reference, valid or not, as it belongs into its slot: of an IPNS name
-    /// nobody's binding, since a stranger's says nothing about it.
+    /// Returns the latest locally known version in a slot, even if it has expired. For an IPNS name
+    /// the binding is removed, because anyone can claim such a name.
     #[must_use]
     pub fn newest(&self, slot: &Slot) -> Option<Reference> {
         let own = self.own.values().map(|own| &own.stored.reference);
         let mut candidates: Vec<&Reference> = own.filter(|r| belongs(r, slot)).collect();
         candidates.extend(self.known.get(slot).and_then(|k| k.known.reference.as_ref()));
         if slot.kind == Kind::Reference {
-            // A bound one that is held also answers for its IPNS name.
+            // A bound reference is also a candidate for its IPNS name.
             let named = self.known.values().filter(|k| k.point == Some(slot.key));
             candidates.extend(named.filter_map(|k| k.known.reference.as_ref()));
             return candidates.into_iter().map(Reference::unbound).max_by(|a, b| a.precedence(b));
@@ -252,12 +251,11 @@ impl References {
         candidates.into_iter().max_by(|a, b| a.precedence(b)).cloned()
     }
 
-    /// Whether the newest of a reference is this agent's own.
     fn is_own(&self, slot: &Slot) -> bool {
         self.own.values().any(|own| belongs(&own.stored.reference, slot))
     }
 
-    /// Notes that were refused since the start.
+    /// Returns the number of messages rejected since startup.
     #[must_use]
     pub fn refused(&self) -> u64 {
         self.refused
@@ -265,7 +263,7 @@ impl References {
 
     fn on_peer_up(&mut self, now: Now, peer: NodeId, standing: Standing) {
         self.peers.insert(peer, standing);
-        // What was said over a link that is gone may be lost.
+        // Messages sent over the previous link may have been lost.
         self.forget_sent(peer);
         self.show_own_to(now, peer);
         if self.gossips(standing) {
@@ -348,7 +346,6 @@ impl References {
         self.finish_resolutions(now);
     }
 
-    /// A number for a question, not in use.
     fn ask_id(&mut self) -> u32 {
         self.next_ask = self.next_ask.wrapping_add(1);
         self.next_ask
@@ -362,31 +359,31 @@ impl References {
         self.outputs.push_back(ReferencesOutput::Persist(write));
     }
 
-    /// `duration` ± 25 %, so that many agents do not act in step.
+    /// Varies `duration` by up to 25% so that agents do not synchronise.
     fn jitter(&mut self, duration: Duration) -> Duration {
         duration.mul_f64(0.75 + f64::from(self.rng.next_u32() % 501) / 1_000.0)
     }
 }
 
-/// A bound reference also answers for its IPNS name.
+/// Whether `slot` is the reference's own slot or that of its IPNS name.
 fn belongs(reference: &Reference, slot: &Slot) -> bool {
     Slot::reference(reference) == *slot
         || slot.kind == Kind::Reference && reference.record.name().point() == slot.key
 }
 
-/// How the last announcement went, and when the next is due.
+/// The result of the last announcement, and the retry backoff.
 #[derive(Clone, Debug, Default)]
 struct Replication {
-    /// Nodes of the DHT that took the last copy, of so many that were asked.
+    /// The numbers of DHT nodes that stored the record and that were contacted.
     replicas: Option<(usize, usize)>,
-    /// End of the newest record that the DHT took.
+    /// The expiry of the latest record stored in the DHT.
     stored: Option<Wall>,
     /// The wait after the next failure.
     backoff: Duration,
 }
 
 impl Replication {
-    /// The end of a `Put`; returns when the next is due.
+    /// Records the result of a `Put` and returns when the next one is due.
     fn on_stored(
         &mut self,
         now: Now,

@@ -1,4 +1,4 @@
-//! References of this identity: publishing, signing anew, withdrawing, and telling others.
+//! Publishes, renews, withdraws and announces this agent's references.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,28 +24,28 @@ use crate::io::{
     Slot, Version,
 };
 
-/// What a user says beside name and value; `None`: as before, or the default.
+/// Optional settings for a publication; `None` keeps the previous value or the default.
 pub(super) struct PublishOptions {
     pub(super) lifetime: Option<Duration>,
     pub(super) ttl: Option<Duration>,
     pub(super) keepers: Option<Vec<NodeId>>,
 }
 
-/// One reference of ours.
+/// A reference owned by this agent.
 pub(super) struct Own {
     pub(super) stored: OwnReference,
-    /// When it is signed anew; `None`: it is withdrawn.
+    /// The time of the next renewal; `None` if it is withdrawn.
     pub(super) renew_at: Option<Mono>,
-    /// When it is announced again; `None`: a tombstone that nobody needs any more.
+    /// The time of the next announcement; `None` for an expired tombstone.
     pub(super) announce_at: Option<Mono>,
     pub(super) replication: Replication,
-    /// End of the record that each connected peer was told of.
+    /// The expiry of the record last sent to each connected peer.
     pub(super) told: BTreeMap<NodeId, Wall>,
-    /// What peers said they hold.
+    /// The latest receipt from each peer.
     pub(super) held: BTreeMap<NodeId, Held>,
-    /// How long nobody was here to sign it anew, seen at the last start.
+    /// How long it had gone without renewal at the last startup.
     away: Option<Duration>,
-    /// Since when this run has it.
+    /// When it was created or loaded.
     since: Mono,
 }
 
@@ -76,7 +76,7 @@ impl Own {
         self.announce_at = next.or(self.announce_at);
     }
 
-    /// End of the newest record that somebody else holds.
+    /// Returns the expiry of the latest record held by another node.
     fn outside(&self) -> Option<Wall> {
         self.held.values().map(|h| h.ends).chain(self.replication.stored).max()
     }
@@ -116,7 +116,7 @@ impl References {
         }
         let usual = before.as_ref().map_or(self.settings.lifetime, |b| b.lifetime);
         let lifetime = options.lifetime.unwrap_or(usual);
-        // Only a time that somebody chose is refused when it does not fit.
+        // A default TTL is clamped; only an explicit one can be rejected.
         let usual_ttl = before.as_ref().map_or(TTL_DEFAULT, |b| b.ttl).min(lifetime);
         let ttl = options.ttl.unwrap_or(usual_ttl);
         let keepers = options.keepers.or_else(|| before.as_ref().map(|b| b.keepers.clone()));
@@ -132,7 +132,7 @@ impl References {
         let sequence = match &before {
             Some(b) if unchanged => b.reference.record.sequence,
             Some(b) if !fresh => next_sequence(now, &b.reference),
-            // Higher than whatever an earlier store, now lost, had published.
+            // The clock exceeds any sequence published from a store that was lost.
             _ => now.wall.0,
         };
         let key = name.derive_key(&self.key, generation);
@@ -149,8 +149,7 @@ impl References {
         self.own_answer(now, &name)
     }
 
-    /// Somebody who has this reference's key published a newer version: a delegate. Ours follows, and is signed anew
-    /// from there.
+    /// Adopts a newer record that a delegate signed with one of this agent's reference keys.
     pub(super) fn follow_delegate(&mut self, now: Now, record: &IpnsRecord) {
         let outdated = self.own.iter().find(|(_, own)| supersedes(record, &own.stored.reference));
         let Some((name, own)) = outdated else { return };
@@ -160,7 +159,7 @@ impl References {
         stored.reference.record = if can_bind(now, record) {
             record.clone()
         } else {
-            // IPFS tools allow longer lifetimes than a binding does: keep the value, shorten that.
+            // IPFS tools allow longer lifetimes than bindings do, so re-sign with a shorter one.
             let validity = validity_text(now.wall.after(stored.lifetime));
             let sequence = record.sequence.saturating_add(1);
             let content = IpnsContent { validity, sequence, ..(**record).clone() };
@@ -174,7 +173,7 @@ impl References {
         self.commit_own(now, &name, stored, version);
     }
 
-    /// A binding of `name`, newer than `old`.
+    /// Signs a binding for `name` that is newer than `old`.
     fn bind(
         &self,
         now: Now,
@@ -207,7 +206,7 @@ impl References {
         }
     }
 
-    /// Persists a signed record, then tells everybody.
+    /// Persists a signed record, then announces it.
     fn commit_own(
         &mut self,
         now: Now,
@@ -248,7 +247,7 @@ impl References {
         self.announce_own(now, name);
     }
 
-    /// When a record is due to be signed anew: a share of its life after it was signed.
+    /// Returns when the record is due for renewal.
     fn renew_after(&mut self, now: Now, stored: &OwnReference) -> Option<Mono> {
         if stored.reference.is_withdrawn() {
             return None;
@@ -260,7 +259,7 @@ impl References {
         Some(now.mono.after(interval.saturating_sub(age)))
     }
 
-    /// The owner's references of an earlier run; what was signed long ago is signed anew at once.
+    /// Loads saved references and schedules overdue renewals right away.
     pub(super) fn restore_own(&mut self, stored: Vec<OwnReference>, now: Now) {
         for reference in stored {
             let Some((owner, name)) = reference.reference.owner() else { continue };
@@ -292,7 +291,8 @@ impl References {
         self.own_answer(now, name)
     }
 
-    /// The same value and sequence with a later end (IPNS specification, "Record Selection").
+    /// Signs the same value and sequence with a later expiry (IPNS specification, "Record
+    /// Selection").
     fn renew_record(&mut self, now: Now, name: &ReferenceName) {
         let Some(own) = self.own.get(name) else { return };
         let mut stored = own.stored.clone();
@@ -318,7 +318,7 @@ impl References {
         let key = name.derive_key(&self.key, stored.generation);
         let old = stored.reference.binding.as_ref().map(|b| b.sequence);
         let record = &stored.reference.record;
-        // It must outlive whatever was signed before.
+        // The tombstone must outlive all earlier records.
         let ends = now.wall.after(stored.lifetime).max(Wall(record.ends().0 + 1));
         let sequence = next_sequence(now, &stored.reference);
         let content = content(EMPTY_PATH, sequence, ends, stored.ttl);
@@ -344,13 +344,13 @@ impl References {
             self.own.iter().filter(|(_, o)| due(o.announce_at)).map(|(n, _)| n.clone()).collect();
         for name in &announce {
             self.announce_own(now, name);
-            // A delegate that is no peer of ours may have published since.
+            // A delegate that is not our peer may have published in the meantime.
             let slot = self.own.get(name).map(|own| Slot::reference(&own.stored.reference));
             slot.into_iter().for_each(|slot| self.find_by_both_names(slot));
         }
     }
 
-    /// Tells keepers, public neighbours and trusted peers, and the DHT.
+    /// Announces a reference to keepers, public neighbours, trusted peers and the DHT.
     fn announce_own(&mut self, now: Now, name: &ReferenceName) {
         let announce = self.settings.announce;
         let Some(own) = self.own.get_mut(name) else { return };
@@ -368,7 +368,7 @@ impl References {
         self.outputs.push_back(ReferencesOutput::Put(Box::new(reference)));
     }
 
-    /// Whoever comes back is told what it has missed.
+    /// Sends all unexpired references to a peer that has connected.
     pub(super) fn show_own_to(&mut self, now: Now, peer: NodeId) {
         let current = |own: &Own| own.ends() > now.wall;
         let names: Vec<_> =
@@ -395,13 +395,13 @@ impl References {
         self.send(peer, Note::Show(Show { reference, keep: keep.then_some(true) }));
     }
 
-    /// A peer says what it holds of something we showed it.
+    /// Handles a peer's receipt for an announcement.
     pub(super) fn on_held(&mut self, now: Now, from: NodeId, held: Held) {
         let wait = self.jitter(self.settings.announce);
         let slot = super::wire::slot(held.kind, held.key);
         let of_slot = |o: &&mut Own| Some(Slot::reference(&o.stored.reference)) == slot;
         if let Some(own) = self.own.values_mut().find(of_slot) {
-            // It was told of this record, or its word is made up.
+            // Ignore receipts for records that were never sent to this peer.
             if own.told.get(&from) != Some(&held.ends) {
                 self.refused += 1;
                 return;
@@ -420,7 +420,7 @@ impl References {
     }
 }
 
-/// Above its last, and above what a delegate published meanwhile and we have not heard of.
+/// Returns the next sequence, using the clock to exceed any version from a delegate.
 fn next_sequence(now: Now, reference: &Reference) -> u64 {
     reference.record.sequence.saturating_add(1).max(now.wall.0)
 }

@@ -1,8 +1,7 @@
-//! Resolving: the DHT and peers are asked at once, the newest counts.
+//! Resolves references by querying the DHT and peers in parallel.
 //!
-//! The DHT answers with several replicas, and a peer may know a newer one: so a replica that lags, or lies by
-//! leaving out, is outvoted by one honest answer. What was resolved once is remembered, and nothing older
-//! is believed afterwards.
+//! The latest version wins, so one honest answer overrides any number of stale replicas. The result
+//! is saved, and older versions are rejected from then on.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -18,19 +17,19 @@ use super::wire::{Answer as NoteAnswer, Ask, Note, slot};
 use super::{References, ReferencesOutput, Standing};
 use crate::io::{Answer, Failure, Layer, ReferenceKey, ReferenceResolution, RequestId, Slot};
 
-/// A question of the local user.
+/// A local resolution in progress.
 pub(super) struct Resolution {
     key: ReferenceKey,
     started: Mono,
     ends: Mono,
-    /// Questions that are not answered yet.
+    /// Outstanding queries to peers.
     asked: Vec<(u32, NodeId)>,
     /// Peers that were asked.
     asked_peers: usize,
-    /// What the DHT said: replicas, and those that agreed; `None`: it has not yet.
+    /// The numbers of replicas that answered and agreed; `None` until the DHT lookup ends.
     replicas: Option<(u32, u32)>,
     best: Option<(Reference, Layer)>,
-    /// Peers that had the newest.
+    /// Peers that returned the latest version.
     peers: BTreeSet<NodeId>,
     /// The owner itself has answered.
     owner_answered: bool,
@@ -40,7 +39,7 @@ impl Resolution {
     pub(super) fn deadline(&self) -> Mono {
         let told = !self.peers.is_empty();
         let timeout = match (self.replicas.is_some(), self.best.is_some()) {
-            // Nobody knows better than the owner: the DHT is only asked who agrees.
+            // The owner is authoritative, so wait only briefly for the DHT.
             (false, true) if self.owner_answered => PEER_TIMEOUT,
             (false, true) if told => DHT_TIMEOUT,
             (false, _) => return self.ends,
@@ -71,7 +70,7 @@ impl Resolution {
     }
 }
 
-/// A question of a neighbour, which this node asks the DHT.
+/// A DHT lookup on behalf of a neighbour.
 pub(super) struct ProxyLookup {
     pub(super) from: NodeId,
     pub(super) slot: Slot,
@@ -80,7 +79,7 @@ pub(super) struct ProxyLookup {
 }
 
 impl References {
-    /// Finds the newest of a reference; the answer comes as [`ReferencesOutput::Reply`].
+    /// Looks up the latest version of a reference and answers with [`ReferencesOutput::Reply`].
     pub fn resolve(&mut self, now: Now, request: RequestId, key: ReferenceKey, timeout: Duration) {
         self.begin_resolution(now, request, key, timeout);
         self.due = self.soonest();
@@ -116,7 +115,7 @@ impl References {
             resolution.learn(&known, layer, None);
         }
         if self.is_own(&target) {
-            // Nobody can know it better than we do.
+            // Our own references are answered locally.
             resolution.replicas = Some((0, 0));
             self.resolutions.insert(request, resolution);
             return self.finish_resolutions(now);
@@ -167,7 +166,7 @@ impl References {
             }
             return self.finish_resolutions(now);
         }
-        // The owner of something that we keep.
+        // This is an owner's answer about a reference that we keep.
         if let Some(reference) = reference {
             self.adopt(now, Slot::reference(&reference), &reference);
         }
@@ -180,7 +179,7 @@ impl References {
         self.finish_resolutions(now);
     }
 
-    /// The DHT has answered.
+    /// Applies the result of a DHT lookup to the waiting resolutions.
     pub(super) fn on_replicas(
         &mut self,
         now: Now,
@@ -253,7 +252,7 @@ impl References {
         self.outputs.push_back(ReferencesOutput::Reply { request, answer });
     }
 
-    // ---- questions of others
+    // ---- queries from peers
 
     pub(super) fn on_ask(&mut self, now: Now, from: NodeId, standing: Standing, ask: Ask) {
         let Some(target) = slot(ask.kind, ask.key).filter(|_| standing.trusted || self.public)
@@ -288,7 +287,7 @@ impl References {
     }
 }
 
-/// The reference as it belongs into a slot: a bound one also answers for its IPNS name.
+/// Returns the reference if it matches the slot, removing its binding for an IPNS slot.
 fn in_slot(reference: Option<Reference>, target: Slot) -> Option<Reference> {
     let reference = reference?;
     if Slot::reference(&reference) == target {

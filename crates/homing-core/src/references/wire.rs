@@ -1,15 +1,14 @@
-//! What nodes say to each other about references: deterministic CBOR inside mesh message 16.
+//! The reference wire format: deterministic CBOR in mesh message 16 (`spec/17-references.md`).
 //!
 //! ```text
-//! 1 Show   {1 reference, 2 keep?}           "this is the newest", "please keep it alive"
-//! 2 Held   {1 kind, 2 key, 3 ends, 4 keeps} answer to Show: so much is held here
-//! 3 Ask    {1 id, 2 kind, 3 key}            "what is the newest?"
-//! 4 Answer {1 id, 2 reference?}
-//! 5 Tell   {1 reference}                    gossip between trusted peers: the newest
-//! 6 Have   {1 items}                        … what is held: 32 bytes each, see [`Item`]
-//! 7 Want   {1 prefixes}                     … what is lacked: 8 bytes each
+//! 1 Show   {1 reference, 2 keep?}           announcement
+//! 2 Held   {1 kind, 2 key, 3 ends, 4 keeps} receipt for Show
+//! 3 Ask    {1 id, 2 kind, 3 key}            query
+//! 4 Answer {1 id, 2 reference?}             reply to Ask
+//! 5 Tell   {1 reference}                    gossip update
+//! 6 Have   {1 items}                        gossip inventory, 32 bytes per item
+//! 7 Want   {1 prefixes}                     gossip request, 8 bytes per item
 //! ```
-//! Normative: `spec/17-references.md`.
 
 use homing_base::cbor::{self, CborError};
 use homing_base::limits::{MESSAGE_BYTES_MAX, REFERENCE_BYTES_MAX};
@@ -20,45 +19,45 @@ use minicbor::{Decode, Encode};
 use super::limits::{HAVE_MAX, WANT_MAX};
 use crate::io::{Kind, Slot};
 
-/// What one node says to another.
+/// A message of the reference protocol.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 pub enum Note {
-    /// The newest of a reference.
+    /// Announces the latest version of a reference.
     #[n(1)]
     Show(#[n(0)] Show),
-    /// What is held of one that was shown.
+    /// Acknowledges an announcement.
     #[n(2)]
     Held(#[n(0)] Held),
-    /// A question.
+    /// Requests the latest version of a reference.
     #[n(3)]
     Ask(#[n(0)] Ask),
-    /// Its answer.
+    /// Answers a request.
     #[n(4)]
     Answer(#[n(0)] Answer),
-    /// The newest of a reference, told from trusted peer to trusted peer.
+    /// Gossips a reference to a trusted peer.
     #[n(5)]
     Tell(#[n(0)] Tell),
-    /// What is held of those that travel so.
+    /// Lists the references that the sender can gossip.
     #[n(6)]
     Have(#[n(0)] Have),
-    /// What of it is lacked.
+    /// Requests references from that list.
     #[n(7)]
     Want(#[n(0)] Want),
 }
 
-/// The newest of a reference.
+/// An announcement of a reference's latest version.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
 pub struct Show {
-    /// A reference, not verified.
+    /// The encoded, unverified reference.
     #[n(1)]
     pub reference: ByteVec,
-    /// Its owner asks the receiver to keep it alive.
+    /// Whether the owner asks the receiver to be a keeper.
     #[n(2)]
     pub keep: Option<bool>,
 }
 
-/// What is held of a reference that was shown.
+/// A receipt for a [`Show`].
 #[derive(Clone, Copy, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
 pub struct Held {
@@ -68,19 +67,19 @@ pub struct Held {
     /// Key of its slot.
     #[n(2)]
     pub key: NodeId,
-    /// End of the record that is held.
+    /// The expiry of the stored record.
     #[n(3)]
     pub ends: Wall,
-    /// It is kept alive, not only remembered.
+    /// Whether the sender is a keeper rather than a cache.
     #[n(4)]
     pub keeps: bool,
 }
 
-/// A question.
+/// A query for the latest version of a reference.
 #[derive(Clone, Copy, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
 pub struct Ask {
-    /// Names the answer.
+    /// The ID to echo in the answer.
     #[n(1)]
     pub id: u32,
     /// Kind of the slot.
@@ -95,24 +94,24 @@ pub struct Ask {
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
 pub struct Answer {
-    /// As asked.
+    /// The ID of the query.
     #[n(1)]
     pub id: u32,
-    /// The newest known, not verified; absent: none is.
+    /// The latest known version, if any, encoded and unverified.
     #[n(2)]
     pub reference: Option<ByteVec>,
 }
 
-/// The newest of a bound reference, as gossip.
+/// A gossiped update of a bound reference.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
 pub struct Tell {
-    /// A reference, not verified.
+    /// The encoded, unverified reference.
     #[n(1)]
     pub reference: ByteVec,
 }
 
-/// One reference that is held: `prefix ‖ binding ‖ sequence ‖ ends`, each 64 bits big-endian.
+/// An inventory entry: `prefix ‖ binding ‖ sequence ‖ ends`, each 64 bits big-endian.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Item {
     /// The first 8 bytes of the key of its slot.
@@ -121,20 +120,20 @@ pub struct Item {
     pub binding: u64,
     /// Sequence of its record.
     pub sequence: u64,
-    /// End of its record.
+    /// The record's expiry.
     pub ends: Wall,
 }
 
 const ITEM_BYTES: usize = 32;
 
 impl Item {
-    /// Which of two of one reference is newer.
+    /// Returns the key by which versions of a reference are ordered.
     pub(super) fn order(&self) -> (u64, u64, Wall) {
         (self.binding, self.sequence, self.ends)
     }
 }
 
-/// What is held.
+/// An inventory of references.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
 pub struct Have {
@@ -143,7 +142,7 @@ pub struct Have {
 }
 
 impl Have {
-    /// At most [`HAVE_MAX`].
+    /// Encodes up to [`HAVE_MAX`] items.
     #[must_use]
     pub fn of(items: &[Item]) -> Self {
         let words = |i: &Item| [i.prefix, i.binding, i.sequence, i.ends.0].map(u64::to_be_bytes);
@@ -151,7 +150,7 @@ impl Have {
         Self { items: bytes.into() }
     }
 
-    /// `None`: no whole items, or too many.
+    /// Decodes the items, or returns `None` if they are truncated or too many.
     #[must_use]
     pub fn items(&self) -> Option<Vec<Item>> {
         let (items, rest) = self.items.as_chunks::<ITEM_BYTES>();
@@ -164,7 +163,7 @@ impl Have {
     }
 }
 
-/// What is lacked.
+/// A request for missing or outdated references.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
 pub struct Want {
@@ -173,14 +172,14 @@ pub struct Want {
 }
 
 impl Want {
-    /// At most [`WANT_MAX`].
+    /// Encodes up to [`WANT_MAX`] prefixes.
     #[must_use]
     pub fn of(prefixes: &[u64]) -> Self {
         let bytes: Vec<u8> = prefixes.iter().flat_map(|p| p.to_be_bytes()).collect();
         Self { prefixes: bytes.into() }
     }
 
-    /// `None`: no whole prefixes, or too many.
+    /// Decodes the prefixes, or returns `None` if they are truncated or too many.
     #[must_use]
     pub fn prefixes(&self) -> Option<Vec<u64>> {
         let (prefixes, rest) = self.prefixes.as_chunks::<8>();
@@ -189,23 +188,23 @@ impl Want {
     }
 }
 
-/// The slot of a reference with this kind and key; `None`: another kind of slot.
+/// Builds a slot, or returns `None` if `kind` is not a reference kind.
 #[must_use]
 pub fn slot(kind: u8, key: NodeId) -> Option<Slot> {
     let kind = Kind::from_number(kind).filter(|k| matches!(k, Kind::Reference | Kind::Bound))?;
     Some(Slot { kind, key })
 }
 
-/// The bytes of a note.
+/// Encodes a protocol message.
 #[must_use]
 pub fn encode(note: &Note) -> Vec<u8> {
     cbor::encode(note)
 }
 
-/// Reads one.
+/// Decodes a protocol message.
 ///
 /// # Errors
-/// When the bytes are too long, not deterministic CBOR, nothing that we know, or out of bounds.
+/// If the input is not deterministic CBOR, has an unknown type or exceeds a limit.
 pub fn decode(bytes: &[u8]) -> Result<Note, CborError> {
     let note = cbor::decode(bytes, MESSAGE_BYTES_MAX)?;
     let len = match &note {

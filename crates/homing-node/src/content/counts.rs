@@ -1,8 +1,8 @@
-//! What content counts since the start, for metrics.
+//! Content transfer metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// A number that only rises.
+/// A monotonic counter.
 #[derive(Debug, Default)]
 pub(crate) struct Count(AtomicU64);
 
@@ -16,23 +16,22 @@ impl Count {
     }
 }
 
-/// The counters.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
-    /// Bytes of encodings sent to peers: groups and their proofs.
+    /// Bytes sent to peers, including proofs.
     pub(crate) served_bytes: Count,
-    /// Requests answered with content, whole or broken off.
+    /// Uploads started, including interrupted ones.
     pub(crate) served: Count,
     /// Requests refused because too many were under way.
     pub(crate) busy: Count,
-    /// Bytes of content that came from peers, verified.
+    /// Verified bytes received from peers.
     pub(crate) fetched_bytes: Count,
-    /// Fetches that ended well.
+    /// Downloads that succeeded.
     pub(crate) fetched: Count,
-    /// … and that did not.
+    /// Downloads that failed.
     pub(crate) failed: Count,
-    /// Holders asked for content, each time.
+    /// Requests to holders, including retries.
     pub(crate) asked: Count,
-    /// Holders that sent what is not the content.
+    /// Holders that sent invalid data.
     pub(crate) blamed: Count,
 }

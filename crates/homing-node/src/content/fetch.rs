@@ -1,12 +1,9 @@
-//! The fetcher's side: one holder after another, until every group is here.
+//! Downloads content, trying one holder after another until it is complete.
 //!
-//! ```text
-//! holders: those named, then trusted peers, connected ones first
-//!   ask ─► the last group (proves the size) ─► limit, room ─► what is missing ─► name it
-//!    │ not here, not trusted, lied: never again      │ broke: what came stays, the next holder goes on
-//! ```
-//! Nothing is written that its proof does not cover, so who gave it does not matter afterwards. While bytes have come,
-//! holders are tried again for [`RETRY_WINDOW`]; a fetch that nobody can begin ends at once.
+//! The last group comes first because it proves the size. Only verified data is written, so any
+//! holder can continue where another stopped. Holders that refuse or send invalid data are dropped.
+//! The others are retried for [`RETRY_WINDOW`] after the last byte; a download that never started
+//! fails immediately.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -38,51 +35,49 @@ use crate::clock::Clock;
 use crate::node::Node;
 use crate::streams::Stream;
 
-/// What somebody wants.
 #[derive(Clone, Debug)]
 pub(crate) struct FetchSpec {
     pub(crate) cid: ContentId,
-    /// Asked before all others.
+    /// The peers to try first.
     pub(crate) from: Vec<String>,
     pub(crate) size_max: Option<u64>,
 }
 
-/// How far a fetch is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Progress {
     pub(crate) received: u64,
-    /// 0: not proven yet.
+    /// The total size, or 0 until it is verified.
     pub(crate) size: u64,
     pub(crate) from: Option<NodeId>,
 }
 
-/// How a fetch ended well.
+/// The result of a successful download.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Done {
     pub(crate) size: u64,
     /// Bytes that came from peers.
     pub(crate) fetched: u64,
     pub(crate) from: Vec<NodeId>,
-    /// Who sent what is not this content.
+    /// The peers that sent invalid data.
     pub(crate) blamed: Vec<NodeId>,
 }
 
-/// One content on its way; who wants the same waits and finds it here.
+/// State shared by concurrent requests for the same content.
 #[derive(Debug, Default)]
 pub(super) struct Download {
     pub(super) gate: tokio::sync::Mutex<()>,
     progress: Mutex<Progress>,
 }
 
-/// Why a holder did not give it.
+/// The reason a request to one holder failed.
 enum FetchError {
-    /// It will not help to ask this one again.
+    /// This holder lacks the content or denies access.
     Unavailable(Code, String),
-    /// It sent what is not this content.
+    /// The holder sent invalid data.
     Invalid(String),
-    /// It may go on later.
+    /// A retry may succeed.
     Interrupted(String),
-    /// It will not help to ask anybody.
+    /// A local error ends the download.
     Fatal(ApiError),
 }
 
@@ -106,7 +101,7 @@ impl Download {
     }
 }
 
-/// A fetch under way, and the part of its state that others may look at.
+/// A download in progress.
 struct Fetch<'a> {
     node: &'a Node,
     download: Arc<Download>,
@@ -116,16 +111,14 @@ struct Fetch<'a> {
 }
 
 impl Node {
-    /// How far the fetch of `cid` is.
     pub(crate) fn fetch_progress(&self, cid: ContentId) -> Progress {
         *self.shared.content.download(cid).progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes content whole here, and verifies it. Ends when the caller is gone; what has arrived stays.
+    /// Downloads and verifies content. Dropping the future keeps the partial download.
     ///
     /// # Errors
-    /// `not_found` when nobody has it, `content_invalid` when somebody lied and nobody else has it, `limit_reached`,
-    /// `disk_full`, and why the holders could not be asked.
+    /// `not_found`, `content_invalid`, `limit_reached`, `disk_full`, or a connection error.
     pub(crate) async fn fetch_content(&self, wanted: FetchSpec) -> Result<Done, ApiError> {
         let content = &self.shared.content;
         let download = content.download(wanted.cid);
@@ -151,7 +144,7 @@ impl Node {
         asked.map(|()| fetch.done)
     }
 
-    /// Who may have content: those named, then trusted peers, connected ones first.
+    /// Lists the candidates in order: named peers, connected trusted peers, other trusted peers.
     async fn holders(&self, named: &[String]) -> Result<Vec<String>, ApiError> {
         let now = self.shared.clock.now();
         let mut peers = self.query(move |agent| agent.peers(now)).await?;
@@ -174,7 +167,8 @@ impl Node {
 }
 
 impl Fetch<'_> {
-    /// The size, when all of it is here; what is damaged is set aside and fetched anew.
+    /// Returns the size if the content is stored and intact. A corrupt copy becomes a partial
+    /// download.
     async fn here(&self) -> Result<Option<u64>, ApiError> {
         let (content, cid) = (self.node.shared.content.clone(), self.wanted.cid);
         let looked = blocking(move || match content.store.whole(cid)? {
@@ -274,7 +268,7 @@ impl Fetch<'_> {
         Ok(())
     }
 
-    /// Takes room for content of a proven size, and notes its last group.
+    /// Allocates the partial download and stores its last group.
     async fn begin(
         &mut self,
         peer: NodeId,
@@ -312,7 +306,7 @@ impl Fetch<'_> {
         (!missing.is_empty()).then(|| missing.iter().take(RANGES_MAX).copied().collect())
     }
 
-    /// Gets some groups, and notes how far it came even if it breaks.
+    /// Downloads the given groups, recording progress even on failure.
     async fn groups(
         &mut self,
         stream: &mut Stream,
@@ -350,7 +344,7 @@ impl Fetch<'_> {
         came
     }
 
-    /// A stream on which the holder has said yes, and the size it claims.
+    /// Sends a request and returns the stream with the size that the holder claims.
     async fn open(&self, holder: &str, request: &Request) -> Result<(Stream, u64), FetchError> {
         let service: Service = Service::CONTENT.parse().expect("a service name");
         let connected = self.node.connect(holder, &service, CONNECT_TIMEOUT).await;
@@ -388,7 +382,7 @@ impl Fetch<'_> {
         }
     }
 
-    /// Nobody gave it: the reason that says most, and what each one said.
+    /// Combines the holders' errors under the most significant error code.
     async fn final_error(&self, notes: &BTreeMap<String, FetchError>) -> ApiError {
         let mut said = Vec::new();
         let mut code = Code::NotFound;
@@ -440,7 +434,7 @@ impl Fetch<'_> {
 }
 
 impl Partial {
-    /// Writes verified items; may be used by another thread.
+    /// Returns a writer for verified items that can move to another thread.
     fn sink(&self) -> io::Result<impl FnMut(BaoContentItem) -> io::Result<()> + Send + use<>> {
         let data = self.tree.data.try_clone()?;
         let mut pairs = self.tree.pairs_to_write()?;
@@ -451,7 +445,7 @@ impl Partial {
     }
 }
 
-/// Takes an encoding of groups from a stream to its end: one thread verifies what the task reads. `keep` sees what is proven.
+/// Reads encoded groups, verifies them on a blocking thread and passes them to `keep`.
 async fn receive(
     clock: Clock,
     stream: &mut Stream,
@@ -476,7 +470,7 @@ async fn receive(
     let read = async {
         let (mut pace, mut buffer) = (Pace::default(), BytesMut::new());
         loop {
-            // All that has come in one piece: to wake the other thread for each packet costs more than the packet.
+            // Read in large pieces, because waking the verifier for each packet is expensive.
             if buffer.capacity() < PIECE_BYTES / 4 {
                 buffer.reserve(PIECE_BYTES);
             }
@@ -488,7 +482,7 @@ async fn receive(
             }
             pace.note(clock.mono().since(asked), read)?;
             if pieces.send(buffer.split().freeze()).await.is_err() {
-                // The other thread has seen enough.
+                // The verifier has finished or failed.
                 return Ok::<_, io::Error>(());
             }
         }
@@ -502,7 +496,7 @@ async fn receive(
     }
 }
 
-/// How fast a holder sends while we wait for it; our own disk and hashing do not count.
+/// A holder's transfer rate, excluding time spent on local hashing and disk I/O.
 #[derive(Default)]
 struct Pace {
     waited: Duration,

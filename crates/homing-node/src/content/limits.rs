@@ -1,38 +1,37 @@
-//! Every bound of content, in one place.
+//! Limits for storing and transferring content.
 
 use std::time::Duration;
 
-/// Ranges in one request; what is missing beyond them is asked for afterwards.
+/// The maximum number of ranges per request; the rest go into later requests.
 pub(super) const RANGES_MAX: usize = 256;
-/// A request or an answer, without its length: 256 pairs of group numbers and a CID.
+/// The maximum frame size, enough for 256 ranges and a CID.
 pub(super) const FRAME_BYTES_MAX: usize = 8 * 1_024;
-/// The largest content: what file systems hold, and far from where offsets overflow.
+/// The maximum content size, well below the point where offsets overflow.
 pub(super) const CONTENT_BYTES_MAX: u64 = 1 << 50;
-/// Bytes of an encoding handed from thread to thread at once.
+/// The size of the buffers passed between the network task and the hashing thread.
 pub(super) const PIECE_BYTES: usize = 256 * 1_024;
-/// Such pieces between the two; with the next they are all the memory that a transfer takes.
+/// The number of queued buffers, which bounds a transfer's memory.
 pub(super) const PIECES_MAX: usize = 4;
-/// The other side must say something within this.
+/// How long an upload may be idle.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// A holder of whom nothing comes for so long is left for the next one; what came stays.
+/// How long a holder may be silent before the next one is tried.
 pub(super) const STALL_MAX: Duration = Duration::from_secs(5);
-/// A holder that is waited for so long …
+/// The window over which a holder's transfer rate is measured.
 pub(super) const PACE_TIME: Duration = Duration::from_secs(10);
-/// … and has sent less than one group is left for the next one: it could hold a fetch for ever.
+/// The minimum number of bytes per window, so that a slow holder cannot stall a download.
 pub(super) const PACE_BYTES: usize = 16 * 1_024;
-/// How long a connection to a holder may take.
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Streams served at once; further ones are told that this node is busy.
+/// The maximum number of concurrent uploads; further requests are refused as busy.
 pub(super) const SERVED_MAX: usize = 16;
-/// Of those, to one peer.
+/// The maximum number of concurrent uploads to one peer.
 pub(super) const SERVED_PER_PEER: usize = 4;
-/// Files fetched at once; more wait.
+/// The maximum number of concurrent downloads; further ones are queued.
 pub(super) const FETCHED_MAX: usize = 4;
-/// Peers that are asked for one file.
+/// The maximum number of peers tried per download.
 pub(super) const HOLDERS_MAX: usize = 32;
-/// After the last byte of a fetch that had begun, holders are tried again for so long.
+/// How long holders are retried after the last byte arrived.
 pub(super) const RETRY_WINDOW: Duration = Duration::from_secs(60);
-/// Between two rounds through the holders: 250 ms, doubled up to this.
+/// The maximum backoff between rounds of retries, which starts at 250 ms.
 pub(super) const RETRY_MAX: Duration = Duration::from_secs(4);
-/// Entries that are listed.
+/// The maximum number of entries in a listing.
 pub(super) const LISTED_MAX: usize = 10_000;

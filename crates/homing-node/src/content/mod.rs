@@ -1,13 +1,12 @@
-//! Content: files kept under their hash, served to trusted peers, fetched from whoever has them.
+//! Content-addressed files, exchanged with trusted peers.
 //!
 //! ```text
 //! publish ──copy, hash──► content/CID + CID.tree ──service "content"──► groups with proofs
 //! fetch   ◄──rename── .partial/CID ◄──verify each 16 KiB, write──┘   from one holder after another
 //! ```
-//! A CID is the BLAKE3 hash of the bytes, and every 16 KiB is verified against it before it is written or sent. So it does
-//! not matter who gives them: a holder that is gone, lies or has a bad disk is replaced by the next one, and what has
-//! arrived stays. Not here: which CID is meant by a reference. Format: `spec/16-content.md`; why not the library's own
-//! protocol: decision 010.
+//! A CID is the file's BLAKE3 hash. Every 16 KiB group is verified before it is written or sent, so
+//! a failing holder can be replaced without losing progress. See `spec/16-content.md` and decision
+//! 010.
 
 mod counts;
 mod fetch;
@@ -36,7 +35,7 @@ use self::fetch::Download;
 pub(crate) use self::fetch::FetchSpec;
 use crate::node::Node;
 
-/// Everything about content that one node holds.
+/// A node's content store and active transfers.
 #[derive(Debug)]
 pub(crate) struct Content {
     store: store::Store,
@@ -48,7 +47,7 @@ pub(crate) struct Content {
 }
 
 impl Content {
-    /// The content in a home, at most `max_bytes` of it.
+    /// Opens the content store of a home with a quota of `max_bytes`.
     pub(crate) fn open(home: &Path, max_bytes: u64) -> Arc<Self> {
         Arc::new(Self {
             store: store::Store::open(home, max_bytes),
@@ -60,7 +59,7 @@ impl Content {
         })
     }
 
-    /// Streams being served, and fetches under way.
+    /// Returns the numbers of active uploads and downloads.
     pub(crate) fn active(&self) -> (usize, usize) {
         let serving = limits::SERVED_MAX - self.serving.available_permits();
         (serving, limits::FETCHED_MAX - self.fetching.available_permits())
@@ -68,7 +67,8 @@ impl Content {
 }
 
 impl Node {
-    /// Keeps a copy of a file: its CID, its size, and whether it is new here. Ends when the caller is gone.
+    /// Stores a copy of a file and returns its CID, its size and whether it is new. Stops if
+    /// dropped.
     pub(crate) async fn keep_content(
         &self,
         path: String,
@@ -82,12 +82,10 @@ impl Node {
         Ok(added)
     }
 
-    /// Where whole content is.
     pub(crate) fn content_path(&self, cid: ContentId) -> std::path::PathBuf {
         self.shared.content.store.path(cid)
     }
 
-    /// What is kept.
     pub(crate) async fn kept_content(&self) -> Result<ContentList, ApiError> {
         let content = self.shared.content.clone();
         let listed = blocking(move || Ok((content.store.list()?, content.store.used_bytes()?)));
@@ -97,7 +95,7 @@ impl Node {
         Ok(ContentList { schema: Schema::new(), items, used_bytes, max_bytes })
     }
 
-    /// Keeps it no longer. Whether it was here.
+    /// Removes content and returns whether it was stored.
     pub(crate) async fn drop_content(&self, cid: ContentId) -> Result<bool, ApiError> {
         let download = self.shared.content.download(cid);
         let _gate = download.gate.try_lock().map_err(|_| {
@@ -123,7 +121,7 @@ impl Node {
     }
 }
 
-/// A file is not what its name says: it is served no longer, and said so.
+/// Stops serving corrupt content and raises a health condition.
 async fn on_damaged(node: &Node, cid: ContentId) {
     warn!(%cid, "stored content is corrupt and no longer served");
     node.note_damage(cid, true);

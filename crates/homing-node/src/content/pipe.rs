@@ -1,5 +1,5 @@
-//! Between a task that reads or writes a stream and a thread that hashes: pieces, at most [`PIECES_MAX`] on the way.
-//! When either side is gone the other one notices at its next piece.
+//! A bounded pipe between an async network task and a blocking hashing thread. Either side notices
+//! at its next buffer that the other has gone.
 
 use std::io::{self, ErrorKind, Read, Write};
 
@@ -8,12 +8,11 @@ use tokio::sync::mpsc;
 
 use super::limits::{PIECE_BYTES, PIECES_MAX};
 
-/// A way for pieces.
 pub(super) fn pipe() -> (mpsc::Sender<Bytes>, mpsc::Receiver<Bytes>) {
     mpsc::channel(PIECES_MAX)
 }
 
-/// What arrives, for a thread.
+/// The blocking read end.
 pub(super) struct PipeReader {
     pieces: mpsc::Receiver<Bytes>,
     current: Bytes,
@@ -24,7 +23,7 @@ impl PipeReader {
         Self { pieces, current: Bytes::new() }
     }
 
-    /// Whether more comes than was asked for; waits for the end.
+    /// Waits for the end of the stream and returns whether there was extra data.
     pub(super) fn has_more(&mut self) -> bool {
         self.read(&mut [0]).is_ok_and(|read| read > 0)
     }
@@ -44,7 +43,7 @@ impl Read for PipeReader {
     }
 }
 
-/// What a thread makes.
+/// The blocking write end.
 pub(super) struct PipeWriter {
     pieces: mpsc::Sender<Bytes>,
     current: BytesMut,

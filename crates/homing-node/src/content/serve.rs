@@ -1,7 +1,7 @@
-//! The holder's side: the service `content`.
+//! The `content` service, which uploads stored content.
 //!
-//! The core has asked trust and scope before a byte arrives here, and closes the connection when trust ends. What does not
-//! hash to its name any more is not sent: the stream breaks before the group that is wrong, and the file counts as partial.
+//! The core checks trust and scope before a stream gets here. If a group fails verification, the
+//! stream is reset before that group and the file is marked partial.
 
 use std::io::{self, ErrorKind, Write};
 
@@ -77,7 +77,7 @@ async fn refuse(stream: &mut Stream, why: u32) -> io::Result<()> {
     finish(stream).await
 }
 
-/// Sends groups and their proofs: one thread hashes what the task sends.
+/// Sends groups with their proofs, verifying them on a blocking thread.
 async fn send(
     node: &Node,
     stream: &mut Stream,
@@ -107,7 +107,7 @@ async fn send(
     }
 }
 
-/// Whether what is on the disk is not what its name says.
+/// Whether the error means that the stored file is corrupt.
 fn is_damage(error: &EncodeError) -> bool {
     match error {
         EncodeError::ParentHashMismatch(_) | EncodeError::LeafHashMismatch(_) => true,
@@ -116,7 +116,7 @@ fn is_damage(error: &EncodeError) -> bool {
     }
 }
 
-/// Ends our half, and waits until the peer has it all.
+/// Closes the sending half and waits until the peer has received everything.
 async fn finish(stream: &mut Stream) -> io::Result<()> {
     stream.shutdown().await?;
     timeout(IDLE_TIMEOUT, stream.send.stopped()).await.ok();

@@ -1,14 +1,13 @@
-//! Where content is kept: `content/` in the home.
+//! The `content/` directory.
 //!
 //! ```text
 //! content/            0700
-//! ├── bafkr4i…        0600   the bytes; there only when they are whole and were verified
-//! ├── bafkr4i….tree   0600   the pairs of the hash tree ([`super::tree`])
-//! └── .partial/       0700   what is being fetched, under the same two names and at full length from the start,
-//!                            so that the room is taken; what is true of it, its pairs prove
+//! ├── bafkr4i…        0600   complete, verified data
+//! ├── bafkr4i….tree   0600   its hash tree
+//! └── .partial/       0700   downloads in progress, counted against the quota at full size
 //! ```
-//! No list beside the files can disagree with them. A crash leaves whole files, or partial ones that go on; power loss
-//! too, because files are synced before they get their name.
+//! There is no separate index to get out of sync. Files are synced before they are renamed, so a
+//! crash or power loss leaves only complete files and resumable downloads.
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Write};
@@ -27,26 +26,24 @@ use tempfile::NamedTempFile;
 use super::limits::{CONTENT_BYTES_MAX, LISTED_MAX};
 use super::tree::{Tree, geometry, groups};
 
-/// What a file that is being copied in is called until its CID is known.
+/// The name prefix of an imported file whose CID is not known yet.
 const INCOMING: &str = "incoming-";
 
-/// The folder of content.
 #[derive(Debug)]
 pub(crate) struct Store {
     dir: PathBuf,
     max_bytes: u64,
-    /// Held while room is taken, so that two do not take the same.
+    /// Makes the quota check and the allocation atomic.
     room: Mutex<()>,
 }
 
-/// What is partly here.
 pub(super) struct Partial {
     pub(super) tree: Tree,
     pub(super) missing: Vec<(u64, u64)>,
 }
 
 impl Store {
-    /// The one in a home. What a crash left of files that were being copied in is removed.
+    /// Opens the store and removes imports that a crash interrupted.
     pub(crate) fn open(home: &Path, max_bytes: u64) -> Self {
         let store = Self { dir: home.join("content"), max_bytes, room: Mutex::default() };
         for entry in std::fs::read_dir(store.partial_dir()).into_iter().flatten().flatten() {
@@ -57,17 +54,15 @@ impl Store {
         store
     }
 
-    /// The most bytes that are kept.
     pub(super) fn max_bytes(&self) -> u64 {
         self.max_bytes
     }
 
-    /// Where whole content is.
     pub(super) fn path(&self, cid: ContentId) -> PathBuf {
         self.dir.join(cid.to_string())
     }
 
-    /// Whole content, to be read; `None`: it is not here.
+    /// Opens complete content for reading, if it is stored.
     pub(super) fn whole(&self, cid: ContentId) -> io::Result<Option<Tree>> {
         let path = self.path(cid);
         let opened = File::open(&path).and_then(|data| Ok((data, File::open(pairs_of(&path))?)));
@@ -81,7 +76,7 @@ impl Store {
         }
     }
 
-    /// What is here of content of a proven size; room for all of it is taken.
+    /// Opens or creates a partial download after checking the quota and free space.
     pub(super) fn partial(&self, cid: ContentId, size: u64) -> Result<Partial, ApiError> {
         let path = self.partial_path(cid);
         let _room = self.room.lock().unwrap_or_else(PoisonError::into_inner);
@@ -102,7 +97,7 @@ impl Store {
         opened.map_err(|e| failed("cannot store the content", &e))
     }
 
-    /// Gives content that is whole and verified its name.
+    /// Moves a complete, verified download to its final name.
     pub(super) fn commit(&self, cid: ContentId, tree: &Tree) -> Result<(), ApiError> {
         let (from, to) = (self.partial_path(cid), self.path(cid));
         let settled = (|| {
@@ -115,8 +110,7 @@ impl Store {
         settled.map_err(|e| failed("cannot store the content", &e))
     }
 
-    /// What is here is not what its name says any more: it counts as partial, and what is still true of it need not be
-    /// fetched again.
+    /// Turns corrupt content into a partial download, so that its intact groups are reused.
     pub(super) fn demote(&self, cid: ContentId) -> io::Result<()> {
         let (from, to) = (self.path(cid), self.partial_path(cid));
         self.prepare()?;
@@ -124,7 +118,7 @@ impl Store {
         std::fs::rename(pairs_of(&from), pairs_of(&to))
     }
 
-    /// Copies a file in. Its CID, its size, and whether it was not here before.
+    /// Imports a file and returns its CID, its size and whether it is new.
     pub(super) fn add(
         &self,
         text: &str,
@@ -159,7 +153,7 @@ impl Store {
         Ok((cid, size, new))
     }
 
-    /// What is here, whole or in part, by CID.
+    /// Lists complete and partial content, sorted by CID.
     pub(super) fn list(&self) -> io::Result<Vec<ContentItem>> {
         let mut items = Vec::new();
         for (dir, whole) in [(self.dir.clone(), true), (self.partial_dir(), false)] {
@@ -200,7 +194,7 @@ impl Store {
         Ok(lengths(&self.dir) + lengths(&self.partial_dir()))
     }
 
-    /// Content leaves. Whether there was any; who is reading it reads on.
+    /// Removes content and returns whether it existed. Open readers are not affected.
     pub(super) fn remove(&self, cid: ContentId) -> io::Result<bool> {
         let path = self.path(cid);
         let whole = remove_file(&path)?;
@@ -240,7 +234,7 @@ impl Store {
     }
 }
 
-/// The file of pairs beside a file.
+/// Returns the path of a file's hash tree.
 fn pairs_of(path: &Path) -> PathBuf {
     path.with_extension("tree")
 }
@@ -258,7 +252,7 @@ fn remove_file(path: &Path) -> io::Result<bool> {
     }
 }
 
-/// A file that somebody wants to publish, and its size.
+/// Opens a file for import and returns it with its size.
 fn source(text: &str) -> Result<(File, u64), ApiError> {
     let refuse =
         |why: String| ApiError::new(Code::Usage, format!("{text} cannot be published")).why(why);
@@ -266,7 +260,7 @@ fn source(text: &str) -> Result<(File, u64), ApiError> {
     if !path.is_absolute() {
         return Err(refuse("the path is not absolute".into()));
     }
-    // A pipe without a writer is not waited for.
+    // Do not block on a FIFO that has no writer.
     let mut options = OpenOptions::new();
     let file = options.read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(path);
     let file = file.map_err(|e| refuse(e.to_string()))?;
@@ -283,7 +277,7 @@ fn source(text: &str) -> Result<(File, u64), ApiError> {
     }
 }
 
-/// Copies `size` bytes and hashes what it copies, not what the file is by then.
+/// Copies and hashes `size` bytes in one pass, so that the CID always matches the copy.
 fn copy(
     from: &File,
     size: u64,
@@ -304,7 +298,7 @@ fn copy(
     Ok(ContentId(*outboard.root.as_bytes()))
 }
 
-/// What is read is written, for as long as somebody waits for what comes of it.
+/// A reader that copies its input to a file and fails once the request is cancelled.
 struct TeeReader<'a> {
     from: BufReader<&'a File>,
     to: BufWriter<&'a NamedTempFile>,
@@ -322,7 +316,7 @@ impl Read for TeeReader<'_> {
     }
 }
 
-/// What went wrong on the disk, as a user is told.
+/// Converts a disk error to a user-facing error.
 pub(super) fn failed(message: &str, error: &io::Error) -> ApiError {
     match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => disk_full(error.to_string()),

@@ -1,4 +1,4 @@
-//! Holders that lie: a real peer that is trusted and sends what it likes on the service `content`.
+//! Downloads from a trusted peer that sends invalid data.
 
 use std::io::Write;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::streams::Stream;
 
 const RETRY_WINDOW: Duration = Duration::from_secs(60);
 
-/// 40 groups and a bit.
+/// Returns slightly more than 40 groups of data.
 fn content() -> Vec<u8> {
     (0..40 * 16_384 + 1_000_u32).map(|n| (n / 3 % 253) as u8).collect()
 }
@@ -37,19 +37,19 @@ fn tree(data: &[u8]) -> (ContentId, Arc<Tree>) {
 /// How a holder lies.
 #[derive(Clone, Copy, Debug)]
 enum Lie {
-    /// One bit of the encoding of the groups.
+    /// Flips one bit in the groups.
     Flip,
-    /// One bit of what proves the size.
+    /// Flips one bit in the size proof.
     FlipFirst,
-    /// So much more than it is.
+    /// Misreports the size by this amount.
     Size(i64),
-    /// Another size the second time.
+    /// Reports a different size on the second request.
     SecondSize,
-    /// One byte after the end.
+    /// Appends an extra byte.
     More,
-    /// Ends half way, as if that were all.
+    /// Closes the stream halfway through.
     Less,
-    /// One byte a second, so that it never falls silent.
+    /// Sends one byte per second to avoid the idle timeout.
     Trickle,
 }
 
@@ -133,7 +133,7 @@ async fn fetch_from_liar(lie: Lie) -> (TempDir, Node, ContentId, Result<(), ApiE
     let node = start(&home, "fetcher", "log.level", "info").await;
     befriend(&node, &liar.node).await;
     let request = FetchRequest { what: cid.to_string(), ..FetchRequest::default() };
-    // A holder that breaks off is tried again for a while; that is not of interest here.
+    // Do not wait out the retries after an interrupted transfer.
     let fetched = match tokio::time::timeout(Duration::from_secs(10), node.fetch(request)).await {
         Ok(fetched) => fetched.map(drop),
         Err(_) => Err(ApiError::new(Code::Timeout, "it is tried again and again")),
@@ -164,7 +164,7 @@ async fn a_holder_that_lies_is_named_and_another_one_completes_it() {
         peers.iter().map(|peer| peer.label()).collect()
     };
     assert_eq!(names(&fetched.blamed), ["liar"]);
-    // What the liar sent rightly is kept.
+    // Valid data from the bad holder is kept.
     assert_eq!(names(&fetched.from), ["liar", "honest"]);
     assert!(std::fs::read(&fetched.path).unwrap() == content());
 }
@@ -174,7 +174,7 @@ async fn every_lie_about_size_and_length_is_caught_before_anything_is_kept() {
     for lie in [Lie::FlipFirst, Lie::Size(1), Lie::Size(-1), Lie::Size(16_384), Lie::Size(1 << 45)]
     {
         let (home, _node, _, fetched) = fetch_from_liar(lie).await;
-        // An answer that is too short may be one that broke off.
+        // A short reply looks like an interrupted transfer.
         let code = fetched.unwrap_err().code;
         assert!([Code::ContentInvalid, Code::PeerOffline].contains(&code), "{lie:?}: {code}");
         assert!(!home.path().join("content").exists(), "{lie:?}");
@@ -188,7 +188,7 @@ async fn an_answer_that_is_too_short_or_too_long_never_becomes_content() {
     let (_home, node, cid, fetched) = fetch_from_liar(Lie::More).await;
     assert_eq!(fetched.unwrap_err().code, Code::ContentInvalid);
     assert!(!node.content_path(cid).exists());
-    // It gets on by halves: the rest is asked for each time.
+    // Each retry delivers half of the remainder.
     let (_home, node, cid, fetched) = fetch_from_liar(Lie::Less).await;
     match fetched {
         Ok(()) => assert!(std::fs::read(node.content_path(cid)).unwrap() == content()),

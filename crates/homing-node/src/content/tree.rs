@@ -1,14 +1,8 @@
-//! The hash tree beside each file: BLAKE3's own, down to groups of 16 KiB.
+//! The BLAKE3 hash tree stored beside each file, with 16 KiB groups as leaves.
 //!
-//! ```text
-//! root = the CID's hash
-//! ├── pair (64 bytes)         CID.tree: the pairs in pre-order, nothing else
-//! │   ├── group 0  16 KiB     64 bytes per 16 KiB: 0.4 % of the data
-//! │   └── group 1
-//! └── …                       the last group is what is left, 1 to 16,384 bytes (0 of an empty file)
-//! ```
-//! With the pairs on the way from the root every group is verified alone. The arithmetic is the crate `bao-tree`'s; not
-//! here: where files are ([`super::store`]), and who they come from.
+//! `CID.tree` holds the 64-byte hash pairs in pre-order, about 0.4% of the data size. Any group can
+//! be verified with the pairs on its path from the root. The last group may be shorter. The
+//! `bao-tree` crate does the arithmetic.
 
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -19,12 +13,12 @@ use bao_tree::io::sync::encode_ranges_validated;
 use bao_tree::{BaoTree, BlockSize, ChunkNum, ChunkRanges};
 use homing_base::ContentId;
 
-/// Bytes verified at once.
+/// The unit of verification.
 pub(super) const GROUP_BYTES: u64 = 16 * 1_024;
-/// Chunks of 1,024 bytes in a group.
+/// The number of 1,024-byte BLAKE3 chunks per group.
 const GROUP_CHUNKS: u64 = GROUP_BYTES / 1_024;
 
-/// A file and its pairs, whole or in part, at a size that is known.
+/// A complete or partial file of known size, with its hash tree.
 pub(super) struct Tree {
     pub(super) data: File,
     pub(super) pairs: PreOrderOutboard<File>,
@@ -36,13 +30,13 @@ impl Tree {
         Self { data, pairs: PreOrderOutboard { root, tree, data: pairs } }
     }
 
-    /// The pairs, to be written to.
+    /// Returns a writable handle to the hash tree.
     pub(super) fn pairs_to_write(&self) -> io::Result<PreOrderOutboard<File>> {
         let PreOrderOutboard { root, tree, data } = &self.pairs;
         Ok(PreOrderOutboard { root: *root, tree: *tree, data: data.try_clone()? })
     }
 
-    /// The groups that are not here, or not what the root says. Reads everything once.
+    /// Reads the whole file and returns the ranges of missing or corrupt groups.
     pub(super) fn missing(&self) -> io::Result<Vec<(u64, u64)>> {
         let groups = groups(self.pairs.tree.size());
         let mut missing: Vec<(u64, u64)> = Vec::new();
@@ -68,7 +62,7 @@ impl Tree {
         Ok(missing)
     }
 
-    /// Writes groups and the pairs that prove them. Nothing is written that the root does not prove.
+    /// Writes groups with their proofs, verifying each one first.
     pub(super) fn encode(
         &self,
         groups: &[(u64, u64)],
@@ -78,12 +72,11 @@ impl Tree {
     }
 }
 
-/// The tree over `size` bytes.
 pub(super) fn geometry(size: u64) -> BaoTree {
     BaoTree::new(size, BlockSize::from_chunk_log(GROUP_CHUNKS.trailing_zeros() as u8))
 }
 
-/// Groups of `size` bytes; an empty file has one, empty.
+/// Returns the number of groups in `size` bytes; an empty file has one.
 pub(super) fn groups(size: u64) -> u64 {
     size.div_ceil(GROUP_BYTES).max(1)
 }
@@ -94,7 +87,7 @@ pub(super) fn last_group(size: u64) -> [(u64, u64); 1] {
     [(groups - 1, groups)]
 }
 
-/// Groups, each from … to before, as the library's ranges.
+/// Converts half-open group ranges to chunk ranges.
 pub(super) fn ranges(groups: &[(u64, u64)]) -> ChunkRanges {
     let mut ranges = ChunkRanges::empty();
     for (from, to) in groups {
@@ -104,7 +97,7 @@ pub(super) fn ranges(groups: &[(u64, u64)]) -> ChunkRanges {
     ranges
 }
 
-/// Bytes in groups of a file of `size` bytes.
+/// Returns the number of bytes that these groups cover.
 pub(super) fn bytes_in(groups: &[(u64, u64)], size: u64) -> u64 {
     let end = |group: u64| (group * GROUP_BYTES).min(size);
     groups.iter().map(|(from, to)| end(*to) - end(*from)).sum()

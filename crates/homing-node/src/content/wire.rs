@@ -1,4 +1,4 @@
-//! What a fetcher and a holder say to each other on a stream of the service `content`.
+//! The wire format of the `content` service (`spec/16-content.md`).
 //!
 //! ```text
 //! fetcher                                              holder
@@ -6,7 +6,7 @@
 //!                                               ◄───   length u32 BE ‖ {1 refused?, 2 size?}
 //!                                               ◄───   pairs and groups in pre-order, then the end
 //! ```
-//! Without groups the last one is meant, which proves the size. Format: `spec/16-content.md`.
+//! A request without groups asks for the last group, which proves the size.
 
 use homing_base::ContentId;
 use homing_base::cbor::{self, CborError};
@@ -15,33 +15,31 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::limits::{CONTENT_BYTES_MAX, FRAME_BYTES_MAX, RANGES_MAX};
 
-/// What is wanted.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct Request {
-    /// Of which content.
     #[n(1)]
     pub(super) cid: ContentId,
-    /// Which groups: from, to before, from, to before …; rising and disjoint. Absent: the last one.
+    /// Ascending, disjoint, half-open ranges as flattened pairs; `None` means the last group.
     #[n(2)]
     pub(super) groups: Option<Vec<u64>>,
 }
 
-/// What the holder says before anything else.
+/// The header of a holder's response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub(super) struct Reply {
-    /// Why not: a number of [`NOT_HERE`], [`BUSY`]. Others mean: not now.
+    /// A refusal code such as [`NOT_HERE`] or [`BUSY`]. Unknown codes count as temporary.
     #[n(1)]
     pub(super) refused: Option<u32>,
-    /// Bytes of the content.
+    /// The content size in bytes.
     #[n(2)]
     pub(super) size: Option<u64>,
 }
 
-/// The holder has no such content, or not whole.
+/// The holder does not have the complete content.
 pub(super) const NOT_HERE: u32 = 1;
-/// The holder serves as many as it can.
+/// The holder has reached its upload limit.
 pub(super) const BUSY: u32 = 2;
 
 impl Request {
@@ -50,7 +48,7 @@ impl Request {
         Self { cid, groups: Some(flat) }
     }
 
-    /// The groups wanted of content that has so many; `None` when they make no sense.
+    /// Returns the requested ranges, or `None` if they are invalid for this group count.
     pub(super) fn wanted(&self, groups: u64) -> Option<Vec<(u64, u64)>> {
         let Some(flat) = &self.groups else { return Some(vec![(groups - 1, groups)]) };
         let rising = flat.windows(2).all(|pair| pair[0] < pair[1]);
@@ -73,7 +71,7 @@ impl Reply {
         Self { refused: Some(why), size: None }
     }
 
-    /// The size, or why not; `None` when it is neither or impossible.
+    /// Returns the size or refusal code, or `None` for an invalid reply.
     pub(super) fn outcome(self) -> Option<Result<u64, u32>> {
         match (self.refused, self.size) {
             (Some(why), _) => Some(Err(why)),
@@ -97,7 +95,7 @@ pub(super) async fn write_frame(
     to.write_all(&[&length[..], &bytes].concat()).await
 }
 
-/// Reads `length u32 BE ‖ bytes`; `None` when nothing more comes.
+/// Reads `length u32 BE ‖ bytes`, or returns `None` at the end of the stream.
 pub(super) async fn read_frame(
     from: &mut (impl AsyncRead + Unpin),
 ) -> std::io::Result<Option<Vec<u8>>> {

@@ -1,8 +1,8 @@
-//! The receiver's side: fetches what was offered, as often as it takes.
+//! Downloads offered files and retries until they are complete.
 //!
-//! One task looks at the offers in the inbox that are wanted ([`Mailroom::keep_wanted`]) and has at most [`FETCHED_MAX`] fetched at once, each again after
-//! 1 s, 2 s … 60 s when something broke; [`PROGRESS_BYTES`] start the count anew. From one peer comes one file at
-//! a time, and not slower than [`PACE_BYTES`] per [`PACE`], or its place goes to another.
+//! Up to [`FETCHED_MAX`] files selected by [`Mailroom::keep_wanted`] download at once, one per
+//! peer. Retries back off from 1 s to 60 s. A transfer slower than [`PACE_BYTES`] per [`PACE`]
+//! loses its slot.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,37 +26,35 @@ use crate::health::Health;
 use crate::mailroom::Mailroom;
 use crate::node::Node;
 
-/// How often offers are looked at while there are any.
+/// How often pending offers are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// How long a connection for a file may take.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest wait between two attempts.
 const RETRY_MAX: Duration = Duration::from_secs(60);
 /// The retry interval while the local disk blocks a download.
 const BLOCKED_RETRY: Duration = Duration::from_secs(2);
 
-/// So much in one attempt is progress: each attempt hashes again what is there.
+/// The progress needed to reset the backoff, since every attempt rehashes the partial file.
 const PROGRESS_BYTES: u64 = 1 << 20;
-/// In each such span …
+/// The window over which the transfer rate is measured.
 const PACE: Duration = Duration::from_secs(60);
-/// … so much comes, or the attempt ends.
+/// The minimum number of bytes per window.
 const PACE_BYTES: u64 = 64 << 10;
 
 type Key = (NodeId, MessageId);
 
 /// How an attempt ended.
 enum Outcome {
-    /// The file is here.
+    /// The file was saved at this path.
     Complete(String),
-    /// It never will be.
+    /// The download failed permanently.
     Failed(Verdict),
-    /// Not yet; some bytes may have come.
+    /// The download can be resumed.
     Interrupted { why: String, progress: bool },
     /// The file cannot be written to the local disk at the moment.
     Blocked(io::Error),
 }
 
-/// Attempts at one file.
 #[derive(Default)]
 struct Attempts {
     running: bool,
@@ -155,7 +153,7 @@ fn report(health: &Health, attempts: &BTreeMap<Key, Attempts>, unrequested: usiz
     });
 }
 
-/// A task that did not come to its end is an attempt that broke.
+/// Treats a panicked task as an interrupted attempt.
 fn outcome(joined: Result<(Id, Outcome), JoinError>) -> (Id, Outcome) {
     joined.unwrap_or_else(|error| (error.id(), interrupted(&error, false)))
 }
@@ -164,7 +162,6 @@ fn key_of(message: &Incoming) -> Key {
     (message.from, message.parcel.id)
 }
 
-/// Files that are not here yet, of peers that are.
 fn offers(agent: &Agent) -> Vec<Incoming> {
     agent.inbox().filter(|message| !message.is_complete()).cloned().collect()
 }
@@ -253,7 +250,7 @@ async fn attempt(
         }
     }
     if *sha256.finalize() != offer.sha256 {
-        // Parts of different versions, or of a disk that lost some: once more from the beginning.
+        // The partial file may be corrupt or from another version, so start over.
         inbox_dir.discard(from, id);
         return Ok(match start {
             0 => Outcome::Failed(Verdict::Corrupt),

@@ -1,9 +1,9 @@
-//! Where fetched files go: `inbox/` in the home, and in what shape.
+//! The `inbox/` directory for received files.
 //!
 //! ```text
 //! inbox/            0700
-//! ├── .partial/     0700   FROM-ID.part: what has arrived of a file that is not whole
-//! └── report.pdf    0600   the sender's name for it, made harmless; never over another file
+//! ├── .partial/     0700   FROM-ID.part: incomplete downloads
+//! └── report.pdf    0600   the sender's file name, sanitised and made unique
 //! ```
 
 use std::fs::{DirBuilder, File, OpenOptions};
@@ -18,24 +18,23 @@ use sha2::{Digest, Sha256};
 use super::hash;
 
 const DIRECTORY: &str = "inbox";
-/// A file name on this machine: room is left for a number.
+/// The maximum file name length, leaving room for a numeric suffix.
 const NAME_BYTES_MAX: usize = 200;
-/// Files of one name.
+/// The maximum number of files that share a name.
 const NAME_COLLISIONS_MAX: u32 = 10_000;
 
-/// The folder of fetched files.
 #[derive(Clone, Debug)]
 pub(super) struct InboxDir(PathBuf);
 
 impl InboxDir {
-    /// The one in a home; made if it is missing.
+    /// Opens the directory, creating it if needed.
     pub(super) fn open(home: &Path) -> io::Result<Self> {
         let inbox_dir = Self(home.join(DIRECTORY));
         DirBuilder::new().recursive(true).mode(0o700).create(inbox_dir.0.join(".partial"))?;
         Ok(inbox_dir)
     }
 
-    /// What has arrived of a file, the hash over it, and its length; the file stands at its end.
+    /// Opens a partial download for appending, and returns it with its hash state and length.
     pub(super) fn partial(
         &self,
         from: NodeId,
@@ -53,13 +52,12 @@ impl InboxDir {
         Ok((file, sha256, length))
     }
 
-    /// What has arrived is of no use.
     pub(super) fn discard(&self, from: NodeId, id: MessageId) {
         let _ = std::fs::remove_file(self.partial_path(from, id));
     }
 
-    /// Gives a whole file its name. A file of that name with the same content is the same file: a crash may
-    /// have come after it got its name.
+    /// Moves a complete file to its final name. An identical file is reused, because a crash may
+    /// have interrupted an earlier commit.
     pub(super) fn commit(
         &self,
         from: NodeId,
@@ -109,8 +107,8 @@ fn is_same(path: &Path, offer: &FileOffer) -> bool {
     plain && sha256().is_some_and(|sha256| *sha256.finalize() == offer.sha256)
 }
 
-/// A peer's name for a file as one plain name: the last part, without control characters, those that turn or hide
-/// what is shown (Unicode's bidirectional and zero-width ones), leading dots or spaces.
+/// Reduces a peer's file name to its last component, without leading dots or spaces and without
+/// control, bidirectional or zero-width characters.
 pub(super) fn sanitize(name: &str) -> String {
     let last = name.rsplit(['/', '\\']).next().unwrap_or_default();
     let hides = |c| matches!(c, '\u{200B}'..='\u{200F}' | '\u{2028}'..='\u{202E}' | '\u{2060}'..='\u{2069}' | '\u{FEFF}');
@@ -126,7 +124,7 @@ pub(super) fn sanitize(name: &str) -> String {
     if name.is_empty() { "file".to_owned() } else { name }
 }
 
-/// `report.pdf`, `report (2).pdf` …
+/// Adds a collision suffix, as in `report (2).pdf`.
 fn numbered(name: &str, number: u32) -> String {
     match (number, name.rsplit_once('.')) {
         (1, _) => name.to_owned(),

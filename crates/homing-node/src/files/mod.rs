@@ -1,4 +1,4 @@
-//! Files between agents: the bytes behind a message of kind file.
+//! Transfers the data of file messages (`spec/12-messages.md`).
 //!
 //! ```text
 //! sender                                        receiver
@@ -6,9 +6,9 @@
 //!   service "files"  ◄── id (16) ‖ offset (8) ──   inbox/.partial/FROM-ID keeps what has arrived
 //!                    ── 0, bytes from offset ──►   SHA-256 over all of it, then inbox/NAME, 0600
 //! ```
-//! The receiver decides when and how much: after a break, a move or a restart of either side it asks from where it
-//! stands. The sender's file stays where it is; one that has changed since is not sent. Not here: that the offer
-//! arrives and the outcome is told ([`homing_core::messages`]). Format: `spec/12-messages.md`.
+//! The receiver pulls the data and resumes from its current offset after any interruption. The
+//! sender reads the original file and refuses if it has changed. Offers and receipts are handled by
+//! [`homing_core::messages`].
 
 mod fetch;
 mod inbox_dir;
@@ -30,34 +30,34 @@ use sha2::{Digest, Sha256};
 
 pub(crate) use inbox_dir::current_path;
 
-/// Read and written at once.
+/// The I/O buffer size.
 const CHUNK_BYTES: usize = 256 * 1_024;
-/// A request: message ID and offset, big-endian.
+/// The length of a request: a message ID and a big-endian offset.
 const REQUEST_BYTES: usize = 24;
-/// The other side must say something within this.
+/// How long a transfer may be idle.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Files served at once; further streams wait in the listener's backlog.
 const SERVED_MAX: usize = 8;
-/// Of those, to one peer.
+/// The maximum number of concurrent uploads to one peer.
 const SERVED_PER_PEER: usize = 2;
-/// Files fetched at once, each from another peer.
+/// The maximum number of concurrent downloads, each from a different peer.
 const FETCHED_MAX: usize = 4;
-/// An offer is given up when its file could not be fetched for so long; longer than any message waits.
+/// How long a download is retried; longer than any message's lifetime.
 const GIVE_UP: Duration = Duration::from_secs(31 * 24 * 3_600);
-/// The largest file that is offered: the most that a receiver can be told to take.
+/// The largest file size that a receiver can be configured to accept.
 const OFFERED_BYTES_MAX: u64 = 1 << 50;
 
 /// The bytes follow.
 const ANSWER_BYTES: u8 = 0;
-/// Nothing of that ID was sent to this peer.
+/// No file with that ID was offered to this peer.
 const ANSWER_UNKNOWN: u8 = 1;
-/// The file is not what was offered any more.
+/// The file has changed since it was offered.
 const ANSWER_CHANGED: u8 = 2;
 
-/// Looks at a file that shall be sent: the body of its message, and where it is.
+/// Hashes a file and returns its encoded offer and source. Dropping the future stops the read.
 ///
 /// # Errors
-/// `usage` when it is no readable file of its own, or is being written to. Reading ends when the caller is gone.
+/// `usage` if the path is not a readable regular file or changes while being read.
 pub(crate) async fn offer(path: &str) -> Result<(Vec<u8>, FileSource), ApiError> {
     let path = path.to_owned();
     let wanted = Arc::new(());
@@ -80,7 +80,7 @@ fn inspect(text: &str, wanted: &Weak<()>) -> Result<(Vec<u8>, FileSource), ApiEr
         return refuse("the path must be absolute and the name at most 255 bytes".into());
     }
     let looked = (|| {
-        // A pipe without a writer is not waited for.
+        // Do not block on a FIFO that has no writer.
         let mut options = OpenOptions::new();
         let file = options.read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(path)?;
         let before = file.metadata()?;
@@ -106,7 +106,7 @@ fn inspect(text: &str, wanted: &Weak<()>) -> Result<(Vec<u8>, FileSource), ApiEr
     Ok((cbor::encode(&offer), FileSource { path: text.to_owned(), modified_ns }))
 }
 
-/// A file that is read for as long as somebody waits for what comes of it.
+/// A reader that fails once the request has been cancelled.
 struct CancellableReader<'a> {
     file: &'a std::fs::File,
     wanted: &'a Weak<()>,
@@ -121,13 +121,13 @@ impl io::Read for CancellableReader<'_> {
     }
 }
 
-/// Nanoseconds since 1970; 0 where the file system does not say.
+/// Returns the modification time in Unix nanoseconds, or 0 if it is unavailable.
 fn modified_ns(metadata: &std::fs::Metadata) -> i64 {
     let since = metadata.modified().ok().and_then(|at| at.duration_since(UNIX_EPOCH).ok());
     since.and_then(|since| i64::try_from(since.as_nanos()).ok()).unwrap_or(0)
 }
 
-/// SHA-256 of at most `bytes` bytes from where the file stands.
+/// Hashes up to `bytes` bytes from the current position.
 fn hash(file: &mut impl io::Read, bytes: u64) -> io::Result<Sha256> {
     use io::Read;
     let mut sha256 = Sha256::new();

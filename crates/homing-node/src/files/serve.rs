@@ -1,6 +1,6 @@
-//! The sender's side: the service `files`.
+//! The `files` service, which uploads offered files.
 //!
-//! A peer gets what was sent to it and nothing else; the path is the sender's own word, never the peer's.
+//! A peer can only request files that were offered to it, and never supplies a path.
 
 use std::io::SeekFrom;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ impl Node {
         let slots = Arc::new(tokio::sync::Semaphore::new(SERVED_MAX));
         let shares = Shares::of(SERVED_PER_PEER);
         while let Some(stream) = listener.accept().await {
-            // What it asks beyond its share ends at once; it asks again later.
+            // Drop requests over the per-peer limit; the peer retries.
             let Some(share) = shares.take(stream.peer()) else { continue };
             let slot = slots.clone().acquire_owned().await.expect("never closed");
             let node = self.clone();
@@ -47,7 +47,7 @@ impl Node {
         }
     }
 
-    /// A file that was sent to this peer and has not been fetched whole.
+    /// Looks up a pending file offer to this peer.
     async fn sent_file(
         &self,
         to: NodeId,
@@ -99,14 +99,14 @@ async fn answer(mut stream: Stream, what: u8) -> std::io::Result<()> {
     finish(stream).await
 }
 
-/// Ends our half, and waits until the peer has it all.
+/// Closes the sending half and waits until the peer has received everything.
 async fn finish(mut stream: Stream) -> std::io::Result<()> {
     stream.shutdown().await?;
     timeout(IDLE_TIMEOUT, stream.send.stopped()).await.ok();
     Ok(())
 }
 
-/// The file, if it is the one that was offered as far as size and time tell; the receiver checks the rest.
+/// Opens the file if its size and modification time still match. The receiver checks the hash.
 async fn unchanged(offer: &FileOffer, source: &FileSource) -> Option<File> {
     let file = File::open(&source.path).await.ok()?;
     let metadata = file.metadata().await.ok()?;

@@ -1,4 +1,4 @@
-//! Content: `content`, `fetch`.
+//! The operations behind `content` and `fetch`.
 
 use homing_api::agent::Done;
 use homing_api::content::{
@@ -13,40 +13,40 @@ use homing_base::{ContentId, NodeId};
 use crate::content::FetchSpec;
 use crate::node::Node;
 
-/// How long a reference may take to be resolved.
+/// The timeout for resolving a reference.
 const RESOLVE_MS: u64 = 10_000;
 
 impl Node {
-    /// Keeps a copy of a file and serves it to trusted peers.
+    /// Stores a copy of a file and serves it to trusted peers.
     ///
     /// # Errors
-    /// `usage` when it is no file of its own, `limit_reached` or `disk_full` when there is no room.
+    /// `usage` if it is not a regular file; `limit_reached` or `disk_full` if it does not fit.
     pub async fn add_content(&self, request: AddContentRequest) -> Result<AddedContent, ApiError> {
         let (cid, size_bytes, changed) = self.keep_content(request.path).await?;
         Ok(AddedContent { schema: Schema::new(), cid, size_bytes, changed })
     }
 
-    /// What is kept, whole or in part.
+    /// Lists complete and partial content.
     ///
     /// # Errors
-    /// When the disk cannot be read.
+    /// If the disk cannot be read.
     pub async fn content(&self) -> Result<ContentList, ApiError> {
         self.kept_content().await
     }
 
-    /// Keeps and serves it no longer.
+    /// Removes stored content.
     ///
     /// # Errors
-    /// `already_exists` while it is being fetched.
+    /// `already_exists` while it is being downloaded.
     pub async fn remove_content(&self, request: RemoveContentRequest) -> Result<Done, ApiError> {
         let changed = self.drop_content(request.cid).await?;
         Ok(Done { schema: Schema::new(), changed })
     }
 
-    /// The CID that a text means: itself, or what a reference points to now; and who is likely to have it.
+    /// Resolves a CID or reference to a content ID and its likely holders.
     ///
     /// # Errors
-    /// `usage` when it names none; `not_found`, `expired` or `withdrawn` about the reference.
+    /// `usage` if it does not identify content; `not_found` or `withdrawn` for a reference.
     pub(crate) async fn content_meant(
         &self,
         what: &str,
@@ -68,11 +68,11 @@ impl Node {
         Ok((content_id(what, &cid)?, peers.map(|peer| peer.node_id.to_string()).collect()))
     }
 
-    /// Gets content from whoever has it, verified; what has arrived of it stays when this is dropped.
+    /// Downloads and verifies content. Dropping the future keeps the partial download.
     ///
     /// # Errors
-    /// `not_found` when nobody has it, `content_invalid` when a peer sent something else and nobody has it,
-    /// `limit_reached`, `disk_full`, `peer_offline` and why peers refused.
+    /// `not_found` if no peer has it, `content_invalid` if only invalid data arrived,
+    /// `limit_reached`, `disk_full`, `peer_offline`, or a peer's refusal.
     pub async fn fetch(&self, request: FetchRequest) -> Result<Fetched, ApiError> {
         let begun = self.shared.clock.mono();
         let (cid, likely) = self.content_meant(&request.what).await?;
@@ -93,10 +93,7 @@ impl Node {
         })
     }
 
-    /// How far the fetch of `cid` is.
-    ///
-    /// # Errors
-    /// When the agent has ended.
+    /// Returns the download progress of `cid`.
     pub(crate) async fn progress_of(&self, cid: ContentId) -> Result<FetchProgress, ApiError> {
         let progress = self.fetch_progress(cid);
         let from = match progress.from {
@@ -116,7 +113,7 @@ impl Node {
     }
 }
 
-/// Of a CID, whether content may have it.
+/// Checks that a CID is of the raw BLAKE3 kind used for content.
 fn content_id(what: &str, cid: &homing_base::Cid) -> Result<ContentId, ApiError> {
     ContentId::try_from(cid).map_err(|e| {
         ApiError::new(Code::Usage, format!("{what} cannot be fetched")).why(e.to_string())

@@ -1,4 +1,4 @@
-//! Messages: `send`, `outbox`, `recv`, `topic`.
+//! The operations behind `send`, `outbox`, `recv` and `topic`.
 
 use std::time::Duration;
 
@@ -21,15 +21,15 @@ use homing_core::{Agent, Answer, Command};
 use crate::mailroom::{Follower, InboxFilter};
 use crate::node::{Node, peer_ref, unexpected};
 
-/// Messages acknowledged at once.
+/// The maximum number of messages per acknowledgement.
 const ACK_MAX: usize = 1_024;
 
 impl Node {
-    /// Sends a message to a trusted peer: durable when this returns, kept until it is delivered.
+    /// Queues a message for a trusted peer and returns once it is on disk.
     ///
     /// # Errors
-    /// `usage` when the body is too long or a file cannot be read, `peer_not_trusted`, `scope_denied`,
-    /// `limit_reached` when too much waits for the peer already.
+    /// `usage` for an oversized body or unreadable file, `peer_not_trusted`, `scope_denied`,
+    /// `disk_full`, or `limit_reached` if the outbox is full.
     pub async fn send_message(&self, request: SendRequest) -> Result<Sent, ApiError> {
         let SendRequest { peer, text, json, file, lifetime_ms } = request;
         let lifetime = lifetime_ms.map_or(LIFETIME, Duration::from_millis);
@@ -61,10 +61,10 @@ impl Node {
         }
     }
 
-    /// What is not delivered yet.
+    /// Lists undelivered messages.
     ///
     /// # Errors
-    /// When the agent has ended.
+    /// If the agent has stopped.
     pub async fn outbox(&self) -> Result<OutboxList, ApiError> {
         let held = |agent: &Agent| -> Vec<_> {
             agent.outbox().map(|(message, state)| (message.clone(), state)).collect()
@@ -76,10 +76,10 @@ impl Node {
         Ok(OutboxList { schema: Schema::new(), messages })
     }
 
-    /// What became of one message.
+    /// Returns the delivery state of a message.
     ///
     /// # Errors
-    /// `not_found` when it is not in the outbox and not among the last that left it.
+    /// `not_found` if the message is neither queued nor among the recent outcomes.
     pub async fn outbox_message(&self, id: MessageId) -> Result<OutboxMessage, ApiError> {
         let held = move |agent: &Agent| agent.outgoing(id).map(|(m, state)| (m.clone(), state));
         if let Some((message, state)) = self.query(held).await? {
@@ -138,10 +138,10 @@ impl Node {
         })
     }
 
-    /// Takes a message back that was not delivered; what is on its way may still arrive.
+    /// Cancels an undelivered message. One that is in transit may still arrive.
     ///
     /// # Errors
-    /// `not_found` when it does not wait here.
+    /// `not_found` if it is not in the outbox.
     pub async fn cancel_message(&self, id: MessageId) -> Result<Done, ApiError> {
         let command = Command::Messages(MessageCommand::Cancel(id));
         match self.command("the message", command).await? {
@@ -151,11 +151,10 @@ impl Node {
         }
     }
 
-    /// What nobody has acknowledged, oldest first; events of topics are left out. Files that wait at their senders
-    /// are fetched from now on.
+    /// Lists unread messages except events, oldest first, and starts downloading any offered files.
     ///
     /// # Errors
-    /// As for finding the peer.
+    /// If `from` is not a known peer.
     pub async fn inbox(&self, from: Option<&str>) -> Result<InboxList, ApiError> {
         let filter = InboxFilter { from: self.sender(from).await?, topic: None };
         let look = move |agent: &Agent| (filter.unread(agent), filter.offered(agent));
@@ -169,10 +168,10 @@ impl Node {
         Ok(InboxList { schema: Schema::new(), messages, fetching })
     }
 
-    /// Messages that were read leave the inbox.
+    /// Removes read messages from the inbox.
     ///
     /// # Errors
-    /// `usage` for more than 1,024 at once.
+    /// `usage` for more than 1,024 messages.
     pub async fn acknowledge(&self, request: &AckRequest) -> Result<Done, ApiError> {
         if request.messages.len() > ACK_MAX {
             let message = format!("at most {ACK_MAX} messages can be acknowledged at once");
@@ -182,7 +181,7 @@ impl Node {
         self.done("the inbox", Command::Messages(MessageCommand::Consume(list))).await
     }
 
-    /// The inbox as it is, then what arrives.
+    /// Streams the current inbox, then new messages.
     pub(crate) async fn follow(
         &self,
         from: Option<&str>,
@@ -192,10 +191,10 @@ impl Node {
         Follower::begin(self, InboxFilter { from, topic }).await
     }
 
-    /// Tells everybody who subscribed to a topic.
+    /// Publishes an event to a topic's subscribers.
     ///
     /// # Errors
-    /// `usage` when the text is too long.
+    /// `usage` if the text is too long.
     pub async fn publish(&self, request: PublishRequest) -> Result<Published, ApiError> {
         let PublishRequest { topic, text } = request;
         let command = MessageCommand::Publish { topic, body: text.into_bytes() };
@@ -207,7 +206,7 @@ impl Node {
         }
     }
 
-    /// Hears of a topic also while this agent is away, or no more.
+    /// Starts or ends a persistent subscription.
     ///
     /// # Errors
     /// `limit_reached` for too many topics.
@@ -216,10 +215,10 @@ impl Node {
         self.done("the topic", Command::Messages(command)).await
     }
 
-    /// Own subscriptions, and others' to own topics.
+    /// Lists this agent's subscriptions and subscribers.
     ///
     /// # Errors
-    /// When the agent has ended.
+    /// If the agent has stopped.
     pub async fn topics(&self) -> Result<TopicList, ApiError> {
         let look = |agent: &Agent| (agent.subscriptions(), agent.subscribers());
         let (own, others) = self.query(look).await?;
@@ -232,7 +231,6 @@ impl Node {
         Ok(TopicList { schema: Schema::new(), subscriptions, subscribers })
     }
 
-    /// A message for a face.
     pub(crate) async fn inbox_message(&self, message: Incoming) -> Result<InboxMessage, ApiError> {
         let Incoming { from, parcel, received, file, .. } = message;
         let text = String::from_utf8(parcel.body.clone()).ok();
@@ -259,7 +257,7 @@ impl Node {
         })
     }
 
-    /// Whom `--from` means, by what is known here.
+    /// Resolves `--from` using local knowledge only.
     async fn sender(&self, from: Option<&str>) -> Result<Option<NodeId>, ApiError> {
         let Some(text) = from else { return Ok(None) };
         let reference = peer_ref(text)?;

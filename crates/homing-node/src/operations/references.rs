@@ -1,4 +1,4 @@
-//! `publish`, `ref …`, `resolve REF`.
+//! The operations behind `publish`, `ref` and `resolve REF`.
 
 use std::time::Duration;
 
@@ -21,18 +21,18 @@ use super::millis;
 use super::peers::{layer_name, within};
 use crate::node::{Node, peer_ref, unexpected};
 
-/// How long an agent's name may take to be found while a reference is read.
+/// The timeout for looking up a reference's owner by name.
 const OWNER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
-/// Between two attempts to keep what the configuration names: its owner may not be found yet.
+/// The retry interval for `references.keep` entries whose owner is not found yet.
 const KEEP_RETRY: Duration = Duration::from_secs(30);
 /// Time allowed for checking the IPNS name after resolving `OWNER/NAME`.
 const IPNS_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Node {
-    /// Points a reference of this agent somewhere: durable when this returns, announced at once.
+    /// Sets the value of a reference, saves it and announces it.
     ///
     /// # Errors
-    /// `usage` when name, value or times are out of bounds, `limit_reached`.
+    /// `usage` for an invalid name, value or duration; `limit_reached`; `disk_full`.
     pub async fn publish_reference(
         &self,
         request: PublishReference,
@@ -61,7 +61,7 @@ impl Node {
         self.reference_command(&request.name, command).await
     }
 
-    /// Signs and announces a reference anew.
+    /// Renews and announces a reference.
     ///
     /// # Errors
     /// `not_found`, `withdrawn`.
@@ -70,7 +70,7 @@ impl Node {
         self.reference_command(name, command).await
     }
 
-    /// Takes a reference back for good.
+    /// Withdraws a reference and retires its key.
     ///
     /// # Errors
     /// `not_found`.
@@ -79,10 +79,10 @@ impl Node {
         self.reference_command(name, command).await
     }
 
-    /// Keeps a reference of another alive, or no longer.
+    /// Starts or stops keeping another agent's reference available.
     ///
     /// # Errors
-    /// `usage`, `not_found` when its owner is not known, `limit_reached`.
+    /// `usage`, `limit_reached`, or `not_found` if its owner is unknown.
     pub async fn keep_reference(&self, request: &KeepReference) -> Result<Done, ApiError> {
         let key = self.reference_key(&request.reference).await?;
         if request.keep {
@@ -97,7 +97,7 @@ impl Node {
         Ok(Done { schema: Schema::new(), changed })
     }
 
-    /// Something is known of it, here or elsewhere: a slip of the pen is not kept alive.
+    /// Checks that the reference exists, to catch typos.
     async fn expect_reference(&self, what: &str, key: &ReferenceKey) -> Result<(), ApiError> {
         let wanted = key.clone();
         let is_known = move |agent: &homing_core::Agent| agent.known_reference(&wanted).is_some();
@@ -112,10 +112,10 @@ impl Node {
         }
     }
 
-    /// Takes a record from outside, verified: it is stored in the DHT and remembered.
+    /// Caches a verified external record and stores it in the DHT.
     ///
     /// # Errors
-    /// When the agent has ended.
+    /// If the agent has stopped or cannot write its store.
     pub async fn offer_reference(&self, reference: Reference) -> Result<bool, ApiError> {
         let command = Command::Reference(ReferenceCommand::Offer(Box::new(reference)));
         match self.command("the record", command).await? {
@@ -124,10 +124,10 @@ impl Node {
         }
     }
 
-    /// Tells and keeps a bound reference that a delegate has signed.
+    /// Announces and keeps a bound reference signed by a delegate.
     ///
     /// # Errors
-    /// `signature_invalid`, `stale_sequence` when a newer one is known, `limit_reached`.
+    /// `signature_invalid`, `limit_reached`, or `stale_sequence` if a newer version is known.
     pub async fn take_reference(&self, request: &TakeReference) -> Result<Done, ApiError> {
         let refused =
             |why: String| ApiError::new(Code::SignatureInvalid, "invalid reference").why(why);
@@ -169,10 +169,10 @@ impl Node {
         }
     }
 
-    /// Own references, and those kept for others.
+    /// Lists this agent's references and those it keeps for others.
     ///
     /// # Errors
-    /// When the agent has ended.
+    /// If the agent has stopped.
     pub async fn references(&self) -> Result<ReferenceList, ApiError> {
         let now = self.now();
         let mut references = Vec::new();
@@ -182,7 +182,7 @@ impl Node {
         Ok(ReferenceList { schema: Schema::new(), references })
     }
 
-    /// What a reference of this agent pointed to.
+    /// Returns the version history of one of this agent's references.
     ///
     /// # Errors
     /// `not_found`.
@@ -208,7 +208,7 @@ impl Node {
         Ok(ReferenceHistory { schema: Schema::new(), name: name.to_string(), versions })
     }
 
-    /// The signed record of a reference that is known here.
+    /// Returns the signed record of a locally known reference.
     ///
     /// # Errors
     /// `not_found`, `usage`.
@@ -228,10 +228,10 @@ impl Node {
         })
     }
 
-    /// The newest of a reference, proven.
+    /// Looks up and verifies the latest version of a reference.
     ///
     /// # Errors
-    /// `not_found`, `expired`, `withdrawn`, `usage`.
+    /// `not_found` (also if it has expired), `withdrawn`, `usage`.
     pub async fn resolve_reference(
         &self,
         request: ResolveReference,
@@ -269,10 +269,10 @@ impl Node {
         })
     }
 
-    /// As [`Node::resolve_reference`], for a key, in the core's words.
+    /// Like [`Node::resolve_reference`], but takes a parsed key and returns the core's result.
     ///
     /// # Errors
-    /// `not_found`, `expired`, `withdrawn`.
+    /// `not_found` (also if it has expired), `withdrawn`.
     pub async fn newest_reference(
         &self,
         what: &str,
@@ -312,10 +312,10 @@ impl Node {
         }
     }
 
-    /// Which reference a text means: an IPNS name, a name of ours, or `AGENT/NAME`.
+    /// Parses an IPNS name, a local reference name or `AGENT/NAME`.
     ///
     /// # Errors
-    /// `usage` when it is none of them; `not_found`, `ambiguous_name` about the agent.
+    /// `usage` for invalid syntax; `not_found` or `ambiguous_name` for the agent.
     pub async fn reference_key(&self, text: &str) -> Result<ReferenceKey, ApiError> {
         let text = text.trim();
         if let Ok(name) = text.parse::<IpnsName>() {
@@ -405,7 +405,7 @@ impl Node {
         })
     }
 
-    /// Keeps what the configuration names, as soon as its owners are found.
+    /// Starts keeping each entry of `references.keep` once its owner is found.
     pub(crate) async fn keep_configured(self) {
         let mut open = self.shared.config.references.keep.clone();
         while !open.is_empty() {
@@ -432,7 +432,7 @@ impl Node {
     }
 }
 
-/// How a reference stands, from what others hold of it.
+/// Derives a reference's state from the copies that other nodes hold.
 pub(crate) fn state_of(view: &ReferenceView, now: Wall) -> ReferenceState {
     let Some(reference) = &view.reference else { return ReferenceState::Unknown };
     let remaining = view.remaining(now);

@@ -1,33 +1,31 @@
-//! Writes that may be lost without breaking a promise: they wait for company, a minute at most.
+//! Delays writes that are safe to lose, by at most a minute.
 //!
-//! The DHT hands out its contacts whenever its table changed; the disk shall not be synced for each
-//! such change. The newest list goes with the next batch that must be durable anyway, or alone once
-//! some time has passed since the last one: [`WAIT_FIRST`], then twice as long each time, until
-//! [`WAIT_MAX`]. The first lists are short and name only whom this agent was told of, so an agent
-//! killed soon after its start shall find better ones. Not here: anything that a peer was told.
+//! The DHT saves its contacts on every table change, which does not justify a disk sync. The latest
+//! list joins the next urgent batch, or is written alone after a delay that doubles from
+//! [`WAIT_FIRST`] to [`WAIT_MAX`]. The delay starts short so that an agent killed soon after
+//! starting has more than its bootstrap contacts.
 
 use std::time::Duration;
 
 use homing_base::Mono;
 use homing_core::{Batch, Write};
 
-/// Between the first two syncs of the disk for these alone.
+/// The initial delay between deferred writes.
 const WAIT_FIRST: Duration = Duration::from_millis(100);
-/// Between two of them, in the end.
+/// The maximum delay between deferred writes.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// What waits.
 #[derive(Debug, Default)]
 pub(crate) struct Deferred {
     waiting: Option<Write>,
-    /// When something of this kind was last written.
+    /// The time of the last deferred write.
     written: Option<Mono>,
-    /// How long after that the next may be written; zero before the first.
+    /// The delay before the next write; initially zero.
     wait: Duration,
 }
 
 impl Deferred {
-    /// Splits a batch: what may wait is kept here, the rest is to be written now, with what waits.
+    /// Holds back deferrable writes and returns the batch to commit now.
     pub(crate) fn sort(&mut self, batch: Batch, now: Mono) -> Batch {
         let (may_wait, mut urgent): (Batch, Batch) =
             batch.into_iter().partition(|write| matches!(write, Write::DhtContacts(_)));
@@ -40,19 +38,17 @@ impl Deferred {
         urgent
     }
 
-    /// When [`Deferred::take_due`] has something.
+    /// Returns when the pending write is due.
     pub(crate) fn due(&self) -> Option<Mono> {
         self.waiting.as_ref()?;
         Some(self.written.map_or(Mono::default(), |written| written.after(self.wait)))
     }
 
-    /// What has waited long enough.
     pub(crate) fn take_due(&mut self, now: Mono) -> Batch {
         let due = self.due().is_some_and(|due| due <= now);
         if due { self.take(now).into_iter().collect() } else { Batch::new() }
     }
 
-    /// Everything, now.
     pub(crate) fn take(&mut self, now: Mono) -> Option<Write> {
         let taken = self.waiting.take()?;
         self.written = Some(now);

@@ -1,4 +1,4 @@
-//! Reading back: every signed row is verified again, because a disk is not believed either.
+//! Loads the store, verifying every signed row in case the disk corrupted it.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use rusqlite::{Connection, Row};
 
 use super::{Contents, messages, references, schema, witness};
 
-/// Everything in the store. Expired records of others are left out, as is what cannot be read.
+/// Loads everything except unreadable rows and expired peer records.
 pub(super) fn contents(
     connection: &Connection,
     owner: NodeId,
@@ -58,7 +58,7 @@ pub(super) fn contents(
     Ok(contents)
 }
 
-/// All rows of a query that `read` understands; the others are counted.
+/// Returns the rows that `read` can parse and counts the rest as damaged.
 pub(super) fn rows<T>(
     connection: &Connection,
     sql: &str,
@@ -84,7 +84,7 @@ fn record_of(row: &Row<'_>) -> Option<Record> {
 
 fn statement_of(row: &Row<'_>) -> Option<SignedStatement> {
     let bytes: Vec<u8> = row.get(0).ok()?;
-    // It was accepted when it came; a clock that was set back since does not unsay it.
+    // The statement stays valid even if the clock has since been set back.
     let whenever = Now { mono: Mono::default(), wall: Wall(u64::MAX) };
     UnverifiedStatement::parse(&bytes).ok()?.verify(whenever).ok()
 }
@@ -107,7 +107,6 @@ fn contact_of(row: &Row<'_>) -> Option<Contact<Reach>> {
     Some(Contact { id: id_of(row, 0)?, place: Reach { instance, direct, relay } })
 }
 
-/// A node ID in a column.
 pub(super) fn id_of(row: &Row<'_>, column: usize) -> Option<NodeId> {
     row.get::<_, [u8; 32]>(column).ok().map(NodeId)
 }

@@ -1,7 +1,6 @@
-//! Outbox, inbox, answers and subscriptions as rows.
+//! Tables for the outbox, inbox, receipts and subscriptions.
 //!
-//! A message is kept in its wire form; what it says was checked when it came, and is bounded again when it is
-//! read back.
+//! Messages are stored in wire format and validated again when loaded.
 
 use homing_base::cbor;
 use homing_base::{MessageId, NodeId, Wall};
@@ -15,7 +14,6 @@ use rusqlite::{Connection, Row, Transaction, params};
 use super::load::{id_of, rows};
 use super::write::run;
 
-/// The tables of this part.
 pub(super) const TABLES: &str = "
 -- Messages that are not delivered yet, oldest first; `path` and `modified_ns` of a file that is offered.
 CREATE TABLE outbox (number INTEGER PRIMARY KEY, node_id BLOB NOT NULL, expires INTEGER NOT NULL,
@@ -30,7 +28,6 @@ CREATE TABLE seen (number INTEGER PRIMARY KEY, node_id BLOB NOT NULL, id BLOB NO
 CREATE TABLE subscribers (node_id BLOB NOT NULL, topic TEXT NOT NULL, PRIMARY KEY (node_id, topic)) WITHOUT ROWID;
 ";
 
-/// Performs one change.
 pub(super) fn write(t: &Transaction<'_>, write: &MessageWrite) -> rusqlite::Result<()> {
     let forget = |table: &str, number: u64| {
         run(t, &format!("DELETE FROM {table} WHERE number = ?1"), params![signed(number)])
@@ -85,7 +82,6 @@ fn put_outgoing(t: &Transaction<'_>, message: &Outgoing) -> rusqlite::Result<()>
     )
 }
 
-/// Everything of this part.
 pub(super) fn load(
     connection: &Connection,
     damaged: &mut usize,

@@ -39,7 +39,7 @@ pub(crate) use error::{remedy, unsaved};
 pub(crate) use outage::{Outage, needs_store};
 pub use schema::SCHEMA_VERSION;
 
-/// Batches that may wait for the writer; the driver awaits each, so one slot is the rule.
+/// The writer's queue length. The driver awaits each batch, so it normally uses one slot.
 const QUEUE_MAX: usize = 16;
 /// How long to wait for another program's lock.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(2);
@@ -56,7 +56,7 @@ pub struct Store {
     counts: Arc<StoreCounts>,
 }
 
-/// Counts since the store was opened.
+/// Write counters since the store was opened.
 #[derive(Debug, Default)]
 pub struct StoreCounts {
     batches: AtomicU64,
@@ -64,13 +64,13 @@ pub struct StoreCounts {
 }
 
 impl StoreCounts {
-    /// Batches committed.
+    /// Returns the number of committed batches.
     #[must_use]
     pub fn batches(&self) -> u64 {
         self.batches.load(Ordering::Relaxed)
     }
 
-    /// Single writes inside them.
+    /// Returns the number of writes in those batches.
     #[must_use]
     pub fn writes(&self) -> u64 {
         self.writes.load(Ordering::Relaxed)
@@ -82,27 +82,26 @@ enum Job {
     Port(u16, oneshot::Sender<Result<(), StoreError>>),
 }
 
-/// What a store holds at start.
+/// The state loaded at startup.
 #[derive(Debug, Default)]
 pub struct Contents {
-    /// For the core.
+    /// The core's saved state.
     pub stored: Stored,
     /// UDP port of the previous run's main door.
     pub last_port: Option<u16>,
-    /// Rows that could not be read back: damaged, or not what their signature says.
+    /// The number of rows that failed to parse or verify.
     pub damaged_rows: usize,
 }
 
 impl Store {
-    /// Opens the store at `path` (0600, as the files beside it), makes or migrates its tables, and reads everything back.
-    /// Blocks for a few milliseconds.
+    /// Opens the store at `path` with mode 0600, migrates it and loads its contents. Blocks
+    /// briefly.
     ///
     /// # Errors
-    /// [`StoreError::Foreign`] when it belongs to another identity, [`StoreError::Newer`] when a
-    /// newer version wrote it, [`StoreError::Sqlite`] when it cannot be opened or is no database.
+    /// If the file is unusable, belongs to another identity or was written by a newer version.
     pub fn open(path: &Path, owner: NodeId, now: Now) -> Result<(Self, Contents), StoreError> {
         let failed = |source| StoreError::Sqlite { path: path.into(), source };
-        // What keeps it from being private keeps SQLite from opening it, which says it better.
+        // If this fails, opening fails too and gives a better error.
         let _ = crate::home::private_database(path);
         check::prepare_files(path)?;
         let mut connection = open_connection(path).map_err(failed)?;
@@ -123,10 +122,10 @@ impl Store {
         Ok((Self { jobs: Some(jobs), writer: Some(writer), counts }, contents))
     }
 
-    /// The node ID that the store at `path` belongs to; `None`: no store, or nobody's yet.
+    /// Returns the identity that owns the store at `path`, if any.
     ///
     /// # Errors
-    /// [`StoreError::Sqlite`] when the file is no database.
+    /// [`StoreError::Sqlite`] if the file is not a database.
     pub fn owner(path: &Path) -> Result<Option<NodeId>, StoreError> {
         let failed = |source| StoreError::Sqlite { path: path.into(), source };
         if !path.exists() {
@@ -136,10 +135,10 @@ impl Store {
         schema::owner(&connection).map_err(failed)
     }
 
-    /// Writes a batch; returns when it is durable.
+    /// Writes a batch atomically and returns once it is durable.
     ///
     /// # Errors
-    /// [`StoreError::Sqlite`] when nothing of it was written: full disk, read-only file system.
+    /// [`StoreError::Sqlite`] if the commit fails, for example on a full disk.
     pub async fn persist(&self, batch: Batch) -> Result<(), StoreError> {
         self.submit(|done| Job::Batch(Arc::new(batch), LOCK_TIMEOUT, done)).await
     }
@@ -157,7 +156,7 @@ impl Store {
         self.submit(|done| Job::Port(port, done)).await
     }
 
-    /// Counts since the store was opened.
+    /// Returns the write counters.
     #[must_use]
     pub fn counts(&self) -> Arc<StoreCounts> {
         self.counts.clone()
@@ -174,7 +173,7 @@ impl Store {
     }
 }
 
-/// Lets the writer finish what it has and closes the database.
+/// Finishes queued writes and closes the database.
 impl Drop for Store {
     fn drop(&mut self) {
         self.jobs = None;
@@ -190,7 +189,7 @@ fn open_connection(path: &Path) -> rusqlite::Result<Connection> {
     connection.pragma_update(None, "journal_mode", "WAL")?;
     connection.pragma_update(None, "synchronous", "FULL")?;
     connection.pragma_update(None, "wal_autocheckpoint", WAL_PAGES_MAX)?;
-    // An idle daemon needs no 2 MB page cache.
+    // The default 2 MB page cache is wasted on an idle daemon.
     connection.pragma_update(None, "cache_size", -512)?;
     Ok(connection)
 }

@@ -1,6 +1,6 @@
-//! References as rows: the own ones with their versions, and what is known of others'.
+//! Tables for this agent's references, their history, and other agents' references.
 //!
-//! A row holds the signed form; it is verified again when it is read, except for its end of life.
+//! Signatures are verified again on load; expiry is not checked.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,7 +17,6 @@ use rusqlite::{Connection, Row, Transaction, params};
 use super::load::rows;
 use super::write::run;
 
-/// The tables of this part.
 pub(super) const TABLES: &str = "
 -- References of this identity: the newest signed form, and how it is published. Keepers: node IDs, space-separated.
 CREATE TABLE own_references (name TEXT PRIMARY KEY, generation INTEGER NOT NULL, lifetime_ms INTEGER NOT NULL,
@@ -39,7 +38,6 @@ pub(super) const INDEX: &str =
 pub(super) const PRUNE: &str = "DELETE FROM reference_versions WHERE name = ?1 AND number <= \
     (SELECT number FROM reference_versions WHERE name = ?1 ORDER BY number DESC LIMIT 1 OFFSET ?2)";
 
-/// Performs one change.
 pub(super) fn write(t: &Transaction<'_>, write: &ReferenceWrite) -> rusqlite::Result<()> {
     match write {
         ReferenceWrite::Own(own) => put_own(t, own),
@@ -97,7 +95,6 @@ fn put_known(t: &Transaction<'_>, known: &KnownReference) -> rusqlite::Result<()
     run(t, "INSERT OR REPLACE INTO known_references VALUES (?1, ?2, ?3, ?4, ?5, ?6)", values)
 }
 
-/// Everything about references.
 pub(super) fn load(
     connection: &Connection,
     damaged: &mut usize,
@@ -173,7 +170,7 @@ fn key_of(text: &str) -> Option<ReferenceKey> {
 
 fn reference_of(row: &Row<'_>, column: usize) -> Option<Reference> {
     let bytes: Vec<u8> = row.get(column).ok()?;
-    // It was accepted when it came; a clock that was set back since does not unsay it.
+    // The reference stays valid even if the clock has since been set back.
     let whenever = Now { mono: Mono::default(), wall: Wall(u64::MAX) };
     Reference::verify_expired(&bytes, whenever).ok()
 }

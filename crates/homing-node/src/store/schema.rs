@@ -1,7 +1,7 @@
-//! The tables, their version and their owner.
+//! The database schema, its migrations and its owner.
 //!
-//! `PRAGMA user_version` counts migrations: version *n* is reached from *n − 1* by `MIGRATIONS[n-1]`,
-//! in one transaction. A newer file is refused, never guessed at.
+//! `PRAGMA user_version` counts the migrations applied, each in its own transaction. Files with a
+//! newer version are refused.
 
 use std::path::Path;
 
@@ -63,7 +63,7 @@ pub(super) fn version(connection: &Connection) -> rusqlite::Result<i64> {
     connection.pragma_query_value(None, "user_version", |row| row.get(0))
 }
 
-/// Writes the owner's name on the store, or refuses another's.
+/// Records the owner of a new store, or checks the owner of an existing one.
 pub(super) fn claim(
     connection: &Connection,
     path: &Path,
@@ -77,7 +77,6 @@ pub(super) fn claim(
     }
 }
 
-/// Whose store it is.
 pub(super) fn owner(connection: &Connection) -> rusqlite::Result<Option<NodeId>> {
     if version(connection)? == 0 {
         return Ok(None);
@@ -85,14 +84,12 @@ pub(super) fn owner(connection: &Connection) -> rusqlite::Result<Option<NodeId>>
     Ok(meta(connection, "owner")?.and_then(|text| text.parse().ok()))
 }
 
-/// One value of the `meta` table.
 pub(super) fn meta(connection: &Connection, key: &str) -> rusqlite::Result<Option<String>> {
     connection
         .query_row("SELECT value FROM meta WHERE key = ?1", [key], |row| row.get(0))
         .optional()
 }
 
-/// Sets one value of the `meta` table.
 pub(super) fn set_meta(connection: &Connection, key: &str, value: &str) -> rusqlite::Result<()> {
     let sql = "INSERT INTO meta VALUES (?1, ?2) ON CONFLICT DO UPDATE SET value = excluded.value";
     connection.execute(sql, [key, value]).map(|_| ())

@@ -57,7 +57,7 @@ fn everything() -> Batch {
     ]
 }
 
-/// One with an address, one with a relay and its pin, one with neither.
+/// Returns a direct contact, a relayed one and an unreachable one.
 fn contacts(seed: u8) -> Vec<Contact<Reach>> {
     let relay: RelayRef = "https://relay.example:3340/".parse().unwrap();
     let places = [
@@ -106,7 +106,7 @@ async fn dht_contacts_replace_the_previous_list() {
     assert_eq!(open(dir.path(), 1).1.stored.dht_contacts, contacts(4)[..2]);
 }
 
-/// Takes away every table that a later version brought.
+/// Drops every table added after version 1.
 fn back_to_the_first_version(path: &Path) {
     const FIRST: &str = "'meta', 'agents', 'evidence', 'statements', 'aliases', 'pins', \
                          'last_addresses', 'last_seen'";
@@ -267,7 +267,7 @@ async fn a_failed_write_changes_nothing_and_says_so() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path(), 1);
     store.persist(vec![Write::OwnRecord(record(1, 1))]).await.unwrap();
-    // As a full disk: no page may be added, and the batch needs many.
+    // Simulate a full disk by forbidding new pages.
     let mut connection = open_connection(&dir.path().join("homing.db")).unwrap();
     let pages: i64 = connection.pragma_query_value(None, "page_count", |r| r.get(0)).unwrap();
     connection.pragma_update(None, "max_page_count", pages).unwrap();

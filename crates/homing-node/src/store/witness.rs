@@ -1,5 +1,4 @@
-//! Heads of others' audit logs that this node cosigned, and evidence of forked ones, as rows. Every row is
-//! signed, and is verified again by the core when it is read.
+//! Tables for cosigned audit log heads and evidence of forks. The core verifies them on load.
 
 use homing_core::audit::Hash;
 use homing_core::audit::witness::{Fork, Held, WitnessWrite};
@@ -8,7 +7,6 @@ use rusqlite::{Connection, Transaction, params};
 use super::load::rows;
 use super::write::run;
 
-/// The tables of this part.
 pub(super) const TABLES: &str = "
 -- The newest head of each log that was cosigned here.
 CREATE TABLE audit_heads (origin TEXT PRIMARY KEY, delegation BLOB NOT NULL, note TEXT NOT NULL) WITHOUT ROWID;
@@ -17,7 +15,6 @@ CREATE TABLE audit_forks (digest BLOB PRIMARY KEY, delegation BLOB NOT NULL, fir
   second TEXT NOT NULL) WITHOUT ROWID;
 ";
 
-/// Performs one change.
 pub(super) fn write(t: &Transaction<'_>, write: &WitnessWrite) -> rusqlite::Result<()> {
     match write {
         WitnessWrite::Head { origin, held } => run(
@@ -33,7 +30,6 @@ pub(super) fn write(t: &Transaction<'_>, write: &WitnessWrite) -> rusqlite::Resu
     }
 }
 
-/// Everything that was kept.
 pub(super) fn load(
     connection: &Connection,
     damaged: &mut usize,

@@ -1,4 +1,4 @@
-//! Writing: one batch is one transaction.
+//! Writes each batch as one transaction.
 
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
@@ -10,7 +10,7 @@ use rusqlite::{Connection, Transaction, TransactionBehavior, params};
 
 use super::{StoreCounts, messages, references, witness};
 
-/// Commits `batch` whole, or leaves everything as it was.
+/// Commits `batch` atomically.
 pub(super) fn batch(
     connection: &mut Connection,
     batch: &[Write],
@@ -81,7 +81,7 @@ fn put_evidence(t: &Transaction<'_>, first: &Record, second: &Record) -> rusqlit
     run(t, "INSERT OR IGNORE INTO evidence VALUES (?1, ?2, ?3, ?4)", values)
 }
 
-/// The whole list replaces the one before.
+/// Replaces the stored contact list.
 fn put_contacts(t: &Transaction<'_>, contacts: &[Contact<Reach>]) -> rusqlite::Result<()> {
     run(t, "DELETE FROM dht_contacts", [])?;
     for (place, Contact { id, place: reach }) in contacts.iter().enumerate() {
@@ -93,7 +93,7 @@ fn put_contacts(t: &Transaction<'_>, contacts: &[Contact<Reach>]) -> rusqlite::R
     Ok(())
 }
 
-/// Everything about a peer but its statements, and the names that the user or first use gave it.
+/// Deletes a peer's data except for its statements, aliases and pins.
 fn forget(t: &Transaction<'_>, peer: &NodeId) -> rusqlite::Result<()> {
     run(t, "DELETE FROM agents WHERE node_id = ?1 AND own = 0", params![peer.0])?;
     run(t, "DELETE FROM last_addresses WHERE node_id = ?1", params![peer.0])?;
@@ -104,7 +104,6 @@ fn addresses_text(direct: &[SocketAddr]) -> String {
     direct.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(" ")
 }
 
-/// One statement.
 pub(super) fn run(
     t: &Transaction<'_>,
     sql: &str,

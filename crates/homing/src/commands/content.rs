@@ -100,7 +100,7 @@ async fn remove(session: &Session, cids: &[ContentId]) -> Outcome {
     Ok(OK)
 }
 
-/// The absolute path: the daemon has another working directory.
+/// Returns the absolute path, because the daemon has a different working directory.
 pub(crate) fn whole_path(path: &Path) -> Result<String, ApiError> {
     let shown = path.display();
     let whole = std::fs::canonicalize(path).map_err(|e| {

@@ -1,11 +1,8 @@
-//! `homing ref delegate` and `homing publish --delegation`: one reference in the hands of another agent.
+//! `homing ref delegate` and `homing publish --delegation`: publishing on an owner's behalf.
 //!
-//! ```text
-//! owner     ref delegate NAME --to FILE     that reference's key, and the owner's signed word about its name
-//! delegate  publish NAME VALUE --delegation FILE     signs with that key; this daemon tells and keeps it
-//! ```
-//! The file is a secret of this one reference: whoever has it can point it anywhere until the owner withdraws it, and can
-//! do nothing else in the owner's name. It is written 0600 and never printed.
+//! A delegation file holds one reference's secret key and binding. Its holder can update that
+//! reference until the owner withdraws it, and nothing else. It is written with mode 0600 and never
+//! printed.
 
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -28,28 +25,27 @@ use super::{OK, Outcome, key};
 use crate::session::{Session, told};
 
 const SCHEMA: &str = "homing.delegation/v1";
-/// How often a name can have been withdrawn before its key is not found any more.
+/// The number of key generations to search; each withdrawal uses one.
 const GENERATIONS_MAX: u32 = 4_096;
-/// A delegation, whole: two short texts, a binding, a key.
+/// The maximum size of a delegation file.
 const FILE_BYTES_MAX: u64 = 4_096;
 const LIFETIME: Duration = Duration::from_secs(7 * 24 * 3_600);
 const TTL: Duration = Duration::from_secs(300);
 const RESOLVE_TIMEOUT_MS: u64 = 10_000;
 
-/// What is in the file.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Delegation {
     schema: String,
     owner: NodeId,
     name: ReferenceName,
-    /// The owner's signed word that the key's IPNS name is its reference of this name; base64.
+    /// The owner's signed binding of the name to this key, in base64.
     binding: String,
     /// The secret seed of the reference's key; base64.
     key: String,
 }
 
-/// What is told of it.
+/// The JSON result of `ref delegate`.
 #[derive(Serialize)]
 struct Written {
     schema: &'static str,
@@ -58,7 +54,7 @@ struct Written {
     file: String,
 }
 
-/// Writes a delegation of a reference of this agent.
+/// Writes a delegation file for one of this agent's references.
 pub(super) async fn delegate(session: &Session, name: &str, to: &Path) -> Outcome {
     let known = session.client()?.export_reference(name).await?;
     let (owner, reference) = (key::own(session).await?, parse(name)?);
@@ -90,7 +86,7 @@ pub(super) async fn delegate(session: &Session, name: &str, to: &Path) -> Outcom
     Ok(OK)
 }
 
-/// Publishes in the owner's place.
+/// Publishes on the owner's behalf.
 pub(super) async fn publish(
     session: &Session,
     file: &Path,
@@ -132,7 +128,7 @@ pub(super) async fn publish(
     Ok(OK)
 }
 
-/// One above the newest, so that the owner and its delegates take turns; the same value keeps it.
+/// Returns a sequence above the latest one, or the same sequence if the value is unchanged.
 async fn next_sequence(session: &Session, what: &str, value: &str) -> Result<u64, ApiError> {
     let request = ResolveReference { reference: what.to_owned(), timeout_ms: RESOLVE_TIMEOUT_MS };
     match session.client()?.resolve_reference(&request).await {

@@ -1,4 +1,4 @@
-//! `homing doctor`: looks at everything that usually goes wrong, with or without a daemon.
+//! `homing doctor`: checks for common problems, with or without a running daemon.
 
 use std::path::Path;
 
@@ -64,7 +64,7 @@ fn text(doctor: &Doctor) -> String {
     table.render()
 }
 
-/// A failed check with what a user is told about the error.
+/// Converts an error to a failed check.
 fn failed(name: &str, error: &ApiError) -> Check {
     let why = error.why.as_ref().map(|w| format!(" ({w})")).unwrap_or_default();
     let check = Check::new(name, Verdict::Fail, format!("{}{why} [{}]", error.message, error.code));

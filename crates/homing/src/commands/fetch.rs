@@ -1,4 +1,4 @@
-//! `homing fetch`: content from whoever has it, verified while it comes.
+//! `homing fetch`: downloads and verifies content.
 
 use std::path::{Path, PathBuf};
 
@@ -38,7 +38,7 @@ fn file() -> ValueParser {
     path.map(OutputWord::File).into()
 }
 
-/// `500MB`, `2GiB`, or a number of bytes.
+/// Parses `500MB`, `2GiB` or a number of bytes.
 fn size(text: &str) -> Result<u64, String> {
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let unit: u64 = match &text[digits.len()..] {
@@ -97,7 +97,7 @@ fn text(fetched: &Fetched) -> String {
     format!("{}  {} bytes, ✓ verified, {origin}\n", fetched.path, fetched.size_bytes)
 }
 
-/// Shows progress until it is here.
+/// Shows progress until the download completes, times out or is interrupted.
 async fn wait_for_download(session: &Session, mut fetching: Fetching) -> Result<Fetched, ApiError> {
     let mut cancelled = std::pin::pin!(cancelled(session.timeout));
     let mut progress = Progress::new();
@@ -115,14 +115,13 @@ async fn wait_for_download(session: &Session, mut fetching: Fetching) -> Result<
         .hint("run the same command again to resume"))
 }
 
-/// Where a copy goes.
 struct Target {
     path: PathBuf,
     dir: PathBuf,
 }
 
 impl Target {
-    /// A file that can be written; checked before anything is fetched.
+    /// Validates the output path before the download starts.
     fn of(path: &Path) -> Result<Self, ApiError> {
         let refuse = |why: String| {
             ApiError::new(Code::Usage, format!("{} cannot be written", path.display())).why(why)
@@ -138,11 +137,11 @@ impl Target {
         }
     }
 
-    /// Copies beside the target, then takes its name in one step.
+    /// Copies to a temporary file, then renames it atomically.
     async fn write(&self, from: &Path) -> Result<(), ApiError> {
         let written = async {
             let temporary = tempfile::Builder::new().prefix(".homing-").tempfile_in(&self.dir)?;
-            // A copy by reference where the file system can do that.
+            // This uses a reflink if the file system supports it.
             tokio::fs::copy(from, temporary.path()).await?;
             temporary.persist(&self.path).map_err(|e| e.error)
         };

@@ -1,5 +1,4 @@
-//! `homing recv`: what trusted peers have sent. A message is printed, then acknowledged: a crash between the two
-//! prints it again.
+//! `homing recv`: prints each message and then acknowledges it, so that a crash cannot lose one.
 
 use clap::Args;
 use homing_api::client::EventStream;
@@ -54,7 +53,7 @@ pub(crate) async fn run(session: &Session, args: &RecvArgs) -> Outcome {
     Ok(OK)
 }
 
-/// Prints messages as they come, until `--count`, `--timeout` or the end of the daemon.
+/// Prints messages until `--count` or `--timeout` is reached or the daemon stops.
 pub(crate) async fn follow(
     session: &Session,
     mut events: EventStream,
@@ -91,7 +90,7 @@ pub(crate) async fn follow(
     Ok(OK)
 }
 
-/// What was not shown was not received.
+/// Whether the output includes bodies; otherwise messages must stay in the inbox.
 fn shows_bodies(session: &Session) -> bool {
     session.out.format != Format::Name
 }
@@ -101,7 +100,7 @@ async fn acknowledge(session: &Session, message: &InboxMessage) -> Result<(), Ap
     session.client()?.acknowledge(vec![read]).await.map(|_| ())
 }
 
-/// One line per message; a body of several lines is indented.
+/// Prints a message, indenting any continuation lines.
 fn show(session: &Session, message: &InboxMessage) {
     if session.out.format.is_json() {
         return session.out.line(message);
@@ -122,7 +121,7 @@ fn show(session: &Session, message: &InboxMessage) {
     output::print(&format!("{}  {from}{topic}  {body}\n", message.received));
 }
 
-/// A peer's text cannot steer the terminal, nor pass for a line of ours.
+/// Escapes a peer's text so that it cannot control the terminal or imitate our output.
 fn escape_controls(text: &str) -> String {
     let shown = |c: char| match c {
         '\n' => "\n    ".to_owned(),

@@ -1,4 +1,4 @@
-//! `homing publish` and `homing ref`: mutable references that do not go dark.
+//! `homing publish` and `homing ref`: manage mutable references.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -170,7 +170,7 @@ pub(crate) async fn run(session: &Session, args: RefArgs) -> Outcome {
     }
 }
 
-/// `homing resolve` of something that is a reference.
+/// Runs `homing resolve` for a reference.
 pub(crate) async fn resolve(session: &Session, what: &str) -> Outcome {
     let timeout_ms = u64::try_from(session.answer_timeout().as_millis()).unwrap_or(u64::MAX);
     let request = ResolveReference { reference: what.to_owned(), timeout_ms };

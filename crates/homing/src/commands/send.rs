@@ -1,4 +1,4 @@
-//! `homing send` and `homing outbox`: messages to trusted peers, and what became of them.
+//! `homing send` and `homing outbox`: send messages and track their delivery.
 
 use std::io::Read;
 use std::time::Duration;
@@ -15,9 +15,9 @@ use crate::output;
 use crate::render::{Table, time};
 use crate::session::Session;
 
-/// Bytes of one body; what is larger is a file.
+/// The maximum body size; larger data must be sent as a file.
 const BODY_BYTES_MAX: usize = 32 * 1_024;
-/// How often `--wait` looks.
+/// How often `--wait` polls the delivery state.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Send a message or file to a trusted peer, even if it is offline
@@ -104,7 +104,7 @@ fn failed(message: &OutboxMessage) -> ApiError {
         .hint("fix the cause, then send it again")
 }
 
-/// Waits until nothing changes any more; shows the progress of files on stderr.
+/// Waits for a final delivery state, showing file progress on stderr.
 async fn wait_for_delivery(
     session: &Session,
     client: &Client,
@@ -198,7 +198,7 @@ pub(super) async fn mention_condition(session: &Session, code: &str) {
     }
 }
 
-/// The state in words, with its reason.
+/// Formats the delivery state with its reason.
 fn state(message: &OutboxMessage) -> String {
     match &message.why {
         Some(why) => format!("{}: {why}", message.state.as_str()),
@@ -206,7 +206,7 @@ fn state(message: &OutboxMessage) -> String {
     }
 }
 
-/// A text as given, or standard input.
+/// Returns the text, or reads standard input for `-`.
 fn body(text: &str) -> Result<String, ApiError> {
     if text != "-" {
         return Ok(text.to_owned());

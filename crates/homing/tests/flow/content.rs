@@ -1,4 +1,4 @@
-//! Content between real agents: published, fetched, broken off by kill -9 on either side, damaged, refused.
+//! Content transfers between real daemons, including crashes, corruption and refusals.
 
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 use crate::support::{Home, PATIENCE, agent, befriend, finished, relay};
 
-/// Bytes that no compression or accident gives twice.
+/// Returns incompressible test data.
 fn bytes(count: usize) -> Vec<u8> {
     let blocks = (0..count.div_ceil(32) as u64).map(|n| Sha256::digest(n.to_be_bytes()));
     let mut bytes: Vec<u8> = blocks.flat_map(<[u8; 32]>::from).collect();
@@ -22,7 +22,7 @@ fn start(home: &mut Home, name: &str, url: &str) {
     home.start(&["--hostname", name, "--listen", "127.0.0.1:0", "--relay", url]);
 }
 
-/// `a` publishes, `b` and `c` fetch; every two trust each other as named.
+/// Starts a publisher and a fetcher that trust each other.
 fn publisher_and_fetcher(url: &str) -> (Home, Home) {
     let (a, b) = (agent("publisher", url), agent("fetcher", url));
     befriend(&b, &a, "publisher");
@@ -59,7 +59,7 @@ fn a_file_published_under_a_reference_is_fetched_by_its_name_and_follows_it() {
     assert!(published["value"].as_str().unwrap().ends_with(fetched["cid"].as_str().unwrap()));
     assert!(std::fs::read(&out).unwrap() == bytes(300_000));
 
-    // The next version is the same command again, on both sides.
+    // The same commands publish and fetch the next version.
     std::fs::write(&first, bytes(200_001)).unwrap();
     a.json(&["publish", "planner/checkpoint", "--file", &first]);
     let deadline = Instant::now() + PATIENCE;
@@ -67,7 +67,7 @@ fn a_file_published_under_a_reference_is_fetched_by_its_name_and_follows_it() {
         assert!(Instant::now() < deadline, "the newer version is not found");
         b.json(&["fetch", reference, "-o", target]);
     }
-    // Its own publisher has it, and needs nobody.
+    // The publisher uses its local copy.
     assert_eq!(a.json(&["fetch", "planner/checkpoint"])["fetched_bytes"], 0);
 }
 
@@ -113,7 +113,7 @@ fn bad_requests_say_what_to_do_and_leave_nothing_behind() {
     assert_eq!(code(&b.failure(&["fetch", &cid, "-o", "/nonexistent/x"])), "usage");
     assert_eq!(code(&b.failure(&["fetch", &cid, "--max-size", "99999"])), "limit_reached");
     assert!(!b.path("content").exists());
-    // Trust for something else does not open it.
+    // Trust for another service does not grant access.
     let stranger = agent("stranger", &url);
     let id = a.node_id();
     assert_eq!(code(&stranger.failure(&["fetch", &cid, "--from", &id])), "peer_not_trusted");
@@ -121,7 +121,7 @@ fn bad_requests_say_what_to_do_and_leave_nothing_behind() {
     a.until_ok(&["approve", &stranger.node_id(), "--allow", "mcp"]);
     stranger.json(&["wait", "trusted", "publisher", "--timeout", "30s"]);
     assert_eq!(code(&stranger.failure(&["fetch", &cid])), "scope_denied");
-    // A quota, for what is fetched and what is published.
+    // The quota applies to both downloads and imports.
     b.kill();
     b.json(&["config", "set", "content.max_bytes", "99999"]);
     start(&mut b, "fetcher", &url);
@@ -133,14 +133,14 @@ fn bad_requests_say_what_to_do_and_leave_nothing_behind() {
     assert_eq!(b.json(&["content", "list"])["used_bytes"], 0);
 }
 
-/// Bytes on the disk of the one file that is being fetched.
+/// Returns the disk usage of the partial download.
 fn partial_bytes(home: &Home) -> u64 {
     let parts = std::fs::read_dir(home.path("content/.partial")).into_iter().flatten().flatten();
     let data = parts.filter(|part| part.path().extension().is_none());
     data.filter_map(|part| part.metadata().ok()).map(|m| m.blocks() * 512).max().unwrap_or(0)
 }
 
-/// A fetch that has begun to write.
+/// Starts a fetch and waits until it has written `enough` bytes.
 fn fetching(home: &Home, cid: &str, enough: u64) -> Child {
     let mut command = home.command(&["fetch", cid, "--json"]);
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -169,7 +169,7 @@ fn a_fetch_resumes_after_either_side_is_killed() {
     start(&mut b, "fetcher", &url);
     b.json(&["wait", "trusted", "publisher", "--timeout", "30s"]);
     assert_eq!(b.json(&["content", "list"])["items"][0]["whole"], false);
-    // The publisher dies while it goes on, and returns with the same key.
+    // The publisher is killed during the transfer and restarts.
     let child = fetching(&b, &cid, had + (4 << 20));
     a.kill();
     start(&mut a, "publisher", &url);
@@ -200,7 +200,7 @@ fn a_corrupt_holder_serves_only_valid_data_and_another_serves_the_rest() {
     let cid = add(&a, &content);
     b.json(&["fetch", &cid]);
     flip(&b.path("content").join(&cid), 2_000_000);
-    // Whoever has it serves it; the damage is found by its own holder before a wrong byte leaves.
+    // The holder detects the corruption before it sends any bad data.
     let fetched = c.json(&["fetch", &cid, "--from", "fetcher", "--from", "publisher"]);
     let names: Vec<_> =
         fetched["from"].as_array().unwrap().iter().map(|p| p["name"].clone()).collect();
@@ -209,11 +209,11 @@ fn a_corrupt_holder_serves_only_valid_data_and_another_serves_the_rest() {
     assert!(std::fs::read(c.path("content").join(&cid)).unwrap() == content);
     let status = b.run(&["doctor", "--json"]).stdout;
     assert!(status.contains("content_damaged"), "{status}");
-    // It is repaired by what is missing only.
+    // The repair downloads only the corrupt group.
     let repaired = b.json(&["fetch", &cid]);
     assert_eq!(repaired["fetched_bytes"], 16_384, "{repaired}");
     assert!(std::fs::read(b.path("content").join(&cid)).unwrap() == content);
-    // And what is found damaged by its own fetch is not handed out either.
+    // A local fetch also detects and repairs corruption.
     flip(&b.path("content").join(&cid), 5);
     let out: PathBuf = b.path("copy.bin");
     b.json(&["fetch", &cid, "-o", out.to_str().unwrap()]);

@@ -1,4 +1,4 @@
-//! Real agents leave word for each other: texts, files and events, over restarts and kill -9.
+//! Messages, files and events between real daemons, across restarts and `kill -9`.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdout, Stdio};
@@ -17,7 +17,7 @@ fn friends(url: &str) -> (Home, Home) {
     (a, b)
 }
 
-/// Dies by kill -9 and starts again.
+/// Kills the daemon with SIGKILL and starts it again.
 fn restart(home: &mut Home, name: &str, url: &str) {
     home.kill();
     start(home, name, url);
@@ -31,7 +31,7 @@ fn lines(text: &str) -> Vec<Value> {
     text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
 
-/// The next `count` messages, waited for.
+/// Waits for the next `count` messages.
 fn receive(home: &Home, count: usize) -> Vec<Value> {
     let count = count.to_string();
     let done = home.run(&["recv", "-f", "--json", "--count", &count, "--timeout", "60s"]);
@@ -43,7 +43,7 @@ fn texts(messages: &[Value]) -> Vec<&str> {
     messages.iter().map(|message| message["text"].as_str().unwrap()).collect()
 }
 
-/// A command that prints one line of JSON per message, ended with its home.
+/// A running command that prints one JSON line per message and is killed on drop.
 struct Subscriber {
     child: Child,
     lines: BufReader<ChildStdout>,
@@ -97,11 +97,11 @@ fn a_message_waits_for_a_peer_that_is_away_and_survives_both_daemons() {
     assert_eq!(texts(&rest[..2]), ["two", "three"]);
     assert_eq!(rest[2]["json"]["job"], 7);
     assert_eq!(rest[2]["from"]["node_id"], a.node_id());
-    // Acknowledged: gone for good.
+    // Acknowledged messages do not return after a restart.
     restart(&mut b, "agent-b", &url);
     assert_eq!(b.run(&["recv", "--json"]).stdout, "");
 
-    // Peeking leaves it; so does a daemon that dies before it was read.
+    // An unread message survives both peeking and a crash.
     a.json(&["send", "agent-b", "four", "--wait", "--timeout", "30s"]);
     b.kill();
     start(&mut b, "agent-b", &url);
@@ -109,7 +109,7 @@ fn a_message_waits_for_a_peer_that_is_away_and_survives_both_daemons() {
         let shown = b.run(&["recv", "--peek", "--json", "--from", "my-agent"]);
         assert_eq!(texts(&lines(&shown.stdout)), ["four"]);
     }
-    // IDs alone are not the message.
+    // Listing IDs does not consume messages.
     let ids = b.run(&["recv", "-o", "name"]).stdout;
     assert_eq!((ids.lines().count(), ids.contains("four")), (1, false), "{ids}");
     assert_eq!(b.run(&["recv"]).stdout.matches("four").count(), 1);
@@ -147,13 +147,13 @@ fn bad_input_and_peers_without_trust_are_refused_and_nothing_is_kept() {
     assert_eq!(other.failure(&["connect", &id, "files"])["exit"], 5);
 }
 
-/// 12 MB that no compression or accident gives twice.
+/// Returns 12 MB of incompressible data.
 fn content() -> Vec<u8> {
     let blocks = (0_u64..12 * 1_024 * 1_024 / 32).map(|n| Sha256::digest(n.to_be_bytes()));
     blocks.flat_map(<[u8; 32]>::from).collect()
 }
 
-/// Bytes that have arrived of the one file on its way.
+/// Returns the size of the partial download.
 fn partial_bytes(home: &Home) -> u64 {
     let parts = std::fs::read_dir(home.path("inbox/.partial")).into_iter().flatten().flatten();
     parts.filter_map(|part| part.metadata().ok()).map(|m| m.len()).max().unwrap_or(0)
@@ -219,7 +219,7 @@ fn a_file_that_changed_or_is_too_large_fails_and_says_why() {
     b.kill();
     assert_eq!(b.json(&["config", "set", "messages.file_bytes_max", "5"])["changed"], true);
     start(&mut b, "agent-b", &url);
-    // It may be refused before the command ends, which then says so, too.
+    // The command fails if the refusal arrives before it exits.
     let sent = a.run(&["send", "agent-b", "--file", &file, "--json"]);
     let sent: Value = serde_json::from_str(&sent.stdout).unwrap();
     assert_eq!(outcome(&sent["id"]), "too_large");
@@ -283,7 +283,7 @@ fn events_reach_every_subscriber_and_those_who_keep_them_later() {
         assert_eq!((&event["text"], &event["topic"]), (&"green".into(), &"builds/main".into()));
         assert_eq!(event["from"]["node_id"], a.node_id());
     }
-    // b hears nothing more; c is away, and gets it when it is back.
+    // b unsubscribes; c is offline and gets the event when it returns.
     drop((at_b, at_c));
     heard_by(1);
     c.kill();

@@ -11,7 +11,7 @@ const FIRST: &str = "bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku
 const SECOND: &str = "bafybeigdyrzt5sfp7udm7hu76uh7y26nf3efuylqabf3oclgtqy55fbzdi";
 const PATIENCE: Duration = Duration::from_secs(90);
 
-/// Repeats a command until what it prints is as wanted.
+/// Repeats a command until its output satisfies `wanted`.
 fn until(home: &Home, args: &[&str], wanted: impl Fn(&Value) -> bool) -> Value {
     let began = Instant::now();
     loop {
@@ -68,7 +68,7 @@ fn a_reference_resolves_while_its_owner_is_offline_until_it_expires() {
         "{metrics}"
     );
 
-    // One that lives for half a minute only, as long as its owner signs it anew.
+    // This reference expires 30 seconds after its last renewal.
     a.json(&[
         "publish",
         "short",
@@ -93,13 +93,13 @@ fn a_reference_resolves_while_its_owner_is_offline_until_it_expires() {
     });
     assert_eq!(found["sequence"], moved["sequence"]);
 
-    // A keeper that restarts goes on keeping.
+    // A keeper retains its references across a restart.
     b.kill();
     b.start(&["--hostname", "agent-b", "--listen", "127.0.0.1:0", "--relay", &url]);
     let list = b.json(&["ref", "list"]);
     assert_eq!(list["references"].as_array().unwrap().len(), 2, "{list}");
 
-    // Nobody but the owner can extend it: after its life it is refused, and the keeper says so.
+    // Only the owner can renew it, so it expires and the keeper reports that.
     let began = Instant::now();
     let error = loop {
         let done = c.run(&["resolve", "agent-a/short", "--json"]);
@@ -115,10 +115,10 @@ fn a_reference_resolves_while_its_owner_is_offline_until_it_expires() {
         codes.map(|h| h["code"].as_str().unwrap()).any(|code| code == "reference_expired")
     });
     assert!(health.to_string().contains("short"), "{health}");
-    // The long one is still there.
+    // The long-lived reference still resolves.
     assert_eq!(c.json(&["resolve", REF])["value"], second);
 
-    // The owner's next run carries on where it was.
+    // The restarted owner continues with a higher sequence.
     a.start(&["--hostname", "agent-a", "--listen", "127.0.0.1:0", "--relay", &url]);
     let again = a.json(&["publish", "planner/checkpoint", FIRST]);
     assert!(again["sequence"].as_u64() > moved["sequence"].as_u64(), "{again}");
@@ -150,9 +150,9 @@ fn a_reference_can_be_exported_and_withdrawn() {
     }
     assert_eq!(b.failure(&["ref", "keep", "agent-a/nothing"])["code"], "not_found");
     assert_eq!(b.json(&["ref", "list"])["references"].as_array().unwrap().len(), 0);
-    // One's own is meant by its one word, too.
+    // A local reference resolves by its bare name.
     assert_eq!(a.json(&["resolve", "model"])["value"], format!("/ipfs/{FIRST}"));
-    // A keeper that is not trusted is not asked, and that is said.
+    // The output warns about an untrusted keeper.
     let stranger = agent("stranger", &url);
     let id = stranger.node_id();
     let asked = a.run(&["publish", "model", FIRST, "--keepers", &id]);
@@ -196,7 +196,7 @@ fn a_delegate_publishes_one_reference_and_its_owner_follows_and_takes_it_back() 
     let second = format!("/ipfs/{SECOND}");
     let reference = format!("{}/model", a.node_id());
     until(&c, &["resolve", &reference], |found| found["value"] == second);
-    // Its owner follows, and has it in its history.
+    // The owner adopts the version and records it in its history.
     until(&a, &["ref", "history", "model"], |history| history["versions"][1]["value"] == second);
     a.json(&["ref", "withdraw", "model"]);
     let began = Instant::now();

@@ -1,9 +1,9 @@
-//! References that trusted peers tell each other.
+//! Tests of reference gossip between trusted peers.
 
 use super::super::gossip::tell;
 use super::*;
 
-/// Agents that trust their neighbours in a row, without any DHT.
+/// A chain of agents that trust their neighbours, without a DHT.
 struct Row(Vec<(u8, References)>);
 
 impl Row {
@@ -17,7 +17,7 @@ impl Row {
         Self(row)
     }
 
-    /// Carries notes until all are silent; how many.
+    /// Delivers messages until all agents are idle and returns the count.
     fn talk(&mut self, now: Now) -> usize {
         let mut carried = 0;
         loop {
@@ -62,7 +62,7 @@ fn gossip_carries_news_and_tombstones_over_peers_that_know_nothing_of_each_other
     assert_eq!(row.talk(at(0)), 4, "each link carries it once");
     let known = row.0[4].1.newest(&of(1).slot()).unwrap();
     assert_eq!(known.record.value_text(), "/a");
-    // Nobody need answer: the reader knows it, and says from where.
+    // The reader answers from gossip and reports that source.
     row.0[4].1.handle(at(0), ReferencesInput::PeerDown { peer: key(4).node_id() });
     resolve(&mut row.0[4].1, at(0), of(1));
     row.0[4].1.handle(at(0), found(of(1).slot(), Vec::new(), 0));
@@ -80,7 +80,7 @@ fn gossip_carries_news_and_tombstones_over_peers_that_know_nothing_of_each_other
     assert!(matches!(row.last(at(2)), Err(Failure::ReferenceOver { ends: None, .. })));
 }
 
-/// A row of three to which `/a` was published before a fourth is linked to its end.
+/// Builds a chain of three agents that know `/a`, and a fourth that does not.
 fn three_that_know_and_a_fourth() -> Row {
     let mut row = Row::new(3);
     row.0[0].1.command(at(0), publish("/a", &[])).unwrap();
@@ -94,10 +94,10 @@ fn three_that_know_and_a_fourth() -> Row {
 #[test]
 fn a_reconnecting_peer_catches_up() {
     let mut row = three_that_know_and_a_fourth();
-    // What both hold; what is wanted; the reference, told and asked for.
+    // Two Haves, one Want, and the reference both pushed and requested.
     assert_eq!(row.talk(at(1)), 5);
     assert_eq!(row.last(at(1)).unwrap().0, "/a");
-    // Again, nothing is missing.
+    // On a second connection nothing is missing.
     for (here, there) in [(2, 4), (3, 3)] {
         row.0[here].1.handle(at(2), ReferencesInput::PeerDown { peer: key(there).node_id() });
         up(&mut row.0[here].1, at(2), there);
@@ -109,7 +109,7 @@ fn a_reconnecting_peer_catches_up() {
 fn one_have_message_synchronises_both_peers() {
     for deaf in [3, 4] {
         let mut row = three_that_know_and_a_fourth();
-        // What the ready one said is lost: the other end was not.
+        // Drop the first side's messages, as if the other side were not ready.
         let (_, ready) = row.0.iter_mut().find(|(n, _)| *n == 7 - deaf).unwrap();
         assert_eq!(notes(ready).len(), 1);
         row.talk(at(1));
@@ -152,7 +152,7 @@ fn a_stranger_and_a_peer_that_tells_too_much_do_not_fill_the_memory() {
     }
     assert_eq!(reader.known.len(), limits::HEARD_PER_PEER_MAX);
     assert_eq!(reader.refused(), u64::from(told));
-    // Forged: one bit of the record.
+    // Flip one bit of the record.
     let mut owner = new(1);
     owner.command(at(0), publish("/a", &[])).unwrap();
     let mut bytes = view(&owner, at(0)).reference.unwrap().to_bytes();
@@ -214,14 +214,14 @@ fn an_owner_follows_its_delegate_and_nobody_else() {
         let note = tell(reference);
         owner.handle(at(1), ReferencesInput::Note { from: key(2).node_id(), note });
     };
-    // A record under another key does not fit to the owner's word.
+    // A record signed with another key does not match the binding.
     say(&mut owner, &signed(&key(2), "/stolen"));
     assert_eq!((view(&owner, at(1)).reference.as_ref(), owner.refused()), (Some(&first), 1));
     say(&mut owner, &signed(&name().derive_key(&key(1), 0), "/b"));
     let moved = view(&owner, at(1));
     assert_eq!(moved.reference.unwrap().record.value_text(), "/b");
     assert_eq!(moved.history.last().unwrap().previous.as_deref(), Some("/a"));
-    // It signs that version anew, and ends it when it likes.
+    // The owner can renew and withdraw the delegate's version.
     owner.command(at(2), ReferenceCommand::Renew(name())).unwrap();
     let renewed = view(&owner, at(2)).reference.unwrap();
     assert_eq!(renewed.record.value_text(), "/b");

@@ -1,4 +1,4 @@
-//! Properties of the machine, without links and DHT.
+//! Tests of the reference state machine, without links or a DHT.
 
 mod gossip;
 mod merge;
@@ -62,7 +62,7 @@ fn notes(references: &mut References) -> Vec<(NodeId, Note)> {
     outputs(references).into_iter().filter_map(note).collect()
 }
 
-/// Carries notes between two agents until both are silent.
+/// Delivers messages between two agents until both are idle.
 fn talk(now: Now, a: (u8, &mut References), b: (u8, &mut References)) {
     loop {
         let (to_b, to_a) = (notes(a.1), notes(b.1));
@@ -220,12 +220,12 @@ fn only_a_trusted_owner_can_appoint_a_keeper() {
         let reference = reference.to_bytes().into();
         Note::Show(wire::Show { reference, keep: Some(true) })
     };
-    // Not the owner.
+    // The sender is trusted but is not the owner.
     up(&mut other, at(0), 3);
     let note = show(&reference);
     other.handle(at(0), ReferencesInput::Note { from: key(3).node_id(), note });
     assert!(other.views(at(0)).is_empty());
-    // The owner, but nobody whom we trust: not even remembered by a private node.
+    // A private node does not even cache the reference of an untrusted owner.
     let standing = Standing { trusted: false, public: true };
     other.handle(at(0), ReferencesInput::PeerUp { peer: key(1).node_id(), standing });
     let note = show(&reference);
@@ -245,7 +245,7 @@ fn the_newest_wins_over_more_replicas_of_an_older_one() {
     reader.handle(at(0), found(of(1).slot(), vec![old.clone(), new], 1));
     assert!(matches!(reply(&mut reader), Ok(Answer::ReferenceResolved(r))
         if r.reference.record.value_text() == "/b" && r.agreed == 1));
-    // And the older one is not believed afterwards, however many show it.
+    // The older version is now rejected, however many replicas return it.
     resolve(&mut reader, at(1), of(1));
     reader.handle(at(1), found(of(1).slot(), vec![old], 5));
     assert!(matches!(reply(&mut reader), Ok(Answer::ReferenceResolved(r))
@@ -370,7 +370,7 @@ fn bounds_are_refused_and_change_nothing() {
 
 #[test]
 fn a_binding_of_another_owner_does_not_occupy_the_slot() {
-    // Somebody claims our IPNS name as a reference of its own: it lands in its own slot, not in ours.
+    // Another agent's binding to our IPNS name goes into that agent's slot.
     let mut owner = new(1);
     owner.command(at(0), publish("/a", &[])).unwrap();
     let ours = view(&owner, at(0)).reference.unwrap();
@@ -412,13 +412,13 @@ fn strangers_cannot_evict_a_resolved_reference() {
         }
     };
     assert_eq!(read_old(&mut reader), "/b");
-    // And so it is after a restart.
+    // The same holds after a restart.
     let mut again = agent(9, true, disk, at(1));
     flood(&mut again, at(1));
     assert_eq!(read_old(&mut again), "/b");
 }
 
-/// More records than are remembered of strangers, each of another one.
+/// Overflows the cache with records from different strangers.
 fn flood(reader: &mut References, now: Now) {
     for n in 0..limits::KNOWN_MAX as u32 + 10 {
         let mut seed = [3; 32];
@@ -521,7 +521,7 @@ fn receipts_for_unsent_records_are_ignored() {
         owner.handle(at(0), ReferencesInput::Note { from: key(from).node_id(), note });
         view(&owner, at(0)).outside
     };
-    // Another end than the one it was told.
+    // The expiry differs from the announced one.
     assert_eq!(held(2, Wall(ends.0 + 1_000_000)), None);
     assert_eq!(held(2, ends), Some(ends));
 }
@@ -557,7 +557,7 @@ fn an_owner_that_was_away_is_told_that_nobody_keeps_it() {
     assert_eq!(view(&soon, at(1)).away, None);
     let mut late = agent(1, false, disk, at(23));
     assert_eq!(view(&late, at(23)).away, Some(Duration::from_secs(23 * 3_600)));
-    // A keeper says that it has it.
+    // A keeper acknowledges the record.
     let mut keeper = new(2);
     up(&mut late, at(23), 2);
     up(&mut keeper, at(23), 1);
