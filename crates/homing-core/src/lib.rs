@@ -23,6 +23,7 @@ pub mod cluster;
 pub mod dht;
 pub mod gossip;
 pub mod io;
+pub mod ip;
 pub mod limits;
 pub(crate) mod links;
 pub mod message;

@@ -9,6 +9,8 @@ use std::sync::Arc;
 
 use homing_base::{AgentRecord, InstanceId, NodeId, RelayRef};
 
+use crate::ip::is_public;
+
 /// Where a node is. Small: tables hold hundreds.
 pub trait Place: Clone + fmt::Debug + PartialEq {
     /// The network neighbourhood that caps apply to: IPv4 /24 or IPv6 /48. `None`: exempt.
@@ -31,9 +33,9 @@ pub struct Contact<P> {
 pub struct Reach {
     /// The endpoint key of its current run.
     pub instance: InstanceId,
-    /// Its first public address.
+    /// The first address in its record.
     pub direct: Option<SocketAddr>,
-    /// Its home relay; left out when there is an address.
+    /// Its home relay; omitted when the address is sufficient.
     pub relay: Option<Arc<RelayRef>>,
 }
 
@@ -42,7 +44,11 @@ impl Reach {
     #[must_use]
     pub fn of(record: &AgentRecord) -> Self {
         let direct = record.direct.first().copied();
-        let relay = record.relays.first().filter(|_| direct.is_none());
+        // A public address listed beside a private one may belong to a NAT that drops the dial.
+        let maybe_nat = |first: SocketAddr| {
+            is_public(first.ip()) && record.direct.iter().any(|other| !is_public(other.ip()))
+        };
+        let relay = record.relays.first().filter(|_| direct.is_none_or(maybe_nat));
         Self { instance: record.instance, direct, relay: relay.map(|r| Arc::new(r.clone())) }
     }
 }
@@ -57,22 +63,13 @@ impl Place for Reach {
     }
 }
 
-/// The /24 or /48 of a public address; `None` for loopback, private and link-local ones, because a
-/// fleet inside one network has no other neighbourhood.
+/// Returns the /24 or /48 of a public address. Other addresses are exempt from subnet limits.
 #[must_use]
 pub fn ip_group(ip: IpAddr) -> Option<u64> {
-    match ip.to_canonical() {
-        IpAddr::V4(v4) => {
-            let [a, b, c, _] = v4.octets();
-            let exempt = v4.is_loopback() || v4.is_private() || v4.is_link_local();
-            (!exempt).then(|| u64::from_be_bytes([0, 0, 0, 0, 4, a, b, c]))
-        }
-        IpAddr::V6(v6) => {
-            let o = v6.octets();
-            let exempt = v6.is_loopback() || v6.is_unique_local() || v6.is_unicast_link_local();
-            (!exempt).then(|| u64::from_be_bytes([0, 6, o[0], o[1], o[2], o[3], o[4], o[5]]))
-        }
-    }
+    is_public(ip).then(|| match ip.to_canonical() {
+        IpAddr::V4(v4) => (4 << 24) | u64::from(v4.to_bits() >> 8),
+        IpAddr::V6(v6) => (6 << 48) | (v6.to_bits() >> 80) as u64,
+    })
 }
 
 /// XOR of two IDs. Ordered: smaller is closer.

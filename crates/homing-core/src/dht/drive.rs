@@ -230,32 +230,27 @@ impl<P: Place, V: Value> Dht<P, V> {
         // never be asked.
         let elsewhere = matches!(goal, Goal::Reunite { .. } | Goal::Join) && !seeds.is_empty();
         if !elsewhere {
-            self.table.visit_closest(&target, |e| {
-                if e.failures == 0 {
-                    start.push((e.contact.clone(), e.rtt.smoothed()));
-                }
-                start.len() < wanted
-            });
+            start = self.table.select(&target, wanted, |_| true);
+        }
+        let start = start.into_iter().map(|e| (e.contact.clone(), e.rtt.smoothed()));
+        if matches!(goal, Goal::Reunite { .. }) {
+            let mut candidates = Candidates::new(self.me.id, target, shape, start);
+            candidates.add_referrals(seeds);
+            return candidates;
         }
         let seeds = seeds.into_iter().map(|c| (c, None));
-        Candidates::new(self.me.id, target, shape, start.into_iter().chain(seeds))
+        Candidates::new(self.me.id, target, shape, start.chain(seeds))
     }
 
     /// Whom to ask when the closest we knew led to nothing: others, on [`PATHS_MAX`] disjoint paths.
     /// `None`: there is nobody else.
     fn elsewhere(&self, lookup: &Lookup<P, V>) -> Option<Candidates<P>> {
         let shape = Shape { paths: PATHS_MAX, ..self.shape(&lookup.goal) };
-        let mut start = Vec::new();
-        self.table.visit_closest(&lookup.target, |e| {
-            let asked =
-                lookup.candidates.get(&e.contact.id).is_some_and(|c| c.state != State::Fresh);
-            if e.failures == 0 && !asked {
-                start.push((e.contact.clone(), e.rtt.smoothed()));
-            }
-            start.len() < self.config.k * 3
+        let unasked = self.table.select(&lookup.target, self.config.k * 3, |e| {
+            lookup.candidates.get(&e.contact.id).is_none_or(|c| c.state == State::Fresh)
         });
-        let start = Some(start).filter(|s| !s.is_empty())?;
-        Some(Candidates::new(self.me.id, lookup.target, shape, start.into_iter()))
+        let start = unasked.iter().map(|e| (e.contact.clone(), e.rtt.smoothed()));
+        (!unasked.is_empty()).then(|| Candidates::new(self.me.id, lookup.target, shape, start))
     }
 
     // ---- moving on

@@ -22,18 +22,18 @@ pub const PATH_WIDTH: usize = 8;
 
 /// Failures in a row after which a contact is evicted at the next tick.
 pub const FAILURES_TO_EVICT: u8 = 2;
-/// Hearsay of one IP neighbourhood that waits to be pinged or is being pinged: who names a victim's
-/// address over and over makes us send it no more than this at a time.
+/// Pings queued or in flight to unverified contacts of one subnet, plus one for each contact there
+/// that has answered. This limits the traffic that false referrals can aim at a victim.
 pub const GROUP_PER_QUEUE: usize = 2;
 /// Spares (hearsay) kept per bucket.
 pub const SPARES_PER_BUCKET: usize = 8;
 /// Spares kept in all.
 pub const SPARES_MAX: usize = 64;
-/// Contacts of one IPv4 /24 or IPv6 /48 in one bucket.
+/// Bucket slots that one IPv4 /24 or IPv6 /48 keeps when other subnets compete for them.
 pub const GROUP_PER_BUCKET: usize = 2;
-/// … in the whole table.
+/// Table slots that one subnet keeps when other subnets compete for them.
 pub const GROUP_PER_TABLE: usize = 10;
-/// … among the candidates of one lookup.
+/// Slots among a lookup's k closest that one subnet keeps when other subnets compete for them.
 pub const GROUP_PER_LOOKUP: usize = 3;
 
 /// Candidates that one path of a lookup keeps (at least 3 k); those behind are forgotten.

@@ -4,6 +4,10 @@
 //! paths are disjoint (S/Kademlia §4.4). The list is finished when the k closest candidates that are
 //! alive have answered and, with several paths, the [`PATH_WIDTH`] closest of each path too: liars who
 //! fill the front of the list do not end the other paths. Nothing here sends: see [`super::drive`].
+//!
+//! The [`GROUP_PER_LOOKUP`] closest candidates of each subnet are preferred; the rest take part only
+//! while fewer than k are. A subnet also gets at most that many unanswered requests on the strength
+//! of referrals, plus one per answer from it, so false referrals cannot flood a victim.
 
 use std::time::Duration;
 
@@ -11,6 +15,7 @@ use homing_base::NodeId;
 
 use super::contact::{Contact, Place, id_prefix};
 use super::limits::{CANDIDATES_MAX, CANDIDATES_PER_PATH, GROUP_PER_LOOKUP, K_MAX, PATH_WIDTH};
+use super::subnets::SubnetCounts;
 
 /// Where a candidate stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,6 +32,17 @@ pub enum State {
     Failed,
 }
 
+/// How the subnet limits treat a candidate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Rank {
+    /// Within its subnet's limit.
+    Preferred,
+    /// Over the limit, but needed to make up k candidates.
+    Filler,
+    /// Ignored unless other candidates fail.
+    Reserve,
+}
+
 /// One node that a lookup knows.
 #[derive(Clone, Debug)]
 pub struct Candidate<P> {
@@ -40,11 +56,17 @@ pub struct Candidate<P> {
     pub path: u8,
     distance: u64,
     rtt: Option<Duration>,
+    rank: Rank,
 }
 
 impl<P> Candidate<P> {
     fn is_live(&self) -> bool {
-        !matches!(self.state, State::Failed | State::Slow)
+        !matches!(self.state, State::Failed | State::Slow) && self.rank != Rank::Reserve
+    }
+
+    /// Returns whether another node named this candidate and it has not answered yet.
+    fn is_unverified(&self) -> bool {
+        self.depth > 1 && self.state != State::Answered
     }
 }
 
@@ -73,6 +95,8 @@ pub struct Candidates<P> {
     shape: Shape,
     list: Vec<Candidate<P>>,
     improving: bool,
+    /// A subnet has exceeded its limit. Until then every candidate is preferred.
+    skewed: bool,
 }
 
 impl<P: Place> Candidates<P> {
@@ -84,12 +108,21 @@ impl<P: Place> Candidates<P> {
         shape: Shape,
         start: impl Iterator<Item = (Contact<P>, Option<Duration>)>,
     ) -> Self {
-        let mut list = Self { me, target, shape, list: Vec::new(), improving: true };
+        let mut list = Self { me, target, shape, list: Vec::new(), improving: true, skewed: false };
         for (i, (contact, rtt)) in start.enumerate() {
             let path = u8::try_from(i % shape.paths).expect("few paths");
             list.add(contact, rtt, 1, path);
         }
+        list.rank();
         list
+    }
+
+    /// Adds contacts that another node named before the lookup began.
+    pub(super) fn add_referrals(&mut self, contacts: Vec<Contact<P>>) {
+        for contact in contacts {
+            self.add(contact, None, 2, 0);
+        }
+        self.rank();
     }
 
     /// All candidates, closest first.
@@ -104,17 +137,18 @@ impl<P: Place> Candidates<P> {
         self.list[at..].iter_mut().find(|c| c.contact.id == *id)
     }
 
-    /// Adds one candidate; `false` if it is known, ourselves, or one too many of its neighbourhood.
+    /// Adds a candidate. Returns `false` for a duplicate or the local node.
     fn add(&mut self, contact: Contact<P>, rtt: Option<Duration>, depth: u8, path: u8) -> bool {
         let distance = id_prefix(&contact.id) ^ id_prefix(&self.target);
         let at = self.list.partition_point(|c| c.distance < distance);
         let same = |c: &Candidate<P>| c.contact.id == contact.id;
         let known = self.list[at..].iter().take_while(|c| c.distance == distance).any(same);
-        if known || contact.id == self.me || self.crowded(&contact) {
+        if known || contact.id == self.me {
             return false;
         }
-        let state = State::Fresh;
-        self.list.insert(at, Candidate { contact, state, depth, path, distance, rtt });
+        self.skewed = self.skewed || self.crowded(&contact);
+        let (state, rank) = (State::Fresh, Rank::Preferred);
+        self.list.insert(at, Candidate { contact, state, depth, path, distance, rtt, rank });
         true
     }
 
@@ -122,6 +156,41 @@ impl<P: Place> Candidates<P> {
         let Some(group) = contact.place.group().filter(|_| self.shape.caps) else { return false };
         let same = |c: &&Candidate<P>| c.contact.place.group() == Some(group);
         self.list.iter().filter(same).count() >= GROUP_PER_LOOKUP
+    }
+
+    /// Applies the subnet limits after the list has changed.
+    fn rank(&mut self) {
+        if !self.skewed {
+            return;
+        }
+        let subnet = |c: &Candidate<P>| c.contact.place.group();
+        let asked = || self.list.iter().filter(|c| c.state != State::Fresh);
+        let answers: SubnetCounts =
+            asked().filter(|c| c.state == State::Answered).map(subnet).collect();
+        let mut unanswered: SubnetCounts =
+            asked().filter(|c| c.is_unverified()).map(subnet).collect();
+        let (mut usable, mut free) = (SubnetCounts::default(), self.shape.k);
+        for candidate in &mut self.list {
+            let subnet = subnet(candidate);
+            let excluded = match candidate.state {
+                State::Failed | State::Slow => true,
+                State::Fresh if candidate.is_unverified() => {
+                    unanswered.add(subnet) > GROUP_PER_LOOKUP + answers.count(subnet)
+                }
+                _ => false,
+            };
+            candidate.rank = if excluded {
+                Rank::Reserve
+            } else if usable.add(subnet) > GROUP_PER_LOOKUP {
+                Rank::Filler
+            } else {
+                free = free.saturating_sub(1);
+                Rank::Preferred
+            };
+        }
+        for unneeded in self.list.iter_mut().filter(|c| c.rank == Rank::Filler).skip(free) {
+            unneeded.rank = Rank::Reserve;
+        }
     }
 
     /// `from` answered and named `contacts`. Those beyond the k-th live candidate are worth nothing.
@@ -137,6 +206,7 @@ impl<P: Place> Candidates<P> {
                 improved |= self.add(contact, None, depth, path);
             }
         }
+        self.rank();
         let nearest = self.live(path).next().map(|c| c.state);
         self.improving = improved || nearest != Some(State::Answered);
         self.truncate();
@@ -144,7 +214,8 @@ impl<P: Place> Candidates<P> {
 
     /// The distance of the k-th live candidate of a path; anything farther is of no use.
     fn reach(&self, path: u8) -> u64 {
-        self.live(path).nth(self.shape.k - 1).map_or(u64::MAX, |c| c.distance)
+        let mut preferred = self.live(path).filter(|c| c.rank == Rank::Preferred);
+        preferred.nth(self.shape.k - 1).map_or(u64::MAX, |c| c.distance)
     }
 
     fn live(&self, path: u8) -> impl Iterator<Item = &Candidate<P>> {
@@ -160,7 +231,9 @@ impl<P: Place> Candidates<P> {
         let wide = CANDIDATES_MAX.max(3 * self.shape.k.min(K_MAX)).max(self.shape.k);
         let max = wide + (self.shape.paths - 1) * CANDIDATES_PER_PATH;
         while self.list.len() > max {
-            let last = self.list.iter().rposition(|c| c.state == State::Fresh);
+            let fresh = |c: &Candidate<P>| c.state == State::Fresh;
+            let reserve = self.list.iter().rposition(|c| fresh(c) && c.rank == Rank::Reserve);
+            let last = reserve.or_else(|| self.list.iter().rposition(fresh));
             let Some(last) = last else { return };
             self.list.remove(last);
         }
@@ -170,6 +243,7 @@ impl<P: Place> Candidates<P> {
     pub fn mark(&mut self, id: &NodeId, state: State) {
         if let Some(candidate) = self.find(id) {
             candidate.state = state;
+            self.rank();
         }
     }
 
@@ -234,7 +308,7 @@ impl<P: Place> Candidates<P> {
 
     /// Those that answered, closest first.
     pub fn answered(&self) -> impl Iterator<Item = &Candidate<P>> {
-        self.list.iter().filter(|c| c.state == State::Answered)
+        self.list.iter().filter(|c| c.state == State::Answered && c.is_live())
     }
 
     /// The candidate with this ID.

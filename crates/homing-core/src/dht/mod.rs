@@ -31,6 +31,7 @@ pub mod rtt;
 mod serve;
 pub mod setting;
 pub mod store;
+mod subnets;
 pub mod table;
 pub mod value;
 pub mod wire;

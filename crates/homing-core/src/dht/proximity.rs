@@ -61,10 +61,13 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
         let settled = self.intervals().stale.min(JOINING);
         let range = self.table.bucket(usize::from(bucket));
+        let crowded = self.table.crowded(spare);
         let slowest = self.table.entries()[range.clone()]
             .iter()
             .zip(range)
             .filter(|(e, at)| *at >= self.config.k && now.mono.since(e.since) > settled)
+            // Lower latency never earns an over-represented subnet another slot.
+            .filter(|(e, _)| !crowded || e.contact.place.group() == spare.place.group())
             .filter_map(|(e, _)| e.rtt.smoothed().map(|slow| (slow, e)))
             .filter(|(slow, _)| rtt < slow.mul_f64(FASTER))
             .map(|(slow, e)| (now.mono.since(e.since) < SWAP_WINDOW, slow, e.contact.id))

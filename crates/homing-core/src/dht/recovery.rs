@@ -34,6 +34,8 @@ const SIBLINGS_SHARE: usize = 5;
 const HANDING_ON: usize = 2;
 /// Refreshes right after joining, one per second.
 const FILL_ROUNDS_MAX: u32 = 40;
+/// Minimum number of those refreshes: nodes that start together find an almost empty network.
+const FILL_ROUNDS_MIN: u32 = 8;
 /// A network that has grown so many times over since is another one.
 const GROWTH: f64 = 4.0;
 
@@ -181,7 +183,8 @@ impl<P: Place, V: Value> Dht<P, V> {
     }
 
     pub(super) fn on_joined(&mut self, id: Option<CommandId>, report: Report) {
-        self.fill_rounds = self.fill_rounds.min(2 * (self.table.deepest_bucket() as u32 + 1));
+        let rounds = 2 * (self.table.deepest_bucket() as u32 + 1);
+        self.fill_rounds = self.fill_rounds.min(rounds.max(FILL_ROUNDS_MIN));
         let contacts = self.table.len();
         if let Some(id) = id {
             self.finish(id, Outcome::Joined { contacts }, report);
@@ -389,7 +392,12 @@ impl<P: Place, V: Value> Dht<P, V> {
             let len = self.table.bucket(*b).len();
             if *b + 5 > buckets { self.config.k } else { len }
         });
-        let bucket = if self.fill_rounds > 0 { emptiest.unwrap_or(first) } else { first };
+        let bucket = match self.fill_rounds {
+            0 => first,
+            // In a small network, the nodes outside the leafset are all in the farthest bucket.
+            round if round % 2 == 1 && self.size() < 2.0 * self.config.k as f64 => 0,
+            _ => emptiest.unwrap_or(first),
+        };
         self.queue_spares(bucket);
         let target = self.random_in_bucket(bucket);
         if let Some(to) = self.table.closest(&target, 1, None).pop() {

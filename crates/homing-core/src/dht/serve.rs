@@ -87,7 +87,11 @@ impl<P: Place, V: Value> Dht<P, V> {
         };
         let same = |c: &Contact<P>| c.place.group() == Some(group);
         let waiting = self.verify.iter().filter(|c| same(c)).count();
-        waiting + self.flights.pings().filter(|f| same(&f.to)).count() >= GROUP_PER_QUEUE
+        let pending = waiting + self.flights.pings().filter(|f| same(&f.to)).count();
+        let verified = || self.table.same_subnet(contact, 0..self.table.len());
+        pending
+            .checked_sub(GROUP_PER_QUEUE)
+            .is_some_and(|n| n >= verified().min(VERIFY_QUEUE_MAX / 2))
     }
 
     /// A goodbye is believed of a contact that we know, and only as far as doubting it.

@@ -10,6 +10,10 @@
 //! own k closest are admitted beyond that, so that the leafset is whole. In a cluster the leafset is all that
 //! share our first *depth* bits, if these are more. *Spares* are hearsay: they
 //! may be pinged, and enter only when they answer. Not here: when to ping whom ([`super::recovery`]).
+//!
+//! Subnet limits never leave a slot empty. Contacts from an over-represented subnet fill free slots
+//! and are the first to be replaced. Once the table spans k subnets, they also stop counting as
+//! siblings or replica holders, so one subnet cannot surround a node by choosing IDs close to it.
 
 use std::ops::Range;
 
@@ -20,6 +24,7 @@ use super::limits::{
     FAILURES_TO_EVICT, GROUP_PER_BUCKET, GROUP_PER_TABLE, SPARES_MAX, SPARES_PER_BUCKET,
 };
 use super::rtt::Rtt;
+use super::subnets::SubnetCounts;
 
 /// Tables hold some two hundred entries and there may be many tables: they grow by this many.
 const GROWTH: usize = 32;
@@ -37,6 +42,15 @@ pub struct Entry<P> {
     pub since: Mono,
     /// Requests in a row that it did not answer.
     pub failures: u8,
+    /// The table is diverse and has [`GROUP_PER_TABLE`] closer contacts from the same subnet.
+    surplus: bool,
+}
+
+impl<P> Entry<P> {
+    /// Returns whether the entry can count as a sibling or a replica holder.
+    fn is_eligible(&self) -> bool {
+        self.failures == 0 && !self.surplus
+    }
 }
 
 /// Hearsay: known from another node's answer.
@@ -56,7 +70,7 @@ pub enum Admission {
     Entered,
     /// Its bucket is full: it is a spare.
     Spare,
-    /// Too many of its network neighbourhood, or it is ourselves.
+    /// The contact is the local node.
     Refused,
 }
 
@@ -66,6 +80,10 @@ pub struct Table<P> {
     me: NodeId,
     k: usize,
     caps: bool,
+    /// A subnet has exceeded its limits at some point. Until then no counting is needed.
+    skewed: bool,
+    /// A skewed table spans at least k subnets.
+    diverse: bool,
     /// The depth of our cluster and how many members are kept.
     leaf: Option<(u8, usize)>,
     prefixes: Vec<u64>,
@@ -77,7 +95,17 @@ impl<P: Place> Table<P> {
     /// An empty table of the node `me`; `caps`: enforce the limits per IP neighbourhood.
     #[must_use]
     pub fn new(me: NodeId, k: usize, caps: bool) -> Self {
-        Self { me, k, caps, leaf: None, prefixes: vec![], entries: vec![], spares: vec![] }
+        Self {
+            me,
+            k,
+            caps,
+            skewed: false,
+            diverse: false,
+            leaf: None,
+            prefixes: vec![],
+            entries: vec![],
+            spares: vec![],
+        }
     }
 
     /// Contacts in it.
@@ -118,7 +146,7 @@ impl<P: Place> Table<P> {
     /// The leafset: our k closest that are not in doubt, or the members of our cluster if these are more.
     pub fn siblings(&self) -> impl Iterator<Item = &Entry<P>> {
         let members = self.members().len();
-        let sound = self.entries.iter().enumerate().filter(|(_, e)| e.failures == 0);
+        let sound = self.entries.iter().enumerate().filter(|(_, e)| e.is_eligible());
         let wanted =
             sound.enumerate().take_while(move |(nth, (at, _))| *nth < self.k || *at < members);
         wanted.map(|(_, (_, e))| e)
@@ -128,9 +156,10 @@ impl<P: Place> Table<P> {
     #[must_use]
     pub fn is_sibling(&self, id: &NodeId) -> bool {
         let place = match self.position(id) {
+            Ok(i) if self.entries[i].surplus => return false,
             Ok(i) | Err(i) => i,
         };
-        let sound = self.entries[..place].iter().filter(|e| e.failures == 0);
+        let sound = self.entries[..place].iter().filter(|e| e.is_eligible());
         place < self.k || sound.take(self.k).count() < self.k || self.has_member(id, place)
     }
 
@@ -198,13 +227,34 @@ impl<P: Place> Table<P> {
     /// The `n` contacts closest to `target` that are not in doubt and not `except`.
     #[must_use]
     pub fn closest(&self, target: &NodeId, n: usize, except: Option<&NodeId>) -> Vec<Contact<P>> {
-        let mut found = Vec::with_capacity(n);
-        self.visit_closest(target, |e| {
-            if e.failures == 0 && Some(&e.contact.id) != except {
-                found.push(e.contact.clone());
+        let entries = self.select(target, n, |e| Some(&e.contact.id) != except);
+        entries.into_iter().map(|e| e.contact.clone()).collect()
+    }
+
+    /// Selects the `n` responsive entries closest to `target` that pass `filter`, closest first.
+    /// One subnet gets more than half of them only if there are no others.
+    pub(super) fn select(
+        &self,
+        target: &NodeId,
+        n: usize,
+        filter: impl Fn(&Entry<P>) -> bool,
+    ) -> Vec<&Entry<P>> {
+        let (mut found, mut skipped) = (Vec::with_capacity(n), Vec::new());
+        let mut subnets = SubnetCounts::default();
+        let turn = id_prefix(&self.me) ^ id_prefix(target);
+        descend(&self.prefixes, 0..self.len(), turn, &mut |at| {
+            let entry = &self.entries[at];
+            if entry.failures == 0 && filter(entry) {
+                let over = self.skewed && subnets.add(entry.contact.place.group()) > n.div_ceil(2);
+                if over { skipped.push(entry) } else { found.push(entry) }
             }
             found.len() < n
         });
+        if !skipped.is_empty() {
+            skipped.truncate(n.saturating_sub(found.len()));
+            found.append(&mut skipped);
+            found.sort_by_key(|e| id_prefix(&e.contact.id) ^ id_prefix(target));
+        }
         found
     }
 
@@ -226,7 +276,7 @@ impl<P: Place> Table<P> {
         let mut count = 0;
         self.visit_closest(target, |e| {
             let closer = Distance::between(&e.contact.id, target) < bound;
-            count += usize::from(closer && e.failures == 0 && counts(e));
+            count += usize::from(closer && e.is_eligible() && counts(e));
             closer && count < max
         });
         count
@@ -246,14 +296,11 @@ impl<P: Place> Table<P> {
             }
             Err(place) => place,
         };
-        let bucket = self.bucket(self.bucket_of(&contact.id));
-        if self.crowded(contact, bucket.clone()) {
-            return Admission::Refused;
-        }
-        if bucket.len() >= self.k && !self.is_sibling(&contact.id) {
+        if !self.has_room_for(contact) {
             self.add_spare(contact, None);
             return Admission::Spare;
         }
+        self.skewed |= self.crowded(contact);
         self.enter(place, contact, now);
         self.trim(self.bucket_of(&contact.id));
         Admission::Entered
@@ -268,28 +315,64 @@ impl<P: Place> Table<P> {
         }
         self.prefixes.insert(place, prefix);
         let (contact, rtt) = (contact.clone(), Rtt::default());
-        self.entries.insert(place, Entry { contact, rtt, heard: now, since: now, failures: 0 });
+        let entry = Entry { contact, rtt, heard: now, since: now, failures: 0, surplus: false };
+        self.entries.insert(place, entry);
+        self.mark_surplus();
     }
 
-    /// A bucket that grew beyond k because of siblings gives up what is no sibling any more.
+    /// Removes one non-sibling from a bucket with more than k entries: one from an over-represented
+    /// subnet if there is any, otherwise the farthest.
     fn trim(&mut self, bucket: usize) -> bool {
         let range = self.bucket(bucket);
-        let Some(last) = range.clone().last().filter(|_| range.len() > self.k) else {
+        if range.len() <= self.k {
             return false;
-        };
-        let leaves = !self.is_sibling(&self.entries[last].contact.id);
-        if leaves {
-            self.remove_at(last);
         }
-        leaves
+        let last = Some(range.end - 1).filter(|at| !self.is_sibling(&self.entries[*at].contact.id));
+        self.most_redundant(range).or(last).map(|at| self.remove_at(at)).is_some()
     }
 
-    /// Whether the caps per IP neighbourhood forbid one more like `contact`.
-    fn crowded(&self, contact: &Contact<P>, bucket: Range<usize>) -> bool {
-        let Some(group) = contact.place.group().filter(|_| self.caps) else { return false };
-        let same = |e: &&Entry<P>| e.contact.place.group() == Some(group);
-        self.entries[bucket].iter().filter(same).count() >= GROUP_PER_BUCKET
-            || self.entries.iter().filter(same).count() >= GROUP_PER_TABLE
+    /// Finds the newest non-sibling from the bucket's most over-represented subnet.
+    fn most_redundant(&self, bucket: Range<usize>) -> Option<usize> {
+        if !self.skewed {
+            return None;
+        }
+        let subnet = |at: usize| self.entries[at].contact.place.group();
+        let in_bucket: SubnetCounts = bucket.clone().map(subnet).collect();
+        let in_table: SubnetCounts = (0..self.len()).map(subnet).collect();
+        let over = |at: &usize| {
+            in_bucket.count(subnet(*at)) > GROUP_PER_BUCKET
+                || in_table.count(subnet(*at)) > GROUP_PER_TABLE
+        };
+        bucket
+            .filter(over)
+            .filter(|at| !self.is_sibling(&self.entries[*at].contact.id))
+            .max_by_key(|at| (in_bucket.count(subnet(*at)), self.entries[*at].since))
+    }
+
+    fn mark_surplus(&mut self) {
+        if !self.skewed {
+            return;
+        }
+        let mut subnets = SubnetCounts::default();
+        for entry in &mut self.entries {
+            entry.surplus = subnets.add(entry.contact.place.group()) > GROUP_PER_TABLE;
+        }
+        self.diverse = subnets.distinct() >= self.k;
+        if !self.diverse {
+            self.entries.iter_mut().for_each(|entry| entry.surplus = false);
+        }
+    }
+
+    /// Counts the entries in `range` that share a subnet with `contact`.
+    pub(super) fn same_subnet(&self, contact: &Contact<P>, range: Range<usize>) -> usize {
+        let Some(group) = contact.place.group().filter(|_| self.caps) else { return 0 };
+        self.entries[range].iter().filter(|e| e.contact.place.group() == Some(group)).count()
+    }
+
+    /// Returns whether adding `contact` would make its subnet over-represented.
+    pub(super) fn crowded(&self, contact: &Contact<P>) -> bool {
+        self.same_subnet(contact, self.bucket(self.bucket_of(&contact.id))) >= GROUP_PER_BUCKET
+            || self.same_subnet(contact, 0..self.len()) >= GROUP_PER_TABLE
     }
 
     /// Replaces the entry of `old` by `new`, which answered faster. Both are in one bucket.
@@ -311,7 +394,9 @@ impl<P: Place> Table<P> {
 
     fn remove_at(&mut self, at: usize) -> Entry<P> {
         self.prefixes.remove(at);
-        self.entries.remove(at)
+        let entry = self.entries.remove(at);
+        self.mark_surplus();
+        entry
     }
 
     /// Contacts that failed often enough to go.
@@ -380,11 +465,21 @@ impl<P: Place> Table<P> {
     /// Whether a contact could enter if it answered.
     #[must_use]
     pub fn has_room_for(&self, contact: &Contact<P>) -> bool {
+        let Err(at) = self.position(&contact.id) else { return false };
         let bucket = self.bucket(self.bucket_of(&contact.id));
+        let surplus = || self.diverse && self.same_subnet(contact, 0..at) >= GROUP_PER_TABLE;
         contact.id != self.me
-            && (bucket.len() < self.k || self.is_sibling(&contact.id))
-            && self.position(&contact.id).is_err()
-            && !self.crowded(contact, bucket)
+            && (bucket.len() < self.k
+                || (self.is_sibling(&contact.id) && !surplus())
+                || self.adds_diversity(contact, bucket))
+    }
+
+    /// Returns whether `contact` should replace an entry from an over-represented subnet.
+    fn adds_diversity(&self, contact: &Contact<P>, bucket: Range<usize>) -> bool {
+        self.most_redundant(bucket.clone()).is_some_and(|at| {
+            let theirs = self.same_subnet(&self.entries[at].contact, bucket.clone());
+            !self.crowded(contact) || self.same_subnet(contact, bucket) + 1 < theirs
+        })
     }
 
     fn position(&self, id: &NodeId) -> Result<usize, usize> {

@@ -2,6 +2,7 @@
 
 mod node;
 mod parts;
+mod subnets;
 mod table;
 mod values;
 mod wire;

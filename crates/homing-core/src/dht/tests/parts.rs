@@ -109,10 +109,3 @@ fn paths_are_disjoint_and_each_has_its_own_request() {
         first.iter().filter_map(|c| list.get(&c.id)).map(|c| c.path).collect();
     assert_eq!(paths.len(), 4);
 }
-
-#[test]
-fn one_neighbourhood_gets_three_places_in_a_lookup() {
-    let crowd = (1..50u16).map(|n| (place(id(n), SocketAddr::from(([203, 0, 113, 9], n))), None));
-    let list = Candidates::new(id(0), id(999), shape(1), crowd);
-    assert_eq!(list.list().len(), 3);
-}

@@ -63,26 +63,6 @@ fn we_are_never_in_our_own_table() {
 }
 
 #[test]
-fn one_neighbourhood_fills_neither_a_bucket_nor_the_table() {
-    let mut table = Table::new(id(0), 20, true);
-    for i in 1..200u16 {
-        let addr = SocketAddr::from(([203, 0, 113, 7], i));
-        table.admit(&place(id(i), addr), Mono(1));
-    }
-    assert_eq!(table.len(), 10);
-    assert!((0..256).all(|b| table.bucket(b).len() <= 2));
-}
-
-#[test]
-fn a_fleet_on_one_private_network_is_no_neighbourhood() {
-    let mut table = Table::new(id(0), 20, true);
-    for i in 1..30u16 {
-        table.admit(&place(id(i), SocketAddr::from(([127, 0, 0, 1], i))), Mono(1));
-    }
-    assert!(table.len() > 25);
-}
-
-#[test]
 fn buckets_beyond_the_64th_bit_work_too() {
     let mut table = Table::new(NodeId([0; 32]), 20, false);
     for bit in [70usize, 100, 255] {
