@@ -55,7 +55,7 @@ impl Agent {
                 IpAddr::V6(_) => None,
             });
             let pair = Pair {
-                role: role(ours, door.network)?,
+                role: role(ours, door.network, self.me < *peer)?,
                 since: link.proven?.at,
                 endpoint: door.endpoint,
                 dialled: link.dial.is_some(),
@@ -83,12 +83,13 @@ impl Agent {
 }
 
 /// Returns our role, or `None` if prediction cannot work between these networks.
-fn role(ours: Network, theirs: Network) -> Option<Role> {
+fn role(ours: Network, theirs: Network, lower_id: bool) -> Option<Role> {
     let v4 = |network: Network| network.udp_v4 == Some(true);
     match (ours.mapping_varies?, theirs.mapping_varies?) {
         _ if !v4(ours) || !v4(theirs) => None,
         (false, true) => Some(Role::Easy),
         (true, false) => Some(Role::Hard),
-        _ => None,
+        (false, false) => Some(if lower_id { Role::Initiator } else { Role::Responder }),
+        (true, true) => None,
     }
 }

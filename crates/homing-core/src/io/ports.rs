@@ -26,7 +26,8 @@ pub enum PortOrder {
         /// The address of the peer's NAT.
         ip: Ipv4Addr,
     },
-    /// Open many UDP sockets towards `at`: [`PortNews::Fanned`], then as with `Knock`.
+    /// Opens NAT mappings towards `at`, then ends like `Knock`. Uses the attempt's measured socket if
+    /// there is one; otherwise opens many sockets and reports [`PortNews::Fanned`].
     Fan {
         /// The ID of the attempt.
         attempt: u64,

@@ -29,6 +29,12 @@ pub const WORK_MAX: Duration = Duration::from_secs(7);
 pub const ATTEMPTS_PER_HOUR: usize = 12;
 /// Attempts per hour, both roles, one peer: at most 10,240 probes of 17 bytes at the word of one peer.
 pub const ATTEMPTS_PER_PEER_AND_HOUR: usize = 5;
+/// Hop-limited punches per hour with all peers. Each sends at most 100 probes to a single port.
+pub const PUNCHES_PER_HOUR: usize = 512;
+/// Hop-limited punches per hour with one peer.
+pub const PUNCHES_PER_PEER_AND_HOUR: usize = 16;
+/// Minimum delay after a peer declines a punch, usually because it is busy; doubles each time.
+pub const RETRY_DECLINED: Duration = Duration::from_secs(1);
 /// First wait after an attempt that failed; four times as long after each further one.
 pub const RETRY_FIRST: Duration = Duration::from_secs(30);
 /// Longest such wait.

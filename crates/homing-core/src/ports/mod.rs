@@ -1,25 +1,19 @@
-//! Port prediction: a direct path between a symmetric NAT and one that lets in only whom it wrote to.
+//! Fallback NAT traversal for peers that ordinary hole punching left on a relay.
 //!
 //! ```text
-//! easy (its port is known)                      hard (symmetric: another port for every destination)
-//!   Measure ⇒ its address from outside
-//!     Offer {secret, address}     ──────────►     Fan ⇒ 256 sockets, each sends there
-//!     Knock ⇒ 2,048 random ports  ◄──────────   Ready {its NAT's address}
-//!   …probes, not messages: one of the random ports is one of the 256 …
-//!   Through                                     Through          both shells have the pair of ports
-//!     whoever dialled the link:   Through {entry} ───►  Show: the stack tries it as a path
+//! Port prediction: one NAT is symmetric
+//!   easy: Measure, Offer ──► hard: Fan from 256 sockets, Ready ──► easy: Knock at 2,048 random ports
+//! Hop-limited punch: neither is, but early packets have spoiled the mappings
+//!   initiator: Measure, Offer ──► responder: Measure, Fan from that socket, Accept ──► initiator: Fan
+//! Once a port pair is found
+//!   the side that dialled: Through {entry} ──► the other: Show, so that iroh tries the new path
 //! ```
-//! States of the one attempt: `Preparing` (the shell measures or opens), `Offered` (easy waits for
-//! `Ready`), `Working` (probes). Afterwards the pair is `open` until the shell says that it ended.
-//! Messages: [`wire`]. Timers: the end of each state, and when the next pair may be tried.
+//! One attempt runs at a time, only with a trusted peer in [`Ports::pairs`], and it counts against
+//! the hourly [`limits`] before anything is sent. Probes go only to an IPv4 address that the peer
+//! also lists among its candidates; for port prediction that address must be public.
 //!
-//! Invariants: one attempt at a time; only with a peer of [`Ports::pairs`] (mutual trust, relayed, one side
-//! symmetric, both take part), and it is dropped when its peer leaves them; each attempt, in either
-//! role, is counted before anything is sent; probes go to nothing but a public IPv4 address that the
-//! peer named among its candidates as well. Limits: [`limits`].
-//!
-//! Sources: the birthday paradox against NATs, [D. Anderson, "How NAT traversal works"](https://tailscale.com/blog/how-nat-traversal-works);
-//! terms of RFC 4787. Not here: sockets, probes and the forwarder (the shell's), whom links belong to.
+//! Sources: RFC 4787; [D. Anderson, "How NAT traversal works"](https://tailscale.com/blog/how-nat-traversal-works).
+//! Messages are in [`wire`]; sockets, probes and the forwarder belong to the transport.
 
 pub mod limits;
 #[cfg(test)]
@@ -35,11 +29,13 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use crate::io::{PortNews, PortOrder};
+use crate::ip;
 use limits::{
     ANSWER_MAX, ATTEMPTS_PER_HOUR, ATTEMPTS_PER_PEER_AND_HOUR, GOOD_PATH, HOUR, PORT_MIN,
-    PREPARE_MAX, RELAYED_FOR, RETRY_FIRST, RETRY_MAX, WORK_MAX,
+    PREPARE_MAX, PUNCHES_PER_HOUR, PUNCHES_PER_PEER_AND_HOUR, RELAYED_FOR, RETRY_DECLINED,
+    RETRY_FIRST, RETRY_MAX, WORK_MAX,
 };
-use wire::{Offer, Ready, Through, Word};
+use wire::{Accept, Offer, Ready, Through, Word};
 
 /// Which of the two NATs is ours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -48,6 +44,26 @@ pub(crate) enum Role {
     Easy,
     /// Another public port for every destination.
     Hard,
+    /// Neither NAT is symmetric, and this node has the lower ID.
+    Initiator,
+    /// Neither NAT is symmetric, and this node has the higher ID.
+    Responder,
+}
+
+impl Role {
+    /// Returns whether the attempt guesses ports instead of probing a known one.
+    fn guesses(self) -> bool {
+        matches!(self, Self::Easy | Self::Hard)
+    }
+
+    fn offers(self) -> bool {
+        matches!(self, Self::Easy | Self::Initiator)
+    }
+
+    /// Guessing resembles a port scan, so it never targets a private network.
+    fn may_probe(self, ip: Ipv4Addr) -> bool {
+        if self.guesses() { ip::is_public(ip.into()) } else { ip::is_routable(ip) }
+    }
 }
 
 /// A peer with which prediction makes sense now.
@@ -62,6 +78,12 @@ pub(crate) struct Pair {
     pub dialled: bool,
     /// Addresses that the peer names as its own.
     pub named: BTreeSet<Ipv4Addr>,
+}
+
+impl Pair {
+    fn allows(&self, at: SocketAddrV4) -> bool {
+        self.named.contains(at.ip()) && self.role.may_probe(*at.ip()) && at.port() >= PORT_MIN
+    }
 }
 
 /// What the machine asks for, in order.
@@ -99,6 +121,8 @@ struct Attempt {
 enum Stage {
     Preparing,
     Offered([u8; 32]),
+    /// The responder is measuring its socket to answer this offer.
+    Accepting(Offer),
     Working,
 }
 
@@ -124,9 +148,9 @@ pub(crate) struct Ports {
     current: Option<Attempt>,
     open: BTreeMap<u64, Open>,
     /// Addresses of the peers that were pairs lately.
-    named: BTreeMap<NodeId, BTreeSet<Ipv4Addr>>,
+    named: BTreeMap<NodeId, (InstanceId, BTreeSet<Ipv4Addr>)>,
     /// Attempts of the last hour.
-    recent: VecDeque<(Mono, NodeId)>,
+    recent: VecDeque<(Mono, NodeId, Role)>,
     out: VecDeque<PortsOutput>,
     counts: PortCounts,
     chance: ChaCha8Rng,
@@ -156,7 +180,11 @@ impl Ports {
     }
 
     /// Who may be tried now; drops the attempt with one who may not any more, and what became due.
-    pub(crate) fn tend(&mut self, now: Mono, pairs: BTreeMap<NodeId, Pair>) {
+    pub(crate) fn tend(&mut self, now: Mono, mut pairs: BTreeMap<NodeId, Pair>) {
+        // Ordinary hole punching needs no forwarder, so it gets a head start after every fallback.
+        for (peer, pair) in pairs.iter_mut().filter(|(_, pair)| !pair.role.guesses()) {
+            pair.since = pair.since.max(self.pairs.get(peer).map_or(now, |known| known.since));
+        }
         self.pairs = pairs;
         self.notice_moves();
         if let Some(attempt) = &self.current {
@@ -174,11 +202,13 @@ impl Ports {
         }
     }
 
-    /// A peer with other addresses is in another network: how it went before says nothing.
+    /// Forgets earlier results for peers that have restarted or changed networks.
     fn notice_moves(&mut self) {
         for (peer, pair) in &self.pairs {
-            let before = self.named.insert(*peer, pair.named.clone());
-            if before.is_some_and(|before| before != pair.named) {
+            let before = self.named.insert(*peer, (pair.endpoint, pair.named.clone()));
+            if before
+                .is_some_and(|(endpoint, named)| endpoint != pair.endpoint || named != pair.named)
+            {
                 self.standings.remove(peer);
                 self.open.retain(|_, open| open.peer != *peer);
             }
@@ -205,11 +235,8 @@ impl Ports {
         match word {
             Word::Offer(offer) => self.on_offer(now, peer, offer),
             Word::Ready(ready) => self.on_ready(now, peer, ready),
-            Word::No(id) => {
-                if self.is_current(id, peer) {
-                    self.give_up(now, true);
-                }
-            }
+            Word::Accept(accept) => self.on_accept(now, peer, accept),
+            Word::No(id) => self.on_declined(now, peer, id),
             Word::Through(through) => self.on_through(peer, through),
         }
     }
@@ -244,18 +271,61 @@ impl Ports {
     }
 
     fn on_measured(&mut self, now: Mono, id: u64, found: Option<(SocketAddrV4, [u8; 32])>) {
-        let Some(attempt) = self.stage(id, &Stage::Preparing, Role::Easy) else {
+        let measuring = |a: &&mut Attempt| match a.stage {
+            Stage::Preparing => a.pair.role.offers(),
+            Stage::Accepting(_) => true,
+            Stage::Offered(_) | Stage::Working => false,
+        };
+        let Some(attempt) = self.current.as_mut().filter(|a| a.id == id).filter(measuring) else {
             // Too late: what was opened for it is of no use.
             return self.out.push_back(PortsOutput::Order(PortOrder::Drop { attempt: id }));
         };
-        let Some((at, secret)) = found.filter(|(at, _)| may_be_probed(*at.ip())) else {
+        let Some((at, secret)) = found.filter(|(at, _)| attempt.pair.role.may_probe(*at.ip()))
+        else {
             return self.give_up(now, true);
         };
+        let peer = attempt.peer;
+        if let Stage::Accepting(offer) = attempt.stage {
+            self.punch(now, offer.secret, offer.at.into());
+            let accept = Accept { attempt: id, at: at.into() };
+            return self.out.push_back(PortsOutput::Send(peer, Word::Accept(accept)));
+        }
         attempt.stage = Stage::Offered(secret);
         attempt.ends = now.after(ANSWER_MAX);
         let offer = Offer { attempt: id, secret, at: at.into() };
-        let peer = attempt.peer;
         self.out.push_back(PortsOutput::Send(peer, Word::Offer(offer)));
+    }
+
+    fn on_accept(&mut self, now: Mono, peer: NodeId, accept: Accept) {
+        let current = self.current.as_ref().filter(|a| a.id == accept.attempt && a.peer == peer);
+        let Some(Attempt { stage: Stage::Offered(secret), pair, .. }) = current else { return };
+        if pair.role == Role::Initiator && pair.allows(accept.at.into()) {
+            self.punch(now, *secret, accept.at.into());
+        } else {
+            self.give_up(now, true);
+        }
+    }
+
+    /// Starts probing `at` from the current attempt's measured socket.
+    fn punch(&mut self, now: Mono, secret: [u8; 32], at: SocketAddrV4) {
+        let Some(current) = &mut self.current else { return };
+        (current.stage, current.ends) = (Stage::Working, now.after(WORK_MAX));
+        let (attempt, endpoint) = (current.id, current.pair.endpoint);
+        self.out.push_back(PortsOutput::Order(PortOrder::Fan { attempt, endpoint, secret, at }));
+    }
+
+    fn on_declined(&mut self, now: Mono, peer: NodeId, id: u64) {
+        if !self.is_current(id, peer) {
+            return;
+        }
+        let punch = self.current.as_ref().is_some_and(|a| !a.pair.role.guesses());
+        self.give_up(now, true);
+        // When a fleet starts, most peers are busy with another attempt for a moment.
+        if punch && let Some(standing) = self.standings.get_mut(&peer) {
+            let wait = RETRY_DECLINED.saturating_mul(2_u32.saturating_pow(standing.failures - 1));
+            let jitter = 1.0 + f64::from(self.chance.next_u32()) / f64::from(u32::MAX);
+            standing.next = now.after(wait.mul_f64(jitter).min(RETRY_MAX));
+        }
     }
 
     fn on_ready(&mut self, now: Mono, peer: NodeId, ready: Ready) {
@@ -265,7 +335,8 @@ impl Ports {
         if attempt.peer != peer {
             return;
         }
-        if !may_be_probed(ip) || !attempt.pair.named.contains(&ip) {
+        if attempt.pair.role != Role::Easy || !attempt.pair.allows(SocketAddrV4::new(ip, PORT_MIN))
+        {
             return self.give_up(now, true);
         }
         attempt.stage = Stage::Working;
@@ -275,19 +346,19 @@ impl Ports {
         self.out.push_back(PortsOutput::Order(order));
     }
 
-    /// The hard side follows, or not.
+    /// Accepts or declines an offer.
     fn on_offer(&mut self, now: Mono, peer: NodeId, offer: Offer) {
         let at = SocketAddrV4::from(offer.at);
-        let fits = self.pairs.get(&peer).is_some_and(|pair| {
-            pair.role == Role::Hard
-                && pair.named.contains(at.ip())
-                && may_be_probed(*at.ip())
-                && at.port() >= PORT_MIN
-        });
+        let fits = self.pairs.get(&peer).is_some_and(|pair| !pair.role.offers() && pair.allows(at));
         let free = self.current.is_none() && !self.open.contains_key(&offer.attempt);
         if !fits || !free || !self.count(now, offer.attempt, peer, PREPARE_MAX) {
             self.counts.declined += 1;
             return self.out.push_back(PortsOutput::Send(peer, Word::No(offer.attempt)));
+        }
+        if let Some(current) = self.stage(offer.attempt, &Stage::Preparing, Role::Responder) {
+            current.stage = Stage::Accepting(offer);
+            let order = PortOrder::Measure { attempt: offer.attempt };
+            return self.out.push_back(PortsOutput::Order(order));
         }
         let endpoint = self.pairs[&peer].endpoint;
         let Offer { attempt, secret, .. } = offer;
@@ -348,11 +419,10 @@ impl Ports {
     fn count(&mut self, now: Mono, id: u64, peer: NodeId, time: Duration) -> bool {
         let Some(pair) = self.pairs.get(&peer).cloned() else { return false };
         self.forget_old(now);
-        let with_peer = self.recent.iter().filter(|(_, who)| *who == peer).count();
-        if self.recent.len() >= ATTEMPTS_PER_HOUR || with_peer >= ATTEMPTS_PER_PEER_AND_HOUR {
+        if self.budget_available(peer, pair.role) > now {
             return false;
         }
-        self.recent.push_back((now, peer));
+        self.recent.push_back((now, peer, pair.role));
         self.counts.attempts += 1;
         let (stage, ends) = (Stage::Preparing, now.after(time));
         self.current = Some(Attempt { id, peer, pair, stage, ends, entry: None });
@@ -379,7 +449,7 @@ impl Ports {
     }
 
     fn forget_old(&mut self, now: Mono) {
-        while self.recent.front().is_some_and(|(at, _)| now.since(*at) >= HOUR) {
+        while self.recent.front().is_some_and(|(at, ..)| now.since(*at) >= HOUR) {
             self.recent.pop_front();
         }
         self.standings.retain(|peer, standing| {
@@ -400,20 +470,25 @@ impl Ports {
     /// Pairs that are ours to begin with; what was found with a peer is left to prove itself.
     fn begun_here(&self) -> impl Iterator<Item = (&NodeId, &Pair)> {
         let open = |peer: NodeId| self.open.values().any(|open| open.peer == peer);
-        self.pairs.iter().filter(move |(peer, pair)| pair.role == Role::Easy && !open(**peer))
+        self.pairs.iter().filter(move |(peer, pair)| pair.role.offers() && !open(**peer))
     }
 
     /// When this pair may be tried: by its age, its failures, and what was tried in the last hour.
     fn earliest(&self, peer: NodeId, pair: &Pair) -> Mono {
         let next = self.standings.get(&peer).map(|standing| standing.next).unwrap_or_default();
-        let full = |max: usize, all: Vec<Mono>| {
-            let oldest = all.len().checked_sub(max).map(|i| all[i].after(HOUR));
-            oldest.unwrap_or_default()
+        pair.since.after(RELAYED_FOR).max(next).max(self.budget_available(peer, pair.role))
+    }
+
+    /// Returns when the hourly limits next allow an attempt of this kind with `peer`.
+    fn budget_available(&self, peer: NodeId, role: Role) -> Mono {
+        let (per_peer, total) = match role.guesses() {
+            true => (ATTEMPTS_PER_PEER_AND_HOUR, ATTEMPTS_PER_HOUR),
+            false => (PUNCHES_PER_PEER_AND_HOUR, PUNCHES_PER_HOUR),
         };
-        let mine = self.recent.iter().filter(|(_, who)| *who == peer).map(|(at, _)| *at).collect();
-        let all = self.recent.iter().map(|(at, _)| *at).collect();
-        let hour = full(ATTEMPTS_PER_PEER_AND_HOUR, mine).max(full(ATTEMPTS_PER_HOUR, all));
-        pair.since.after(RELAYED_FOR).max(next).max(hour)
+        let recent = || self.recent.iter().rev().filter(|(.., r)| r.guesses() == role.guesses());
+        let with_peer = recent().filter(|(_, who, _)| *who == peer).nth(per_peer - 1);
+        let blocking = with_peer.into_iter().chain(recent().nth(total - 1));
+        blocking.map(|(at, ..)| at.after(HOUR)).max().unwrap_or_default()
     }
 
     fn is_current(&self, id: u64, peer: NodeId) -> bool {
@@ -424,12 +499,4 @@ impl Ports {
         let fits = |a: &Attempt| a.id == id && a.stage == *stage && a.pair.role == role;
         self.current.as_mut().filter(|a| fits(a))
     }
-}
-
-/// Public as far as an address can tell: probes never go into somebody's own network.
-fn may_be_probed(ip: Ipv4Addr) -> bool {
-    let [a, b, ..] = ip.octets();
-    let shared = a == 100 && (64..128).contains(&b);
-    let own = ip.is_loopback() || ip.is_private() || ip.is_link_local() || ip.is_unspecified();
-    !(own || shared || ip.is_multicast() || ip.is_broadcast() || a == 0 || a >= 240)
 }

@@ -228,7 +228,13 @@ fn another_network_is_tried_at_once() {
 fn words_are_read_back_and_bounded() {
     let through = Through { attempt: u64::MAX, entry: at(u16::MAX).into() };
     let ready = Ready { attempt: 1, ip: IP.octets() };
-    let words = [offer(7, at(5_000)), Word::Ready(ready), Word::No(3), Word::Through(through)];
+    let words = [
+        offer(7, at(5_000)),
+        Word::Ready(ready),
+        Word::No(3),
+        Word::Through(through),
+        accept(7, at(6_000)),
+    ];
     for word in words {
         let bytes = word.encode();
         assert_eq!(Word::decode(&bytes), Ok(word));
@@ -252,4 +258,61 @@ fn a_peer_that_moved_is_tried_anew() {
     moved.get_mut(&id(1)).unwrap().named = BTreeSet::from([Ipv4Addr::new(203, 0, 113, 8)]);
     ports.tend(secs(3), moved);
     assert!(measured(&mut ports).is_some());
+}
+
+fn accept(attempt: u64, at: SocketAddrV4) -> Word {
+    Word::Accept(Accept { attempt, at: at.into() })
+}
+
+fn fan(attempt: u64, at: SocketAddrV4) -> PortsOutput {
+    PortsOutput::Order(PortOrder::Fan {
+        attempt,
+        endpoint: InstanceId([9; 32]),
+        secret: [5; 32],
+        at,
+    })
+}
+
+/// Returns an initiator that has sent its offer at second 62, and the attempt ID.
+fn initiator() -> (Ports, u64) {
+    let mut ports = machine();
+    ports.tend(secs(60), pairs(Role::Initiator));
+    assert_eq!(ports.deadline(), Some(secs(62)), "hole punching gets a head start");
+    ports.tend(secs(62), pairs(Role::Initiator));
+    let attempt = measured(&mut ports).unwrap();
+    ports.on_news(secs(62), PortNews::Measured { attempt, found: Some((at(5_000), [5; 32])) });
+    assert_eq!(outputs(&mut ports), [PortsOutput::Send(id(1), offer(attempt, at(5_000)))]);
+    (ports, attempt)
+}
+
+#[test]
+fn two_cone_nats_exchange_measured_addresses_and_punch() {
+    let ((mut first, attempt), mut second) = (initiator(), machine());
+    second.tend(secs(62), pairs(Role::Responder));
+    second.on_word(secs(62), id(1), offer(attempt, at(5_000)));
+    assert_eq!(measured(&mut second), Some(attempt));
+    second.on_news(secs(62), PortNews::Measured { attempt, found: Some((at(6_000), [6; 32])) });
+    let reply = PortsOutput::Send(id(1), accept(attempt, at(6_000)));
+    assert_eq!(outputs(&mut second), [fan(attempt, at(5_000)), reply]);
+    first.on_word(secs(62), id(1), accept(attempt, at(6_000)));
+    assert_eq!(outputs(&mut first), [fan(attempt, at(6_000))]);
+}
+
+#[test]
+fn a_punch_cannot_be_redirected_or_turned_into_a_scan() {
+    let attempt = initiator().1;
+    let unlisted = SocketAddrV4::new(Ipv4Addr::new(198, 51, 100, 1), 5_000);
+    let scan = Word::Ready(Ready { attempt, ip: IP.octets() });
+    for reply in [accept(attempt, unlisted), accept(attempt, at(53)), scan] {
+        let mut ports = initiator().0;
+        ports.on_word(secs(62), id(1), reply);
+        assert_eq!(outputs(&mut ports), [PortsOutput::Order(PortOrder::Drop { attempt })]);
+    }
+}
+
+#[test]
+fn a_declined_punch_is_retried_within_seconds() {
+    let (mut ports, attempt) = initiator();
+    ports.on_word(secs(62), id(1), Word::No(attempt));
+    assert!((secs(63)..=secs(64)).contains(&ports.deadline().unwrap()));
 }

@@ -23,6 +23,21 @@ pub enum Word {
     /// From the side that dialled the link, once a port was found: "this is where I enter".
     #[n(4)]
     Through(#[n(0)] Through),
+    /// Answers an offer when neither NAT is symmetric.
+    #[n(5)]
+    Accept(#[n(0)] Accept),
+}
+
+/// The responder's agreement to a hop-limited punch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Accept {
+    /// The attempt ID from the offer.
+    #[n(1)]
+    pub attempt: u64,
+    /// The external address of the responder's socket.
+    #[n(2)]
+    pub at: Place,
 }
 
 /// Begins an attempt.

@@ -102,7 +102,7 @@ fn nothing_is_tried_where_it_does_not_help_or_is_not_wanted() {
     let blocked = Network { udp_v4: Some(false), ..CONE };
     let cases = [
         ("both symmetric", [SYMMETRIC, SYMMETRIC], [true; 2]),
-        ("neither", [CONE, CONE], [true; 2]),
+        ("neither, and off", [CONE, CONE], [true, false]),
         ("unknown", [CONE, Network::default()], [true; 2]),
         ("blocked", [blocked, SYMMETRIC], [true; 2]),
         ("off here", [CONE, SYMMETRIC], [false, true]),

@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::probe::{Kind, PROBE_BYTES, Probes};
+use super::punch::{self, HopLimit};
 use crate::transport::limits::{
     CLOSE_TIMEOUT, PORT_FREE_POLL, PROBE_TICK, SETTLE_TICK, UDP_OPEN_AGAIN,
 };
@@ -138,13 +139,16 @@ pub(super) async fn open() -> Option<Vec<Arc<UdpSocket>>> {
     (sockets.len() >= SOCKETS_MIN).then_some(sockets)
 }
 
-/// Sends once from each socket, at the pace of probes.
-pub(super) async fn fan(sockets: &[Arc<UdpSocket>], probes: &Probes, at: SocketAddrV4) {
+/// Sends one paced probe from each socket. Before the last round, every other socket opens only the
+/// nearest NAT, in case a probe that arrives early blocks its port pair (see [`punch`]).
+pub(super) async fn fan(sockets: &[Arc<UdpSocket>], probes: &Probes, at: SocketAddrV4, round: u32) {
     let mut tick = ticking(PROBE_TICK);
     for batch in sockets.chunks(BATCH as usize) {
         tick.tick().await;
-        for socket in batch {
-            socket.send_to(probes.write(Kind::Open), at).await.ok();
+        for (index, socket) in batch.iter().enumerate() {
+            let limited = index % 2 == 1 && round < OPENINGS_MAX;
+            let limit = if limited { HopLimit::FirstRouter } else { HopLimit::Unlimited };
+            punch::send(socket, probes.write(Kind::Open), at.into(), limit).await.ok();
         }
     }
 }
@@ -176,7 +180,7 @@ pub(super) async fn wait(
                 }
                 _ = again.tick(), if openings < OPENINGS_MAX => {
                     openings += 1;
-                    fan(&sockets, probes, at).await;
+                    fan(&sockets, probes, at, openings).await;
                 }
             }
         }
@@ -210,7 +214,7 @@ async fn read(
     }
 }
 
-fn ticking(period: Duration) -> tokio::time::Interval {
+pub(super) fn ticking(period: Duration) -> tokio::time::Interval {
     let mut tick = interval(period);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     tick

@@ -15,6 +15,7 @@
 mod attempt;
 mod forward;
 mod probe;
+mod punch;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
@@ -40,7 +41,8 @@ pub(super) struct Ports(Mutex<Inner>);
 
 #[derive(Default)]
 struct Inner {
-    measured: Option<(u64, UdpSocket)>,
+    /// Measured sockets by attempt. The core either uses or drops each one.
+    measured: BTreeMap<u64, UdpSocket>,
     /// Dropping the sender ends the attempt.
     running: Option<(u64, oneshot::Sender<()>)>,
     ways: BTreeMap<u64, Way>,
@@ -88,21 +90,27 @@ pub(super) fn perform(shared: &Arc<Shared>, tasks: &Tasks, order: PortOrder) {
     match order {
         PortOrder::Measure { attempt } => tasks.spawn(measure(shared.clone(), attempt)),
         PortOrder::Knock { attempt, endpoint, secret, ip } => {
-            let measured = shared.ports.inner().measured.take_if(|(id, _)| *id == attempt);
+            let measured = shared.ports.inner().measured.remove(&attempt);
             let probes = Probes::new(&secret);
             let job = Job { shared: shared.clone(), attempt, endpoint, probes: probes.clone() };
-            let knock = async move { attempt::knock(measured?.1, &probes, &secret, ip).await };
+            let knock = async move { attempt::knock(measured?, &probes, &secret, ip).await };
             tasks.spawn(job.run(knock));
         }
         PortOrder::Fan { attempt, endpoint, secret, at } => {
             let probes = Probes::new(&secret);
             let job = Job { shared: shared.clone(), attempt, endpoint, probes: probes.clone() };
-            tasks.spawn(job.run(fan(shared.clone(), attempt, probes, at)));
+            let measured = shared.ports.inner().measured.remove(&attempt);
+            match measured {
+                Some(socket) => {
+                    tasks.spawn(job.run(async move { punch::run(socket, &probes, at).await }));
+                }
+                None => tasks.spawn(job.run(fan(shared.clone(), attempt, probes, at))),
+            }
         }
         PortOrder::Show { entry } => tasks.spawn(show(shared.clone(), entry.into())),
         PortOrder::Drop { attempt } => {
             let mut inner = shared.ports.inner();
-            inner.measured.take_if(|(id, _)| *id == attempt);
+            inner.measured.remove(&attempt);
             inner.running.take_if(|(id, _)| *id == attempt);
         }
         PortOrder::EndAll => shared.ports.inner().ways.clear(),
@@ -116,7 +124,7 @@ async fn tell(shared: &Shared, news: PortNews) {
 
 async fn measure(shared: Arc<Shared>, attempt: u64) {
     let found = attempt::measure(&shared.book).await.map(|(socket, at)| {
-        shared.ports.inner().measured = Some((attempt, socket));
+        shared.ports.inner().measured.insert(attempt, socket);
         (at, random_seed())
     });
     tell(&shared, PortNews::Measured { attempt, found }).await;
@@ -127,7 +135,7 @@ async fn fan(shared: Arc<Shared>, attempt: u64, probes: Probes, at: SocketAddrV4
     let report = shared.doors.pair().and_then(|pair| pair.main.net_report().get());
     let seen = report.and_then(|report| report.global_v4).map(|at| *at.ip());
     if let Some(sockets) = &sockets {
-        attempt::fan(sockets, &probes, at).await;
+        attempt::fan(sockets, &probes, at, 1).await;
     }
     let ip = seen.filter(|_| sockets.is_some());
     tell(&shared, PortNews::Fanned { attempt, ip }).await;
