@@ -144,7 +144,7 @@ impl Builder {
             None => Home::locate(None)?,
         };
         let layers = self.layers(&home)?;
-        let config = layers.resolve()?;
+        let config = crate::ticket_relays::adopt(layers.resolve()?);
         let home = with_configured_identity(home, &layers)?;
         let socket = if self.no_api { None } else { Some(home.socket()?) };
         home.ensure()?;

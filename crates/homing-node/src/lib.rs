@@ -53,6 +53,7 @@ pub mod spelling;
 pub mod store;
 pub mod streams;
 pub mod text_file;
+mod ticket_relays;
 pub mod transport;
 mod tun;
 

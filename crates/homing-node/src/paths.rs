@@ -144,20 +144,24 @@ pub(crate) fn why_relayed(c: &Circumstances<'_>) -> Reason {
     blocked(peer, c.ours, theirs)
         .or_else(|| no_common_family(peer, c.ours, theirs))
         .or_else(|| symmetric(c, theirs))
-        .unwrap_or_else(|| unpunched(c))
+        .unwrap_or_else(|| unpunched(c, theirs))
 }
 
 fn blocked(peer: &str, ours: Network, theirs: Network) -> Option<Reason> {
     let blocked = |n: Network| n.udp_v4 == Some(false) && n.udp_v6 != Some(true);
     let (code, text) = match (blocked(ours), blocked(theirs)) {
         (true, true) => {
-            ("udp_blocked_both", format!("UDP is blocked on this network and at {peer}"))
+            ("udp_blocked_both", format!("UDP to the relay is blocked for this agent and {peer}"))
         }
-        (true, false) => ("udp_blocked_local", "UDP is blocked on this network".to_owned()),
-        (false, true) => ("udp_blocked_remote", format!("UDP is blocked at {peer}")),
+        (true, false) => {
+            ("udp_blocked_local", "UDP is blocked between this agent and its relay".to_owned())
+        }
+        (false, true) => {
+            ("udp_blocked_remote", format!("UDP is blocked between {peer} and its relay"))
+        }
         (false, false) => return None,
     };
-    let hint = "let UDP out on that network, or leave it relayed: it works, only slower";
+    let hint = "allow outbound UDP and open the relay's UDP ports (default: 7842, 7843)";
     Some(Reason::new(code, text, Some(hint)))
 }
 
@@ -191,12 +195,20 @@ fn symmetric(c: &Circumstances<'_>, theirs: Network) -> Option<Reason> {
     Some(Reason::new(code, text, Some(hint)))
 }
 
-fn unpunched(c: &Circumstances<'_>) -> Reason {
+fn unpunched(c: &Circumstances<'_>, theirs: Network) -> Reason {
     if c.is_young(PUNCHING_MAX) {
         return punching();
     }
-    let text = format!("a firewall between this agent and {} drops direct packets", c.peer);
-    Reason::new("firewall", text, Some("let UDP through, or set listen to a port that is open"))
+    let unmeasured = [(c.ours, "this agent"), (theirs, c.peer)];
+    if let Some((_, who)) = unmeasured.iter().find(|(network, _)| network.udp_v4.is_none()) {
+        let text = format!("{who} has not learned its external address from a relay");
+        let hint = "give both agents a working https:// relay";
+        return Reason::new("address_unknown", text, Some(hint));
+    }
+    // The code is stable, but a firewall is only one of the possible causes.
+    let text = format!("both agents can use UDP, but hole punching with {} failed", c.peer);
+    let hint = "open or forward a UDP port to either agent and set `listen` to it";
+    Reason::new("firewall", text, Some(hint))
 }
 
 fn punching() -> Reason {
@@ -237,6 +249,7 @@ mod tests {
     fn the_reason_follows_from_what_both_sides_measured() {
         assert_eq!(code(CONE, V6), "no_common_family");
         assert_eq!(code(CONE, CONE), "firewall");
+        assert_eq!(code(CONE, Network::default()), "address_unknown");
         assert_eq!(code(CONE, None), "connecting");
     }
 

@@ -88,6 +88,8 @@ fn outcome(severity: homing_api::agent::Severity) -> Outcome {
 /// `own`: where packets to the internet leave from.
 fn nat(network: Network, seen: Option<SocketAddr>, own: Option<IpAddr>) -> &'static str {
     match network {
+        // The NAT type is measured over IPv4 only.
+        Network { udp_v4: Some(false), udp_v6: Some(true), .. } => "unknown",
         Network { udp_v4: Some(false), .. } => "udp blocked",
         _ if seen.is_some_and(|seen| Some(seen.ip()) == own) => "none",
         Network { udp_v4: None, .. } | Network { mapping_varies: None, .. } => "unknown",
@@ -111,6 +113,7 @@ mod tests {
             (measured(Some(true), Some(true)), at("198.51.100.1"), "symmetric"),
             (measured(Some(true), None), at("198.51.100.1"), "unknown"),
             (measured(Some(false), None), None, "udp blocked"),
+            (Network { udp_v6: Some(true), ..measured(Some(false), None) }, None, "unknown"),
             (measured(None, None), None, "unknown"),
         ] {
             assert_eq!(nat(network, seen, Some(own)), expected, "{network:?}");

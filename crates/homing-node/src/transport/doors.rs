@@ -221,7 +221,8 @@ fn base(
     let tls = CaTlsConfig::custom_server_cert_verifier(Arc::new(move |_| Ok(verifier.clone())));
     let mut probes = NetReportConfig::default();
     probes.captive_portal_check = false;
-    let mode = if relays.is_empty() { RelayMode::Disabled } else { RelayMode::Custom(relays) };
+    // Unlike `Disabled`, an empty map still allows dialling a peer through the peer's own relay.
+    let mode = RelayMode::Custom(relays);
     let builder = Endpoint::builder(presets::Minimal);
     let builder = match porch {
         Some(porch) => builder.proxy_url(porch.clone()),

@@ -12,13 +12,14 @@ use std::time::Duration;
 use homing_base::limits::{DIRECT_ADDRESSES_MAX, RELAYS_MAX};
 use homing_base::{Address, RelayRef};
 use homing_core::io::{EndpointFacts, Input};
+use homing_core::ip::is_public;
 use homing_core::message::Network;
 use iroh::Watcher;
 use iroh::endpoint::RelayStatus;
 
 use super::doors::{Doors, Pair};
 use super::tasks::Tasks;
-use super::{Shared, TransportConfig, TransportEvent, mapping};
+use super::{Shared, TransportConfig, TransportEvent, mapping, own_v4};
 
 /// What is known before anything was measured.
 pub(super) fn at_start(doors: &Doors, config: &TransportConfig) -> EndpointFacts {
@@ -26,7 +27,7 @@ pub(super) fn at_start(doors: &Doors, config: &TransportConfig) -> EndpointFacts
     let direct = main.iter().flat_map(|addr| addr.ip_addrs().copied()).collect();
     EndpointFacts {
         relays: config.relays.iter().take(RELAYS_MAX).cloned().collect(),
-        direct: useful(direct, own(config)),
+        direct: useful(direct, own(config), own_v4()),
         publish_direct: publishes(config),
         online: config.relays.is_empty(),
         network: Network::default(),
@@ -70,9 +71,12 @@ async fn watch(shared: Arc<Shared>, publish_direct: bool, own: Option<IpAddr>) {
         if at_home && *reached.borrow() {
             shared.reached.send_replace(false);
         }
+        // A failed UDP probe proves nothing unless a relay with address discovery is up.
+        let testable = at_home && has_discovery(&shared);
+        let measured = measured.filter(|report| report.udp_v4 || report.udp_v6 || testable);
         let facts = EndpointFacts {
             relays: relays(&shared, &homes.get()),
-            direct: useful(direct, own),
+            direct: useful(direct, own, own_v4()),
             publish_direct,
             online: shared.book.configured().is_empty() || at_home || *reached.borrow(),
             network: measured.map(|r| network(&r, mapping.varies)).unwrap_or_default(),
@@ -92,6 +96,12 @@ async fn watch(shared: Arc<Shared>, publish_direct: bool, own: Option<IpAddr>) {
             varies = mapping.answer() => mapping.varies = varies,
         }
     }
+}
+
+/// Returns whether a healthy relay offers address discovery, which requires TLS.
+fn has_discovery(shared: &Shared) -> bool {
+    let relays = shared.health.all(shared.book.configured());
+    relays.iter().any(|health| health.error.is_none() && health.relay.url.starts_with("https://"))
 }
 
 fn network(report: &iroh::unstable_net_report::NetReport, varies: Option<bool>) -> Network {
@@ -135,10 +145,20 @@ fn relays(shared: &Shared, homes: &[RelayStatus]) -> Vec<RelayRef> {
     relays
 }
 
-/// Sorted, without the agent's own address, without loopback unless nothing else is there, bounded.
-fn useful(mut addrs: Vec<SocketAddr>, own: Option<IpAddr>) -> Vec<SocketAddr> {
+/// Selects the addresses to advertise, best first, because a DHT contact carries only the first.
+///
+/// Within each family, public addresses and the default route's `source` come before those of
+/// container bridges and VPNs. Loopback is kept only if there is nothing else.
+fn useful(
+    mut addrs: Vec<SocketAddr>,
+    own: Option<IpAddr>,
+    source: Option<IpAddr>,
+) -> Vec<SocketAddr> {
     addrs.retain(|a| Some(a.ip()) != own);
-    addrs.sort_unstable();
+    addrs.sort_unstable_by_key(|a| {
+        let (private, secondary) = (!is_public(a.ip()), Some(a.ip()) != source);
+        (private && secondary, a.is_ipv6(), private, secondary, *a)
+    });
     addrs.dedup();
     if addrs.iter().any(|a| !a.ip().is_loopback()) {
         addrs.retain(|a| !a.ip().is_loopback());
@@ -172,5 +192,20 @@ impl MappingWatch {
         let varies = asking.await.ok().flatten();
         self.asking = None;
         varies
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn container_bridges_do_not_displace_reachable_addresses() {
+        let best: [SocketAddr; 3] =
+            ["203.0.113.7:1", "192.168.1.2:1", "[2001:db8::1]:1"].map(|a| a.parse().unwrap());
+        let bridges = (0..40).map(|n| SocketAddr::from(([10, n, 0, 1], 1)));
+        let chosen = useful(bridges.chain(best).collect(), None, Some(best[1].ip()));
+        assert_eq!(chosen[..3], best);
+        assert_eq!(chosen.len(), DIRECT_ADDRESSES_MAX);
     }
 }

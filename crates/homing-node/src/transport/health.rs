@@ -284,7 +284,10 @@ impl Doctor {
         let http = self.http.insert(http);
         match http.get(PING_PATH, PING_BYTES_MAX).await? {
             (status, _) if status.is_success() => Ok(()),
-            (status, _) => Err(format!("it answered {status}")),
+            (hyper::StatusCode::NOT_FOUND, _) => {
+                Err("the server is not a relay (HTTP 404); check the URL's host and port".into())
+            }
+            (status, _) => Err(format!("it returned HTTP {status}")),
         }
     }
 

@@ -34,7 +34,7 @@ impl Http {
     /// # Errors
     /// A sentence for people: no address, refused, wrong certificate.
     pub(super) async fn connect(book: &Arc<RelayBook>, relay: &RelayRef) -> Result<Self, String> {
-        let url = book.url(relay).ok_or("its URL is none")?;
+        let url = book.url(relay).ok_or("its URL is invalid")?;
         let port = url.port_or_known_default().ok_or("its URL has no port")?;
         let host = url.host().map(|h| bare_host(&h)).unwrap_or_default();
         let io = proxy::reach(book, &host, port).await?;
@@ -42,7 +42,7 @@ impl Http {
         let sender = if url.scheme() == "https" {
             let name = rustls::pki_types::ServerName::try_from(host).map_err(|e| e.to_string())?;
             let connector = TlsConnector::from(Arc::new(book.client_config()));
-            let tls = connector.connect(name, io).await.map_err(|e| e.to_string())?;
+            let tls = connector.connect(name, io).await.map_err(|e| explain_tls(&e))?;
             handshake(TokioIo::new(tls)).await?
         } else {
             handshake(TokioIo::new(io)).await?
@@ -64,12 +64,40 @@ impl Http {
             .body(Empty::new())
             .map_err(|e| e.to_string())?;
         self.sender.ready().await.map_err(|e| e.to_string())?;
-        let answer = self.sender.send_request(request).await.map_err(|e| e.to_string())?;
+        let answer = self.sender.send_request(request).await.map_err(|e| match e.is_parse() {
+            true => "its reply is not HTTP; check the URL's scheme and port".to_owned(),
+            false => e.to_string(),
+        })?;
         let status = answer.status();
         let body = Limited::new(answer.into_body(), bytes_max).collect().await;
-        let body = body.map_err(|e| format!("its answer is too long or broken: {e}"))?;
+        let body = body.map_err(|e| format!("its response is too long or incomplete: {e}"))?;
         Ok((status, body.to_bytes()))
     }
+}
+
+/// Explains a failed TLS handshake with a relay and how to fix it.
+fn explain_tls(error: &std::io::Error) -> String {
+    use rustls::CertificateError as Certificate;
+    use rustls::Error::{General, InvalidCertificate, InvalidMessage};
+    let text = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(InvalidCertificate(Certificate::UnknownIssuer | Certificate::Other(_))) => {
+            "its certificate is not from a trusted authority and the URL has no pin; use the full \
+             URL that `homing relay serve` prints, including #sha256=…"
+        }
+        Some(InvalidCertificate(Certificate::Expired | Certificate::ExpiredContext { .. })) => {
+            "its certificate has expired; renew it, or check this machine's clock"
+        }
+        Some(InvalidCertificate(
+            Certificate::NotValidYet | Certificate::NotValidYetContext { .. },
+        )) => "its certificate is not valid yet; check this machine's clock",
+        Some(InvalidCertificate(
+            Certificate::NotValidForName | Certificate::NotValidForNameContext { .. },
+        )) => "its certificate is for a different host name; check the host in the relay URL",
+        Some(InvalidMessage(_)) => "the server does not use TLS; check the URL's scheme and port",
+        Some(General(reason)) => reason.as_str(),
+        _ => return format!("the TLS handshake failed: {error}"),
+    };
+    text.to_owned()
 }
 
 async fn handshake<T>(io: T) -> Result<SendRequest<Empty<Bytes>>, String>
@@ -95,6 +123,6 @@ pub(super) async fn well_known(
     match http.get(WELL_KNOWN_PATH, limits::WELL_KNOWN_BYTES_MAX).await? {
         (StatusCode::OK, body) => dial::read_well_known(&body),
         (StatusCode::NOT_FOUND, _) => Err("no homing node behind it".into()),
-        (status, _) => Err(format!("it answered {status}")),
+        (status, _) => Err(format!("it returned HTTP {status}")),
     }
 }

@@ -307,7 +307,9 @@ impl ServerCertVerifier for RelayVerifier {
             return Ok(rustls::client::danger::ServerCertVerified::assertion());
         }
         Err(rustls::Error::General(
-            "the relay shows another certificate than the pinned one".into(),
+            "its certificate does not match the #sha256=… pin in the URL; use the URL that \
+             `homing relay serve` prints now"
+                .into(),
         ))
     }
 

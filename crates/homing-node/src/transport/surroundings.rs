@@ -23,7 +23,7 @@ use homing_base::Mono;
 use nix::errno::Errno;
 use nix::net::if_::InterfaceFlags;
 use nix::sys::socket::{
-    AddressFamily, NetlinkAddr, SockFlag, SockProtocol, SockType, bind, socket,
+    AddressFamily, NetlinkAddr, SockFlag, SockProtocol, SockType, SockaddrStorage, bind, socket,
 };
 use tokio::net::UdpSocket;
 use tokio::sync::watch;
@@ -113,7 +113,8 @@ impl Surroundings {
         let up = InterfaceFlags::IFF_UP | InterfaceFlags::IFF_RUNNING;
         let interfaces = nix::ifaddrs::getifaddrs().into_iter().flatten();
         let running = interfaces
-            .filter(|i| i.flags.contains(up) && !i.flags.contains(InterfaceFlags::IFF_LOOPBACK));
+            .filter(|i| i.flags.contains(up) && !i.flags.contains(InterfaceFlags::IFF_LOOPBACK))
+            .filter(|i| i.address.as_ref().is_some_and(is_configured));
         Self {
             sources: SOMEWHERE.map(source),
             running: running.map(|i| i.interface_name).collect(),
@@ -127,6 +128,13 @@ impl Surroundings {
         let has_way = self.sources.iter().any(Option::is_some);
         new_source || (has_way && !self.running.is_subset(&before.running))
     }
+}
+
+/// Returns whether an interface address is more than link-local. The host's end of a container's
+/// veth pair has no such address, so starting a container is not a network change.
+fn is_configured(address: &SockaddrStorage) -> bool {
+    address.as_sockaddr_in().is_some()
+        || address.as_sockaddr_in6().is_some_and(|a| !a.ip().is_unicast_link_local())
 }
 
 /// Where packets to the internet leave from by IPv4; `None`: there is no route.

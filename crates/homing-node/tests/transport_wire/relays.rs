@@ -12,16 +12,19 @@ use homing_node::transport::{TransportConfig, TransportEvent, Via, WellKnown};
 use super::support::{Peer, Relay, connect};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_relay_with_another_certificate_than_pinned_is_not_used() {
+async fn a_wrong_relay_url_is_refused_with_its_cause() {
     let relay = Relay::start().await;
     let wrong = RelayRef { pin: Some([7; 32]), ..relay.known.clone() };
     let unpinned = RelayRef { pin: None, ..relay.known.clone() };
-    for known in [wrong, unpinned] {
+    let plain = RelayRef { url: relay.known.url.replace("https:", "http:"), ..unpinned.clone() };
+    for (known, cause) in
+        [(wrong, "certificate does not match"), (unpinned, "has no pin"), (plain, "scheme")]
+    {
         let config = TransportConfig { relays: vec![known.clone()], ..TransportConfig::default() };
         let mut peer = Peer::start(config).await;
         peer.transport.dial(DialId(1), DialTarget::Relay(known));
         let error = peer.outcome(DialId(1)).await.unwrap_err();
-        assert!(error.contains("certificate"), "{error}");
+        assert!(error.contains(cause), "{error}");
         assert!(!peer.transport.facts().online);
     }
     assert_eq!(relay.server.counts().accepted, 0);
@@ -192,4 +195,14 @@ async fn one_relay_is_enough_to_know_that_the_mapping_does_not_vary() {
     let facts = peer.facts("the mapping", known).await;
     assert_eq!(facts.network.mapping_varies, Some(false));
     assert_eq!(facts.network.udp_v4, Some(true));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_without_relays_dials_through_the_relay_of_its_peer() {
+    let relay = Relay::start().await;
+    let (mut a, mut b) = (Peer::private(&[]).await, Peer::private(&[&relay]).await);
+    b.online().await;
+    let target = b.target(Door::Front, &[&relay]);
+    let (at_a, _) = connect(&mut a, &mut b, 1, target).await;
+    assert_eq!(a.transport.path(at_a.link).unwrap().via, Via::Relay(relay.known.clone()));
 }
