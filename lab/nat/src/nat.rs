@@ -5,6 +5,7 @@
 //! | `Public` (no NAT) | endpoint-independent | endpoint-independent |
 //! | `FullCone` | endpoint-independent | endpoint-independent |
 //! | `PortRestricted` | endpoint-independent | address and port |
+//! | `Masquerade` | endpoint-independent, until a port is probed early | address and port |
 //! | `Symmetric` | address and port | address and port |
 //! | `UdpBlocked` | no UDP; TCP passes | |
 //!
@@ -23,6 +24,8 @@ pub enum Nat {
     FullCone,
     /// One public port per inside port; only those who were sent to may answer.
     PortRestricted,
+    /// A default Linux container host: masquerading without an INPUT firewall.
+    Masquerade,
     /// Another public port for every destination.
     Symmetric,
     /// Drops UDP both ways; TCP passes by a port-restricted mapping.
@@ -61,7 +64,9 @@ impl Nat {
     pub fn promise(self) -> (Mapping, Filtering) {
         match self {
             Self::FullCone => (Mapping::EndpointIndependent, Filtering::EndpointIndependent),
-            Self::PortRestricted => (Mapping::EndpointIndependent, Filtering::AddressAndPort),
+            Self::PortRestricted | Self::Masquerade => {
+                (Mapping::EndpointIndependent, Filtering::AddressAndPort)
+            }
             Self::Symmetric => (Mapping::AddressAndPort, Filtering::AddressAndPort),
             Self::UdpBlocked => (Mapping::None, Filtering::None),
         }
@@ -86,6 +91,7 @@ impl Nat {
             Self::UdpBlocked => "meta l4proto udp drop",
             _ => "",
         };
+        let firewall = if self == Self::Masquerade { "" } else { "iifname wan ct state new drop;" };
         format!(
             "flush ruleset
 table ip lab {{
@@ -97,7 +103,7 @@ table ip lab {{
     iifname lan accept
     {admit}
   }}
-  chain input {{ type filter hook input priority filter; policy accept; iifname wan ct state new drop; }}
+  chain input {{ type filter hook input priority filter; policy accept; {firewall} }}
 }}
 "
         )
@@ -116,6 +122,7 @@ impl fmt::Display for Nat {
         out.write_str(match self {
             Self::FullCone => "fullcone",
             Self::PortRestricted => "prc",
+            Self::Masquerade => "masq",
             Self::Symmetric => "sym",
             Self::UdpBlocked => "udpblock",
         })

@@ -255,6 +255,18 @@ impl Router {
         self.uplink.address
     }
 
+    /// Sends traffic for `other` through the gateway, as if the two were on different networks.
+    ///
+    /// # Errors
+    /// Fails if `ip` or `nft` does.
+    pub fn route_via_gateway(&self, other: &Self) -> Result<()> {
+        let Attachment { namespace, segment, .. } = &self.uplink;
+        segment.namespace.nft(
+            "table ip routed { chain out { type filter hook output priority 0; icmp type redirect drop; }; }\n",
+        )?;
+        namespace.ip(&format!("route add {} via {}", other.wan(), segment.gateway()))
+    }
+
     /// Takes another outside address; the kernel forgets the mappings of the old one. The next packet of
     /// every flow is seen from somewhere else, and nobody inside is told.
     ///

@@ -3,6 +3,7 @@
 //! a test's name must contain, `--list`, `--exact`, `--skip WORD`; it never hides output.
 #![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr)]
 
+mod containers;
 mod families;
 mod faults;
 mod flavours;
@@ -18,6 +19,7 @@ mod references;
 mod relays;
 mod sessions;
 mod strangers;
+mod subnet;
 mod tun;
 mod world;
 
@@ -29,6 +31,8 @@ fn main() -> ExitCode {
         pairs::SCENARIOS,
         matrix::SCENARIOS,
         ports::SCENARIOS,
+        containers::SCENARIOS,
+        subnet::SCENARIOS,
         families::SCENARIOS,
         moves::SCENARIOS,
         relays::SCENARIOS,

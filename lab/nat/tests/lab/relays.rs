@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use homing_lab::agent::Agent;
-use homing_lab::nat::Nat::Symmetric;
+use homing_lab::nat::Nat::{PortRestricted, Symmetric};
 use homing_lab::topology::Place::{Behind, Public};
 
 use crate::harness::{Notes, Scenario};
-use crate::world::{Pings, World, approve, ms, path_kind, status, trust};
+use crate::world::{Pings, World, approve, introduce, ms, path_kind, status, trust, until_direct};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario { name: "home_relay_killed", limit_s: 60, needs_binary: true, run: home_relay_killed },
@@ -24,6 +24,18 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
         limit_s: 40,
         needs_binary: true,
         run: quick_failures,
+    },
+    Scenario {
+        name: "a_ticket_alone_connects_two_nats",
+        limit_s: 60,
+        needs_binary: true,
+        run: ticket_alone,
+    },
+    Scenario {
+        name: "a_dead_relay_is_not_reported_as_blocked_udp",
+        limit_s: 40,
+        needs_binary: true,
+        run: dead_relay,
     },
 ];
 
@@ -76,7 +88,7 @@ fn old_acquaintances(notes: &mut Notes) -> Result<()> {
     Ok(())
 }
 
-fn ticket(agent: &Agent) -> Result<String> {
+pub(crate) fn ticket(agent: &Agent) -> Result<String> {
     let info = agent.json(&["info"])?;
     info["ticket"].as_str().map(str::to_owned).with_context(|| format!("ticket in {info}"))
 }
@@ -120,4 +132,27 @@ fn quick(notes: &mut Notes, agent: &Agent, arguments: &[&str]) -> Result<(String
     ensure!(took < Duration::from_secs(2), "{arguments:?} took {}", ms(took));
     ensure!(!why.is_empty() || !hint.is_empty(), "{arguments:?} names nothing: {error}");
     Ok((code, error.to_string()))
+}
+
+fn ticket_alone(notes: &mut Notes) -> Result<()> {
+    let world = World::with_relays(1)?;
+    let a = world.running(Behind(PortRestricted), "agent-a")?;
+    let mut b = world.seat(Behind(PortRestricted), "agent-b")?;
+    b.agent.start(&[], &["--peer", &ticket(&a.agent)?])?;
+    let approved = introduce(&b.agent, &a.agent)?;
+    until_direct(&b.agent, "agent-a", Duration::from_secs(8))?;
+    notes.add(format!("direct {} after the approval", ms(approved.elapsed())));
+    Ok(())
+}
+
+fn dead_relay(_: &mut Notes) -> Result<()> {
+    let mut world = World::with_relays(1)?;
+    world.relays[0].kill();
+    let mut seat = world.seat(Public, "agent-a")?;
+    seat.agent.spawn(&world.all_relays(), &[])?;
+    // iroh gives up on its first UDP probes within 5 s.
+    thread::sleep(Duration::from_secs(7));
+    let check = seat.agent.json(&["netcheck"])?;
+    ensure!(check["relays"][0]["error"].is_string() && check["nat"] == "unknown", "{check}");
+    Ok(())
 }
