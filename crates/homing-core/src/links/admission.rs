@@ -11,7 +11,7 @@ use homing_base::{InstanceId, Mono, NodeId};
 use crate::limits::{DRAIN, LINKS_MAX};
 
 #[derive(Clone, Copy, Debug)]
-struct Guest {
+struct ProvenEndpoint {
     peer: NodeId,
     admitted: bool,
     leaves: Option<Mono>,
@@ -20,35 +20,38 @@ struct Guest {
 /// The guest list.
 #[derive(Debug, Default)]
 pub(crate) struct Admission {
-    guests: BTreeMap<InstanceId, Guest>,
+    endpoints: BTreeMap<InstanceId, ProvenEndpoint>,
 }
 
 impl Admission {
     /// Whose endpoint it is.
     pub(crate) fn owner(&self, endpoint: InstanceId) -> Option<NodeId> {
-        self.guests.get(&endpoint).map(|g| g.peer)
+        self.endpoints.get(&endpoint).map(|g| g.peer)
     }
 
     /// Notes a proven endpoint. `true`: it is to be admitted now.
     pub(crate) fn note(&mut self, endpoint: InstanceId, peer: NodeId, trusted: bool) -> bool {
         // Two endpoints per link at most: beyond that somebody invents them.
-        if self.guests.len() >= 2 * LINKS_MAX && !self.guests.contains_key(&endpoint) {
+        if self.endpoints.len() >= 2 * LINKS_MAX && !self.endpoints.contains_key(&endpoint) {
             return false;
         }
-        let guest =
-            self.guests.entry(endpoint).or_insert(Guest { peer, admitted: false, leaves: None });
-        guest.leaves = None;
-        let fresh = trusted && !guest.admitted;
-        guest.admitted |= trusted;
+        let entry = self.endpoints.entry(endpoint).or_insert(ProvenEndpoint {
+            peer,
+            admitted: false,
+            leaves: None,
+        });
+        entry.leaves = None;
+        let fresh = trusted && !entry.admitted;
+        entry.admitted |= trusted;
         fresh
     }
 
     /// Trust became mutual: the endpoints to admit.
     pub(crate) fn admit(&mut self, peer: NodeId) -> Vec<InstanceId> {
-        let theirs = self.guests.iter_mut().filter(|(_, g)| g.peer == peer && !g.admitted);
+        let theirs = self.endpoints.iter_mut().filter(|(_, g)| g.peer == peer && !g.admitted);
         theirs
-            .map(|(endpoint, guest)| {
-                guest.admitted = true;
+            .map(|(endpoint, entry)| {
+                entry.admitted = true;
                 *endpoint
             })
             .collect()
@@ -56,10 +59,10 @@ impl Admission {
 
     /// Trust ended: the endpoints to expel.
     pub(crate) fn expel(&mut self, peer: NodeId) -> Vec<InstanceId> {
-        let theirs = self.guests.iter_mut().filter(|(_, g)| g.peer == peer && g.admitted);
+        let theirs = self.endpoints.iter_mut().filter(|(_, g)| g.peer == peer && g.admitted);
         theirs
-            .map(|(endpoint, guest)| {
-                guest.admitted = false;
+            .map(|(endpoint, entry)| {
+                entry.admitted = false;
                 *endpoint
             })
             .collect()
@@ -74,32 +77,32 @@ impl Admission {
         kept: InstanceId,
         stands: impl Fn(InstanceId) -> bool,
     ) {
-        for (endpoint, guest) in &mut self.guests {
-            if guest.peer == peer && *endpoint != kept && guest.leaves.is_none() {
-                guest.leaves = Some(if stands(*endpoint) { now.after(DRAIN) } else { now });
+        for (endpoint, entry) in &mut self.endpoints {
+            if entry.peer == peer && *endpoint != kept && entry.leaves.is_none() {
+                entry.leaves = Some(if stands(*endpoint) { now.after(DRAIN) } else { now });
             }
         }
     }
 
     /// A link's endpoint is gone; unless admitted there is no reason to remember it.
     pub(crate) fn on_link_gone(&mut self, endpoint: InstanceId) {
-        if self.guests.get(&endpoint).is_some_and(|g| !g.admitted) {
-            self.guests.remove(&endpoint);
+        if self.endpoints.get(&endpoint).is_some_and(|g| !g.admitted) {
+            self.endpoints.remove(&endpoint);
         }
     }
 
     /// Drained endpoints, each with whether it was admitted.
     pub(crate) fn leave(&mut self, now: Mono) -> Vec<(InstanceId, bool)> {
-        let due = |g: &Guest| g.leaves.is_some_and(|at| at <= now);
+        let due = |g: &ProvenEndpoint| g.leaves.is_some_and(|at| at <= now);
         let gone: Vec<_> =
-            self.guests.iter().filter(|(_, g)| due(g)).map(|(e, g)| (*e, g.admitted)).collect();
+            self.endpoints.iter().filter(|(_, g)| due(g)).map(|(e, g)| (*e, g.admitted)).collect();
         for (endpoint, _) in &gone {
-            self.guests.remove(endpoint);
+            self.endpoints.remove(endpoint);
         }
         gone
     }
 
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        self.guests.values().filter_map(|g| g.leaves).min()
+        self.endpoints.values().filter_map(|g| g.leaves).min()
     }
 }

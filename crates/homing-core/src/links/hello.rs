@@ -39,11 +39,11 @@ pub(crate) fn binds(
 /// Why a `Hello` is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HelloError {
-    #[error("version {0} is not spoken here")]
+    #[error("version {0} is not supported")]
     Version(u32),
     #[error(transparent)]
     Record(#[from] RecordError),
-    #[error("the record does not speak for the endpoint of this link")]
+    #[error("the record does not match this link's endpoint")]
     Endpoint,
 }
 

@@ -12,14 +12,19 @@ use homing_base::Mono;
 
 use crate::limits::{PROBES_PER_SECOND_MAX, SILENCE_GRACE, SILENCE_PROBE, TRIAL, TRIAL_MAX};
 
+/// The extra time that the accepting side waits before probing. One probe proves liveness to both
+/// sides, but with equal timers both would often send one.
+const ACCEPTOR_DELAY: Duration = Duration::from_millis(100);
+
 /// What is known about one link's life.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Pulse {
+pub(crate) struct Liveness {
     /// When anything last arrived.
     pub heard: Mono,
     /// Silence is counted from here: `heard`, or later after a sleep.
     since: Mono,
     probe: Option<(u64, Mono)>,
+    probe_delay: Duration,
     trial: Option<Trial>,
     /// The last round trip of a probe, but for those of trials: what waits behind packets that were lost with the old
     /// path says nothing about the new one, and the next trial would be the longer for it.
@@ -45,7 +50,7 @@ impl Trial {
 pub(crate) enum Verdict {
     Fine,
     Probe,
-    /// It does not seem to have moved along: [`Pulse::doubt`] it.
+    /// It does not seem to have moved along: [`Liveness::doubt`] it.
     Doubt,
     Dead,
 }
@@ -56,9 +61,21 @@ pub(crate) fn probe_after(links: usize) -> Duration {
     SILENCE_PROBE.max(Duration::from_millis(links.saturating_mul(1_000) / PROBES_PER_SECOND_MAX))
 }
 
-impl Pulse {
+impl Liveness {
     pub(crate) fn new(now: Mono) -> Self {
-        Self { heard: now, since: now, probe: None, trial: None, rtt: None }
+        Self {
+            heard: now,
+            since: now,
+            probe: None,
+            probe_delay: Duration::ZERO,
+            trial: None,
+            rtt: None,
+        }
+    }
+
+    /// Creates the state for a link that the peer dialled.
+    pub(crate) fn accepted(now: Mono) -> Self {
+        Self { probe_delay: ACCEPTOR_DELAY, ..Self::new(now) }
     }
 
     pub(crate) fn on_heard(&mut self, now: Mono) {
@@ -123,7 +140,7 @@ impl Pulse {
             Verdict::Dead
         } else if self.trial.is_some_and(|trial| now >= trial.ends() && !trial.doubted) {
             Verdict::Doubt
-        } else if silence >= after && !self.has_probed_since_heard() {
+        } else if silence >= after + self.probe_delay && !self.has_probed_since_heard() {
             Verdict::Probe
         } else {
             Verdict::Fine
@@ -133,8 +150,11 @@ impl Pulse {
     /// When the verdict may change next.
     pub(crate) fn deadline(&self, links: usize) -> Mono {
         let probe = self.since.after(probe_after(links));
-        let silence =
-            if self.has_probed_since_heard() { probe.after(SILENCE_GRACE) } else { probe };
+        let silence = probe.after(if self.has_probed_since_heard() {
+            SILENCE_GRACE
+        } else {
+            self.probe_delay
+        });
         let doubt = self.trial.filter(|trial| !trial.doubted).map(Trial::ends);
         let trial = doubt.or_else(|| self.given_up_at());
         trial.map_or(silence, |at| at.min(silence))

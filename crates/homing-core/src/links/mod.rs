@@ -29,7 +29,7 @@ use crate::limits::{
     REFERENCES_PER_SECOND, STATEMENTS_BURST, STATEMENTS_PER_MINUTE,
 };
 use crate::message::{Candidates, TrustSync};
-use liveness::Pulse;
+use liveness::Liveness;
 use rate::Bucket;
 
 /// One transport connection.
@@ -45,7 +45,7 @@ pub(crate) struct Link {
     pub main_here: bool,
     pub up_at: Mono,
     pub proven: Option<Proven>,
-    pub pulse: Pulse,
+    pub pulse: Liveness,
     pub messages: Bucket,
     pub statements: Bucket,
     pub told: Told,
@@ -111,7 +111,7 @@ impl Link {
             main_here,
             up_at: now,
             proven: None,
-            pulse: Pulse::new(now),
+            pulse: if up.dial.is_some() { Liveness::new(now) } else { Liveness::accepted(now) },
             messages: Bucket::new(now, MESSAGES_BURST, MESSAGES_PER_SECOND * 60),
             statements: Bucket::new(now, STATEMENTS_BURST, STATEMENTS_PER_MINUTE),
             told: Told::default(),

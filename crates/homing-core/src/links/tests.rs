@@ -6,7 +6,7 @@ use homing_base::{IdentityKey, InstanceId, Mono, NodeId};
 
 use super::admission::Admission;
 use super::duplicates::redundant;
-use super::liveness::{Pulse, Verdict, probe_after};
+use super::liveness::{Liveness, Verdict, probe_after};
 use super::rate::Bucket;
 use super::redial::{Redial, backoff};
 use super::{Link, Links, Proven, hello};
@@ -45,7 +45,7 @@ fn a_bucket_gives_its_burst_and_then_its_rate() {
 
 #[test]
 fn after_a_move_a_link_must_answer_sooner() {
-    let mut pulse = Pulse::new(at(0));
+    let mut pulse = Liveness::new(at(0));
     pulse.put_on_trial(at(100));
     pulse.on_probe(at(100), 7);
     assert_eq!(pulse.deadline(1), at(350));
@@ -75,7 +75,7 @@ fn after_a_move_a_link_must_answer_sooner() {
 
 #[test]
 fn a_slow_move_does_not_make_the_next_one_slower() {
-    let mut pulse = Pulse::new(at(0));
+    let mut pulse = Liveness::new(at(0));
     pulse.put_on_trial(at(100));
     pulse.on_probe(at(100), 7);
     pulse.on_pong(at(530), 7);
@@ -87,7 +87,7 @@ fn a_slow_move_does_not_make_the_next_one_slower() {
 
 #[test]
 fn silence_is_probed_then_given_up() {
-    let mut pulse = Pulse::new(at(0));
+    let mut pulse = Liveness::new(at(0));
     assert_eq!(pulse.verdict(at(799), 1), Verdict::Fine);
     assert_eq!(pulse.verdict(at(800), 1), Verdict::Probe);
     pulse.on_probe(at(800), 7);
@@ -126,7 +126,7 @@ fn only_the_dialler_drops_what_it_dialled_twice() {
 }
 
 #[test]
-fn a_late_twin_goes_whoever_dialled_it() {
+fn a_late_duplicate_link_is_closed_in_either_direction() {
     let (mine, mut theirs) = (link(10, Some(1), 7), link(11, None, 7));
     theirs.up_at = at(2_000);
     for (me, peer) in [(peer(1), peer(2)), (peer(2), peer(1))] {
@@ -147,7 +147,7 @@ fn a_silent_winner_wins_nothing_yet() {
 }
 
 #[test]
-fn a_link_that_is_doubted_is_not_talked_over_while_there_is_another() {
+fn a_suspect_link_is_not_used_while_another_exists() {
     let (mut front, mut main) = (link(10, Some(1), 7), link(11, None, 8));
     front.main_here = false;
     main.pulse.put_on_trial(at(0));
@@ -241,4 +241,12 @@ fn a_peers_software_is_short_and_printable() {
     assert_eq!(hello::software("homing 0.1.0"), "homing 0.1.0");
     assert_eq!(hello::software("a\u{1b}[2Jb"), "a[2Jb");
     assert_eq!(hello::software(&"x".repeat(1_000)).len(), crate::limits::SOFTWARE_CHARS_MAX);
+}
+
+#[test]
+fn the_accepting_side_probes_later_but_detects_failure_as_fast() {
+    let (dialler, acceptor) = (Liveness::new(Mono(0)), Liveness::accepted(Mono(0)));
+    assert_eq!(acceptor.verdict(dialler.deadline(1), 1), Verdict::Fine);
+    assert_eq!(acceptor.verdict(acceptor.deadline(1), 1), Verdict::Probe);
+    assert_eq!(acceptor.verdict(Mono(2_000_000), 1), Verdict::Dead);
 }
