@@ -35,12 +35,12 @@ impl Node {
         let measured = Measured { size, session, deaths: view.stats.evicted };
         let Some(mode) = advisor.observe(&measured, view.mode, now) else { return };
         let (value, session_s) = (mode.setting(), session.as_secs());
-        tracing::info!(%value, size, session_s, "chooses the network's DHT mode");
+        tracing::info!(%value, size, session_s, "selected the network's DHT mode");
         let name = SETTING_NAME.to_owned();
         let request =
             PublishReference { name, value, lifetime_s: None, ttl_s: None, keepers: None };
         if let Err(error) = self.publish_reference(request).await {
-            tracing::warn!(%error, "the choice of a DHT mode was not published");
+            tracing::warn!(%error, "failed to publish the DHT mode");
         }
     }
 }

@@ -89,11 +89,11 @@ impl Node {
         *adopted = Some(sequence);
         match Mode::from_setting(&value) {
             Some(mode) => {
-                tracing::info!(%value, sequence, "the network's choice of a DHT mode");
+                tracing::info!(%value, sequence, "received the network's DHT mode");
                 let _ = self.command(SETTING_NAME, Command::DhtMode(mode)).await;
             }
             None => {
-                tracing::warn!(%value, "the network chose a DHT mode that this version has not")
+                tracing::warn!(%value, "this version does not support the network's DHT mode")
             }
         }
     }

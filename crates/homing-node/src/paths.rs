@@ -66,14 +66,14 @@ pub(crate) fn of_view(view: &PathView) -> Path {
 
 /// `directly at 203.0.113.7:41641`.
 pub(crate) fn words(path: &Path) -> String {
-    let remote = path.remote.as_deref().unwrap_or("an unknown place");
+    let remote = path.remote.as_deref().unwrap_or("an unknown address");
     match path.kind {
         PathKind::Direct if is_predicted(path) => {
             format!("directly at {remote}, by port prediction")
         }
         PathKind::Direct => format!("directly at {remote}"),
         PathKind::Relay => format!("through relay {remote}"),
-        PathKind::Connecting => "soon: the path is being made".into(),
+        PathKind::Connecting => "once the connection is established".into(),
         PathKind::Offline => "not at all".into(),
     }
 }
@@ -102,12 +102,12 @@ impl Reason {
 
     /// The reason of a direct path.
     pub(crate) fn direct() -> Self {
-        Self::new("direct", "packets go from address to address", None)
+        Self::new("direct", "traffic flows directly between the two hosts", None)
     }
 
     /// The reason of one that was found by port prediction.
     pub(crate) fn predicted() -> Self {
-        let text = "packets go from address to address, through a port found by prediction";
+        let text = "traffic flows directly, through a port found by probing the NAT";
         Self::new(PORT_PREDICTION, text, None)
     }
 }
@@ -134,11 +134,11 @@ impl Circumstances<'_> {
 pub(crate) fn why_relayed(c: &Circumstances<'_>) -> Reason {
     let peer = c.peer;
     if c.trust != TrustState::Mutual {
-        let text = format!("without mutual trust {peer} and this agent meet at a relay only");
+        let text = format!("a direct path to {peer} requires mutual trust");
         return Reason::new("relay_forced", text, Some("homing handshake and homing approve"));
     }
     let Some(theirs) = c.theirs else {
-        let text = format!("{peer} has not told yet where it can be reached directly");
+        let text = format!("{peer} has not sent its direct addresses yet");
         return Reason::new("connecting", text, None);
     };
     blocked(peer, c.ours, theirs)
@@ -173,7 +173,7 @@ fn no_common_family(peer: &str, ours: Network, theirs: Network) -> Option<Reason
         () if only_v6(ours) && only_v4(theirs) => ("IPv6", "IPv4"),
         () => return None,
     };
-    let text = format!("this network has {here} only, that of {peer} {there} only");
+    let text = format!("this agent has only {here} and {peer} has only {there}");
     Some(Reason::new("no_common_family", text, Some("enable IPv6 on the network that lacks it")))
 }
 
@@ -191,7 +191,7 @@ fn symmetric(c: &Circumstances<'_>, theirs: Network) -> Option<Reason> {
             format!("symmetric NAT at {peer}, and this agent is not public"),
         ),
     };
-    let hint = "forward one UDP port to one of the two and set listen to it";
+    let hint = "forward a UDP port to either agent and set `listen` to it";
     Some(Reason::new(code, text, Some(hint)))
 }
 
@@ -212,7 +212,7 @@ fn unpunched(c: &Circumstances<'_>, theirs: Network) -> Reason {
 }
 
 fn punching() -> Reason {
-    Reason::new("punching", "a direct path is being looked for", None)
+    Reason::new("punching", "looking for a direct path", None)
 }
 
 /// The age of a link at `now`.

@@ -75,7 +75,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 
 /// Modules of homing-core that every protocol may use: the contract and its words.
 /// `cluster` is a rule, not a protocol: the DHT counts by it.
-const COMMON_GROUND: &[&str] = &["audit", "cluster", "io", "limits", "message"];
+const COMMON_GROUND: &[&str] = &["audit", "cluster", "io", "ip", "limits", "message"];
 
 pub fn one_direction(tree: &Tree) -> Vec<String> {
     let mut findings = Vec::new();

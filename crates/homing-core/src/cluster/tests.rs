@@ -70,7 +70,7 @@ fn two_small_clusters_merge_and_a_divided_sibling_forbids_it() {
 }
 
 #[test]
-fn who_counts_otherwise_than_the_majority_changes_nothing() {
+fn a_minority_count_changes_nothing() {
     let mut learning = settled(3, 65);
     assert_eq!(decide_for(&mut learning, census(20, 10), 300), None);
     let mut flooded = settled(3, 40);

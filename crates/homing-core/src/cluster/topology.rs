@@ -34,7 +34,7 @@ pub struct Bounds {
 
 /// Thresholds that no cluster works with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("clusters of {0} members: between {min} and {max} are possible", min = Bounds::MIN, max = Bounds::MAX)]
+#[error("the cluster size is {0}, but must be between {min} and {max}", min = Bounds::MIN, max = Bounds::MAX)]
 pub struct Unbounded(pub u16);
 
 impl Default for Bounds {

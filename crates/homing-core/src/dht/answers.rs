@@ -5,10 +5,10 @@ use std::time::Duration;
 use homing_base::{NodeId, Now};
 
 use super::contact::{Contact, Place, id_prefix};
-use super::flight::{Flight, Purpose};
 use super::limits::CONTACTS_PER_ANSWER_MAX;
 use super::lookup::State;
 use super::message::{Body, Message};
+use super::request::{Purpose, Request};
 use super::table::Admission;
 use super::value::Value;
 use super::{Dht, Recovery};
@@ -20,15 +20,15 @@ const DOUBT_TIME: Duration = Duration::from_secs(120);
 
 impl<P: Place, V: Value> Dht<P, V> {
     pub(super) fn on_answer(&mut self, from: Contact<P>, message: Message<P, V::Wire>, now: Now) {
-        let Some(flight) = self.flights.land(message.id, &from.id) else {
+        let Some(request) = self.requests.complete(message.id, &from.id) else {
             self.stats.unsolicited += 1;
             return;
         };
-        let rtt = now.mono.since(flight.sent);
+        let rtt = now.mono.since(request.sent);
         if message.server {
-            self.welcome(&from, &flight, rtt, now);
+            self.admit_responder(&from, &request, rtt, now);
         }
-        match (message.body, flight.purpose) {
+        match (message.body, request.purpose) {
             (Body::Busy, Purpose::Step { lookup, .. }) => {
                 self.on_step_failed(lookup, &from.id, State::Failed, now);
             }
@@ -40,7 +40,7 @@ impl<P: Place, V: Value> Dht<P, V> {
             }
             (Body::Nodes { contacts }, Purpose::Refresh) => {
                 for contact in capped(contacts) {
-                    self.hear_of(&contact);
+                    self.on_referral(&contact);
                 }
             }
             (Body::Nodes { contacts }, Purpose::Reunite) => {
@@ -64,11 +64,17 @@ impl<P: Place, V: Value> Dht<P, V> {
     }
 
     /// A direct answer: the only way into the table.
-    fn welcome(&mut self, from: &Contact<P>, flight: &Flight<P>, rtt: Duration, now: Now) {
+    fn admit_responder(
+        &mut self,
+        from: &Contact<P>,
+        request: &Request<P>,
+        rtt: Duration,
+        now: Now,
+    ) {
         self.rtt.sample(rtt);
         self.doubted.retain(|(p, _)| *p != id_prefix(&from.id));
         let admission = self.table.admit(from, now.mono);
-        if admission == Admission::Spare && flight.purpose == Purpose::Sample {
+        if admission == Admission::Spare && request.purpose == Purpose::Sample {
             self.consider_faster(from, rtt, now);
         }
         if let Some(entry) = self.table.entry_mut(&from.id) {
@@ -84,7 +90,7 @@ impl<P: Place, V: Value> Dht<P, V> {
 
     fn on_siblings(&mut self, contacts: Vec<Contact<P>>, doubted: &[u64]) {
         for contact in contacts {
-            self.hear_of(&contact);
+            self.on_referral(&contact);
         }
         self.check_doubted(doubted);
     }
@@ -98,11 +104,11 @@ impl<P: Place, V: Value> Dht<P, V> {
     }
 
     /// Requests whose time is over.
-    pub(super) fn expire_flights(&mut self, now: Now) {
-        while let Some(flight) = self.flights.overdue(now.mono) {
-            let peer = flight.to.id;
-            if flight.late {
-                match flight.purpose {
+    pub(super) fn expire_requests(&mut self, now: Now) {
+        while let Some(request) = self.requests.overdue(now.mono) {
+            let peer = request.to.id;
+            if request.late {
+                match request.purpose {
                     Purpose::Step { lookup, .. } => {
                         self.on_step_failed(lookup, &peer, State::Failed, now);
                     }
@@ -113,7 +119,7 @@ impl<P: Place, V: Value> Dht<P, V> {
             }
             self.stats.timeouts += 1;
             self.on_silence(&peer, now);
-            if let Purpose::Step { lookup, .. } = flight.purpose {
+            if let Purpose::Step { lookup, .. } = request.purpose {
                 self.on_step_failed(lookup, &peer, State::Slow, now);
             }
         }
@@ -136,8 +142,8 @@ impl<P: Place, V: Value> Dht<P, V> {
         if let Some(entry) = self.table.entry_mut(peer) {
             entry.failures = entry.failures.saturating_add(1);
         }
-        for flight in self.flights.abandon(peer) {
-            match flight.purpose {
+        for request in self.requests.abandon(peer) {
+            match request.purpose {
                 Purpose::Step { lookup, .. } => {
                     self.on_step_failed(lookup, peer, State::Failed, now);
                 }

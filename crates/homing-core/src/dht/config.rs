@@ -27,15 +27,15 @@ pub enum Mode {
 
 /// Settings that no node can run with.
 #[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
-pub enum Unworkable {
+pub enum ConfigError {
     /// Answers and leafset listings are sized for [`K_MAX`].
-    #[error("k is {k}: a node works with {K_MIN} to {K_MAX}")]
+    #[error("k is {k}, but must be between {K_MIN} and {K_MAX}")]
     Width {
         /// What was asked for.
         k: usize,
     },
     /// Nobody to ask, or more than a lookup is wide.
-    #[error("{what} is {value}: between 1 and k, which is {k}")]
+    #[error("{what} is {value}, but must be between 1 and k ({k})")]
     Parallelism {
         /// Which setting.
         what: &'static str,
@@ -45,7 +45,7 @@ pub enum Unworkable {
         k: usize,
     },
     /// Too many or no paths.
-    #[error("paths is {paths}: between 1 and {PATHS_MAX}")]
+    #[error("paths is {paths}, but must be between 1 and {PATHS_MAX}")]
     Paths {
         /// What was asked for.
         paths: usize,
@@ -54,7 +54,7 @@ pub enum Unworkable {
     #[error(transparent)]
     Cluster(#[from] Unbounded),
     /// Intervals would be zero, negative or no number.
-    #[error("pace is {pace}: a positive number is needed")]
+    #[error("pace is {pace}, but must be positive")]
     Pace {
         /// What was asked for.
         pace: f64,
@@ -130,26 +130,26 @@ impl Config {
     /// Whether a node can run with this.
     ///
     /// # Errors
-    /// [`Unworkable`], naming the first setting that is out of bounds.
-    pub fn check(&self) -> Result<(), Unworkable> {
+    /// [`ConfigError`], naming the first setting that is out of bounds.
+    pub fn check(&self) -> Result<(), ConfigError> {
         if !(K_MIN..=K_MAX).contains(&self.k) {
-            return Err(Unworkable::Width { k: self.k });
+            return Err(ConfigError::Width { k: self.k });
         }
         for (what, value) in [("alpha", self.alpha), ("alpha_last", self.alpha_last)] {
             if !(1..=self.k).contains(&value) {
-                return Err(Unworkable::Parallelism { what, value, k: self.k });
+                return Err(ConfigError::Parallelism { what, value, k: self.k });
             }
         }
         for paths in [self.paths, self.put_paths] {
             if !(1..=PATHS_MAX).contains(&paths) {
-                return Err(Unworkable::Paths { paths });
+                return Err(ConfigError::Paths { paths });
             }
         }
         if let Mode::Cluster(bounds) = self.mode {
             bounds.check()?;
         }
         if !(self.pace.is_finite() && self.pace > 0.0) {
-            return Err(Unworkable::Pace { pace: self.pace });
+            return Err(ConfigError::Pace { pace: self.pace });
         }
         Ok(())
     }

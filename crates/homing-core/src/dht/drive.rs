@@ -5,7 +5,7 @@
 //!     │                        ├──► Storing     (Put: one copy each)
 //!     │                        ├──► Region ──► Searching again among all it found (too close together)
 //!     │                        └──► Searching once more, 8 disjoint paths from elsewhere (no value found)
-//!     └──verified value──► done, Settling: late answers may still show a newer one
+//!     └──verified value──► done, Draining: late answers may still show a newer one
 //! ```
 
 use std::cmp::Ordering;
@@ -14,7 +14,6 @@ use std::time::Duration;
 use homing_base::{Mono, NodeId, Now};
 
 use super::contact::{Contact, Distance, Place, flip_bit};
-use super::flight::Purpose;
 use super::io::{Class, CommandId, DhtOutput, Outcome, Report, Step};
 use super::limits::{
     LOOKUP_TIME_MAX, LOOKUPS_MAX, PATHS_MAX, REGION_LEVELS_MAX, REGION_NODES_MAX,
@@ -22,6 +21,7 @@ use super::limits::{
 };
 use super::lookup::{Candidates, Shape, State};
 use super::message::{Body, Verdict};
+use super::request::Purpose;
 use super::value::{Kind, Slot, Value};
 use super::{Dht, Outcome::NotFound};
 
@@ -60,7 +60,7 @@ enum Phase {
     Searching,
     Region { parts: usize },
     Storing { left: usize, kept: usize, asked: usize },
-    Settling,
+    Draining,
 }
 
 /// A node that showed values, and which.
@@ -272,7 +272,7 @@ impl<P: Place, V: Value> Dht<P, V> {
                 return self.on_searched(id, lookup, now);
             }
         }
-        if lookup.phase == Phase::Settling && !self.flights.busy_with(id) {
+        if lookup.phase == Phase::Draining && !self.requests.busy_with(id) {
             return self.settle(&lookup, now);
         }
         self.lookups.insert(id, lookup);
@@ -309,7 +309,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         let sample = 3.min(contacts.len());
         for i in 0..if all { contacts.len() } else { sample } {
             let at = if all { i } else { self.below(contacts.len()) };
-            self.hear_of(&contacts[at]);
+            self.on_referral(&contacts[at]);
         }
     }
 
@@ -323,9 +323,9 @@ impl<P: Place, V: Value> Dht<P, V> {
     ) {
         let mut shown = Vec::new();
         for wire in wires.iter().take(VALUES_PER_ANSWER_MAX) {
-            let Ok(value) = self.believe(wire, slot, now) else { continue };
+            let Ok(value) = self.verify_value(wire, slot, now) else { continue };
             let news = lookup.learn(&value);
-            if let (true, Phase::Settling, Some(id)) = (news, lookup.phase, lookup.command) {
+            if let (true, Phase::Draining, Some(id)) = (news, lookup.phase, lookup.command) {
                 self.outputs.push_back(DhtOutput::Newer { id, value: value.clone() });
             }
             shown.push(value);
@@ -360,7 +360,7 @@ impl<P: Place, V: Value> Dht<P, V> {
     fn on_searched(&mut self, id: u64, mut lookup: Lookup<P, V>, now: Now) {
         let hops = lookup.candidates.answered().take(self.config.k).map(|c| c.depth).max();
         lookup.report.hops = hops.unwrap_or(0);
-        let suspicious = self.judge(&lookup);
+        let suspicious = self.detect_sybils(&lookup);
         let retry = matches!(lookup.goal, Goal::Find(_) | Goal::Put(..)) && !lookup.report.region;
         if suspicious && retry && self.config.region_query {
             return self.search_region(id, lookup, now);
@@ -389,7 +389,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         };
         let agreed = lookup.holders.iter().filter(agrees).count();
         lookup.report.agreed = u32::try_from(agreed).unwrap_or(u32::MAX);
-        lookup.phase = Phase::Settling;
+        lookup.phase = Phase::Draining;
         let report = lookup.report.clone();
         let answered = lookup.candidates.answered().take(self.config.k);
         let outcome = match &lookup.goal {
@@ -443,7 +443,7 @@ impl<P: Place, V: Value> Dht<P, V> {
             let Some(mut lookup) = self.lookups.remove(&id) else { continue };
             match lookup.phase {
                 Phase::Storing { kept, asked, .. } => self.stored(&mut lookup, kept, asked, now),
-                Phase::Settling => {}
+                Phase::Draining => {}
                 _ => self.conclude(&mut lookup, now),
             }
         }
@@ -522,7 +522,7 @@ impl<P: Place, V: Value> Dht<P, V> {
 
     /// Whether the k closest answers are too close together; otherwise they are a sample of the
     /// network's size.
-    fn judge(&mut self, lookup: &Lookup<P, V>) -> bool {
+    fn detect_sybils(&mut self, lookup: &Lookup<P, V>) -> bool {
         let kth = lookup.candidates.answered().take(self.config.k).enumerate().last();
         let Some((rank, share)) =
             kth.map(|(i, c)| (i + 1, Distance::between(&c.contact.id, &lookup.target).share()))

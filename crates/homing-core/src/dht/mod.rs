@@ -18,7 +18,6 @@ mod clustering;
 pub mod config;
 pub mod contact;
 mod drive;
-mod flight;
 pub mod io;
 pub mod limits;
 pub mod lookup;
@@ -26,6 +25,7 @@ pub mod message;
 mod proximity;
 pub mod rate;
 mod recovery;
+mod request;
 mod reunion;
 pub mod rtt;
 mod serve;
@@ -46,7 +46,7 @@ use homing_base::{Mono, NodeId, Now};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
-pub use config::{Config, Intervals, Mode, Recovery, Unworkable};
+pub use config::{Config, ConfigError, Intervals, Mode, Recovery};
 pub use contact::{Contact, Distance, Place, Reach};
 pub use io::{Class, CommandId, DhtCommand, DhtInput, DhtOutput, Outcome, Report, Stats, Step};
 pub use message::{Body, Message, Verdict};
@@ -55,10 +55,10 @@ pub use value::{Item, Kind, Slot, Unbelievable, Value};
 use churn::Estimates;
 use clustering::Roles;
 use drive::Lookup;
-use flight::{Flights, Purpose};
 use proximity::Swaps;
 use rate::Rates;
 use recovery::Timers;
+use request::{PendingRequests, Purpose};
 use rtt::Rtt;
 use store::Values;
 use table::Table;
@@ -83,7 +83,7 @@ pub struct Dht<P: Place, V: Value> {
     rates: Rates,
     rtt: Rtt,
     estimates: Estimates,
-    flights: Flights<P>,
+    requests: PendingRequests<P>,
     lookups: BTreeMap<u64, Lookup<P, V>>,
     next_lookup: u64,
     verify: VecDeque<Contact<P>>,
@@ -109,8 +109,8 @@ impl<P: Place, V: Value> Dht<P, V> {
     /// When [`Config::check`] refuses the settings: check them where they come from.
     #[must_use]
     pub fn new(config: Config, me: Contact<P>, server: bool, seed: [u8; 32], now: Now) -> Self {
-        if let Err(unworkable) = config.check() {
-            panic!("settings were not checked: {unworkable}");
+        if let Err(error) = config.check() {
+            panic!("settings were not checked: {error}");
         }
         let mut chance = ChaCha8Rng::from_seed(seed);
         let mode = config.mode;
@@ -122,7 +122,7 @@ impl<P: Place, V: Value> Dht<P, V> {
             rates: Rates::new(chance.next_u64(), now.mono),
             rtt: Rtt::default(),
             estimates: Estimates::new(now.mono),
-            flights: Flights::new(chance.next_u32()),
+            requests: PendingRequests::new(chance.next_u32()),
             lookups: BTreeMap::new(),
             next_lookup: 1,
             verify: VecDeque::new(),
@@ -156,8 +156,8 @@ impl<P: Place, V: Value> Dht<P, V> {
             }
             DhtInput::Message { from, message } => self.on_request(from, message, now),
             DhtInput::PeerGone { peer } => self.on_peer_gone(&peer, now),
-            DhtInput::Dialling { peer } => self.flights.hold(&peer, now.mono),
-            DhtInput::Connected { peer } => self.flights.release(&peer, now.mono),
+            DhtInput::Dialling { peer } => self.requests.hold(&peer, now.mono),
+            DhtInput::Connected { peer } => self.requests.release(&peer, now.mono),
             DhtInput::Moved { contact } => self.table.relocate(&contact),
             DhtInput::Stranger { contact } => self.on_stranger(contact, now),
             DhtInput::Command { id, command } => self.on_command(id, command, now),
@@ -178,7 +178,7 @@ impl<P: Place, V: Value> Dht<P, V> {
     /// When [`DhtInput::Wakeup`] is due.
     #[must_use]
     pub fn next_wakeup(&self) -> Option<Mono> {
-        let next = self.timers.next().min(self.flights.next_deadline());
+        let next = self.timers.next().min(self.requests.next_deadline());
         (next < Mono::MAX).then_some(next)
     }
 
@@ -273,7 +273,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         let (rtt, failures) = entry.map_or((Rtt::default(), 0), |e| (e.rtt, e.failures));
         let timeout = rtt.timeout(failures, &self.rtt);
         let class = purpose.class();
-        let Some(id) = self.flights.depart(to.clone(), purpose, timeout, now.mono) else {
+        let Some(id) = self.requests.register(to.clone(), purpose, timeout, now.mono) else {
             self.stats.shed += 1;
             return false;
         };

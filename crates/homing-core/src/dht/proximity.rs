@@ -12,9 +12,9 @@ use homing_base::{Mono, Now};
 
 use super::Dht;
 use super::contact::{Contact, Place};
-use super::flight::Purpose;
 use super::limits::{SWAP_SHARE, SWAP_WINDOW};
 use super::recovery::JOINING;
+use super::request::Purpose;
 use super::value::Value;
 
 /// A newcomer must be at least so much faster (Bamboo's `rt_scale`).

@@ -12,12 +12,12 @@ use rand_core::Rng;
 use super::Dht;
 use super::contact::{Contact, Distance, Place, flip_bit, id_prefix};
 use super::drive::Goal;
-use super::flight::Purpose;
 use super::io::{Class, CommandId, DhtOutput, Outcome, Report};
 use super::limits::{
     FRESH_MAX, K_MAX, KNOWN_MAX, OFFER_MAX, PERSIST_INTERVAL, PERSIST_MAX, REUNITE_INTERVAL,
 };
 use super::message::Body;
+use super::request::Purpose;
 use super::store::digest;
 use super::value::{Slot, Value};
 
@@ -90,7 +90,7 @@ impl Timers {
 
 impl<P: Place, V: Value> Dht<P, V> {
     pub(super) fn on_wakeup(&mut self, now: Now) {
-        self.expire_flights(now);
+        self.expire_requests(now);
         while let Some(timer) = self.timers.due(now.mono) {
             let interval = self.tick(timer, now);
             let next = now.mono.after(self.jittered(interval).max(Duration::from_millis(1)));
@@ -154,7 +154,7 @@ impl<P: Place, V: Value> Dht<P, V> {
                 PERSIST_INTERVAL
             }
             Timer::Reunite => {
-                self.call_lost(now);
+                self.probe_evicted(now);
                 REUNITE_INTERVAL
             }
         }
@@ -346,7 +346,7 @@ impl<P: Place, V: Value> Dht<P, V> {
     fn evict_dead(&mut self, now: Now) {
         for id in self.table.dead() {
             if let Some(contact) = self.table.evict(&id) {
-                self.mourn(contact);
+                self.remember_evicted(contact);
             }
             self.estimates.death();
             self.stats.evicted += 1;
@@ -362,7 +362,7 @@ impl<P: Place, V: Value> Dht<P, V> {
     /// At most one ping per bucket is in flight. `false`: not now.
     pub(super) fn ping(&mut self, contact: Contact<P>, purpose: Purpose, now: Now) -> bool {
         let bucket = self.table.bucket_of(&contact.id);
-        let busy = self.flights.pings().any(|f| self.table.bucket_of(&f.to.id) == bucket);
+        let busy = self.requests.pings().any(|f| self.table.bucket_of(&f.to.id) == bucket);
         !busy && self.ask(contact, Body::Ping, purpose, now)
     }
 

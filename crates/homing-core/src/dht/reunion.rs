@@ -15,16 +15,16 @@ use homing_base::Now;
 use super::Dht;
 use super::contact::{Contact, Place};
 use super::drive::{Goal, Lookup};
-use super::flight::Purpose;
 use super::io::Class;
 use super::limits::{LOST_MAX, REUNITE_STRANGERS};
 use super::message::Body;
 use super::recovery::Timer;
+use super::request::Purpose;
 use super::value::Value;
 
 impl<P: Place, V: Value> Dht<P, V> {
     /// Remembers a contact that was evicted; a full memory gives up one at random.
-    pub(super) fn mourn(&mut self, contact: Contact<P>) {
+    pub(super) fn remember_evicted(&mut self, contact: Contact<P>) {
         if self.lost.iter().any(|c| c.id == contact.id) {
             return;
         }
@@ -37,7 +37,7 @@ impl<P: Place, V: Value> Dht<P, V> {
     }
 
     /// Asks one of the lost who is close to us where it is.
-    pub(super) fn call_lost(&mut self, now: Now) {
+    pub(super) fn probe_evicted(&mut self, now: Now) {
         if self.lost.is_empty() {
             return;
         }
@@ -66,7 +66,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         let near = |id| self.table.is_sibling(id) && self.table.entry(id).is_none();
         let strangers = named.iter().filter(|c| c.id != self.me.id && near(&c.id)).count();
         if strangers < REUNITE_STRANGERS || self.lookups.values().any(Lookup::is_reunion) {
-            return named.iter().for_each(|c| self.hear_of(c));
+            return named.iter().for_each(|c| self.on_referral(c));
         }
         let mut seeds = named;
         seeds.push(from.clone());

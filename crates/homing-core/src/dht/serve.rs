@@ -74,7 +74,7 @@ impl<P: Place, V: Value> Dht<P, V> {
     /// Queues a ping; the timer sends it.
     pub(super) fn queue_verification(&mut self, contact: &Contact<P>) {
         let queued = self.verify.iter().any(|c| c.id == contact.id)
-            || self.flights.to(&contact.id).next().is_some();
+            || self.requests.to(&contact.id).next().is_some();
         if !queued && !self.queue_is_crowded(contact) && self.verify.len() < VERIFY_QUEUE_MAX {
             self.verify.push_back(contact.clone());
         }
@@ -87,7 +87,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         };
         let same = |c: &Contact<P>| c.place.group() == Some(group);
         let waiting = self.verify.iter().filter(|c| same(c)).count();
-        let pending = waiting + self.flights.pings().filter(|f| same(&f.to)).count();
+        let pending = waiting + self.requests.pings().filter(|f| same(&f.to)).count();
         let verified = || self.table.same_subnet(contact, 0..self.table.len());
         pending
             .checked_sub(GROUP_PER_QUEUE)
@@ -145,18 +145,18 @@ impl<P: Place, V: Value> Dht<P, V> {
             self.stats.shed += 1;
             return Verdict::Full;
         }
-        let value = match self.believe(wire, &slot, now) {
+        let value = match self.verify_value(wire, &slot, now) {
             Ok(value) => value,
             Err(_) => return Verdict::Refused,
         };
-        let Some(until) = self.life_here(&slot, now) else { return Verdict::Full };
+        let Some(until) = self.local_expiry(&slot, now) else { return Verdict::Full };
         let verdict = self.values.put(slot, value, by, until, now);
         self.stats.shed += u64::from(verdict == Verdict::Full);
         verdict
     }
 
     /// The door for every value that comes from outside.
-    pub(super) fn believe(
+    pub(super) fn verify_value(
         &mut self,
         wire: &V::Wire,
         slot: &Slot,
@@ -171,7 +171,7 @@ impl<P: Place, V: Value> Dht<P, V> {
 
     /// Among the 2k closest: as long as the origin says. Farther out it is a cached copy whose life
     /// shrinks with the number of nodes in between (Kademlia §2.3).
-    fn life_here(&self, slot: &Slot, now: Now) -> Option<Wall> {
+    fn local_expiry(&self, slot: &Slot, now: Now) -> Option<Wall> {
         let replicas = 2 * self.config.k;
         if self.table.count_closer(&slot.key, &self.me.id, replicas) < replicas {
             return Some(now.wall.after(self.config.expiry));
@@ -194,12 +194,12 @@ impl<P: Place, V: Value> Dht<P, V> {
         let trusted = self.table.entry(&from.id).is_some();
         let limit = if self.config.recovery == Recovery::Reactive { K_MAX } else { FRESH_MAX };
         for contact in fresh.into_iter().take(limit) {
-            self.hear_of(&contact);
+            self.on_referral(&contact);
         }
         let known = &known[..known.len().min(KNOWN_MAX)];
         let contacts = self.lacking(&from.id, known, leaf);
         if trusted {
-            contacts.iter().for_each(|c| self.settle_dispute(c, now));
+            contacts.iter().for_each(|c| self.recheck_omitted(c, now));
         }
         let doubted = known.iter().filter(|p| self.doubts(**p)).copied().collect();
         Body::Siblings { contacts, doubted, session_s: self.session_s(), leaf: self.leaf() }
@@ -229,7 +229,7 @@ impl<P: Place, V: Value> Dht<P, V> {
 
     /// A sibling leaves out somebody whom we would name to it: one of us is wrong, and a ping tells
     /// who. So news of a death travels against the direction of the question, too.
-    fn settle_dispute(&mut self, contact: &Contact<P>, now: Now) {
+    fn recheck_omitted(&mut self, contact: &Contact<P>, now: Now) {
         let recent = self.intervals().exchange;
         let quiet = |e: &Entry<P>| now.mono.since(e.heard) > recent;
         if self.table.is_sibling(&contact.id) && self.table.entry(&contact.id).is_some_and(quiet) {
@@ -251,7 +251,7 @@ impl<P: Place, V: Value> Dht<P, V> {
     }
 
     /// Hearsay about one node: queued for a ping if it would be of use, else kept as a spare.
-    pub(super) fn hear_of(&mut self, contact: &Contact<P>) {
+    pub(super) fn on_referral(&mut self, contact: &Contact<P>) {
         if self.table.entry(&contact.id).is_some() || self.is_doubted(id_prefix(&contact.id)) {
             return;
         }

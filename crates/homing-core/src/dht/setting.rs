@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn between_the_two_all_stays_as_it_is() {
+    fn the_mode_is_kept_between_the_thresholds() {
         for current in [Mode::Kademlia, SMALL] {
             assert_eq!(chosen(40.0, 100, current), None, "{current:?}");
         }
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_has_seen_is_no_reason() {
+    fn the_mode_is_kept_without_observations() {
         let mut advisor = Advisor::new(Duration::ZERO);
         let busy = measured(40.0, 10);
         let now = Mono::default();
@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_that_wavers_is_none() {
+    fn an_unstable_recommendation_is_ignored() {
         let mut advisor = Advisor::new(10 * MINUTE);
         for minute in 0..120 {
             let session = if minute % 9 == 8 { 100 } else { 10 };
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn each_mode_has_one_text_and_nothing_else_is_one() {
+    fn each_mode_has_exactly_one_text_form() {
         for mode in [
             Mode::Kademlia,
             Mode::Cluster(Bounds { split_above: 8 }),

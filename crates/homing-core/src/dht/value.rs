@@ -144,7 +144,7 @@ pub fn id_fits(id: &NodeId, slot: &Slot) -> bool {
 #[derive(Clone, Debug, PartialEq)]
 #[expect(
     clippy::large_enum_variant,
-    reason = "most values are records: none of them shall cost a pointer"
+    reason = "most values are records, so boxing them would not save memory"
 )]
 pub enum Item {
     /// An agent's record.

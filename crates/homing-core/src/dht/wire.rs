@@ -239,7 +239,7 @@ fn decode_contact(d: &mut Decoder<'_>) -> Result<Contact<Reach>, DecodeError> {
         _ => return Err(DecodeError::message("a contact has 3 or 4 fields")),
     };
     if relay.as_ref().is_some_and(|r| !r.is_well_formed()) {
-        return Err(DecodeError::message("no relay URL"));
+        return Err(DecodeError::message("invalid relay URL"));
     }
     Ok(Contact { id, place: Reach { instance, direct, relay } })
 }

@@ -134,7 +134,7 @@ fn decode_carried(d: &mut Decoder<'_>) -> Result<Vec<Carried<Arc<[u8]>>>, Decode
 fn decode_items(d: &mut Decoder<'_>, max: usize) -> Result<Vec<Item>, DecodeError> {
     let (items, rest) = d.bytes()?.as_chunks::<ITEM_BYTES>();
     if !rest.is_empty() || items.len() > max {
-        return Err(DecodeError::message("items have 20 bytes each, and there are not so many"));
+        return Err(DecodeError::message("invalid item list length"));
     }
     let word = |bytes: &[u8]| bytes.iter().fold(0, |n: u64, b| (n << 8) | u64::from(*b));
     let read = |b: &[u8; ITEM_BYTES]| Item {
@@ -148,7 +148,7 @@ fn decode_items(d: &mut Decoder<'_>, max: usize) -> Result<Vec<Item>, DecodeErro
 fn decode_prefixes(d: &mut Decoder<'_>) -> Result<Vec<u64>, DecodeError> {
     let (prefixes, rest) = d.bytes()?.as_chunks::<8>();
     if !rest.is_empty() || prefixes.len() > WANT_MAX {
-        return Err(DecodeError::message("prefixes have 8 bytes each, and there are not so many"));
+        return Err(DecodeError::message("invalid prefix list length"));
     }
     Ok(prefixes.iter().map(|p| u64::from_be_bytes(*p)).collect())
 }
@@ -161,7 +161,7 @@ fn decode_ranges(d: &mut Decoder<'_>) -> Result<Ranges, DecodeError> {
     for _ in 0..len {
         let range = decode_range(d, &mut items_left)?;
         if range.from > range.to || ranges.last().is_some_and(|before| before.to >= range.from) {
-            return Err(DecodeError::message("ranges ascend and do not overlap"));
+            return Err(DecodeError::message("ranges must be sorted and disjoint"));
         }
         ranges.push(range);
     }

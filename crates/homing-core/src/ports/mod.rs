@@ -136,7 +136,7 @@ struct Open {
 
 /// How a peer did so far.
 #[derive(Debug, Default)]
-struct Standing {
+struct RetryState {
     failures: u32,
     next: Mono,
 }
@@ -144,7 +144,7 @@ struct Standing {
 /// The machine.
 pub(crate) struct Ports {
     pairs: BTreeMap<NodeId, Pair>,
-    standings: BTreeMap<NodeId, Standing>,
+    retries: BTreeMap<NodeId, RetryState>,
     current: Option<Attempt>,
     open: BTreeMap<u64, Open>,
     /// Addresses of the peers that were pairs lately.
@@ -160,7 +160,7 @@ impl Ports {
     pub(crate) fn new(seed: [u8; 32]) -> Self {
         Self {
             pairs: BTreeMap::new(),
-            standings: BTreeMap::new(),
+            retries: BTreeMap::new(),
             current: None,
             open: BTreeMap::new(),
             named: BTreeMap::new(),
@@ -209,7 +209,7 @@ impl Ports {
             if before
                 .is_some_and(|(endpoint, named)| endpoint != pair.endpoint || named != pair.named)
             {
-                self.standings.remove(peer);
+                self.retries.remove(peer);
                 self.open.retain(|_, open| open.peer != *peer);
             }
         }
@@ -219,14 +219,14 @@ impl Ports {
         if let Some(attempt) = &self.current {
             return Some(attempt.ends);
         }
-        self.begun_here().map(|(peer, pair)| self.earliest(*peer, pair)).min()
+        self.pairs_to_offer().map(|(peer, pair)| self.earliest(*peer, pair)).min()
     }
 
     /// Everything about the own network may be different: what is open ends, and all may be tried anew.
     pub(crate) fn on_network_changed(&mut self, now: Mono) {
         self.give_up(now, false);
         self.open.clear();
-        self.standings.clear();
+        self.retries.clear();
         self.out.push_back(PortsOutput::Order(PortOrder::EndAll));
     }
 
@@ -321,10 +321,10 @@ impl Ports {
         let punch = self.current.as_ref().is_some_and(|a| !a.pair.role.guesses());
         self.give_up(now, true);
         // When a fleet starts, most peers are busy with another attempt for a moment.
-        if punch && let Some(standing) = self.standings.get_mut(&peer) {
-            let wait = RETRY_DECLINED.saturating_mul(2_u32.saturating_pow(standing.failures - 1));
+        if punch && let Some(retry) = self.retries.get_mut(&peer) {
+            let wait = RETRY_DECLINED.saturating_mul(2_u32.saturating_pow(retry.failures - 1));
             let jitter = 1.0 + f64::from(self.chance.next_u32()) / f64::from(u32::MAX);
-            standing.next = now.after(wait.mul_f64(jitter).min(RETRY_MAX));
+            retry.next = now.after(wait.mul_f64(jitter).min(RETRY_MAX));
         }
     }
 
@@ -439,22 +439,21 @@ impl Ports {
 
     /// Notes how an attempt or a path went, for the next one.
     fn settle(&mut self, now: Mono, peer: NodeId, good: bool) {
-        let standing = self.standings.entry(peer).or_default();
-        standing.failures = if good { 0 } else { standing.failures.saturating_add(1) };
-        let wait = match standing.failures {
+        let retry = self.retries.entry(peer).or_default();
+        retry.failures = if good { 0 } else { retry.failures.saturating_add(1) };
+        let wait = match retry.failures {
             0 => Duration::ZERO,
             n => RETRY_FIRST.saturating_mul(4_u32.saturating_pow(n - 1)).min(RETRY_MAX),
         };
-        standing.next = now.after(wait);
+        retry.next = now.after(wait);
     }
 
     fn forget_old(&mut self, now: Mono) {
         while self.recent.front().is_some_and(|(at, ..)| now.since(*at) >= HOUR) {
             self.recent.pop_front();
         }
-        self.standings.retain(|peer, standing| {
-            self.pairs.contains_key(peer) || now.since(standing.next) < HOUR
-        });
+        self.retries
+            .retain(|peer, retry| self.pairs.contains_key(peer) || now.since(retry.next) < HOUR);
         let (pairs, open) = (&self.pairs, &self.open);
         self.named.retain(|peer, _| {
             pairs.contains_key(peer) || open.values().any(|open| open.peer == *peer)
@@ -463,19 +462,19 @@ impl Ports {
 
     /// The easy pair whose turn it is.
     fn due(&self, now: Mono) -> Option<NodeId> {
-        let due = self.begun_here().map(|(peer, pair)| (self.earliest(*peer, pair), *peer));
+        let due = self.pairs_to_offer().map(|(peer, pair)| (self.earliest(*peer, pair), *peer));
         due.filter(|(at, _)| *at <= now).min().map(|(_, peer)| peer)
     }
 
     /// Pairs that are ours to begin with; what was found with a peer is left to prove itself.
-    fn begun_here(&self) -> impl Iterator<Item = (&NodeId, &Pair)> {
+    fn pairs_to_offer(&self) -> impl Iterator<Item = (&NodeId, &Pair)> {
         let open = |peer: NodeId| self.open.values().any(|open| open.peer == peer);
         self.pairs.iter().filter(move |(peer, pair)| pair.role.offers() && !open(**peer))
     }
 
     /// When this pair may be tried: by its age, its failures, and what was tried in the last hour.
     fn earliest(&self, peer: NodeId, pair: &Pair) -> Mono {
-        let next = self.standings.get(&peer).map(|standing| standing.next).unwrap_or_default();
+        let next = self.retries.get(&peer).map(|retry| retry.next).unwrap_or_default();
         pair.since.after(RELAYED_FOR).max(next).max(self.budget_available(peer, pair.role))
     }
 

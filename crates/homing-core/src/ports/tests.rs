@@ -112,7 +112,7 @@ fn one_attempt_at_a_time() {
 }
 
 #[test]
-fn a_peer_gets_so_many_attempts_an_hour_whatever_it_says() {
+fn attempts_are_limited_per_peer_and_hour() {
     let mut ports = machine();
     ports.tend(secs(60), pairs(Role::Hard));
     let mut taken = 0;
@@ -225,7 +225,7 @@ fn another_network_is_tried_at_once() {
 }
 
 #[test]
-fn words_are_read_back_and_bounded() {
+fn messages_round_trip_and_are_bounded() {
     let through = Through { attempt: u64::MAX, entry: at(u16::MAX).into() };
     let ready = Ready { attempt: 1, ip: IP.octets() };
     let words = [
@@ -246,7 +246,7 @@ fn words_are_read_back_and_bounded() {
 }
 
 #[test]
-fn a_peer_that_moved_is_tried_anew() {
+fn a_peer_that_moved_is_retried() {
     let mut ports = machine();
     ports.tend(secs(2), pairs(Role::Easy));
     let attempt = measured(&mut ports).unwrap();

@@ -92,7 +92,7 @@ fn an_address_finds_the_node_it_abbreviates() {
 }
 
 #[test]
-fn a_record_is_signed_anew_when_it_must_be_and_only_then() {
+fn a_record_is_signed_again_only_when_necessary() {
     let (settings, facts, key) = (settings(), EndpointFacts::default(), key(1));
     let mut own = Own::new(at(0), &settings, None);
     assert!(own.due(at(0), &key, &settings, &facts));
@@ -109,7 +109,7 @@ fn a_record_is_signed_anew_when_it_must_be_and_only_then() {
 }
 
 #[test]
-fn what_does_not_fit_is_left_out_and_not_tried_again() {
+fn oversized_content_is_omitted_and_not_retried() {
     let mut settings = settings();
     settings.services = (0..16).map(|n| format!("{n:0>32}").parse().unwrap()).collect();
     let url = |n: u8| format!("https://{}{n}.test/", "x".repeat(110)).parse().unwrap();

@@ -64,7 +64,7 @@ impl Node {
         let visible = self.health();
         let checks =
             ITEMS.iter().map(|item| match visible.iter().find(|found| found.code == item.code) {
-                None => Check::new(item.code, Outcome::Ok, "not the case"),
+                None => Check::new(item.code, Outcome::Ok, "not detected"),
                 Some(found) => Check::new(
                     item.code,
                     outcome(found.severity),

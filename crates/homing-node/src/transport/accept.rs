@@ -31,7 +31,7 @@ pub(super) fn spawn(shared: &Arc<Shared>, tasks: &Tasks) {
 
 async fn serve(shared: Arc<Shared>, endpoint: Endpoint, door: Door) {
     let room = Arc::new(Semaphore::new(limits::HANDSHAKES_MAX));
-    let guests = Tasks::default();
+    let handlers = Tasks::default();
     while let Some(incoming) = endpoint.accept().await {
         let Ok(permit) = room.clone().try_acquire_owned() else {
             incoming.ignore();
@@ -43,7 +43,7 @@ async fn serve(shared: Arc<Shared>, endpoint: Endpoint, door: Door) {
             incoming.retry().ok();
             continue;
         }
-        guests.spawn(greet(shared.clone(), incoming, door, permit));
+        handlers.spawn(handle_incoming(shared.clone(), incoming, door, permit));
     }
 }
 
@@ -52,7 +52,12 @@ fn is_unchecked(incoming: &Incoming) -> bool {
 }
 
 /// One connection from its first packet on. The permit is held until it is a link, or nothing.
-async fn greet(shared: Arc<Shared>, incoming: Incoming, door: Door, permit: OwnedSemaphorePermit) {
+async fn handle_incoming(
+    shared: Arc<Shared>,
+    incoming: Incoming,
+    door: Door,
+    permit: OwnedSemaphorePermit,
+) {
     if !shared.doors.single() && !may_enter(&shared, door, &incoming).await {
         return incoming.refuse();
     }
@@ -62,7 +67,7 @@ async fn greet(shared: Arc<Shared>, incoming: Incoming, door: Door, permit: Owne
         return;
     };
     match connection.alpn() {
-        ALPN_MESH => welcome(&shared, connection, door).await,
+        ALPN_MESH => accept_link(&shared, connection, door).await,
         ALPN_STREAM => host(shared, connection, permit).await,
         _ => connection.close(VarInt::from_u32(0), b"unknown protocol"),
     }
@@ -88,7 +93,7 @@ async fn may_enter(shared: &Shared, door: Door, incoming: &Incoming) -> bool {
 }
 
 /// A mesh connection becomes a link once the dialler has opened its stream.
-async fn welcome(shared: &Arc<Shared>, connection: Connection, door: Door) {
+async fn accept_link(shared: &Arc<Shared>, connection: Connection, door: Door) {
     let opened = tokio::time::timeout(limits::HANDSHAKE_TIMEOUT, connection.accept_bi()).await;
     let Ok(Ok((send, recv))) = opened else {
         return connection.close(VarInt::from_u32(0), b"no stream");

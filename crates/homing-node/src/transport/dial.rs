@@ -79,7 +79,7 @@ pub(super) async fn reach(
     alpn: &[u8],
 ) -> Result<(Connection, Door), DialError> {
     let id = EndpointId::from_bytes(&endpoint.0)
-        .map_err(|_| DialError::Unreachable("that instance id is no key".into()))?;
+        .map_err(|_| DialError::Unreachable("the instance ID is not a valid key".into()))?;
     let (ours, door) = shared.doors.dialler(from).ok_or(DialError::NoAddress)?;
     let mut addrs: Vec<TransportAddr> =
         relays.iter().filter_map(|r| shared.book.url(r)).map(TransportAddr::Relay).collect();
@@ -130,10 +130,10 @@ async fn behind(shared: &Shared, relay: &RelayRef) -> Result<(Connection, Door),
 /// Reads the body of `/.well-known/homing`.
 pub(super) fn read_well_known(body: &[u8]) -> Result<(Record, Vec<SocketAddr>), String> {
     let answer: WellKnown = homing_base::cbor::decode(body, limits::WELL_KNOWN_BYTES_MAX)
-        .map_err(|e| format!("its answer is malformed: {e}"))?;
+        .map_err(|e| format!("its response is malformed: {e}"))?;
     let now = Now { mono: Mono::default(), wall: crate::clock::wall() };
     let record = UnverifiedRecord::parse(&answer.record).and_then(|r| r.verify(now));
-    let record = record.map_err(|e| format!("its record is refused: {e}"))?;
+    let record = record.map_err(|e| format!("its record is invalid: {e}"))?;
     if record.is_withdrawn() {
         return Err("its record is withdrawn".into());
     }

@@ -55,9 +55,9 @@ impl Doors {
     pub(super) async fn open(
         config: &TransportConfig,
         book: &Arc<RelayBook>,
-        porch: Option<&url::Url>,
+        local_proxy: Option<&url::Url>,
     ) -> Result<Self, TransportError> {
-        let base = |key, relays| base(config, book, porch, key, relays);
+        let base = |key, relays| base(config, book, local_proxy, key, relays);
         let two = !config.relays.is_empty() && !config.publish_addresses && !config.public;
         let (front_key, main_key) = (SecretKey::generate(), SecretKey::generate());
         let front_id = if two { front_key.public() } else { main_key.public() };
@@ -124,7 +124,7 @@ impl Doors {
             tokio::join!(front.close(), main.close());
         });
         if tokio::time::timeout(limits::DOOR_CLOSE_TIMEOUT, both).await.is_err() {
-            return tracing::debug!("some peers did not acknowledge the end");
+            return tracing::debug!("some peers did not acknowledge the shutdown");
         }
         // The sockets close with the last handle of a connection, and then on a thread for what blocks.
         let free = async {
@@ -133,7 +133,7 @@ impl Doors {
             }
         };
         if tokio::time::timeout(limits::DOOR_CLOSE_TIMEOUT, free).await.is_err() {
-            tracing::debug!("somebody still holds a stream, and with it the UDP port");
+            tracing::debug!("an open stream is keeping the UDP port bound");
         }
     }
 }
@@ -213,7 +213,7 @@ fn check_free(listen: &[SocketAddr]) -> Result<(), TransportError> {
 fn base(
     config: &TransportConfig,
     book: &Arc<RelayBook>,
-    porch: Option<&url::Url>,
+    local_proxy: Option<&url::Url>,
     key: SecretKey,
     relays: RelayMap,
 ) -> Builder {
@@ -224,8 +224,8 @@ fn base(
     // Unlike `Disabled`, an empty map still allows dialling a peer through the peer's own relay.
     let mode = RelayMode::Custom(relays);
     let builder = Endpoint::builder(presets::Minimal);
-    let builder = match porch {
-        Some(porch) => builder.proxy_url(porch.clone()),
+    let builder = match local_proxy {
+        Some(local_proxy) => builder.proxy_url(local_proxy.clone()),
         None => builder,
     };
     builder

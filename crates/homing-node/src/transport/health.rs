@@ -10,7 +10,7 @@
 //! A relay that just went down, and one asked just after our own addresses changed, is asked *eagerly*: at once, and by
 //! three staggered connections per probe, because the second after which TCP repeats a lost SYN would be
 //! most of the gap that a repaired cable leaves. After sleep the connection is renewed: the machine may have lost it
-//! long ago, and the stack does not know that it slept ([`surroundings`](super::surroundings)).
+//! long ago, and the stack does not know that it slept ([`network_watch`](super::network_watch)).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -31,7 +31,7 @@ use super::limits::{
     PROBE_PERIOD_IDLE, PROBE_STAGGER, PROBE_TIMEOUT, PROBES_EAGER_DOWN, PROBES_EAGER_MOVED,
     PROBES_STAGGERED,
 };
-use super::surroundings::Change;
+use super::network_watch::Change;
 use super::tasks::Tasks;
 use super::{Shared, TransportEvent};
 
@@ -102,7 +102,7 @@ pub(super) fn spawn(
     tasks: &Tasks,
 ) {
     for relay in shared.book.configured() {
-        let doctor = Doctor {
+        let monitor = RelayMonitor {
             shared: shared.clone(),
             relay: relay.clone(),
             changes: changes.clone(),
@@ -114,12 +114,12 @@ pub(super) fn spawn(
             looked: false,
             eager: 0,
         };
-        tasks.spawn(doctor.watch());
+        tasks.spawn(monitor.watch());
     }
 }
 
 /// Looks after one relay.
-struct Doctor {
+struct RelayMonitor {
     shared: Arc<Shared>,
     relay: RelayRef,
     changes: watch::Receiver<Option<Change>>,
@@ -137,14 +137,14 @@ struct Doctor {
 
 /// Where iroh stands with a relay that is, or was, its home.
 #[derive(PartialEq)]
-enum Standing {
+enum HomeStatus {
     NotHome,
     Connected,
     Waiting,
     Denied(String),
 }
 
-impl Doctor {
+impl RelayMonitor {
     async fn watch(mut self) {
         let Some(doors) = self.shared.doors.pair() else { return };
         let mut front = doors.front.home_relay_status();
@@ -152,8 +152,8 @@ impl Doctor {
         let mut addrs = doors.main.watch_addr();
         drop(doors);
         loop {
-            let standing = self.standing(front.get().into_iter().chain(main.get()));
-            let pause = self.look(standing).await;
+            let home_status = self.home_status(front.get().into_iter().chain(main.get()));
+            let pause = self.look(home_status).await;
             self.kept += pause;
             if self.kept >= PROBE_CONNECTION_LIFE {
                 self.http = None;
@@ -177,7 +177,7 @@ impl Doctor {
     /// What was connected before may be gone without a word.
     async fn on_change(&mut self) {
         let change = *self.changes.borrow_and_update();
-        debug!(relay = %self.relay.authority(), ?change, "asking a relay again");
+        debug!(relay = %self.relay.authority(), ?change, "rechecking a relay");
         self.http = None;
         self.eager = self.eager.max(PROBES_EAGER_MOVED);
         if change == Some(Change::Sleep) {
@@ -186,27 +186,27 @@ impl Doctor {
     }
 
     /// One look; answers how long to wait for the next.
-    async fn look(&mut self, standing: Standing) -> Duration {
-        if self.denied || matches!(standing, Standing::Denied(_)) {
-            return self.on_denial(standing).await;
+    async fn look(&mut self, home_status: HomeStatus) -> Duration {
+        if self.denied || matches!(home_status, HomeStatus::Denied(_)) {
+            return self.on_denial(home_status).await;
         }
         let alone = self.shared.book.configured().len() == 1;
         let down = self.shared.health.is_down(&self.relay);
         // The only relay is asked when iroh is not content with it: it is no home yet, or no longer.
         let young = !std::mem::replace(&mut self.looked, true);
-        if alone && !down && (standing == Standing::Connected || young) {
+        if alone && !down && (home_status == HomeStatus::Connected || young) {
             self.http = None;
             return if young { PROBE_PERIOD } else { PROBE_PERIOD_IDLE };
         }
         match self.probe().await {
-            Ok(()) => self.on_answer(&standing, down).await,
+            Ok(()) => self.on_answer(&home_status, down).await,
             Err(error) => self.on_silence(error, down).await,
         }
         self.eager = self.eager.saturating_sub(1);
         let down_now = self.shared.health.is_down(&self.relay);
         if self.failures > 0 && (!down_now || self.eager > 0) {
             PROBE_AGAIN
-        } else if down || standing != Standing::NotHome {
+        } else if down || home_status != HomeStatus::NotHome {
             PROBE_PERIOD
         } else {
             PROBE_PERIOD_IDLE
@@ -214,26 +214,26 @@ impl Doctor {
     }
 
     /// A relay that denies access stays down until it lets us in, however well it answers.
-    async fn on_denial(&mut self, standing: Standing) -> Duration {
-        match standing {
-            Standing::Connected => {
+    async fn on_denial(&mut self, home_status: HomeStatus) -> Duration {
+        match home_status {
+            HomeStatus::Connected => {
                 self.denied = false;
                 self.come_up().await;
             }
-            Standing::Denied(reason) if !self.denied => {
+            HomeStatus::Denied(reason) if !self.denied => {
                 self.denied = true;
                 self.go_down(format!("it denies access: {reason}")).await;
             }
-            Standing::Denied(_) => {
+            HomeStatus::Denied(_) => {
                 sleep(PROBE_DENIED).await;
                 self.renew().await;
             }
-            Standing::NotHome if self.is_replaced() => {
+            HomeStatus::NotHome if self.is_replaced() => {
                 sleep(PROBE_DENIED_REPLACED).await;
                 self.denied = false;
                 self.come_up().await;
             }
-            Standing::NotHome | Standing::Waiting => {}
+            HomeStatus::NotHome | HomeStatus::Waiting => {}
         }
         PROBE_PERIOD
     }
@@ -243,12 +243,12 @@ impl Doctor {
         !self.shared.health.usable(self.shared.book.configured()).contains(&self.relay)
     }
 
-    async fn on_answer(&mut self, standing: &Standing, down: bool) {
+    async fn on_answer(&mut self, home_status: &HomeStatus, down: bool) {
         self.failures = 0;
         if down {
             return self.come_up().await;
         }
-        self.waiting = if *standing == Standing::Waiting { self.waiting + 1 } else { 0 };
+        self.waiting = if *home_status == HomeStatus::Waiting { self.waiting + 1 } else { 0 };
         if self.waiting > PATIENCE_PROBES {
             self.waiting = 0;
             self.renew().await;
@@ -309,19 +309,19 @@ impl Doctor {
         last
     }
 
-    fn standing(&self, homes: impl Iterator<Item = RelayStatus>) -> Standing {
-        let mut standing = Standing::NotHome;
+    fn home_status(&self, homes: impl Iterator<Item = RelayStatus>) -> HomeStatus {
+        let mut home_status = HomeStatus::NotHome;
         for home in homes.filter(|h| self.shared.book.relay(h.url()) == self.relay) {
             if let Some(reason) = home.auth_denied_reason() {
-                return Standing::Denied(reason.to_owned());
+                return HomeStatus::Denied(reason.to_owned());
             }
             if !home.is_connected() {
-                standing = Standing::Waiting;
-            } else if standing == Standing::NotHome {
-                standing = Standing::Connected;
+                home_status = HomeStatus::Waiting;
+            } else if home_status == HomeStatus::NotHome {
+                home_status = HomeStatus::Connected;
             }
         }
-        standing
+        home_status
     }
 
     async fn go_down(&self, error: String) {

@@ -75,7 +75,7 @@ impl Links {
     pub(super) fn send(&self, link: LinkId, message: &Message) {
         let bytes = message.encode();
         if bytes.len() > MESSAGE_BYTES_MAX {
-            tracing::warn!(bytes = bytes.len(), "a message too long for the mesh was not sent");
+            tracing::warn!(bytes = bytes.len(), "dropped an oversized mesh message");
             return;
         }
         *self.counted().sent.entry(message.kind()).or_default() += bytes.len() as u64;
@@ -187,7 +187,7 @@ async fn read(shared: Arc<Shared>, up: LinkUp, connection: Connection, mut recv:
             Err(FrameError::TooLong) => {
                 shared.tell(TransportEvent::Input(Input::Garbage { link })).await;
                 close_now(&connection, ByeReason::Protocol);
-                end = "the peer sent a message longer than any may be".into();
+                end = "the peer sent an oversized message".into();
                 break;
             }
             Err(FrameError::Broken(reason)) => {

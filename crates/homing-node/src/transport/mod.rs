@@ -22,6 +22,7 @@ mod https;
 pub mod limits;
 mod links;
 mod mapping;
+mod network_watch;
 mod path;
 mod ports;
 mod proxy;
@@ -29,7 +30,6 @@ pub mod relay_book;
 mod self_check;
 pub mod stream;
 mod streams;
-mod surroundings;
 mod tasks;
 mod whois;
 
@@ -46,10 +46,10 @@ pub use congestion::Congestion;
 pub use dial::WellKnown;
 pub(crate) use https::WELL_KNOWN_PATH;
 pub use links::MessageBytes;
+pub(crate) use network_watch::own_v4;
 pub use path::{PathView, Via};
 pub use proxy::Proxy;
 pub use stream::{IncomingStream, OpenedStream, StreamError, StreamHeader};
-pub(crate) use surroundings::own_v4;
 
 use admission::Admission;
 use doors::Doors;
@@ -148,7 +148,7 @@ pub enum TransportError {
         reason: String,
     },
     /// A configured relay's URL cannot be used.
-    #[error("{relay} is no usable relay URL")]
+    #[error("{relay} is not a valid relay URL")]
     Relay {
         /// As configured.
         relay: String,
@@ -201,11 +201,11 @@ impl Transport {
         book.proxy = config.proxy.clone();
         let book = Arc::new(book);
         let tasks = Arc::new(Tasks::default());
-        let porch = match &config.proxy {
-            Some(_) => Some(proxy::porch(&book, &tasks).await?),
+        let local_proxy = match &config.proxy {
+            Some(_) => Some(proxy::local_proxy(&book, &tasks).await?),
             None => None,
         };
-        let doors = Doors::open(&config, &book, porch.as_ref()).await?;
+        let doors = Doors::open(&config, &book, local_proxy.as_ref()).await?;
         let shared = Arc::new(Shared {
             book,
             admission: Admission::default(),
@@ -221,7 +221,7 @@ impl Transport {
         accept::spawn(&shared, &tasks);
         facts::spawn(&shared, &config, &tasks);
         let (told, changes) = watch::channel(None);
-        tasks.spawn(surroundings::run(shared.clone(), told));
+        tasks.spawn(network_watch::run(shared.clone(), told));
         health::spawn(&shared, &changes, &tasks);
         tasks.spawn(self_check::run(shared.clone()));
         Ok((Self { shared, tasks }, receiver))

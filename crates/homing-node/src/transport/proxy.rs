@@ -75,20 +75,24 @@ impl Proxy {
     /// A sentence for people, without the password.
     pub fn new(url: &str, except: &str) -> Result<Self, String> {
         let full = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
-        let url: url::Url = full.parse().map_err(|e| format!("it is no URL ({e})"))?;
+        let url: url::Url = full.parse().map_err(|e| format!("invalid URL ({e})"))?;
         let tls = match url.scheme() {
             "http" => false,
             "https" => true,
-            other => return Err(format!("{other}:// proxies are not supported; http:// is")),
+            other => {
+                return Err(format!(
+                    "{other}:// proxies are not supported; use http:// or https://"
+                ));
+            }
         };
-        let host = url.host().map(|h| bare_host(&h)).ok_or("it names no host")?;
+        let host = url.host().map(|h| bare_host(&h)).ok_or("the URL has no host")?;
         let plain = |text: &str| percent_decode_str(text).collect::<Vec<u8>>();
         let credentials = (!url.username().is_empty()).then(|| {
             let password = plain(url.password().unwrap_or_default());
             let both = [plain(url.username()), password].join(&b':');
             format!("Basic {}", BASE64.encode(&both))
         });
-        let port = url.port_or_known_default().ok_or("it names no port")?;
+        let port = url.port_or_known_default().ok_or("the URL has no port")?;
         let parts = except.split([',', ' ']).map(|part| part.trim().trim_start_matches('.'));
         let except = parts.filter(|p| !p.is_empty()).map(str::to_ascii_lowercase).collect();
         Ok(Self { host, port, tls, credentials, except })
@@ -119,22 +123,22 @@ impl Proxy {
         }
         let request = request.body(Empty::<Bytes>::new()).map_err(|e| e.to_string())?;
         let answer = sender.send_request(request).await;
-        let answer = answer.map_err(|e| format!("the proxy {self} broke off: {e}"))?;
+        let answer = answer.map_err(|e| format!("the proxy {self} closed the connection: {e}"))?;
         match answer.status() {
             StatusCode::PROXY_AUTHENTICATION_REQUIRED => Err(self.on_407()),
             status if !status.is_success() => {
-                Err(format!("the proxy {self} refuses {target}: {status}"))
+                Err(format!("the proxy {self} refused to connect to {target}: {status}"))
             }
             _ => match hyper::upgrade::on(answer).await {
                 Ok(tunnel) => Ok(Box::new(TokioIo::new(tunnel))),
-                Err(error) => Err(format!("the proxy {self} broke off: {error}")),
+                Err(error) => Err(format!("the proxy {self} closed the connection: {error}")),
             },
         }
     }
 
     fn on_407(&self) -> String {
         match self.credentials {
-            Some(_) => format!("the proxy {self} refuses this user name and password (407)"),
+            Some(_) => format!("the proxy {self} rejected this user name and password (407)"),
             None => format!(
                 "the proxy {self} asks for a user name and password (407): \
                  HTTPS_PROXY=http://USER:PASSWORD@{self}"
@@ -184,7 +188,7 @@ pub(super) async fn reach(book: &Arc<RelayBook>, name: &str, port: u16) -> Resul
 }
 
 async fn connect(host: &str, port: u16) -> Result<TcpStream, String> {
-    let mut last = "its host name has no address".to_owned();
+    let mut last = "its host name does not resolve".to_owned();
     for ip in lookup(host.to_owned()).await {
         match TcpStream::connect(SocketAddr::new(ip, port)).await {
             Ok(tcp) => {
@@ -201,7 +205,7 @@ async fn connect(host: &str, port: u16) -> Result<TcpStream, String> {
 ///
 /// # Errors
 /// [`TransportError::Bind`] when loopback has no free port.
-pub(super) async fn porch(
+pub(super) async fn local_proxy(
     book: &Arc<RelayBook>,
     tasks: &Arc<Tasks>,
 ) -> Result<url::Url, TransportError> {
@@ -210,28 +214,28 @@ pub(super) async fn porch(
     let listener = TcpListener::bind(addr).await.map_err(refused)?;
     let local = listener.local_addr().map_err(refused)?;
     let password = HEXLOWER.encode(&iroh::SecretKey::generate().to_bytes()[..16]);
-    let user = format!("porch:{password}");
+    let user = format!("local_proxy:{password}");
     let expected = format!("Basic {}", BASE64.encode(user.as_bytes()));
-    tasks.spawn(welcome(listener, book.clone(), expected));
+    tasks.spawn(accept_clients(listener, book.clone(), expected));
     Ok(format!("http://{user}@{local}").parse().expect("an IP, a port and hexadecimal digits"))
 }
 
-async fn welcome(listener: TcpListener, book: Arc<RelayBook>, expected: String) {
+async fn accept_clients(listener: TcpListener, book: Arc<RelayBook>, expected: String) {
     let room = Arc::new(Semaphore::new(limits::PORCH_CONNECTIONS_MAX));
-    let guests = Tasks::default();
+    let handlers = Tasks::default();
     loop {
         let Ok(permit) = room.clone().acquire_owned().await else { return };
-        let Ok((mut guest, _)) = listener.accept().await else {
+        let Ok((mut client, _)) = listener.accept().await else {
             // No file is left to open, for the moment.
             tokio::time::sleep(limits::PORCH_BREATHER).await;
             continue;
         };
         let (book, expected) = (book.clone(), expected.clone());
-        guests.spawn(async move {
-            if let Err((status, reason)) = serve(&mut guest, &book, &expected).await {
-                tracing::debug!(error = reason, "no way to a relay through the proxy");
+        handlers.spawn(async move {
+            if let Err((status, reason)) = serve(&mut client, &book, &expected).await {
+                tracing::debug!(error = reason, "cannot reach a relay through the proxy");
                 let answer = format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\n\r\n");
-                guest.write_all(answer.as_bytes()).await.ok();
+                client.write_all(answer.as_bytes()).await.ok();
             }
             drop(permit);
         });
@@ -239,31 +243,31 @@ async fn welcome(listener: TcpListener, book: Arc<RelayBook>, expected: String) 
 }
 
 async fn serve(
-    guest: &mut TcpStream,
+    client: &mut TcpStream,
     book: &Arc<RelayBook>,
     expected: &str,
 ) -> Result<(), (&'static str, String)> {
     let bad = |reason: &str| ("400 Bad Request", reason.to_owned());
-    let head = tokio::time::timeout(limits::PROXY_TIMEOUT, head(guest));
+    let head = tokio::time::timeout(limits::PROXY_TIMEOUT, head(client));
     let head = head.await.ok().flatten().ok_or_else(|| bad("no request"))?;
     let (host, port) = asked(&head, expected).ok_or_else(|| bad("not from iroh"))?;
     if !book.knows(&host, port) {
-        return Err(("403 Forbidden", format!("{host}:{port} is no known relay")));
+        return Err(("403 Forbidden", format!("{host}:{port} is not a known relay")));
     }
     let mut relay = reach(book, &host, port).await.map_err(|reason| ("502 Bad Gateway", reason))?;
-    if guest.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.is_ok() {
+    if client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.is_ok() {
         // However it ends: both sides see it by themselves.
-        copy_bidirectional(guest, &mut relay).await.ok();
+        copy_bidirectional(client, &mut relay).await.ok();
     }
     Ok(())
 }
 
 /// The request up to its empty line. Whoever asks for a tunnel says nothing more before the answer.
-async fn head(guest: &mut TcpStream) -> Option<String> {
+async fn head(client: &mut TcpStream) -> Option<String> {
     let mut bytes = Vec::new();
     while !bytes.ends_with(b"\r\n\r\n") {
         if bytes.len() >= limits::PORCH_HEAD_BYTES_MAX
-            || guest.read_buf(&mut bytes).await.ok()? == 0
+            || client.read_buf(&mut bytes).await.ok()? == 0
         {
             return None;
         }
@@ -311,13 +315,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_http_proxy_is_refused_with_a_reason() {
+    fn an_invalid_proxy_url_is_refused_with_a_reason() {
         assert!(Proxy::new("socks5://p:1080", "").unwrap_err().contains("not supported"));
         assert!(Proxy::new("http://", "").is_err());
     }
 
     #[test]
-    fn the_porch_wants_its_password() {
+    fn the_local_proxy_requires_its_password() {
         let head = "CONNECT p1.homing.invalid:443 HTTP/1.1\r\nProxy-Authorization: Basic x\r\n\r\n";
         assert_eq!(asked(head, "Basic x"), Some(("p1.homing.invalid".to_owned(), 443)));
         assert_eq!(asked(head, "Basic y"), None);

@@ -225,7 +225,7 @@ fn root_store(file: Option<PathBuf>) -> Result<rustls::RootCertStore, TransportE
         .map_err(|e| refused(&path, e.to_string()))?;
     let (added, _) = store.add_parsable_certificates(certificates);
     if added == 0 {
-        return Err(refused(&path, "no certificate in it".to_owned()));
+        return Err(refused(&path, "the file contains no certificates".to_owned()));
     }
     Ok(store)
 }

@@ -51,7 +51,7 @@ pub(super) async fn ask(addrs: &[SocketAddr]) -> Result<(InstanceId, SocketAddr)
         }
         Err(DialError::Unreachable(last))
     };
-    let silent = |_| DialError::Unreachable("nobody answers at these addresses".into());
+    let silent = |_| DialError::Unreachable("no response from any of these addresses".into());
     tokio::time::timeout(limits::WHOIS_TIMEOUT, first).await.map_err(silent)?
 }
 

@@ -160,7 +160,7 @@ async fn a_link_to_a_peer_that_does_not_read_closes_all_the_same() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_crowd_at_the_door_gets_in_after_proving_its_address() {
+async fn a_burst_of_handshakes_succeeds_after_address_validation() {
     let (mut a, mut b) = (Peer::private(&[]).await, Peer::private(&[]).await);
     for dial in 0..100 {
         a.transport.dial(DialId(dial), b.target(Door::Main, &[]));

@@ -155,7 +155,7 @@ async fn freezable(relay: &Relay) -> (RelayRef, tokio::sync::watch::Sender<bool>
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_home_relay_that_hangs_without_a_word_is_left_too() {
+async fn an_unresponsive_home_relay_is_replaced() {
     let (relay, other) = (Relay::start().await, Relay::start().await);
     let (hanging, freeze) = freezable(&relay).await;
     let both = vec![hanging.clone(), other.known.clone()];

@@ -16,7 +16,7 @@ use crate::session::Session;
 /// A lookup that meets silent nodes waits for each of them.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The distributed hash table: who is in it, what it finds, how it fares
+/// Inspect or query the distributed hash table
 #[derive(Debug, Args)]
 #[command(
     arg_required_else_help = true,
@@ -29,10 +29,10 @@ pub(crate) struct DhtArgs {
 
 #[derive(Debug, Subcommand)]
 enum DhtCommand {
-    /// The routing table, nearest node IDs first
+    /// List the routing table, closest node IDs first
     #[command(after_help = "Examples:\n  homing dht peers\n  homing dht peers --json")]
     Peers,
-    /// Look a key up and show every step
+    /// Look up a key and show each step
     #[command(
         after_help = "Examples:\n  homing dht lookup agent-b\n  homing dht lookup fd3a:91c2:77e0:4b1d:9f02:6c8a:e511:d04e\n  homing dht lookup agent-b --json"
     )]
@@ -40,7 +40,7 @@ enum DhtCommand {
         /// Name, address, node ID, or any other key of 64 hexadecimal digits
         key: String,
     },
-    /// Role, network size, intervals, traffic, convergence
+    /// Show the role, network size, timers, traffic and convergence
     #[command(after_help = "Examples:\n  homing dht stats\n  homing dht stats --json")]
     Stats,
 }
@@ -62,9 +62,9 @@ async fn peers(session: &Session) -> Outcome {
 
 fn peers_text(peers: &DhtPeers) -> String {
     if peers.peers.is_empty() {
-        return "nobody yet: join through a peer with homing up --peer TICKET\n".to_owned();
+        return "no contacts yet; join a network with `homing up --peer TICKET`\n".to_owned();
     }
-    let mut table = Table::new(&["ID", "NAME", "PLACE", "BUCKET", "RTT", "HEARD", "STATE"]);
+    let mut table = Table::new(&["ID", "NAME", "ENDPOINT", "BUCKET", "RTT", "SEEN", "STATE"]);
     peers.peers.iter().for_each(|peer| table.row(peer_row(peer)));
     table.render()
 }
@@ -99,7 +99,7 @@ async fn lookup(session: &Session, key: &str) -> Outcome {
     let names = || found.values.iter().map(|v| v.peer.node_id.to_string()).collect();
     session.out.result(&found, names, || lookup_text(&found));
     if found.values.is_empty() {
-        output::say(&format!("the DHT holds nothing about {key}"));
+        output::say(&format!("the DHT has no record for {key}"));
         return Ok(Code::NotFound.exit());
     }
     Ok(OK)
@@ -108,9 +108,9 @@ async fn lookup(session: &Session, key: &str) -> Outcome {
 fn lookup_text(found: &DhtLookup) -> String {
     let mut text = String::new();
     if !found.steps.is_empty() {
-        let mut table = Table::new(&["HOP", "ASKED", "AFTER", "ANSWER"]);
+        let mut table = Table::new(&["HOP", "NODE", "TIME", "REPLY"]);
         for step in &found.steps {
-            let answer = if step.answered { "yes" } else { "none in time" };
+            let answer = if step.answered { "yes" } else { "timed out" };
             table.row(vec![
                 step.hop.to_string(),
                 step.peer.label(),
@@ -140,7 +140,7 @@ fn lookup_text(found: &DhtLookup) -> String {
         ));
     }
     if found.values.is_empty() {
-        text.push_str(&format!("nothing was found under {}\n", found.target));
+        text.push_str(&format!("no record found for key {}\n", found.target));
     }
     text + &price(found)
 }
@@ -158,9 +158,9 @@ fn price(found: &DhtLookup) -> String {
     let (hops, messages) = (plural(found.hops, "hop"), plural(found.requests, "message"));
     let elapsed = time::millis(found.elapsed_ms);
     let replicas = match (found.values.is_empty(), found.requests) {
-        (true, _) => format!("none of {} nodes holds it", found.nodes.len()),
-        (false, 0) => "a copy is held here".to_owned(),
-        (false, _) => format!("{} had shown it by then", plural(found.replicas, "node")),
+        (true, _) => format!("not stored on any of {} nodes", found.nodes.len()),
+        (false, 0) => "stored locally".to_owned(),
+        (false, _) => format!("returned by {}", plural(found.replicas, "node")),
     };
     fields_in(
         PRICE_WIDTH,
@@ -184,14 +184,11 @@ fn stats_text(stats: &DhtStats) -> String {
     let joined = if brief.joined { "" } else { ", not in the network yet" };
     fields(&[
         ("role", format!("{} (dht.server = {}){joined}", brief.role.as_str(), stats.server)),
-        ("form", form(stats)),
-        ("contacts", format!("{}, {} in doubt", brief.contacts, stats.suspects)),
-        ("links", format!("{} for the DHT alone", stats.links)),
-        ("nodes", format!("{size}, staying for {}", seconds(stats.session_estimate_s as f64))),
-        (
-            "holding",
-            format!("{} records, {} bytes", stats.values, words::bytes(stats.values_bytes)),
-        ),
+        ("mode", form(stats)),
+        ("contacts", format!("{}, {} unresponsive", brief.contacts, stats.suspects)),
+        ("links", format!("{} used only by the DHT", stats.links)),
+        ("nodes", format!("{size}, mean uptime {}", seconds(stats.session_estimate_s as f64))),
+        ("stored", format!("{} records, {} bytes", stats.values, words::bytes(stats.values_bytes))),
         ("settling", settling(&stats.convergence)),
         ("intervals", intervals(&stats.intervals)),
         (
@@ -205,7 +202,7 @@ fn stats_text(stats: &DhtStats) -> String {
         (
             "refused",
             format!(
-                "{} values that did not verify, {} requests beyond limits, {} answers to nothing asked",
+                "{} invalid values, {} over limits, {} unsolicited replies",
                 traffic.unverified, traffic.shed, traffic.unsolicited,
             ),
         ),
@@ -218,7 +215,7 @@ fn form(stats: &DhtStats) -> String {
         let changes = format!("{} splits, {} merges", c.splits, c.merges);
         format!(" of {} members at depth {} ({changes})", c.members, c.depth)
     });
-    let chosen = stats.chosen_by.map(|id| format!(", as {} chose", id.fmt_short()));
+    let chosen = stats.chosen_by.map(|id| format!(", set by {}", id.fmt_short()));
     let chosen = chosen.unwrap_or_default();
     format!("{}{cluster}{chosen}, k {}, alpha {}", stats.mode, stats.k, stats.alpha)
 }
@@ -248,8 +245,8 @@ fn settling(c: &DhtConvergence) -> String {
         (Some(rounds), _) => format!("{rounds:.1} rounds so far, at most {max:.1} expected{slow}"),
         (None, Some(rounds)) => {
             let took = seconds(c.last_s.unwrap_or_default());
-            format!("{rounds:.1} rounds ({took}) the last time, at most {max:.1} expected{slow}")
+            format!("{rounds:.1} rounds ({took}) last time, at most {max:.1} expected{slow}")
         }
-        (None, None) => "nothing changed yet".into(),
+        (None, None) => "no changes yet".into(),
     }
 }

@@ -7,7 +7,7 @@ use super::{OK, Outcome};
 use crate::render::{fields, time, words};
 use crate::session::Session;
 
-/// Gossip: what this agent heard of others, and what hearing it cost
+/// Inspect the gossip protocol that spreads agent records
 #[derive(Debug, Args)]
 #[command(
     arg_required_else_help = true,
@@ -20,7 +20,7 @@ pub(crate) struct GossipArgs {
 
 #[derive(Debug, Subcommand)]
 enum GossipCommand {
-    /// Peers, records held and heard, comparisons, traffic
+    /// Show gossip peers, record counts and traffic
     #[command(after_help = "Examples:\n  homing gossip stats\n  homing gossip stats --json")]
     Stats,
 }
@@ -39,19 +39,19 @@ async fn stats(session: &Session) -> Outcome {
 
 fn stats_text(stats: &GossipStats) -> String {
     if !stats.enabled {
-        return "this node takes no part in gossip (gossip.enabled = false)\n".to_owned();
+        return "gossip is disabled on this node (gossip.enabled = false)\n".to_owned();
     }
     let (records, rounds, traffic) = (&stats.records, &stats.reconciliations, &stats.traffic);
     fields(&[
-        ("peers", format!("{}, {} of them pushed to", stats.peers, stats.peers_eager)),
-        ("holding", holding(stats)),
-        ("changed", stats.changed.map_or_else(|| "not in this run".into(), time::ago)),
-        ("told", format!("{} records pushed, {} sent again", records.pushed, records.resent)),
-        ("heard", format!("{} records, {} again", records.heard, records.duplicates)),
+        ("peers", format!("{}, {} receiving pushes", stats.peers, stats.peers_eager)),
+        ("stored", holding(stats)),
+        ("changed", stats.changed.map_or_else(|| "not since startup".into(), time::ago)),
+        ("sent", format!("{} records pushed, {} resent", records.pushed, records.resent)),
+        ("received", format!("{} records, {} duplicates", records.heard, records.duplicates)),
         (
             "compared",
             format!(
-                "{} times, {} of them by the clock, {} with a difference",
+                "{} times, {} scheduled, {} with differences",
                 rounds.begun, rounds.timed, rounds.differences
             ),
         ),
@@ -65,7 +65,7 @@ fn stats_text(stats: &GossipStats) -> String {
         (
             "refused",
             format!(
-                "{} forged, {} stale, {} untimely records, {} beyond limits, {} messages ignored",
+                "{} forged, {} stale, {} mistimed, {} over limits, {} ignored",
                 records.forged, records.stale, records.untimely, traffic.shed, traffic.ignored
             ),
         ),

@@ -7,7 +7,7 @@ use super::{OK, Outcome};
 use crate::render::{fields, time};
 use crate::session::Session;
 
-/// The current, proven record of an agent, or what a reference points to
+/// Look up an agent's verified record or a reference's value
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing resolve agent-b\n  homing resolve fd3a:91c2:77e0:4b1d:9f02:6c8a:e511:d04e\n  homing resolve agent-b/planner/checkpoint\n  homing resolve agent-b -o name        # its node ID and nothing else"
@@ -47,8 +47,8 @@ fn text(found: &Resolution) -> String {
     let join = |list: Vec<String>| if list.is_empty() { "–".to_owned() } else { list.join(", ") };
     let valid = found.expires.0.since(homing_node::clock::wall());
     let shown = found.replicas.map(|n| match n {
-        1 => " (1 node had shown it)".to_owned(),
-        n => format!(" ({n} nodes had shown it)"),
+        1 => " (returned by 1 node)".to_owned(),
+        n => format!(" (returned by {n} nodes)"),
     });
     let by = found
         .answered_by

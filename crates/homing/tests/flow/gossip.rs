@@ -26,7 +26,7 @@ fn friends_hear_of_each_other_and_the_numbers_say_so() {
     assert!(stats["changed"].is_string() && stats["reconciliations"]["begun"].is_u64(), "{stats}");
     assert!(stats["traffic"]["received_bytes"].as_u64() > Some(0), "{stats}");
     let text = a.run(&["gossip", "stats"]).stdout;
-    assert!(text.contains("heard") && text.contains("compared"), "{text}");
+    assert!(text.contains("received") && text.contains("compared"), "{text}");
     let metrics = a.run(&["metrics"]).stdout;
     assert!(metrics.contains("homing_gossip_enabled 1"), "{metrics}");
     assert!(!metrics.contains("homing_gossip_heard_total 0\n"), "{metrics}");

@@ -8,7 +8,7 @@ use homing_lab::nat::Nat::{Masquerade, PortRestricted, Symmetric};
 use homing_lab::topology::Place::{Behind, Carrier};
 
 use crate::harness::{Notes, Scenario};
-use crate::world::{Seat, World, introduce, ms, path_kind, until};
+use crate::world::{Machine, World, introduce, ms, path_kind, until};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario {
@@ -69,7 +69,7 @@ fn other_nats(notes: &mut Notes) -> Result<()> {
 }
 
 /// Waits until both agents report a direct path, then checks that it carries traffic.
-fn wait_direct(a: &Seat, b: &Seat, limit: Duration) -> Result<Duration> {
+fn wait_direct(a: &Machine, b: &Machine, limit: Duration) -> Result<Duration> {
     let took = until("a direct path", limit, || {
         std::thread::sleep(Duration::from_millis(100));
         Ok(path_kind(&b.agent, "agent-a")? == "direct"

@@ -5,7 +5,7 @@ use homing_lab::ipv6::Families::{self, Both, V4, V6};
 
 use crate::harness::{Notes, Scenario};
 use crate::matrix::{explained, goes_direct};
-use crate::world::{Seat, World, introduce, status};
+use crate::world::{Machine, World, introduce, status};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[Scenario {
     name: "ipv6_alone_beside_ipv4_and_against_ipv4",
@@ -16,9 +16,9 @@ pub(crate) const SCENARIOS: &[Scenario] = &[Scenario {
 
 fn families(notes: &mut Notes) -> Result<()> {
     let world = World::with_both_families()?;
-    let seat = |families: Families, name: &str| world.speaking(families, name);
-    let (first, second) = (seat(V6, "only6")?, seat(V6, "only6b")?);
-    let (both, old) = (seat(Both, "both")?, seat(V4, "only4")?);
+    let machine = |families: Families, name: &str| world.speaking(families, name);
+    let (first, second) = (machine(V6, "only6")?, machine(V6, "only6b")?);
+    let (both, old) = (machine(Both, "both")?, machine(V4, "only4")?);
     for (a, b, v6) in [(&first, &second, true), (&first, &both, true), (&both, &old, false)] {
         let text = goes_direct(a, b, "direct")?;
         let remote = remote(a, b)?;
@@ -31,7 +31,7 @@ fn families(notes: &mut Notes) -> Result<()> {
     Ok(())
 }
 
-fn remote(me: &Seat, peer: &Seat) -> Result<String> {
+fn remote(me: &Machine, peer: &Machine) -> Result<String> {
     let seen = status(&me.agent, peer.agent.name())?;
     let remote = seen["path"]["remote"].as_str();
     remote.map(str::to_owned).with_context(|| format!("path.remote in {seen}"))

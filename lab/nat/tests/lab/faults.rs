@@ -8,7 +8,7 @@ use homing_lab::nat::Nat::{PortRestricted, Symmetric};
 use homing_lab::topology::Place::{self, Behind};
 
 use crate::harness::{Notes, Scenario};
-use crate::world::{Pings, Seat, World, introduce, ms, path_kind, until_direct};
+use crate::world::{Machine, Pings, World, introduce, ms, path_kind, until_direct};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario {
@@ -93,8 +93,8 @@ fn both_relays_die(notes: &mut Notes) -> Result<()> {
 struct Cut {
     what: String,
     time: Duration,
-    far: Seat,
-    near: Seat,
+    far: Machine,
+    near: Machine,
     pings: Pings,
 }
 
@@ -161,6 +161,6 @@ fn suspend(notes: &mut Notes) -> Result<()> {
     Ok(())
 }
 
-fn logs(a: &Seat, b: &Seat) -> String {
+fn logs(a: &Machine, b: &Machine) -> String {
     format!("{}\n{}", a.agent.log_tail(), b.agent.log_tail())
 }

@@ -25,6 +25,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     }),
     socket_test("flavour_full_cone", |notes| behind(notes, Nat::FullCone)),
     socket_test("flavour_port_restricted", |notes| behind(notes, Nat::PortRestricted)),
+    socket_test("flavour_masquerade", |notes| behind(notes, Nat::Masquerade)),
     socket_test("flavour_symmetric", |notes| behind(notes, Nat::Symmetric)),
     socket_test("flavour_udp_blocked", |notes| behind(notes, Nat::UdpBlocked)),
     socket_test("flavour_cgnat", |notes| {

@@ -8,7 +8,7 @@ use homing_lab::nat::Nat::{FullCone, PortRestricted, Symmetric, UdpBlocked};
 use homing_lab::topology::Place::{self, Behind, Carrier, Public};
 
 use crate::harness::{Notes, Scenario};
-use crate::world::{Seat, World, introduce, ms, ping_until_direct, status};
+use crate::world::{Machine, World, introduce, ms, ping_until_direct, status};
 
 pub(crate) const SCENARIOS: &[Scenario] =
     &[Scenario { name: "matrix_of_all_places", limit_s: 150, needs_binary: true, run: matrix }];
@@ -34,8 +34,8 @@ const PLACES: [(&str, Place); 7] = [
 
 fn matrix(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(1)?;
-    let here = seats(&world, "")?;
-    let there = seats(&world, "2")?;
+    let here = machines(&world, "")?;
+    let there = machines(&world, "2")?;
     let mut wrong = Vec::new();
     let mut relayed = Vec::new();
     for (a, first) in here.iter().zip(PLACES) {
@@ -60,11 +60,11 @@ fn matrix(notes: &mut Notes) -> Result<()> {
 /// The codes of a direct path.
 const DIRECT: [&str; 2] = ["direct", crate::ports::CODE];
 
-fn seats(world: &World, suffix: &str) -> Result<Vec<Seat>> {
+fn machines(world: &World, suffix: &str) -> Result<Vec<Machine>> {
     PLACES.iter().map(|(name, place)| world.running(*place, &format!("{name}{suffix}"))).collect()
 }
 
-fn pair(a: &Seat, b: &Seat) -> String {
+fn pair(a: &Machine, b: &Machine) -> String {
     format!("{:>8} × {:<9}", a.agent.name(), b.agent.name())
 }
 
@@ -87,7 +87,7 @@ fn reasons(here: Place, there: Place) -> [&'static str; 2] {
 }
 
 /// Introduces the two; the time counts from the approval on, two commands included.
-pub(crate) fn goes_direct(a: &Seat, b: &Seat, code: &str) -> Result<String> {
+pub(crate) fn goes_direct(a: &Machine, b: &Machine, code: &str) -> Result<String> {
     let approved = introduce(&a.agent, &b.agent)?;
     let report = ping_until_direct(&a.agent, b.agent.name(), DIRECT_LIMIT)?;
     let took = approved.elapsed();
@@ -99,7 +99,10 @@ pub(crate) fn goes_direct(a: &Seat, b: &Seat, code: &str) -> Result<String> {
 }
 
 /// All at once: every ping is answered, none directly, and both ends name their reason.
-fn stay_relayed(notes: &mut Notes, pairs: &[(&Seat, &Seat, [&'static str; 2])]) -> Vec<String> {
+fn stay_relayed(
+    notes: &mut Notes,
+    pairs: &[(&Machine, &Machine, [&'static str; 2])],
+) -> Vec<String> {
     let watched = Instant::now();
     let mut wrong = Vec::new();
     for (a, b, codes) in pairs {
@@ -118,7 +121,7 @@ fn stay_relayed(notes: &mut Notes, pairs: &[(&Seat, &Seat, [&'static str; 2])]) 
 }
 
 /// Every ping is answered, by a relay, and both ends name their reason.
-pub(crate) fn explained(a: &Seat, b: &Seat, codes: [&str; 2]) -> Result<String> {
+pub(crate) fn explained(a: &Machine, b: &Machine, codes: [&str; 2]) -> Result<String> {
     let report = a.agent.json(&["ping", b.agent.name(), "-c", "3", "--interval", "50ms"])?;
     ensure!(report["received"] == 3, "{report}");
     agree(a, b, "relay", codes)?;
@@ -129,7 +132,7 @@ pub(crate) fn explained(a: &Seat, b: &Seat, codes: [&str; 2]) -> Result<String> 
 }
 
 /// Waits until both ends see the path so, each with its own code.
-fn agree(a: &Seat, b: &Seat, kind: &str, codes: [&str; 2]) -> Result<()> {
+fn agree(a: &Machine, b: &Machine, kind: &str, codes: [&str; 2]) -> Result<()> {
     let end = Instant::now() + REASON_LIMIT;
     loop {
         let said = both_say(a, b, kind, codes);
@@ -140,13 +143,13 @@ fn agree(a: &Seat, b: &Seat, kind: &str, codes: [&str; 2]) -> Result<()> {
     }
 }
 
-pub(crate) fn both_say(a: &Seat, b: &Seat, kind: &str, codes: [&str; 2]) -> Result<()> {
+pub(crate) fn both_say(a: &Machine, b: &Machine, kind: &str, codes: [&str; 2]) -> Result<()> {
     says(a, b, kind, codes[0])?;
     says(b, a, kind, codes[1])
 }
 
 /// What `status` of one says about the path to the other.
-fn says(me: &Seat, peer: &Seat, kind: &str, reason: &str) -> Result<()> {
+fn says(me: &Machine, peer: &Machine, kind: &str, reason: &str) -> Result<()> {
     let seen = status(&me.agent, peer.agent.name())?;
     let path = seen.get("path").context("path")?;
     let right = path["kind"] == kind && path["reason"] == reason;

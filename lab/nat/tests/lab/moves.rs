@@ -9,7 +9,7 @@ use homing_lab::nat::Nat::{FullCone, PortRestricted, Symmetric};
 use homing_lab::topology::{Host, Place, Place::*, Router};
 
 use crate::harness::{Notes, Scenario};
-use crate::world::{Pings, Seat, World, ms, trust, until, until_direct};
+use crate::world::{Machine, Pings, World, ms, trust, until, until_direct};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario { name: "eleven_moves", limit_s: 90, needs_binary: true, run: eleven_moves },
@@ -57,7 +57,7 @@ fn eleven_moves(notes: &mut Notes) -> Result<()> {
     let stations: Vec<(Host, Vec<Router>)> =
         STATIONS.iter().map(|place| world.lab.host_at(*place)).collect::<Result<_>>()?;
     let mut pings = Pings::start(&a.agent, "agent-b")?;
-    let Seat { agent: mut wanderer, .. } = b;
+    let Machine { agent: mut wanderer, .. } = b;
     let mut times = Vec::new();
     for (turn, (host, _)) in stations.iter().enumerate() {
         let mut next = wanderer.copied_to(host)?;

@@ -13,7 +13,7 @@ use homing_lab::topology::Place::{self, Behind, Carrier};
 
 use crate::harness::{Notes, Scenario};
 use crate::matrix::{both_say, explained, goes_direct};
-use crate::world::{Pings, Seat, World, introduce, ms, path_kind, status};
+use crate::world::{Machine, Pings, World, introduce, ms, path_kind, status};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario {
@@ -75,12 +75,12 @@ fn predicted(notes: &mut Notes) -> Result<()> {
 }
 
 /// Where packets of a host come from.
-fn outside(seat: &Seat) -> Result<Ipv4Addr> {
-    Ok(seat.routers.last().context("behind a router")?.wan())
+fn outside(machine: &Machine) -> Result<Ipv4Addr> {
+    Ok(machine.routers.last().context("behind a router")?.wan())
 }
 
 /// Bytes through a `forward`; whoever receives them answers with their digest.
-fn send(from: &Seat, to: &Seat) -> Result<Duration> {
+fn send(from: &Machine, to: &Machine) -> Result<Duration> {
     let probe = env!("CARGO_BIN_EXE_lab-probe");
     let mut digest = to.host.namespace().command(probe);
     digest.args(["digest", "127.0.0.1:9000"]);
@@ -97,7 +97,7 @@ fn send(from: &Seat, to: &Seat) -> Result<Duration> {
 }
 
 /// Once trust ends, not a packet passes between the two places.
-fn revoked(a: &Seat, b: &Seat) -> Result<()> {
+fn revoked(a: &Machine, b: &Machine) -> Result<()> {
     a.agent.json(&["trust", "revoke", "agent-b", "--yes"])?;
     // What the core has not closed itself, the transport closes two seconds later.
     thread::sleep(Duration::from_secs(3));
@@ -123,7 +123,7 @@ fn count(host: &Host, other: Ipv4Addr) -> Result<()> {
 fn switched_off(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(1)?;
     let a = world.running(Behind(PortRestricted), "agent-a")?;
-    let mut b = world.seat(Behind(Symmetric), "agent-b")?;
+    let mut b = world.machine(Behind(Symmetric), "agent-b")?;
     b.agent.json(&["config", "set", "transport.port_prediction", "false"])?;
     b.agent.start(&world.all_relays(), &[])?;
     introduce(&a.agent, &b.agent)?;
@@ -167,7 +167,7 @@ fn falls_back(notes: &mut Notes) -> Result<()> {
     Ok(())
 }
 
-fn until_predicted(a: &Seat, b: &Seat) -> Result<()> {
+fn until_predicted(a: &Machine, b: &Machine) -> Result<()> {
     let said = || Ok(both_say(a, b, "direct", [CODE; 2]).is_ok());
     crate::world::until("direct again", Duration::from_secs(40), said).map(drop)
 }

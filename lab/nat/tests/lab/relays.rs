@@ -66,7 +66,7 @@ fn home_relay_killed(notes: &mut Notes) -> Result<()> {
 
 fn old_acquaintances(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(0)?;
-    let (mut a, mut b) = (world.seat(Public, "agent-a")?, world.seat(Public, "agent-b")?);
+    let (mut a, mut b) = (world.machine(Public, "agent-a")?, world.machine(Public, "agent-b")?);
     a.agent.start(&[], &[])?;
     let ticket = ticket(&a.agent)?;
     b.agent.start(&[], &["--peer", &ticket])?;
@@ -96,7 +96,7 @@ pub(crate) fn ticket(agent: &Agent) -> Result<String> {
 /// Nobody to ask and nowhere to go: each question fails within 2 s, with a code and a reason.
 fn quick_failures(notes: &mut Notes) -> Result<()> {
     let mut world = World::with_relays(1)?;
-    let mut lonely = world.seat(Public, "lonely")?;
+    let mut lonely = world.machine(Public, "lonely")?;
     lonely.agent.start(&[], &[])?;
     let stranger = "5".repeat(64);
     for arguments in [["ping", "nobody"], ["resolve", "nobody"], ["handshake", "nobody"]] {
@@ -107,7 +107,7 @@ fn quick_failures(notes: &mut Notes) -> Result<()> {
         quick(notes, &lonely.agent, &arguments)?;
     }
     world.relays[0].kill();
-    let (a, mut b) = (&mut lonely, world.seat(Behind(Symmetric), "shut-off")?);
+    let (a, mut b) = (&mut lonely, world.machine(Behind(Symmetric), "shut-off")?);
     b.agent.spawn(&world.all_relays(), &[])?;
     a.agent.stop()?;
     a.agent.spawn(&world.all_relays(), &[])?;
@@ -137,7 +137,7 @@ fn quick(notes: &mut Notes, agent: &Agent, arguments: &[&str]) -> Result<(String
 fn ticket_alone(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(1)?;
     let a = world.running(Behind(PortRestricted), "agent-a")?;
-    let mut b = world.seat(Behind(PortRestricted), "agent-b")?;
+    let mut b = world.machine(Behind(PortRestricted), "agent-b")?;
     b.agent.start(&[], &["--peer", &ticket(&a.agent)?])?;
     let approved = introduce(&b.agent, &a.agent)?;
     until_direct(&b.agent, "agent-a", Duration::from_secs(8))?;
@@ -148,11 +148,11 @@ fn ticket_alone(notes: &mut Notes) -> Result<()> {
 fn dead_relay(_: &mut Notes) -> Result<()> {
     let mut world = World::with_relays(1)?;
     world.relays[0].kill();
-    let mut seat = world.seat(Public, "agent-a")?;
-    seat.agent.spawn(&world.all_relays(), &[])?;
+    let mut machine = world.machine(Public, "agent-a")?;
+    machine.agent.spawn(&world.all_relays(), &[])?;
     // iroh gives up on its first UDP probes within 5 s.
     thread::sleep(Duration::from_secs(7));
-    let check = seat.agent.json(&["netcheck"])?;
+    let check = machine.agent.json(&["netcheck"])?;
     ensure!(check["relays"][0]["error"].is_string() && check["nat"] == "unknown", "{check}");
     Ok(())
 }

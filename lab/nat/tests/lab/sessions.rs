@@ -16,7 +16,7 @@ use homing_lab::topology::Place::Behind;
 use homing_lab::topology::Segment;
 
 use crate::harness::{Notes, Scenario};
-use crate::world::{Seat, World, ms, until_direct};
+use crate::world::{Machine, World, ms, until_direct};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[Scenario {
     name: "a_resumed_forward_loses_no_byte_over_four_moves",
@@ -82,7 +82,7 @@ fn resumed(notes: &mut Notes) -> Result<()> {
     let (_second, symmetric) = world.lab.host_at(cellar)?;
     let (_third, last) = world.lab.host_at(home)?;
     let [first, second, third, fourth] = MOVES_AT;
-    let mut turn = |who: &mut Seat, at: usize, to: &Segment, what: &str| -> Result<()> {
+    let mut turn = |who: &mut Machine, at: usize, to: &Segment, what: &str| -> Result<()> {
         arrivals.until(at)?;
         let killed = Instant::now();
         moved(&world, who, to)?;
@@ -104,11 +104,11 @@ fn resumed(notes: &mut Notes) -> Result<()> {
 }
 
 /// The daemon dies, its host is plugged in elsewhere, and a daemon starts that knows its key only.
-fn moved(world: &World, seat: &mut Seat, to: &Segment) -> Result<()> {
-    seat.agent.kill()?;
-    seat.host.move_to(to)?;
-    forget(seat.agent.home())?;
-    seat.agent.spawn(&world.all_relays(), &[])
+fn moved(world: &World, machine: &mut Machine, to: &Segment) -> Result<()> {
+    machine.agent.kill()?;
+    machine.host.move_to(to)?;
+    forget(machine.agent.home())?;
+    machine.agent.spawn(&world.all_relays(), &[])
 }
 
 /// Removes everything from a home but the key.

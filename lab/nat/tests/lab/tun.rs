@@ -12,7 +12,7 @@ use homing_lab::nat::Nat::PortRestricted;
 use homing_lab::topology::{Host, Place, Place::Behind, Place::Public};
 
 use crate::harness::{Notes, Scenario, Skip};
-use crate::world::{Seat, World, introduce, until, until_direct};
+use crate::world::{Machine, World, introduce, until, until_direct};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario {
@@ -86,11 +86,11 @@ fn allow_ipv6(host: &Host) -> Result<()> {
     exec::must(shell, "").map(drop)
 }
 
-fn with_interface(world: &World, place: Place, name: &str) -> Result<Seat> {
-    let mut seat = world.seat(place, name)?;
-    allow_ipv6(&seat.host)?;
-    seat.agent.start(&world.all_relays(), &["--tun"])?;
-    Ok(seat)
+fn with_interface(world: &World, place: Place, name: &str) -> Result<Machine> {
+    let mut machine = world.machine(place, name)?;
+    allow_ipv6(&machine.host)?;
+    machine.agent.start(&world.all_relays(), &["--tun"])?;
+    Ok(machine)
 }
 
 fn address(agent: &Agent) -> Result<String> {
@@ -178,7 +178,7 @@ fn carries(notes: &mut Notes) -> Result<()> {
 }
 
 /// The address moves to another host, and packets follow it.
-fn moves(notes: &mut Notes, world: &World, a: &Seat, mut b: Seat) -> Result<()> {
+fn moves(notes: &mut Notes, world: &World, a: &Machine, mut b: Machine) -> Result<()> {
     let there = address(&b.agent)?;
     let (host, _routers) = world.lab.host_at(Behind(PortRestricted))?;
     allow_ipv6(&host)?;

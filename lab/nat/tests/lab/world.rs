@@ -26,7 +26,7 @@ pub(crate) struct World {
 }
 
 /// An agent with the machine and the routers it stands on.
-pub(crate) struct Seat {
+pub(crate) struct Machine {
     pub(crate) agent: Agent,
     pub(crate) host: Host,
     pub(crate) routers: Vec<Router>,
@@ -56,12 +56,12 @@ impl World {
     }
 
     /// A running agent on the public network that speaks these families and knows the relay's name.
-    pub(crate) fn speaking(&self, families: Families, name: &str) -> Result<Seat> {
+    pub(crate) fn speaking(&self, families: Families, name: &str) -> Result<Machine> {
         let host = self.lab.host_speaking(families)?;
         host.namespace().hosts(&naming(&self.relay_hosts[0]))?;
-        let mut seat = Seat { agent: Agent::new(&host, name)?, host, routers: Vec::new() };
-        seat.agent.start(&self.all_relays(), &[])?;
-        Ok(seat)
+        let mut machine = Machine { agent: Agent::new(&host, name)?, host, routers: Vec::new() };
+        machine.agent.start(&self.all_relays(), &[])?;
+        Ok(machine)
     }
 
     /// Every relay, as `--relay` arguments.
@@ -70,36 +70,36 @@ impl World {
     }
 
     /// A machine at a place with an agent that is not started.
-    pub(crate) fn seat(&self, place: Place, name: &str) -> Result<Seat> {
+    pub(crate) fn machine(&self, place: Place, name: &str) -> Result<Machine> {
         let (host, routers) = self.lab.host_at(place)?;
         let agent = Agent::new(&host, name)?;
-        Ok(Seat { agent, host, routers })
+        Ok(Machine { agent, host, routers })
     }
 
     /// A machine in a given network with an agent that uses every relay and is online.
-    pub(crate) fn running_in(&self, segment: &Segment, name: &str) -> Result<Seat> {
+    pub(crate) fn running_in(&self, segment: &Segment, name: &str) -> Result<Machine> {
         let host = self.lab.host(segment)?;
-        let mut seat = Seat { agent: Agent::new(&host, name)?, host, routers: Vec::new() };
-        seat.agent.start(&self.all_relays(), &[])?;
-        Ok(seat)
+        let mut machine = Machine { agent: Agent::new(&host, name)?, host, routers: Vec::new() };
+        machine.agent.start(&self.all_relays(), &[])?;
+        Ok(machine)
     }
 
     /// A machine at a place with an agent that uses every relay and is online.
-    pub(crate) fn running(&self, place: Place, name: &str) -> Result<Seat> {
-        let mut seat = self.seat(place, name)?;
-        seat.agent.start(&self.all_relays(), &[])?;
-        Ok(seat)
+    pub(crate) fn running(&self, place: Place, name: &str) -> Result<Machine> {
+        let mut machine = self.machine(place, name)?;
+        machine.agent.start(&self.all_relays(), &[])?;
+        Ok(machine)
     }
 
     /// Two trusted agents, `agent-a` and `agent-b`.
-    pub(crate) fn pair(&self, here: Place, there: Place) -> Result<(Seat, Seat)> {
+    pub(crate) fn pair(&self, here: Place, there: Place) -> Result<(Machine, Machine)> {
         let (a, b) = self.strangers(here, there)?;
         introduce(&a.agent, &b.agent)?;
         Ok((a, b))
     }
 
     /// Two running agents, `agent-a` and `agent-b`, without trust.
-    pub(crate) fn strangers(&self, here: Place, there: Place) -> Result<(Seat, Seat)> {
+    pub(crate) fn strangers(&self, here: Place, there: Place) -> Result<(Machine, Machine)> {
         Ok((self.running(here, "agent-a")?, self.running(there, "agent-b")?))
     }
 }

@@ -16,7 +16,7 @@ fn a_request_is_answered_and_causes_nothing_else() {
 }
 
 #[test]
-fn hearsay_never_enters_the_table() {
+fn unverified_contacts_never_enter_the_table() {
     let mut dht = joined(0, 1..4);
     let command = DhtCommand::FindNode { target: id(50) };
     dht.handle(at(1), DhtInput::Command { id: CommandId(2), command });
@@ -119,7 +119,7 @@ fn silence_marks_a_contact_and_starts_nothing() {
     dht.handle(at(1), DhtInput::Command { id: CommandId(2), command });
     let asked = sent(&mut dht);
     let lookups_before = dht.lookups.len();
-    dht.expire_flights(at(10));
+    dht.expire_requests(at(10));
     let later = sent(&mut dht);
     assert!(
         later.iter().all(|(_, m)| matches!(m.body, Body::FindNode { target } if target == id(5)))
@@ -256,7 +256,7 @@ fn lies_about_a_victims_address_make_us_send_it_less_than_they_cost_the_liar() {
 }
 
 #[test]
-fn whoever_names_us_to_ourselves_makes_us_neither_ping_nor_store_ourselves() {
+fn a_node_never_pings_or_stores_itself() {
     let mut dht = joined(0, 1..30);
     for second in 1..300 {
         dht.handle(at(second), DhtInput::Wakeup);
@@ -280,9 +280,9 @@ fn whoever_names_us_to_ourselves_makes_us_neither_ping_nor_store_ourselves() {
 }
 
 #[test]
-fn one_of_the_lost_that_answers_leads_to_the_others() {
+fn an_evicted_contact_that_answers_heals_a_partition() {
     let mut dht = joined(0, 1..10);
-    dht.mourn(contact(40));
+    dht.remember_evicted(contact(40));
     let (to, call) = wake_until(&mut dht, at(60), |(to, _)| to.id == id(40));
     assert_eq!(call.body, Body::FindNode { target: id(0) });
     let body = Body::Nodes { contacts: (41..50).map(contact).collect() };
@@ -293,9 +293,9 @@ fn one_of_the_lost_that_answers_leads_to_the_others() {
 }
 
 #[test]
-fn the_lost_are_a_bounded_memory_and_calling_them_is_rare() {
+fn evicted_contacts_are_bounded_and_rarely_probed() {
     let mut dht = joined(0, 1..10);
-    (100..400).for_each(|n| dht.mourn(contact(n)));
+    (100..400).for_each(|n| dht.remember_evicted(contact(n)));
     assert_eq!(dht.lost.len(), limits::LOST_MAX);
     let mut called = 0;
     for second in 1..=600 {
@@ -337,7 +337,7 @@ fn settings_that_no_node_can_run_with_are_named() {
     let good = Config::default();
     assert_eq!(good.check(), Ok(()));
     let k = Config { k: 41, ..good.clone() };
-    assert_eq!(k.check().unwrap_err().to_string(), "k is 41: a node works with 2 to 40");
+    assert_eq!(k.check().unwrap_err().to_string(), "k is 41, but must be between 2 and 40");
     let alpha = Config { alpha: 21, ..good.clone() };
     assert_eq!(alpha.check().unwrap_err().to_string(), "alpha is 21: between 1 and k, which is 20");
     for bad in [
@@ -351,7 +351,7 @@ fn settings_that_no_node_can_run_with_are_named() {
 }
 
 #[test]
-fn what_is_stored_often_does_not_keep_the_rest_from_following_growth() {
+fn frequent_puts_do_not_delay_republishing_after_growth() {
     let mut dht = joined(1, 2..8);
     let put = |dht: &mut RealDht, n: u16| {
         let value = record(n, 1, at(1));

@@ -80,7 +80,7 @@ fn a_contact_named_twice_is_one_candidate() {
 }
 
 #[test]
-fn whoever_names_us_to_ourselves_is_ignored() {
+fn a_lookup_ignores_referrals_to_the_local_node() {
     let mut list = candidates(1..5, shape(1));
     let first = list.ask_next().expect("four are known").id;
     list.on_answer(&first, vec![contact(0)]);

@@ -76,7 +76,7 @@ fn claim(values: &mut Values<Record>, n: u16, sequence: u64, now: Now) -> Verdic
 }
 
 #[test]
-fn whoever_claimed_a_name_first_stays_and_only_an_expired_claim_makes_room() {
+fn name_claims_are_kept_until_they_expire() {
     let mut values = values(Quota::default());
     let slot = Slot::name(&planner());
     for n in 1..=100u16 {

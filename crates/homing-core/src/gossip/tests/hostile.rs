@@ -11,7 +11,7 @@ fn forged(n: u16) -> Carried<Wire> {
 }
 
 #[test]
-fn who_forges_is_not_listened_to_even_over_a_new_link() {
+fn a_forger_stays_muted_on_a_new_link() {
     let mut node = node(1);
     up(&mut node, 2, at(0));
     let forgeries = (0..u16::from(FORGED_MAX)).map(|n| forged(10 + n)).collect();
@@ -39,7 +39,7 @@ fn records_dated_before_their_time_or_after_it_are_refused_without_blame() {
 }
 
 #[test]
-fn an_old_record_is_told_in_vain() {
+fn a_stale_record_is_ignored() {
     let mut node = node(1);
     up(&mut node, 2, at(0));
     says(&mut node, 2, push(&[record(7, 100)]), at(101));
@@ -90,7 +90,7 @@ fn one_message_of_ranges_leads_to_a_bounded_answer() {
 }
 
 #[test]
-fn somebody_who_announces_the_world_is_asked_in_a_window() {
+fn an_announcement_flood_is_fetched_within_a_window() {
     let mut node = node(1);
     up(&mut node, 2, at(0));
     drain(&mut node);
@@ -112,7 +112,7 @@ fn somebody_who_announces_the_world_is_asked_in_a_window() {
 }
 
 #[test]
-fn whoever_offers_and_does_not_send_is_replaced_by_the_next() {
+fn an_unresponsive_source_is_replaced_by_the_next() {
     let mut node = node(1);
     up(&mut node, 2, at(0));
     up(&mut node, 3, at(0));

@@ -23,7 +23,7 @@ fn a_full_table_keeps_what_is_near_and_says_how_far_it_sees() {
 }
 
 #[test]
-fn the_silent_go_before_the_distant() {
+fn inactive_records_are_evicted_before_distant_ones() {
     let mut node = with_capacity(1, SMALL);
     let old = (0..60).map(|n| (signed(100 + n, 0, HOUR, |_| {}), false));
     node.restore(at(0), old);
@@ -33,7 +33,7 @@ fn the_silent_go_before_the_distant() {
 }
 
 #[test]
-fn what_was_shed_is_not_fetched_again() {
+fn evicted_records_are_not_fetched_again() {
     let (mut one, mut two) = (full(1), node(2));
     two.restore(at(0), (0..500).map(|i| (record(100 + i, 0), false)));
     let before = one.table().len();

@@ -68,7 +68,7 @@ fn a_tombstone_replaces_and_the_dead_do_not_return() {
 }
 
 #[test]
-fn nothing_outlives_its_origins_word_whoever_forwards_it() {
+fn forwarding_never_extends_the_signed_expiry() {
     let mut room = Room::of(vec![node(1), node(2)]);
     room.publish(1, signed(7, 0, 120, |_| {}));
     room.link(1, 2);
@@ -84,7 +84,7 @@ fn nothing_outlives_its_origins_word_whoever_forwards_it() {
 }
 
 #[test]
-fn two_words_with_one_sequence_are_reported_once_and_the_smaller_hash_is_served() {
+fn equivocation_is_reported_once_and_the_smaller_hash_wins() {
     let mut node = node(1);
     up(&mut node, 2, at(0));
     let one = record(7, 0);
@@ -104,7 +104,7 @@ fn two_words_with_one_sequence_are_reported_once_and_the_smaller_hash_is_served(
 }
 
 #[test]
-fn what_is_taken_is_persisted_before_it_is_passed_on() {
+fn a_record_is_persisted_before_it_is_forwarded() {
     let mut node = node(1);
     up(&mut node, 2, at(0));
     up(&mut node, 3, at(0));

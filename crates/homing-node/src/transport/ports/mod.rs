@@ -45,12 +45,12 @@ struct Inner {
     measured: BTreeMap<u64, UdpSocket>,
     /// Dropping the sender ends the attempt.
     running: Option<(u64, oneshot::Sender<()>)>,
-    ways: BTreeMap<u64, Way>,
+    paths: BTreeMap<u64, PunchedPath>,
     shown: BTreeSet<SocketAddr>,
 }
 
 /// A found pair of ports. Dropping it ends its forwarder.
-struct Way {
+struct PunchedPath {
     endpoint: InstanceId,
     entry: SocketAddr,
     peer: SocketAddr,
@@ -60,13 +60,13 @@ struct Way {
 impl Ports {
     /// Where packets go that the stack sends to this address, if that is an entry.
     pub(super) fn behind(&self, entry: SocketAddr) -> Option<SocketAddr> {
-        self.inner().ways.values().find(|way| way.entry == entry).map(|way| way.peer)
+        self.inner().paths.values().find(|path| path.entry == entry).map(|path| path.peer)
     }
 
     /// Entries to an endpoint.
     pub(super) fn entries(&self, endpoint: InstanceId) -> Vec<SocketAddr> {
         let inner = self.inner();
-        inner.ways.values().filter(|w| w.endpoint == endpoint).map(|w| w.entry).collect()
+        inner.paths.values().filter(|w| w.endpoint == endpoint).map(|w| w.entry).collect()
     }
 
     /// Entries of other machines that the stack says are ours.
@@ -76,7 +76,7 @@ impl Ports {
 
     /// Ends what was found with an endpoint.
     pub(super) fn end(&self, endpoint: InstanceId) {
-        self.inner().ways.retain(|_, way| way.endpoint != endpoint);
+        self.inner().paths.retain(|_, path| path.endpoint != endpoint);
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
@@ -113,7 +113,7 @@ pub(super) fn perform(shared: &Arc<Shared>, tasks: &Tasks, order: PortOrder) {
             inner.measured.remove(&attempt);
             inner.running.take_if(|(id, _)| *id == attempt);
         }
-        PortOrder::EndAll => shared.ports.inner().ways.clear(),
+        PortOrder::EndAll => shared.ports.inner().paths.clear(),
     }
 }
 
@@ -174,19 +174,19 @@ impl Job {
         };
         let entry = forwarder.at();
         let (stop, stopped) = oneshot::channel();
-        let way = Way { endpoint: self.endpoint, entry: entry.into(), peer, _stop: stop };
+        let path = PunchedPath { endpoint: self.endpoint, entry: entry.into(), peer, _stop: stop };
         {
             // One for each endpoint: an older one was not good enough, or another would not have been looked for.
             let mut inner = shared.ports.inner();
-            inner.ways.retain(|_, older| older.endpoint != way.endpoint);
-            inner.ways.insert(attempt, way);
+            inner.paths.retain(|_, older| older.endpoint != path.endpoint);
+            inner.paths.insert(attempt, path);
         }
         tell(&shared, PortNews::Through { attempt, entry }).await;
         tokio::select! {
             () = forwarder.run() => {}
             _ = stopped => {}
         }
-        shared.ports.inner().ways.remove(&attempt);
+        shared.ports.inner().paths.remove(&attempt);
         tell(&shared, PortNews::Ended { attempt }).await;
     }
 }

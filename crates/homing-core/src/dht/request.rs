@@ -10,7 +10,7 @@ use super::io::Class;
 use super::limits::{DIAL_ALLOWANCE, FLIGHTS_MAX};
 
 /// Room for requests that an idle node keeps.
-const FLIGHTS_KEPT: usize = 8;
+const REQUESTS_KEPT: usize = 8;
 
 /// What a request is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +64,7 @@ impl Purpose {
 
 /// One request under way.
 #[derive(Clone, Debug)]
-pub(super) struct Flight<P> {
+pub(super) struct Request<P> {
     /// Names it on the wire.
     pub(super) id: u32,
     /// To whom.
@@ -81,20 +81,20 @@ pub(super) struct Flight<P> {
 
 /// All requests under way.
 #[derive(Clone, Debug)]
-pub(super) struct Flights<P> {
-    list: Vec<Flight<P>>,
+pub(super) struct PendingRequests<P> {
+    list: Vec<Request<P>>,
     next_id: u32,
     next_deadline: Mono,
 }
 
-impl<P> Flights<P> {
+impl<P> PendingRequests<P> {
     /// None under way; the first is named `first_id`.
     pub(super) fn new(first_id: u32) -> Self {
         Self { list: Vec::new(), next_id: first_id, next_deadline: Mono::MAX }
     }
 
     /// Registers a request and names it; `None` if too many are under way.
-    pub(super) fn depart(
+    pub(super) fn register(
         &mut self,
         to: Contact<P>,
         purpose: Purpose,
@@ -107,27 +107,27 @@ impl<P> Flights<P> {
         self.next_id = self.next_id.wrapping_add(1).max(1);
         let (id, deadline) = (self.next_id, now.after(timeout));
         self.next_deadline = self.next_deadline.min(deadline);
-        self.list.push(Flight { id, to, purpose, sent: now, late: false, deadline, timeout });
+        self.list.push(Request { id, to, purpose, sent: now, late: false, deadline, timeout });
         Some(id)
     }
 
     /// The answer to request `id` arrived from `from`.
-    pub(super) fn land(&mut self, id: u32, from: &NodeId) -> Option<Flight<P>> {
+    pub(super) fn complete(&mut self, id: u32, from: &NodeId) -> Option<Request<P>> {
         let at = self.list.iter().position(|f| f.id == id && f.to.id == *from)?;
         Some(self.remove(at))
     }
 
-    fn remove(&mut self, at: usize) -> Flight<P> {
-        let flight = self.list.swap_remove(at);
-        if self.list.is_empty() && self.list.capacity() > FLIGHTS_KEPT {
+    fn remove(&mut self, at: usize) -> Request<P> {
+        let request = self.list.swap_remove(at);
+        if self.list.is_empty() && self.list.capacity() > REQUESTS_KEPT {
             self.list = Vec::new();
         }
-        flight
+        request
     }
 
     /// The next request whose deadline has passed: once when it becomes late (it stays), once more
     /// when it is given up.
-    pub(super) fn overdue(&mut self, now: Mono) -> Option<Flight<P>>
+    pub(super) fn overdue(&mut self, now: Mono) -> Option<Request<P>>
     where
         P: Clone,
     {
@@ -142,30 +142,30 @@ impl<P> Flights<P> {
         if self.list[at].late {
             return Some(self.remove(at));
         }
-        let flight = self.list[at].clone();
+        let request = self.list[at].clone();
         self.list[at].late = true;
-        self.list[at].deadline = flight.deadline.after(flight.timeout);
-        Some(flight)
+        self.list[at].deadline = request.deadline.after(request.timeout);
+        Some(request)
     }
 
     /// What is to leave for `peer` waits for a connection: it has a dial's time, not a round trip's.
     pub(super) fn hold(&mut self, peer: &NodeId, now: Mono) {
-        for flight in self.list.iter_mut().filter(|f| f.to.id == *peer && !f.late) {
-            flight.deadline = flight.deadline.max(now.after(DIAL_ALLOWANCE));
+        for request in self.list.iter_mut().filter(|f| f.to.id == *peer && !f.late) {
+            request.deadline = request.deadline.max(now.after(DIAL_ALLOWANCE));
         }
     }
 
     /// What waited for `peer` leaves now: its time begins anew.
     pub(super) fn release(&mut self, peer: &NodeId, now: Mono) {
-        for flight in self.list.iter_mut().filter(|f| f.to.id == *peer) {
-            flight.sent = now;
-            flight.deadline = now.after(flight.timeout);
-            self.next_deadline = self.next_deadline.min(flight.deadline);
+        for request in self.list.iter_mut().filter(|f| f.to.id == *peer) {
+            request.sent = now;
+            request.deadline = now.after(request.timeout);
+            self.next_deadline = self.next_deadline.min(request.deadline);
         }
     }
 
     /// Forgets what is under way to `peer` and returns it.
-    pub(super) fn abandon(&mut self, peer: &NodeId) -> Vec<Flight<P>> {
+    pub(super) fn abandon(&mut self, peer: &NodeId) -> Vec<Request<P>> {
         let (gone, left) =
             std::mem::take(&mut self.list).into_iter().partition(|f| f.to.id == *peer);
         self.list = left;
@@ -178,12 +178,12 @@ impl<P> Flights<P> {
     }
 
     /// Requests to `peer` under way.
-    pub(super) fn to(&self, peer: &NodeId) -> impl Iterator<Item = &Flight<P>> {
+    pub(super) fn to(&self, peer: &NodeId) -> impl Iterator<Item = &Request<P>> {
         self.list.iter().filter(move |f| f.to.id == *peer)
     }
 
     /// Pings under way and not late.
-    pub(super) fn pings(&self) -> impl Iterator<Item = &Flight<P>> {
+    pub(super) fn pings(&self) -> impl Iterator<Item = &Request<P>> {
         self.list.iter().filter(|f| f.purpose.is_ping() && !f.late)
     }
 

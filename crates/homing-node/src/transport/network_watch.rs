@@ -57,11 +57,11 @@ pub(super) async fn run(shared: Arc<Shared>, told: watch::Sender<Option<Change>>
     let news = match listen() {
         Ok(news) => Some(news),
         Err(error) => {
-            tracing::debug!(%error, "the kernel tells nothing of network changes");
+            tracing::debug!(%error, "cannot subscribe to network changes");
             None
         }
     };
-    let mut before = Surroundings::look();
+    let mut before = NetworkState::look();
     let mut clocks = Clocks::read();
     let mut tick = interval(SLEEP_LOOK);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -72,12 +72,12 @@ pub(super) async fn run(shared: Arc<Shared>, told: watch::Sender<Option<Change>>
             heard = hear(news.as_ref()) => {
                 if let Err(error) = heard {
                     // More came at once than there was room for: what it was, the look will show.
-                    tracing::debug!(%error, "news of the network were lost");
+                    tracing::debug!(%error, "missed network change notifications");
                     sleep(NEWS_LOST_PAUSE).await;
                 }
                 // An address comes, then its route: one change.
                 sleep(NETWORK_SETTLES).await;
-                let now = Surroundings::look();
+                let now = NetworkState::look();
                 if now.differ_from(&before) {
                     told.send_replace(Some(Change::Network));
                     moved.set(sleep(STACK_MOVES));
@@ -102,13 +102,13 @@ pub(super) async fn run(shared: Arc<Shared>, told: watch::Sender<Option<Change>>
 
 /// From where packets would leave, and over what.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Surroundings {
+struct NetworkState {
     sources: [Option<IpAddr>; 2],
     /// Interfaces with a carrier.
     running: BTreeSet<String>,
 }
 
-impl Surroundings {
+impl NetworkState {
     fn look() -> Self {
         let up = InterfaceFlags::IFF_UP | InterfaceFlags::IFF_RUNNING;
         let interfaces = nix::ifaddrs::getifaddrs().into_iter().flatten();
@@ -197,8 +197,8 @@ async fn hear(news: Option<&UdpSocket>) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    fn at(source: Option<&str>, running: &[&str]) -> Surroundings {
-        Surroundings {
+    fn at(source: Option<&str>, running: &[&str]) -> NetworkState {
+        NetworkState {
             sources: [source.map(|ip| ip.parse().unwrap()), None],
             running: running.iter().map(|name| (*name).to_owned()).collect(),
         }
