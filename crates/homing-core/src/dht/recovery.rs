@@ -385,6 +385,13 @@ impl<P: Place, V: Value> Dht<P, V> {
 
     /// One question about a random ID of one bucket to the contact closest to it.
     fn refresh(&mut self, now: Now) {
+        // One timeout must not isolate a new node until the next probe, up to 100 s later.
+        let joining = now.mono.since(self.started) < JOINING;
+        if joining && !self.table.is_empty() && self.table.siblings().next().is_none() {
+            let at = self.below(self.table.len());
+            let suspect = self.table.entries()[at].contact.clone();
+            return self.queue_verification(&suspect);
+        }
         self.fill_rounds = self.fill_rounds.saturating_sub(1);
         let buckets = self.table.deepest_bucket() + 1;
         let first = self.below(buckets);

@@ -105,7 +105,7 @@ async fn whois_finds_the_node_behind_a_socket_address() {
     let start = Instant::now();
     a.transport.dial(DialId(2), DialTarget::Sockets { direct: vec![nobody] });
     let error = a.outcome(DialId(2)).await.unwrap_err();
-    assert!(error.contains("nobody answers"), "{error}");
+    assert!(error.contains("no response"), "{error}");
     assert!(start.elapsed() < Duration::from_secs(4));
     a.transport.dial(DialId(3), DialTarget::Sockets { direct: Vec::new() });
     assert_eq!(a.outcome(DialId(3)).await.unwrap_err(), "NoAddress");

@@ -88,7 +88,8 @@ async fn two_peers_meet_at_a_pinned_relay_through_a_proxy_with_a_password() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_proxy_that_wants_a_password_is_named_with_what_to_do() {
     let (relay, gate) = (Relay::start().await, Gate::open().await);
-    for (user, said) in [("", "HTTPS_PROXY=http://USER:PASSWORD@"), ("me:wrong@", "refuses this")] {
+    for (user, said) in [("", "HTTPS_PROXY=http://USER:PASSWORD@"), ("me:wrong@", "rejected this")]
+    {
         let mut peer = behind(&relay, gate.proxy(user)).await;
         let pick = |event| match event {
             TransportEvent::RelayDown { error, .. } => Some(error),

@@ -1,10 +1,12 @@
 //! A DHT whose nodes all have addresses in one public /24.
 
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use homing_lab::agent::Agent;
+use homing_lab::agent::{Agent, binary};
+use homing_lab::exec;
 use homing_lab::topology::Lab;
 
 use crate::harness::{Notes, Scenario};
@@ -58,7 +60,7 @@ fn one_subnet(notes: &mut Notes) -> Result<()> {
     in_parallel(agents.iter_mut(), Agent::kill)?;
     in_parallel(survivors.iter().zip(&ids), |(agent, own)| {
         let mut others = ids.iter().filter(|id| *id != own);
-        others.try_for_each(|id| agent.json(&["resolve", id, "--timeout", "5s"]).map(drop))
+        others.try_for_each(|id| resolve(agent, id))
     })?;
     let took = killed.elapsed();
     notes.add(format!("{KILLED} killed: all survivors resolved each other after {}", ms(took)));
@@ -72,6 +74,14 @@ fn one_subnet(notes: &mut Notes) -> Result<()> {
     })?;
     notes.add(format!("uncached lookups took another {}", ms(killed.elapsed() - took)));
     Ok(())
+}
+
+/// Runs `resolve` outside the namespace: it only uses the daemon's Unix socket, and entering the
+/// namespace 156 times would dominate the measurement.
+fn resolve(agent: &Agent, id: &str) -> Result<()> {
+    let mut command = Command::new(binary().map_err(anyhow::Error::msg)?);
+    command.env("HOMING_HOME", agent.home()).args(["resolve", id, "--timeout", "5s"]);
+    exec::must(command, "").map(drop)
 }
 
 fn in_parallel<T: Send>(

@@ -221,7 +221,7 @@ fn aimed(n: u16) -> Contact<Reach> {
 #[test]
 fn lies_about_a_victims_address_make_us_send_it_less_than_they_cost_the_liar() {
     let mut dht = joined(0, 1..30);
-    let (mut lies, mut lie_bytes, mut aimed_bytes) = (0u16, 0, 0);
+    let (mut lies, mut lie_bytes, mut aimed_bytes) = (0u32, 0, 0);
     for second in 1..600 {
         dht.handle(at(second), DhtInput::Wakeup);
         let command = DhtCommand::FindNode { target: id(3_000 + second as u16) };
@@ -235,7 +235,11 @@ fn lies_about_a_victims_address_make_us_send_it_less_than_they_cost_the_liar() {
             let lie = match message.body {
                 Body::FindNode { .. } => {
                     lies += 20;
-                    Body::Nodes { contacts: (lies - 20..lies).map(|n| aimed(1_000 + n)).collect() }
+                    Body::Nodes {
+                        contacts: (lies - 20..lies)
+                            .map(|n| aimed(1_000 + (n % 60_000) as u16))
+                            .collect(),
+                    }
                 }
                 Body::Exchange { .. } => {
                     Body::Siblings { contacts: vec![], doubted: vec![], session_s: 60, leaf: None }
@@ -339,7 +343,10 @@ fn settings_that_no_node_can_run_with_are_named() {
     let k = Config { k: 41, ..good.clone() };
     assert_eq!(k.check().unwrap_err().to_string(), "k is 41, but must be between 2 and 40");
     let alpha = Config { alpha: 21, ..good.clone() };
-    assert_eq!(alpha.check().unwrap_err().to_string(), "alpha is 21: between 1 and k, which is 20");
+    assert_eq!(
+        alpha.check().unwrap_err().to_string(),
+        "alpha is 21, but must be between 1 and k (20)"
+    );
     for bad in [
         Config { k: 1, ..good.clone() },
         Config { paths: 9, ..good.clone() },
@@ -364,4 +371,25 @@ fn frequent_puts_do_not_delay_republishing_after_growth() {
     put(&mut dht, 2);
     assert!(dht.size() > 100.0 * small);
     assert!(dht.own_among <= small, "the first value still lies among {small} nodes");
+}
+
+#[test]
+fn a_joining_node_keeps_trying_its_only_contact_after_a_timeout() {
+    let mut dht = joined(0, 1..2);
+    let mut last_request = 0;
+    for second in 1..30 {
+        dht.handle(at(second), DhtInput::Wakeup);
+        if !sent(&mut dht).is_empty() {
+            last_request = second;
+        }
+    }
+    assert!(last_request > 15, "gave up after {last_request} s");
+}
+
+#[test]
+fn a_response_that_arrives_too_late_still_shows_that_the_contact_is_alive() {
+    let mut dht = joined(0, 1..2);
+    dht.table.entry_mut(&id(1)).unwrap().failures = 1;
+    says(&mut dht, 1, request(77, Body::Pong), at(1));
+    assert_eq!(dht.table().closest(&id(9), 1, None), [contact(1)]);
 }
