@@ -90,7 +90,7 @@ pub(crate) fn reachable(info: &Info) -> String {
         (true, true) => "waiting for a network".into(),
         (false, _) => {
             let silent: Vec<_> = info.relays.iter().map(|l| l.label.as_str()).collect();
-            format!("not yet: no answer from relay {}", silent.join(", "))
+            format!("not yet: no connection to relay {} (see `homing netcheck`)", silent.join(", "))
         }
     }
 }

@@ -72,7 +72,7 @@ fn a_lookup_shows_its_steps_and_what_it_found() {
     assert_eq!(nothing.code, 3, "{nothing:?}");
     assert!(nothing.stderr.contains("the DHT has no record for 5a5a"), "{nothing:?}");
     assert!(
-        nothing.stdout.contains("HOP") && nothing.stdout.contains("nothing was found"),
+        nothing.stdout.contains("HOP") && nothing.stdout.contains("no record found"),
         "{nothing:?}"
     );
     assert_eq!(first.failure(&["dht", "lookup", "NO NAME"])["code"], "usage");

@@ -46,7 +46,7 @@ fn one_subnet(notes: &mut Notes) -> Result<()> {
     for agent in &agents {
         let left = CONTACTS_LIMIT.saturating_sub(started.elapsed());
         until(&format!("{} knows all the others", agent.name()), left, || {
-            let stats = agent.json(&["dht", "stats"])?;
+            let stats = query(agent, &["dht", "stats"])?;
             Ok(stats["contacts"].as_u64().context("contacts")? == AGENTS as u64 - 1)
         })?;
     }
@@ -60,7 +60,7 @@ fn one_subnet(notes: &mut Notes) -> Result<()> {
     in_parallel(agents.iter_mut(), Agent::kill)?;
     in_parallel(survivors.iter().zip(&ids), |(agent, own)| {
         let mut others = ids.iter().filter(|id| *id != own);
-        others.try_for_each(|id| resolve(agent, id))
+        others.try_for_each(|id| query(agent, &["resolve", id, "--timeout", "5s"]).map(drop))
     })?;
     let took = killed.elapsed();
     notes.add(format!("{KILLED} killed: all survivors resolved each other after {}", ms(took)));
@@ -76,12 +76,12 @@ fn one_subnet(notes: &mut Notes) -> Result<()> {
     Ok(())
 }
 
-/// Runs `resolve` outside the namespace: it only uses the daemon's Unix socket, and entering the
-/// namespace 156 times would dominate the measurement.
-fn resolve(agent: &Agent, id: &str) -> Result<()> {
+/// Runs a command outside the namespace: it only uses the daemon's Unix socket, and entering the
+/// namespace every time would distort the measurement.
+fn query(agent: &Agent, arguments: &[&str]) -> Result<serde_json::Value> {
     let mut command = Command::new(binary().map_err(anyhow::Error::msg)?);
-    command.env("HOMING_HOME", agent.home()).args(["resolve", id, "--timeout", "5s"]);
-    exec::must(command, "").map(drop)
+    command.env("HOMING_HOME", agent.home()).args(arguments).arg("--json");
+    Ok(serde_json::from_str(&exec::must(command, "")?)?)
 }
 
 fn in_parallel<T: Send>(
