@@ -1,14 +1,8 @@
-//! Resolution: local → gossip (what it brought here, then neighbours) → DHT, until a layer knows.
+//! Tracks lookups through the discovery layers: gossip, up to 16 neighbours, then the DHT.
 //!
-//! ```text
-//! lookup(key) ──missed a moment ago──────────────────────────► over, nothing asked
-//!     ├──a flight for this key is up──► share it
-//!     ├──gossip has it here──────────────────────────────────► over, nothing asked (names go on)
-//!     └──ask up to 16 neighbours──all answered, found, or 700 ms──► the DHT, or over
-//! ```
-//! A flight brings records in by the same door as any other message, verified; here only the
-//! bookkeeping: whom we asked, who answered, when it is over. A node ID is found with the first
-//! answer; a name only when everybody has spoken, since two claimants must not look like one.
+//! Concurrent lookups of a key are merged, and misses are cached briefly. A node ID is resolved by
+//! the first answer. A name waits for all neighbours (at most 700 ms), so that competing claims are
+//! noticed. This module only does the bookkeeping; the agent verifies the records.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,41 +13,41 @@ use crate::io::{Layer, LinkId};
 use crate::limits::{LOOKUP_NEIGHBOURS_MAX, LOOKUPS_MAX, MISS_MEMORY, MISSES_MAX};
 use crate::message::{Ask, AskKey};
 
-/// One shared lookup.
+/// A running lookup, shared by all callers that need its key.
 #[derive(Clone, Debug)]
 pub(crate) struct Flight {
     deadline: Mono,
-    /// The layer that is being asked, and since when.
+    /// The layer being queried.
     layer: Layer,
     entered: Mono,
-    /// It has said all that it will say.
+    /// Whether the current layer has finished.
     exhausted: bool,
-    /// Something is known already: only a newer record is an answer.
+    /// Whether only a record newer than the known one counts as a result.
     wants_news: bool,
     /// Layers asked so far and the time that each took.
     pub spent: Vec<(Layer, Duration)>,
     /// The layer that answered.
     pub found_in: Option<Layer>,
-    /// How many DHT nodes had shown it.
+    /// The number of DHT nodes that returned the record.
     pub replicas: Option<u32>,
-    /// Questions without an answer yet.
+    /// Unanswered queries.
     open: BTreeMap<u32, LinkId>,
     /// Neighbours asked so far.
     pub asked: Vec<NodeId>,
-    /// Who answered with something.
+    /// The neighbour that returned a record.
     pub found_by: Option<NodeId>,
-    /// It became known by another way meanwhile.
+    /// Whether the record has arrived from another source.
     known: bool,
 }
 
-/// What is known about a flight that is over.
+/// The result of a finished lookup.
 #[derive(Clone, Debug)]
 pub(crate) struct Landing {
     pub key: AskKey,
     pub flight: Flight,
 }
 
-/// Flights and recent misses.
+/// Running lookups and recent misses.
 #[derive(Debug, Default)]
 pub(crate) struct Resolver {
     flights: BTreeMap<AskKey, Flight>,
@@ -64,7 +58,7 @@ pub(crate) struct Resolver {
 impl Flight {
     /// Notes the time that the layer took, if it was asked at all.
     fn close_layer(&mut self, now: Mono) {
-        // What was over at once because there was nobody to ask took no part.
+        // Omit the neighbour layer if there were no neighbours to ask.
         if self.layer != Layer::Neighbours || !self.asked.is_empty() {
             self.spent.push((self.layer, now.since(self.entered)));
         }
@@ -81,7 +75,7 @@ impl Resolver {
         self.misses.get(key).is_some_and(|at| now.since(*at) < MISS_MEMORY)
     }
 
-    /// Begins a flight in `layer`. `false`: too many are up.
+    /// Starts a lookup in `layer`. Returns `false` if too many are running.
     pub(crate) fn begin(
         &mut self,
         now: Mono,
@@ -110,7 +104,7 @@ impl Resolver {
         true
     }
 
-    /// The layer that a flight is asking.
+    /// Returns the layer that a lookup is querying.
     pub(crate) fn layer_of(&self, key: &AskKey) -> Option<Layer> {
         self.flights.get(key).map(|f| f.layer)
     }
@@ -119,7 +113,7 @@ impl Resolver {
         self.flights.get(key).is_some_and(|f| f.wants_news)
     }
 
-    /// The layer before did not know: now `layer` is asked.
+    /// Moves a lookup on to `layer`.
     pub(crate) fn enter(&mut self, now: Mono, key: &AskKey, layer: Layer, patience: Duration) {
         let Some(flight) = self.flights.get_mut(key) else { return };
         flight.close_layer(now);
@@ -129,7 +123,7 @@ impl Resolver {
         flight.open.clear();
     }
 
-    /// The DHT has answered; `replicas`: so many nodes had shown what was wanted.
+    /// Records the DHT's result; `replicas` is the number of nodes that returned the record.
     pub(crate) fn on_dht(&mut self, key: &AskKey, replicas: Option<u32>) {
         let Some(flight) = self.flights.get_mut(key) else { return };
         flight.exhausted = flight.layer == Layer::Dht;
@@ -139,14 +133,14 @@ impl Resolver {
         }
     }
 
-    /// Gossip knew, or has just heard.
+    /// Records that gossip has supplied the record.
     pub(crate) fn on_gossip(&mut self, key: &AskKey) {
         if let Some(flight) = self.flights.get_mut(key).filter(|f| f.found_in.is_none()) {
             flight.found_in = Some(Layer::Gossip);
         }
     }
 
-    /// The question to send to one more neighbour; `None`: it was asked, or enough were.
+    /// Builds the query for a neighbour, unless it or enough others have been asked.
     pub(crate) fn question(&mut self, key: &AskKey, link: LinkId, peer: NodeId) -> Option<Ask> {
         let flight = self.flights.get_mut(key)?;
         let late = flight.layer != Layer::Neighbours;
@@ -159,7 +153,7 @@ impl Resolver {
         Some(Ask { id: self.next_id, key: key.clone(), errand: None })
     }
 
-    /// The question to a neighbour that asks the DHT for us.
+    /// Builds a query that a neighbour runs in the DHT on our behalf.
     pub(crate) fn errand(&mut self, key: &AskKey, link: LinkId) -> Option<Ask> {
         let flight = self.flights.get_mut(key)?;
         self.next_id = self.next_id.wrapping_add(1);
@@ -172,13 +166,13 @@ impl Resolver {
         self.flights.keys().cloned().collect()
     }
 
-    /// The key that question `id` over `link` was about, while the flight is up.
+    /// Returns the key of a pending query.
     pub(crate) fn key_of(&self, link: LinkId, id: u32) -> Option<AskKey> {
         let asked = |f: &Flight| f.open.get(&id) == Some(&link);
         self.flights.iter().find(|(_, f)| asked(f)).map(|(key, _)| key.clone())
     }
 
-    /// A neighbour answered, with or without something.
+    /// Records a neighbour's answer, which may be empty.
     pub(crate) fn on_answer(&mut self, key: &AskKey, id: u32, peer: NodeId, found: bool) {
         if let Some(flight) = self.flights.get_mut(key) {
             flight.open.remove(&id);
@@ -189,14 +183,14 @@ impl Resolver {
         }
     }
 
-    /// A link is gone, with every answer that was to come over it.
+    /// Drops the queries pending on a closed link.
     pub(crate) fn on_link_gone(&mut self, link: LinkId) {
         for flight in self.flights.values_mut() {
             flight.open.retain(|_, over| *over != link);
         }
     }
 
-    /// What was wanted has become known by another way.
+    /// Records that the record has arrived from another source.
     pub(crate) fn on_known(&mut self, key: &AskKey) {
         if let Some(flight) = self.flights.get_mut(key) {
             flight.known = true;
@@ -204,8 +198,8 @@ impl Resolver {
         self.misses.remove(key);
     }
 
-    /// Flights whose layer is through. `joining`: neighbours may yet come up, so a flight that
-    /// could ask nobody waits for its deadline.
+    /// Returns the lookups whose current layer has finished. While `joining`, a lookup without
+    /// neighbours waits until its deadline.
     pub(crate) fn over(&self, now: Mono, joining: bool) -> Vec<AskKey> {
         let is_over = |key: &AskKey, f: &Flight| {
             let first_counts = !matches!(key, AskKey::Name(_));
@@ -220,16 +214,16 @@ impl Resolver {
         over.map(|(key, _)| key.clone()).collect()
     }
 
-    /// Whether what was wanted is known now.
+    /// Returns whether the lookup has found its record.
     pub(crate) fn has_found(&self, key: &AskKey) -> bool {
         self.flights.get(key).is_some_and(|f| f.known || f.found_in.is_some())
     }
 
-    /// Ends a flight; a miss is remembered.
+    /// Finishes a lookup and caches a miss.
     pub(crate) fn land(&mut self, now: Mono, key: &AskKey) -> Option<Landing> {
         let mut flight = self.flights.remove(key)?;
         flight.close_layer(now);
-        // Nobody was asked: nothing is known about this key.
+        // It is not a miss if no node was asked.
         let was_asked = !flight.asked.is_empty() || flight.layer == Layer::Dht;
         if was_asked && flight.found_in.is_none() && !flight.known {
             self.remember_miss(now, key.clone());

@@ -1,4 +1,4 @@
-//! The DHT messages from outside: bytes pinned in `spec/vectors/dht.json`.
+//! Checks the DHT wire format against `spec/vectors/dht.json`.
 
 #[path = "../../homing-base/tests/formats/vectors_file.rs"]
 mod vectors_file;

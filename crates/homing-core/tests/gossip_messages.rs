@@ -1,4 +1,4 @@
-//! The gossip messages from outside: bytes pinned in `spec/vectors/gossip.json`.
+//! Checks the gossip wire format against `spec/vectors/gossip.json`.
 
 #[path = "../../homing-base/tests/formats/vectors_file.rs"]
 mod vectors_file;

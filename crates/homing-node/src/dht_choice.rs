@@ -1,8 +1,7 @@
-//! `dht.decide`: the owner's agent chooses the network's mode by what it measures.
+//! Implements `dht.decide`: the network owner's agent picks the DHT mode from its measurements.
 //!
-//! Once a minute the core's estimates of size and session go to [`Advisor`], which says when a reason to change has
-//! held long enough; the choice is then published as if the owner had typed it. What it says and why is there; how
-//! a choice reaches everybody is in [`super::dht_setting`].
+//! Once a minute, the size and session estimates are passed to [`Advisor`], and any recommendation
+//! is published. Other nodes pick it up in [`super::dht_setting`].
 
 use std::time::Duration;
 
@@ -11,11 +10,11 @@ use homing_core::dht::setting::{Advisor, Measured, SETTING_NAME};
 
 use crate::node::Node;
 
-/// Between two looks; oftener if less patience is asked for.
+/// The sampling interval, shortened if the configured hold time is short.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
 
 impl Node {
-    /// Chooses until the agent ends, if the configuration says so.
+    /// Runs the mode selection until shutdown, if it is enabled.
     pub(crate) async fn decide_dht_mode(self) {
         let Some(patience) = self.shared.config.dht.decide_after else { return };
         let mut advisor = Advisor::new(patience);

@@ -1,14 +1,12 @@
-//! `dht.mode = auto`: follows the network's choice of a mode.
+//! Implements `dht.mode = auto`, which follows the network-wide DHT mode.
 //!
 //! ```text
 //! the owner's agent ── publish dht-setting /homing/dht/cluster/64 ──► DHT, keepers
 //! every node        ── resolve once a minute ──► a higher sequence? ──► Command::DhtMode
 //! ```
-//! The choice is a reference of the identity that `dht.network_key` names
-//! ([`homing_core::dht::setting`]); its proof, its spreading and its ends are those of every reference. Each
-//! node keeps it alive, and so finds it in its own store after a restart. A choice that has ended or cannot be
-//! found changes nothing: the last one holds. Not here: making the choice (the owner's), changing over
-//! ([`homing_core::dht::Dht::set_mode`]).
+//! The mode is a reference owned by `dht.network_key` ([`homing_core::dht::setting`]). Every node
+//! keeps a copy, which survives restarts. If the reference expires or cannot be found, the last
+//! mode stays in effect.
 
 use std::time::Duration;
 
@@ -21,20 +19,19 @@ use homing_core::io::{ReferenceCommand, ReferenceKey};
 
 use crate::node::Node;
 
-/// Between two looks in a network of few; a network of many looks more rarely, so that those who hold the
-/// choice are asked as often.
+/// The polling interval. It grows in large networks to keep the load on the replicas constant.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
-/// … and as long as there is none yet, right after the start.
+/// The polling interval after startup, until a mode is found.
 const LOOK_EVERY_AT_FIRST: Duration = Duration::from_secs(5);
-/// So many looks.
+/// The number of polls at the shorter interval.
 const FIRST_LOOKS: u32 = 12;
-/// As long may one look take.
+/// The timeout for one poll.
 const LOOK_MAX: Duration = Duration::from_secs(10);
-/// This many nodes are few.
+/// The network size above which polling slows down.
 const FEW: f64 = 10_000.0;
 
 impl Node {
-    /// Follows the choice until the agent ends, if the configuration says so.
+    /// Follows the network's mode until shutdown, if that is enabled.
     pub(crate) async fn follow_dht_setting(self) {
         let Some(owner) = self.shared.config.dht.network_key else { return };
         let name = SETTING_NAME.parse().expect("a name of a reference");
@@ -42,7 +39,7 @@ impl Node {
         let (mut adopted, mut kept, mut looks) = (None, owner == self.node_id(), 0);
         while let Ok(pause) = self.setting_pause(looks, adopted.is_some()).await {
             let known = match looks {
-                // What the store has needs no network.
+                // Start with the stored copy, which needs no network.
                 0 => self.known_setting(&key).await,
                 _ => self.newest_setting(&key).await,
             };
@@ -64,7 +61,7 @@ impl Node {
             return Ok(LOOK_EVERY_AT_FIRST);
         }
         let nodes = self.dht_numbers().await?.0.and_then(|view| view.network_size).unwrap_or(0.0);
-        // Not all at once: up to a quarter later, by ID.
+        // Spread the polls by up to a quarter of the interval, based on the node ID.
         let phase = f64::from(self.node_id().0[0]) / 1_024.0;
         Ok(LOOK_EVERY.mul_f64((nodes / FEW).clamp(1.0, 60.0) + phase))
     }
@@ -79,7 +76,7 @@ impl Node {
         Ok(found.ok().map(|found| found.reference))
     }
 
-    /// A newer choice than the last takes effect.
+    /// Applies a setting if it is newer than the last one.
     async fn adopt(&self, reference: &Reference, adopted: &mut Option<u64>) {
         let sequence = reference.record.sequence;
         if adopted.is_some_and(|last| sequence <= last) {

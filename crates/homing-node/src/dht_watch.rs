@@ -1,7 +1,7 @@
-//! Looks at the agent's part of the DHT now and then, for conditions and events.
+//! Samples the DHT state to produce health items and events.
 //!
-//! The core keeps the state; a look copies its table, so it is taken every few seconds at most, and
-//! only when the loop turns anyway.
+//! A sample copies the routing table, so it is rate-limited and only taken when the driver is
+//! awake.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use homing_core::view::DhtView;
 
 use crate::events::Events;
 
-/// Between two looks, before the network was entered; a user waits for that.
+/// The sampling interval while joining, when a user is likely to be waiting.
 const LOOK_EVERY_JOINING: Duration = Duration::from_secs(1);
-/// Between two looks.
+/// The normal sampling interval.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 
-/// What was seen the last time.
+/// The state at the previous sample.
 #[derive(Debug, Default)]
 pub(crate) struct DhtWatch {
     next: Mono,
@@ -25,7 +25,7 @@ pub(crate) struct DhtWatch {
 }
 
 impl DhtWatch {
-    /// The state, when it is time to look again and there is any.
+    /// Returns the DHT state if a sample is due.
     pub(crate) fn look(&mut self, agent: &Agent, now: Now) -> Option<DhtView> {
         if now.mono < self.next {
             return None;
@@ -35,14 +35,14 @@ impl DhtWatch {
         agent.dht_view(now)
     }
 
-    /// Tells what changed since the last look.
+    /// Reports changes since the previous sample.
     pub(crate) fn tell(&mut self, view: &DhtView, events: &Events) {
         if view.joined != self.joined {
             self.joined = view.joined;
             events.dht_joined(view.joined, view.contacts.len());
         }
         if self.serving != Some(view.serving) {
-            // The first look finds a role, it does not see it change.
+            // The initial role is not a change.
             if self.serving.is_some() {
                 events.dht_role(view.serving);
             }

@@ -1,8 +1,8 @@
-//! How packets reach a peer, and *why* not more directly: from what both sides measured.
+//! Describes the path to a peer and explains why it is relayed.
 //!
-//! Each end tells the other what it knows of its own network (`Candidates`, mesh message 7), so both
-//! ends name the same cause, each from its own side: `symmetric_nat_local` here is
-//! `symmetric_nat_remote` there. The codes are stable; `docs/paths.md` has the table.
+//! Peers exchange their network measurements (`Candidates`, mesh message 7), so both report the
+//! same cause: `symmetric_nat_local` on one side is `symmetric_nat_remote` on the other. The codes
+//! are stable and listed in `docs/paths.md`.
 
 use std::time::Duration;
 
@@ -17,8 +17,7 @@ use crate::transport::{PathView, Transport, Via};
 
 /// How long hole punching may take before it counts as failed.
 const PUNCHING_MAX: Duration = Duration::from_secs(10);
-/// The same where one side's NAT is symmetric: the other side's decides, and it has answered by then or
-/// never will.
+/// The shorter limit with one symmetric NAT, where punching succeeds quickly or not at all.
 const PUNCHING_SYMMETRIC_MAX: Duration = Duration::from_secs(2);
 
 /// The best path of a peer.
@@ -64,7 +63,7 @@ pub(crate) fn of_view(view: &PathView) -> Path {
     }
 }
 
-/// `directly at 203.0.113.7:41641`.
+/// Describes a path, for example `directly at 203.0.113.7:41641`.
 pub(crate) fn words(path: &Path) -> String {
     let remote = path.remote.as_deref().unwrap_or("an unknown address");
     match path.kind {
@@ -78,15 +77,15 @@ pub(crate) fn words(path: &Path) -> String {
     }
 }
 
-/// It is direct only since a port was guessed.
+/// Returns whether the path was found by fallback NAT traversal.
 pub(crate) fn is_predicted(path: &Path) -> bool {
     path.reason.as_deref() == Some(PORT_PREDICTION)
 }
 
-/// The code of a direct path through a port that was guessed.
+/// The reason code for a path found by port prediction or a hop-limited punch.
 const PORT_PREDICTION: &str = "port_prediction";
 
-/// Why a path is what it is.
+/// The explanation for a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Reason {
     /// Stable, e.g. `symmetric_nat_both`.
@@ -100,19 +99,17 @@ impl Reason {
         Self { code, text: text.into(), hint: hint.map(str::to_owned) }
     }
 
-    /// The reason of a direct path.
     pub(crate) fn direct() -> Self {
         Self::new("direct", "traffic flows directly between the two hosts", None)
     }
 
-    /// The reason of one that was found by port prediction.
     pub(crate) fn predicted() -> Self {
         let text = "traffic flows directly, through a port found by probing the NAT";
         Self::new(PORT_PREDICTION, text, None)
     }
 }
 
-/// What a reason is made from.
+/// The facts from which a [`Reason`] is derived.
 pub(crate) struct Circumstances<'a> {
     /// The peer's name or short node ID.
     pub(crate) peer: &'a str,
@@ -130,7 +127,7 @@ impl Circumstances<'_> {
     }
 }
 
-/// The reason of a path that is not direct.
+/// Explains why a path is not direct.
 pub(crate) fn why_relayed(c: &Circumstances<'_>) -> Reason {
     let peer = c.peer;
     if c.trust != TrustState::Mutual {

@@ -1,8 +1,7 @@
-//! Daemons, relays and commands inside namespaces: only what a user could do by hand.
+//! Runs daemons, relays and commands inside namespaces, as a user would.
 //!
-//! An [`Agent`] is a home directory, the host it runs on and the name it claims. Moving one means what it
-//! means for a user: copy `identity.json`, and nothing else, to another host and start there.
-//! Commands speak JSON; every one is bounded in time.
+//! An [`Agent`] is a home directory, a host and a name. Moving one copies only `identity.json`.
+//! Commands use JSON output and have a timeout.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -49,10 +48,7 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// An agent that has no identity yet; its first start draws one.
-    ///
-    /// # Errors
-    /// When no directory can be made.
+    /// Creates an empty home, or fails if it cannot. The first start generates the identity.
     pub fn new(host: &Host, name: &str) -> Result<Self> {
         let home = tempfile::Builder::new().prefix("hl-").tempdir()?;
         let namespace = host.namespace().clone();
@@ -69,29 +65,26 @@ impl Agent {
         Ok(copy)
     }
 
-    /// The name it claims.
+    /// Returns the agent's name.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Its home directory.
+    /// Returns the agent's home directory.
     #[must_use]
     pub fn home(&self) -> &Path {
         self.home.path()
     }
 
-    /// `homing ARGS…` in its namespace and home.
-    ///
-    /// # Errors
-    /// When there is no binary.
+    /// Builds a `homing` command for this agent. Fails if the binary is missing.
     pub fn command(&self, arguments: &[&str]) -> Result<Command> {
         let mut command = self.program(binary().map_err(anyhow::Error::msg)?);
         command.args(arguments);
         Ok(command)
     }
 
-    /// Any program in its namespace, with its home in the environment and no proxy.
+    /// Builds a command in the agent's namespace, with its home set and proxies disabled.
     #[must_use]
     pub fn program(&self, program: impl AsRef<Path>) -> Command {
         let mut command = self.namespace.command(program);
@@ -102,11 +95,8 @@ impl Agent {
         command
     }
 
-    /// Starts the daemon in the foreground of a child of ours, so that its pid is known and a kill is a
-    /// kill. Returns at once; see [`Self::wait_online`].
-    ///
-    /// # Errors
-    /// When it cannot be spawned, or runs already.
+    /// Starts the daemon as a direct child, so that it can be killed reliably, without waiting for
+    /// it. Fails if it is already running.
     pub fn spawn(&mut self, relays: &[&Relay], extra: &[&str]) -> Result<()> {
         ensure!(self.daemon.is_none(), "{} runs already", self.name);
         let mut command = self.command(&["daemon", "run", "--hostname", &self.name])?;
@@ -146,10 +136,7 @@ impl Agent {
         }
     }
 
-    /// `kill -9`.
-    ///
-    /// # Errors
-    /// When there is no daemon.
+    /// Kills the daemon with SIGKILL. Fails if it is not running.
     pub fn kill(&mut self) -> Result<()> {
         let mut child = self.daemon.take().context("no daemon to kill")?;
         child.kill()?;
@@ -157,10 +144,7 @@ impl Agent {
         Ok(())
     }
 
-    /// Stops every thread of the daemon as a suspended machine does (`true`), or lets it go on.
-    ///
-    /// # Errors
-    /// When there is no daemon.
+    /// Suspends (`true`) or resumes the daemon. Fails if it is not running.
     pub fn suspend(&self, asleep: bool) -> Result<()> {
         let child = self.daemon.as_ref().context("no daemon to suspend")?;
         let mut kill = Command::new("kill");
@@ -195,10 +179,7 @@ impl Agent {
         exec::run(self.command(arguments)?, "", COMMAND_LIMIT)
     }
 
-    /// Runs a command that must succeed and returns its JSON.
-    ///
-    /// # Errors
-    /// When it fails or prints anything that is no JSON object.
+    /// Runs a command and parses its JSON output. Fails if either step does.
     pub fn json(&self, arguments: &[&str]) -> Result<Value> {
         let finished = self.run(&[arguments, &["--json"]].concat())?;
         if !finished.ok() {
@@ -227,19 +208,13 @@ impl Agent {
         Ok((error, finished.code.context("killed by a signal")?, finished.elapsed))
     }
 
-    /// Its node ID.
-    ///
-    /// # Errors
-    /// When the daemon does not tell.
+    /// Asks the daemon for its node ID.
     pub fn node_id(&self) -> Result<String> {
         let info = self.json(&["info"])?;
         info["node_id"].as_str().map(str::to_owned).with_context(|| format!("node_id: {info}"))
     }
 
-    /// Starts a command whose lines are wanted as they come.
-    ///
-    /// # Errors
-    /// When it cannot be started.
+    /// Starts a command and streams its output lines.
     pub fn stream(&self, arguments: &[&str]) -> Result<Lines> {
         let mut command = self.command(&[arguments, &["-o", "jsonl"]].concat())?;
         command.stderr(Stdio::null());
@@ -250,7 +225,7 @@ impl Agent {
         self.home.path().join("lab.log")
     }
 
-    /// Adds the whole log to `$HOMING_LAB_LOGS/NAME.log`, where that is wanted.
+    /// Appends the log to `$HOMING_LAB_LOGS/NAME.log` if that variable is set.
     fn keep_log(&self) {
         let Some(dir) = std::env::var_os("HOMING_LAB_LOGS").map(PathBuf::from) else { return };
         let target = dir.join(format!("{}.log", self.name));
@@ -300,10 +275,7 @@ impl Relay {
         Self::start_as(host, &host.address().to_string())
     }
 
-    /// The same under a name, which agents must be able to resolve.
-    ///
-    /// # Errors
-    /// As [`Self::start`].
+    /// Like [`Self::start`], but with a host name that the agents can resolve.
     pub fn start_as(host: &Host, hostname: &str) -> Result<Self> {
         let home = tempfile::Builder::new().prefix("hl-").tempdir()?;
         let (namespace, hostname) = (host.namespace().clone(), hostname.to_owned());
@@ -338,13 +310,13 @@ impl Relay {
         Ok((url.to_owned(), process))
     }
 
-    /// What `--relay` takes.
+    /// Returns the URL for `--relay`.
     #[must_use]
     pub fn url(&self) -> &str {
         &self.url
     }
 
-    /// `kill -9`.
+    /// Kills the relay with SIGKILL.
     pub fn kill(&mut self) {
         self.process.kill();
     }
@@ -376,10 +348,7 @@ impl Lines {
         Ok(Self { child, lines })
     }
 
-    /// `homing listen` for an agent; there is something to connect to when this returns.
-    ///
-    /// # Errors
-    /// When it cannot be started or says nothing within 10 s.
+    /// Starts `homing listen` and waits up to 10 s until it is ready.
     pub fn listen(agent: &Agent, arguments: &[&str]) -> Result<Self> {
         let lines =
             Self::start(agent.command(&[&["listen"], arguments, &["-o", "jsonl"]].concat())?)?;
@@ -394,12 +363,12 @@ impl Lines {
         self.lines.recv_timeout(limit).ok()
     }
 
-    /// Everything printed so far that was not taken yet.
+    /// Returns the unread lines.
     pub fn so_far(&self) -> Vec<(Instant, String)> {
         self.lines.try_iter().collect()
     }
 
-    /// Ends it.
+    /// Kills the command.
     pub fn kill(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();

@@ -1,4 +1,4 @@
-//! May this machine run the lab? If not: which sentence says why.
+//! Checks whether this machine can run the lab.
 
 use std::process::Command;
 use std::time::Duration;
@@ -9,10 +9,7 @@ use crate::exec;
 use crate::nat::Nat;
 use crate::topology::Lab;
 
-/// `Err` holds the reason why nothing of the lab can run here.
-///
-/// # Errors
-/// No root, no `ip`, no `nft`, or a kernel that refuses what the lab builds.
+/// Returns the reason if root, `ip`, `nft` or kernel support is missing.
 pub fn check() -> Result<(), String> {
     let uid = output(Command::new("id").arg("-u"))?;
     if uid.trim() != "0" {
@@ -23,7 +20,7 @@ pub fn check() -> Result<(), String> {
     build_one().map_err(|error| format!("the kernel refuses: {error:#}"))
 }
 
-/// The smallest world that uses every kind of thing: namespace, bridge, veth, NAT, dynamic map.
+/// Builds a minimal network that uses every required kernel feature.
 fn build_one() -> Result<()> {
     let lab = Lab::new()?;
     let router = lab.router(Nat::FullCone, lab.public())?;

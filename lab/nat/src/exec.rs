@@ -7,10 +7,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-/// Pause between two looks at a running child.
+/// The interval for polling a child process.
 const POLL: Duration = Duration::from_millis(2);
 
-/// What a child left behind.
+/// The result of a child process.
 #[derive(Clone, Debug)]
 pub struct Finished {
     /// Exit code; `None` when a signal ended it (also ours, at the limit).
@@ -42,7 +42,7 @@ pub fn run(mut command: Command, input: &str, limit: Duration) -> Result<Finishe
     let started = Instant::now();
     let mut child = command.spawn().with_context(|| format!("starting {command:?}"))?;
     if let Some(mut stdin) = child.stdin.take() {
-        // A child that does not read its input closes the pipe: not our business.
+        // A child may close its input without reading it.
         let _ = stdin.write_all(input.as_bytes());
     }
     let stdout = drain(child.stdout.take());

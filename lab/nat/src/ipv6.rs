@@ -1,7 +1,7 @@
-//! IPv6 on the public network: no NAT, every machine has an address of its own.
+//! IPv6 hosts on the public network, without NAT.
 //!
-//! The address of a machine is `2001:db8::` (RFC 3849) followed by its IPv4 address. Whoever speaks both
-//! families has both addresses; who speaks IPv6 only has no IPv4 address and no IPv4 route.
+//! A host's address is `2001:db8::` (RFC 3849) followed by its IPv4 address. An IPv6-only host has
+//! no IPv4 address or route.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -9,22 +9,19 @@ use anyhow::Result;
 
 use crate::topology::{Host, Lab};
 
-/// What a machine on the public network speaks.
+/// The IP versions that a host supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Families {
-    /// IPv4 alone.
+    /// IPv4 only.
     V4,
-    /// IPv6 alone.
+    /// IPv6 only.
     V6,
-    /// Both.
+    /// Dual stack.
     Both,
 }
 
 impl Lab {
-    /// A machine on the public network that speaks these families.
-    ///
-    /// # Errors
-    /// When `ip` refuses, or the kernel has no IPv6.
+    /// Creates a public host with these IP versions. Fails if the kernel lacks IPv6.
     pub fn host_speaking(&self, families: Families) -> Result<Host> {
         let (network, host) = (self.public(), self.host(self.public())?);
         if families == Families::V4 {
@@ -46,7 +43,7 @@ impl Lab {
 }
 
 impl Families {
-    /// The addresses of a machine that has this IPv4 address, or would have it.
+    /// Returns the host's addresses for these IP versions.
     #[must_use]
     pub fn addresses(self, host: &Host) -> Vec<IpAddr> {
         let (v4, v6) = (IpAddr::V4(host.address()), IpAddr::V6(ipv6_of(host.address())));

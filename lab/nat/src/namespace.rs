@@ -12,13 +12,13 @@ use anyhow::{Context, Result};
 
 use crate::exec;
 
-/// Start of every name.
+/// The prefix of every namespace name.
 const PREFIX: &str = "homing-lab-";
 
 /// Where `ip netns` keeps its names.
 const REGISTRY: &str = "/run/netns";
 
-/// Where `ip netns exec` takes files from that a namespace sees in `/etc`.
+/// The directory of per-namespace overrides for `/etc`.
 const FILES: &str = "/etc/netns";
 
 /// A live namespace; the last clone removes it, and ends what still runs inside.
@@ -52,7 +52,8 @@ impl Namespace {
         &self.0.name
     }
 
-    /// A command that will run inside. `ip` replaces itself by the program: the child's pid is its pid.
+    /// Builds a command that runs in the namespace. `ip` execs it, so the child's PID is the
+    /// program's.
     #[must_use]
     pub fn command(&self, program: impl AsRef<Path>) -> Command {
         let mut command = ip(&["netns", "exec", self.name()]);
@@ -68,20 +69,14 @@ impl Namespace {
         exec::must(ip(&["-n", self.name(), "-batch", "-"]), lines).map(drop)
     }
 
-    /// Lets IPv6 in, without router advertisements and without waiting for duplicate addresses.
-    ///
-    /// # Errors
-    /// When the kernel has none.
+    /// Enables IPv6 without router advertisements or duplicate address detection.
     pub fn enable_ipv6(&self) -> Result<()> {
         let mut shell = self.command("sh");
         shell.args(["-ec", IPV6_SYSCTLS]);
         exec::must(shell, "").map(drop)
     }
 
-    /// What programs started from now on find in `/etc/hosts`.
-    ///
-    /// # Errors
-    /// When the file cannot be written.
+    /// Sets `/etc/hosts` for programs started afterwards.
     pub fn hosts(&self, text: &str) -> Result<()> {
         let folder = Path::new(FILES).join(self.name());
         fs::create_dir_all(&folder)?;
@@ -117,7 +112,7 @@ echo 1 > ipv6/conf/all/disable_ipv6; echo 1 > ipv6/conf/default/disable_ipv6
 echo 1 > ipv4/ip_forward
 [ -e bridge/bridge-nf-call-iptables ] && echo 0 > bridge/bridge-nf-call-iptables; true";
 
-/// Run where IPv6 is wanted.
+/// Enables IPv6 in a namespace.
 const IPV6_SYSCTLS: &str = "cd /proc/sys/net/ipv6/conf
 for i in all default; do echo 0 > $i/accept_ra; echo 0 > $i/accept_dad; echo 0 > $i/disable_ipv6; done
 echo 1 > all/forwarding";
@@ -128,7 +123,7 @@ impl Drop for Owned {
     }
 }
 
-/// Removes the namespaces of lab runs that no longer live.
+/// Removes namespaces left behind by earlier runs.
 pub fn remove_stale() {
     let Ok(entries) = fs::read_dir(REGISTRY) else { return };
     for name in entries.flatten().filter_map(|entry| entry.file_name().into_string().ok()) {
@@ -140,7 +135,7 @@ pub fn remove_stale() {
     }
 }
 
-/// Removes the namespaces of this process; for the way out when a test hangs.
+/// Removes this process's namespaces before aborting a hung test.
 pub fn remove_own() {
     let own = format!("{PREFIX}{}-", std::process::id());
     let Ok(entries) = fs::read_dir(REGISTRY) else { return };
@@ -161,7 +156,6 @@ fn remove(name: &str) {
     let _ = fs::remove_dir_all(Path::new(FILES).join(name));
 }
 
-/// The `ip` tool with these arguments.
 fn ip(arguments: &[&str]) -> Command {
     let mut command = Command::new("ip");
     command.args(arguments);

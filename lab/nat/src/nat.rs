@@ -1,45 +1,34 @@
-//! NAT flavours: what each promises in the words of RFC 4787, and the nftables rules that keep it.
+//! NAT types, their RFC 4787 behaviour and the nftables rules that implement them.
 //!
-//! | flavour | mapping | filtering |
-//! |---|---|---|
-//! | `Public` (no NAT) | endpoint-independent | endpoint-independent |
-//! | `FullCone` | endpoint-independent | endpoint-independent |
-//! | `PortRestricted` | endpoint-independent | address and port |
-//! | `Masquerade` | endpoint-independent, until a port is probed early | address and port |
-//! | `Symmetric` | address and port | address and port |
-//! | `UdpBlocked` | no UDP; TCP passes | |
-//!
-//! Linux keeps a source port while it is free, so that plain masquerading maps endpoint-independently. That
-//! holds only while nothing else owns the port: without the `input` drop of new packets, an early
-//! inbound punch becomes a connection of the router itself, which owns the port, and the later outbound
-//! flow gets another one. A "port-restricted" router is then a symmetric one, silently.
-//! Carrier-grade NAT is a router behind a router: see [`crate::topology`].
+//! Linux preserves a source port while it is free, so masquerading is endpoint-independent. Without
+//! an INPUT firewall ([`Nat::Masquerade`]), an early inbound probe takes the port and the outbound
+//! flow gets a different one. Carrier-grade NAT is two nested routers; see [`crate::topology`].
 
 use std::fmt;
 
-/// What a router does to packets between `lan` and `wan`.
+/// A router's NAT type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Nat {
     /// One public port per inside port; anybody may send to it.
     FullCone,
-    /// One public port per inside port; only those who were sent to may answer.
+    /// One public port per inside port; only replies are let in.
     PortRestricted,
     /// A default Linux container host: masquerading without an INPUT firewall.
     Masquerade,
-    /// Another public port for every destination.
+    /// A different public port for each destination.
     Symmetric,
     /// Drops UDP both ways; TCP passes by a port-restricted mapping.
     UdpBlocked,
 }
 
-/// How the public address of an inside socket depends on whom it talks to.
+/// How a socket's external address depends on the destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mapping {
-    /// It does not.
+    /// The address is the same for all destinations.
     EndpointIndependent,
-    /// On the remote IP.
+    /// The address depends on the remote IP.
     Address,
-    /// On the remote IP and port.
+    /// The address depends on the remote IP and port.
     AddressAndPort,
     /// No UDP passes.
     None,
@@ -48,18 +37,18 @@ pub enum Mapping {
 /// Who may send to a mapped address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Filtering {
-    /// Anybody.
+    /// Any sender is accepted.
     EndpointIndependent,
     /// Any port of an IP that was sent to.
     Address,
-    /// Exactly who was sent to.
+    /// Only addresses and ports that were contacted first.
     AddressAndPort,
     /// No UDP passes.
     None,
 }
 
 impl Nat {
-    /// The promise of this flavour alone.
+    /// Returns the expected behaviour of one router of this type.
     #[must_use]
     pub fn promise(self) -> (Mapping, Filtering) {
         match self {

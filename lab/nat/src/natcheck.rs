@@ -1,14 +1,14 @@
-//! Does a NAT keep its promise? Plain UDP sockets, after RFC 5780.
+//! Classifies a NAT with plain UDP sockets, following RFC 5780.
 //!
-//! A *reflector* owns two public addresses with two ports each. A question names the socket that shall
-//! answer; the answer is the source address the question was seen from.
+//! A *reflector* has two public addresses with two ports each. A request selects the socket that
+//! replies, and the reply contains the observed source address.
 //!
 //! ```text
 //! question: one byte: s(ame) p(ort differs) i(p differs) b(oth differ)
 //! answer:   "IP:PORT"
 //! ```
-//! Mapping: one inside socket asks three of the four and compares what they saw. Filtering: a fresh socket
-//! asks one, then has the others write to it.
+//! The mapping test compares what three of the sockets observe. The filtering test contacts one and
+//! has the others reply.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
@@ -24,7 +24,7 @@ pub const PORTS: [u16; 2] = [3478, 3479];
 /// How long one answer may take; nothing in the lab is slower than a few milliseconds.
 const PATIENCE: Duration = Duration::from_millis(150);
 
-/// Questions asked before silence counts as a refusal: the first packet of a path may wait for ARP.
+/// Attempts before giving up; the first packet may be delayed by ARP.
 const TRIES: usize = 3;
 
 /// Answers questions on both addresses until the process ends.
@@ -67,10 +67,7 @@ fn answer_all(sockets: &[UdpSocket], index: usize) -> io::Result<()> {
     }
 }
 
-/// Finds out what stands between this host and a reflector.
-///
-/// # Errors
-/// When a socket cannot be bound. Silence is not an error: it is a verdict.
+/// Classifies the NAT between this host and a reflector. Fails only if a socket cannot be bound.
 pub fn classify(addresses: [Ipv4Addr; 2]) -> io::Result<(Mapping, Filtering)> {
     let mapping = mapping(addresses)?;
     if mapping == Mapping::None {
@@ -79,10 +76,7 @@ pub fn classify(addresses: [Ipv4Addr; 2]) -> io::Result<(Mapping, Filtering)> {
     Ok((mapping, filtering(addresses)?))
 }
 
-/// Tells where one and the same socket is seen from, at the start and at every change, until killed.
-///
-/// # Errors
-/// When the socket fails.
+/// Reports one socket's external address, and every change, until killed or the socket fails.
 pub fn follow(reflector: Ipv4Addr, mut tell: impl FnMut(&str)) -> io::Result<()> {
     let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
     let mut last = String::new();
@@ -123,7 +117,7 @@ fn filtering([first, _]: [Ipv4Addr; 2]) -> io::Result<Filtering> {
     })
 }
 
-/// Asks until an answer comes or patience ends.
+/// Sends a request, with retries.
 fn ask(socket: &UdpSocket, target: SocketAddrV4, question: u8) -> io::Result<Option<String>> {
     socket.set_read_timeout(Some(PATIENCE))?;
     for _ in 0..TRIES {

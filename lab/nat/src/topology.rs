@@ -1,14 +1,13 @@
-//! A small internet: one public network, routers behind routers, hosts behind any of them.
+//! Builds a small internet of nested routers and hosts. Operations fail if `ip` or `nft` does.
 //!
 //! ```text
 //! public 198.18.0.0/16 ──┬── host                          public
 //!                        ├── router ── 192.168.R.0/24 ── host       home NAT
 //!                        └── router ── 100.64.R.0/24 ── router ── 192.168.S.0/24 ── host   CGNAT
 //! ```
-//! A [`Segment`] is a bridge in the namespace of whoever routes it; attaching means a veth into that bridge.
-//! Every host has a default route (without one iroh waits 5 s at each network change); IPv6: [`crate::ipv6`].
-//! Addresses are never given twice in one lab, so that no neighbour cache lies.
-//! Not here: what a NAT does ([`crate::nat`]), what runs on a host ([`crate::agent`]).
+//! A [`Segment`] is a bridge in its router's namespace, and hosts attach by veth. Every host has a
+//! default route, without which iroh waits 5 s after a network change. Addresses are never reused,
+//! which avoids stale neighbour caches.
 
 use std::cell::Cell;
 use std::net::Ipv4Addr;
@@ -21,7 +20,7 @@ use crate::exec;
 use crate::namespace::Namespace;
 use crate::nat::Nat;
 
-/// Where a host of the matrix stands.
+/// A host's position in the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
     /// On the public network.
@@ -32,7 +31,7 @@ pub enum Place {
     Carrier(Nat),
 }
 
-/// Everything of one scenario. Dropping it (also while unwinding) removes every namespace.
+/// One scenario's network. Dropping it removes every namespace, even during a panic.
 #[derive(Debug)]
 pub struct Lab {
     public: Segment,
@@ -75,10 +74,7 @@ struct Attachment {
 }
 
 impl Lab {
-    /// An empty public network.
-    ///
-    /// # Errors
-    /// When namespaces cannot be made.
+    /// Creates an empty public network.
     pub fn new() -> Result<Self> {
         let names = Rc::new(Cell::new(0));
         let namespace = Namespace::create(&label(&names, "inet"))?;
@@ -92,32 +88,23 @@ impl Lab {
         &self.public
     }
 
-    /// A router in `parent`.
-    ///
-    /// # Errors
-    /// When `ip` or `nft` refuses.
+    /// Adds a router to `parent`.
     pub fn router(&self, nat: Nat, parent: &Segment) -> Result<Router> {
         self.router_with(nat, parent, [192, 168], self.fresh_network())
     }
 
-    /// A router whose inside is 192.168.1.0/24, as a million others: the first host is 192.168.1.10 in
-    /// each of them.
-    ///
-    /// # Errors
-    /// When `ip` or `nft` refuses.
+    /// Adds a router whose LAN is always 192.168.1.0/24, so hosts behind different ones share an
+    /// address.
     pub fn common_router(&self, nat: Nat) -> Result<Router> {
         self.router_with(nat, &self.public, [192, 168], 1)
     }
 
-    /// A carrier's router on the public network; its inside is shared address space.
-    ///
-    /// # Errors
-    /// When `ip` or `nft` refuses.
+    /// Adds a carrier's router, which uses shared address space inside.
     pub fn carrier(&self, nat: Nat) -> Result<Router> {
         self.router_with(nat, &self.public, [100, 64], self.fresh_network())
     }
 
-    /// A number for an inside network that no other one has.
+    /// Returns an unused subnet number.
     fn fresh_network(&self) -> u8 {
         2 + u8::try_from(self.names.get() % 250).expect("below 250")
     }
@@ -136,19 +123,13 @@ impl Lab {
         Ok(Router { uplink, lan })
     }
 
-    /// A machine in `segment`.
-    ///
-    /// # Errors
-    /// When `ip` refuses.
+    /// Adds a host to `segment`.
     pub fn host(&self, segment: &Segment) -> Result<Host> {
         let namespace = Namespace::create(&label(&self.names, "host"))?;
         Ok(Host { uplink: Attachment::plug(namespace, "eth0", segment)? })
     }
 
-    /// A machine at a place, with the routers it needs (nearest first).
-    ///
-    /// # Errors
-    /// When `ip` or `nft` refuses.
+    /// Adds a host and the routers it needs, nearest first.
     pub fn host_at(&self, place: Place) -> Result<(Host, Vec<Router>)> {
         let routers = match place {
             Place::Public => vec![],
@@ -183,7 +164,7 @@ impl Segment {
         Ok(segment)
     }
 
-    /// Where its router is.
+    /// Returns the router's namespace.
     pub(crate) fn namespace(&self) -> &Namespace {
         &self.namespace
     }
@@ -195,7 +176,7 @@ impl Segment {
         Ipv4Addr::new(a, b, self.third, 1)
     }
 
-    /// An address nobody had before.
+    /// Allocates an address that has never been used.
     fn fresh_address(&self) -> Ipv4Addr {
         let host = self.next_host.get();
         self.next_host.set(host + 1);
@@ -213,7 +194,7 @@ impl Attachment {
         Ok(attachment)
     }
 
-    /// Makes the cable and configures both ends.
+    /// Creates and configures the veth pair.
     fn wire(&self) -> Result<()> {
         let Self { namespace, device, address, segment, port } = self;
         let (inside, outside) = (namespace.name(), segment.namespace.name());
@@ -229,7 +210,7 @@ impl Attachment {
         ))
     }
 
-    /// Another address in the same network, as a renewed lease gives it.
+    /// Switches to a new address in the same network, like a new DHCP lease.
     fn readdress(&mut self) -> Result<()> {
         let (device, len) = (self.device, self.segment.prefix_len);
         let (old, new) = (self.address, self.segment.fresh_address());
@@ -243,22 +224,19 @@ impl Attachment {
 }
 
 impl Router {
-    /// The network inside.
+    /// Returns the internal network.
     #[must_use]
     pub fn lan(&self) -> &Segment {
         &self.lan
     }
 
-    /// The address outside.
+    /// Returns the external address.
     #[must_use]
     pub fn wan(&self) -> Ipv4Addr {
         self.uplink.address
     }
 
     /// Sends traffic for `other` through the gateway, as if the two were on different networks.
-    ///
-    /// # Errors
-    /// Fails if `ip` or `nft` does.
     pub fn route_via_gateway(&self, other: &Self) -> Result<()> {
         let Attachment { namespace, segment, .. } = &self.uplink;
         segment.namespace.nft(
@@ -267,11 +245,7 @@ impl Router {
         namespace.ip(&format!("route add {} via {}", other.wan(), segment.gateway()))
     }
 
-    /// Takes another outside address; the kernel forgets the mappings of the old one. The next packet of
-    /// every flow is seen from somewhere else, and nobody inside is told.
-    ///
-    /// # Errors
-    /// When `ip` refuses.
+    /// Changes the external address and drops all mappings, without notifying the hosts inside.
     pub fn rebind(&mut self) -> Result<()> {
         self.uplink.readdress()
     }
@@ -284,16 +258,13 @@ impl Host {
         &self.uplink.namespace
     }
 
-    /// Its address.
+    /// Returns the host's address.
     #[must_use]
     pub fn address(&self) -> Ipv4Addr {
         self.uplink.address
     }
 
-    /// A second address on the same interface.
-    ///
-    /// # Errors
-    /// When `ip` refuses.
+    /// Adds an address to the host's interface.
     pub fn extra_address(&self) -> Result<Ipv4Addr> {
         let extra = self.uplink.segment.fresh_address();
         let (device, len) = (self.uplink.device, self.uplink.segment.prefix_len);
@@ -301,28 +272,19 @@ impl Host {
         Ok(extra)
     }
 
-    /// Replaces its address by another one of the same network.
-    ///
-    /// # Errors
-    /// When `ip` refuses.
+    /// Gives the host a new address in the same network.
     pub fn readdress(&mut self) -> Result<()> {
         self.uplink.readdress()
     }
 
-    /// Unplugs it and plugs it in elsewhere: the machine keeps running, its network is another.
-    ///
-    /// # Errors
-    /// When `ip` refuses.
+    /// Moves the running host to another network.
     pub fn move_to(&mut self, segment: &Segment) -> Result<()> {
         self.namespace().ip(&format!("link delete {}", self.uplink.device))?;
         self.uplink = Attachment::plug(self.namespace().clone(), self.uplink.device, segment)?;
         Ok(())
     }
 
-    /// Pulls the cable at the far end (`false`) or puts it back: addresses and routes stay.
-    ///
-    /// # Errors
-    /// When `ip` refuses.
+    /// Unplugs (`false`) or reconnects the far end of the cable, keeping addresses and routes.
     pub fn cable(&self, plugged: bool) -> Result<()> {
         let state = if plugged { "up" } else { "down" };
         let Attachment { segment, port, .. } = &self.uplink;

@@ -1,39 +1,34 @@
-//! Clusters: how deep a node's neighbourhood reaches, decided by counting, with hysteresis.
+//! Clusters: sizes a node's leafset from member counts, with hysteresis.
 //!
-//! A *cluster* is a leaf of the prefix trie over node IDs: all living nodes that share their first *depth*
-//! bits. Inside it everybody knows everybody; outside it the DHT's ordinary buckets lead on, because bucket
-//! *i* below the depth *is* the Kademlia bucket *i*. So a cluster is not another overlay but another size of
-//! the leafset: replica sets, records and messages stay those of Kademlia, plain nodes and clustered ones
-//! work together, and a split or a merge moves no record.
+//! A *cluster* is a leaf of the prefix trie over node IDs: all live nodes that share their first
+//! *depth* bits. Members all know each other and use ordinary Kademlia buckets outside the cluster.
+//! Only the leafset size differs from Kademlia, so both modes interoperate and a split or merge
+//! moves no records.
 //!
 //! ```text
 //!              region P (depth d)           split: the cluster at P has more than S members, both halves ≥ S/4
 //!             ╱                  ╲
 //!   cluster P0 (d+1)     cluster P1 (d+1)   merge: |P0| + |P1| < S/2, neither divided further
 //! ```
-//! **State** of a node: its depth, what peers told lately about theirs, and a change that is due once it has
-//! held for the dwell time. **Messages**: none of its own; the periodic leafset exchange carries `(depth,
-//! members)` ([`Leaf`]). **Timers**: none of its own; [`Topology::decide`] is called at each exchange.
+//! Clusters have no messages or timers of their own. Each leafset exchange carries a [`Leaf`] and
+//! calls [`Topology::decide`], which applies a change once it has been due for the dwell time.
 //!
 //! **Invariants**
 //!
-//! 1. *Gap.* Between two changes of one region lie at least S/2 + 2 joins and leaves inside that region,
-//!    for every sequence, also an adversary's. Proof: a split of P needs |P| ≥ S + 1, a merge |P| ≤ S/2 − 1,
-//!    and one event changes |P| by one; changes of one region alternate. The dwell time only delays.
-//! 2. *Fresh leaves.* A half made by a split has at most S + 1 − S/4 members, so S/4 joins inside it precede
-//!    its own split, however IDs are ground.
-//! 3. A node changes its depth by one step, and only when its own count and the median of what its peers tell
-//!    both ask for it, or when most of them have stood elsewhere for longer: a minority of liars
-//!    neither splits nor merges anything.
-//! 4. A depth says only how many neighbours are kept; being wrong about it costs bytes, never a record.
+//! 1. *Gap.* At least S/2 + 2 joins and leaves in a region separate two changes of that region,
+//!    even under attack. Proof: a split needs |P| ≥ S + 1, a merge needs |P| ≤ S/2 − 1, the two
+//!    alternate, and each event changes |P| by one.
+//! 2. *Fresh leaves.* Each half of a split has at most S + 1 − S/4 members, so it needs S/4 more
+//!    joins to split again, however IDs are chosen.
+//! 3. The depth changes one step at a time, when the local count and the median peer report agree,
+//!    or when most peers have used another depth for longer. A lying minority has no effect.
+//! 4. A wrong depth wastes bandwidth but never loses a record.
 //!
-//! **Roles.** Who entered recently is a *spare*: reachable, but handed no records until it has stayed for the
-//! settling time; the others are the *core*, and a record lives at the k core members closest to its key. With
-//! sessions whose hazard falls with age (Stutzbach & Rejaie, IMC 2006: Weibull, shape below 1) most of those who
-//! leave soon never received anything. One remaining core member hands everything on.
+//! **Roles.** A new member is a *spare* and receives no records until the settling time has passed.
+//! Records are stored on the k closest *core* members, any one of which can replicate them. Young
+//! nodes are the most likely to leave (Stutzbach & Rejaie, IMC 2006), so this saves transfers.
 //!
-//! The idea of clusters that split and merge late is that of PeerCube (SASO 2008) and eQuus (P2P 2006). Not here:
-//! the members themselves (the DHT's table), what is sent, and the network-wide choice of this mode.
+//! Based on PeerCube (SASO 2008) and eQuus (P2P 2006).
 
 mod topology;
 

@@ -1,4 +1,4 @@
-//! The rule, by itself: thresholds, gaps under an adversary, liars.
+//! Tests the split and merge rule: thresholds, adversarial churn and false reports.
 
 use std::time::Duration;
 
@@ -130,17 +130,17 @@ fn an_adversary_in_one_prefix_pays_for_each_change() {
     assert_eq!(trie.gaps.iter().min(), Some(&34), "S/2 + 2 for S = 64");
 }
 
-/// Sees everything, owns every key, and wants changes: each event goes to where a change is nearest.
+/// An all-knowing attacker that joins or leaves wherever a split or merge is closest.
 struct Adversary {
     chance: ChaCha8Rng,
-    /// Nodes that it can afford.
+    /// The maximum number of nodes it controls.
     most: usize,
-    /// One event in so many goes anywhere.
+    /// One in this many events is random.
     whim: u32,
 }
 
 impl Adversary {
-    /// The nearest change: how many events away, where, and whether by joining (into which half) or leaving.
+    /// Finds the cheapest change: the number of events, the region, and whether to join or leave.
     fn nearest(&self, trie: &Trie) -> Option<(usize, Region, bool)> {
         let bounds = Bounds::default();
         let half_min = usize::from(bounds.half_min());
@@ -180,8 +180,7 @@ impl Adversary {
     }
 }
 
-/// Invariant 1 once more, against an adversary that sees the topology, chooses each join and leave, and grinds
-/// keys to any prefix; with room for one region, for some, for many.
+/// Checks invariant 1 against an adversary that can choose any ID prefix.
 #[test]
 fn an_adversary_that_sees_all_never_gets_two_changes_of_a_region_closer_than_half_of_s() {
     for (most, whim) in [(66, u32::MAX), (100, 50), (300, 20), (1_000, 100)] {
@@ -195,14 +194,14 @@ fn an_adversary_that_sees_all_never_gets_two_changes_of_a_region_closer_than_hal
             assert!(trie.gaps.len() >= 20, "{context}: only {} pairs", trie.gaps.len());
             let least = trie.gaps.iter().min().copied();
             assert!(least >= Some(34), "{context}: two changes {least:?} events apart");
-            // Not a theorem, a measurement: over all regions together it does not get below a quarter of S.
+            // An empirical bound: the mean gap over all regions stays above S/4.
             let mean = trie.joins_and_leaves / trie.changes;
             assert!(mean >= 16, "{context}: a change per {mean} events");
         }
     }
 }
 
-/// Somebody leaves, somebody with a random key joins: a standard DHT changes with each of these events.
+/// Each step replaces a node with a random one, which would change a standard DHT every time.
 #[test]
 fn balanced_churn_of_ten_thousand_changes_a_region_every_thousands_of_events() {
     // 12,288 lies farthest from a power of two times S/2: the worst phase.

@@ -1,22 +1,22 @@
-//! One node's depth: when it grows, when it shrinks, when it follows the others.
+//! Decides when a node splits, merges or adopts its peers' cluster depth.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use homing_base::Mono;
 
-/// Peers whose word is remembered.
+/// The number of peer reports kept.
 const HEARD_MAX: usize = 15;
-/// … and for how long.
+/// How long a peer report is kept.
 const HEARD_FOR: Duration = Duration::from_secs(600);
-/// Peers that must have spoken before a node takes its first depth from them, or follows them.
+/// Reports required before a node adopts its peers' depth.
 const QUORUM: usize = 3;
-/// No trie over 256-bit IDs of a network of today is deeper: 2^40 clusters.
+/// The maximum depth, enough for 2^40 clusters.
 const DEPTH_MAX: u8 = 40;
-/// A following takes this many dwell times: those who decide by themselves come first.
+/// Dwell times to wait before following peers, so that local decisions come first.
 const PATIENCE: u32 = 2;
 
-/// What a node tells about its cluster in each exchange.
+/// A node's report on its cluster, sent with each exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Leaf {
     /// Leading ID bits that the members share.
@@ -25,14 +25,14 @@ pub struct Leaf {
     pub members: u16,
 }
 
-/// Thresholds.
+/// Split and merge thresholds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bounds {
-    /// A cluster with more members splits: S.
+    /// S, the size above which a cluster splits.
     pub split_above: u16,
 }
 
-/// Thresholds that no cluster works with.
+/// The error for a cluster size outside the supported range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the cluster size is {0}, but must be between {min} and {max}", min = Bounds::MIN, max = Bounds::MAX)]
 pub struct Unbounded(pub u16);
@@ -58,44 +58,44 @@ impl Bounds {
         if possible { Ok(self) } else { Err(Unbounded(self.split_above)) }
     }
 
-    /// Two clusters with fewer members together merge: S/2.
+    /// Returns S/2, the combined size below which two clusters merge.
     #[must_use]
     pub fn merge_below(self) -> u16 {
         self.split_above / 2
     }
 
-    /// Neither half of a split is smaller: S/4.
+    /// Returns S/4, the minimum size of each half of a split.
     #[must_use]
     pub fn half_min(self) -> u16 {
         self.split_above / 4
     }
 
-    /// Members that are kept at most: beyond, somebody floods the region.
+    /// Returns the maximum number of members kept, which limits flooding.
     #[must_use]
     pub fn kept_max(self) -> usize {
         4 * usize::from(self.split_above)
     }
 }
 
-/// What a node counts, itself included where it belongs.
+/// A node's member counts, including itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Census {
     /// Members of its cluster.
     pub members: usize,
-    /// Of these, those on its own side of the next bit.
+    /// Members that also share the next ID bit.
     pub near: usize,
-    /// Nodes in the network, as estimated; 0: not known.
+    /// The estimated network size, or 0 if unknown.
     pub network: usize,
 }
 
 /// A change of depth.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// One bit deeper.
+    /// Increases the depth by one bit.
     Split,
-    /// One bit less deep.
+    /// Decreases the depth by one bit.
     Merge,
-    /// To where the others are.
+    /// Adopts the peers' depth.
     Follow,
 }
 
@@ -106,11 +106,11 @@ pub struct Changes {
     pub splits: u64,
     /// Merges decided by its own count.
     pub merges: u64,
-    /// Depths taken over from others, the first one not counted.
+    /// Depths adopted from peers, excluding the initial one.
     pub follows: u64,
 }
 
-/// Where a peer lives, seen from this node.
+/// A peer's region relative to this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Side {
     Ours,
@@ -137,33 +137,33 @@ pub struct Topology {
 }
 
 impl Topology {
-    /// A node that has not heard from anybody.
+    /// Creates a topology with no depth yet.
     #[must_use]
     pub fn new(bounds: Bounds, now: Mono) -> Self {
         let changes = Changes::default();
         Self { bounds, depth: None, due: None, heard: VecDeque::new(), began: now, changes }
     }
 
-    /// The depth, once there is one.
+    /// Returns the depth, once it has been chosen.
     #[must_use]
     pub fn depth(&self) -> Option<u8> {
         self.depth
     }
 
-    /// The thresholds.
+    /// Returns the split and merge thresholds.
     #[must_use]
     pub fn bounds(&self) -> Bounds {
         self.bounds
     }
 
-    /// Changes since the start.
+    /// Returns the change counters.
     #[must_use]
     pub fn changes(&self) -> Changes {
         self.changes
     }
 
-    /// A peer that answered us directly tells about its cluster. `peer`: its ID's first 64 bits;
-    /// `common_bits`: those it shares with ours.
+    /// Records a verified peer's report. `peer` is the first 64 bits of its ID, and `common_bits`
+    /// the length of the prefix it shares with this node.
     pub fn hear(&mut self, peer: u64, common_bits: usize, leaf: Leaf, now: Mono) {
         self.heard.retain(|h| h.peer != peer && now.since(h.at) < HEARD_FOR);
         if self.heard.len() == 2 * HEARD_MAX {
@@ -172,8 +172,8 @@ impl Topology {
         self.heard.push_back(Heard { peer, common_bits, leaf, at: now });
     }
 
-    /// What peers of one side told last, newest first. A node without a depth is on the side of those whose
-    /// cluster it belongs to.
+    /// Returns recent reports from one side, newest first. Without a local depth, each peer's own
+    /// depth decides the side.
     fn told(&self, side: Side, now: Mono) -> impl Iterator<Item = Leaf> {
         let depth = usize::from(self.depth.unwrap_or(0));
         let settled = self.depth.is_some();
@@ -186,7 +186,8 @@ impl Topology {
         self.heard.iter().rev().filter(of_side).filter(fresh).take(HEARD_MAX).map(|h| h.leaf)
     }
 
-    /// Moves on, given what is counted at the present depth. A change must hold for `dwell` first.
+    /// Updates the depth from the current counts. A change must be due for `dwell` before it
+    /// applies.
     pub fn decide(&mut self, census: Census, dwell: Duration, now: Mono) -> Option<Change> {
         let Some(depth) = self.depth else {
             self.depth = self.first_depth(census.network, dwell, now);
@@ -217,8 +218,8 @@ impl Topology {
         }
     }
 
-    /// A newcomer starts where its neighbours are. In a network that is all new, at the depth at which a
-    /// cluster of the mean size would not split; alone, at the root.
+    /// Picks the initial depth: that of the neighbours, or in a new network the depth at which an
+    /// average cluster would not split.
     fn first_depth(&self, network: usize, dwell: Duration, now: Mono) -> Option<u8> {
         let mut told: Vec<_> = self.told(Side::Ours, now).map(|l| l.depth.min(DEPTH_MAX)).collect();
         told.sort_unstable();
@@ -247,7 +248,7 @@ impl Topology {
             && far >= half
             && depth < DEPTH_MAX
         {
-            // Twice the bound needs no second look.
+            // At twice the threshold, split without waiting.
             let patience = u32::from(fewer < 2 * usize::from(self.bounds.split_above));
             return Some((Change::Split, depth + 1, patience));
         }
@@ -256,7 +257,7 @@ impl Topology {
         small.then(|| (Change::Merge, depth - 1, 1))
     }
 
-    /// Another depth at which most of our side stand.
+    /// Returns the depth used by most peers on this side, if it differs.
     fn elsewhere(&self, depth: u8, now: Mono) -> Option<u8> {
         let mut told: Vec<_> = self.told(Side::Ours, now).map(|l| l.depth).collect();
         told.sort_unstable();
@@ -265,9 +266,8 @@ impl Topology {
         (told.len() >= QUORUM && 2 * with > told.len()).then_some(there.min(DEPTH_MAX))
     }
 
-    /// Our count and the median of what the others of our depth count, the smaller first. Nobody splits
-    /// unless both are large, nor merges unless both are small: so somebody who is still learning who is
-    /// here does neither, and no liar makes us.
+    /// Returns the local count and the peers' median, smaller first. Both must cross a threshold,
+    /// so neither an incomplete table nor a liar can trigger a change.
     fn counts(&self, depth: u8, members: usize, now: Mono) -> (usize, usize) {
         let ours = self.told(Side::Ours, now).filter(|l| l.depth == depth);
         let mut told: Vec<_> = ours.map(|l| usize::from(l.members)).collect();
@@ -276,11 +276,11 @@ impl Topology {
         (members.min(median), members.max(median))
     }
 
-    /// Members of the sibling region as told by it; `None`: nobody told, or it is divided further.
+    /// Returns the sibling region's reported size, or `None` if it is unknown or subdivided.
     fn sibling(&self, depth: u8, members: usize, now: Mono) -> Option<usize> {
         let count = |leaf: Leaf| match leaf.depth {
             d if d == depth => Some(usize::from(leaf.members)),
-            // It stands at the parent already and counts both sides.
+            // This peer has already merged and counts both sides.
             d if d < depth => Some(usize::from(leaf.members).saturating_sub(members)),
             _ => None,
         };

@@ -1,5 +1,4 @@
-//! A whole trie of regions, each with one observer that sees the truth: what the rule does to regions, apart
-//! from what nodes know and when they learn it.
+//! A test model of the whole trie, in which every region has exact member counts.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,7 +7,7 @@ use homing_base::Mono;
 
 use super::*;
 
-/// Regions deeper than this are not counted: nobody here grinds more bits.
+/// The deepest region the tests can reach.
 pub(super) const DEPTH_MAX: u8 = 28;
 
 /// Depth and leading bits.
@@ -63,18 +62,16 @@ impl Trie {
         self.counts.get(&region).copied().unwrap_or(0)
     }
 
-    /// Both halves of a region.
     pub(super) fn halves((depth, bits): Region) -> [Region; 2] {
         [(depth + 1, bits << 1), (depth + 1, bits << 1 | 1)]
     }
 
-    /// The leaf that `id` lives in.
     fn leaf_of(&self, id: u64) -> Region {
         let regions = (0..=DEPTH_MAX).map(|depth| region(id, depth));
         regions.into_iter().find(|r| self.clusters.contains_key(r)).expect("leaves cover all IDs")
     }
 
-    /// `id` joins, or leaves if it is here; then clusters change until none wants to.
+    /// Adds or removes `id`, then applies splits and merges until the trie is stable.
     pub(super) fn toggle(&mut self, id: u64) {
         let leaves = self.places.remove(&id);
         if let Some(place) = leaves {
@@ -93,13 +90,13 @@ impl Trie {
         while self.step(id) {}
     }
 
-    /// Only the cluster of `id` and its sibling count otherwise than before.
+    /// Rechecks the two clusters whose counts changed: that of `id` and its sibling.
     fn step(&mut self, id: u64) -> bool {
         let (depth, bits) = self.leaf_of(id);
         self.turn((depth, bits)) || (depth > 0 && self.turn((depth, bits ^ 1)))
     }
 
-    /// Lets one cluster change, if it is one and wants to.
+    /// Splits or merges one cluster if that is due.
     fn turn(&mut self, here: Region) -> bool {
         self.now += 1;
         let ((depth, bits), now) = (here, at(self.now));

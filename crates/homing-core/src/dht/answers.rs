@@ -1,4 +1,4 @@
-//! Answers to our requests, and requests that got none.
+//! Handles responses and request timeouts.
 
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ use super::table::Admission;
 use super::value::Value;
 use super::{Dht, Recovery};
 
-/// Siblings found dead that we tell others about.
+/// The number of dead siblings reported to peers.
 const DOUBTED_MAX: usize = 16;
-/// … and for how long: two exchanges at the slowest pace.
+/// How long a dead sibling is reported: two exchanges at the slowest pace.
 const DOUBT_TIME: Duration = Duration::from_secs(120);
 
 impl<P: Place, V: Value> Dht<P, V> {
@@ -67,7 +67,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
     }
 
-    /// A direct answer: the only way into the table.
+    /// Admits a node that answered directly. This is the only way into the table.
     fn admit_responder(
         &mut self,
         from: &Contact<P>,
@@ -107,7 +107,6 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
     }
 
-    /// Requests whose time is over.
     pub(super) fn expire_requests(&mut self, now: Now) {
         while let Some(request) = self.requests.overdue(now.mono) {
             let peer = request.to.id;
@@ -129,8 +128,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
     }
 
-    /// A contact did not answer in time. It is marked; nothing else happens (invariant 2), unless
-    /// the reactive mode was chosen for comparison.
+    /// Records a timeout. This causes no traffic (invariant 2) except in reactive mode.
     fn on_silence(&mut self, peer: &NodeId, now: Now) {
         self.table.drop_spare(peer);
         let Some(entry) = self.table.entry_mut(peer) else { return };
@@ -140,7 +138,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
     }
 
-    /// Nothing that is under way to this peer will be answered; that counts as one failure.
+    /// Fails all pending requests to a peer and counts a single failure.
     pub(super) fn on_peer_gone(&mut self, peer: &NodeId, now: Now) {
         self.table.drop_spare(peer);
         if let Some(entry) = self.table.entry_mut(peer) {
@@ -164,7 +162,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.doubted.push_back((id_prefix(peer), now.mono));
     }
 
-    /// Doubts end: whoever came back, or was doubted wrongly, must be let in when others name it.
+    /// Expires suspicions, so that a node that returns can be admitted again.
     pub(super) fn forget_doubts(&mut self, now: Now) {
         self.doubted.retain(|(_, at)| now.mono.since(*at) < DOUBT_TIME);
     }

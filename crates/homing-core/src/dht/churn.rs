@@ -1,11 +1,11 @@
-//! Estimates from what passes by: session time, network size.
+//! Estimates the mean session length and the network size.
 //!
-//! Session: maximum likelihood for exponential lifetimes with censoring, `λ = (1 + D) / (3600 s + E)`, D
-//! contacts found dead, E contact-seconds observed, both halved every 30 min; the median of our own
-//! and the siblings' values counts, the last word of each, so that one liar moves nothing however often it speaks.
+//! The session estimate is the maximum likelihood for censored exponential lifetimes, `λ = (1 + D)
+//! / (3600 s + E)`, with D dead contacts and E observed contact-seconds, both halved every 30 min.
+//! The result is the median of this and each sibling's latest report, so one liar has no effect.
 //!
-//! Size: the i-th closest of N random IDs lies at i/N of the space; each finished lookup and our own
-//! leafset give one sample, their median counts.
+//! The i-th closest of N random IDs is expected at i/N of the ID space. Each lookup and the leafset
+//! provide a size sample, and the median is used.
 
 use std::time::Duration;
 
@@ -17,13 +17,13 @@ const SAMPLES: usize = 15;
 const SESSION_MIN: Duration = Duration::from_secs(30);
 const SESSION_MAX: Duration = Duration::from_secs(48 * 3_600);
 
-/// How long nodes stay, and how many there are.
+/// Running estimates of session length and network size.
 #[derive(Clone, Debug)]
 pub struct Estimates {
     deaths: f64,
     exposure_s: f64,
     at: Mono,
-    /// The last word of each sibling, the latest last.
+    /// Each sibling's latest report, oldest first.
     heard_s: Vec<(NodeId, u32)>,
     sizes: Vec<f32>,
     next: usize,
@@ -31,14 +31,14 @@ pub struct Estimates {
 }
 
 impl Estimates {
-    /// Knows nothing.
+    /// Creates estimates with no samples.
     #[must_use]
     pub fn new(now: Mono) -> Self {
         let (heard_s, sizes) = (vec![], vec![]);
         Self { deaths: 0.0, exposure_s: 0.0, at: now, heard_s, sizes, next: 0, median_size: 0.0 }
     }
 
-    /// Time went by with `contacts` in the table.
+    /// Accounts for elapsed time with `contacts` entries in the table.
     pub fn observe(&mut self, contacts: usize, now: Mono) {
         let elapsed = now.since(self.at).as_secs_f64();
         let keep = 0.5f64.powf(elapsed / HALF_LIFE_S);
@@ -47,12 +47,12 @@ impl Estimates {
         self.at = now;
     }
 
-    /// A contact was found dead.
+    /// Records a dead contact.
     pub fn death(&mut self) {
         self.deaths += 1.0;
     }
 
-    /// A sibling told its estimate.
+    /// Records a sibling's session estimate.
     pub fn hear(&mut self, from: NodeId, session_s: u32) {
         self.heard_s.retain(|(who, _)| *who != from);
         if self.heard_s.len() == SAMPLES {
@@ -61,14 +61,14 @@ impl Estimates {
         self.heard_s.push((from, session_s));
     }
 
-    /// Our own estimate of the mean session.
+    /// Returns the local estimate of the mean session length.
     #[must_use]
     pub fn own_session(&self) -> Duration {
         let mean = (PRIOR_S + self.exposure_s) / (1.0 + self.deaths);
         Duration::from_secs_f64(mean).clamp(SESSION_MIN, SESSION_MAX)
     }
 
-    /// The estimate that counts: the median of ours and the siblings'.
+    /// Returns the median of the local and the siblings' estimates.
     #[must_use]
     pub fn session(&self) -> Duration {
         let own = u32::try_from(self.own_session().as_secs()).unwrap_or(u32::MAX);
@@ -78,7 +78,7 @@ impl Estimates {
         Duration::from_secs(u64::from(all[all.len() / 2])).clamp(SESSION_MIN, SESSION_MAX)
     }
 
-    /// The `rank`-th closest node to some random point lies at `share` of the ID space.
+    /// Adds a size sample: the `rank`-th closest node to a key is `share` of the ID space away.
     pub fn sample_size(&mut self, rank: usize, share: f64) {
         if rank < 2 || share <= 0.0 {
             return;
@@ -95,7 +95,7 @@ impl Estimates {
         self.median_size = f64::from(sorted[sorted.len() / 2]);
     }
 
-    /// Nodes in the network, as far as we can tell; `None` before the first sample.
+    /// Returns the estimated network size, or `None` before the first sample.
     #[must_use]
     pub fn size(&self) -> Option<f64> {
         (!self.sizes.is_empty()).then_some(self.median_size)

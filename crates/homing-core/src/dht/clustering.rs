@@ -1,8 +1,7 @@
-//! The DHT in cluster mode: what [`crate::cluster`] decides, applied to table, exchange and replicas.
+//! Applies the decisions of [`crate::cluster`] to the routing table and replicas.
 //!
-//! With each leafset exchange a node tells its depth and its member count, hears the partner's, and lets the
-//! topology decide. Every fourth exchange goes to the sibling region, whose count a merge needs. A changed
-//! depth changes how far the leafset reaches; nothing else happens, no record moves.
+//! Each leafset exchange carries both nodes' depth and member count. Every fourth exchange goes to
+//! the sibling region, whose size is needed for a merge. A new depth only resizes the leafset.
 
 use std::time::Duration;
 
@@ -15,17 +14,17 @@ use super::table::Entry;
 use super::value::{Slot, Value};
 use crate::cluster::{Census, Changes, Leaf, Topology};
 
-/// A change of depth must hold for so many exchanges.
+/// The number of exchanges for which a depth change must be due.
 const DWELL_EXCHANGES: u32 = 3;
-/// One exchange in so many goes to the sibling region.
+/// One in this many exchanges goes to the sibling region.
 const SIBLING_TURN: u64 = 4;
-/// A newcomer is a spare for this share of a mean session …
+/// The fraction of a mean session for which a new member is a spare.
 const SETTLE_SHARE: f64 = 0.05;
-/// … within these bounds.
+/// The minimum time a new member is a spare.
 const SETTLE_MIN: Duration = Duration::from_secs(20);
 const SETTLE_MAX: Duration = Duration::from_secs(600);
 
-/// How long a newcomer is a spare, and when spares were last looked through.
+/// Timing for promoting spares to core members.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Roles {
     settling: Duration,
@@ -39,8 +38,7 @@ impl Roles {
 }
 
 impl<P: Place, V: Value> Dht<P, V> {
-    /// Works as a member of clusters, or as plain Kademlia, from now on. Nothing that is held or under way is
-    /// lost: both keep the same replica sets.
+    /// Switches between cluster mode and plain Kademlia, keeping stored values and running lookups.
     pub fn set_mode(&mut self, mode: Mode, now: Now) {
         self.topology = match mode {
             Mode::Kademlia => None,
@@ -50,20 +48,19 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.table.set_leaf(None);
     }
 
-    /// In force.
+    /// Returns the current mode.
     #[must_use]
     pub fn mode(&self) -> Mode {
         self.config.mode
     }
 
-    /// Members of our cluster, once they are more than k: from then on they share the upkeep, since each is
-    /// watched by all others.
+    /// Returns the cluster size if it exceeds k, at which point members share the maintenance work.
     pub(super) fn sharing_members(&self) -> Option<usize> {
         let members = self.table.members().len();
         (members > self.config.k).then_some(members)
     }
 
-    /// Our cluster, as far as we know it; `None` in plain Kademlia and before the first depth.
+    /// Returns the local cluster, or `None` in Kademlia mode or before a depth is chosen.
     #[must_use]
     pub fn leaf(&self) -> Option<Leaf> {
         let depth = self.topology.as_ref()?.depth()?;
@@ -77,7 +74,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.topology.as_ref().map_or(Changes::default(), |t| t.changes())
     }
 
-    /// A peer that answered, or asks and is known, tells about its cluster.
+    /// Records a verified peer's cluster report.
     pub(super) fn hear_leaf(&mut self, from: &Contact<P>, leaf: Option<Leaf>, now: Now) {
         let common = Distance::between(&self.me.id, &from.id).common_bits();
         if let (Some(topology), Some(leaf)) = (&mut self.topology, leaf) {
@@ -85,7 +82,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
     }
 
-    /// At each exchange: does the depth change? And whoever has settled meanwhile gets its records.
+    /// Updates the depth and promotes spares. Runs at each exchange.
     pub(super) fn tend_cluster(&mut self, now: Now) {
         let dwell = self.intervals().exchange * DWELL_EXCHANGES;
         let Some(topology) = &mut self.topology else { return };
@@ -102,7 +99,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.promote(now);
     }
 
-    /// Whom every fourth exchange goes to: somebody of the sibling region.
+    /// Picks a partner from the sibling region on every fourth exchange.
     pub(super) fn sibling_partner(&mut self) -> Option<Contact<P>> {
         let depth = self.leaf()?.depth.checked_sub(1)?;
         if !self.stats.exchanges.is_multiple_of(SIBLING_TURN) {
@@ -114,15 +111,15 @@ impl<P: Place, V: Value> Dht<P, V> {
         beyond.get(at).map(|at| self.table.entries()[*at].contact.clone())
     }
 
-    /// How far a leafset reaches whose owner lives in `leaf`, in the first 64 bits of distance.
+    /// Returns the radius of a leafset in `leaf`, as the first 64 bits of a distance.
     pub(super) fn reach_of(leaf: Option<Leaf>) -> u64 {
         leaf.map_or(0, |l| u64::MAX.checked_shr(u32::from(l.depth)).unwrap_or(0))
     }
 
     // ---- roles
 
-    /// Whether an entry belongs to the core: it has stayed for a while, or was there before us. Without
-    /// clusters everybody does.
+    /// Returns whether an entry is a core member: it has settled or predates this node. Always true
+    /// without clusters.
     pub(super) fn is_core(&self, entry: &Entry<P>, now: Mono) -> bool {
         let Some(leaf) = self.leaf() else { return true };
         let settling = self.roles.settling;
@@ -131,7 +128,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         !is_member || before_us || now.since(entry.since) >= settling
     }
 
-    /// Spares that have stayed long enough since the last exchange are handed what they should hold.
+    /// Offers values to spares that have settled since the last exchange.
     fn promote(&mut self, now: Now) {
         let members = self.table.members();
         let last = std::mem::replace(&mut self.roles.looked, now.mono);

@@ -1,4 +1,4 @@
-//! What may be chosen about one DHT node, and the intervals that follow from the churn it sees.
+//! DHT settings and the maintenance intervals derived from churn.
 
 use std::time::Duration;
 
@@ -6,57 +6,57 @@ use super::limits::{ALPHA, ALPHA_LAST, K, K_MAX, K_MIN, PATHS_MAX};
 use super::store::Quota;
 use crate::cluster::{Bounds, Unbounded};
 
-/// How failures are dealt with.
+/// The failure recovery strategy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Recovery {
-    /// On timers only: a failure marks a contact and nothing else.
+    /// Recovers on timers; a failure only marks the contact.
     Periodic,
-    /// For comparison: a failure evicts at once, starts a lookup, pushes the leafset.
+    /// Evicts, searches and pushes the leafset on every failure. Used for comparison.
     Reactive,
 }
 
-/// How far a node's leafset reaches.
+/// The extent of a node's leafset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Mode {
-    /// To the k closest.
+    /// The k closest nodes.
     #[default]
     Kademlia,
-    /// To all members of its cluster ([`crate::cluster`]).
+    /// All members of the node's cluster ([`crate::cluster`]).
     Cluster(Bounds),
 }
 
-/// Settings that no node can run with.
+/// An invalid DHT setting.
 #[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
 pub enum ConfigError {
-    /// Answers and leafset listings are sized for [`K_MAX`].
+    /// `k` is below 2 or above [`K_MAX`].
     #[error("k is {k}, but must be between {K_MIN} and {K_MAX}")]
     Width {
-        /// What was asked for.
+        /// The rejected value.
         k: usize,
     },
-    /// Nobody to ask, or more than a lookup is wide.
+    /// The lookup concurrency is zero or greater than k.
     #[error("{what} is {value}, but must be between 1 and k ({k})")]
     Parallelism {
-        /// Which setting.
+        /// The name of the setting.
         what: &'static str,
-        /// What was asked for.
+        /// The rejected value.
         value: usize,
-        /// The k it belongs to.
+        /// The configured k.
         k: usize,
     },
-    /// Too many or no paths.
+    /// The number of paths is out of range.
     #[error("paths is {paths}, but must be between 1 and {PATHS_MAX}")]
     Paths {
-        /// What was asked for.
+        /// The rejected value.
         paths: usize,
     },
     /// Clusters too small to merge, or too large for one listing.
     #[error(transparent)]
     Cluster(#[from] Unbounded),
-    /// Intervals would be zero, negative or no number.
+    /// The pace is not a positive, finite number.
     #[error("pace is {pace}, but must be positive")]
     Pace {
-        /// What was asked for.
+        /// The rejected value.
         pace: f64,
     },
 }
@@ -72,31 +72,31 @@ pub struct Config {
     pub alpha_last: usize,
     /// Disjoint paths of value lookups, 1–8.
     pub paths: usize,
-    /// Disjoint paths of the lookup before a value is stored, 1–8. Storing is rare, and a copy at the wrong nodes
-    /// cannot be found on any number of paths.
+    /// Disjoint paths for the lookup that precedes a store, 1–8. Stores are rare, and no later
+    /// lookup can find a misplaced copy.
     pub put_paths: usize,
-    /// A value lookup that finds nothing is done once more, on 8 disjoint paths that begin elsewhere: what
-    /// is found at once costs no more, what liars hide is found late.
+    /// Whether to retry a failed value lookup on 8 disjoint paths from other contacts. This finds
+    /// values that liars hide without slowing successful lookups.
     pub second_search: bool,
     /// Plain Kademlia or clusters.
     pub mode: Mode,
-    /// How failures are dealt with.
+    /// The failure recovery strategy.
     pub recovery: Recovery,
     /// Proximity neighbour selection: prefer fast contacts where several would do.
     pub proximity: bool,
-    /// Caps per IP neighbourhood.
+    /// Whether subnet limits apply.
     pub ip_caps: bool,
-    /// Region query when the closest answers are too close together.
+    /// Whether to search the whole region when the closest nodes are suspiciously dense.
     pub region_query: bool,
-    /// Own values are stored anew this often.
+    /// The interval at which this node republishes its own values.
     pub republish: Duration,
-    /// No copy of another's value is held longer, whatever its origin says.
+    /// The maximum time a replica is kept, regardless of its signed expiry.
     pub expiry: Duration,
     /// Expired values are dropped this often.
     pub sweep: Duration,
-    /// All churn-dependent intervals are multiplied by this. 1 unless an experiment says so.
+    /// A multiplier for all churn-dependent intervals; 1 except in experiments.
     pub pace: f64,
-    /// Bounds of the values held for others.
+    /// Storage limits for replicas.
     pub quota: Quota,
     /// Trace every step of a lookup in its report.
     pub trace: bool,
@@ -127,10 +127,10 @@ impl Default for Config {
 }
 
 impl Config {
-    /// Whether a node can run with this.
+    /// Validates the settings.
     ///
     /// # Errors
-    /// [`ConfigError`], naming the first setting that is out of bounds.
+    /// Returns a [`ConfigError`] for the first setting that is out of range.
     pub fn check(&self) -> Result<(), ConfigError> {
         if !(K_MIN..=K_MAX).contains(&self.k) {
             return Err(ConfigError::Width { k: self.k });
@@ -155,14 +155,14 @@ impl Config {
     }
 }
 
-/// How often what is done, given the mean session `T̂`.
+/// Maintenance intervals for a given mean session length `T̂`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Intervals {
     /// Leafset exchange.
     pub exchange: Duration,
     /// One round of probes.
     pub probe: Duration,
-    /// An entry not heard of for so long is probed.
+    /// The idle time after which an entry is probed.
     pub stale: Duration,
     /// Bucket refresh.
     pub refresh: Duration,
@@ -174,11 +174,11 @@ impl Intervals {
     /// The share of a session within which an entry is confirmed: 2·p with p = 10 % dead entries.
     const STALE_SHARE: f64 = 0.2;
 
-    /// Exchanges in a cluster are so many times rarer than those of a leafset: all its members watch each other, and
-    /// one exchange carries what many of them found.
+    /// The factor by which exchanges slow down in a cluster, whose members share their
+    /// observations.
     const SHARED: f64 = 1.6;
 
-    /// For `entries` that nobody else watches and sessions of mean `session`.
+    /// Computes the intervals for monitoring `entries` contacts with the given mean session length.
     #[must_use]
     pub fn of(session: Duration, entries: usize, config: &Config) -> Self {
         let s = session.as_secs_f64() * config.pace;
@@ -198,7 +198,7 @@ impl Intervals {
         }
     }
 
-    /// As above, for a member of a cluster larger than k.
+    /// Adjusts the intervals for a cluster with more than k members.
     #[must_use]
     pub fn shared(self) -> Self {
         Self { exchange: self.exchange.mul_f64(Self::SHARED), ..self }

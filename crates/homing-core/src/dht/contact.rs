@@ -1,7 +1,7 @@
-//! Contacts and distances: who a DHT node is, where it is, and how far from a key.
+//! DHT contacts and XOR distance (Kademlia §2.1).
 //!
-//! `Contact = node ID ‖ place`. The *place* is what the shell needs to dial (in a daemon: instance
-//! key and address, [`Reach`]); the simulator uses a handle. Distance is XOR (Kademlia §2.1).
+//! A contact is a node ID plus the information needed to dial it: a [`Reach`] in a daemon, or a
+//! handle in the simulator.
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
@@ -11,24 +11,24 @@ use homing_base::{AgentRecord, InstanceId, NodeId, RelayRef};
 
 use crate::ip::is_public;
 
-/// Where a node is. Small: tables hold hundreds.
+/// A node's network location. It should be small, because a table holds hundreds.
 pub trait Place: Clone + fmt::Debug + PartialEq {
-    /// The network neighbourhood that caps apply to: IPv4 /24 or IPv6 /48. `None`: exempt.
+    /// Returns the subnet (IPv4 /24 or IPv6 /48), or `None` if subnet limits do not apply.
     fn group(&self) -> Option<u64>;
-    /// Bytes that this place takes in a message.
+    /// Returns the encoded size in bytes.
     fn wire_len(&self) -> usize;
 }
 
 /// A node that serves the DHT.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Contact<P> {
-    /// Its identity and its position.
+    /// The node ID, which is also its position in the key space.
     pub id: NodeId,
-    /// Where it is.
+    /// The node's network location.
     pub place: P,
 }
 
-/// Where a real node is: taken from its agent record.
+/// The dialling information from a node's agent record.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Reach {
     /// The endpoint key of its current run.
@@ -40,7 +40,7 @@ pub struct Reach {
 }
 
 impl Reach {
-    /// Where `record` says its node is.
+    /// Extracts the dialling information from `record`.
     #[must_use]
     pub fn of(record: &AgentRecord) -> Self {
         let direct = record.direct.first().copied();
@@ -77,7 +77,7 @@ pub fn ip_group(ip: IpAddr) -> Option<u64> {
 pub struct Distance(pub [u8; 32]);
 
 impl Distance {
-    /// How far `a` is from `b`.
+    /// Returns the distance between two IDs.
     #[must_use]
     pub fn between(a: &NodeId, b: &NodeId) -> Self {
         let mut d = [0; 32];
@@ -96,13 +96,13 @@ impl Distance {
         }
     }
 
-    /// The first 64 bits: orders all but astronomically close IDs.
+    /// Returns the first 64 bits, which is enough to order IDs in practice.
     #[must_use]
     pub fn prefix(&self) -> u64 {
         prefix(&self.0)
     }
 
-    /// As a share of the whole ID space, 0–1.
+    /// Returns the distance as a fraction of the ID space.
     #[must_use]
     pub fn share(&self) -> f64 {
         self.prefix() as f64 / 2f64.powi(64)
@@ -121,7 +121,7 @@ fn prefix(bytes: &[u8; 32]) -> u64 {
     u64::from_be_bytes(head)
 }
 
-/// `id` with bit `bit` (0 is the first) turned over.
+/// Returns `id` with one bit inverted; bit 0 is the most significant.
 #[must_use]
 pub fn flip_bit(id: &NodeId, bit: usize) -> NodeId {
     let mut bytes = id.0;

@@ -25,30 +25,30 @@ use super::request::Purpose;
 use super::value::{Kind, Slot, Value};
 use super::{Dht, Outcome::NotFound};
 
-/// Holders of a name's claims that must have answered before the claims are believed complete.
+/// The number of replicas that must answer a name lookup.
 const NAME_HOLDERS: usize = 3;
-/// Holders of a reference that must have answered: one that lags, or wants to, is outvoted by the newest.
+/// The number of replicas that must answer a reference lookup, so that a stale one cannot win.
 const REFERENCE_HOLDERS: usize = 5;
-/// The k closest are suspicious if they lie within this share of where chance would put them:
-/// p < 2·10⁻⁴ for k = 20, an estimate of the network's size that is 25 % off included.
+/// The k closest nodes are suspicious within this fraction of their expected distance. For k = 20,
+/// p < 2·10⁻⁴ even if the size estimate is 25 % off.
 const SUSPICIOUS_SHARE: f64 = 0.3;
 
-/// What a lookup is for.
+/// The purpose of a lookup.
 #[derive(Clone, Debug)]
 pub(super) enum Goal<V> {
     /// The k closest nodes.
     Nodes,
     /// The values of a slot.
     Find(Slot),
-    /// A value at the k closest nodes.
+    /// Stores a value on the k closest nodes.
     Put(Slot, V),
-    /// Entering the network.
+    /// Joins the network.
     Join,
-    /// Just to learn contacts.
+    /// Discovers contacts.
     Fill,
-    /// Our own neighbourhood on the other side of what was a partition.
+    /// Finds this node's neighbours on the other side of a healed partition.
     Reunite {
-        /// Contacts in the table before.
+        /// The table size when the lookup started.
         known: usize,
     },
     /// A subtree of another lookup's region.
@@ -63,10 +63,10 @@ enum Phase {
     Draining,
 }
 
-/// A node that showed values, and which.
+/// A node and the values it returned.
 type Holder<P, V> = (Contact<P>, Vec<V>);
 
-/// One lookup under way.
+/// An iterative lookup that queries ever closer nodes until the k closest have answered.
 #[derive(Clone, Debug)]
 pub(super) struct Lookup<P, V> {
     goal: Goal<V>,
@@ -80,7 +80,7 @@ pub(super) struct Lookup<P, V> {
     best: Vec<V>,
     holders: Vec<Holder<P, V>>,
     gathered: Vec<Contact<P>>,
-    /// Nothing was found at first: this is the second search.
+    /// Whether this is the retry after an empty result.
     again: bool,
 }
 
@@ -96,7 +96,7 @@ impl<P: Place, V: Value> Lookup<P, V> {
         matches!(self.goal, Goal::Reunite { .. })
     }
 
-    /// Keeps the newest value per signer; `true` if `value` is news.
+    /// Keeps the newest value per signer and returns whether `value` was kept.
     fn learn(&mut self, value: &V) -> bool {
         let full = self.best.len() >= VALUES_PER_ANSWER_MAX;
         match self.best.iter_mut().find(|b| b.signer() == value.signer()) {
@@ -125,14 +125,14 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.start(Some(id), Goal::Nodes, target, Vec::new(), Class::Command, now);
     }
 
-    /// First our own values, then the network.
+    /// Looks for a value locally, then in the network.
     pub(super) fn find_value(&mut self, id: CommandId, slot: Slot, now: Now) {
         let here = self.held_here(&slot, now);
         let is_moving = matches!(slot.kind, Kind::Reference | Kind::Bound);
         if !here.is_empty() && slot.kind != Kind::Name && !is_moving {
             return self.finish(id, Outcome::Values(here), Report::default());
         }
-        // Of something that moves, our own copy is one voice among several.
+        // References change, so the local copy counts as only one replica.
         let voice = if is_moving { here } else { Vec::new() };
         let goal = Goal::Find(slot);
         self.start_knowing(Some(id), goal, slot.key, Vec::new(), Class::Command, voice, now);
@@ -161,7 +161,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.start_knowing(command, goal, target, seeds, class, Vec::new(), now);
     }
 
-    /// As [`Self::start`], with values that we hold ourselves.
+    /// Starts a lookup that already includes the locally stored values.
     #[expect(clippy::too_many_arguments, reason = "one lookup, spelled out")]
     fn start_knowing(
         &mut self,
@@ -226,8 +226,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         let shape = self.shape(goal);
         let mut start = Vec::new();
         let wanted = self.config.k * shape.paths.min(3);
-        // Seeds stand for a network that the table may know nothing of: behind k known ones they would
-        // never be asked.
+        // Seeds may lead to an unknown network, and k closer table entries would crowd them out.
         let elsewhere = matches!(goal, Goal::Reunite { .. } | Goal::Join) && !seeds.is_empty();
         if !elsewhere {
             start = self.table.select(&target, wanted, |_| true);
@@ -242,8 +241,8 @@ impl<P: Place, V: Value> Dht<P, V> {
         Candidates::new(self.me.id, target, shape, start.chain(seeds))
     }
 
-    /// Whom to ask when the closest we knew led to nothing: others, on [`PATHS_MAX`] disjoint paths.
-    /// `None`: there is nobody else.
+    /// Builds the candidates for a retry on [`PATHS_MAX`] disjoint paths, or returns `None` if
+    /// every contact has been asked.
     fn elsewhere(&self, lookup: &Lookup<P, V>) -> Option<Candidates<P>> {
         let shape = Shape { paths: PATHS_MAX, ..self.shape(&lookup.goal) };
         let unasked = self.table.select(&lookup.target, self.config.k * 3, |e| {
@@ -253,9 +252,9 @@ impl<P: Place, V: Value> Dht<P, V> {
         (!unasked.is_empty()).then(|| Candidates::new(self.me.id, lookup.target, shape, start))
     }
 
-    // ---- moving on
+    // ---- progress
 
-    /// Asks whoever may be asked now; ends the lookup if nobody is left.
+    /// Sends the next requests, or finishes the lookup if none remain.
     fn advance(&mut self, id: u64, now: Now) {
         let Some(mut lookup) = self.lookups.remove(&id) else { return };
         if lookup.phase == Phase::Searching {
@@ -302,7 +301,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.advance(id, now);
     }
 
-    /// Hearsay from answers: all of it when we search near ourselves, a random part otherwise.
+    /// Records referrals: all of them when filling the table, otherwise a random sample.
     fn learn_from(&mut self, id: u64, contacts: &[Contact<P>]) {
         let Some(lookup) = self.lookups.get(&id) else { return };
         let all = matches!(lookup.goal, Goal::Join | Goal::Fill | Goal::Reunite { .. });
@@ -356,7 +355,7 @@ impl<P: Place, V: Value> Dht<P, V> {
 
     // ---- ending
 
-    /// The k closest have answered.
+    /// Moves to the next phase once the k closest nodes have answered.
     fn on_searched(&mut self, id: u64, mut lookup: Lookup<P, V>, now: Now) {
         let hops = lookup.candidates.answered().take(self.config.k).map(|c| c.depth).max();
         lookup.report.hops = hops.unwrap_or(0);
@@ -404,7 +403,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
     }
 
-    /// All answers are in: stale holders are repaired, the nearest node that had nothing caches it.
+    /// Repairs stale replicas and caches the value on the closest node that lacked it.
     fn settle(&mut self, lookup: &Lookup<P, V>, now: Now) {
         let Goal::Find(slot) = lookup.goal else { return };
         if slot.kind == Kind::Address {
@@ -451,8 +450,7 @@ impl<P: Place, V: Value> Dht<P, V> {
 
     // ---- storing
 
-    /// One copy to each of the k closest (ourselves included, if we are one and serve), or to every
-    /// node of the region.
+    /// Stores the value on the k closest nodes, which may include this one, or on the whole region.
     fn copy_out(&mut self, id: u64, mut lookup: Lookup<P, V>, slot: Slot, value: &V, now: Now) {
         let answered = lookup.candidates.answered().map(|c| c.contact.clone());
         let mut to: Vec<_> = if lookup.report.region {
@@ -476,7 +474,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         if to.is_empty() {
             return self.stored(&mut lookup, kept, asked, now);
         }
-        // A region has many nodes: k copies at once, each answer sends the next. No burst fills an uplink.
+        // Keep at most k stores in flight, so that a large region does not saturate the uplink.
         to.reverse();
         lookup.gathered = to;
         for _ in 0..self.config.k {
@@ -520,8 +518,8 @@ impl<P: Place, V: Value> Dht<P, V> {
 
     // ---- the region query
 
-    /// Whether the k closest answers are too close together; otherwise they are a sample of the
-    /// network's size.
+    /// Returns whether the k closest nodes are suspiciously dense. If not, uses them as a network
+    /// size sample.
     fn detect_sybils(&mut self, lookup: &Lookup<P, V>) -> bool {
         let kth = lookup.candidates.answered().take(self.config.k).enumerate().last();
         let Some((rank, share)) =
@@ -572,7 +570,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
     }
 
-    /// Every node of the region is known: ask them all, then store or conclude as usual.
+    /// Queries every node found in the region, then continues as usual.
     fn on_region(&mut self, id: u64, now: Now) {
         let Some(mut lookup) = self.lookups.remove(&id) else { return };
         let shape = Shape {

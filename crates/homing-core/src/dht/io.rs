@@ -1,4 +1,4 @@
-//! What can happen to a DHT node, and what it asks for.
+//! Inputs and outputs of the DHT state machine.
 
 use std::time::Duration;
 
@@ -8,128 +8,128 @@ use super::contact::Contact;
 use super::message::Message;
 use super::value::{Slot, Value};
 
-/// Names a command in its [`DhtOutput::Done`].
+/// Matches a command to its [`DhtOutput::Done`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CommandId(pub u64);
 
-/// What can happen.
+/// An input to the DHT.
 #[derive(Clone, Debug)]
 pub enum DhtInput<P, V: Value> {
-    /// A message of a peer whose identity and place are proven.
+    /// A message from an authenticated peer.
     Message {
-        /// Who.
+        /// The sending node.
         from: Contact<P>,
-        /// What.
+        /// The decoded message.
         message: Message<P, V::Wire>,
     },
     /// A peer cannot be reached, or its connection broke.
     PeerGone {
-        /// Who.
+        /// The unreachable peer.
         peer: NodeId,
     },
-    /// What was to be sent to a peer waits for a connection.
+    /// Messages to a peer are waiting for a connection.
     Dialling {
-        /// Who.
+        /// The peer being dialled.
         peer: NodeId,
     },
-    /// The connection stands, and what waited for it leaves now.
+    /// A connection is established and its queued messages are being sent.
     Connected {
-        /// Who.
+        /// The connected peer.
         peer: NodeId,
     },
-    /// A peer is known to be elsewhere now.
+    /// A peer's address has changed.
     Moved {
-        /// Who, and where.
+        /// The updated contact.
         contact: Contact<P>,
     },
-    /// Somebody who serves and whom the table does not hold: perhaps of another network.
+    /// A server that is not in the table has connected, possibly from another network.
     Stranger {
-        /// Who, and where.
+        /// The unknown server.
         contact: Contact<P>,
     },
-    /// The agent wants something.
+    /// A command from the agent.
     Command {
-        /// Names the answer.
+        /// The ID to report the result under.
         id: CommandId,
-        /// What.
+        /// The operation to run.
         command: DhtCommand<P, V>,
     },
     /// A deadline passed.
     Wakeup,
 }
 
-/// What the agent can want.
+/// An operation that the agent can request.
 #[derive(Clone, Debug)]
 pub enum DhtCommand<P, V> {
-    /// The k nodes closest to a point.
+    /// Finds the k nodes closest to a key.
     FindNode {
-        /// The point.
+        /// The key to search for.
         target: NodeId,
     },
-    /// The values of a slot.
+    /// Finds the values in a slot.
     FindValue {
-        /// The slot.
+        /// The slot to read.
         slot: Slot,
     },
-    /// Store a value at the k closest nodes.
+    /// Stores a value on the k closest nodes.
     Put {
-        /// Where.
+        /// The slot to write.
         slot: Slot,
-        /// What.
+        /// The value to store.
         value: V,
-        /// Store it anew every republish interval.
+        /// Whether to republish the value periodically.
         keep: bool,
     },
-    /// Enter the network through these nodes.
+    /// Joins the network.
     Join {
-        /// Nodes believed to be there; none of them is trusted more than others.
+        /// Bootstrap contacts, which get no special trust.
         seeds: Vec<Contact<P>>,
     },
-    /// Say goodbye to the siblings.
+    /// Notifies the siblings that this node is leaving.
     Leave,
 }
 
-/// What the node asks for, in order.
+/// An action for the caller to perform, in order.
 #[derive(Clone, Debug)]
 pub enum DhtOutput<P, V: Value> {
     /// Send a message; dial first if needed.
     Send {
-        /// To whom.
+        /// The receiving node.
         to: Contact<P>,
-        /// What.
+        /// The message to send.
         message: Message<P, V::Wire>,
-        /// What for.
+        /// The traffic class.
         class: Class,
     },
-    /// A command came to its end.
+    /// A command has finished.
     Done {
-        /// Which.
+        /// The command's ID.
         id: CommandId,
-        /// How.
+        /// The command's result.
         outcome: Outcome<P, V>,
-        /// At what price.
+        /// The lookup's statistics.
         report: Report,
     },
-    /// After the end of a `FindValue`, a replica showed a newer value.
+    /// A replica returned a newer value after `FindValue` had finished.
     Newer {
-        /// Which command.
+        /// The command's ID.
         id: CommandId,
-        /// The value.
+        /// The newer value.
         value: V,
     },
     /// Contacts to remember for the next start, best first.
     Persist {
-        /// At most 64.
+        /// Up to 64 contacts.
         contacts: Vec<Contact<P>>,
     },
 }
 
-/// What a message is for.
+/// The traffic class of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Class {
-    /// Keeping the table and the replicas right.
+    /// Maintenance of the table and replicas.
     Maintenance,
-    /// A command.
+    /// Traffic caused by a command.
     Command,
 }
 
@@ -140,16 +140,16 @@ pub enum Outcome<P, V> {
     Nodes(Vec<Contact<P>>),
     /// Verified values: the newest per signer.
     Values(Vec<V>),
-    /// Everybody who should hold it was asked; nobody did.
+    /// None of the closest nodes has the value.
     NotFound,
-    /// Stored.
+    /// The store has finished.
     Stored {
-        /// Nodes that keep it now.
+        /// The number of nodes that hold the value.
         replicas: usize,
-        /// Nodes that were asked to.
+        /// The number of nodes asked to store it.
         asked: usize,
     },
-    /// In the network (or alone, if no seed answered).
+    /// The join has finished, even if no seed answered.
     Joined {
         /// Contacts in the table.
         contacts: usize,
@@ -158,22 +158,22 @@ pub enum Outcome<P, V> {
     Refused,
 }
 
-/// The price of a command.
+/// Statistics for one command.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// Steps from our own table to the answer.
+    /// Hops from the local table to the result.
     pub hops: u8,
     /// Requests sent.
     pub requests: u32,
     /// Requests not answered in time.
     pub timeouts: u32,
-    /// From command to end.
+    /// The command's duration.
     pub elapsed: Duration,
     /// A region query was needed.
     pub region: bool,
-    /// Nodes that had shown a value when the lookup ended.
+    /// The number of nodes that had returned a value when the lookup ended.
     pub holders: u32,
-    /// Of these, the ones that had shown the newest.
+    /// The number of nodes that returned the newest value.
     pub agreed: u32,
     /// Each answered or failed request, if asked for by [`super::Config::trace`].
     pub steps: Vec<Step>,
@@ -182,24 +182,24 @@ pub struct Report {
 /// One request of a lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// Whom.
+    /// The queried node.
     pub peer: NodeId,
-    /// Steps from our own table.
+    /// Hops from the local table.
     pub depth: u8,
-    /// When, after the start.
+    /// The time since the lookup started.
     pub at: Duration,
     /// Whether an answer came.
     pub answered: bool,
 }
 
-/// Counters since the start. Monotone, for metrics.
+/// Monotonic counters for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
     /// Requests sent.
     pub requests: u64,
     /// Requests not answered within their RTO.
     pub timeouts: u64,
-    /// Answers to nothing we asked.
+    /// Responses that matched no request.
     pub unsolicited: u64,
     /// Values that did not verify, in answers or stores.
     pub unverified: u64,

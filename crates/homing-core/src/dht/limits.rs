@@ -1,4 +1,4 @@
-//! Every number that bounds the DHT, with its unit, its reason and where it comes from.
+//! Limits of the DHT, with their units, reasons and sources.
 
 use std::time::Duration;
 
@@ -25,9 +25,9 @@ pub const FAILURES_TO_EVICT: u8 = 2;
 /// Pings queued or in flight to unverified contacts of one subnet, plus one for each contact there
 /// that has answered. This limits the traffic that false referrals can aim at a victim.
 pub const GROUP_PER_QUEUE: usize = 2;
-/// Spares (hearsay) kept per bucket.
+/// Unverified contacts kept per bucket.
 pub const SPARES_PER_BUCKET: usize = 8;
-/// Spares kept in all.
+/// Unverified contacts kept in total.
 pub const SPARES_MAX: usize = 64;
 /// Bucket slots that one IPv4 /24 or IPv6 /48 keeps when other subnets compete for them.
 pub const GROUP_PER_BUCKET: usize = 2;
@@ -36,13 +36,13 @@ pub const GROUP_PER_TABLE: usize = 10;
 /// Slots among a lookup's k closest that one subnet keeps when other subnets compete for them.
 pub const GROUP_PER_LOOKUP: usize = 3;
 
-/// Candidates that one path of a lookup keeps (at least 3 k); those behind are forgotten.
+/// Candidates kept by a single-path lookup (at least 3 k); the farthest are dropped.
 pub const CANDIDATES_MAX: usize = 64;
 /// Candidates kept per further path.
 pub const CANDIDATES_PER_PATH: usize = 20;
-/// Lookups under way; a command beyond is refused.
+/// Concurrent lookups; further commands are refused.
 pub const LOOKUPS_MAX: usize = 256;
-/// Requests under way; beyond, no new one is sent.
+/// Pending requests; further ones are not sent.
 pub const FLIGHTS_MAX: usize = 512;
 /// Verification pings waiting.
 pub const VERIFY_QUEUE_MAX: usize = 64;
@@ -52,7 +52,7 @@ pub const CONTACTS_PER_ANSWER_MAX: usize = K_MAX;
 pub const VALUES_PER_ANSWER_MAX: usize = 8;
 /// Digests in one offer.
 pub const OFFER_MAX: usize = 64;
-/// Siblings told in full in one exchange.
+/// Full sibling contacts sent in one exchange.
 pub const FRESH_MAX: usize = 4;
 /// Siblings listed by prefix in one exchange: a whole cluster, if there is one.
 pub const KNOWN_MAX: usize = Bounds::MAX as usize;
@@ -60,29 +60,29 @@ pub const KNOWN_MAX: usize = Bounds::MAX as usize;
 pub const REGION_NODES_MAX: usize = 160;
 /// Subtrees that one region query searches.
 pub const REGION_LEVELS_MAX: usize = 8;
-/// A lookup that takes longer is ended with what it has.
+/// The time after which a lookup returns its partial result.
 pub const LOOKUP_TIME_MAX: Duration = Duration::from_secs(30);
-/// Contacts handed out for persisting.
+/// Contacts saved for the next start.
 pub const PERSIST_MAX: usize = 64;
-/// How often they are handed out.
+/// The interval between saves of the contacts.
 pub const PERSIST_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Evicted contacts that are remembered, should they come back after a partition (Bamboo: 20).
 pub const LOST_MAX: usize = 20;
-/// How often one of them is called.
+/// The interval between probes of evicted contacts.
 pub const REUNITE_INTERVAL: Duration = Duration::from_secs(30);
-/// Who names so many near us whom we do not know comes from another network, or from the other half of
-/// ours. Fewer are hearsay: a birth beside another one.
+/// The number of unknown nearby nodes in one response that indicates another partition. Fewer are
+/// probably just new nodes.
 pub const REUNITE_STRANGERS: usize = 3;
 
-/// RTO bounds (RFC 6298 with a floor fit for a LAN and a ceiling fit for people).
+/// The minimum RTO, lower than in RFC 6298 to suit a LAN.
 pub const RTO_MIN: Duration = Duration::from_millis(100);
-/// See [`RTO_MIN`].
+/// The maximum RTO, short enough for interactive use.
 pub const RTO_MAX: Duration = Duration::from_secs(5);
-/// RTO of a contact never measured while nothing at all was measured yet.
+/// The RTO used before any round trip has been measured.
 pub const RTO_UNKNOWN: Duration = Duration::from_millis(1_000);
 
-/// A request that waits for a connection frees its place after this long.
+/// How long a lookup waits for a dial before moving on.
 pub const DIAL_ALLOWANCE: Duration = Duration::from_millis(1_000);
 
 /// Values held for others, in records.
@@ -93,26 +93,26 @@ pub const VALUE_BYTES_MAX: usize = 32 << 20;
 pub const VALUES_PER_PEER_MAX: usize = 8_192;
 /// Values that one storing peer may occupy, in bytes.
 pub const VALUE_BYTES_PER_PEER_MAX: usize = 4 << 20;
-/// Claims kept per name. Whoever came first stays; further claimants wait until one has expired.
+/// Claims kept per name. Further claims are refused until one expires.
 pub const CLAIMS_PER_NAME_MAX: usize = 8;
-/// Storing peers whose usage is counted one by one; further ones share one account.
+/// Peers with an individual storage quota; the rest share one.
 pub const STORERS_MAX: usize = 4_096;
-/// Life of a copy cached on a lookup's path when it lies just outside the replica set.
+/// The lifetime of a cached copy just outside the replica set.
 pub const CACHE_LIFE_MAX: Duration = Duration::from_secs(3_600);
-/// A copy that would live shorter is not worth keeping.
+/// The shortest lifetime worth caching.
 pub const CACHE_LIFE_MIN: Duration = Duration::from_secs(10);
 
-/// Questions per second and burst of one peer.
+/// The sustained query rate per peer.
 pub const QUESTIONS_PER_SECOND: f32 = 50.0;
-/// See [`QUESTIONS_PER_SECOND`].
+/// The query burst per peer.
 pub const QUESTIONS_BURST: f32 = 200.0;
-/// Stores per second and burst of one peer: a sibling hands a newcomer all its values at once.
+/// The sustained store rate per peer.
 pub const STORES_PER_SECOND: f32 = 5.0;
-/// See [`STORES_PER_SECOND`].
+/// The store burst per peer; a sibling sends a new node all its values at once.
 pub const STORES_BURST: f32 = 64.0;
-/// Signature checks per second of this node, whoever asks (one core does some 25,000).
+/// Signature checks per second for all peers together (one core manages about 25,000).
 pub const VERIFIES_PER_SECOND: f32 = 2_000.0;
-/// See [`VERIFIES_PER_SECOND`].
+/// The burst of signature checks.
 pub const VERIFIES_BURST: f32 = 4_000.0;
 /// Peers whose rate is tracked one by one; a power of two.
 pub const RATED_PEERS: usize = 64;
@@ -120,7 +120,7 @@ pub const RATED_PEERS: usize = 64;
 /// A FindNode answer for k ≤ 20: 20 contacts with identity, instance and IPv6 address take 1,770; contacts
 /// that have only a relay take more, and the farthest are left out.
 pub const NODES_ANSWER_BYTES_MAX: usize = 2_200;
-/// What an answer has around its contacts: request number, role, body and list heads.
+/// The overhead of a response: request ID, role, body and list headers.
 const ANSWER_HEAD_BYTES: usize = 16;
 
 /// Bytes that the contacts of one answer may take; grows with k beyond 20.
@@ -132,7 +132,7 @@ pub const fn contact_bytes_max(k: usize) -> usize {
 
 /// Share of a bucket that faster contacts may take over within [`SWAP_WINDOW`].
 pub const SWAP_SHARE: f64 = 0.3;
-/// See [`SWAP_SHARE`].
+/// The period to which [`SWAP_SHARE`] applies.
 pub const SWAP_WINDOW: Duration = Duration::from_secs(3_600);
 
 const _: () = assert!(ALPHA <= ALPHA_LAST && ALPHA_LAST <= K);

@@ -1,13 +1,13 @@
-//! The candidate list of one iterative lookup: who is known, who was asked, whom to ask next.
+//! The candidate list of an iterative lookup, sorted by distance. [`super::drive`] sends the
+//! requests.
 //!
-//! Sorted by distance. Every candidate belongs to the path that named it first, so with d > 1 the
-//! paths are disjoint (S/Kademlia §4.4). The list is finished when the k closest candidates that are
-//! alive have answered and, with several paths, the [`PATH_WIDTH`] closest of each path too: liars who
-//! fill the front of the list do not end the other paths. Nothing here sends: see [`super::drive`].
+//! Each candidate belongs to the path that found it first, which keeps paths disjoint (S/Kademlia
+//! §4.4). A lookup finishes when the k closest live candidates and the [`PATH_WIDTH`] closest of
+//! each path have answered, so liars on one path cannot end the others.
 //!
-//! The [`GROUP_PER_LOOKUP`] closest candidates of each subnet are preferred; the rest take part only
-//! while fewer than k are. A subnet also gets at most that many unanswered requests on the strength
-//! of referrals, plus one per answer from it, so false referrals cannot flood a victim.
+//! The [`GROUP_PER_LOOKUP`] closest candidates of each subnet are preferred, and the rest only fill
+//! up to k. Referrals can cause at most that many unanswered requests to a subnet, plus one per
+//! answer from it, so false referrals cannot flood a victim.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use super::contact::{Contact, Place, id_prefix};
 use super::limits::{CANDIDATES_MAX, CANDIDATES_PER_PATH, GROUP_PER_LOOKUP, K_MAX, PATH_WIDTH};
 use super::subnets::SubnetCounts;
 
-/// Where a candidate stands.
+/// The state of the request to a candidate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
     /// Not asked yet.
@@ -26,9 +26,9 @@ pub enum State {
     Asked,
     /// Asked; its RTO has passed, it may still answer.
     Slow,
-    /// Answered.
+    /// A response has arrived.
     Answered,
-    /// Will not answer.
+    /// The request has failed.
     Failed,
 }
 
@@ -43,16 +43,16 @@ enum Rank {
     Reserve,
 }
 
-/// One node that a lookup knows.
+/// A node that a lookup may query.
 #[derive(Clone, Debug)]
 pub struct Candidate<P> {
-    /// Who and where.
+    /// The node's ID and location.
     pub contact: Contact<P>,
-    /// Where it stands.
+    /// The state of the request to it.
     pub state: State,
-    /// Steps from our own table: 1 for its contacts.
+    /// The hop count; 1 for contacts from the local table.
     pub depth: u8,
-    /// Its path.
+    /// The index of its disjoint path.
     pub path: u8,
     distance: u64,
     rtt: Option<Duration>,
@@ -70,10 +70,10 @@ impl<P> Candidate<P> {
     }
 }
 
-/// How a lookup searches.
+/// The parameters of a lookup.
 #[derive(Clone, Copy, Debug)]
 pub struct Shape {
-    /// Width: the k closest must answer.
+    /// The number of closest nodes that must answer.
     pub k: usize,
     /// Requests in flight.
     pub alpha: usize,
@@ -81,9 +81,9 @@ pub struct Shape {
     pub alpha_last: usize,
     /// Disjoint paths.
     pub paths: usize,
-    /// Enforce the cap per IP neighbourhood.
+    /// Whether subnet limits apply.
     pub caps: bool,
-    /// Weigh known round trips against distance; the mean of all round trips.
+    /// The mean round-trip time, if latency should be weighed against distance.
     pub proximity: Option<Duration>,
 }
 
@@ -100,7 +100,7 @@ pub struct Candidates<P> {
 }
 
 impl<P: Place> Candidates<P> {
-    /// A list that begins with `start`, dealt to the paths in turn.
+    /// Creates a list from `start`, assigning contacts to paths round-robin.
     #[must_use]
     pub fn new(
         me: NodeId,
@@ -193,7 +193,7 @@ impl<P: Place> Candidates<P> {
         }
     }
 
-    /// `from` answered and named `contacts`. Those beyond the k-th live candidate are worth nothing.
+    /// Records a response and adds its contacts, ignoring those that are too far away to matter.
     pub fn on_answer(&mut self, from: &NodeId, contacts: Vec<Contact<P>>) {
         let Some(candidate) = self.find(from) else { return };
         candidate.state = State::Answered;
@@ -212,7 +212,7 @@ impl<P: Place> Candidates<P> {
         self.truncate();
     }
 
-    /// The distance of the k-th live candidate of a path; anything farther is of no use.
+    /// Returns the distance of a path's k-th preferred candidate.
     fn reach(&self, path: u8) -> u64 {
         let mut preferred = self.live(path).filter(|c| c.rank == Rank::Preferred);
         preferred.nth(self.shape.k - 1).map_or(u64::MAX, |c| c.distance)
@@ -239,7 +239,7 @@ impl<P: Place> Candidates<P> {
         }
     }
 
-    /// What became of a request to `id`.
+    /// Updates the state of the request to `id`.
     pub fn mark(&mut self, id: &NodeId, state: State) {
         if let Some(candidate) = self.find(id) {
             candidate.state = state;
@@ -247,7 +247,7 @@ impl<P: Place> Candidates<P> {
         }
     }
 
-    /// Whom to ask next, if anybody now; it counts as asked.
+    /// Returns the next contact to query, if any, and marks it as asked.
     pub fn ask_next(&mut self) -> Option<Contact<P>> {
         let paths = u8::try_from(self.shape.paths).expect("few paths");
         let at = (0..paths).find_map(|path| self.next_on(path))?;
@@ -287,8 +287,8 @@ impl<P: Place> Candidates<P> {
         best.filter(|_| in_flight < places).map(|(_, at)| at)
     }
 
-    /// What asking it first would cost: its round trip, minus what its distance saves later. One
-    /// step of a lookup covers some log2 k bits, so a bit is worth that share of a mean round trip.
+    /// Scores a candidate by its round-trip time minus the time its closeness saves. A hop covers
+    /// about log2 k bits, so each bit is worth that fraction of a mean round trip.
     fn cost(&self, candidate: &Candidate<P>) -> i64 {
         let Some(mean) = self.shape.proximity else { return 0 };
         let micros = |d: Duration| i64::try_from(d.as_micros()).unwrap_or(i64::MAX / 1_024);
@@ -296,7 +296,7 @@ impl<P: Place> Candidates<P> {
         micros(candidate.rtt.unwrap_or(mean)) - bit * i64::from(candidate.distance.leading_zeros())
     }
 
-    /// Whether everybody who has to answer has.
+    /// Returns whether all required candidates have answered.
     #[must_use]
     pub fn is_finished(&self) -> bool {
         let answered = |c: &Candidate<P>| c.state == State::Answered;
@@ -306,7 +306,7 @@ impl<P: Place> Candidates<P> {
             && (0..paths).all(|p| self.live(p).take(PATH_WIDTH).all(answered))
     }
 
-    /// Those that answered, closest first.
+    /// Returns the candidates that answered and pass the subnet limits, closest first.
     pub fn answered(&self) -> impl Iterator<Item = &Candidate<P>> {
         self.list.iter().filter(|c| c.state == State::Answered && c.is_live())
     }

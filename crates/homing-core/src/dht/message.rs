@@ -1,4 +1,4 @@
-//! What DHT nodes say to each other. The byte form is in [`super::wire`].
+//! DHT messages. Their encoding is in [`super::wire`].
 //!
 //! ```text
 //! Ping                          → Pong
@@ -17,37 +17,37 @@ use crate::cluster::Leaf;
 use super::contact::{Contact, Place};
 use super::value::{Slot, Value};
 
-/// One message; `P` is the place type, `W` a value as it travels.
+/// A DHT message with location type `P` and encoded value type `W`.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Message<P, W> {
-    /// Names the request; its answer repeats it.
+    /// The request ID, echoed in the response.
     pub id: u32,
     /// Whether the sender serves: only servers enter tables.
     pub server: bool,
-    /// What it says.
+    /// The request or response.
     pub body: Body<P, W>,
 }
 
 /// The content of a [`Message`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Body<P, W> {
-    /// "Are you there?"
+    /// Checks that a node is alive.
     Ping,
-    /// "Whom do you know closest to this?"
+    /// Requests the contacts closest to a key.
     FindNode {
         /// The point in ID space.
         target: NodeId,
     },
-    /// "What do you hold here, and whom do you know closer?"
+    /// Requests a slot's values and the contacts closest to it.
     FindValue {
-        /// The slot.
+        /// The slot to read.
         slot: Slot,
     },
-    /// "Keep this."
+    /// Asks the receiver to store a value.
     Store {
-        /// Where.
+        /// The slot to write.
         slot: Slot,
-        /// What, unverified.
+        /// The unverified value.
         value: W,
     },
     /// Periodic leafset exchange.
@@ -58,7 +58,7 @@ pub enum Body<P, W> {
         fresh: Vec<Contact<P>>,
         /// The sender's estimate of the mean session, in seconds.
         session_s: u32,
-        /// The sender's cluster, if it lives in one.
+        /// The sender's cluster, if any.
         leaf: Option<Leaf>,
     },
     /// Digests of values that the sender thinks the receiver should hold.
@@ -77,28 +77,28 @@ pub enum Body<P, W> {
     },
     /// Answer to `FindValue`.
     Values {
-        /// What is held.
+        /// The stored values.
         values: Vec<W>,
         /// Closest first.
         contacts: Vec<Contact<P>>,
     },
     /// Answer to `Store`.
     Stored {
-        /// What became of it.
+        /// The result of the store.
         verdict: Verdict,
     },
     /// Answer to `Exchange`.
     Siblings {
-        /// Nodes close to the asker that it did not list.
+        /// Nodes close to the requester that it did not list.
         contacts: Vec<Contact<P>>,
-        /// Prefixes it listed that the answerer finds dead.
+        /// Listed prefixes that the responder considers dead.
         doubted: Vec<u64>,
-        /// The answerer's estimate of the mean session, in seconds.
+        /// The responder's estimate of the mean session, in seconds.
         session_s: u32,
-        /// The answerer's cluster, if it lives in one.
+        /// The responder's cluster, if any.
         leaf: Option<Leaf>,
     },
-    /// Answer to `Offer`: those not held.
+    /// Answers an `Offer` with the missing digests.
     Wanted {
         /// A subset of what was offered.
         digests: Vec<u64>,
@@ -107,19 +107,19 @@ pub enum Body<P, W> {
     Busy,
 }
 
-/// What became of a `Store`.
+/// The result of a `Store`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Verdict {
-    /// Kept.
+    /// The value was stored.
     Kept = 1,
-    /// The same value is here already.
+    /// The same value is already stored.
     Same = 2,
-    /// A newer one is here.
+    /// A newer value is already stored.
     Stale = 3,
-    /// Not verified: nobody's signature, expired, or not for this slot.
+    /// The value has a bad signature, has expired or belongs to another slot.
     Refused = 4,
-    /// No room for something this far away, or of this peer.
+    /// The store or the sender's quota is full.
     Full = 5,
 }
 
@@ -151,11 +151,11 @@ impl<P, W> Body<P, W> {
 }
 
 impl<P, W> Body<P, W> {
-    /// Names of the exchanges that messages belong to, as in the header; see [`Body::kind`].
+    /// The names of the request types; see [`Body::kind`].
     pub const KINDS: [&'static str; 7] =
         ["ping", "find-node", "find-value", "store", "exchange", "offer", "other"];
 
-    /// Which of [`Body::KINDS`] this is part of: what traffic is counted by.
+    /// Returns the index into [`Body::KINDS`] used for traffic accounting.
     #[must_use]
     pub fn kind(&self) -> usize {
         match self {
@@ -171,7 +171,7 @@ impl<P, W> Body<P, W> {
 }
 
 impl<P: Place, W> Message<P, W> {
-    /// Bytes of the wire form, without building it.
+    /// Returns the encoded size without encoding the message.
     #[must_use]
     pub fn wire_len<V: Value<Wire = W>>(&self) -> usize {
         super::wire::message_len::<P, V>(self)

@@ -65,7 +65,7 @@ use table::Table;
 
 use crate::cluster::Topology;
 
-/// Room for outputs that an idle node keeps.
+/// The output queue capacity that an idle node keeps allocated.
 const OUTPUTS_KEPT: usize = 8;
 
 /// One node of the DHT.
@@ -78,7 +78,7 @@ pub struct Dht<P: Place, V: Value> {
     table: Table<P>,
     values: Values<V>,
     own: Vec<(Slot, V)>,
-    /// Nodes in the network when the one of them was stored that has waited the longest for it to grow.
+    /// The smallest network size at which any own value was last published.
     own_among: f64,
     rates: Rates,
     rtt: Rtt,
@@ -95,7 +95,7 @@ pub struct Dht<P: Place, V: Value> {
     roles: Roles,
     timers: Timers,
     fill_rounds: u32,
-    /// Contacts that were handed out last, to be remembered.
+    /// The number of contacts last persisted.
     handed_out: usize,
     started: Mono,
     outputs: VecDeque<DhtOutput<P, V>>,
@@ -103,10 +103,10 @@ pub struct Dht<P: Place, V: Value> {
 }
 
 impl<P: Place, V: Value> Dht<P, V> {
-    /// A node that knows nobody; `server`: it serves others. Give it [`DhtCommand::Join`].
+    /// Creates a node with an empty table. Send it [`DhtCommand::Join`] to start.
     ///
     /// # Panics
-    /// When [`Config::check`] refuses the settings: check them where they come from.
+    /// Panics if [`Config::check`] rejects the settings.
     #[must_use]
     pub fn new(config: Config, me: Contact<P>, server: bool, seed: [u8; 32], now: Now) -> Self {
         if let Err(error) = config.check() {
@@ -147,7 +147,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         dht
     }
 
-    /// Decides; queues outputs.
+    /// Processes an input and queues the resulting outputs.
     pub fn handle(&mut self, now: Now, input: DhtInput<P, V>) {
         match input {
             DhtInput::Message { from, message } if from.id == self.me.id => drop(message),
@@ -182,18 +182,18 @@ impl<P: Place, V: Value> Dht<P, V> {
         (next < Mono::MAX).then_some(next)
     }
 
-    /// Who we are.
+    /// Returns the local node's contact.
     #[must_use]
     pub fn me(&self) -> &Contact<P> {
         &self.me
     }
 
-    /// The role changed: reachability was proven, or lost.
+    /// Sets whether this node serves requests.
     pub fn set_server(&mut self, server: bool) {
         self.server = server;
     }
 
-    /// For experiments: deal with failures in another way from now on.
+    /// Changes the recovery strategy, for experiments.
     pub fn set_recovery(&mut self, recovery: Recovery) {
         self.config.recovery = recovery;
     }
@@ -210,19 +210,19 @@ impl<P: Place, V: Value> Dht<P, V> {
         &self.values
     }
 
-    /// What was observed about the network.
+    /// Returns the churn and size estimates.
     #[must_use]
     pub fn estimates(&self) -> &Estimates {
         &self.estimates
     }
 
-    /// Counters.
+    /// Returns the counters.
     #[must_use]
     pub fn stats(&self) -> Stats {
         self.stats
     }
 
-    /// The intervals in force.
+    /// Returns the current maintenance intervals.
     #[must_use]
     pub fn intervals(&self) -> Intervals {
         let members = self.table.members().len();
@@ -267,7 +267,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.outputs.push_back(DhtOutput::Send { to, message, class });
     }
 
-    /// Sends a request; `false` if too many are under way.
+    /// Sends a request. Returns `false` if too many are pending.
     fn ask(&mut self, to: Contact<P>, body: Body<P, V::Wire>, purpose: Purpose, now: Now) -> bool {
         let entry = self.table.entry(&to.id);
         let (rtt, failures) = entry.map_or((Rtt::default(), 0), |e| (e.rtt, e.failures));

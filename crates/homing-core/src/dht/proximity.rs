@@ -1,10 +1,9 @@
 //! Proximity neighbour selection by random sampling (Rhea et al., USENIX ATC 2004 §4.4).
 //!
-//! A random spare is pinged; if it answers in under 0.9 of the round trip of a contact of its bucket, it takes
-//! that contact's place. Contacts that stayed long are worth more than fast ones (Kademlia §2.2), and
-//! whoever sits next to us on the network must not own our table: per bucket and hour at most
-//! [`SWAP_SHARE`] of k places change hands this way, those of the youngest contacts first.
-//! Siblings keep theirs. Not here: which contact a lookup asks first ([`super::lookup`]).
+//! A random spare is pinged and replaces a contact in its bucket if it is at least 10 % faster.
+//! Long-lived contacts are more valuable than fast ones (Kademlia §2.2), and a nearby attacker must
+//! not take over the table. So at most [`SWAP_SHARE`] of a bucket is replaced per hour, youngest
+//! first, and siblings are never replaced.
 
 use std::time::Duration;
 
@@ -17,15 +16,15 @@ use super::recovery::JOINING;
 use super::request::Purpose;
 use super::value::Value;
 
-/// A newcomer must be at least so much faster (Bamboo's `rt_scale`).
+/// The latency ratio that a replacement must beat (Bamboo's `rt_scale`).
 const FASTER: f64 = 0.9;
 
-/// Places that changed hands lately: bucket and time, oldest first. Bounded by the quota of each bucket.
+/// The bucket and time of recent replacements, oldest first; bounded by the per-bucket quota.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Swaps(Vec<(u8, Mono)>);
 
 impl Swaps {
-    /// Whether one more place of `bucket` may change hands.
+    /// Returns whether `bucket` has quota for another replacement.
     fn allows(&mut self, bucket: u8, k: usize, now: Mono) -> bool {
         self.0.retain(|(_, at)| now.since(*at) < SWAP_WINDOW);
         let made = self.0.iter().filter(|(b, _)| *b == bucket).count();
@@ -38,7 +37,7 @@ impl Swaps {
 }
 
 impl<P: Place, V: Value> Dht<P, V> {
-    /// Random sampling: one spare of a full bucket is pinged.
+    /// Pings a random spare.
     pub(super) fn sample(&mut self, now: Now) {
         let spares = self.table.spares().len();
         if spares == 0 {
@@ -53,7 +52,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
     }
 
-    /// A spare answered in `rtt`: it may take the place of a slower contact.
+    /// Replaces a slower contact with a spare that answered in `rtt`, if allowed.
     pub(super) fn consider_faster(&mut self, spare: &Contact<P>, rtt: Duration, now: Now) {
         let bucket = u8::try_from(self.table.bucket_of(&spare.id)).expect("below 256");
         if !self.swaps.allows(bucket, self.config.k, now.mono) {

@@ -52,7 +52,7 @@ struct Row {
     stores: Tokens,
 }
 
-/// Rates of the peers that asked lately, and of signature checks in all.
+/// Rate limits for recent peers and for signature checks overall.
 #[derive(Clone, Debug)]
 pub struct Rates {
     rows: Vec<Row>,
@@ -61,13 +61,13 @@ pub struct Rates {
 }
 
 impl Rates {
-    /// Full buckets; `salt` keeps others from choosing whom they collide with.
+    /// Creates full buckets. `salt` prevents peers from choosing hash collisions.
     #[must_use]
     pub fn new(salt: u64, now: Mono) -> Self {
         Self { rows: Vec::new(), salt, verifies: Tokens::full(VERIFIES_BURST, now) }
     }
 
-    /// Whether `peer` may ask another question now.
+    /// Takes a query token for `peer`, if one is available.
     pub fn question(&mut self, peer: &NodeId, now: Mono) -> bool {
         self.row(peer, now).questions.take(QUESTIONS_PER_SECOND, QUESTIONS_BURST, now)
     }

@@ -1,7 +1,8 @@
-//! What is done on timers: leafset exchange, probes, samples, refresh, value sync, republish, sweep.
+//! Periodic maintenance: leafset exchange, probes, refresh, value sync, republishing and expiry.
 //!
-//! After Rhea et al. (USENIX ATC 2004): failures never trigger traffic, every interval is jittered
-//! and follows the estimated session time ([`super::config::Intervals`]). Pings leave from here only.
+//! Following Rhea et al. (USENIX ATC 2004), failures never trigger traffic. Intervals are jittered
+//! and scale with the session estimate ([`super::config::Intervals`]). All pings are sent from
+//! here.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -21,14 +22,14 @@ use super::request::Purpose;
 use super::store::digest;
 use super::value::{Slot, Value};
 
-/// Verification pings per second: while joining, and later.
+/// The interval between verification pings while joining.
 const VERIFY_JOINING: Duration = Duration::from_millis(50);
 const VERIFY_STEADY: Duration = Duration::from_millis(500);
-/// A node counts as joining for so long after its start.
+/// How long after startup a node counts as joining.
 pub(super) const JOINING: Duration = Duration::from_secs(60);
-/// Pings of one probe tick: suspects, then one stale entry.
+/// Suspect contacts pinged per probe tick.
 const SUSPECTS_PER_TICK: usize = 2;
-/// Siblings probed with each exchange, as a share of k: whoever is silent is found out within four.
+/// Each exchange probes k divided by this many siblings.
 const SIBLINGS_SHARE: usize = 5;
 /// Holders of a value, closest first, that offer it to a newcomer.
 const HANDING_ON: usize = 2;
@@ -36,7 +37,7 @@ const HANDING_ON: usize = 2;
 const FILL_ROUNDS_MAX: u32 = 40;
 /// Minimum number of those refreshes: nodes that start together find an almost empty network.
 const FILL_ROUNDS_MIN: u32 = 8;
-/// A network that has grown so many times over since is another one.
+/// The network growth factor that triggers republishing.
 const GROWTH: f64 = 4.0;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,7 +65,7 @@ const TIMERS: [Timer; 9] = [
     Timer::Reunite,
 ];
 
-/// One deadline per timer; all rest until the node joins.
+/// One deadline per timer; none is set until the node joins.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Timers([Mono; TIMERS.len()]);
 
@@ -99,11 +100,11 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.end_old_lookups(now);
     }
 
-    /// The verification timer rests while its queue is empty.
+    /// Runs the verification timer only while its queue has entries.
     pub(super) fn arm_verification(&mut self, now: Now) {
         let resting = self.timers.0[Timer::Verify as usize] == Mono::MAX;
         if self.verify.is_empty() {
-            // Most nodes rest most of the time: the queue's room goes too.
+            // The queue is usually empty, so free its memory.
             self.verify = VecDeque::new();
             self.timers.set(Timer::Verify, Mono::MAX);
         } else if resting {
@@ -116,7 +117,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         if now.mono.since(self.started) < JOINING { VERIFY_JOINING } else { VERIFY_STEADY }
     }
 
-    /// Does what is due; returns the interval until the next time.
+    /// Runs a timer's task and returns its next interval.
     fn tick(&mut self, timer: Timer, now: Now) -> Duration {
         let every = self.intervals();
         match timer {
@@ -160,7 +161,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
     }
 
-    /// Looks ourselves up through the seeds; the timers begin.
+    /// Starts the timers and looks up the local ID through the seeds.
     pub(super) fn join(&mut self, id: CommandId, seeds: Vec<Contact<P>>, now: Now) {
         for timer in TIMERS {
             let interval = match timer {
@@ -174,7 +175,7 @@ impl<P: Place, V: Value> Dht<P, V> {
                 Timer::Persist => PERSIST_INTERVAL,
                 Timer::Reunite => REUNITE_INTERVAL,
             };
-            // A node that joins again does not put off what it was going to do.
+            // Rejoining must not postpone running timers.
             let at = now.mono.after(self.jittered(interval)).min(self.timers.0[timer as usize]);
             self.timers.set(timer, at);
         }
@@ -192,8 +193,8 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.persist();
     }
 
-    /// A node that was among the first knew hardly anybody when it joined: killed before the timer, it
-    /// would come back with nobody to ask. So every doubling is worth remembering.
+    /// Saves the contacts whenever the table doubles. Otherwise an early node that crashed before
+    /// the next periodic save would restart with almost none.
     pub(super) fn persist_growth(&mut self) {
         if self.handed_out < PERSIST_MAX && self.table.len() >= 2 * self.handed_out {
             self.persist();
@@ -242,18 +243,16 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
     }
 
-    /// Siblings that one exchange probes. Each member of a cluster is watched by all others, who tell each other:
-    /// the more there are, the fewer each of them probes, and still somebody probes each member as often as
-    /// if it had k siblings.
+    /// Returns how many siblings to probe per exchange. Cluster members share results, so each
+    /// probes fewer as the cluster grows, keeping the rate per member constant.
     fn probed_per_exchange(&self) -> usize {
         let most = self.config.k.div_ceil(SIBLINGS_SHARE);
         self.sharing_members()
             .map_or(most, |members| (most * self.config.k).div_ceil(members).max(1))
     }
 
-    /// Whom to exchange with: any sibling, and every other time anybody of the bucket that the leafset
-    /// ends in. A leafset goes wrong at that edge, and the nodes of that subtree know each other best,
-    /// also those of them that are not our siblings.
+    /// Picks an exchange partner: a random sibling or, half the time, a node from the bucket where
+    /// the leafset ends. Errors occur at that edge, and nodes in that bucket know it best.
     fn partner(&mut self, siblings: &[Contact<P>]) -> Option<Contact<P>> {
         if let Some(partner) = self.sibling_partner() {
             return Some(partner);
@@ -287,7 +286,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
     }
 
-    /// A sibling says that some of our siblings are dead: they are probed first, not believed dead.
+    /// Probes the siblings that a peer reports as dead.
     pub(super) fn check_doubted(&mut self, doubted: &[u64]) {
         let listed: Vec<_> = self
             .table
@@ -300,8 +299,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
     }
 
-    /// A node entered our leafset: the next exchanges carry it, and it gets the values that it should
-    /// hold from whoever is closest to them.
+    /// Announces a new sibling in the next exchanges and offers it the values it should store.
     pub(super) fn on_new_sibling(&mut self, contact: &Contact<P>, now: Now) {
         if self.fresh.len() == FRESH_MAX {
             self.fresh.pop_front();
@@ -313,7 +311,7 @@ impl<P: Place, V: Value> Dht<P, V> {
 
     // ---- probes
 
-    /// The dead go, suspects and the stalest entry are pinged, one spare is tried for its speed.
+    /// Evicts dead contacts, then pings suspects, the stalest entry and one spare.
     fn probe(&mut self, stale: Duration, now: Now) {
         self.evict_dead(now);
         let suspects: Vec<_> = self
@@ -330,7 +328,7 @@ impl<P: Place, V: Value> Dht<P, V> {
                 left -= 1;
             }
         }
-        // Members of our cluster are looked after by the exchange.
+        // The exchange already monitors cluster members.
         let members = self.sharing_members().unwrap_or(0);
         let stalest = self.table.entries()[members..].iter().min_by_key(|e| e.heard);
         let stalest =
@@ -359,7 +357,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
     }
 
-    /// At most one ping per bucket is in flight. `false`: not now.
+    /// Sends a ping. Returns `false` if its bucket already has one in flight.
     pub(super) fn ping(&mut self, contact: Contact<P>, purpose: Purpose, now: Now) -> bool {
         let bucket = self.table.bucket_of(&contact.id);
         let busy = self.requests.pings().any(|f| self.table.bucket_of(&f.to.id) == bucket);
@@ -383,7 +381,7 @@ impl<P: Place, V: Value> Dht<P, V> {
 
     // ---- refresh
 
-    /// One question about a random ID of one bucket to the contact closest to it.
+    /// Queries the closest contact for a random ID in one bucket.
     fn refresh(&mut self, now: Now) {
         // One timeout must not isolate a new node until the next probe, up to 100 s later.
         let joining = now.mono.since(self.started) < JOINING;
@@ -433,8 +431,8 @@ impl<P: Place, V: Value> Dht<P, V> {
 
     // ---- values
 
-    /// Takes one held value at random and offers one of the nodes closest to its key what that node
-    /// should hold. So a copy that the growing network has left behind finds its way, too.
+    /// Picks a random stored value and syncs with a node close to its key. This also migrates
+    /// copies as the network grows.
     fn sync(&mut self, now: Now) {
         if self.values.is_empty() {
             return;
@@ -450,8 +448,8 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.offer(&partner, digests, now);
     }
 
-    /// Digests of held values that `contact` is among the k closest for; `closest_only`: and that it is
-    /// our turn to hand on.
+    /// Returns digests of the values that `contact` should store. With `closest_only`, includes
+    /// only those that this node is responsible for handing over.
     pub(super) fn offers_for(
         &self,
         contact: &Contact<P>,
@@ -510,22 +508,22 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
     }
 
-    /// Nodes in the network, as far as the table and the estimate tell.
+    /// Returns the best estimate of the network size.
     pub(super) fn size(&self) -> f64 {
         let known = self.table.len() as f64 + 1.0;
         self.estimates.size().unwrap_or(known).max(known)
     }
 
-    /// What was stored when the network had a fourth of its nodes lies where nobody looks for it now: those
-    /// who got it may have been the whole network then, and siblings hand on only to siblings.
+    /// Republishes after fourfold growth, because other nodes are now closest to the key and values
+    /// are only handed over between siblings.
     fn follow_growth(&mut self, now: Now) {
         if !self.own.is_empty() && self.size() >= GROWTH * self.own_among {
             self.timers.set(Timer::Republish, now.mono);
         }
     }
 
-    /// Own values always; held values that nobody stored or offered for a whole interval, if we are
-    /// the closest node we know.
+    /// Republishes own values, and replicas that this node is closest to and that were not
+    /// refreshed for a whole interval.
     fn republish(&mut self, now: Now) {
         self.own_among = self.size();
         for (slot, value) in self.own.clone() {

@@ -1,5 +1,5 @@
-//! Requests under way. After its RTO a request is *late*: what waited for it goes on, yet its answer
-//! still counts until twice the RTO.
+//! Tracks pending requests. After its RTO a request is *late*: the lookup moves on, but a response
+//! is still accepted until twice the RTO.
 
 use std::time::Duration;
 
@@ -9,46 +9,40 @@ use super::contact::Contact;
 use super::io::Class;
 use super::limits::{DIAL_ALLOWANCE, FLIGHTS_MAX};
 
-/// Room for requests that an idle node keeps.
+/// The capacity an idle node keeps allocated.
 const REQUESTS_KEPT: usize = 8;
 
-/// What a request is for.
+/// The reason for a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
     /// A step of a lookup.
     Step {
-        /// The lookup.
         lookup: u64,
-        /// Its class.
         class: Class,
     },
-    /// A copy of what a lookup stores.
+    /// Stores a replica at the end of a lookup.
     Copy {
-        /// The lookup.
         lookup: u64,
-        /// Its class.
         class: Class,
     },
-    /// Repair, cache or sync of a value; nobody waits.
+    /// Repairs, caches or syncs a value; the result is ignored.
     Push,
-    /// Is an entry alive?
+    /// Checks that a table entry is alive.
     Probe,
-    /// Does hearsay answer?
+    /// Verifies a referral.
     Verify,
-    /// Is a spare faster?
+    /// Measures a spare's latency.
     Sample,
-    /// Leafset exchange.
     Exchange,
-    /// Bucket refresh.
     Refresh,
-    /// Does one of the lost live after all?
+    /// Checks whether an evicted or unknown node leads to another partition.
     Reunite,
-    /// Digests of values.
+    /// Offers value digests.
     Offer,
 }
 
 impl Purpose {
-    /// Whose account its bytes go to.
+    /// Returns the traffic class for accounting.
     #[must_use]
     pub(super) fn class(&self) -> Class {
         match self {
@@ -62,16 +56,12 @@ impl Purpose {
     }
 }
 
-/// One request under way.
+/// A request awaiting its response.
 #[derive(Clone, Debug)]
 pub(super) struct Request<P> {
-    /// Names it on the wire.
     pub(super) id: u32,
-    /// To whom.
     pub(super) to: Contact<P>,
-    /// What for.
     pub(super) purpose: Purpose,
-    /// When.
     pub(super) sent: Mono,
     /// Its RTO has passed.
     pub(super) late: bool,
@@ -79,7 +69,6 @@ pub(super) struct Request<P> {
     timeout: Duration,
 }
 
-/// All requests under way.
 #[derive(Clone, Debug)]
 pub(super) struct PendingRequests<P> {
     list: Vec<Request<P>>,
@@ -88,12 +77,11 @@ pub(super) struct PendingRequests<P> {
 }
 
 impl<P> PendingRequests<P> {
-    /// None under way; the first is named `first_id`.
     pub(super) fn new(first_id: u32) -> Self {
         Self { list: Vec::new(), next_id: first_id, next_deadline: Mono::MAX }
     }
 
-    /// Registers a request and names it; `None` if too many are under way.
+    /// Registers a request and returns its ID, or `None` if too many are pending.
     pub(super) fn register(
         &mut self,
         to: Contact<P>,
@@ -111,7 +99,7 @@ impl<P> PendingRequests<P> {
         Some(id)
     }
 
-    /// The answer to request `id` arrived from `from`.
+    /// Removes and returns the request that a response belongs to.
     pub(super) fn complete(&mut self, id: u32, from: &NodeId) -> Option<Request<P>> {
         let at = self.list.iter().position(|f| f.id == id && f.to.id == *from)?;
         Some(self.remove(at))
@@ -125,8 +113,8 @@ impl<P> PendingRequests<P> {
         request
     }
 
-    /// The next request whose deadline has passed: once when it becomes late (it stays), once more
-    /// when it is given up.
+    /// Returns the next overdue request. Each is returned twice: when it becomes late and when it
+    /// is removed.
     pub(super) fn overdue(&mut self, now: Mono) -> Option<Request<P>>
     where
         P: Clone,
@@ -148,14 +136,14 @@ impl<P> PendingRequests<P> {
         Some(request)
     }
 
-    /// What is to leave for `peer` waits for a connection: it has a dial's time, not a round trip's.
+    /// Extends the deadlines of requests to `peer` while it is being dialled.
     pub(super) fn hold(&mut self, peer: &NodeId, now: Mono) {
         for request in self.list.iter_mut().filter(|f| f.to.id == *peer && !f.late) {
             request.deadline = request.deadline.max(now.after(DIAL_ALLOWANCE));
         }
     }
 
-    /// What waited for `peer` leaves now: its time begins anew.
+    /// Restarts the timers of requests to `peer` once it is connected.
     pub(super) fn release(&mut self, peer: &NodeId, now: Mono) {
         for request in self.list.iter_mut().filter(|f| f.to.id == *peer) {
             request.sent = now;
@@ -164,7 +152,7 @@ impl<P> PendingRequests<P> {
         }
     }
 
-    /// Forgets what is under way to `peer` and returns it.
+    /// Removes and returns all requests to `peer`.
     pub(super) fn abandon(&mut self, peer: &NodeId) -> Vec<Request<P>> {
         let (gone, left) =
             std::mem::take(&mut self.list).into_iter().partition(|f| f.to.id == *peer);
@@ -177,17 +165,17 @@ impl<P> PendingRequests<P> {
         self.next_deadline
     }
 
-    /// Requests to `peer` under way.
+    /// Returns the pending requests to `peer`.
     pub(super) fn to(&self, peer: &NodeId) -> impl Iterator<Item = &Request<P>> {
         self.list.iter().filter(move |f| f.to.id == *peer)
     }
 
-    /// Pings under way and not late.
+    /// Returns the pending pings that are not late.
     pub(super) fn pings(&self) -> impl Iterator<Item = &Request<P>> {
         self.list.iter().filter(|f| f.purpose.is_ping() && !f.late)
     }
 
-    /// Whether anything of a lookup is under way and not late.
+    /// Returns whether a lookup has pending requests that are not late.
     pub(super) fn busy_with(&self, lookup: u64) -> bool {
         self.list.iter().any(|f| {
             !f.late && matches!(f.purpose, Purpose::Step { lookup: l, .. } | Purpose::Copy { lookup: l, .. } if l == lookup)

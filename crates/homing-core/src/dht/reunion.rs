@@ -1,14 +1,13 @@
-//! After a partition: the lost are called now and then, and one that answers leads back.
+//! Heals network partitions.
 //!
-//! Both halves of a parted network evict each other and would stay apart for good. So a node remembers
-//! some of those it evicted ([`LOST_MAX`], chosen at random, so that an hour of ordinary deaths does not
-//! wash out the other half) and calls one every [`super::limits::REUNITE_INTERVAL`]. Bamboo does the same
-//! (`partition_check`). Whoever answers is asked for our neighbourhood *there*: a lookup of ourselves that
-//! begins with it alone, since our own table knows only this side.
+//! The two sides of a partition evict each other. Like Bamboo's `partition_check`, a node keeps a
+//! sample of [`LOST_MAX`] evicted contacts and probes one every
+//! [`super::limits::REUNITE_INTERVAL`]. The sample is random so that ordinary churn does not flush
+//! out the other side.
 //!
-//! A stranger that comes to us is asked the same one question: it is either new here, and names whom we
-//! know, or a messenger of another network, and names many near us whom we do not ([`REUNITE_STRANGERS`]).
-//! Only then do we look for ourselves there: every birth is met by k siblings, and none of them searches.
+//! Evicted contacts and unknown servers are asked for this node's neighbours. If the response lists
+//! at least [`REUNITE_STRANGERS`] unknown ones, the node looks itself up starting from them. The
+//! threshold keeps an ordinary join from triggering k lookups.
 
 use homing_base::Now;
 
@@ -23,7 +22,7 @@ use super::request::Purpose;
 use super::value::Value;
 
 impl<P: Place, V: Value> Dht<P, V> {
-    /// Remembers a contact that was evicted; a full memory gives up one at random.
+    /// Remembers an evicted contact, replacing a random one if the list is full.
     pub(super) fn remember_evicted(&mut self, contact: Contact<P>) {
         if self.lost.iter().any(|c| c.id == contact.id) {
             return;
@@ -36,7 +35,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
     }
 
-    /// Asks one of the lost who is close to us where it is.
+    /// Asks a random evicted contact for this node's neighbours.
     pub(super) fn probe_evicted(&mut self, now: Now) {
         if self.lost.is_empty() {
             return;
@@ -50,14 +49,14 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.ask(to, Body::FindNode { target: self.me.id }, Purpose::Reunite, now);
     }
 
-    /// Asks who is close to us where a stranger comes from.
+    /// Asks an unknown server for this node's neighbours.
     pub(super) fn on_stranger(&mut self, stranger: Contact<P>, now: Now) {
         if stranger.id != self.me.id && self.table.entry(&stranger.id).is_none() {
             self.ask(stranger, Body::FindNode { target: self.me.id }, Purpose::Reunite, now);
         }
     }
 
-    /// One of the lost is back, or a stranger answered. If many are with it, they are found through it.
+    /// Starts a lookup if a probe's response reveals another partition.
     pub(super) fn on_found_again(&mut self, from: &Contact<P>, named: Vec<Contact<P>>, now: Now) {
         if let Some(at) = self.lost.iter().position(|c| c.id == from.id) {
             self.lost.remove(at);
@@ -74,7 +73,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.start(None, goal, self.me.id, seeds, Class::Maintenance, now);
     }
 
-    /// The others are found. What is ours belongs to those closest to it among all.
+    /// Republishes own values if the merge added many contacts.
     pub(super) fn on_reunited(&mut self, known: usize, now: Now) {
         if self.table.len() >= known + REUNITE_STRANGERS.max(known / 4) {
             self.timers.set(Timer::Republish, now.mono);

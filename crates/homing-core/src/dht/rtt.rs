@@ -1,13 +1,13 @@
-//! Retransmission timeouts: RFC 6298 with Bamboo's first sample.
+//! Retransmission timeouts, following RFC 6298 with Bamboo's rule for the first sample.
 //!
-//! `RTO = srtt + 4·rttvar + 10 ms`, first sample `4·RTT + 10 ms`, doubled per failure, within
-//! [`RTO_MIN`]–[`RTO_MAX`]. Whom we never measured gets the same formula over everybody.
+//! `RTO = srtt + 4·rttvar + 10 ms`, initially `4·RTT + 10 ms`, doubled per failure and clamped to
+//! [`RTO_MIN`]–[`RTO_MAX`]. Unmeasured contacts use the estimate across all contacts.
 
 use std::time::Duration;
 
 use super::limits::{RTO_MAX, RTO_MIN, RTO_UNKNOWN};
 
-/// Smoothed round trip of one contact (or of all). Microseconds; zero: never measured.
+/// A smoothed round-trip time in microseconds; zero means unmeasured.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Rtt {
     srtt_us: u32,

@@ -1,4 +1,4 @@
-//! Answering requests. Never asks anything back: whom a request made us curious about is queued.
+//! Serves requests. Handlers never send requests themselves; they queue contacts for verification.
 
 use homing_base::{NodeId, Now, Wall};
 
@@ -55,8 +55,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.tell(from, id, answer, Class::Maintenance);
     }
 
-    /// A request shows that a known contact lives; an unknown one is queued for verification when it
-    /// would be of use.
+    /// Marks a known sender as alive, or queues an unknown one for verification if it would fit.
     fn meet(&mut self, from: &Contact<P>, server: bool, now: Now) {
         if !server {
             return;
@@ -80,7 +79,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
     }
 
-    /// Hearsay must not aim us at one network: see [`GROUP_PER_QUEUE`].
+    /// Returns whether the contact's subnet has too many pending pings; see [`GROUP_PER_QUEUE`].
     fn queue_is_crowded(&self, contact: &Contact<P>) -> bool {
         let Some(group) = contact.place.group().filter(|_| self.config.ip_caps) else {
             return false;
@@ -94,7 +93,7 @@ impl<P: Place, V: Value> Dht<P, V> {
             .is_some_and(|n| n >= verified().min(VERIFY_QUEUE_MAX / 2))
     }
 
-    /// A goodbye is believed of a contact that we know, and only as far as doubting it.
+    /// Marks a known contact as suspect when it announces that it is leaving.
     fn on_leaving(&mut self, from: &NodeId) {
         match self.table.entry_mut(from) {
             Some(entry) => entry.failures = entry.failures.max(1),
@@ -102,7 +101,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
     }
 
-    /// The closest that we know, closest first: k of them, or as many as an answer has room for.
+    /// Returns up to k closest contacts, as many as fit in a response.
     fn near(&self, target: &NodeId, asker: &NodeId) -> Vec<Contact<P>> {
         self.fitting(self.table.closest(target, self.config.k, Some(asker)))
     }
@@ -132,7 +131,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         found.into_iter().take(VALUES_PER_ANSWER_MAX).map(Value::wire).collect()
     }
 
-    /// What is known here, for a local lookup.
+    /// Returns the locally stored values for a slot.
     pub(super) fn held_here(&self, slot: &Slot, now: Now) -> Vec<V> {
         let own =
             self.own.iter().filter(|(_, v)| v.fits(slot) && v.is_current(now)).map(|(_, v)| v);
@@ -155,7 +154,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         verdict
     }
 
-    /// The door for every value that comes from outside.
+    /// Verifies a value received from the network and checks that it belongs in `slot`.
     pub(super) fn verify_value(
         &mut self,
         wire: &V::Wire,
@@ -169,8 +168,8 @@ impl<P: Place, V: Value> Dht<P, V> {
         fitting
     }
 
-    /// Among the 2k closest: as long as the origin says. Farther out it is a cached copy whose life
-    /// shrinks with the number of nodes in between (Kademlia §2.3).
+    /// Returns when a copy expires here. Outside the 2k closest nodes it is only cached, for a time
+    /// that shrinks with distance (Kademlia §2.3).
     fn local_expiry(&self, slot: &Slot, now: Now) -> Option<Wall> {
         let replicas = 2 * self.config.k;
         if self.table.count_closer(&slot.key, &self.me.id, replicas) < replicas {
@@ -182,7 +181,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         (life >= CACHE_LIFE_MIN).then(|| now.wall.after(life))
     }
 
-    /// The answering half of a leafset exchange.
+    /// Answers a leafset exchange.
     fn compare_siblings(
         &mut self,
         from: &Contact<P>,
@@ -205,8 +204,8 @@ impl<P: Place, V: Value> Dht<P, V> {
         Body::Siblings { contacts, doubted, session_s: self.session_s(), leaf: self.leaf() }
     }
 
-    /// Whom the asker lacks: nodes within the reach of its leafset that it did not list. Those it did list
-    /// are left out before the answer is cut to k, else they fill it whenever they are nearer.
+    /// Returns nodes missing from the requester's leafset. Listed nodes are excluded before
+    /// truncating to k, or they would fill the response.
     fn lacking(&self, asker: &NodeId, known: &[u64], leaf: Option<Leaf>) -> Vec<Contact<P>> {
         let distance = |prefix: u64| prefix ^ id_prefix(asker);
         let whole = known.len() >= self.config.k;
@@ -227,8 +226,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.fitting(lacking)
     }
 
-    /// A sibling leaves out somebody whom we would name to it: one of us is wrong, and a ping tells
-    /// who. So news of a death travels against the direction of the question, too.
+    /// Pings a node that a sibling omitted, so that the responder also learns about failures.
     fn recheck_omitted(&mut self, contact: &Contact<P>, now: Now) {
         let recent = self.intervals().exchange;
         let quiet = |e: &Entry<P>| now.mono.since(e.heard) > recent;
@@ -250,7 +248,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         u32::try_from(self.estimates.own_session().as_secs()).unwrap_or(u32::MAX)
     }
 
-    /// Hearsay about one node: queued for a ping if it would be of use, else kept as a spare.
+    /// Queues a referred contact for verification if it would fit, or keeps it as a spare.
     pub(super) fn on_referral(&mut self, contact: &Contact<P>) {
         if self.table.entry(&contact.id).is_some() || self.is_doubted(id_prefix(&contact.id)) {
             return;

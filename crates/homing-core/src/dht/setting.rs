@@ -1,24 +1,20 @@
-//! The mode as a whole network's choice: what the reference says that carries it.
+//! The network-wide DHT mode and the rule for choosing it.
 //!
 //! ```text
 //! /homing/dht/kademlia        /homing/dht/cluster/S        S: members above which a cluster splits
 //! ```
-//! The choice is a bound reference ([`homing_base::Reference`]) called [`SETTING_NAME`] of an identity that the
-//! network's nodes are configured with. So it is signed, numbered, ends, and is kept and found like every
-//! reference; nothing here has to be proven once more. Normative: `spec/08-dht.md`.
-//!
-//! What to choose, [`Advisor`] says from the size and the mean session that the owner's node measures:
+//! The mode is published as a bound [`homing_base::Reference`] named [`SETTING_NAME`], owned by an
+//! identity that all nodes are configured with. It is signed and resolved like any other reference;
+//! see `spec/08-dht.md`. [`Advisor`] picks the mode from the owner's measurements:
 //!
 //! ```text
 //! turnover = 3,600 s / mean session, per hour
 //!            0 ......... CALM ................. BUSY .........
 //!            kademlia  │  as it is             │  clusters of 16, from 256 nodes on of 64
 //! ```
-//! Between the two nothing changes, nor before the same answer has held for the owner's patience: so churn
-//! that wavers does not make a network waver. Why there: from one turnover per hour on lookups in clusters
-//! run into a quarter fewer dead nodes, below it nothing was found between the two (`docs/design/dht.md`);
-//! and under such churn the measured session is two to three times too long, since whoever is dead counts
-//! as living until somebody finds out.
+//! The gap between the thresholds and a hold time prevent flapping. Clusters start to pay off at
+//! about one turnover per hour (`docs/design/dht.md`). The thresholds are lower because failures
+//! are detected late, which inflates the measured session two- to threefold.
 
 use std::time::Duration;
 
@@ -27,23 +23,23 @@ use homing_base::Mono;
 use super::Mode;
 use crate::cluster::Bounds;
 
-/// What its owner calls the reference.
+/// The name of the reference that holds the mode.
 pub const SETTING_NAME: &str = "dht-setting";
 const PATH: &str = "/homing/dht/";
-/// Measured turnovers per hour from which on clusters are chosen.
+/// The measured turnovers per hour at which cluster mode is chosen.
 const BUSY: f64 = 0.75;
-/// Measured turnovers per hour below which they are given up.
+/// The measured turnovers per hour below which Kademlia mode is chosen.
 const CALM: f64 = 0.4;
-/// Nodes from which on clusters are of 64; below half as many they are of 16 again.
+/// The network size at which clusters grow to 64. They return to 16 below half of it.
 const MANY: f64 = 256.0;
 
-/// Deaths that a node must have seen before churn is a reason: without any, what it tells is its prior.
+/// Failures required before the churn estimate reflects more than its prior.
 const DEATHS_MIN: u64 = 3;
 
-/// What the owner's node measures.
+/// Measurements from the node that owns the setting.
 #[derive(Clone, Copy, Debug)]
 pub struct Measured {
-    /// Nodes in the network; `None`: too early to tell.
+    /// The estimated network size, if known.
     pub size: Option<f64>,
     /// Mean session of a node.
     pub session: Duration,
@@ -55,18 +51,18 @@ pub struct Measured {
 #[derive(Clone, Debug)]
 pub struct Advisor {
     patience: Duration,
-    /// The choice that differs from what is, and since when it has been the answer.
+    /// A pending recommendation and when it was first made.
     leaning: Option<(Mode, Mono)>,
 }
 
 impl Advisor {
-    /// Changes nothing before the same answer has held for `patience`.
+    /// Creates an advisor that acts once a recommendation has held for `patience`.
     #[must_use]
     pub fn new(patience: Duration) -> Self {
         Self { patience, leaning: None }
     }
 
-    /// What is measured while the network is in a mode. `Some`: it is time to choose this one.
+    /// Records a measurement and returns the new mode if it is time to switch.
     pub fn observe(&mut self, measured: &Measured, current: Mode, now: Mono) -> Option<Mode> {
         let wanted = wanted(measured, current);
         if wanted == current {
@@ -109,7 +105,7 @@ impl Mode {
         }
     }
 
-    /// Reads a value; `None`: it names no mode that this version has, or clusters that none works with.
+    /// Parses a setting. Returns `None` for an unknown mode or an invalid cluster size.
     #[must_use]
     pub fn from_setting(value: &str) -> Option<Self> {
         let choice = value.strip_prefix(PATH)?;
@@ -117,7 +113,7 @@ impl Mode {
             Some(size) => Self::Cluster(Bounds { split_above: size.parse().ok()? }.check().ok()?),
             None => Self::Kademlia,
         };
-        // One text per mode: no leading zeros, nothing behind.
+        // Accept only the canonical form.
         (mode.setting() == value).then_some(mode)
     }
 }
@@ -134,7 +130,7 @@ mod tests {
         Measured { size: Some(size), session: session_minutes * MINUTE, deaths: 3 }
     }
 
-    /// What is chosen within an hour, and in which minute, of a network that stays the same.
+    /// Returns the mode chosen within an hour of constant conditions, and the minute it was chosen.
     fn chosen(size: f64, session_minutes: u32, current: Mode) -> Option<(u64, Mode)> {
         let mut advisor = Advisor::new(10 * MINUTE);
         (0..60).find_map(|minute| {

@@ -1,9 +1,8 @@
-//! Values held for others, within bounds.
+//! Bounded storage for verified replicas.
 //!
-//! A copy lives until its origin's signed expiry, or shorter when it is only cached on a path. Highest
-//! precedence wins, per slot and signer. When full, the most distant bucket's oldest copy goes
-//! first; what would itself be the first to go is refused. Nothing is kept unverified: only a
-//! [`Value`] can be put.
+//! A copy lasts until its signed expiry, or less if it is only cached. The highest precedence wins
+//! per slot and signer. When full, the store evicts the oldest copy in the farthest bucket and
+//! refuses values that would be evicted first.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,12 +16,12 @@ use super::limits::{
 use super::message::Verdict;
 use super::value::{Kind, Slot, Value};
 
-/// One copy.
+/// A stored replica.
 #[derive(Clone, Debug)]
 pub struct Held<V> {
-    /// What.
+    /// The verified value.
     pub value: V,
-    /// When it goes: the origin's expiry or sooner.
+    /// The local expiry, no later than the signed one.
     pub until: Wall,
     /// When somebody last stored or offered it.
     pub refreshed: Mono,
@@ -37,12 +36,12 @@ impl<V: Value> Held<V> {
     }
 }
 
-/// Bounds, so that tests and small machines can choose lower ones.
+/// Storage limits, adjustable for tests and small machines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Quota {
-    /// Records in all.
+    /// The maximum number of records.
     pub records: usize,
-    /// Bytes in all.
+    /// The maximum total size in bytes.
     pub bytes: usize,
     /// Records that one storing peer may occupy.
     pub peer_records: usize,
@@ -61,10 +60,10 @@ impl Default for Quota {
     }
 }
 
-/// Shed order: fewest common bits with us first, then oldest.
+/// Eviction order: farthest bucket first, then oldest.
 type Rank = (usize, Mono, Slot, NodeId);
 
-/// All copies of one node.
+/// A node's replica store.
 #[derive(Clone, Debug)]
 pub struct Values<V> {
     me: NodeId,
@@ -76,20 +75,20 @@ pub struct Values<V> {
 }
 
 impl<V: Value> Values<V> {
-    /// Empty.
+    /// Creates an empty store.
     #[must_use]
     pub fn new(me: NodeId, quota: Quota) -> Self {
         let (slots, order, usage) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
         Self { me, quota, slots, order, usage, bytes: 0 }
     }
 
-    /// Copies held.
+    /// Returns the number of replicas.
     #[must_use]
     pub fn len(&self) -> usize {
         self.order.len()
     }
 
-    /// Whether nothing is held.
+    /// Returns whether the store is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.order.is_empty()
@@ -101,13 +100,13 @@ impl<V: Value> Values<V> {
         self.usage.len()
     }
 
-    /// Bytes held.
+    /// Returns the total size in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// What answers `slot` now; an address matches agent slots by prefix.
+    /// Returns the unexpired values for `slot`. An address matches agent slots by prefix.
     pub fn find(&self, slot: &Slot, now: Now) -> impl Iterator<Item = &V> {
         let (from, to) = match slot.kind {
             Kind::Address => {
@@ -126,7 +125,7 @@ impl<V: Value> Values<V> {
         self.slots.iter().flat_map(|(slot, held)| held.iter().map(move |h| (slot, h)))
     }
 
-    /// Keeps `value` until `until` at most (its own expiry bounds it anyway).
+    /// Stores `value` until the earlier of `until` and its signed expiry.
     pub fn put(&mut self, slot: Slot, value: V, by: NodeId, until: Wall, now: Now) -> Verdict {
         if slot.kind == Kind::Address || !value.fits(&slot) || !value.is_current(now) {
             return Verdict::Refused;
@@ -153,8 +152,7 @@ impl<V: Value> Values<V> {
         Verdict::Kept
     }
 
-    /// The verdict if a copy of the same signer is here already and not older. One that has expired but
-    /// was not swept yet pins nothing.
+    /// Returns a verdict if an equal or newer unexpired value from the same signer is stored.
     fn compare(&mut self, slot: &Slot, value: &V, until: Wall, now: Now) -> Option<Verdict> {
         let signer = value.signer();
         let held = self.slots.get_mut(slot)?.iter_mut().find(|h| h.value.signer() == signer)?;
@@ -172,7 +170,7 @@ impl<V: Value> Values<V> {
         }
     }
 
-    /// Room means: within the peer's account, and not itself the first to be shed.
+    /// Returns whether the value fits the peer's quota and would not be evicted at once.
     fn has_room(&self, slot: &Slot, by: &NodeId, bytes: usize) -> bool {
         let (records, used) = self.usage.get(&self.account(*by)).copied().unwrap_or_default();
         if records >= self.quota.peer_records || used + bytes > self.quota.peer_bytes {
@@ -183,8 +181,8 @@ impl<V: Value> Values<V> {
         !full || self.common_bits(slot) > first
     }
 
-    /// First come, first kept: a full slot takes a newer version of what it has, and a newcomer only
-    /// in the place of a copy that is over. So nobody is pushed out, however many claim the same.
+    /// Returns whether a slot accepts this signer. A full slot accepts updates, but a new signer
+    /// can only replace an expired copy.
     fn has_place_in_slot(&mut self, slot: &Slot, signer: &NodeId, now: Now) -> bool {
         let Some(held) = self.slots.get(slot).filter(|h| h.len() >= slot.capacity()) else {
             return true;
@@ -241,7 +239,7 @@ impl<V: Value> Values<V> {
         Distance::between(&self.me, &slot.key).common_bits()
     }
 
-    /// Drops what is over. Returns how many.
+    /// Removes expired copies and returns how many there were.
     pub fn sweep(&mut self, now: Now) -> usize {
         let gone: Vec<_> = self
             .iter()
@@ -254,7 +252,7 @@ impl<V: Value> Values<V> {
         gone.len()
     }
 
-    /// Of these digests, those that no copy here has; the others count as refreshed.
+    /// Returns the digests that are not stored here, and marks the others as refreshed.
     pub fn missing(&mut self, digests: &[u64], now: Mono) -> Vec<u64> {
         let mut here = BTreeSet::new();
         for (slot, held) in &mut self.slots {
@@ -276,7 +274,7 @@ impl<V: Value> Values<V> {
     }
 }
 
-/// Eight bytes that name one version of one value in one slot. A collision only delays a copy.
+/// Hashes a value's slot, signer and sequence. A collision only delays replication.
 #[must_use]
 pub fn digest<V: Value>(slot: &Slot, value: &V) -> u64 {
     let parts =

@@ -1,15 +1,14 @@
-//! The routing table: everybody who answered us directly, sorted by distance from us.
+//! The routing table: nodes that have answered directly, sorted by distance.
 //!
 //! ```text
 //! entries   near ◄──────────────────────────────────────────────► far
 //!           |◄ leafset: k closest ►|
 //!           … bucket 12 | bucket 11 |   bucket 10   | … | bucket 0      (bucket = common prefix bits)
 //! ```
-//! One sorted array holds all 256 buckets without storage for empty ones; the closest n to any key
-//! are found by descending the prefix trie that the array implies. A bucket holds k contacts; our
-//! own k closest are admitted beyond that, so that the leafset is whole. In a cluster the leafset is all that
-//! share our first *depth* bits, if these are more. *Spares* are hearsay: they
-//! may be pinged, and enter only when they answer. Not here: when to ping whom ([`super::recovery`]).
+//! One sorted array holds all 256 buckets and is searched as an implicit prefix trie. A bucket
+//! holds k contacts, or more if they belong to the leafset: the k closest nodes, or the whole
+//! cluster if that is larger. *Spares* are admitted only after answering a ping from
+//! [`super::recovery`].
 //!
 //! Subnet limits never leave a slot empty. Contacts from an over-represented subnet fill free slots
 //! and are the first to be replaced. Once the table spans k subnets, they also stop counting as
@@ -26,21 +25,21 @@ use super::limits::{
 use super::rtt::Rtt;
 use super::subnets::SubnetCounts;
 
-/// Tables hold some two hundred entries and there may be many tables: they grow by this many.
+/// The allocation step, kept small because the simulator holds many tables.
 const GROWTH: usize = 32;
 
 /// A contact that answered us directly.
 #[derive(Clone, Debug)]
 pub struct Entry<P> {
-    /// Who and where.
+    /// The node's ID and location.
     pub contact: Contact<P>,
     /// Its measured round trip.
     pub rtt: Rtt,
     /// When it last answered.
     pub heard: Mono,
-    /// When it entered.
+    /// When it was added.
     pub since: Mono,
-    /// Requests in a row that it did not answer.
+    /// The number of consecutive unanswered requests.
     pub failures: u8,
     /// The table is diverse and has [`GROUP_PER_TABLE`] closer contacts from the same subnet.
     surplus: bool,
@@ -53,22 +52,22 @@ impl<P> Entry<P> {
     }
 }
 
-/// Hearsay: known from another node's answer.
+/// A replacement candidate, usually learned from another node's response.
 #[derive(Clone, Debug)]
 pub struct Spare<P> {
-    /// Who and where.
+    /// The node's ID and location.
     pub contact: Contact<P>,
     bucket: u16,
 }
 
-/// What became of a contact that answered.
+/// The result of [`Table::admit`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
-    /// It was in the table.
+    /// The contact was already in the table.
     Known,
-    /// It is now.
+    /// The contact was added.
     Entered,
-    /// Its bucket is full: it is a spare.
+    /// The bucket is full, so the contact became a spare.
     Spare,
     /// The contact is the local node.
     Refused,
@@ -92,7 +91,7 @@ pub struct Table<P> {
 }
 
 impl<P: Place> Table<P> {
-    /// An empty table of the node `me`; `caps`: enforce the limits per IP neighbourhood.
+    /// Creates an empty table for the node `me`. `caps` enables the subnet limits.
     #[must_use]
     pub fn new(me: NodeId, k: usize, caps: bool) -> Self {
         Self {
@@ -108,13 +107,13 @@ impl<P: Place> Table<P> {
         }
     }
 
-    /// Contacts in it.
+    /// Returns the number of contacts.
     #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether nobody answered yet.
+    /// Returns whether the table has no contacts.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
@@ -126,24 +125,24 @@ impl<P: Place> Table<P> {
         &self.entries
     }
 
-    /// Spares, in no order of meaning.
+    /// Returns the spares in no particular order.
     #[must_use]
     pub fn spares(&self) -> &[Spare<P>] {
         &self.spares
     }
 
-    /// The entry of a node.
+    /// Returns a node's entry.
     #[must_use]
     pub fn entry(&self, id: &NodeId) -> Option<&Entry<P>> {
         self.position(id).ok().map(|i| &self.entries[i])
     }
 
-    /// The entry of a node, to change what was measured.
+    /// Returns a node's entry for updating.
     pub fn entry_mut(&mut self, id: &NodeId) -> Option<&mut Entry<P>> {
         self.position(id).ok().map(|i| &mut self.entries[i])
     }
 
-    /// The leafset: our k closest that are not in doubt, or the members of our cluster if these are more.
+    /// Returns the leafset: the k closest responsive nodes, or the whole cluster if that is larger.
     pub fn siblings(&self) -> impl Iterator<Item = &Entry<P>> {
         let members = self.members().len();
         let sound = self.entries.iter().enumerate().filter(|(_, e)| e.is_eligible());
@@ -184,8 +183,7 @@ impl<P: Place> Table<P> {
         }
     }
 
-    /// Our cluster is now so deep, and at most `kept` of its members are kept. What the leafset no longer
-    /// covers leaves the buckets that it made too large.
+    /// Sets the cluster depth and member limit, then trims oversized buckets.
     pub fn set_leaf(&mut self, leaf: Option<(u8, usize)>) {
         self.leaf = leaf;
         for bucket in 0..=self.deepest_bucket() {
@@ -218,13 +216,13 @@ impl<P: Place> Table<P> {
         self.entries.first().map_or(0, |e| self.bucket_of(&e.contact.id))
     }
 
-    /// Visits entries in order of distance to `target` until `visit` says `false`.
+    /// Visits entries in order of distance to `target` until `visit` returns `false`.
     pub fn visit_closest(&self, target: &NodeId, mut visit: impl FnMut(&Entry<P>) -> bool) {
         let turn = id_prefix(&self.me) ^ id_prefix(target);
         descend(&self.prefixes, 0..self.prefixes.len(), turn, &mut |i| visit(&self.entries[i]));
     }
 
-    /// The `n` contacts closest to `target` that are not in doubt and not `except`.
+    /// Returns the `n` responsive contacts closest to `target`, preferring diverse subnets.
     #[must_use]
     pub fn closest(&self, target: &NodeId, n: usize, except: Option<&NodeId>) -> Vec<Contact<P>> {
         let entries = self.select(target, n, |e| Some(&e.contact.id) != except);
@@ -264,7 +262,7 @@ impl<P: Place> Table<P> {
         self.count_closer_of(target, id, max, |_| true)
     }
 
-    /// As [`Table::count_closer`], of those contacts that count.
+    /// Like [`Table::count_closer`], but only for entries that match `counts`.
     pub fn count_closer_of(
         &self,
         target: &NodeId,
@@ -282,7 +280,7 @@ impl<P: Place> Table<P> {
         count
     }
 
-    /// A contact answered us: it enters if its bucket has room or it is one of our k closest.
+    /// Adds or refreshes a contact that has answered.
     pub fn admit(&mut self, contact: &Contact<P>, now: Mono) -> Admission {
         if contact.id == self.me {
             return Admission::Refused;
@@ -399,14 +397,15 @@ impl<P: Place> Table<P> {
         entry
     }
 
-    /// Contacts that failed often enough to go.
+    /// Returns the contacts that are due for eviction.
     #[must_use]
     pub fn dead(&self) -> Vec<NodeId> {
         let dead = self.entries.iter().filter(|e| e.failures >= FAILURES_TO_EVICT);
         dead.map(|e| e.contact.id).collect()
     }
 
-    /// Keeps hearsay for later; a full bucket of spares replaces the one at `replace`, if given.
+    /// Adds a spare. If its bucket's spares are full, overwrites the one at index `replace`, if
+    /// given.
     pub fn add_spare(&mut self, contact: &Contact<P>, replace: Option<usize>) {
         if contact.id == self.me || self.position(&contact.id).is_ok() {
             return;
@@ -433,7 +432,7 @@ impl<P: Place> Table<P> {
         }
     }
 
-    /// A known node is elsewhere now.
+    /// Updates a known node's location.
     pub fn relocate(&mut self, contact: &Contact<P>) {
         if let Some(entry) = self.entry_mut(&contact.id) {
             entry.contact.place = contact.place.clone();
@@ -443,7 +442,7 @@ impl<P: Place> Table<P> {
         }
     }
 
-    /// Forgets hearsay.
+    /// Removes a spare.
     pub fn drop_spare(&mut self, id: &NodeId) {
         self.spares.retain(|s| s.contact.id != *id);
     }
@@ -454,8 +453,7 @@ impl<P: Place> Table<P> {
         self.spares.iter().filter(of_bucket).map(|s| &s.contact)
     }
 
-    /// Hearsay that belongs into our leafset: its bucket was full when we heard of it, and the leafset has
-    /// grown outwards since.
+    /// Returns the spares that the leafset has grown to cover.
     #[must_use]
     pub fn spare_siblings(&self) -> Vec<Contact<P>> {
         let nearer = self.spares.iter().filter(|s| self.is_sibling(&s.contact.id));
@@ -500,8 +498,8 @@ impl<P: Place> Table<P> {
     }
 }
 
-/// Visits the indices of a sorted array of 64-bit keys in order of `key ^ turn`, until `visit` says
-/// `false`. The array is a trie: each range splits at its first differing bit.
+/// Visits the indices of sorted `keys` in order of `key ^ turn` until `visit` returns `false`. Each
+/// range splits at its first differing bit, as in a trie.
 pub fn descend(
     keys: &[u64],
     range: Range<usize>,

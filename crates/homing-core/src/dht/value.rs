@@ -1,4 +1,4 @@
-//! Values and the slots they live in.
+//! DHT values and their slots.
 //!
 //! ```text
 //! kind 1 agent      key = node ID                         one value: the newest record
@@ -7,9 +7,8 @@
 //! kind 4 address    key = 15 bytes of the node ID ‖ 0…     a question only: matches agent slots
 //! kind 5 bound      key = point of owner and name          one value: the newest binding and record
 //! ```
-//! [`Value`] is what the DHT needs of a value; [`Item`] is the real one, a simulator may
-//! use a cheaper one that can still be forged and found out. Bytes become values by
-//! [`Value::verify`] only.
+//! Daemons implement [`Value`] with [`Item`]; the simulator uses a cheaper type. [`Value::verify`]
+//! is the only way to turn bytes into a value.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -21,7 +20,7 @@ use homing_base::{
     UnverifiedRecord, Wall,
 };
 
-/// What a slot is about.
+/// The type of value in a slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[repr(u8)]
 pub enum Kind {
@@ -31,7 +30,7 @@ pub enum Kind {
     Name = 2,
     /// A mutable reference.
     Reference = 3,
-    /// Agent records whose node ID begins with an address. Asked for, never stored under.
+    /// Agent records whose node ID starts with an address. Used only in queries.
     Address = 4,
     /// A reference by its owner and name.
     Bound = 5,
@@ -47,10 +46,10 @@ impl Kind {
     }
 }
 
-/// A place for values: kind and key.
+/// The kind and key under which values are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Slot {
-    /// What it is about.
+    /// The type of value.
     pub kind: Kind,
     /// Its position in the ID space.
     pub key: NodeId,
@@ -63,7 +62,7 @@ impl Slot {
         Self { kind: Kind::Agent, key: id }
     }
 
-    /// The question for an address.
+    /// Returns the slot for querying by address.
     #[must_use]
     pub fn address(address: &Address) -> Self {
         let mut key = [0; 32];
@@ -77,60 +76,60 @@ impl Slot {
         Self { kind: Kind::Name, key: NodeId::derived("homing name v1", name.as_str().as_bytes()) }
     }
 
-    /// The slot of a reference: of its owner and name when it is bound, else of its IPNS name.
+    /// Returns a reference's slot: by owner and name if it is bound, otherwise by IPNS name.
     #[must_use]
     pub fn reference(reference: &Reference) -> Self {
         let kind = if reference.binding.is_some() { Kind::Bound } else { Kind::Reference };
         Self { kind, key: reference.point() }
     }
 
-    /// Values that one slot keeps.
+    /// Returns the maximum number of values in this slot.
     #[must_use]
     pub fn capacity(&self) -> usize {
         if self.kind == Kind::Name { super::limits::CLAIMS_PER_NAME_MAX } else { 1 }
     }
 }
 
-/// What the DHT needs of a value.
+/// A signed value that the DHT can store.
 pub trait Value: Clone + fmt::Debug + PartialEq {
-    /// The value as it travels: nothing believed.
+    /// The unverified wire form.
     type Wire: Clone + fmt::Debug + PartialEq;
 
-    /// The only way from [`Value::Wire`]: signature, lifetime and size checked.
+    /// Checks the signature, lifetime and size.
     ///
     /// # Errors
-    /// [`Unbelievable`].
+    /// Returns the reason why the value is invalid.
     fn verify(wire: &Self::Wire, now: Now) -> Result<Self, Unbelievable>;
-    /// The form that travels.
+    /// Returns the wire form.
     fn wire(&self) -> Self::Wire;
-    /// Bytes of the form that travels.
+    /// Returns the size of the wire form in bytes.
     fn wire_len(wire: &Self::Wire) -> usize;
-    /// Who signed it.
+    /// Returns the signer's node ID.
     fn signer(&self) -> NodeId;
-    /// Whether it may live in, or answers, `slot`.
+    /// Returns whether the value matches `slot`.
     fn fits(&self, slot: &Slot) -> bool;
-    /// Its sequence.
+    /// Returns the sequence number.
     fn sequence(&self) -> Seq;
-    /// When its origin says it ends.
+    /// Returns the signed expiry.
     fn expires(&self) -> Wall;
-    /// Whether it is true now.
+    /// Returns whether the value is valid at `now`.
     fn is_current(&self, now: Now) -> bool;
-    /// Which of two values of one signer wins.
+    /// Orders two values from the same signer; the greater one wins.
     fn precedence(&self, other: &Self) -> Ordering;
 }
 
 /// Why a value is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unbelievable {
-    /// Not a value, or too long.
+    /// The value cannot be decoded or is too long.
     Malformed,
-    /// Signed by nobody, or by another.
+    /// The signature is invalid or from the wrong key.
     Forged,
     /// Expired, or from the future.
     Untimely,
 }
 
-/// Whether the node ID answers the question of `slot`.
+/// Returns whether a node ID matches `slot`.
 #[must_use]
 pub fn id_fits(id: &NodeId, slot: &Slot) -> bool {
     match slot.kind {
@@ -140,7 +139,7 @@ pub fn id_fits(id: &NodeId, slot: &Slot) -> bool {
     }
 }
 
-/// What real nodes store.
+/// A value stored by real nodes.
 #[derive(Clone, Debug, PartialEq)]
 #[expect(
     clippy::large_enum_variant,
@@ -154,7 +153,7 @@ pub enum Item {
 }
 
 impl Item {
-    /// The record, if it is one.
+    /// Returns the agent record, if this is one.
     #[must_use]
     pub fn agent(self) -> Option<Record> {
         match self {

@@ -1,4 +1,4 @@
-//! The byte form of DHT messages: deterministic CBOR, the same rules as every mesh message.
+//! Encodes DHT messages as deterministic CBOR, like all mesh messages.
 //!
 //! ```text
 //! message = [id, server, body]            body = [number, fields…]
@@ -11,7 +11,7 @@
 //! 14 Stored verdict 15 Siblings [contact…] [prefix…] session_s leaf?
 //! 16 Wanted [digest…]                     17 Busy
 //! ```
-//! An unknown body number is a message to ignore. Normative: `spec/08-dht.md`.
+//! Messages with an unknown body number are ignored. The specification is `spec/08-dht.md`.
 
 use std::sync::Arc;
 
@@ -35,16 +35,16 @@ pub type RealMessage = Message<Reach, Arc<[u8]>>;
 type RealBody = Body<Reach, Arc<[u8]>>;
 type Written<W> = Result<(), EncodeError<<W as Write>::Error>>;
 
-/// The bytes of a message.
+/// Encodes a message.
 #[must_use]
 pub fn encode(message: &RealMessage) -> Vec<u8> {
     cbor::encode(message)
 }
 
-/// Reads a message.
+/// Decodes a message.
 ///
 /// # Errors
-/// When the bytes are too long, not deterministic CBOR, or no message that we know.
+/// Fails if the input is too long, is not deterministic CBOR or has an unknown type.
 pub fn decode(bytes: &[u8]) -> Result<RealMessage, CborError> {
     cbor::decode(bytes, MESSAGE_BYTES_MAX)
 }
@@ -171,7 +171,7 @@ fn decode_body(d: &mut Decoder<'_>, number: u8, fields: u64) -> Result<RealBody,
     if fields == expected { Ok(body) } else { Err(DecodeError::message("wrong field count")) }
 }
 
-/// The fifth field of an exchange, if it has five.
+/// Decodes the optional fifth field of an exchange.
 fn decode_leaf(d: &mut Decoder<'_>, fields: u64) -> Result<Option<Leaf>, DecodeError> {
     if fields != 5 {
         return Ok(None);
@@ -262,13 +262,11 @@ fn bytes_len(len: usize) -> usize {
     head_len(len as u64) + len
 }
 
-/// Bytes of a [`Reach`] within a contact.
 pub(super) fn reach_len(reach: &Reach) -> usize {
     let direct = reach.direct.map_or(1, |d| bytes_len(if d.is_ipv4() { 6 } else { 18 }));
     ID_LEN + direct + reach.relay.as_ref().map_or(0, |r| cbor::encode(r.as_ref()).len())
 }
 
-/// Bytes of a contact.
 pub(super) fn contact_len<P: Place>(contact: &Contact<P>) -> usize {
     1 + ID_LEN + contact.place.wire_len()
 }
@@ -278,7 +276,6 @@ fn leaf_len(leaf: &Option<Leaf>) -> usize {
     leaf.map_or(0, |l| 1 + number(u16::from(l.depth)) + number(l.members))
 }
 
-/// Bytes of a message.
 pub(super) fn message_len<P: Place, V: Value>(message: &Message<P, V::Wire>) -> usize {
     let numbers = |list: &[u64]| {
         head_len(list.len() as u64) + list.iter().map(|n| head_len(*n)).sum::<usize>()

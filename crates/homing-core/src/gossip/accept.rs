@@ -1,4 +1,4 @@
-//! The only door into the table: is it known, is there a budget, is it signed, is it true?
+//! Admits records to the table after checking novelty, rate limits, signature and lifetime.
 
 use homing_base::{NodeId, Now, Seq};
 
@@ -8,19 +8,19 @@ use super::table::{Novelty, Put};
 use super::value::{Claim, Unbelievable, Value, prefix};
 use super::{Gossip, GossipOutput, Passing};
 
-/// What became of a record that a peer sent.
+/// The result of receiving a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Heard {
-    /// New, verified and passed on.
+    /// The record was new, and has been verified and forwarded.
     Fresh,
-    /// Known already.
+    /// The record was already known.
     Again,
-    /// Neither.
+    /// The record was rejected.
     Refused,
 }
 
 impl<V: Value> Gossip<V> {
-    /// This node's own value, or one that was registered with it.
+    /// Publishes this node's own value or one registered with it.
     pub(super) fn publish(&mut self, now: Now, value: V) {
         let id = value.signer();
         if value.expires() <= now.wall {
@@ -87,7 +87,7 @@ impl<V: Value> Gossip<V> {
         }
     }
 
-    /// What is kept, or was passed on lately, counts as known.
+    /// Compares a claim with the stored and recently forwarded records.
     fn novelty(&self, claim: &Claim, now: Now) -> Novelty {
         match self.passing.get(&claim.id) {
             Some(p) if p.mark == claim.mark => Novelty::Same,
@@ -172,7 +172,7 @@ impl<V: Value> Gossip<V> {
         }
     }
 
-    /// The peer sent something that its own checks must have refused.
+    /// Penalises a peer for sending something that it should have rejected itself.
     fn blame(&mut self, now: Now, peer: NodeId) {
         self.stats.forged += 1;
         if self.offenders.len() >= OFFENDERS_MAX && !self.offenders.contains_key(&peer) {
@@ -193,7 +193,7 @@ impl<V: Value> Gossip<V> {
         }
     }
 
-    /// The newest version at `prefix`, kept or passing, with its hops.
+    /// Returns the newest stored or in-transit record at `prefix`, with its hop count.
     pub(super) fn held(&self, now: Now, prefix: u64) -> Option<(&V, u8)> {
         let kept = self.table.at(prefix).map(|(_, e)| (&e.value, e.hops)).next();
         let passing = || {
@@ -203,7 +203,7 @@ impl<V: Value> Gossip<V> {
         kept.or_else(passing).filter(|(value, _)| value.expires() > now.wall)
     }
 
-    /// The sequence and the short mark of the newest version at `prefix`, kept or passing.
+    /// Returns the sequence and short mark of the newest record at `prefix`.
     pub(super) fn version(&self, now: Now, prefix: u64) -> Option<(Seq, u32)> {
         let kept = self.table.at(prefix).next().filter(|(_, e)| e.value.expires() > now.wall);
         kept.map(|(_, e)| (e.value.sequence(), (e.mark >> 32) as u32)).or_else(|| {

@@ -1,11 +1,11 @@
-//! What one peer is still to be told, by record and by time.
+//! A peer's pending announcements, indexed by record and by due time.
 //!
 //! ```text
 //! first   never announced: goes along with whatever is due next, and is due itself soon
 //! later   pushed and not acknowledged, or announced before: stands in order of time
 //! ```
-//! A peer that never answers keeps thousands waiting; only what is due is looked at. Whether and how
-//! often something is announced is decided in `push`.
+//! An unresponsive peer can have thousands pending, so only due ones are visited. `push` decides
+//! what to announce and how often.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,21 +14,21 @@ use homing_base::Mono;
 
 use super::limits::{HAVE_QUEUE_MAX, ITEMS_MAX};
 
-/// An announcement that waits.
+/// A pending announcement.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Announcement {
     pub(super) due: Mono,
-    /// How often it was made.
+    /// The number of times it has been sent.
     pub(super) made: u8,
-    /// How often it is made at most, unless the peer shows before that it knows.
+    /// The maximum number of times to send it without an acknowledgement.
     pub(super) most: u8,
     pub(super) sync: bool,
-    /// When the record itself was sent, which is sent once more before it is announced.
+    /// When the record was pushed. It is resent once before being announced.
     pub(super) pushed: Option<Mono>,
 }
 
 impl Announcement {
-    /// Nothing was said or sent yet.
+    /// Returns whether the record has been neither announced nor pushed.
     pub(super) fn is_first(&self) -> bool {
         self.made == 0 && self.pushed.is_none()
     }
@@ -38,7 +38,7 @@ impl Announcement {
     }
 }
 
-/// What is due.
+/// Announcements and retransmissions that are due.
 #[derive(Debug, Default)]
 pub(super) struct Due {
     /// To announce: fresh ones, reconciled ones. At most [`ITEMS_MAX`] of each.
@@ -56,16 +56,16 @@ impl Due {
     }
 }
 
-/// All that waits for one peer, by prefix; at most [`HAVE_QUEUE_MAX`].
+/// A peer's announcement queue, limited to [`HAVE_QUEUE_MAX`] entries.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Announcements {
     waiting: BTreeMap<u64, Announcement>,
-    /// Whether it is a later one, when it is due, which it is.
+    /// Ordered by (is a repeat, due time, prefix).
     order: BTreeSet<(bool, Mono, u64)>,
 }
 
 impl Announcements {
-    /// Adds one, or replaces what waits at `place`; nothing happens when the queue is full.
+    /// Adds or replaces an announcement. Does nothing if the queue is full.
     pub(super) fn put(&mut self, place: u64, announcement: Announcement) {
         if self.waiting.len() >= HAVE_QUEUE_MAX && !self.waiting.contains_key(&place) {
             return;
@@ -76,28 +76,26 @@ impl Announcements {
         self.order.insert(announcement.key(place));
     }
 
-    /// Takes one out.
     pub(super) fn remove(&mut self, place: u64) -> Option<Announcement> {
         let gone = self.waiting.remove(&place)?;
         self.order.remove(&gone.key(place));
         Some(gone)
     }
 
-    /// The one at `place` is made once at most, if it is a first one. Whether it is.
+    /// Limits an unsent announcement to one transmission, and returns whether it was unsent.
     pub(super) fn limit_first(&mut self, place: u64) -> bool {
         let first = self.waiting.get_mut(&place).filter(|waiting| waiting.is_first());
         first.map(|waiting| waiting.most = 1).is_some()
     }
 
-    /// When something is due.
     pub(super) fn next_due(&self) -> Option<Mono> {
         let first = self.order.first().map(|(_, due, _)| *due);
         let later = self.order.range((true, Mono(0), 0)..).next().map(|(_, due, _)| *due);
         first.into_iter().chain(later).min()
     }
 
-    /// What is due, and with it everything that was never announced. What is not made for the last
-    /// time waits again, twice as long as `timeout` and then twice as long each time.
+    /// Takes the due announcements and all unsent ones. Repeats are requeued with exponential
+    /// backoff, starting at twice `timeout`.
     pub(super) fn take_due(&mut self, now: Mono, timeout: Duration) -> Due {
         let mut due = Due::default();
         let ready = self.order.range(..=(true, now, u64::MAX)).map(|(.., place)| *place);

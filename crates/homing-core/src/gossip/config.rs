@@ -1,4 +1,4 @@
-//! What may be chosen about one node's gossip.
+//! Gossip settings.
 
 use std::time::Duration;
 
@@ -7,35 +7,35 @@ use super::limits::{
     ROUND, ROUND_RESTLESS,
 };
 
-/// Bounds of the table.
+/// Size limits for the record table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Capacity {
-    /// Entries.
+    /// The maximum number of entries.
     pub entries: usize,
-    /// Signed bytes.
+    /// The maximum total size of the signed records.
     pub bytes: usize,
 }
 
 impl Capacity {
-    /// Of a node that serves itself.
+    /// The limits for a private node.
     pub const PRIVATE: Self = Self { entries: ENTRIES_PRIVATE_MAX, bytes: ENTRY_BYTES_PRIVATE_MAX };
-    /// Of a node that serves the public.
+    /// The limits for a public node.
     pub const PUBLIC: Self = Self { entries: ENTRIES_PUBLIC_MAX, bytes: ENTRY_BYTES_PUBLIC_MAX };
 }
 
 /// The settings of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Bounds of the table.
+    /// Size limits for the record table.
     pub capacity: Capacity,
-    /// Reconciliation while nothing changes.
+    /// The reconciliation interval when idle.
     pub round: Duration,
-    /// Reconciliation while differences are being found.
+    /// The reconciliation interval after a difference was found.
     pub round_restless: Duration,
 }
 
 impl Config {
-    /// The usual settings; `public`: the node serves others.
+    /// Returns the defaults for a public or private node.
     #[must_use]
     pub fn of(public: bool) -> Self {
         let capacity = if public { Capacity::PUBLIC } else { Capacity::PRIVATE };

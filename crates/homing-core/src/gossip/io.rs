@@ -1,84 +1,84 @@
-//! What goes in and what comes out.
+//! Inputs and outputs of the gossip state machine.
 
 use homing_base::NodeId;
 
 use super::message::Message;
 use super::value::Value;
 
-/// What happened.
+/// An input to the gossip state machine.
 #[derive(Clone, Debug, PartialEq)]
 pub enum GossipInput<V: Value> {
-    /// A link to a peer that gossips is proven.
+    /// A peer that supports gossip has connected.
     PeerUp {
-        /// Who.
+        /// The connected peer.
         peer: NodeId,
     },
-    /// The last link to it is gone.
+    /// The last link to a peer has closed.
     PeerDown {
-        /// Who.
+        /// The disconnected peer.
         peer: NodeId,
     },
-    /// A peer says something.
+    /// A message has arrived.
     Message {
-        /// Who, proven by the link.
+        /// The authenticated sender.
         from: NodeId,
-        /// What.
+        /// The decoded message.
         message: Message<V::Wire>,
     },
-    /// This node has a verified value to tell: its own, or one that was registered with it.
+    /// Publishes a verified value: this node's own, or one registered with it.
     Publish(V),
     /// Time has passed.
     Wakeup,
 }
 
-/// What to do, in this order.
+/// An action for the caller to perform, in order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum GossipOutput<V: Value> {
-    /// To a peer that is up.
+    /// Sends a message to a connected peer.
     Send {
-        /// To whom.
+        /// The receiving peer.
         to: NodeId,
-        /// What.
+        /// The message to send.
         message: Message<V::Wire>,
     },
-    /// A value that was not known before, verified. `kept`: it is in the table.
+    /// A new value has been verified.
     Accepted {
-        /// The value.
+        /// The new value.
         value: V,
-        /// Who told it.
+        /// The peer that sent it.
         from: NodeId,
-        /// Links it came over, as told.
+        /// The reported hop count.
         hops: u8,
         /// Whether the table has it now.
         kept: bool,
     },
     /// One signer signed two values with one sequence. Reported once per sequence.
     Equivocation {
-        /// The one that is served.
+        /// The value that is served.
         kept: V,
-        /// The other.
+        /// The conflicting value.
         other: V,
     },
-    /// Remember this over restarts, in place of what its signer said before.
+    /// Saves a value, replacing the signer's previous one.
     Persist {
-        /// The value.
+        /// The value to save.
         value: V,
         /// This node published it.
         local: bool,
     },
-    /// Forget what was remembered of this signer.
+    /// Deletes a signer's saved value.
     Forget(NodeId),
-    /// A peer sent what nobody honest sends; it is not listened to for a while.
+    /// A peer has misbehaved and is temporarily ignored.
     Muted {
-        /// Who.
+        /// The muted peer.
         peer: NodeId,
     },
 }
 
-/// Counters since the start. Monotone, for metrics.
+/// Monotonic counters for metrics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
-    /// Values taken from peers.
+    /// Values accepted from peers.
     pub accepted: u64,
     /// Values pushed to a peer, each peer counted.
     pub pushed: u64,
@@ -88,17 +88,17 @@ pub struct Stats {
     pub duplicates: u64,
     /// Values older than what is known.
     pub stale: u64,
-    /// Values whose signature is nobody's.
+    /// Values with an invalid signature.
     pub forged: u64,
     /// Values expired or from the future.
     pub untimely: u64,
     /// Messages and values dropped because of a budget.
     pub shed: u64,
-    /// Reconciliations begun, for whatever reason.
+    /// Reconciliations started.
     pub rounds: u64,
-    /// … because it was time.
+    /// Reconciliations started by the timer.
     pub timed_rounds: u64,
-    /// … that found a difference.
+    /// Reconciliations that found a difference.
     pub differences: u64,
     /// Lazy links made eager.
     pub grafts: u64,
@@ -106,6 +106,6 @@ pub struct Stats {
     pub prunes: u64,
     /// Values dropped because of the horizon.
     pub behind: u64,
-    /// Messages of muted peers.
+    /// Messages ignored from muted peers.
     pub muted: u64,
 }

@@ -1,4 +1,4 @@
-//! What gossiping nodes say to each other. The byte form is in [`super::wire`].
+//! Gossip messages. Their encoding is in [`super::wire`].
 //!
 //! ```text
 //! Push    {hops, record}…       fresh records, along the tree                → Prune when known already
@@ -16,55 +16,56 @@ use super::value::{Value, prefix};
 /// Bytes of an [`Item`]: prefix 8, sequence 8, mark 4.
 pub const ITEM_BYTES: usize = 20;
 
-/// One message; `W` is a value as it travels.
+/// A gossip message with encoded value type `W`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Message<W> {
-    /// Fresh records, unasked.
+    /// Delivers new records without a request.
     Push(Vec<Carried<W>>),
-    /// "I hold these."
+    /// Announces records that the sender holds.
     Have {
-        /// Found by reconciliation: take them at once, the tree is not at fault.
+        /// Whether reconciliation found them, in which case they are fetched at once without
+        /// grafting.
         sync: bool,
-        /// What is held.
+        /// The announced records.
         items: Vec<Item>,
     },
-    /// "Send me these."
+    /// Requests records.
     Want {
-        /// The push should have come this way: make the link eager.
+        /// Whether to make the link eager, because a push was missed.
         graft: bool,
         /// Prefixes of node IDs.
         prefixes: Vec<u64>,
     },
-    /// What was wanted.
+    /// Delivers requested records.
     Records(Vec<Carried<W>>),
-    /// "I get these from others: announce, do not push."
+    /// Asks the receiver to announce records instead of pushing them.
     Prune,
     /// One step of a reconciliation.
     Ranges(Ranges),
 }
 
-/// A record under way.
+/// A record in transit.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Carried<W> {
-    /// Links it came over; told, not signed, and believed by nobody.
+    /// The hop count, which is unsigned and informational.
     pub hops: u8,
     /// The signed record.
     pub wire: W,
 }
 
-/// One version of one entry, short.
+/// A compact identifier for one version of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Item {
     /// First 8 bytes of the node ID.
     pub prefix: u64,
-    /// Which version.
+    /// The record's sequence number.
     pub sequence: Seq,
     /// First 4 bytes of the record's hash.
     pub mark: u32,
 }
 
 impl Item {
-    /// Of an entry.
+    /// Builds the item for a table entry.
     #[must_use]
     pub fn of(id: &NodeId, sequence: Seq, mark: u64) -> Self {
         Self { prefix: prefix(id), sequence, mark: (mark >> 32) as u32 }
@@ -74,13 +75,13 @@ impl Item {
 /// One step of a reconciliation.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ranges {
-    /// Drawn by whoever began; keys the fingerprints of this reconciliation.
+    /// The initiator's random key for this reconciliation's fingerprints.
     pub salt: u64,
     /// Entries that expire earlier are left out.
     pub cut: Wall,
     /// The sender's horizon: it keeps IDs that share this many first bits with its own.
     pub depth: u8,
-    /// In ascending order, disjoint; none: nothing (more) differs.
+    /// Sorted, disjoint ranges; empty when no differences remain.
     pub ranges: Vec<Range>,
 }
 
@@ -91,26 +92,26 @@ pub struct Range {
     pub from: u64,
     /// The last prefix.
     pub to: u64,
-    /// What is there.
+    /// The sender's entries in the range.
     pub body: RangeBody,
 }
 
-/// What a node holds in a range.
+/// A summary or list of the entries in a range.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RangeBody {
-    /// So many entries, with this sum.
+    /// A count and a fingerprint.
     Summary {
-        /// Entries.
+        /// The number of entries.
         count: u32,
-        /// See [`super::table`].
+        /// The salted sum defined in [`super::table`].
         fingerprint: u64,
     },
-    /// Exactly these, ascending.
+    /// All entries, in ascending order.
     List(Vec<Item>),
 }
 
 impl<W> Message<W> {
-    /// Bytes of the wire form, without building it.
+    /// Returns the encoded size without encoding the message.
     #[must_use]
     pub fn wire_len<V: Value<Wire = W>>(&self) -> usize {
         super::wire::message_len::<V>(self)

@@ -1,19 +1,14 @@
-//! Gossip: every record everywhere, along a tree while all is well, by comparing when it was not.
+//! Spreads records along a broadcast tree and repairs gaps by set reconciliation.
 //!
 //! ```text
-//! PeerUp/PeerDown · Message · Publish · Wakeup
-//!        │ handle
-//!   push       Plumtree: push to eager links, announce to lazy ones, graft what did not come
-//!   pull       what is announced and unknown is asked for, from one peer at a time, in a window
-//!   reconcile  range-based comparison with one random peer per round, at once on a new link
-//!   accept     the only door: known? in budget? signed? then table, horizon, forward
-//!        │ poll_output
-//! Persist/Forget · Accepted · Equivocation · Muted · Send
+//! push       Plumtree: pushes on eager links, announces on lazy ones, grafts after a miss
+//! pull       fetches announced records, from one peer at a time
+//! reconcile  compares ranges with a random peer each round, and on every new link
+//! accept     checks novelty, rate limits and signature, then stores and forwards
 //! ```
-//! After Leitão, Pereira & Rodrigues (*Epidemic Broadcast Trees*, SRDS 2007) and Meyer (*Range-Based Set
-//! Reconciliation*, SRDS 2023). Rules and invariants: `docs/design/gossip.md`, formats: `spec/09-gossip.md`.
-//! Contract as for the whole crate: after `handle`, drain `poll_output`; then wait until
-//! `next_wakeup` or the next input. Not here: links, who may gossip, the other discovery layers.
+//! Based on Leitão, Pereira & Rodrigues (*Epidemic Broadcast Trees*, SRDS 2007) and Meyer
+//! (*Range-Based Set Reconciliation*, SRDS 2023). See `docs/design/gossip.md` and
+//! `spec/09-gossip.md`.
 
 mod accept;
 mod announcements;
@@ -51,7 +46,7 @@ use peer::Peer;
 use pull::Wanted;
 use rate::Tokens;
 
-/// A record that is passed on but not kept.
+/// A record that is forwarded but not stored.
 #[derive(Clone, Debug)]
 struct Passing<V> {
     value: V,
@@ -59,14 +54,14 @@ struct Passing<V> {
     hops: u8,
 }
 
-/// Who sent what nobody honest sends.
+/// A peer's history of misbehaviour.
 #[derive(Clone, Copy, Debug, Default)]
 struct Offence {
     forged: u8,
     muted_until: Mono,
 }
 
-/// One node's gossip.
+/// The gossip state machine of one node.
 #[derive(Debug)]
 pub struct Gossip<V: Value> {
     me: NodeId,
@@ -77,22 +72,22 @@ pub struct Gossip<V: Value> {
     passing_order: VecDeque<NodeId>,
     peers: BTreeMap<NodeId, Peer<V::Wire>>,
     offenders: BTreeMap<NodeId, Offence>,
-    /// By prefix.
+    /// Missing records by ID prefix.
     wanted: BTreeMap<u64, Wanted>,
-    /// Requests under way, oldest first: deadline, prefix, of whom.
+    /// Pending requests as (deadline, prefix, peer), oldest first.
     asked: VecDeque<(Mono, u64, NodeId)>,
-    /// Announced; may still be pushed until then.
+    /// Announced records that may still arrive by push before the deadline.
     delayed: VecDeque<(Mono, u64, NodeId)>,
     verifies: Tokens,
     round_at: Mono,
     restless_until: Mono,
     sweep_at: Mono,
     recede_at: Mono,
-    /// Pushes or prunings were collected.
+    /// Whether pushes or prunes are waiting to be sent.
     unflushed: bool,
-    /// Work waits for a budget.
+    /// When to retry rate-limited work.
     tick_at: Option<Mono>,
-    /// No peer is due earlier.
+    /// A lower bound on the peers' deadlines.
     peers_at: Mono,
     outputs: VecDeque<GossipOutput<V>>,
     changed: Option<Wall>,
@@ -100,7 +95,7 @@ pub struct Gossip<V: Value> {
 }
 
 impl<V: Value> Gossip<V> {
-    /// A node that knows nothing; `seed` feeds its jitter, its choices and its salts.
+    /// Creates an empty node. `seed` drives its jitter, peer selection and salts.
     #[must_use]
     pub fn new(config: Config, me: NodeId, seed: [u8; 32], now: Now) -> Self {
         Self {
@@ -129,7 +124,7 @@ impl<V: Value> Gossip<V> {
         }
     }
 
-    /// Puts back what an earlier run persisted; nothing is sent. `local`: published by this node.
+    /// Restores saved values without sending anything. The flag marks locally published ones.
     pub fn restore(&mut self, now: Now, values: impl IntoIterator<Item = (V, bool)>) {
         for (value, local) in values {
             if value.expires() > now.wall {
@@ -139,7 +134,7 @@ impl<V: Value> Gossip<V> {
         self.table.shed(now);
     }
 
-    /// Decides; queues outputs.
+    /// Processes an input and queues the resulting outputs.
     pub fn handle(&mut self, now: Now, input: GossipInput<V>) {
         match input {
             GossipInput::PeerUp { peer } => {
@@ -163,7 +158,7 @@ impl<V: Value> Gossip<V> {
         debug_assert!(self.peers_at <= self.first_due(), "a peer would be forgotten");
     }
 
-    /// The next thing to do.
+    /// Returns the next output.
     pub fn poll_output(&mut self) -> Option<GossipOutput<V>> {
         self.outputs.pop_front()
     }
@@ -182,7 +177,7 @@ impl<V: Value> Gossip<V> {
         all.into_iter().flatten().min()
     }
 
-    /// What this node holds.
+    /// Returns the record table.
     #[must_use]
     pub fn table(&self) -> &Table<V> {
         &self.table
@@ -193,7 +188,7 @@ impl<V: Value> Gossip<V> {
         self.peers.iter().map(|(id, p)| (id, p.eager))
     }
 
-    /// When a value was last taken from a peer or published here, in this run.
+    /// Returns when a value was last accepted or published since startup.
     #[must_use]
     pub fn changed(&self) -> Option<Wall> {
         self.changed
@@ -258,7 +253,7 @@ impl<V: Value> Gossip<V> {
 
     // ---- time
 
-    /// `peer` may be due earlier than anybody was.
+    /// Brings the next wakeup forward to `peer`'s deadline if necessary.
     fn expect(&mut self, peer: &NodeId) {
         self.peers_at = self.peers_at.min(self.peers.get(peer).map_or(Mono::MAX, Peer::next_due));
     }
@@ -291,7 +286,7 @@ impl<V: Value> Gossip<V> {
         }
     }
 
-    /// Something differs somewhere: compare more often for a while.
+    /// Shortens the reconciliation interval for a while after a difference.
     fn stir(&mut self, now: Now) {
         self.restless_until = now.mono.after(RESTLESS);
         let soon = now.mono.after(self.jitter(self.config.round_restless));

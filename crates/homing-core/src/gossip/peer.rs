@@ -1,4 +1,4 @@
-//! What is kept per peer that is up.
+//! Per-peer gossip state.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::limits::{
 use super::message::Carried;
 use super::rate::Tokens;
 
-/// How long acknowledgements take (RFC 6298 §2, with bounds of our own).
+/// Estimates the acknowledgement delay (RFC 6298 §2, with different bounds).
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Returns {
     /// Mean and mean deviation.
@@ -24,12 +24,11 @@ pub(super) struct Returns {
 impl Returns {
     const UNKNOWN: Self = Self { measured: None, timeout: RETURN_UNKNOWN };
 
-    /// How long to wait for one.
     pub(super) fn timeout(&self) -> Duration {
         self.timeout
     }
 
-    /// One came for what was sent once.
+    /// Records the delay for a message that was not retransmitted.
     pub(super) fn sample(&mut self, took: Duration) {
         let (mean, deviation) = match self.measured {
             None => (took, took / 2),
@@ -41,13 +40,13 @@ impl Returns {
         self.timeout = (mean + deviation * 4).clamp(RETURN_MIN, RETURN_MAX);
     }
 
-    /// None came: wait longer until one does.
+    /// Backs off after a missing acknowledgement.
     pub(super) fn missed(&mut self) {
         self.timeout = (self.timeout * 2).min(RETURN_MAX);
     }
 }
 
-/// Allowances of one peer.
+/// A peer's rate limits.
 #[derive(Clone, Debug)]
 pub(super) struct Budget {
     pub(super) bytes_out: Tokens,
@@ -59,39 +58,38 @@ pub(super) struct Budget {
     pub(super) newcomers_in: Tokens,
 }
 
-/// A peer that is up.
+/// A connected peer.
 #[derive(Clone, Debug)]
 pub(super) struct Peer<W> {
     /// Records are pushed over this link, not only announced.
     pub(super) eager: bool,
-    /// Since when it is up.
+    /// When the peer connected.
     pub(super) since: Mono,
     pub(super) returns: Returns,
-    /// Its horizon, as last told.
+    /// Its last reported horizon.
     pub(super) depth: u8,
     pub(super) budget: Budget,
-    /// Collected during one input.
+    /// Pushes batched during the current input.
     pub(super) pushing: Vec<Carried<W>>,
     pub(super) prune: bool,
     /// When we last made it lazy.
     pub(super) pruned: Option<Mono>,
-    /// What it is to be told.
     pub(super) have: Announcements,
-    /// When that is due.
+    /// When the next announcement is due.
     pub(super) have_at: Option<Mono>,
-    /// What it wants of us.
+    /// Records it has requested.
     pub(super) serve: VecDeque<u64>,
-    /// What it offers and nobody was asked for yet.
+    /// Records it has announced that have not been requested yet.
     pub(super) offered: VecDeque<u64>,
-    /// Asked of it, not yet arrived.
+    /// The number of outstanding requests to it.
     pub(super) asked: usize,
-    /// Taken from it since the last reconciliation with it began.
+    /// Records pulled from it since the last reconciliation started.
     pub(super) pulled: usize,
-    /// The reconciliation that we began with it.
+    /// The salt of the reconciliation that this node started.
     pub(super) salt: Option<u64>,
-    /// When to begin one, or to begin it anew because nobody answered.
+    /// When to start or retry a reconciliation.
     pub(super) due: Option<Mono>,
-    /// Begun and not answered, in a row.
+    /// The number of consecutive unanswered reconciliations.
     pub(super) begins: u8,
 }
 
@@ -127,20 +125,19 @@ impl<W> Peer<W> {
         }
     }
 
-    /// When to look at it.
     pub(super) fn next_due(&self) -> Mono {
         self.due.unwrap_or(Mono::MAX).min(self.have_at.unwrap_or(Mono::MAX))
     }
 
-    /// It says that it knows this. What it has not heard of us yet is still said, once: it may
-    /// wait for that.
+    /// Handles the peer's announcement of a record. An unsent announcement still goes out once, as
+    /// the acknowledgement.
     pub(super) fn heard_of(&mut self, now: Mono, prefix: u64) {
         if !self.have.limit_first(prefix) {
             self.shown(now, prefix);
         }
     }
 
-    /// It showed that it knows this: nothing to repeat.
+    /// Cancels retransmissions of a record that the peer has.
     pub(super) fn shown(&mut self, now: Mono, prefix: u64) {
         let Some(gone) = self.have.remove(prefix) else { return };
         if let Announcement { pushed: Some(at), made: 0, .. } = gone {

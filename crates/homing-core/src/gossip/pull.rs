@@ -1,5 +1,5 @@
-//! What is announced and unknown is asked for: of one peer at a time, in a window, at a pace that this
-//! node's own budget for signature checks sets. What does not come is asked of the next who has it.
+//! Fetches announced records from one peer at a time, limited by a window and by the signature
+//! budget. After a timeout, the next source is tried.
 
 use homing_base::limits::RECORDS_PER_MESSAGE_MAX;
 use homing_base::{Mono, NodeId, Now, Seq};
@@ -14,11 +14,11 @@ use super::message::{Carried, Item, Message};
 use super::value::Value;
 use super::wire::carried_len;
 
-/// A record that somebody has and we have not.
+/// A missing record that a peer has announced.
 #[derive(Clone, Debug)]
 pub(super) struct Wanted {
     sequence: Seq,
-    /// Who announced it, next to ask first.
+    /// The peers that announced it, in the order to try them.
     sources: Vec<NodeId>,
     pub(super) asked: Option<NodeId>,
     tries: u8,
@@ -27,7 +27,7 @@ pub(super) struct Wanted {
 }
 
 impl<V: Value> Gossip<V> {
-    // ---- wanting
+    // ---- requests
 
     pub(super) fn on_have(&mut self, now: Now, from: NodeId, sync: bool, items: &[Item]) {
         for item in items {
@@ -43,8 +43,8 @@ impl<V: Value> Gossip<V> {
         self.ask(now, from);
     }
 
-    /// Notes that `from` has `item`, if that is news and within the horizon. `later`: it may be
-    /// on its way.
+    /// Records `from` as a source of a missing item within the horizon. With `later`, waits for a
+    /// push first.
     pub(super) fn want(&mut self, now: Now, from: NodeId, item: Item, sync: bool, later: bool) {
         let Item { prefix, sequence, mark } = item;
         if !self.table.covers(prefix) || self.knows(prefix, sequence, mark) {
@@ -72,7 +72,7 @@ impl<V: Value> Gossip<V> {
         }
     }
 
-    /// Asks `of` for what it offers, as far as window and budgets allow.
+    /// Requests a peer's announced records, within the window and rate limits.
     pub(super) fn ask(&mut self, now: Now, of: NodeId) {
         let affordable = self.verifies.left(now.mono) as usize;
         let mut room = affordable.saturating_sub(self.asked.len());
@@ -117,7 +117,7 @@ impl<V: Value> Gossip<V> {
         self.tick_at = Some(self.tick_at.unwrap_or(Mono::MAX).min(at));
     }
 
-    /// A record arrived, this version or a later one: nobody need be asked for it.
+    /// Stops fetching a record once the wanted version or a newer one arrives.
     pub(super) fn finish_want(&mut self, prefix: u64, sequence: Seq) {
         let Some(wanted) = self.wanted.get(&prefix) else { return };
         let asked = wanted.asked;
@@ -173,7 +173,7 @@ impl<V: Value> Gossip<V> {
         }
     }
 
-    /// `of` did not send it: the next one who has it, or nobody. `gone`: never ask `of` again.
+    /// Moves a request to the next source. With `gone`, removes `of` as a source.
     fn next_source(&mut self, prefix: u64, of: NodeId, gone: bool) {
         let Some(wanted) = self.wanted.get_mut(&prefix) else { return };
         wanted.sources.retain(|id| *id != of);
@@ -189,7 +189,7 @@ impl<V: Value> Gossip<V> {
         }
     }
 
-    /// A peer went away, or is not listened to any more: what was asked of it is asked of others.
+    /// Reassigns the requests of a disconnected or muted peer.
     pub(super) fn forsake(&mut self, now: Now, peer: &NodeId) {
         let mentions = self.wanted.iter().filter(|(_, w)| w.sources.contains(peer));
         let mentions: Vec<(u64, bool)> =
@@ -221,7 +221,7 @@ impl<V: Value> Gossip<V> {
         self.serve(now, from);
     }
 
-    /// Sends what is wanted, as far as the budget allows.
+    /// Sends requested records, within the rate limit.
     pub(super) fn serve(&mut self, now: Now, to: NodeId) {
         loop {
             let mut batch = Vec::new();

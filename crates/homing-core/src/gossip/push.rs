@@ -1,10 +1,9 @@
-//! The tree: push to eager links, announce to lazy ones.
+//! The broadcast tree: pushes on eager links and announces on lazy ones.
 //!
-//! A record that came for the first time makes its sender eager; one that came again makes it lazy, at both ends
-//! (Plumtree, SRDS 2007 §3.4). Other than there, not every repetition does: several records under way
-//! would each cut a cycle elsewhere, and no tree would ever settle. And whoever took a record says so
-//! once; until that is heard, the record is sent once more and then announced a few times, ever more
-//! rarely: a lost message costs half a second, not a round.
+//! A new record makes its link eager, and a duplicate makes it lazy at both ends (Plumtree, SRDS
+//! 2007 §3.4). Unlike in Plumtree, only some duplicates prune; otherwise concurrent records would
+//! cut a cycle at different points and the tree would never settle. An unacknowledged record is
+//! resent once and then announced with backoff, so a loss costs half a second instead of a round.
 
 use homing_base::limits::RECORDS_PER_MESSAGE_MAX;
 use homing_base::{Mono, NodeId, Now};
@@ -27,7 +26,7 @@ impl<W> Peer<W> {
         self.have.put(prefix, announcement);
     }
 
-    /// What a comparison showed that it lacks. Many are followed by another comparison.
+    /// Announces records that reconciliation found missing. A large batch triggers another round.
     pub(super) fn offer(&mut self, due: Mono, prefixes: Vec<u64>) {
         let most = if prefixes.len() < BULK_MIN { HAVES_MAX } else { 1 };
         for prefix in prefixes {
@@ -35,13 +34,13 @@ impl<W> Peer<W> {
         }
     }
 
-    /// It is told once that something arrived, so that it does not repeat it.
+    /// Queues one acknowledgement, so that the peer does not retransmit.
     pub(super) fn acknowledge(&mut self, now: Mono, prefix: u64) {
         let due = now.after(HAVE_DELAY);
         self.announce(prefix, Announcement { due, made: 0, most: 1, sync: false, pushed: None });
     }
 
-    /// What is due; what is announced for the first time goes along.
+    /// Takes the due announcements and all unsent ones.
     fn take_due(&mut self, now: Mono) -> Due {
         let due = self.have.take_due(now, self.returns.timeout());
         self.have_at = self.have.next_due();
@@ -53,8 +52,8 @@ impl<W> Peer<W> {
 }
 
 impl<V: Value> Gossip<V> {
-    /// Tells everybody; `from`, who told us, hears once that it arrived. `sync`: a reconciliation
-    /// brought it, so that others may have it; over settled links the tree goes on all the same.
+    /// Forwards a record to all peers and acknowledges it to `from`. A reconciled record (`sync`)
+    /// is pushed only over established links.
     pub(super) fn spread(
         &mut self,
         now: Now,
@@ -97,7 +96,7 @@ impl<V: Value> Gossip<V> {
         }
     }
 
-    /// Values of this node that lie beyond its own horizon are no part of any reconciliation.
+    /// Announces local values outside the horizon, which reconciliation does not cover.
     pub(super) fn announce_strays(&mut self, now: Now, peer: &NodeId) {
         let strays = self.table.local().filter(|(id, _)| !self.table.covers(prefix(id)));
         let strays: Vec<u64> = strays.map(|(id, _)| prefix(id)).take(ITEMS_MAX).collect();
@@ -119,10 +118,10 @@ impl<V: Value> Gossip<V> {
         let Some(peer) = self.peers.get_mut(&from) else { return };
         let in_flight = peer.pruned.is_some_and(|at| now.mono.since(at) < PRUNE_SETTLES);
         if fresh > 0 && fresh >= again {
-            // What was pushed before the peer heard of its pruning is no reason to take it back.
+            // A push that crossed our prune must not undo it.
             peer.eager |= !in_flight;
         } else if again > 0 && others && !in_flight && (drawn || !peer.eager) {
-            // When the link is lazy here already, the peer does not know yet.
+            // If the link is already lazy here, the peer has missed the prune.
             (peer.prune, peer.pruned) = (true, Some(now.mono));
             self.unflushed = true;
             self.stats.prunes += u64::from(peer.eager);
@@ -130,7 +129,7 @@ impl<V: Value> Gossip<V> {
         }
     }
 
-    /// Sends what was collected during one input.
+    /// Sends the pushes batched during one input.
     pub(super) fn flush_pushes(&mut self) {
         if !std::mem::take(&mut self.unflushed) {
             return;
@@ -165,7 +164,7 @@ impl<V: Value> Gossip<V> {
         }
     }
 
-    /// As answers, not as pushes: whoever has it by now does not prune the link.
+    /// Retransmits as `Records` rather than `Push`, so that a duplicate does not prune the link.
     fn resend(&mut self, now: Now, to: NodeId, prefixes: Vec<u64>) {
         let Some(peer) = self.peers.get_mut(&to) else { return };
         let room = SERVE_QUEUE_MAX.saturating_sub(peer.serve.len());

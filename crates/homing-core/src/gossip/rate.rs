@@ -1,10 +1,9 @@
-//! Allowances that refill with time.
+//! Token buckets for gossip rate limits.
 
 use homing_base::Mono;
 
 use super::limits::Rate;
 
-/// What is left of an allowance.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Tokens {
     rate: Rate,
@@ -17,7 +16,7 @@ impl Tokens {
         Self { rate, left: rate.burst, at: now }
     }
 
-    /// How much could be taken now.
+    /// Returns the number of available tokens.
     pub(super) fn left(&mut self, now: Mono) -> f32 {
         let gained = now.since(self.at).as_secs_f32() * self.rate.per_second;
         self.left = (self.left + gained).min(self.rate.burst);
@@ -25,7 +24,7 @@ impl Tokens {
         self.left
     }
 
-    /// Takes `amount` if it is there.
+    /// Takes `amount` tokens if they are available.
     pub(super) fn take(&mut self, amount: usize, now: Mono) -> bool {
         let granted = self.left(now) >= amount as f32;
         if granted {

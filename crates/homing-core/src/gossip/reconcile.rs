@@ -1,5 +1,4 @@
-//! Range-based set reconciliation with one peer: compare sums of ranges, split what differs, list what is
-//! small, then offer and ask.
+//! Range-based set reconciliation (Meyer, SRDS 2023), using salted sums as fingerprints.
 //!
 //! ```text
 //! A                                         B
@@ -8,10 +7,9 @@
 //!   Ranges{[one part: list]} ─►                  … until small enough to list
 //!   ◄─ Have{…}  ◄─► Want · Records               each asks for what it lacks
 //! ```
-//! Each step depends on its message alone: no state is kept for a peer that begins. Whoever began and hears
-//! nothing begins anew, a few times, ever more rarely. Both compare the intersection of their
-//! horizons; a message that assumed another one is answered by a fresh sum over the right one.
-//! After Meyer (SRDS 2023) and his sums over a random key instead of a tree of hashes.
+//! The responder keeps no state, and the initiator retries a few times with backoff. Both compare
+//! the intersection of their horizons. A message that assumed another scope is answered with a new
+//! sum over the correct one.
 
 use homing_base::limits::CLOCK_SKEW_MAX;
 use homing_base::{NodeId, Now, Wall};
@@ -26,7 +24,7 @@ use super::message::{Item, Message, Range, RangeBody, Ranges};
 use super::table::{Scope, horizon};
 use super::value::Value;
 
-/// What one incoming message leads to.
+/// The actions that result from one `Ranges` message.
 #[derive(Default)]
 struct Step {
     reply: Vec<Range>,
@@ -52,7 +50,7 @@ impl Step {
 }
 
 impl<V: Value> Gossip<V> {
-    /// Begins what is due: first on new links, then one random peer per round.
+    /// Starts due reconciliations: on new links, and with one random peer per round.
     pub(super) fn reconcile_due(&mut self, now: Now) {
         let due = self.peers.iter().filter(|(_, p)| p.due.is_some_and(|at| at <= now.mono));
         let due: Vec<NodeId> = due.map(|(id, _)| *id).collect();
@@ -72,7 +70,6 @@ impl<V: Value> Gossip<V> {
         }
     }
 
-    /// Begins a reconciliation with `with`.
     pub(super) fn begin(&mut self, now: Now, with: NodeId) {
         let salt = self.chance.next_u64();
         let cut = now.wall.after(self.table.life_min());
@@ -121,7 +118,7 @@ impl<V: Value> Gossip<V> {
         (peer.due, peer.begins) = (None, 0);
         let (depth, salt) = (peer.depth, message.salt);
         let own_cut = now.wall.after(self.table.life_min());
-        // Two clocks, or two moments, are no reason to begin anew.
+        // A small clock difference is not a reason to restart.
         let stricter = self.table.is_aged() && own_cut > message.cut.after(CLOCK_SKEW_MAX);
         let cut = if stricter { own_cut } else { message.cut };
         let mut step = Step::default();
@@ -141,7 +138,7 @@ impl<V: Value> Gossip<V> {
             self.want(now, with, item, true, later);
         }
         self.offer(now, &with, &step.offers);
-        // Whoever began need not say that nothing is left.
+        // The initiator does not need to send an empty reply.
         if !began || !step.reply.is_empty() {
             let depth = self.table.depth();
             let reply = Message::Ranges(Ranges { depth, ranges: step.reply, ..head });
@@ -157,7 +154,7 @@ impl<V: Value> Gossip<V> {
         self.ask(now, with);
     }
 
-    /// Announces what the peer lacks, other than what is on its way to it.
+    /// Announces the records that the peer lacks, except those in transit.
     fn offer(&mut self, now: Now, with: &NodeId, items: &[Item]) {
         let Some(peer) = self.peers.get_mut(with) else { return };
         let old = now.mono.0.saturating_sub(UNDER_WAY.as_micros() as u64).max(peer.since.0);
@@ -170,7 +167,8 @@ impl<V: Value> Gossip<V> {
         }
     }
 
-    /// One range of theirs against ours. `anew`: their sums are about something else.
+    /// Compares one of the peer's ranges with ours, ignoring its sums if they cover a different
+    /// scope.
     fn compare(&self, range: &Range, common: Scope, anew: bool, salt: u64, step: &mut Step) {
         let scope = Scope {
             from: range.from.max(common.from),

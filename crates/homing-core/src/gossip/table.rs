@@ -1,17 +1,14 @@
-//! The bounded table: the newest value of each signer, its horizon, and sums over ranges of it.
+//! A bounded table of each signer's newest value, with fingerprints over ID ranges.
 //!
-//! ```text
-//! kept:  IDs that share `depth` first bits with ours (one contiguous range: the horizon)
-//!        and that live at least `life_min` longer; and values that this node itself published
-//! full:  first life_min rises (only the silent are so old), then depth: half of the rest goes
-//! fingerprint of a range = Σ mix(mark XOR salt) mod 2^64, count beside it
-//! ```
-//! Both bounds are told in every reconciliation, so that what was shed is neither missed nor fetched
-//! again. A fingerprint is no proof: the salt is drawn anew each time, so that nobody can prepare
-//! records that hide others for longer than one round.
+//! The table keeps local values, and those that share `depth` leading ID bits with this node (the
+//! *horizon*) and have at least `life_min` left. When it is full, `life_min` rises first and then
+//! `depth`. Reconciliation carries both bounds, so evicted records are not fetched again.
 //!
-//! *Floors* remember the sequence of a value that ended before an older value of the same signer
-//! would have: the older one is not taken back.
+//! A fingerprint is `Σ mix(mark XOR salt) mod 2^64`. The salt changes every round, so crafted
+//! collisions cannot hide a record for longer than that.
+//!
+//! A *floor* keeps the sequence of a value that expired before an older version, to prevent
+//! rollback.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -23,31 +20,31 @@ use super::limits::{AGED_LIFE_MIN, DEPTH_MAX, FLOORS_MAX, LIFE_MIN, RECEDE_PART}
 use super::message::Item;
 use super::value::{Claim, Value, prefix};
 
-/// One entry.
+/// A stored value and its metadata.
 #[derive(Clone, Debug)]
 pub struct Entry<V> {
     /// The verified value.
     pub value: V,
-    /// [`Value::mark`].
+    /// The cached [`Value::mark`].
     pub mark: u64,
-    /// When it came.
+    /// When it was received.
     pub heard: Mono,
-    /// Links it came over; 0: published here.
+    /// The hop count; 0 if published locally.
     pub hops: u8,
-    /// Published here: never shed.
+    /// Whether it was published locally, which exempts it from eviction.
     pub local: bool,
     /// The contradicting mark that was reported.
     disputed: Option<u64>,
-    /// When the longest-living value of this signer ends.
+    /// The latest expiry of any value seen from this signer.
     until: Wall,
 }
 
-/// How something compares with what is known of its signer.
+/// How a value compares with its signer's known version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Novelty {
     /// Unknown or newer.
     Fresh {
-        /// Nothing is known of the signer.
+        /// Whether the signer is unknown.
         newcomer: bool,
     },
     /// The same sequence with other bytes.
@@ -58,25 +55,25 @@ pub(super) enum Novelty {
     Stale,
 }
 
-/// What became of a value.
+/// The result of inserting a value.
 #[derive(Debug)]
 pub(super) enum Put<V> {
-    /// Kept. `contradicts`: another value of the same sequence that stood here.
+    /// The value was stored, possibly replacing a conflicting one with the same sequence.
     Kept { contradicts: Option<V> },
-    /// What stands here contradicts it and has precedence; `news`: for the first time.
+    /// A conflicting stored value has precedence. `news` is set the first time.
     Lost { winner: V, news: bool },
     /// Beyond the horizon, or stale.
     Outside,
 }
 
-/// A part of the ID space and of the lifetimes.
+/// An ID range and an expiry cutoff.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Scope {
     /// First prefix.
     pub(super) from: u64,
     /// Last prefix.
     pub(super) to: u64,
-    /// What expires earlier is left out.
+    /// Entries that expire before this are excluded.
     pub(super) cut: Wall,
 }
 
@@ -106,7 +103,7 @@ fn last_id(to: u64) -> NodeId {
     NodeId(id)
 }
 
-/// The table.
+/// The newest value of each signer within the horizon.
 #[derive(Debug)]
 pub struct Table<V> {
     me: NodeId,
@@ -135,13 +132,13 @@ impl<V: Value> Table<V> {
 
     // ---- reading
 
-    /// Entries.
+    /// Returns the number of entries.
     #[must_use]
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether there are none.
+    /// Returns whether the table is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
@@ -153,30 +150,30 @@ impl<V: Value> Table<V> {
         self.bytes
     }
 
-    /// First bits that a kept ID shares with ours.
+    /// Returns how many leading bits a stored ID must share with ours.
     #[must_use]
     pub fn depth(&self) -> u8 {
         self.depth
     }
 
-    /// What lives shorter is not kept.
+    /// Returns the remaining lifetime that a record needs to be stored.
     #[must_use]
     pub fn life_min(&self) -> Duration {
         if self.aged { AGED_LIFE_MIN } else { LIFE_MIN }
     }
 
-    /// Whether the table is under pressure: what is old is not kept.
+    /// Returns whether old records are being evicted to save space.
     pub(super) fn is_aged(&self) -> bool {
         self.aged
     }
 
-    /// The entry of `id`, whether still true or not.
+    /// Returns the entry for `id`, even if it has expired.
     #[must_use]
     pub fn entry(&self, id: &NodeId) -> Option<&Entry<V>> {
         self.entries.get(id)
     }
 
-    /// The entry of `id` if it is still true.
+    /// Returns the entry for `id` unless it has expired.
     #[must_use]
     pub fn current(&self, now: Now, id: &NodeId) -> Option<&Entry<V>> {
         self.entries.get(id).filter(|e| e.value.expires() > now.wall)
@@ -191,7 +188,7 @@ impl<V: Value> Table<V> {
         address.matches(id).then_some(*id)
     }
 
-    /// Everybody who claims `name` by a value that is still true.
+    /// Returns the signers with an unexpired claim to `name`.
     #[must_use]
     pub fn claimants(&self, now: Now, name: &Name) -> Vec<NodeId> {
         let ids = self.names.get(name).into_iter().flatten();
@@ -267,7 +264,8 @@ impl<V: Value> Table<V> {
         self.scoped(scope).take(max).map(item).collect()
     }
 
-    /// The scope cut into at most `parts` parts of about equally many entries: bounds, count, fingerprint.
+    /// Splits the scope into up to `parts` ranges of similar size, each with its count and
+    /// fingerprint.
     pub(super) fn split(&self, scope: Scope, salt: u64, parts: usize) -> Vec<(Scope, u32, u64)> {
         let all: Vec<(u64, u64)> =
             self.scoped(scope).map(|(id, e)| (prefix(id), mix(e.mark, salt))).collect();
@@ -316,7 +314,7 @@ impl<V: Value> Table<V> {
         }
     }
 
-    /// Two values of one sequence: the smaller hash stays, both are evidence.
+    /// Resolves two values with the same sequence. The smaller hash wins; both are evidence.
     fn settle(&mut self, now: Now, value: V, how: (u8, bool)) -> Put<V> {
         let (id, mark) = (value.signer(), value.mark());
         let entry = self.entries.get_mut(&id).expect("only a known entry is disputed");
@@ -358,12 +356,11 @@ impl<V: Value> Table<V> {
         Some(entry)
     }
 
-    /// Drops one entry.
     pub(super) fn drop_entry(&mut self, id: &NodeId) {
         self.take(id);
     }
 
-    /// Drops what has ended; its sequence stays as a floor where an older value could return.
+    /// Removes expired entries, leaving a floor where an older version could return.
     pub(super) fn sweep(&mut self, now: Now) -> Vec<NodeId> {
         let ended = self.entries.iter().filter(|(_, e)| e.value.expires() <= now.wall);
         let ended: Vec<NodeId> = ended.map(|(id, _)| *id).collect();
@@ -386,7 +383,7 @@ impl<V: Value> Table<V> {
         self.entries.len() > self.capacity.entries / part || self.bytes > self.capacity.bytes / part
     }
 
-    /// Moves the horizon until the table is within its bounds; returns what fell behind it.
+    /// Narrows the horizon until the table fits, and returns the evicted IDs.
     pub(super) fn shed(&mut self, now: Now) -> Vec<NodeId> {
         let mut gone = Vec::new();
         while self.fills(1) && (!self.aged || self.depth < DEPTH_MAX) {
@@ -406,12 +403,12 @@ impl<V: Value> Table<V> {
         gone
     }
 
-    /// Whether a value that is not in the table must be refused: no horizon makes room any more.
+    /// Returns whether new signers must be refused because the horizon cannot narrow further.
     pub(super) fn is_full(&self) -> bool {
         self.fills(1)
     }
 
-    /// Moves the horizon back by one step if there is ample room. Whether it moved.
+    /// Widens the horizon by one step if there is ample room, and returns whether it did.
     pub(super) fn recede(&mut self) -> bool {
         if self.fills(RECEDE_PART) || (self.depth == 0 && !self.aged) {
             return false;

@@ -1,5 +1,5 @@
-//! What gossip needs of a value. [`homing_base::Record`] is the real one; a simulator may use a cheaper one
-//! that can still be forged and found out. Bytes become values by [`Value::verify`] only.
+//! The values that gossip carries: [`homing_base::Record`] in a daemon, or a cheaper type in the
+//! simulator. [`Value::verify`] is the only way to turn bytes into a value.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -8,22 +8,22 @@ use std::sync::Arc;
 use homing_base::limits::RECORD_BYTES_MAX;
 use homing_base::{Name, NodeId, Now, Record, RecordError, Seq, UnverifiedRecord, Wall};
 
-/// What an unverified value says it is: enough to see that it is known already.
+/// The unverified identity of a value, used to detect duplicates cheaply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claim {
-    /// Who seems to have signed it.
+    /// The claimed signer.
     pub id: NodeId,
-    /// Its sequence.
+    /// The claimed sequence number.
     pub sequence: Seq,
     /// See [`Value::mark`].
     pub mark: u64,
 }
 
-/// A value.
+/// A signed value that gossip can carry.
 pub trait Value: Clone + fmt::Debug + PartialEq {
-    /// The value as it travels: nothing believed.
+    /// The unverified wire form.
     type Wire: Clone + fmt::Debug + PartialEq;
-    /// Parsed, nothing believed.
+    /// The parsed but unverified form.
     type Unverified;
 
     /// Parses, within bounds.
@@ -31,22 +31,22 @@ pub trait Value: Clone + fmt::Debug + PartialEq {
     /// # Errors
     /// [`Unbelievable::Malformed`].
     fn parse(wire: &Self::Wire) -> Result<(Self::Unverified, Claim), Unbelievable>;
-    /// The only way to a value: signature and lifetime checked.
+    /// Checks the signature and lifetime.
     ///
     /// # Errors
-    /// [`Unbelievable`].
+    /// Returns the reason why the value is invalid.
     fn verify(unverified: Self::Unverified, now: Now) -> Result<Self, Unbelievable>;
-    /// The form that travels.
+    /// Returns the wire form.
     fn wire(&self) -> Self::Wire;
-    /// Bytes of the form that travels.
+    /// Returns the size of the wire form in bytes.
     fn wire_len(wire: &Self::Wire) -> usize;
-    /// Who signed it.
+    /// Returns the signer's node ID.
     fn signer(&self) -> NodeId;
-    /// Its sequence.
+    /// Returns the sequence number.
     fn sequence(&self) -> Seq;
-    /// When its origin says it ends.
+    /// Returns the signed expiry.
     fn expires(&self) -> Wall;
-    /// The first 8 bytes of a cryptographic hash of the form that travels.
+    /// Returns the first 8 bytes of a cryptographic hash of the wire form.
     fn mark(&self) -> u64;
     /// The name it claims, unless it is a tombstone.
     fn name(&self) -> Option<&Name>;
@@ -57,15 +57,15 @@ pub trait Value: Clone + fmt::Debug + PartialEq {
 /// Why a value is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unbelievable {
-    /// Not a value, or too long.
+    /// The value cannot be decoded or is too long.
     Malformed,
-    /// Signed by nobody, or by another.
+    /// The signature is invalid or from the wrong key.
     Forged,
     /// Expired, or from the future.
     Untimely,
 }
 
-/// The first 8 bytes of an ID, as a number: its place in the order of the table.
+/// Returns the first 8 bytes of an ID as the table's sort key.
 #[must_use]
 pub fn prefix(id: &NodeId) -> u64 {
     u64::from_be_bytes(id.0[..8].try_into().expect("an ID has 32 bytes"))

@@ -1,4 +1,4 @@
-//! The byte form of gossip messages: deterministic CBOR, the same rules as every mesh message.
+//! Encodes gossip messages as deterministic CBOR, like all mesh messages.
 //!
 //! ```text
 //! carried = [hops, bstr 1..1000]       items = bstr, 20 bytes each: prefix u64 ‖ sequence u64 ‖ mark u32
@@ -7,7 +7,7 @@
 //! 1 Push [carried…]     2 Have sync items     3 Want graft bstr (8 bytes each)
 //! 4 Records [carried…]  5 Prune               6 Ranges salt cut depth [range…]
 //! ```
-//! Normative: `spec/09-gossip.md`.
+//! The specification is `spec/09-gossip.md`.
 
 use std::sync::Arc;
 
@@ -26,16 +26,16 @@ use super::value::Value;
 pub type RealMessage = Message<Arc<[u8]>>;
 type Written<W> = Result<(), EncodeError<<W as Write>::Error>>;
 
-/// The bytes of a message.
+/// Encodes a message.
 #[must_use]
 pub fn encode(message: &RealMessage) -> Vec<u8> {
     cbor::encode(message)
 }
 
-/// Reads a message.
+/// Decodes a message.
 ///
 /// # Errors
-/// When the bytes are too long, not deterministic CBOR, or no message that we know.
+/// Fails if the input is too long, is not deterministic CBOR or has an unknown type.
 pub fn decode(bytes: &[u8]) -> Result<RealMessage, CborError> {
     cbor::decode(bytes, MESSAGE_BYTES_MAX)
 }
@@ -199,12 +199,12 @@ fn bytes_len(len: usize) -> usize {
     head_len(len as u64) + len
 }
 
-/// Bytes of a record within a message.
+/// Returns the encoded size of a record within a message.
 pub(super) fn carried_len<V: Value>(carried: &Carried<V::Wire>) -> usize {
     1 + head_len(u64::from(carried.hops)) + bytes_len(V::wire_len(&carried.wire))
 }
 
-/// Bytes of a message.
+/// Returns the encoded size of a message.
 pub(super) fn message_len<V: Value>(message: &Message<V::Wire>) -> usize {
     let carried = |list: &[Carried<V::Wire>]| {
         head_len(list.len() as u64) + list.iter().map(carried_len::<V>).sum::<usize>()

@@ -1,8 +1,8 @@
-//! Which endpoint speaks for whom: the main door's guest list, and what authorizes a stream.
+//! Maps endpoints to peers, for the main door's allow-list and for authorising streams.
 //!
-//! An endpoint is on it once its peer has proven it on a link or named it with a proof. Only
-//! peers with mutual trust are *admitted* (told to the transport). After a peer moved, the old
-//! run's endpoints stay for [`DRAIN`], so that streams may finish, unless it was silent already.
+//! An endpoint is listed once a peer proves that it owns it, and *admitted* to the transport once
+//! trust is mutual. When a peer moves, its old endpoints stay for [`DRAIN`] if they still respond,
+//! so that streams can finish.
 
 use std::collections::BTreeMap;
 
@@ -17,21 +17,20 @@ struct ProvenEndpoint {
     leaves: Option<Mono>,
 }
 
-/// The guest list.
+/// The proven endpoints of all peers.
 #[derive(Debug, Default)]
 pub(crate) struct Admission {
     endpoints: BTreeMap<InstanceId, ProvenEndpoint>,
 }
 
 impl Admission {
-    /// Whose endpoint it is.
     pub(crate) fn owner(&self, endpoint: InstanceId) -> Option<NodeId> {
         self.endpoints.get(&endpoint).map(|g| g.peer)
     }
 
-    /// Notes a proven endpoint. `true`: it is to be admitted now.
+    /// Records a proven endpoint and returns whether it should be admitted now.
     pub(crate) fn note(&mut self, endpoint: InstanceId, peer: NodeId, trusted: bool) -> bool {
-        // Two endpoints per link at most: beyond that somebody invents them.
+        // Honest peers need at most two endpoints per link.
         if self.endpoints.len() >= 2 * LINKS_MAX && !self.endpoints.contains_key(&endpoint) {
             return false;
         }
@@ -46,7 +45,7 @@ impl Admission {
         fresh
     }
 
-    /// Trust became mutual: the endpoints to admit.
+    /// Returns the endpoints to admit now that trust is mutual.
     pub(crate) fn admit(&mut self, peer: NodeId) -> Vec<InstanceId> {
         let theirs = self.endpoints.iter_mut().filter(|(_, g)| g.peer == peer && !g.admitted);
         theirs
@@ -57,7 +56,7 @@ impl Admission {
             .collect()
     }
 
-    /// Trust ended: the endpoints to expel.
+    /// Returns the endpoints to expel now that trust has ended.
     pub(crate) fn expel(&mut self, peer: NodeId) -> Vec<InstanceId> {
         let theirs = self.endpoints.iter_mut().filter(|(_, g)| g.peer == peer && g.admitted);
         theirs
@@ -68,8 +67,8 @@ impl Admission {
             .collect()
     }
 
-    /// The peer runs elsewhere now: all its endpoints but `kept` leave after [`DRAIN`], or at once where no link
-    /// `stands`: a run that was given up before its successor came is dead, and so are its streams.
+    /// Schedules the removal of a moved peer's endpoints except `kept`: after [`DRAIN`] if they
+    /// still have a link, otherwise immediately.
     pub(crate) fn drain(
         &mut self,
         now: Mono,
@@ -84,7 +83,7 @@ impl Admission {
         }
     }
 
-    /// A link's endpoint is gone; unless admitted there is no reason to remember it.
+    /// Forgets a closed link's endpoint unless it is admitted.
     pub(crate) fn on_link_gone(&mut self, endpoint: InstanceId) {
         if self.endpoints.get(&endpoint).is_some_and(|g| !g.admitted) {
             self.endpoints.remove(&endpoint);

@@ -1,14 +1,12 @@
-//! One link too many: both sides must drop the same one, without talking about it.
+//! Picks which duplicate link to close, so that both sides agree without negotiating.
 //!
-//! * Same two endpoints: the older one stays, which may have streams.
-//! * Same two endpoints, dialled from both sides at once: the one that the smaller node ID dialled stays.
-//! * Same two endpoints, dialled twice from one side: only the dialler knows which came first; it
-//!   drops the later one.
-//! * A confirmed link between both main doors makes every other link of that run redundant.
+//! * Between the same endpoints, the older link stays because it may have streams.
+//! * After simultaneous dials, the link dialled by the lower node ID stays.
+//! * If one side dialled twice, it closes the later link, since only it knows the order.
+//! * A confirmed link between the main doors replaces all other links to that instance.
 //!
-//! While the winner is doubted or either has been silent for a moment, both stay: the winner may be dead, and the loser
-//! has streams and may be about to come back. Either it answers the probe, and the question is asked again, or it
-//! dies.
+//! Both links stay while the winner is suspect or either is silent, because the winner may be dead.
+//! The choice is repeated once the probe is answered.
 
 use homing_base::{InstanceId, Mono, NodeId};
 

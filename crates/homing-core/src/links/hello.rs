@@ -1,8 +1,8 @@
-//! `Hello`: who speaks, and that this endpoint may speak for them.
+//! Verifies a `Hello`, which ties a link's endpoint to an identity.
 //!
-//! The record proves the identity's word "I am at this instance"; the transport proved the
-//! endpoint key of the link. They are the same key, or an [`EndpointProof`] signed by the identity
-//! binds the one to the other.
+//! The record names the identity's instance key, and the transport has authenticated the link's
+//! endpoint key. Either they are equal, or an [`EndpointProof`] signed by the identity connects
+//! them.
 
 use homing_base::sign1::{self, Domain};
 use homing_base::{
@@ -15,14 +15,13 @@ use crate::message::{ByeReason, EndpointProof, Hello, MESH_VERSION};
 /// Header, two keys and a signature: an honest proof has 153 bytes.
 const PROOF_BYTES_MAX: usize = 256;
 
-/// Signs that `endpoint` belongs to the run that `instance` names.
+/// Signs a proof that `endpoint` belongs to `instance`.
 pub(crate) fn sign_proof(key: &IdentityKey, instance: InstanceId, endpoint: InstanceId) -> Vec<u8> {
     let payload = cbor::encode(&EndpointProof { instance, endpoint });
     sign1::sign(key, Domain::EndpointProof, &payload)
 }
 
-/// Whether `proof` is `key`'s word that `endpoint` belongs to the run `instance`. Without a proof
-/// only the instance itself does.
+/// Returns whether `endpoint` is `instance` itself or is bound to it by a proof from `key`.
 pub(crate) fn binds(
     key: &PublicKey,
     instance: InstanceId,
@@ -48,7 +47,7 @@ pub(crate) enum HelloError {
 }
 
 impl HelloError {
-    /// What the peer is told.
+    /// Returns the reason to send to the peer.
     pub(crate) fn bye(&self) -> ByeReason {
         match self {
             HelloError::Version(_) => ByeReason::Version,
@@ -69,10 +68,9 @@ impl HelloError {
     }
 }
 
-/// Checks everything about a `Hello` that needs no memory; whether the record is the newest is the
-/// caller's question.
+/// Performs the stateless checks on a `Hello`. The caller checks that the record is the newest.
 pub(crate) fn verify(now: Now, hello: &Hello, remote: InstanceId) -> Result<Record, HelloError> {
-    // A later version still speaks this one; zero is nobody's.
+    // Later versions remain compatible; version zero does not exist.
     if hello.version < MESH_VERSION {
         return Err(HelloError::Version(hello.version));
     }
@@ -83,7 +81,7 @@ pub(crate) fn verify(now: Now, hello: &Hello, remote: InstanceId) -> Result<Reco
     }
     Ok(record)
 }
-/// The program version that a peer tells, fit to be shown: printable and short.
+/// Sanitises and truncates a peer's software version for display.
 pub(crate) fn software(told: &str) -> String {
     told.chars().filter(|c| !c.is_control()).take(SOFTWARE_CHARS_MAX).collect()
 }

@@ -1,10 +1,10 @@
-//! Liveness of one link: probe after silence, give up after more of it.
+//! Detects dead links by probing them after a period of silence.
 //!
-//! Anything received counts. With many links the interval stretches, so that one agent sends at
-//! most [`PROBES_PER_SECOND_MAX`] probes per second. After our own network changed, a link has
-//! [`TRIAL`] to answer a probe: what still arrives does not show that we are heard. Then it is *doubted*, and another
-//! is dialled beside it; where nothing at all arrives it has as long again, because its streams live on if it
-//! moves along late. After a sleep of our own every link gets a fresh allowance: the silence was ours.
+//! Any received message counts as activity. The interval grows with the number of links, to stay
+//! within [`PROBES_PER_SECOND_MAX`]. After a local network change, a link must answer a probe
+//! within [`TRIAL`], since inbound traffic does not prove that sending works. Otherwise it becomes
+//! suspect and a replacement is dialled. A completely silent link gets the same time again, because
+//! its streams survive a late migration. Timers restart after a suspend.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::limits::{PROBES_PER_SECOND_MAX, SILENCE_GRACE, SILENCE_PROBE, TRIAL, 
 /// sides, but with equal timers both would often send one.
 const ACCEPTOR_DELAY: Duration = Duration::from_millis(100);
 
-/// What is known about one link's life.
+/// The probe state of one link.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Liveness {
     /// When anything last arrived.
@@ -26,12 +26,12 @@ pub(crate) struct Liveness {
     probe: Option<(u64, Mono)>,
     probe_delay: Duration,
     trial: Option<Trial>,
-    /// The last round trip of a probe, but for those of trials: what waits behind packets that were lost with the old
-    /// path says nothing about the new one, and the next trial would be the longer for it.
+    /// The latest probe's round-trip time. Probes after a network change are excluded, because
+    /// retransmissions inflate them.
     pub rtt: Option<Duration>,
 }
 
-/// What a link must show after our own network changed: that a probe is answered.
+/// The deadline for answering a probe after a local network change.
 #[derive(Clone, Copy, Debug)]
 struct Trial {
     began: Mono,
@@ -45,12 +45,12 @@ impl Trial {
     }
 }
 
-/// What a link needs now.
+/// The action that a link needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Fine,
     Probe,
-    /// It does not seem to have moved along: [`Liveness::doubt`] it.
+    /// The link seems not to have migrated; call [`Liveness::doubt`].
     Doubt,
     Dead,
 }
@@ -81,7 +81,7 @@ impl Liveness {
     pub(crate) fn on_heard(&mut self, now: Mono) {
         self.heard = now;
         self.since = now;
-        // An unanswered probe of before this sign of life no longer says anything.
+        // This message makes an old unanswered probe irrelevant.
         if let Some((_, sent)) = self.probe
             && now.since(sent) > SILENCE_GRACE
         {
@@ -104,15 +104,15 @@ impl Liveness {
         }
     }
 
-    /// We slept: forget the silence.
+    /// Restarts the timers, for example after a suspend.
     pub(crate) fn forgive(&mut self, now: Mono) {
         self.since = now;
         self.probe = None;
         self.trial = None;
     }
 
-    /// Our own network changed: the link must show soon that it still carries. A link with long
-    /// round trips gets three of them, up to [`TRIAL_MAX`]. A second word of the same change prolongs nothing.
+    /// Requires a probe reply after a local network change. A slow link gets three round trips, up
+    /// to [`TRIAL_MAX`]. Repeated calls do not extend the deadline.
     pub(crate) fn put_on_trial(&mut self, now: Mono) {
         if self.trial.is_none() {
             self.forgive(now);
@@ -121,7 +121,7 @@ impl Liveness {
         }
     }
 
-    /// From now on it counts as no link, until it answers.
+    /// Marks the link as suspect until it answers.
     pub(crate) fn doubt(&mut self) {
         if let Some(trial) = &mut self.trial {
             trial.doubted = true;
@@ -160,7 +160,7 @@ impl Liveness {
         trial.map_or(silence, |at| at.min(silence))
     }
 
-    /// When a link ends that is doubted, and over which nothing has arrived since its trial began.
+    /// Returns when to close a suspect link that has been silent since the network change.
     fn given_up_at(&self) -> Option<Mono> {
         let trial = self.trial.filter(|trial| trial.doubted && self.heard <= trial.began)?;
         Some(trial.ends().after(trial.patience))

@@ -1,13 +1,12 @@
-//! Links: one transport connection each, from "somebody is there" to "it is this peer" to gone.
+//! The table of links. A link is one transport connection to a peer.
 //!
 //! ```text
 //! LinkUp ──► greeting ──valid Hello──► proven ──silence, Bye, LinkDown──► gone
 //!               └──5 s, bad Hello──────────────────────────────────────────┘
 //! ```
-//! This module keeps the table and answers questions about it: who has which links ([`Links`]), is
-//! a [`hello`] valid, who is silent ([`liveness`]), which link is one too many ([`duplicates`]), when
-//! to dial again ([`redial`]), who is too fast ([`rate`]), who may use the main door
-//! ([`admission`]). Not here: what is said over links; that is composed in `agent`.
+//! Submodules cover authentication ([`hello`]), failure detection ([`liveness`]), [`duplicates`],
+//! backoff ([`redial`]), rate limits ([`rate`]) and access to the main door ([`admission`]).
+//! Messages are handled in `agent`.
 
 pub(crate) mod admission;
 pub(crate) mod duplicates;
@@ -49,50 +48,49 @@ pub(crate) struct Link {
     pub messages: Bucket,
     pub statements: Bucket,
     pub told: Told,
-    /// Keys whose changes the peer wants to hear of.
+    /// The identities whose record updates the peer subscribes to.
     pub watches: BTreeSet<NodeId>,
     /// Unreadable messages so far.
     pub garbage: u32,
-    /// Since when nobody here needs it.
+    /// When the link became unused.
     pub idle_since: Option<Mono>,
-    /// It is for a few DHT messages: it is neither probed nor anybody's neighbour.
+    /// Whether the link is only for the DHT, and so is neither probed nor used as a neighbour.
     pub brief: bool,
-    /// What the peer's `Hello` says of the DHT: it serves, it asks, or nothing.
+    /// The peer's DHT role: server (`true`), client (`false`) or none.
     pub dht: Option<bool>,
-    /// Where the peer's record says it is.
+    /// The location from the peer's record.
     pub place: Option<Reach>,
-    /// The program version that the peer told, cut to what is shown.
+    /// The peer's sanitised software version.
     pub software: Option<String>,
     pub dht_messages: Bucket,
     pub gossip_messages: Bucket,
     pub mail: Bucket,
-    /// Budget for what is said about references.
+    /// The rate limit for reference messages.
     pub references: Bucket,
-    /// Its packets travel through a relay, as the shell says.
+    /// Whether the transport reports a relayed path.
     pub relayed: bool,
     /// When the DHT last sent something over it.
     pub dht_sent: Mono,
-    /// A DHT request left then, and nothing was heard since.
+    /// When the oldest unanswered DHT request was sent.
     pub dht_waits: Option<Mono>,
 }
 
-/// What a valid `Hello` showed.
+/// The facts established by a valid `Hello`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Proven {
     pub peer: NodeId,
-    /// The peer's run.
     pub instance: InstanceId,
-    /// It answers strangers' questions.
+    /// Whether the peer answers queries from untrusted nodes.
     pub public: bool,
     pub at: Mono,
-    /// The peer has proven us, too: it sent what only follows our `Hello`.
+    /// Whether the peer has shown that it accepted our `Hello`.
     pub confirmed: bool,
 }
 
-/// What was last said over a link, so that nothing is said twice.
+/// The state last sent over a link, kept to avoid repeats.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Told {
-    /// The sequence of the own record.
+    /// The sequence number of this agent's record.
     pub record: Option<Seq>,
     pub trust: Option<TrustSync>,
     pub trust_at: Mono,
@@ -136,7 +134,7 @@ impl Link {
         }
     }
 
-    /// When it was last of use to the DHT.
+    /// Returns when the DHT last used the link.
     pub(crate) fn dht_used(&self) -> Mono {
         self.dht_sent.max(self.pulse.heard)
     }
@@ -220,7 +218,7 @@ impl Links {
         self.by_peer.contains_key(&peer)
     }
 
-    /// Whether there is a link with the peer that is not doubted.
+    /// Returns whether the peer has a link that is not suspect.
     pub(crate) fn carries(&self, peer: NodeId) -> bool {
         self.of(peer).any(|link| !link.pulse.is_doubted())
     }
@@ -243,8 +241,8 @@ impl Links {
         self.iter().filter(|l| l.proven.is_none() && l.dial.is_none()).count()
     }
 
-    /// The link to talk to a peer over: doubted ones last, then brief ones; main door first, then the one
-    /// heard last.
+    /// Picks the best link to a peer, preferring in order: not suspect, not DHT-only, main door,
+    /// most recently active.
     pub(crate) fn best(&self, peer: NodeId, main_there: Option<InstanceId>) -> Option<&Link> {
         self.of(peer).max_by_key(|l| {
             let main = l.main_here && main_there == Some(l.remote);

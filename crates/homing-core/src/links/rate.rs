@@ -1,4 +1,4 @@
-//! A token bucket: so many at once, so many per minute in the long run.
+//! A token bucket with a burst size and a rate per minute.
 
 use homing_base::Mono;
 

@@ -11,28 +11,28 @@ use homing_base::{Mono, NodeId};
 use crate::io::{DialId, DialTarget};
 use crate::limits::{DIAL_STALE, REDIAL_FIRST, REDIAL_MAX};
 
-/// What dialling is to achieve.
+/// The purpose of a dial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Goal {
     /// Any link with this peer.
     Peer(NodeId),
     /// A link between both main doors.
     Main(NodeId),
-    /// A link with whoever a configured hint or relay leads to.
+    /// A link with the node behind a configured peer hint or relay.
     Seed(usize),
-    /// A link over which the DHT may ask this node something. Tried once per call, never redialled.
+    /// A link for DHT requests, which is dialled once and never retried.
     Dht(NodeId),
 }
 
-/// One goal's attempts.
+/// The retry state for one goal.
 #[derive(Debug, Default)]
 pub(crate) struct Redial {
     /// Failed attempts in a row.
     attempt: u32,
     due: Option<Mono>,
-    /// `None`: to a place that may be tried again all the same.
+    /// Pending dials. The target is `None` if it may be dialled again in parallel.
     flying: BTreeMap<DialId, (Mono, Option<DialTarget>)>,
-    /// What was tried since the last success, for people.
+    /// Descriptions of the targets tried since the last success, for error messages.
     pub tried: BTreeSet<String>,
     /// At least one attempt has ended.
     pub seasoned: bool,
@@ -110,7 +110,7 @@ impl Redial {
         self.flying.remove(&dial);
     }
 
-    /// The link is lost. One that was good is replaced at once.
+    /// Schedules a redial for a lost link, immediately if it had been stable.
     pub(crate) fn on_lost(&mut self, now: Mono, was_stable: bool, wait: Duration) {
         if was_stable {
             self.attempt = 0;
@@ -121,28 +121,28 @@ impl Redial {
         }
     }
 
-    /// Something new is known, or a user waits: do not wait for the pause to end.
+    /// Skips the backoff, because there is new information or a user is waiting.
     pub(crate) fn hurry(&mut self, now: Mono) {
         self.attempt = 0;
         self.due = Some(self.due.map_or(now, |due| due.min(now)));
     }
 
-    /// What is in flight began in another network: it keeps nobody from trying the same again.
+    /// Allows pending targets to be dialled again after a network change.
     pub(crate) fn doubt_flights(&mut self) {
         self.flying.values_mut().for_each(|(_, target)| *target = None);
     }
 
-    /// Puts off what is due, without counting it as an attempt.
+    /// Postpones the next attempt without counting a failure.
     pub(crate) fn put_off(&mut self, until: Mono) {
         self.due = Some(until);
     }
 
-    /// Every dial in flight is known by its ID, so that whoever owns it can be found.
+    /// Returns whether a pending dial belongs to this goal.
     pub(crate) fn owns(&self, dial: DialId) -> bool {
         self.flying.contains_key(&dial)
     }
 
-    /// Whether anything is flying at all.
+    /// Returns whether no dial is pending.
     pub(crate) fn is_idle(&self) -> bool {
         self.flying.is_empty()
     }

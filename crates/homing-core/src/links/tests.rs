@@ -1,4 +1,4 @@
-//! Pieces of a link's life, one at a time.
+//! Unit tests for the link modules.
 
 use std::time::Duration;
 

@@ -1,33 +1,32 @@
-//! Every number that bounds port prediction, on both sides of an attempt.
+//! Limits for port prediction and hop-limited punching.
 
 use std::time::Duration;
 
-/// Hole punching comes first: a relayed link must be this old. Against a symmetric NAT the other
-/// side's NAT decides at once, so that what was not punched by then never is.
+/// The head start for ordinary hole punching, which succeeds quickly or not at all.
 pub const RELAYED_FOR: Duration = Duration::from_secs(2);
 /// Sockets that the symmetric side opens.
 pub const SOCKETS: usize = 256;
-/// With fewer (the process may open no more) it does not try.
+/// The minimum number of sockets for an attempt when file descriptors are scarce.
 pub const SOCKETS_MIN: usize = 128;
-/// Probes of the other side: 256 of 64,512 ports are hit by one of 2,048 with 99.97 %.
+/// Probes sent by the easy side: 2,048 hit one of 256 ports out of 64,512 with 99.97 % probability.
 pub const PROBES_MAX: u32 = 2_048;
 /// Probes per second, of either side.
 pub const PROBES_PER_SECOND: u32 = 1_000;
 /// Times that the symmetric side sends from each of its sockets.
 pub const OPENINGS_MAX: u32 = 4;
-/// Ports below are nobody's mapping, and somebody's service.
+/// The lowest port probed. Lower ones belong to services, not to NAT mappings.
 pub const PORT_MIN: u16 = 1_024;
-/// Measuring one's own mapping, or opening the sockets.
+/// The timeout for measuring the mapping or opening the sockets.
 pub const PREPARE_MAX: Duration = Duration::from_secs(4);
-/// From an offer to its answer.
+/// The timeout for the reply to an offer.
 pub const ANSWER_MAX: Duration = Duration::from_secs(6);
-/// From the first probe to giving up.
+/// The transport's timeout for probing.
 pub const PROBE_MAX: Duration = Duration::from_secs(5);
-/// The core gives up later than the shell.
+/// The core's timeout for probing, which outlasts the transport's.
 pub const WORK_MAX: Duration = Duration::from_secs(7);
-/// Attempts per hour, both roles, all peers.
+/// Prediction attempts per hour with all peers, in either role.
 pub const ATTEMPTS_PER_HOUR: usize = 12;
-/// Attempts per hour, both roles, one peer: at most 10,240 probes of 17 bytes at the word of one peer.
+/// Prediction attempts per hour with one peer, which can therefore trigger at most 10,240 probes.
 pub const ATTEMPTS_PER_PEER_AND_HOUR: usize = 5;
 /// Hop-limited punches per hour with all peers. Each sends at most 100 probes to a single port.
 pub const PUNCHES_PER_HOUR: usize = 512;
@@ -37,11 +36,11 @@ pub const PUNCHES_PER_PEER_AND_HOUR: usize = 16;
 pub const RETRY_DECLINED: Duration = Duration::from_secs(1);
 /// First wait after an attempt that failed; four times as long after each further one.
 pub const RETRY_FIRST: Duration = Duration::from_secs(30);
-/// Longest such wait.
+/// The maximum retry delay.
 pub const RETRY_MAX: Duration = Duration::from_secs(3_600);
 /// A path that ended sooner counts as an attempt that failed. Its end is noticed after 20 s of silence.
 pub const GOOD_PATH: Duration = Duration::from_secs(30);
-/// The hour of the two limits above.
+/// The window for the hourly limits.
 pub const HOUR: Duration = Duration::from_secs(3_600);
 
 const _: () = assert!(SOCKETS_MIN <= SOCKETS && ATTEMPTS_PER_PEER_AND_HOUR <= ATTEMPTS_PER_HOUR);

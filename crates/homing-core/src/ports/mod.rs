@@ -37,12 +37,12 @@ use limits::{
 };
 use wire::{Accept, Offer, Ready, Through, Word};
 
-/// Which of the two NATs is ours.
+/// This node's role in an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// One public port, whoever is spoken to. It begins.
+    /// Only the peer's NAT is symmetric, so this node makes the offer.
     Easy,
-    /// Another public port for every destination.
+    /// Only the local NAT is symmetric.
     Hard,
     /// Neither NAT is symmetric, and this node has the lower ID.
     Initiator,
@@ -66,17 +66,17 @@ impl Role {
     }
 }
 
-/// A peer with which prediction makes sense now.
+/// A peer that is eligible for an attempt.
 #[derive(Clone, Debug)]
 pub(crate) struct Pair {
     pub role: Role,
-    /// Since when the link is there, and relayed.
+    /// When the relayed link came up.
     pub since: Mono,
     /// The peer's main door.
     pub endpoint: InstanceId,
     /// We dialled the link.
     pub dialled: bool,
-    /// Addresses that the peer names as its own.
+    /// The peer's candidate addresses.
     pub named: BTreeSet<Ipv4Addr>,
 }
 
@@ -86,21 +86,21 @@ impl Pair {
     }
 }
 
-/// What the machine asks for, in order.
+/// An action for the agent to perform, in order.
 #[derive(Debug, PartialEq)]
 pub(crate) enum PortsOutput {
-    /// Say this to the peer.
+    /// Sends a message to the peer.
     Send(NodeId, Word),
-    /// For the shell.
+    /// Passes an order to the transport.
     Order(PortOrder),
 }
 
 /// Counts since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PortCounts {
-    /// Attempts, both roles.
+    /// Attempts in any role.
     pub attempts: u64,
-    /// Those that found a port.
+    /// Attempts that found a port pair.
     pub found: u64,
     /// Offers of peers that were declined.
     pub declined: u64,
@@ -113,7 +113,7 @@ struct Attempt {
     pair: Pair,
     stage: Stage,
     ends: Mono,
-    /// The peer was through before us, and enters here.
+    /// The peer's entry address, if it finished first.
     entry: Option<SocketAddrV4>,
 }
 
@@ -130,24 +130,23 @@ enum Stage {
 struct Open {
     peer: NodeId,
     since: Mono,
-    /// The peer dialled, and has not said yet where it enters.
+    /// The peer dialled the link and has not sent its entry address yet.
     awaits_entry: bool,
 }
 
-/// How a peer did so far.
 #[derive(Debug, Default)]
 struct RetryState {
     failures: u32,
     next: Mono,
 }
 
-/// The machine.
+/// The state machine that schedules and negotiates attempts.
 pub(crate) struct Ports {
     pairs: BTreeMap<NodeId, Pair>,
     retries: BTreeMap<NodeId, RetryState>,
     current: Option<Attempt>,
     open: BTreeMap<u64, Open>,
-    /// Addresses of the peers that were pairs lately.
+    /// The last known endpoint and addresses of each eligible peer.
     named: BTreeMap<NodeId, (InstanceId, BTreeSet<Ipv4Addr>)>,
     /// Attempts of the last hour.
     recent: VecDeque<(Mono, NodeId, Role)>,
@@ -179,7 +178,7 @@ impl Ports {
         self.out.pop_front()
     }
 
-    /// Who may be tried now; drops the attempt with one who may not any more, and what became due.
+    /// Updates the eligible peers, cancels an obsolete or overdue attempt, and starts the next one.
     pub(crate) fn tend(&mut self, now: Mono, mut pairs: BTreeMap<NodeId, Pair>) {
         // Ordinary hole punching needs no forwarder, so it gets a head start after every fallback.
         for (peer, pair) in pairs.iter_mut().filter(|(_, pair)| !pair.role.guesses()) {
@@ -222,7 +221,7 @@ impl Ports {
         self.pairs_to_offer().map(|(peer, pair)| self.earliest(*peer, pair)).min()
     }
 
-    /// Everything about the own network may be different: what is open ends, and all may be tried anew.
+    /// Closes all paths and resets the backoff after a local network change.
     pub(crate) fn on_network_changed(&mut self, now: Mono) {
         self.give_up(now, false);
         self.open.clear();
@@ -230,7 +229,7 @@ impl Ports {
         self.out.push_back(PortsOutput::Order(PortOrder::EndAll));
     }
 
-    /// The peer said something.
+    /// Handles a message from a peer.
     pub(crate) fn on_word(&mut self, now: Mono, peer: NodeId, word: Word) {
         match word {
             Word::Offer(offer) => self.on_offer(now, peer, offer),
@@ -241,7 +240,7 @@ impl Ports {
         }
     }
 
-    /// The shell did something.
+    /// Handles a report from the transport.
     pub(crate) fn on_news(&mut self, now: Mono, news: PortNews) {
         match news {
             PortNews::Relayed { .. } => {}
@@ -262,7 +261,7 @@ impl Ports {
         }
     }
 
-    /// The easy side begins.
+    /// Starts an attempt as the offering side.
     fn begin(&mut self, now: Mono, peer: NodeId) {
         let id = self.chance.next_u64();
         if self.count(now, id, peer, PREPARE_MAX) {
@@ -277,7 +276,7 @@ impl Ports {
             Stage::Offered(_) | Stage::Working => false,
         };
         let Some(attempt) = self.current.as_mut().filter(|a| a.id == id).filter(measuring) else {
-            // Too late: what was opened for it is of no use.
+            // The attempt is over, so release its socket.
             return self.out.push_back(PortsOutput::Order(PortOrder::Drop { attempt: id }));
         };
         let Some((at, secret)) = found.filter(|(at, _)| attempt.pair.role.may_probe(*at.ip()))
@@ -394,7 +393,7 @@ impl Ports {
 
     fn on_through(&mut self, peer: NodeId, through: Through) {
         let entry = SocketAddrV4::from(through.entry);
-        // Whatever is shown here is told to every peer of ours: on any machine it means that machine.
+        // The entry is advertised to all our peers, so it must not point at another host.
         if !entry.ip().is_loopback() || entry.port() < PORT_MIN {
             return;
         }
@@ -406,7 +405,7 @@ impl Ports {
             && open.peer == peer
             && std::mem::take(&mut open.awaits_entry)
         {
-            // Once: what is shown, all peers of ours are told, and the stack keeps few of them.
+            // Only once per attempt: iroh advertises few addresses, and to every peer.
             self.show(entry);
         }
     }
@@ -415,7 +414,7 @@ impl Ports {
         self.out.push_back(PortsOutput::Order(PortOrder::Show { entry }));
     }
 
-    /// Makes an attempt the current one if the hour still allows it.
+    /// Starts an attempt if the hourly limits allow it.
     fn count(&mut self, now: Mono, id: u64, peer: NodeId, time: Duration) -> bool {
         let Some(pair) = self.pairs.get(&peer).cloned() else { return false };
         self.forget_old(now);
@@ -437,7 +436,7 @@ impl Ports {
         }
     }
 
-    /// Notes how an attempt or a path went, for the next one.
+    /// Updates a peer's backoff after an attempt or a path ends.
     fn settle(&mut self, now: Mono, peer: NodeId, good: bool) {
         let retry = self.retries.entry(peer).or_default();
         retry.failures = if good { 0 } else { retry.failures.saturating_add(1) };
@@ -460,19 +459,19 @@ impl Ports {
         });
     }
 
-    /// The easy pair whose turn it is.
+    /// Returns the peer that is next due for an offer.
     fn due(&self, now: Mono) -> Option<NodeId> {
         let due = self.pairs_to_offer().map(|(peer, pair)| (self.earliest(*peer, pair), *peer));
         due.filter(|(at, _)| *at <= now).min().map(|(_, peer)| peer)
     }
 
-    /// Pairs that are ours to begin with; what was found with a peer is left to prove itself.
+    /// Returns the peers to which this node makes offers, except those that already have a path.
     fn pairs_to_offer(&self) -> impl Iterator<Item = (&NodeId, &Pair)> {
         let open = |peer: NodeId| self.open.values().any(|open| open.peer == peer);
         self.pairs.iter().filter(move |(peer, pair)| pair.role.offers() && !open(**peer))
     }
 
-    /// When this pair may be tried: by its age, its failures, and what was tried in the last hour.
+    /// Returns the earliest time allowed by the link's age, the backoff and the hourly limits.
     fn earliest(&self, peer: NodeId, pair: &Pair) -> Mono {
         let next = self.retries.get(&peer).map(|retry| retry.next).unwrap_or_default();
         pair.since.after(RELAYED_FOR).max(next).max(self.budget_available(peer, pair.role))

@@ -1,4 +1,4 @@
-//! Attempts from either side, one rule at a time.
+//! Tests the negotiation from each side.
 
 use super::*;
 
@@ -77,7 +77,7 @@ fn nobody_is_aimed_at_a_third_party() {
     for bad in [private, other, at(53)] {
         let mut ports = machine();
         let mut hard = pairs(Role::Hard);
-        // Named or not: somebody's own network is not probed.
+        // A private address is not scanned even if the peer lists it.
         hard.get_mut(&id(1)).unwrap().named.insert(*private.ip());
         ports.tend(secs(60), hard);
         ports.on_word(secs(60), id(1), offer(7, bad));
@@ -158,7 +158,8 @@ fn trust_that_ends_drops_the_attempt() {
     assert!(outputs(&mut ports).is_empty());
 }
 
-/// What the accepting side does with the other's entry: only once it is through itself, and on loopback.
+/// The accepting side advertises only a loopback entry, and only once its own probing has
+/// succeeded.
 #[test]
 fn an_entry_is_shown_when_both_are_through() {
     let entry = SocketAddrV4::new(Ipv4Addr::new(127, 8, 8, 8), 40_000);

@@ -1,26 +1,26 @@
-//! What two agents say to each other about port prediction: the wire form of [`super`] (`spec/18-ports.md`).
+//! The messages that negotiate port prediction and hop-limited punches (`spec/18-ports.md`).
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use homing_base::cbor::{self, CborError};
 use minicbor::{Decode, Encode};
 
-/// The longest word.
+/// The maximum size of an encoded message.
 pub const WORD_BYTES_MAX: usize = 128;
 
-/// What is said about port prediction (`Message::Port`).
+/// A negotiation message, carried in `Message::Port`.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Word {
-    /// From the side whose port is known: "open your sockets towards this place".
+    /// Asks the peer to open mappings towards the sender's address.
     #[n(1)]
     Offer(#[n(0)] Offer),
-    /// From the symmetric side: "they are open, look for one of them at this address".
+    /// Reports that the symmetric side's sockets are open.
     #[n(2)]
     Ready(#[n(0)] Ready),
-    /// From the symmetric side: "not now".
+    /// Declines an offer.
     #[n(3)]
     No(#[n(0)] u64),
-    /// From the side that dialled the link, once a port was found: "this is where I enter".
+    /// Reports the dialling side's entry address once a port pair is found.
     #[n(4)]
     Through(#[n(0)] Through),
     /// Answers an offer when neither NAT is symmetric.
@@ -44,13 +44,13 @@ pub struct Accept {
 #[derive(Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Offer {
-    /// Names the attempt; drawn by the sender.
+    /// A random attempt ID.
     #[n(1)]
     pub attempt: u64,
-    /// What the probes are authenticated with: random, of this attempt alone.
+    /// A random secret that authenticates this attempt's probes.
     #[cbor(n(2), with = "minicbor::bytes")]
     pub secret: [u8; 32],
-    /// Where the sender's socket is seen from outside.
+    /// The external address of the sender's socket.
     #[n(3)]
     pub at: Place,
 }
@@ -65,7 +65,7 @@ impl std::fmt::Debug for Offer {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Ready {
-    /// That of the offer.
+    /// The attempt ID from the offer.
     #[n(1)]
     pub attempt: u64,
     /// The address of the sender's NAT.
@@ -73,14 +73,14 @@ pub struct Ready {
     pub ip: [u8; 4],
 }
 
-/// A found port is in use.
+/// The notice that the sender's forwarder is running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Through {
-    /// That of the offer.
+    /// The attempt ID from the offer.
     #[n(1)]
     pub attempt: u64,
-    /// A loopback address of the *sender's* machine; means nothing on another.
+    /// The forwarder's loopback address on the *sender's* machine.
     #[n(2)]
     pub entry: Place,
 }
@@ -89,10 +89,10 @@ pub struct Through {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Place {
-    /// The address.
+    /// The IPv4 address.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub ip: [u8; 4],
-    /// The port.
+    /// The UDP port.
     #[n(2)]
     pub port: u16,
 }
@@ -110,16 +110,16 @@ impl From<Place> for SocketAddrV4 {
 }
 
 impl Word {
-    /// The wire form.
+    /// Encodes the message.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         cbor::encode(self)
     }
 
-    /// Reads the wire form.
+    /// Decodes a message.
     ///
     /// # Errors
-    /// When the bytes are too long, not deterministic CBOR, or nothing that we know.
+    /// Fails if the input is too long, is not deterministic CBOR or has an unknown type.
     pub fn decode(bytes: &[u8]) -> Result<Self, CborError> {
         cbor::decode(bytes, WORD_BYTES_MAX)
     }

@@ -1,12 +1,12 @@
-//! The newest record of each identity. Higher sequence wins; never back.
+//! Keeps the record with the highest sequence number for each identity.
 //!
-//! At the bound those without a relation go first, oldest issue first.
+//! When the table is full, records of unrelated peers are evicted, oldest first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use homing_base::{Name, NodeId, Now, Record, Seq};
 
-/// The table.
+/// The newest known record of each identity.
 #[derive(Debug)]
 pub(crate) struct Known {
     entries: BTreeMap<NodeId, Entry>,
@@ -17,7 +17,7 @@ pub(crate) struct Known {
 #[derive(Debug)]
 struct Entry {
     record: Record,
-    /// It is in the store, too.
+    /// Whether the record is also saved on disk.
     durable: bool,
     /// The sequence that was last kept as evidence of equivocation.
     evidence: Option<Seq>,
@@ -55,7 +55,7 @@ impl Known {
         self.entries.get(&peer).map(|e| &e.record)
     }
 
-    /// The record if it is still true.
+    /// Returns the peer's record unless it has expired.
     pub(crate) fn valid(&self, now: Now, peer: NodeId) -> Option<&Record> {
         self.record(peer).filter(|r| r.check_lifetime(now).is_ok() && !r.is_withdrawn())
     }
@@ -82,7 +82,7 @@ impl Known {
         }
     }
 
-    /// Who claims `name` by a record that is still true.
+    /// Returns the identities with an unexpired claim to `name`.
     pub(crate) fn claimants(&self, now: Now, name: &Name) -> Vec<NodeId> {
         let ids = self.by_name.get(name).into_iter().flatten().copied();
         ids.filter(|id| self.valid(now, *id).is_some()).collect()
@@ -99,7 +99,7 @@ impl Known {
         }
     }
 
-    /// The known record that contradicts `record` with the same sequence, the first time.
+    /// Returns a different known record with the same sequence, once per conflict.
     pub(crate) fn equivocation(&mut self, record: &Record) -> Option<Record> {
         let entry = self.entries.get_mut(&record.node_id())?;
         let fresh = entry.evidence != Some(record.sequence);
@@ -140,8 +140,8 @@ impl Known {
         }
     }
 
-    /// The records that must go to make room: a sixteenth at a time, so that a full table is not
-    /// scanned for every record. `is_related` peers stay. Returns those that were durable.
+    /// Evicts records of unrelated peers, a sixteenth of the table at a time to amortise the scan.
+    /// Returns those to delete from disk.
     pub(crate) fn make_room(&mut self, is_related: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
         if self.entries.len() <= self.records_max {
             return Vec::new();
@@ -154,7 +154,7 @@ impl Known {
         gone.into_iter().filter(|(_, durable)| *durable).map(|(id, _)| id).collect()
     }
 
-    /// Volatile entries, oldest first, beyond `cached_max`, go.
+    /// Evicts the oldest memory-only entries beyond `cached_max`.
     pub(crate) fn trim_cache(&mut self, cached_max: usize) {
         let mut volatile: Vec<_> = self.entries.iter().filter(|(_, e)| !e.durable).collect();
         if volatile.len() <= cached_max {

@@ -18,16 +18,16 @@ use homing_base::{AgentRecord, IdentityKey, Mono, Now, Record, RecordError, Seq,
 use crate::io::{EndpointFacts, Settings};
 use crate::limits::{ADOPT_WINDOW, ADOPTIONS_MAX, CLOCK_BACK_MAX, PUBLISH_INTERVAL};
 
-/// What this identity says about itself.
+/// The state of this agent's own record.
 #[derive(Debug)]
 pub(crate) struct Own {
     /// The record of this run.
     record: Option<Record>,
-    /// What it was made from, before anything was left out.
+    /// The record's content before it was trimmed to fit.
     wanted: Option<AgentRecord>,
     /// The highest sequence ever seen, of any run.
     previous: Seq,
-    /// Consents issued before are void unless held.
+    /// Grants issued before this time are void unless they are still stored.
     pub floor: Option<Wall>,
     pub services: Vec<Service>,
     pub card: Option<CardRef>,
@@ -38,20 +38,20 @@ pub(crate) struct Own {
     superseded_at: Mono,
     /// After a resumption, sequences grow by this step and no longer follow the clock.
     resumed_step: Option<u64>,
-    /// The sequence must be outbid at the next opportunity, whatever the content.
+    /// Whether a higher sequence must be signed even if the content is unchanged.
     outbid: bool,
 }
 
-/// What a record of our own identity means.
+/// The consequence of receiving a record of this agent's own identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum OwnSeen {
     /// Nothing new.
     Known,
-    /// An older run's, or ours: peers that show it should be given ours.
+    /// The record is outdated, so its sender should get the current one.
     Old,
-    /// To be outbid: sign again.
+    /// A record with a higher sequence must be signed.
     Outbid,
-    /// Another instance runs: give way.
+    /// Another instance has taken over.
     Superseded,
 }
 
@@ -111,7 +111,7 @@ impl Own {
         rises
     }
 
-    /// What a record of this identity, found elsewhere, means for this run.
+    /// Handles a record of this identity that was received from the network.
     pub(crate) fn on_seen(&mut self, now: Now, seen: &Record, settings: &Settings) -> OwnSeen {
         if seen.instance == settings.instance {
             return OwnSeen::Known;
@@ -149,7 +149,7 @@ impl Own {
         self.published.map(|at| at.after(PUBLISH_INTERVAL))
     }
 
-    /// Whether the record must be signed anew, and may be.
+    /// Returns whether a new record is needed and allowed.
     pub(crate) fn due(
         &self,
         now: Now,
@@ -166,7 +166,7 @@ impl Own {
         self.differs(key, settings, facts)
     }
 
-    /// Only a change of content waits for its turn.
+    /// Applies the rate limit, which only affects content changes.
     pub(crate) fn may_publish(&self, now: Now) -> bool {
         self.outbid || self.not_before().is_none_or(|at| at <= now.mono)
     }
@@ -175,7 +175,7 @@ impl Own {
         self.wanted.as_ref() != Some(&self.content(key, settings, facts))
     }
 
-    /// Everything but sequence and lifetime, cut to the format's bounds.
+    /// Builds the record's content, apart from sequence and lifetime, within the format's limits.
     fn content(
         &self,
         key: &IdentityKey,
@@ -221,7 +221,7 @@ impl Own {
         }
     }
 
-    /// The signed record was persisted: it is the own record now.
+    /// Makes a signed record current once it has been persisted.
     pub(crate) fn keep(&mut self, now: Now, signed: Signed) {
         self.previous = self.previous.max(signed.record.sequence);
         self.record = Some(signed.record);

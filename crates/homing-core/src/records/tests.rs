@@ -1,4 +1,4 @@
-//! Records kept and records signed, without any agent.
+//! Unit tests for storing and signing records.
 
 use homing_base::{AgentRecord, IdentityKey, InstanceId, Mono, NodeId, Now, Record, Seq, Wall};
 

@@ -1,4 +1,5 @@
-//! `dht peers`, `dht lookup`, `dht stats`, and what `info` and metrics say of the DHT.
+//! Implements `dht peers`, `dht lookup` and `dht stats`, and the DHT parts of `info` and the
+//! metrics.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -42,7 +43,7 @@ impl Node {
         Ok(DhtPeers { schema: Schema::new(), peers })
     }
 
-    /// Asks the DHT, whatever the other layers know.
+    /// Queries the DHT directly, bypassing the other discovery layers.
     ///
     /// # Errors
     /// `dht_disabled`, `usage`, `timeout`, `limit_reached`.
@@ -89,7 +90,7 @@ impl Node {
         .await
     }
 
-    /// Role, estimates, intervals, counts.
+    /// Returns the DHT role, estimates, intervals and counters.
     ///
     /// # Errors
     /// `dht_disabled`.
@@ -118,13 +119,13 @@ impl Node {
         })
     }
 
-    /// What the core knows of its DHT, and its counters.
+    /// Returns the core's DHT state and counters.
     pub(crate) async fn dht_numbers(&self) -> Result<(Option<DhtView>, Counters), ApiError> {
         let now = self.now();
         self.query(move |agent| (agent.dht_view(now), agent.counters().clone())).await
     }
 
-    /// In one line of `info`; `None`: this node takes no part.
+    /// Returns the summary for `info`, or `None` if the DHT is disabled.
     pub(super) async fn dht_brief(&self) -> Result<Option<DhtBrief>, ApiError> {
         Ok(self.dht_numbers().await?.0.as_ref().map(brief))
     }

@@ -1,4 +1,4 @@
-//! `gossip stats`, and what metrics say of gossip.
+//! Implements `gossip stats` and the gossip metrics.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,10 @@ use homing_core::view::GossipView;
 use crate::node::Node;
 
 impl Node {
-    /// Peers, entries, records and traffic of gossip; zeros when this node takes no part.
+    /// Returns gossip statistics, which are all zero if gossip is disabled.
     ///
     /// # Errors
-    /// Only when the node has stopped.
+    /// Fails if the node has stopped.
     pub async fn gossip_stats(&self) -> Result<GossipStats, ApiError> {
         let numbers = |agent: &homing_core::Agent| (agent.gossip_view(), agent.counters().clone());
         let (view, counters) = self.query(numbers).await?;

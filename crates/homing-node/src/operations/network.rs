@@ -14,7 +14,7 @@ use crate::node::Node;
 use crate::paths;
 
 impl Node {
-    /// What the network does to this agent, and to the path with one peer.
+    /// Reports network conditions and, optionally, the path to one peer.
     ///
     /// # Errors
     /// `not_found`, `ambiguous_name`.
@@ -58,7 +58,7 @@ impl Node {
         })
     }
 
-    /// What the daemon finds wrong with itself: every condition that can be, and whether it is.
+    /// Reports the result of every health check.
     #[must_use]
     pub fn doctor(&self) -> Doctor {
         let visible = self.health();
@@ -79,13 +79,13 @@ impl Node {
 fn outcome(severity: homing_api::agent::Severity) -> Outcome {
     use homing_api::agent::Severity;
     match severity {
-        // What is worth knowing in `status` is worth a look in `doctor`.
+        // `doctor` shows informational items as warnings.
         Severity::Info | Severity::Warning => Outcome::Warn,
         Severity::Error => Outcome::Fail,
     }
 }
 
-/// `own`: where packets to the internet leave from.
+/// Classifies the NAT. `own` is the source address of the default route.
 fn nat(network: Network, seen: Option<SocketAddr>, own: Option<IpAddr>) -> &'static str {
     match network {
         // The NAT type is measured over IPv4 only.

@@ -1,9 +1,9 @@
-//! Who gets in: one accept loop per door.
+//! Accepts incoming connections, with one loop per door.
 //!
-//! The main door of a node with two refuses *relayed* connections of endpoints that were not admitted,
-//! before the handshake: afterwards QUIC would already have shown our addresses. Who knocks over UDP
-//! knows an address anyway, and may speak `homing/mesh/1` (the core proves it); `homing/stream/1` is for
-//! admitted endpoints only, whatever the way. A knock up to half a second early is held.
+//! With two doors, the main door refuses *relayed* connections from endpoints that are not
+//! admitted. It does so before the handshake, which would reveal our addresses. A caller over UDP
+//! already knows an address and may use `homing/mesh/1`. `homing/stream/1` always requires
+//! admission, for which a connection may wait up to half a second.
 
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ async fn serve(shared: Arc<Shared>, endpoint: Endpoint, door: Door) {
         };
         let crowded = room.available_permits() < limits::HANDSHAKES_UNCHECKED_MAX;
         if crowded && is_unchecked(&incoming) {
-            // From here on who knocks must show that its address is its own (RFC 9000 §8.1.2).
+            // Under load, require address validation (RFC 9000 §8.1.2).
             incoming.retry().ok();
             continue;
         }
@@ -51,7 +51,7 @@ fn is_unchecked(incoming: &Incoming) -> bool {
     matches!(incoming.remote_addr(), IncomingAddr::Ip(_)) && !incoming.remote_addr_validated()
 }
 
-/// One connection from its first packet on. The permit is held until it is a link, or nothing.
+/// Handles an incoming connection, holding the permit until it is established or refused.
 async fn handle_incoming(
     shared: Arc<Shared>,
     incoming: Incoming,
@@ -73,12 +73,11 @@ async fn handle_incoming(
     }
 }
 
-/// The rule of a node with two doors, before the handshake: through a relay, the main door lets in
-/// admitted endpoints only.
+/// Decides before the handshake whether a node with two doors accepts a connection.
 async fn may_enter(shared: &Shared, door: Door, incoming: &Incoming) -> bool {
     let IncomingAddr::Relay { endpoint_id, .. } = incoming.remote_addr() else { return true };
     if [shared.doors.front_id, shared.doors.main_id].contains(&endpoint_id) {
-        // The self check: this refusal is its proof.
+        // The self check expects this refusal.
         return false;
     }
     if door == Door::Front {

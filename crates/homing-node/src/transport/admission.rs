@@ -1,7 +1,7 @@
-//! The main door's allow-list: endpoint keys that trusted peers have proven to be theirs.
+//! The main door's allow-list: the proven endpoint keys of trusted peers.
 //!
-//! Filled and emptied by the core only (`Admit`, `Expel`); bounded by the core's bound on links. A peer
-//! may knock before the core's `Admit` has arrived: [`Admission::wait_for`] holds it a moment.
+//! Only the core changes it (`Admit`, `Expel`), and the core's link limit bounds it.
+//! [`Admission::wait_for`] covers peers that connect just before they are admitted.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -10,7 +10,7 @@ use std::time::Duration;
 use homing_base::{InstanceId, NodeId};
 use tokio::sync::Notify;
 
-/// Who may use the main door.
+/// The endpoints allowed to use the main door.
 #[derive(Default)]
 pub(super) struct Admission {
     admitted: Mutex<BTreeMap<InstanceId, NodeId>>,

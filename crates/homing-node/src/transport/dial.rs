@@ -1,8 +1,8 @@
-//! Dialling: from a target to a link, or to a reason why not, within 10 s.
+//! Dials a target and reports a link or an error within 10 s.
 //!
-//! A known endpoint is dialled over everything known at once: relays and, from the main door, direct
-//! addresses. Bare socket addresses are asked for their key first ([`super::whois`]). The node behind a
-//! relay is looked up over HTTPS: `/.well-known/homing` answers `{1 signed record, 2 direct addresses}`.
+//! All relays and, from the main door, all direct addresses are tried in parallel. For a bare
+//! socket address, [`super::whois`] first learns the key. A relay's own node is found by fetching
+//! `/.well-known/homing`.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use minicbor::{Decode, Encode};
 use super::links::NewLink;
 use super::{ALPN_MESH, Shared, TransportEvent, https, limits, path, whois};
 
-/// Performs one dial and tells how it ended.
+/// Performs one dial and reports the result.
 pub(super) async fn run(shared: Arc<Shared>, dial: DialId, target: DialTarget) {
     let attempt = tokio::time::timeout(limits::DIAL_TIMEOUT, link(&shared, dial, &target)).await;
     let error = match attempt {
@@ -29,9 +29,8 @@ pub(super) async fn run(shared: Arc<Shared>, dial: DialId, target: DialTarget) {
     shared.tell(TransportEvent::Input(Input::DialFailed { dial, error })).await;
 }
 
-/// After a failure, relays of others get a fresh connection next time: iroh waits up to 16 s before it
-/// tries a relay again that was dead a moment ago. Not those that carry something (a second connection
-/// would take their packets), nor the configured ones (the health check's).
+/// Resets iroh's backoff (up to 16 s) for a failed target's relays. Skips relays in use, where a
+/// second connection would divert packets, and configured ones, which the health check manages.
 fn forget_back_off(shared: &Shared, target: &DialTarget) {
     let DialTarget::Endpoint { relays, .. } = target else { return };
     let busy: Vec<RelayRef> = shared
@@ -95,14 +94,14 @@ pub(super) async fn reach(
     Ok((connection, door))
 }
 
-/// What `/.well-known/homing` answers.
+/// The response body of `/.well-known/homing`.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct WellKnown {
     /// The signed agent record of the node behind the relay.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub record: Vec<u8>,
-    /// Where it listens, if it says so.
+    /// The node's direct addresses, if it publishes any.
     #[cbor(
         n(2),
         encode_with = "homing_base::record::encode_direct",
@@ -121,7 +120,7 @@ async fn behind(shared: &Shared, relay: &RelayRef) -> Result<(Connection, Door),
     direct.truncate(homing_base::limits::DIRECT_ADDRESSES_MAX);
     let mut relays = record.relays.clone();
     relays.push(relay.clone());
-    // A stranger is met at the front, unless it is reachable in no other way than directly.
+    // Use the front door for an untrusted node, unless it is only reachable directly.
     let from =
         if record.relays.is_empty() && !direct.is_empty() { Door::Main } else { Door::Front };
     reach(shared, record.instance, from, &relays, &direct, ALPN_MESH).await

@@ -1,9 +1,8 @@
-//! The node's one or two iroh endpoints.
+//! The node's one or two iroh endpoints, called doors.
 //!
-//! QUIC hands NAT traversal candidates (local addresses) to whoever completes a handshake, before any
-//! of our code runs. So a node that keeps its addresses private faces strangers with an endpoint that
-//! has no UDP at all (*front*, relay only), and opens the one with UDP (*main*) to admitted endpoints.
-//! A node without relays, or one that is public anyway, has one endpoint for both.
+//! QUIC sends local addresses to any peer that completes a handshake. To keep them private, a node
+//! uses a relay-only *front* endpoint for untrusted peers and a *main* endpoint with UDP for
+//! admitted ones. A public node, or one without relays, uses a single endpoint.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, PoisonError, RwLock};
@@ -24,7 +23,7 @@ use super::relay_book::{BookResolver, RelayBook};
 use super::{ALPN_MESH, ALPN_STREAM, TransportConfig, TransportError, limits};
 use crate::relay::pass::RelayPass;
 
-/// The endpoints of one run. They hold the UDP sockets as long as anybody holds them: closing lets go of them.
+/// The endpoints of this instance. Closing drops them, which releases the UDP sockets.
 pub(super) struct Doors {
     /// The front door's key, which is the instance.
     pub(super) front_id: EndpointId,
@@ -37,13 +36,13 @@ pub(super) struct Doors {
 /// Both doors while they are open.
 #[derive(Clone)]
 pub(super) struct Pair {
-    /// What strangers see.
+    /// The endpoint for untrusted peers.
     pub(super) front: Endpoint,
-    /// What trusted peers reach directly.
+    /// The endpoint that trusted peers reach directly.
     pub(super) main: Endpoint,
 }
 
-/// What relays with an allow-list are shown, per door.
+/// Each door's credential for relays with an allow-list.
 #[derive(Clone, Default)]
 struct Passes {
     front: Option<String>,
@@ -86,7 +85,7 @@ impl Doors {
         self.front_id == self.main_id
     }
 
-    /// The endpoint that a dial `from` this door uses, and the door it is.
+    /// Returns the endpoint to dial from and the door that it represents.
     pub(super) fn dialler(&self, from: Door) -> Option<(Endpoint, Door)> {
         let pair = self.pair()?;
         Some(match from {
@@ -119,14 +118,14 @@ impl Doors {
         let pair = self.open.write().unwrap_or_else(PoisonError::into_inner).take();
         let Some(Pair { front, main }) = pair else { return };
         let bound = main.bound_sockets();
-        // A task of its own: an endpoint whose closing is broken off half-way never lets go of its sockets.
+        // Spawned, because an endpoint leaks its sockets if closing is cancelled.
         let both = tokio::spawn(async move {
             tokio::join!(front.close(), main.close());
         });
         if tokio::time::timeout(limits::DOOR_CLOSE_TIMEOUT, both).await.is_err() {
             return tracing::debug!("some peers did not acknowledge the shutdown");
         }
-        // The sockets close with the last handle of a connection, and then on a thread for what blocks.
+        // Sockets are closed on a blocking thread after the last connection handle is dropped.
         let free = async {
             while check_free(&bound).is_err() {
                 tokio::time::sleep(limits::PORT_FREE_POLL).await;
@@ -169,7 +168,7 @@ async fn bind_main(config: &TransportConfig, base: Builder) -> Result<Endpoint, 
     builder.bind().await.map_err(endpoint_error)
 }
 
-/// What to bind: as told, or every address of both families, IPv6 only where there is one.
+/// Returns the configured addresses, or by default the IPv4 and optional IPv6 wildcards.
 fn sockets(listen: &[SocketAddr]) -> Vec<(SocketAddr, BindOpts)> {
     let everywhere = [
         SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),

@@ -1,9 +1,7 @@
-//! What this node knows about its own reachability, told to the core at start and on every change.
+//! Reports this node's relays, addresses and NAT behaviour to the core whenever they change.
 //!
-//! Relays: the one the front door is connected with first, then the other configured ones that answer.
-//! Direct: the main door's local and reflexive addresses; loopback only when there is nothing else.
-//! Online: the front door's relay connection stands (until iroh has chosen one: the self check was
-//! answered), or there is no relay to wait for.
+//! The node is online if the front door is connected to a relay, if the self check has succeeded
+//! while iroh is still choosing one, or if no relay is configured.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -21,7 +19,7 @@ use super::doors::{Doors, Pair};
 use super::tasks::Tasks;
 use super::{Shared, TransportConfig, TransportEvent, mapping, own_v4};
 
-/// What is known before anything was measured.
+/// Returns the facts available before any measurement.
 pub(super) fn at_start(doors: &Doors, config: &TransportConfig) -> EndpointFacts {
     let main = doors.pair().map(|pair| pair.main.addr());
     let direct = main.iter().flat_map(|addr| addr.ip_addrs().copied()).collect();
@@ -34,7 +32,7 @@ pub(super) fn at_start(doors: &Doors, config: &TransportConfig) -> EndpointFacts
     }
 }
 
-/// Tells the facts now and whenever they change.
+/// Starts reporting the facts.
 pub(super) fn spawn(shared: &Arc<Shared>, config: &TransportConfig, tasks: &Tasks) {
     tasks.spawn(watch(shared.clone(), publishes(config), own(config)));
 }
@@ -43,8 +41,8 @@ fn publishes(config: &TransportConfig) -> bool {
     config.publish_addresses || config.public || config.relays.is_empty()
 }
 
-/// The agent's own address: on a network interface of ours it looks like a way to this machine, and is one through
-/// this very transport.
+/// Returns the agent's overlay address, which must not be advertised because it routes through this
+/// transport.
 fn own(config: &TransportConfig) -> Option<IpAddr> {
     config.identity.as_ref().map(|key| Address::of(&key.node_id()).ip().into())
 }
@@ -132,7 +130,7 @@ pub(super) fn relay_latencies(shared: &Shared) -> Vec<(RelayRef, Duration)> {
     found
 }
 
-/// Home relay first, then those that answer, then, if none does, all.
+/// Lists the home relay, then the healthy ones, or all of them if none is healthy.
 fn relays(shared: &Shared, homes: &[RelayStatus]) -> Vec<RelayRef> {
     let connected = homes.iter().filter(|h| h.is_connected()).map(|h| shared.book.relay(h.url()));
     let mut relays: Vec<RelayRef> = connected.collect();
@@ -167,7 +165,7 @@ fn useful(
     addrs
 }
 
-/// Asks about the NAT mapping once per public address.
+/// Measures the NAT mapping once per public address.
 #[derive(Default)]
 struct MappingWatch {
     asked_at: Option<SocketAddr>,
@@ -186,7 +184,7 @@ impl MappingWatch {
         self.asking = Some(tokio::spawn(async move { mapping::varies(&book).await }));
     }
 
-    /// The answer when it comes; never, when nothing was asked.
+    /// Waits for the running measurement. Never completes if there is none.
     async fn answer(&mut self) -> Option<bool> {
         let Some(asking) = &mut self.asking else { return std::future::pending().await };
         let varies = asking.await.ok().flatten();

@@ -1,16 +1,13 @@
-//! Are the relays alive? A dead home relay is left within seconds, and taken back when it answers.
+//! Monitors the configured relays and fails over within seconds.
 //!
-//! Left to itself, iroh notices a silent relay after tens of seconds and returns to a restarted one after
-//! a back-off of up to 16 s. So the home relay, and any relay that is down, is asked every second over a
-//! kept-alive HTTPS connection (the others every five). Two failures in a row: *down*. A relay that is
-//! down is taken out of iroh's map as long as another answers, which makes iroh pick a new home at once;
-//! when it answers again it is put back. A relay that answers while iroh sits in its back-off gets a new
-//! URL ([`RelayBook::renew`](super::relay_book::RelayBook::renew)), so that the connection is tried at once.
+//! On its own, iroh takes tens of seconds to notice a dead relay and up to 16 s to reconnect. The
+//! home relay and failed relays are therefore probed over HTTPS every second, and others every
+//! five. After two failures, a relay is removed from iroh's map until it recovers, provided another
+//! one works. [`RelayBook::renew`](super::relay_book::RelayBook::renew) bypasses iroh's backoff.
 //!
-//! A relay that just went down, and one asked just after our own addresses changed, is asked *eagerly*: at once, and by
-//! three staggered connections per probe, because the second after which TCP repeats a lost SYN would be
-//! most of the gap that a repaired cable leaves. After sleep the connection is renewed: the machine may have lost it
-//! long ago, and the stack does not know that it slept ([`network_watch`](super::network_watch)).
+//! Right after a failure or an address change, probes are *eager*: three staggered connections
+//! avoid TCP's one-second SYN retry. After a suspend, which iroh does not notice, the connection is
+//! replaced ([`network_watch`](super::network_watch)).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -39,7 +36,7 @@ use super::{Shared, TransportEvent};
 const FAILURES_MAX: u32 = 2;
 /// Probes answered while iroh is not connected, before the connection is renewed.
 const PATIENCE_PROBES: u32 = 2;
-/// Body of a probe's answer; honest ones have a few bytes.
+/// The size limit for a probe response, which normally has a few bytes.
 const PING_BYTES_MAX: usize = 4_096;
 
 /// One relay's state.
@@ -47,11 +44,11 @@ const PING_BYTES_MAX: usize = 4_096;
 pub struct RelayHealth {
     /// The relay, as configured.
     pub relay: RelayRef,
-    /// Why it does not serve us, for people; `None`: it does, as far as is known.
+    /// A description of the failure, or `None` if the relay appears healthy.
     pub error: Option<String>,
 }
 
-/// What is known about all configured relays.
+/// The health of all configured relays.
 pub(super) struct Health {
     down: Mutex<BTreeMap<RelayRef, String>>,
     removed: tokio::sync::Mutex<BTreeMap<RelayRef, RelayUrl>>,
@@ -79,7 +76,7 @@ impl Health {
         configured.iter().map(state).collect()
     }
 
-    /// The configured relays that serve us; all of them, when none does.
+    /// Returns the healthy relays, or all of them if none is healthy.
     pub(super) fn usable(&self, configured: &[RelayRef]) -> Vec<RelayRef> {
         let down = self.down();
         let usable: Vec<_> = configured.iter().filter(|r| !down.contains_key(r)).cloned().collect();
@@ -118,24 +115,24 @@ pub(super) fn spawn(
     }
 }
 
-/// Looks after one relay.
+/// Monitors one relay.
 struct RelayMonitor {
     shared: Arc<Shared>,
     relay: RelayRef,
     changes: watch::Receiver<Option<Change>>,
     http: Option<Http>,
-    /// How long `http` has been kept, at most.
+    /// An upper bound on the age of `http`.
     kept: Duration,
     failures: u32,
     waiting: u32,
     denied: bool,
-    /// The first look is over: iroh has had its time to choose a home.
+    /// Whether the first check is over, so iroh has had time to choose a home relay.
     looked: bool,
     /// Probes that will still be eager.
     eager: u32,
 }
 
-/// Where iroh stands with a relay that is, or was, its home.
+/// The state of iroh's home connection to a relay.
 #[derive(PartialEq)]
 enum HomeStatus {
     NotHome,
@@ -168,13 +165,13 @@ impl RelayMonitor {
                     }
                     self.eager = self.eager.max(PROBES_EAGER_MOVED);
                 }
-                // No news is no reason to stop.
+                // Keep monitoring even if the network watcher has stopped.
                 Ok(()) = self.changes.changed() => self.on_change().await,
             }
         }
     }
 
-    /// What was connected before may be gone without a word.
+    /// Reconnects after a change, which may have broken connections silently.
     async fn on_change(&mut self) {
         let change = *self.changes.borrow_and_update();
         debug!(relay = %self.relay.authority(), ?change, "rechecking a relay");
@@ -185,14 +182,14 @@ impl RelayMonitor {
         }
     }
 
-    /// One look; answers how long to wait for the next.
+    /// Runs one check and returns the delay until the next.
     async fn look(&mut self, home_status: HomeStatus) -> Duration {
         if self.denied || matches!(home_status, HomeStatus::Denied(_)) {
             return self.on_denial(home_status).await;
         }
         let alone = self.shared.book.configured().len() == 1;
         let down = self.shared.health.is_down(&self.relay);
-        // The only relay is asked when iroh is not content with it: it is no home yet, or no longer.
+        // A sole relay only needs probing while iroh is not connected to it.
         let young = !std::mem::replace(&mut self.looked, true);
         if alone && !down && (home_status == HomeStatus::Connected || young) {
             self.http = None;
@@ -213,7 +210,7 @@ impl RelayMonitor {
         }
     }
 
-    /// A relay that denies access stays down until it lets us in, however well it answers.
+    /// Keeps a relay that denies access marked as down, even if it answers probes.
     async fn on_denial(&mut self, home_status: HomeStatus) -> Duration {
         match home_status {
             HomeStatus::Connected => {
@@ -238,7 +235,7 @@ impl RelayMonitor {
         PROBE_PERIOD
     }
 
-    /// Another relay serves us instead.
+    /// Returns whether another relay is in use instead.
     fn is_replaced(&self) -> bool {
         !self.shared.health.usable(self.shared.book.configured()).contains(&self.relay)
     }
@@ -273,7 +270,7 @@ impl RelayMonitor {
     }
 
     async fn ask(&mut self) -> Result<(), String> {
-        // A kept connection may have been closed meanwhile: that alone is no failure.
+        // A closed keep-alive connection does not count as a failure.
         if let Some(http) = &mut self.http
             && http.get(PING_PATH, PING_BYTES_MAX).await.is_ok_and(|(s, _)| s.is_success())
         {
@@ -291,7 +288,7 @@ impl RelayMonitor {
         }
     }
 
-    /// A connection; while eager, the first of several.
+    /// Connects to the relay, racing several attempts while eager.
     async fn connect(&self) -> Result<Http, String> {
         let attempt = |turn: u32| async move {
             sleep(PROBE_STAGGER * turn).await;
@@ -339,7 +336,7 @@ impl RelayMonitor {
         self.shared.tell(TransportEvent::RelayUp { relay: self.relay.clone() }).await;
     }
 
-    /// Brings iroh's relay map in line with what answers. Answers how many relays were put back.
+    /// Updates iroh's relay map and returns the number of relays restored.
     async fn settle(&self) -> usize {
         let Shared { health, book, doors, .. } = &*self.shared;
         let mut removed = health.removed.lock().await;
@@ -363,7 +360,7 @@ impl RelayMonitor {
         back
     }
 
-    /// Connects anew, now.
+    /// Reconnects immediately.
     async fn renew(&self) {
         let Shared { health, book, doors, .. } = &*self.shared;
         let removed = health.removed.lock().await;

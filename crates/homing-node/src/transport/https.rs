@@ -1,7 +1,6 @@
-//! The few HTTPS requests that a node makes itself, all to relays: is it alive, and which node is it?
+//! A minimal HTTP/1.1 client for probing relays and fetching their node's record.
 //!
-//! HTTP/1.1 over TLS with the book's trust rules, or plain for `http://` relays. One request at a time
-//! per connection; bodies are cut off at a limit before they are kept.
+//! TLS is verified by the [`RelayBook`]. Requests are sequential and response sizes are limited.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -29,10 +28,7 @@ pub(super) struct Http {
 }
 
 impl Http {
-    /// Connects.
-    ///
-    /// # Errors
-    /// A sentence for people: no address, refused, wrong certificate.
+    /// Connects to a relay. Errors are messages for the user.
     pub(super) async fn connect(book: &Arc<RelayBook>, relay: &RelayRef) -> Result<Self, String> {
         let url = book.url(relay).ok_or("its URL is invalid")?;
         let port = url.port_or_known_default().ok_or("its URL has no port")?;
@@ -50,10 +46,7 @@ impl Http {
         Ok(Self { sender, authority })
     }
 
-    /// GETs a path; the body is at most `bytes_max` long.
-    ///
-    /// # Errors
-    /// A sentence for people.
+    /// Fetches a path, with a body of at most `bytes_max`. Errors are messages for the user.
     pub(super) async fn get(
         &mut self,
         path: &str,

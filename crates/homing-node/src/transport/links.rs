@@ -1,8 +1,7 @@
-//! Mesh links: one QUIC connection with one bidirectional stream each, framed `length u32 BE ‖ CBOR`.
+//! Mesh links: one QUIC connection and bidirectional stream each, framed as `length u32 BE ‖ CBOR`.
 //!
-//! Per link one reader and one writer task. The reader announces the link, then its messages, then its
-//! end, in this order and each once. The writer drains a bounded queue; what the core sends before a
-//! close leaves before the close. A frame longer than a message may be ends the link at once.
+//! A reader task reports the link, its messages and its end, in that order. A writer task drains a
+//! bounded queue and flushes it before closing. An oversized frame closes the link.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,7 +19,7 @@ use super::limits::{CLOSE_TIMEOUT, LINK_QUEUE_MESSAGES_MAX};
 use super::tasks::Tasks;
 use super::{Shared, TransportEvent};
 
-/// Every link that stands.
+/// All open links.
 #[derive(Default)]
 pub(super) struct Links {
     table: Mutex<BTreeMap<LinkId, Link>>,
@@ -32,9 +31,9 @@ pub(super) struct Links {
 /// Bytes of mesh messages since the start, by kind, without their length prefix.
 #[derive(Clone, Debug, Default)]
 pub struct MessageBytes {
-    /// From peers.
+    /// Bytes received from peers.
     pub received: BTreeMap<&'static str, u64>,
-    /// To peers.
+    /// Bytes sent to peers.
     pub sent: BTreeMap<&'static str, u64>,
 }
 
@@ -58,7 +57,7 @@ pub(super) struct NewLink {
 }
 
 impl Links {
-    /// Takes a connection over: announces it and runs it until its end.
+    /// Registers a connection as a link and starts its tasks.
     pub(super) fn start(&self, shared: &Arc<Shared>, new: NewLink) {
         let link = LinkId(self.next.fetch_add(1, Ordering::Relaxed));
         let (queue, jobs) = mpsc::channel(LINK_QUEUE_MESSAGES_MAX);
@@ -98,7 +97,7 @@ impl Links {
     pub(super) fn close(&self, link: LinkId, reason: ByeReason) {
         let Some(connection) = self.connection(link) else { return };
         self.queue(link, Job::Close(reason));
-        // A peer that does not read would keep the writer, and the link, for ever.
+        // Otherwise a peer that stops reading would block the close forever.
         self.tasks.spawn(async move {
             if tokio::time::timeout(CLOSE_TIMEOUT, connection.closed()).await.is_err() {
                 close_now(&connection, reason);
@@ -125,7 +124,7 @@ impl Links {
         }
     }
 
-    /// Lets go of every connection; they are closed.
+    /// Drops the handles of all closed connections.
     pub(super) fn forget_all(&self) {
         self.table().clear();
     }
@@ -242,7 +241,7 @@ async fn write(connection: Connection, mut send: SendStream, mut jobs: mpsc::Rec
     }
 }
 
-/// Appends what waits in the queue, so that a burst is one write. Answers a close that followed.
+/// Batches queued frames into one write. Returns the reason if a close was queued after them.
 fn gather(bytes: &mut Vec<u8>, jobs: &mut mpsc::Receiver<Job>) -> Option<ByeReason> {
     while bytes.len() < MESSAGE_BYTES_MAX {
         match jobs.try_recv() {
@@ -254,7 +253,7 @@ fn gather(bytes: &mut Vec<u8>, jobs: &mut mpsc::Receiver<Job>) -> Option<ByeReas
     None
 }
 
-/// Lets what was written arrive, then closes.
+/// Flushes the stream, then closes the connection.
 async fn finish(connection: &Connection, mut send: SendStream, reason: ByeReason) {
     if send.finish().is_ok() {
         let arrived = send.stopped().await;
@@ -269,7 +268,7 @@ async fn follow_path(
     mut events: impl futures_util::Stream<Item = PathEvent> + Unpin,
 ) {
     while events.next().await.is_some() {
-        // A full queue loses the notice, not the path: the next one tells, and `path` always does.
+        // If the queue is full, only the notification is lost; `path` stays accurate.
         shared.events.try_send(TransportEvent::PathChanged { link }).ok();
     }
 }

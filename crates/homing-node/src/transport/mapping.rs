@@ -1,8 +1,8 @@
-//! Does this node's NAT give another public port for each destination ("symmetric")?
+//! Detects a symmetric NAT, which uses a different external port for each destination (RFC 4787
+//! §4.1).
 //!
-//! One socket asks two address discovery servers what they see (RFC 4787 §4.1 by observation). A Homing
-//! relay runs two of them, on its `quic` port and the next one, so one relay is enough to know. Two
-//! configured relays do as well. Two different answers: it varies. Fewer than two answers: unknown.
+//! One socket queries at least two address discovery servers and compares the results. A Homing
+//! relay runs two, on its `quic` port and the next, so one relay is enough.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -41,7 +41,7 @@ pub(super) fn servers(book: &RelayBook) -> Vec<(&RelayRef, u16)> {
     both.collect()
 }
 
-/// Where one of them sees the client's socket.
+/// Asks one server for the socket's external address.
 pub(super) async fn observed(
     book: &Arc<RelayBook>,
     client: &QuicClient,

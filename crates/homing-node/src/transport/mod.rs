@@ -1,15 +1,14 @@
-//! The transport: performs what the core decides about connections, over iroh.
+//! Carries out the core's connection decisions using iroh.
 //!
 //! ```text
 //! core Output ──► Transport::{dial, send, close, admit, expel, sever, ports}
 //! core Input  ◄── TransportEvent::Input {LinkUp, Message, Garbage, LinkDown, DialFailed, Endpoint, Ports}
 //! shell       ◄── TransportEvent::{Stream, RelayDown, RelayUp, PathChanged, NetworkChanged}
 //! ```
-//! Two ALPNs: `homing/mesh/1` (one bidirectional stream per connection, opened by the dialler, every
-//! message `length u32 BE ‖ CBOR`) and `homing/stream/1` ([`stream`]). Two doors (`doors`): strangers
-//! see a relay-only endpoint, trusted peers the one with UDP. Relays are trusted by pin or by public
-//! authority ([`relay_book`]) and watched ([`health`]). Nothing here knows identities: who speaks is
-//! the core's business. Limits: [`limits`]. Not here: the relay *server* ([`crate::relay`]).
+//! `homing/mesh/1` carries control messages and `homing/stream/1` application streams ([`stream`]).
+//! Untrusted peers reach a relay-only endpoint and trusted ones the endpoint with UDP (`doors`).
+//! Relays are verified in [`relay_book`] and monitored in [`health`]. Identities are handled by the
+//! core, and the relay server is in [`crate::relay`].
 
 mod accept;
 mod admission;
@@ -65,55 +64,54 @@ pub const ALPN_MESH: &[u8] = b"homing/mesh/1";
 /// ALPN of application streams.
 pub const ALPN_STREAM: &[u8] = b"homing/stream/1";
 
-/// What a transport is started with. The endpoint keys are drawn inside, fresh at every start.
+/// Transport settings. Endpoint keys are generated at every start.
 #[derive(Clone, Default)]
 pub struct TransportConfig {
-    /// UDP sockets to bind; port 0 takes any. Empty: one on every IPv4 and, where there is one, every
-    /// IPv6 address.
+    /// UDP addresses to bind; port 0 picks a free one. Empty means all IPv4 and IPv6 addresses.
     pub listen: Vec<SocketAddr>,
-    /// Relays to be reachable through, in the order of preference of their owner.
+    /// The node's relays, in order of preference.
     pub relays: Vec<RelayRef>,
     /// The record publishes direct addresses, so a second door would hide nothing.
     pub publish_addresses: bool,
     /// A public role (relay, registry, DHT server): reachable by anybody, one door.
     pub public: bool,
-    /// Signs the pass that relays with an allow-list ask for; nothing else. `None`: no pass.
+    /// The key that signs the pass for relays with an allow-list. It is used for nothing else.
     pub identity: Option<IdentityKey>,
-    /// How fast connections send.
+    /// The congestion control algorithm.
     pub congestion: Congestion,
     /// The proxy through which relays are reached; `None`: directly.
     pub proxy: Option<Proxy>,
 }
 
-/// What happens at the transport.
+/// An event from the transport.
 #[derive(Debug)]
 pub enum TransportEvent {
-    /// For the core, as it is.
+    /// An input to pass to the core unchanged.
     Input(Input),
-    /// A peer opened an application stream; the shell decides.
+    /// A peer opened an application stream, which must be accepted or refused.
     Stream(IncomingStream),
     /// A configured relay stopped answering.
     RelayDown {
-        /// Which.
+        /// The failed relay.
         relay: RelayRef,
-        /// Why, for people.
+        /// A description of the failure.
         error: String,
     },
-    /// A configured relay answers (again).
+    /// A configured relay has recovered.
     RelayUp {
-        /// Which.
+        /// The recovered relay.
         relay: RelayRef,
     },
     /// The path of a link changed; ask [`Transport::path`].
     PathChanged {
-        /// Which link.
+        /// The affected link.
         link: LinkId,
     },
-    /// Packets leave from another address than before, or a cable came back.
+    /// The source address changed, or an interface came back up.
     NetworkChanged,
 }
 
-/// Why a transport does not start.
+/// An error that prevents the transport from starting.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransportError {
@@ -128,15 +126,15 @@ pub enum TransportError {
     Bind {
         /// The address asked for.
         addr: SocketAddr,
-        /// What the system said.
+        /// The operating system's error.
         source: std::io::Error,
     },
     /// `SSL_CERT_FILE` names a file that holds no certificates.
     #[error("the certificates in {} cannot be read: {reason}", path.display())]
     Roots {
-        /// The file.
+        /// The path of the certificate file.
         path: PathBuf,
-        /// Why.
+        /// A description of the problem.
         reason: String,
     },
     /// The proxy that the environment names cannot be used.
@@ -144,13 +142,13 @@ pub enum TransportError {
     Proxy {
         /// The variable, such as `HTTPS_PROXY`; its value may hold a password and is not shown.
         variable: String,
-        /// Why.
+        /// A description of the problem.
         reason: String,
     },
     /// A configured relay's URL cannot be used.
     #[error("{relay} is not a valid relay URL")]
     Relay {
-        /// As configured.
+        /// The configured URL.
         relay: String,
     },
     /// The QUIC endpoint did not start for another reason.
@@ -174,7 +172,7 @@ struct Shared {
 }
 
 impl Shared {
-    /// Hands an event to the shell; waits while the shell is behind, `false` once it is gone.
+    /// Sends an event, waiting if the queue is full. Returns `false` if the receiver is gone.
     async fn tell(&self, event: TransportEvent) -> bool {
         self.events.send(event).await.is_ok()
     }
@@ -244,14 +242,14 @@ impl Transport {
         self.tasks.spawn(dial::run(self.shared.clone(), dial, target));
     }
 
-    /// Queues a message on a link. A link that is gone swallows it; one whose peer does not keep up
-    /// with [`limits::LINK_QUEUE_MESSAGES_MAX`] is closed as overloaded.
+    /// Queues a message, or drops it if the link is closed. Exceeding
+    /// [`limits::LINK_QUEUE_MESSAGES_MAX`] closes the link as overloaded.
     pub fn send(&self, link: LinkId, message: &Message) {
         self.shared.links.send(link, message);
     }
 
-    /// Closes a link after what was queued before has left, or after a second. The streams of a superseded run
-    /// may finish, unless it does not answer any more.
+    /// Closes a link after flushing it for up to a second. A superseded instance's streams may
+    /// finish as long as it responds.
     pub fn close_link(&self, link: LinkId, reason: ByeReason) {
         let connection = self.shared.links.connection(link);
         self.shared.links.close(link, reason);
@@ -260,7 +258,7 @@ impl Transport {
         }
     }
 
-    /// The main door may accept this endpoint from now on.
+    /// Allows an endpoint to use the main door.
     pub fn admit(&self, endpoint: InstanceId, peer: NodeId) {
         self.shared.admission.admit(endpoint, peer);
     }
@@ -280,7 +278,7 @@ impl Transport {
         });
     }
 
-    /// Does something about port prediction; what comes of it is told as [`Input::Ports`].
+    /// Runs a NAT traversal step and reports the result as [`Input::Ports`].
     pub fn ports(&self, order: PortOrder) {
         ports::perform(&self.shared, &self.tasks, order);
     }
@@ -314,14 +312,14 @@ impl Transport {
         self.shared.links.bytes()
     }
 
-    /// How a link's packets travel right now.
+    /// Returns a link's current paths.
     #[must_use]
     pub fn path(&self, link: LinkId) -> Option<PathView> {
         let connection = self.shared.links.connection(link)?;
         path::view(&connection, &self.shared)
     }
 
-    /// What is known about this node's reachability.
+    /// Returns this node's reachability.
     #[must_use]
     pub fn facts(&self) -> EndpointFacts {
         self.shared.facts.borrow().clone()
@@ -333,7 +331,7 @@ impl Transport {
         self.shared.health.all(self.shared.book.configured())
     }
 
-    /// Measured round trip of each configured relay that was measured.
+    /// Returns the round-trip time to each relay that has been measured.
     #[must_use]
     pub fn relay_latencies(&self) -> Vec<(RelayRef, std::time::Duration)> {
         facts::relay_latencies(&self.shared)
@@ -345,7 +343,7 @@ impl Transport {
         self.shared.doors.pair().map(|pair| pair.main.bound_sockets()).unwrap_or_default()
     }
 
-    /// Where relays see this node's packets come from, by IPv4 and by IPv6, as last measured.
+    /// Returns the external IPv4 and IPv6 addresses last observed by the relays.
     #[must_use]
     pub fn seen_from_outside(&self) -> (Option<SocketAddr>, Option<SocketAddr>) {
         let report = self

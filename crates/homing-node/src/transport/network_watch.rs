@@ -1,16 +1,10 @@
-//! What happens around this machine: its addresses and links change, or it slept.
+//! Detects network changes with rtnetlink(7), and suspends by comparing `CLOCK_BOOTTIME` with
+//! `CLOCK_MONOTONIC`.
 //!
-//! ```text
-//! rtnetlink: link, address, default route ──► other source address, or a link came back ──► Change::Network ──► core
-//! CLOCK_BOOTTIME ran ahead of CLOCK_MONOTONIC ────────────────────────────────────────────► Change::Sleep
-//! ```
-//! The stack watches the interfaces itself, waits until a change has settled for a quarter of a second, and then moves its
-//! sockets and paths; telling it (`Endpoint::network_change`) only starts the same wait. It does not notice sleep: its
-//! clock is the monotonic one, which stands still meanwhile. Here the kernel's word counts at once, for those who look
-//! after the relays ([`super::health`]), and the core puts its links on trial once the stack has moved. What interface an address is on does not matter; the address that the
-//! kernel would send from does (asked by connecting a UDP socket, which sends nothing).
-//!
-//! Sources: rtnetlink(7), `clock_gettime(2)`. Not here: links with peers; the core notices sleep by itself.
+//! iroh migrates its sockets a quarter of a second after a change and does not notice a suspend.
+//! This module notifies the relay monitors ([`super::health`]) immediately, and the core once iroh
+//! has migrated. A change is a new source address or an interface coming back up. The source
+//! address is found by connecting a UDP socket, which sends nothing.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -35,7 +29,7 @@ use crate::clock;
 
 /// Multicast groups of rtnetlink(7): links, addresses and routes of both families.
 const GROUPS: u32 = 0x1 | 0x10 | 0x40 | 0x100 | 0x400;
-/// One datagram of news; what is longer is cut, nobody reads it.
+/// The netlink buffer size. Truncation is harmless because the content is ignored.
 const NEWS_BYTES: usize = 4_096;
 /// Documentation addresses (RFC 5737, RFC 3849) stand for "somewhere on the internet".
 const SOMEWHERE: [SocketAddr; 2] = [
@@ -43,16 +37,16 @@ const SOMEWHERE: [SocketAddr; 2] = [
     SocketAddr::new(IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)), 9),
 ];
 
-/// What changed.
+/// A change that may have broken connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Change {
-    /// Packets leave from another address than before, or a link came back.
+    /// The source address changed, or an interface came back up.
     Network,
     /// The machine was suspended.
     Sleep,
 }
 
-/// Watches, and counts: the receiver sees the newest change.
+/// Watches for changes and publishes the latest one.
 pub(super) async fn run(shared: Arc<Shared>, told: watch::Sender<Option<Change>>) {
     let news = match listen() {
         Ok(news) => Some(news),
@@ -71,11 +65,11 @@ pub(super) async fn run(shared: Arc<Shared>, told: watch::Sender<Option<Change>>
         tokio::select! {
             heard = hear(news.as_ref()) => {
                 if let Err(error) = heard {
-                    // More came at once than there was room for: what it was, the look will show.
+                    // The state is read again below, so lost notifications do not matter.
                     tracing::debug!(%error, "missed network change notifications");
                     sleep(NEWS_LOST_PAUSE).await;
                 }
-                // An address comes, then its route: one change.
+                // Treat an address and the route that follows it as one change.
                 sleep(NETWORK_SETTLES).await;
                 let now = NetworkState::look();
                 if now.differ_from(&before) {
@@ -100,7 +94,7 @@ pub(super) async fn run(shared: Arc<Shared>, told: watch::Sender<Option<Change>>
     }
 }
 
-/// From where packets would leave, and over what.
+/// The current source addresses and active interfaces.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct NetworkState {
     sources: [Option<IpAddr>; 2],
@@ -121,7 +115,7 @@ impl NetworkState {
         }
     }
 
-    /// Worth acting on: there is a new way out. Losing one is not; what to do about that is to wait.
+    /// Returns whether connectivity was gained or changed. Losing it requires no action.
     fn differ_from(&self, before: &Self) -> bool {
         let new_source =
             self.sources.iter().zip(&before.sources).any(|(n, b)| n.is_some() && n != b);
@@ -137,7 +131,7 @@ fn is_configured(address: &SockaddrStorage) -> bool {
         || address.as_sockaddr_in6().is_some_and(|a| !a.ip().is_unicast_link_local())
 }
 
-/// Where packets to the internet leave from by IPv4; `None`: there is no route.
+/// Returns the source address of the default IPv4 route, if there is one.
 pub(crate) fn own_v4() -> Option<IpAddr> {
     SOMEWHERE.into_iter().filter(SocketAddr::is_ipv4).find_map(source)
 }
@@ -151,7 +145,7 @@ fn source(there: SocketAddr) -> Option<IpAddr> {
     socket.local_addr().ok().map(|local| local.ip())
 }
 
-/// Both clocks that do not jump.
+/// Monotonic time with and without suspends.
 #[derive(Clone, Copy, Debug)]
 struct Clocks {
     awake: Mono,
@@ -168,7 +162,7 @@ impl Clocks {
     }
 }
 
-/// To the runtime a datagram socket is a datagram socket.
+/// Opens the netlink socket, wrapped as a `UdpSocket` so that Tokio can poll it.
 fn listen() -> io::Result<UdpSocket> {
     let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
     let socket =
@@ -177,7 +171,7 @@ fn listen() -> io::Result<UdpSocket> {
     UdpSocket::from_std(socket.into())
 }
 
-/// Returns when the kernel said anything, and takes all that it said.
+/// Waits for a notification and drains the socket.
 async fn hear(news: Option<&UdpSocket>) -> io::Result<()> {
     let Some(news) = news else { return std::future::pending().await };
     news.readable().await?;
@@ -186,7 +180,7 @@ async fn hear(news: Option<&UdpSocket>) -> io::Result<()> {
         match news.try_recv(&mut buffer) {
             Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
-            // Some were lost: so there were some.
+            // An overflow also indicates a change.
             Err(error) if error.raw_os_error() == Some(Errno::ENOBUFS as i32) => {}
             Err(error) => return Err(error),
         }

@@ -1,4 +1,4 @@
-//! How a link's packets travel: which path is used, how fast, and which others stand by.
+//! Describes a link's active and standby paths.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -10,12 +10,12 @@ use iroh::endpoint::{Connection, Path};
 use super::Shared;
 use super::relay_book::RelayBook;
 
-/// One way to a peer.
+/// A route to a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Via {
     /// UDP between the two hosts.
     Direct(SocketAddr),
-    /// The same, through a port that was found by prediction.
+    /// UDP through a port found by prediction or a hop-limited punch.
     Predicted(SocketAddr),
     /// Through a relay.
     Relay(RelayRef),

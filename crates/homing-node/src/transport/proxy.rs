@@ -1,15 +1,13 @@
-//! Relays behind a proxy: networks that let nothing out but HTTPS through `HTTPS_PROXY`.
+//! Reaches relays through `HTTPS_PROXY`.
 //!
 //! ```text
-//! health probes ───────────────────┐
-//! iroh ── CONNECT alias ──► porch ─┴─► CONNECT real host ──► proxy ──► relay
+//! health probes ─────────────────────────┐
+//! iroh ── CONNECT alias ──► local proxy ─┴─► CONNECT real host ──► proxy ──► relay
 //! ```
-//! The proxy is asked for a tunnel (`CONNECT`, RFC 9110 §9.3.6) with the user name and password of its URL
-//! (Basic, RFC 7617); TLS to the relay runs inside, verified as without a proxy. iroh knows a pinned relay
-//! under an alias ([`super::relay_book`]) that no proxy can resolve, so it is given the *porch* as
-//! its proxy: a loopback listener that knows the real host, tunnels to known relays and nowhere else, and asks for
-//! a password drawn at start. `NO_PROXY` names hosts that are reached directly, as curl reads it: exact
-//! names, domains with everything below them, or `*`. Not here: UDP, which no such proxy carries.
+//! Tunnels use `CONNECT` (RFC 9110 §9.3.6) and Basic authentication (RFC 7617), with the usual TLS
+//! verification inside. No proxy can resolve a pinned relay's alias ([`super::relay_book`]), so
+//! iroh uses a loopback proxy that requires a random password and connects only to known relays.
+//! `NO_PROXY` follows curl: exact names, domain suffixes or `*`. UDP is not proxied.
 
 use std::env;
 use std::fmt;
@@ -33,17 +31,17 @@ use super::relay_book::{RelayBook, bare_host, lookup};
 use super::tasks::Tasks;
 use super::{TransportError, limits};
 
-/// In the order in which they count; the first that is set and not empty.
+/// Proxy variables in order of precedence; empty values are skipped.
 const VARIABLES: [&str; 4] = ["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"];
 
-/// A byte stream to a relay, whatever carries it.
+/// A direct or tunnelled byte stream to a relay.
 pub(super) type Io = Box<dyn Stream>;
 
 /// See [`Io`].
 pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// An HTTP proxy and the hosts that need none.
+/// An HTTP proxy and the hosts that bypass it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Proxy {
     host: String,
@@ -69,10 +67,10 @@ impl Proxy {
         Self::new(&url, &except).map(Some).map_err(refused)
     }
 
-    /// A proxy by its URL, `http://[USER:PASSWORD@]HOST[:PORT]`, and a list as in `NO_PROXY`.
+    /// Parses `http://[USER:PASSWORD@]HOST[:PORT]` and a `NO_PROXY` list.
     ///
     /// # Errors
-    /// A sentence for people, without the password.
+    /// Returns a message for the user, which never contains the password.
     pub fn new(url: &str, except: &str) -> Result<Self, String> {
         let full = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
         let url: url::Url = full.parse().map_err(|e| format!("invalid URL ({e})"))?;
@@ -171,10 +169,7 @@ impl fmt::Debug for Proxy {
     }
 }
 
-/// A byte stream to the host that a name stands for, through the proxy where there is one for it.
-///
-/// # Errors
-/// A sentence for people.
+/// Connects to a host or alias, through the proxy if one applies. Errors are messages for the user.
 pub(super) async fn reach(book: &Arc<RelayBook>, name: &str, port: u16) -> Result<Io, String> {
     let host = book.real_host(name);
     let reached = async {
@@ -201,10 +196,7 @@ async fn connect(host: &str, port: u16) -> Result<TcpStream, String> {
     Err(last)
 }
 
-/// Opens the porch; the URL is what iroh gets as its proxy.
-///
-/// # Errors
-/// [`TransportError::Bind`] when loopback has no free port.
+/// Starts the loopback proxy and returns its URL for iroh.
 pub(super) async fn local_proxy(
     book: &Arc<RelayBook>,
     tasks: &Arc<Tasks>,
@@ -226,7 +218,7 @@ async fn accept_clients(listener: TcpListener, book: Arc<RelayBook>, expected: S
     loop {
         let Ok(permit) = room.clone().acquire_owned().await else { return };
         let Ok((mut client, _)) = listener.accept().await else {
-            // No file is left to open, for the moment.
+            // The process is temporarily out of file descriptors.
             tokio::time::sleep(limits::PORCH_BREATHER).await;
             continue;
         };
@@ -256,13 +248,13 @@ async fn serve(
     }
     let mut relay = reach(book, &host, port).await.map_err(|reason| ("502 Bad Gateway", reason))?;
     if client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.is_ok() {
-        // However it ends: both sides see it by themselves.
+        // Both sides notice an error when their connection closes.
         copy_bidirectional(client, &mut relay).await.ok();
     }
     Ok(())
 }
 
-/// The request up to its empty line. Whoever asks for a tunnel says nothing more before the answer.
+/// Reads the request header. A `CONNECT` client sends nothing more until it gets a response.
 async fn head(client: &mut TcpStream) -> Option<String> {
     let mut bytes = Vec::new();
     while !bytes.ends_with(b"\r\n\r\n") {

@@ -39,7 +39,7 @@ pub struct RelayBook {
     configured: Vec<RelayRef>,
     roots: Arc<WebPkiServerVerifier>,
     provider: Arc<CryptoProvider>,
-    /// The way to relays, where it is not the direct one.
+    /// The proxy for relay connections, if any.
     pub(super) proxy: Option<Proxy>,
     table: Mutex<Table>,
 }
@@ -84,14 +84,14 @@ impl RelayBook {
         &self.configured
     }
 
-    /// The relay as this node uses it: its own configuration for that `host:port` if there is one.
+    /// Returns the configured relay with the same `host:port`, or else `relay` itself.
     #[must_use]
     pub fn as_configured(&self, relay: &RelayRef) -> RelayRef {
         let same = |c: &&RelayRef| c.authority() == relay.authority();
         self.configured.iter().find(same).unwrap_or(relay).clone()
     }
 
-    /// The URL under which iroh knows a relay; `None` when the relay's own URL is none.
+    /// Returns the URL that iroh uses for a relay, or `None` if the relay's URL is invalid.
     #[must_use]
     pub fn url(&self, relay: &RelayRef) -> Option<RelayUrl> {
         let relay = self.as_configured(relay);
@@ -120,7 +120,7 @@ impl RelayBook {
         known.unwrap_or_else(|| RelayRef { url: plain.to_string(), pin: None, quic_port: None })
     }
 
-    /// Gives the relay a new URL, so that the next connection starts afresh. Answers the old URL.
+    /// Gives the relay a new URL to force a fresh connection, and returns the old one.
     pub fn renew(&self, relay: &RelayRef) -> Option<RelayUrl> {
         let old = self.url(relay)?;
         let relay = self.as_configured(relay);
@@ -137,7 +137,7 @@ impl RelayBook {
         url.and_then(|u| u.host().map(|h| bare_host(&h))).unwrap_or_else(|| host.to_owned())
     }
 
-    /// Whether a relay at this host, under its own name or its alias, and port is known.
+    /// Returns whether a host or alias and port belong to a known relay.
     pub(super) fn knows(&self, host: &str, port: u16) -> bool {
         let is_it = |url: &String| {
             let url: Option<url::Url> = url.parse().ok();
@@ -149,7 +149,7 @@ impl RelayBook {
         self.table().known.keys().any(is_it)
     }
 
-    /// The addresses of a relay with its port of `port`.
+    /// Resolves a relay's host and combines each address with `port`.
     pub async fn addresses(&self, relay: &RelayRef, port: u16) -> Vec<SocketAddr> {
         let Some(url) = self.url(relay) else { return Vec::new() };
         let host = url.host().map(|h| bare_host(&h)).unwrap_or_default();
@@ -230,7 +230,7 @@ fn root_store(file: Option<PathBuf>) -> Result<rustls::RootCertStore, TransportE
     Ok(store)
 }
 
-/// Addresses of a host by the system's own resolver, nobody else's.
+/// Resolves a host name with the system resolver only.
 pub(super) async fn lookup(host: String) -> Vec<IpAddr> {
     if let Ok(ip) = host.parse::<IpAddr>() {
         return vec![ip];

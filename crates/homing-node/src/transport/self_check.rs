@@ -1,10 +1,8 @@
-//! Reaching oneself: the quickest proof that the node can be reached through its relays.
+//! Confirms quickly at startup that the node is reachable through its relays.
 //!
-//! iroh connects with a relay once it has measured all of them, some 0.25 s after the start. A packet
-//! for somebody behind a relay makes it connect at once, and a registered endpoint is reachable whether
-//! or not that relay will be its home. So at the start the two doors knock at each other through the
-//! relays; each refuses the other, and that refusal is the proof: both are reachable. Until iroh has
-//! chosen a home, this alone says *online*. A node with one door only makes it connect early.
+//! iroh only connects to a relay after measuring all of them (about 0.25 s), or when it has a
+//! packet to send. The two doors therefore dial each other through the relays, and the refusals
+//! prove that both are reachable. A node with one door only uses this to connect early.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +17,7 @@ use super::doors::Pair;
 use super::limits::{SELF_CHECK_FIRST, SELF_CHECK_KNOCKS, SELF_CHECK_TIMEOUT};
 use super::{ALPN_MESH, Shared};
 
-/// Connects with all relays, proves it, and forgets the proof once iroh must know better.
+/// Runs the check, then clears the result once iroh has had time to choose a home relay.
 pub(super) async fn run(shared: Arc<Shared>) {
     let configured = shared.book.configured().iter();
     let relays: Vec<_> =
@@ -43,7 +41,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// Knocks again and again, each time after twice the pause, until one knock is answered.
+/// Dials with exponential backoff until an attempt is answered.
 async fn reach(from: &Endpoint, to: EndpointId, relays: &[TransportAddr]) -> bool {
     let pauses = (0..SELF_CHECK_KNOCKS).map(|n| SELF_CHECK_FIRST * 2_u32.pow(n));
     let mut knocks: FuturesUnordered<_> = pauses.map(|p| knock(from, to, relays, p)).collect();
@@ -55,7 +53,7 @@ async fn reach(from: &Endpoint, to: EndpointId, relays: &[TransportAddr]) -> boo
     false
 }
 
-/// Whether the other end answered, be it with a refusal.
+/// Returns whether the other end answered, even with a refusal.
 async fn knock(from: &Endpoint, to: EndpointId, relays: &[TransportAddr], pause: Duration) -> bool {
     sleep(pause).await;
     let addr = EndpointAddr::from_parts(to, relays.iter().cloned());

@@ -16,7 +16,7 @@ impl Tasks {
         set.spawn(task);
     }
 
-    /// Aborts them all, and waits until what they held is gone.
+    /// Aborts all tasks and waits until they have been dropped.
     pub(super) async fn stop(&self) {
         let mut set = std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner));
         set.shutdown().await;

@@ -1,9 +1,8 @@
-//! Whois: which endpoint key answers at a UDP address?
+//! Discovers the endpoint key at a UDP address.
 //!
-//! A bare QUIC handshake from a throw-away socket and key: TLS 1.3 with raw public keys (RFC 7250) on
-//! both sides, any Ed25519 key of the server accepted and noted, its possession proven by the handshake
-//! signature. The connection is closed at once; the real one is made through iroh, to that key. Who the
-//! key belongs to is not decided here: the record that comes over the link proves it.
+//! A throwaway socket and key perform a QUIC handshake with raw public keys (RFC 7250), accept any
+//! Ed25519 server key and close. iroh then connects to that key, and the record sent over the link
+//! proves who owns it.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, OnceLock};
@@ -70,7 +69,7 @@ async fn ask_one(addr: SocketAddr) -> Result<(InstanceId, SocketAddr), String> {
     connection.close(noq::VarInt::from_u32(0), b"whois");
     socket.close(noq::VarInt::from_u32(0), b"whois");
     tokio::spawn(async move {
-        // Lets the goodbye leave; bounded, because the peer may be gone.
+        // Flush the close frame, with a timeout in case the peer is gone.
         tokio::time::timeout(limits::CLOSE_TIMEOUT, socket.wait_idle()).await.ok();
     });
     seen.seen.get().map(|key| (InstanceId(*key), addr)).ok_or_else(|| "no key".to_owned())
@@ -93,7 +92,7 @@ fn client_config(verifier: &Arc<AnyRawKey>) -> Result<noq::ClientConfig, String>
     Ok(noq::ClientConfig::new(Arc::new(quic)))
 }
 
-/// A key for this one question.
+/// Generates a single-use client key.
 fn own_key() -> Result<Arc<CertifiedKey>, String> {
     let secret = SecretKey::generate();
     let pkcs8 = PrivatePkcs8KeyDer::from([&PKCS8_PREFIX[..], &secret.to_bytes()[..]].concat());

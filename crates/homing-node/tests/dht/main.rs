@@ -1,8 +1,7 @@
-//! The DHT between real nodes: real QUIC on loopback, real stores, nodes that die without a goodbye.
+//! Tests the DHT with real nodes, QUIC on loopback and abrupt failures.
 //!
-//! The bounds in seconds are promises of the DHT, not guesses about this machine; figures that were
-//! measured are printed (`--nocapture`). Fifty real *processes* that die by signal 9 are run by
-//! `cargo xtask bench swarm`, since that many want a release build.
+//! The time limits are the DHT's documented guarantees; `--nocapture` prints the measured times.
+//! `cargo xtask bench swarm` runs fifty separate processes, which needs a release build.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test that cannot go on shall stop")]
 

@@ -51,7 +51,7 @@ async fn an_agent_without_the_dht_neither_speaks_nor_hears_of_it() {
     assert_eq!(code(node.dht_stats().await), Some(Code::DhtDisabled));
     assert_eq!(node.info().await.unwrap().dht, None);
 
-    // A third one with the DHT shows that the counters do count.
+    // A third node with the DHT enabled proves that the counters work.
     let ticket = with.node().ticket().await.unwrap();
     let third = Member::start(homes[2].path(), &[ticket], &[]).await;
     assert!(third.finds(with.id, PATIENCE).await.is_some());

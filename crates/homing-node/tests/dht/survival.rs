@@ -1,4 +1,4 @@
-//! Joining, and what is left when many go at once.
+//! Tests joining and recovery from mass failures.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 
 use crate::swarm::{Member, PATIENCE, Settings, Swarm, slowest};
 
-/// As many as an unoptimised build carries on a small machine; `cargo xtask bench swarm` runs fifty.
+/// The most that a debug build can run on a small machine.
 const AGENTS: usize = 24;
 
 /// With twenty replicas nearly everybody would hold every record, and nobody would have to ask.
@@ -21,7 +21,7 @@ async fn every_survivors_record_resolves_within_five_seconds_after_half_died_at_
     let joined = begun.elapsed();
     println!("{AGENTS} agents: started after {started:?}, all joined and found after {joined:?}");
 
-    // Every second one, all bootstrap nodes but one among them.
+    // Kill every other node, including all but one bootstrap node.
     swarm.kill(|i| i % 2 == 0);
     assert_eq!(swarm.members.len(), AGENTS / 2);
     let five = Duration::from_secs(5);
@@ -43,7 +43,7 @@ async fn a_restarted_agent_finds_its_network_with_all_bootstrap_nodes_gone() {
     let mut returning = swarm.members.pop().unwrap();
     returning.kill();
     swarm.kill(|i| i < 2);
-    // Nobody is named to it, and those it was once told of are gone.
+    // It has no configured peers, and its original bootstrap nodes are gone.
     returning.restart().await;
     let begun = Instant::now();
     let others: Vec<_> = swarm.members.iter().map(|member| member.id).collect();
@@ -74,7 +74,7 @@ async fn two_islands_that_meet_see_each_others_records_within_a_minute() {
     assert_eq!(lost, 0, "{lost} of 128 pairs do not see each other after a minute");
 }
 
-/// Each of `askers` asks the DHT for each of `wanted`; how long each took.
+/// Looks up each of `wanted` from each of `askers` and returns the times.
 async fn everybody_finds(
     askers: &[Member],
     wanted: &[Member],

@@ -11,7 +11,7 @@ use homing_base::NodeId;
 use homing_node::Node;
 use tokio::runtime::{Builder, Runtime};
 
-/// Long enough for a busy machine, where no promise is being tested.
+/// A generous timeout for steps whose duration is not under test.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// One agent. Its home stays until the swarm is dropped.
@@ -42,16 +42,16 @@ impl Member {
         self.node.as_ref().expect("it lives")
     }
 
-    /// Gone between two instructions: no goodbye, no closed connection, nothing flushed.
+    /// Stops the agent like a crash, without closing or flushing anything.
     pub(crate) fn kill(&mut self) {
         if let Some(runtime) = self.runtime.take() {
-            // First the runtime: a dropped handle would be a request to stop in order.
+            // Stop the runtime first, because dropping the handle would shut down gracefully.
             runtime.shutdown_background();
         }
         self.node = None;
     }
 
-    /// The same agent again, knowing nobody but what its store remembers.
+    /// Restarts the agent with only its stored contacts.
     pub(crate) async fn restart(&mut self) {
         self.kill();
         let begun = Instant::now();
@@ -76,7 +76,7 @@ impl Member {
         self.node().dht_lookup(request).await
     }
 
-    /// Asks the DHT until it names the record of `key`; how long that took.
+    /// Repeats a lookup until it finds `key`, and returns the elapsed time.
     pub(crate) async fn finds(&self, key: NodeId, within: Duration) -> Option<Duration> {
         let begun = Instant::now();
         let found = tokio::time::timeout(within, async {
@@ -91,7 +91,7 @@ impl Member {
         found.await.ok().map(|()| begun.elapsed())
     }
 
-    /// As a user asks: all layers.
+    /// Resolves a key through all discovery layers.
     pub(crate) async fn resolve(&self, key: NodeId) -> Result<Resolution, ApiError> {
         let request = ResolveRequest { what: key.to_string(), timeout_ms: 5_000 };
         self.node().resolve(request).await
@@ -111,14 +111,14 @@ impl Drop for Member {
 /// Configuration keys and values.
 pub(crate) type Settings = &'static [(&'static str, &'static str)];
 
-/// Agents that joined through a few of them.
+/// A network of agents with a few bootstrap nodes.
 pub(crate) struct Swarm {
     pub(crate) members: Vec<Member>,
     _homes: tempfile::TempDir,
 }
 
 impl Swarm {
-    /// `count` agents, of which the first `bootstraps` are the ones that the others are told of.
+    /// Starts `count` agents, using the first `bootstraps` as bootstrap nodes.
     pub(crate) async fn start(count: usize, bootstraps: usize, settings: Settings) -> Self {
         let homes = tempfile::tempdir().unwrap();
         let home = |i: usize| homes.path().join(i.to_string());
@@ -138,7 +138,7 @@ impl Swarm {
         Self { members, _homes: homes }
     }
 
-    /// Until everybody has `contacts` in its table and its record is found by another.
+    /// Waits until every agent has `contacts` contacts and can be found.
     pub(crate) async fn joined(&self, contacts: u64) {
         join_all(self.members.iter().map(|member| async move {
             while member.stats().await.brief.contacts < contacts {
@@ -150,7 +150,7 @@ impl Swarm {
         assert!(times.iter().all(Option::is_some), "not everybody was found: {times:?}");
     }
 
-    /// Each asks the DHT for the next but two: how long each took; `None`: not found in time.
+    /// Has each agent look up a later one. Returns the times, with `None` for a timeout.
     pub(crate) async fn everybody_finds_the_next(&self, within: Duration) -> Vec<Option<Duration>> {
         let count = self.members.len();
         let asks = self.members.iter().enumerate().map(|(i, asker)| {
@@ -160,7 +160,7 @@ impl Swarm {
         join_all(asks).await
     }
 
-    /// The members at these places die in the same moment.
+    /// Kills the selected members simultaneously.
     pub(crate) fn kill(&mut self, doomed: impl Fn(usize) -> bool) {
         let mut i = 0;
         self.members.retain_mut(|member| {
@@ -174,12 +174,10 @@ impl Swarm {
     }
 }
 
-/// The code of a refusal.
 pub(crate) fn code<T>(result: Result<T, ApiError>) -> Option<Code> {
     result.err().map(|error| error.code)
 }
 
-/// Slowest of some times, for people.
 pub(crate) fn slowest(times: &[Option<Duration>]) -> Duration {
     times.iter().flatten().max().copied().unwrap_or_default()
 }

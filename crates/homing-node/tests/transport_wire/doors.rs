@@ -52,7 +52,7 @@ async fn strangers_meet_at_the_front_and_friends_directly() {
     }
     assert_eq!(via, Via::Direct(b.socket()));
 
-    // What is sent before a close arrives before the end.
+    // Messages sent before a close are still delivered.
     a.transport.send(at_a.link, &Message::Bye(ByeReason::Stopping));
     a.transport.close_link(at_a.link, ByeReason::Stopping);
     assert_eq!(b.message().await, Message::Bye(ByeReason::Stopping));
@@ -80,7 +80,7 @@ async fn the_main_door_refuses_a_relayed_stranger() {
     let refused = a.outcome(DialId(1)).await.unwrap_err();
     assert!(refused.contains("refused"), "{refused}");
 
-    // The same knock, admitted a moment too late, is held and let in.
+    // A connection that arrives just before its admission is held and then accepted.
     a.transport.dial(DialId(2), relayed);
     tokio::time::sleep(Duration::from_millis(100)).await;
     b.admit(a.transport.instance());

@@ -1,4 +1,4 @@
-//! Relays behind a proxy: everything over TCP goes through it, and what it says reaches the user.
+//! Tests that relay traffic uses the proxy and that proxy errors reach the user.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,4 +1,4 @@
-//! Relays: trust, the node behind them, allow-lists, death and return.
+//! Tests relay verification, discovery, allow-lists and failover.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -115,12 +115,12 @@ async fn a_dead_home_relay_is_left_for_the_other() {
 
     let start = Instant::now();
     dead.server.stop().await;
-    // One event may tell both, the new home and the loss; another one would never come.
+    // A single event may report both the failure and the new home relay.
     b.facts("a new home alone", |f| f.online && f.relays == [left.known.clone()]).await;
     eprintln!("re-homed in {:?}", start.elapsed());
     assert!(b.transport.relays().iter().any(|r| r.relay == dead.known && r.error.is_some()));
 
-    // And it can be dialled there by somebody who knew it at the old place.
+    // A peer that still lists the dead relay can reach it.
     let target = DialTarget::Endpoint {
         endpoint: b.transport.instance(),
         from: Door::Front,

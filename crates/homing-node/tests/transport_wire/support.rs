@@ -1,4 +1,4 @@
-//! A relay, peers, and waiting for what a peer is told.
+//! Test relays, test peers and helpers that wait for events.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -62,7 +62,7 @@ impl Relay {
     }
 }
 
-/// A node's transport, and what it was told.
+/// A transport and its event queue.
 pub(crate) struct Peer {
     pub(crate) transport: Transport,
     pub(crate) events: mpsc::Receiver<TransportEvent>,
@@ -135,7 +135,7 @@ impl Peer {
         self.input("a message", message).await
     }
 
-    /// The end of a dial: a link, or why not.
+    /// Waits for the result of a dial.
     pub(crate) async fn outcome(&mut self, dial: DialId) -> Result<LinkUp, String> {
         self.input("the end of the dial", |i| match i {
             Input::LinkUp(up) if up.dial == Some(dial) => Some(Ok(up)),
@@ -166,7 +166,7 @@ impl Peer {
     }
 }
 
-/// Dials and says something, as the core would; waits until both sides have the link.
+/// Dials, sends a first message and waits until both sides have the link.
 pub(crate) async fn connect(
     from: &mut Peer,
     to: &mut Peer,

@@ -1,4 +1,4 @@
-//! `homing dht`: the third discovery layer as this agent sees it.
+//! The `homing dht` commands.
 
 use std::time::Duration;
 
@@ -148,7 +148,7 @@ fn lookup_text(found: &DhtLookup) -> String {
 /// The longest label of a lookup: `replicas`.
 const PRICE_WIDTH: usize = 8;
 
-/// What the answer cost, and how many showed it.
+/// Formats a lookup's cost and replica count.
 fn price(found: &DhtLookup) -> String {
     let plural = |n: u32, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
     let unanswered = match found.timeouts {
@@ -237,7 +237,7 @@ fn intervals(every: &DhtIntervals) -> String {
     texts.join(", ")
 }
 
-/// `3.2 rounds the last time (18s)`, `2.0 rounds so far, 8.6 are expected`.
+/// Formats the leafset's convergence time.
 fn settling(c: &DhtConvergence) -> String {
     let slow = if c.slow { "; slower than expected" } else { "" };
     let max = c.rounds_max;

@@ -1,4 +1,4 @@
-//! `homing gossip`: the second discovery layer as this agent sees it.
+//! The `homing gossip` commands.
 
 use clap::{Args, Subcommand};
 use homing_api::gossip::GossipStats;
@@ -72,7 +72,7 @@ fn stats_text(stats: &GossipStats) -> String {
     ])
 }
 
-/// `214 records, 71 kB; a full table keeps what shares 3 bits with this node's ID`.
+/// Formats the table size and, if the table is full, its horizon.
 fn holding(stats: &GossipStats) -> String {
     let part = match stats.depth_bits {
         0 => String::new(),

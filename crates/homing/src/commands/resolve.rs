@@ -29,7 +29,7 @@ pub(crate) async fn run(session: &Session, args: &ResolveArgs) -> Outcome {
     Ok(OK)
 }
 
-/// A reference of this agent may be called by one word; whom it names is then no question.
+/// Returns whether a bare name is one of this agent's references, which take precedence.
 async fn is_own_reference(session: &Session, what: &str) -> Result<bool, homing_api::ApiError> {
     if what.parse::<homing_base::ReferenceName>().is_err() {
         return Ok(false);

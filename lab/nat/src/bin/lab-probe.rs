@@ -64,7 +64,7 @@ fn run(words: &[&str]) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// What `pour` says at once, and how long it then waits.
+/// The number of bytes that `pour` writes between pauses.
 const PIECE: usize = 50_000;
 const PACE: Duration = Duration::from_millis(10);
 
@@ -85,7 +85,7 @@ fn digest(mut stream: TcpStream) -> Result<(), Box<dyn Error>> {
     }
 }
 
-/// Bytes that no two places of share.
+/// Sends non-repeating data and checks the returned digest.
 fn pour(mut stream: TcpStream, count: usize) -> Result<(), Box<dyn Error>> {
     let (mut hash, mut left, mut state) = (Sha256::new(), count, 0x9e37_79b9_7f4a_7c15_u64);
     while left > 0 {

@@ -1,4 +1,4 @@
-//! IPv6: alone, beside IPv4, and against IPv4 alone. The relay speaks both.
+//! Tests IPv6-only, dual-stack and IPv4-only peers with a dual-stack relay.
 
 use anyhow::{Context, Result, ensure};
 use homing_lab::ipv6::Families::{self, Both, V4, V6};

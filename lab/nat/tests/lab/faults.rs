@@ -1,4 +1,4 @@
-//! What breaks on its own: relays, cables, sleep. Each time one number: how long the peer's user waits.
+//! Measures the outage after relay failures, cable cuts and suspends.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -40,14 +40,13 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
 /// From the end of a fault to the first answer.
 const HEAL_LIMIT: Duration = Duration::from_secs(1);
 
-/// The same for a cable cut so long that the relay was given up as well. The aim is a second; the kernel may take that
-/// long to ask for its neighbour again.
+/// The limit after a cut that also drops the relay connection. ARP can add a second.
 const LONG_CUT_LIMIT: Duration = Duration::from_secs(2);
 
-/// The longest silence of a direct pair, whether its relays live or die: what a busy machine may cost a ping.
+/// The longest gap allowed on a direct path, which leaves room for a busy machine.
 const UNNOTICED_LIMIT: Duration = Duration::from_millis(500);
 
-/// Longest wait for something that must come.
+/// The timeout for events that are certain to happen.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 fn relay_restarts(notes: &mut Notes) -> Result<()> {

@@ -1,5 +1,4 @@
-//! Every NAT flavour is what it says, seen by plain UDP sockets. Whatever the other scenarios show
-//! means something only if these pass.
+//! Verifies each NAT type with plain UDP sockets. All other scenarios depend on this.
 
 use std::net::Ipv4Addr;
 use std::process::{Child, Command, Stdio};
@@ -127,7 +126,7 @@ fn rebinding_moves_a_living_flow(
     Ok(())
 }
 
-/// The tools that scenarios change the world with: each must have an effect that a socket sees.
+/// Checks that moves, cable cuts and rebinding are visible to a socket.
 fn moves(notes: &mut Notes) -> Result<()> {
     let lab = Lab::new()?;
     let reflector = reflector(&lab)?;

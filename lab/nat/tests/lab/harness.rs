@@ -1,4 +1,4 @@
-//! Runs scenarios one after the other; nothing here knows what they do.
+//! Runs scenarios sequentially.
 
 use std::env;
 use std::fs::File;
@@ -11,19 +11,19 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow};
 use homing_lab::{agent, capability, namespace};
 
-/// One test.
+/// A lab test.
 pub(crate) struct Scenario {
-    /// What it shows, as a sentence with underscores.
+    /// The test name.
     pub(crate) name: &'static str,
     /// After this many seconds the whole run ends as failed.
     pub(crate) limit_s: u64,
     /// It runs daemons, not only sockets.
     pub(crate) needs_binary: bool,
-    /// Does it.
+    /// The test body.
     pub(crate) run: fn(&mut Notes) -> Result<()>,
 }
 
-/// What this machine lacks for one scenario: an error that is no failure.
+/// An error that marks a scenario as skipped, with the missing requirement.
 #[derive(Debug)]
 pub(crate) struct Skip(pub(crate) String);
 
@@ -35,7 +35,7 @@ impl std::fmt::Display for Skip {
 
 impl std::error::Error for Skip {}
 
-/// What a scenario measured; printed as it happens and again as a table at the end.
+/// A scenario's measurements, printed immediately and in the final summary.
 pub(crate) struct Notes {
     scenario: &'static str,
     lines: Vec<String>,
@@ -50,14 +50,14 @@ impl Notes {
         self.lines.push(format!("{:<44} {line}", self.scenario));
     }
 
-    /// Says and counts that a part of the scenario cannot run here.
+    /// Reports part of a scenario as skipped.
     pub(crate) fn skip(&mut self, what: &str, reason: &str) {
         println!("SKIPPED: {}: {what}: {reason}", self.scenario);
         self.skipped.push(format!("{what}: {reason}"));
     }
 }
 
-/// What the command line asked for.
+/// The test filters from the command line.
 #[derive(Default)]
 struct Selection {
     words: Vec<String>,
@@ -105,7 +105,7 @@ pub(crate) fn run(groups: &[&[Scenario]]) -> ExitCode {
         chosen.iter().for_each(|scenario| println!("{}: test", scenario.name));
         return ExitCode::SUCCESS;
     }
-    // Whoever may not open it may not run the lab either, and will be told so below.
+    // A user who cannot open the lock also fails the capability check below.
     let lock = File::create(env::temp_dir().join("homing-lab.lock"));
     let _ = lock.as_ref().map(File::lock);
     namespace::remove_stale();
@@ -168,8 +168,8 @@ impl Tally {
         if skipped > 0 {
             println!("lab: skipped {skipped} ({})", self.skipped.join("; "));
         }
-        // As libtest says it, for programs that count: a skipped test passes there, and its own line
-        // `SKIPPED: …` takes that back.
+        // Use libtest's summary format. Skips count as passes there and have their own `SKIPPED:`
+        // lines.
         let word = if self.failed.is_empty() { "ok" } else { "FAILED" };
         let (passed, failed) = (self.passed + skipped, self.failed.len());
         println!("test result: {word}. {passed} passed; {failed} failed; 0 ignored; 0 measured");

@@ -1,5 +1,5 @@
-//! Every kind of place with every kind of place: 28 pairs. All connect; whoever can go direct does, 4 of them by
-//! guessing ports; everybody else says why not, the same from both ends.
+//! Tests all 28 pairs of network types. Each must connect, directly where possible, and otherwise
+//! report the same reason at both ends.
 
 use std::time::{Duration, Instant};
 
@@ -13,13 +13,13 @@ use crate::world::{Machine, World, introduce, ms, ping_until_direct, status};
 pub(crate) const SCENARIOS: &[Scenario] =
     &[Scenario { name: "matrix_of_all_places", limit_s: 150, needs_binary: true, run: matrix }];
 
-/// Within which a pair that can be punched must be direct.
+/// The time allowed for finding a direct path.
 const DIRECT_LIMIT: Duration = Duration::from_secs(8);
 
 /// How long all relayed pairs together are watched for a direct path that should not be there.
 const RELAYED_WATCH: Duration = Duration::from_secs(4);
 
-/// Within which both ends must know the reason: facts are measured once, then told.
+/// The time allowed for both ends to measure their networks and exchange the results.
 const REASON_LIMIT: Duration = Duration::from_secs(10);
 
 const PLACES: [(&str, Place); 7] = [
@@ -68,12 +68,11 @@ fn pair(a: &Machine, b: &Machine) -> String {
     format!("{:>8} × {:<9}", a.agent.name(), b.agent.name())
 }
 
-/// The code that each of the two must name, `direct` where the theory of RFC 4787 has a path, and prediction's where
-/// one of the two ports is known.
+/// Returns the reason code expected at each end, according to RFC 4787.
 fn reasons(here: Place, there: Place) -> [&'static str; 2] {
     let blocked = |place| place == Behind(UdpBlocked);
     let symmetric = |place| matches!(place, Behind(Symmetric) | Carrier(Symmetric));
-    // Lets in whom it never wrote to: then the other side's port may be any.
+    // Without filtering, the peer's source port does not matter.
     let open = |place| matches!(place, Public | Behind(FullCone));
     match (blocked(here), blocked(there), symmetric(here), symmetric(there)) {
         (true, true, ..) => ["udp_blocked_both"; 2],
@@ -86,7 +85,7 @@ fn reasons(here: Place, there: Place) -> [&'static str; 2] {
     }
 }
 
-/// Introduces the two; the time counts from the approval on, two commands included.
+/// Establishes trust and measures the time from approval to a direct path.
 pub(crate) fn goes_direct(a: &Machine, b: &Machine, code: &str) -> Result<String> {
     let approved = introduce(&a.agent, &b.agent)?;
     let report = ping_until_direct(&a.agent, b.agent.name(), DIRECT_LIMIT)?;
@@ -98,7 +97,7 @@ pub(crate) fn goes_direct(a: &Machine, b: &Machine, code: &str) -> Result<String
     Ok(format!("direct {} after the approval", ms(took)))
 }
 
-/// All at once: every ping is answered, none directly, and both ends name their reason.
+/// Checks that all these pairs stay relayed and report the expected reasons.
 fn stay_relayed(
     notes: &mut Notes,
     pairs: &[(&Machine, &Machine, [&'static str; 2])],
@@ -120,7 +119,7 @@ fn stay_relayed(
     wrong
 }
 
-/// Every ping is answered, by a relay, and both ends name their reason.
+/// Checks that a pair works through the relay and reports the expected reasons.
 pub(crate) fn explained(a: &Machine, b: &Machine, codes: [&str; 2]) -> Result<String> {
     let report = a.agent.json(&["ping", b.agent.name(), "-c", "3", "--interval", "50ms"])?;
     ensure!(report["received"] == 3, "{report}");
@@ -131,7 +130,7 @@ pub(crate) fn explained(a: &Machine, b: &Machine, codes: [&str; 2]) -> Result<St
     Ok(format!("relayed: {} | {}", codes[0], codes[1]))
 }
 
-/// Waits until both ends see the path so, each with its own code.
+/// Waits until both ends report the expected path and reason.
 fn agree(a: &Machine, b: &Machine, kind: &str, codes: [&str; 2]) -> Result<()> {
     let end = Instant::now() + REASON_LIMIT;
     loop {
@@ -148,7 +147,7 @@ pub(crate) fn both_say(a: &Machine, b: &Machine, kind: &str, codes: [&str; 2]) -
     says(b, a, kind, codes[1])
 }
 
-/// What `status` of one says about the path to the other.
+/// Checks the path that one agent's `status` reports.
 fn says(me: &Machine, peer: &Machine, kind: &str, reason: &str) -> Result<()> {
     let seen = status(&me.agent, peer.agent.name())?;
     let path = seen.get("path").context("path")?;

@@ -1,4 +1,4 @@
-//! The main job: an agent moves, dies, is reborn, changes networks, and its peer notices only a gap.
+//! Tests that a peer sees only a short gap when an agent restarts, moves or changes networks.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -29,14 +29,14 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     },
 ];
 
-/// The floor for a move; the aim is a median below half a second.
+/// The time limit for a move; the target is a median below half a second.
 const MOVE_LIMIT: Duration = Duration::from_secs(2);
 
-/// How long it is dead: not even noticed, noticed, and long enough for its peer to try seldom.
+/// Downtimes that go unnoticed, are detected, and push the peer into a long backoff.
 const PAUSES: [Duration; 3] =
     [Duration::ZERO, Duration::from_millis(2_500), Duration::from_millis(5_000)];
 
-/// Where the agent lives next: eleven times another machine, another network, another kind of NAT.
+/// The networks that the agent moves through, each on a new machine.
 const STATIONS: [Place; 11] = [
     Behind(PortRestricted),
     Public,
@@ -88,7 +88,6 @@ fn address_change(notes: &mut Notes) -> Result<()> {
     let (a, mut b) = world.pair(Behind(PortRestricted), Behind(PortRestricted))?;
     until_direct(&a.agent, "agent-b", Duration::from_secs(8))?;
     let mut pings = Pings::start(&a.agent, "agent-b")?;
-    // 35 took 0.41 to 0.61 s, beside the simulator's tests.
     let bound = Duration::from_secs(1);
     gap(notes, &mut pings, "new address in the same network", bound, || b.host.readdress())?;
     gap(notes, &mut pings, "another network", bound, || b.host.move_to(other.lan()))?;
@@ -96,7 +95,7 @@ fn address_change(notes: &mut Notes) -> Result<()> {
     gap(notes, &mut pings, "new address, public", bound, || b.host.readdress())?;
     let router = &mut b.routers[0];
     gap(notes, &mut pings, "back", bound, || b.host.move_to(router.lan()))?;
-    // Nobody tells the host: only silence does, and its relay connections are lost as well.
+    // The host can only detect this by timeout, and it loses its relay connections too.
     let silence = Duration::from_secs(6);
     gap(notes, &mut pings, "NAT rebinding, nobody is told", silence, || router.rebind())
 }

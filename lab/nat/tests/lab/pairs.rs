@@ -1,4 +1,4 @@
-//! Which pairs get a direct path, which stay on the relay, and whether the agent says why.
+//! Tests which pairs connect directly and how relayed pairs are explained.
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
 /// How long a pair that cannot be punched is watched before it counts as relayed.
 const RELAYED_WATCH: Duration = Duration::from_secs(3);
 
-/// Within which a pair that can be punched must be direct.
+/// The time allowed for finding a direct path.
 const DIRECT_LIMIT: Duration = Duration::from_secs(8);
 
 fn port_restricted_pair(notes: &mut Notes) -> Result<()> {
@@ -59,7 +59,7 @@ fn port_restricted_pair(notes: &mut Notes) -> Result<()> {
     Ok(())
 }
 
-/// The router does not send packets back inside: only the inside addresses connect.
+/// The router has no hairpinning, so only the LAN addresses work.
 fn one_home(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(1)?;
     let router = world.lab.router(Symmetric, world.lab.public())?;
@@ -73,7 +73,7 @@ fn one_home(notes: &mut Notes) -> Result<()> {
     Ok(())
 }
 
-/// Both hosts have one and the same private address, so the peer's is one's own.
+/// Both hosts have the same private address.
 fn same_private_network(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(1)?;
     let here = world.lab.common_router(PortRestricted)?;
@@ -85,8 +85,7 @@ fn same_private_network(notes: &mut Notes) -> Result<()> {
     Ok(())
 }
 
-/// Introduces two agents and pings until the path is direct. Counts from the approval on, two commands
-/// included.
+/// Establishes trust and measures the time from approval to a direct path.
 fn direct(a: &Agent, b: &Agent) -> Result<String> {
     let approved = introduce(a, b)?;
     until_direct(a, b.name(), DIRECT_LIMIT)?;
@@ -106,7 +105,7 @@ fn relayed_pair(notes: &mut Notes, here: Place, there: Place) -> Result<()> {
     Ok(())
 }
 
-/// Pings all the while: every answer comes, none directly.
+/// Checks that every ping is answered through the relay.
 fn stays_relayed(a: &Agent, b: &Agent) -> Result<()> {
     let report = ping_until_direct(a, b.name(), RELAYED_WATCH)?;
     ensure!(report["direct_after_ms"].is_null(), "{} to {}: {report}", a.name(), b.name());

@@ -1,4 +1,4 @@
-//! Port prediction: a symmetric NAT against one that lets in only whom it wrote to.
+//! Tests port prediction between a symmetric and a port-restricted NAT.
 
 use std::net::Ipv4Addr;
 use std::thread;
@@ -36,7 +36,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     },
 ];
 
-/// The reason of both ends.
+/// The reason code that both ends report.
 pub(crate) const CODE: &str = "port_prediction";
 
 /// Sent each way over the direct path.
@@ -45,7 +45,7 @@ const BYTES: usize = 4_000_000;
 /// How long a pair without prediction is watched: an attempt would begin after two seconds.
 const OFF_WATCH: Duration = Duration::from_secs(5);
 
-/// The silence that a path may cost that nobody says is gone.
+/// The longest gap allowed when a path fails silently.
 const FALL_BACK_LIMIT: Duration = Duration::from_secs(6);
 
 fn predicted(notes: &mut Notes) -> Result<()> {
@@ -65,7 +65,7 @@ fn predicted(notes: &mut Notes) -> Result<()> {
             let remote = path["remote"].to_string();
             ensure!(remote.contains(&outside), "{} sees {path}, not {outside}", me.agent.name());
         }
-        // Over a path whose packets do not pass the relay's host.
+        // These transfers bypass the relay.
         let both = (send(&a, &b)?, send(&b, &a)?);
         notes.add(format!("{name}: {text}, {BYTES} bytes in {} and {}", ms(both.0), ms(both.1)));
         ensure!(path_kind(&a.agent, "agent-b")? == "direct", "not direct any more");
@@ -74,12 +74,12 @@ fn predicted(notes: &mut Notes) -> Result<()> {
     Ok(())
 }
 
-/// Where packets of a host come from.
+/// Returns a host's external address.
 fn outside(machine: &Machine) -> Result<Ipv4Addr> {
     Ok(machine.routers.last().context("behind a router")?.wan())
 }
 
-/// Bytes through a `forward`; whoever receives them answers with their digest.
+/// Sends data through a `forward` and verifies the receiver's digest.
 fn send(from: &Machine, to: &Machine) -> Result<Duration> {
     let probe = env!("CARGO_BIN_EXE_lab-probe");
     let mut digest = to.host.namespace().command(probe);
@@ -96,10 +96,10 @@ fn send(from: &Machine, to: &Machine) -> Result<Duration> {
     Ok(poured.elapsed)
 }
 
-/// Once trust ends, not a packet passes between the two places.
+/// Checks that no packets pass between the hosts after trust is revoked.
 fn revoked(a: &Machine, b: &Machine) -> Result<()> {
     a.agent.json(&["trust", "revoke", "agent-b", "--yes"])?;
-    // What the core has not closed itself, the transport closes two seconds later.
+    // The transport closes any remaining links after two seconds.
     thread::sleep(Duration::from_secs(3));
     count(&b.host, outside(a)?)?;
     thread::sleep(Duration::from_secs(3));
@@ -139,7 +139,7 @@ fn switched_off(notes: &mut Notes) -> Result<()> {
     Ok(())
 }
 
-/// A counter of the daemon.
+/// Reads the daemon's attempt counter.
 fn attempts(agent: &Agent) -> Result<String> {
     let metrics = agent.run(&["metrics"])?.stdout;
     let line = metrics.lines().find_map(|l| l.strip_prefix("homing_port_predictions_total "));

@@ -1,6 +1,7 @@
-//! Programs that others wrote, between two homes: from nothing to a tool call, and every client of `docs/clients.md`.
+//! Runs third-party programs across two NATs: a first tool call, and every client in
+//! `docs/clients.md`.
 //!
-//! Their sources and servers are those of the loopback tests (`crates/homing/tests`); here a NAT stands before each side.
+//! The scripts and servers are shared with the loopback tests in `crates/homing/tests`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -33,11 +34,11 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     },
 ];
 
-/// What a newcomer may have to type, and how long the machines may take.
+/// The most commands that a new user should have to type.
 const COMMANDS_MAX: usize = 6;
 const MACHINE_TIME: Duration = Duration::from_secs(60);
 
-/// One run of somebody else's program.
+/// The timeout for a third-party program.
 const PROGRAM_LIMIT: Duration = Duration::from_secs(60);
 
 fn five_minutes(notes: &mut Notes) -> Result<()> {
@@ -60,7 +61,7 @@ fn five_minutes(notes: &mut Notes) -> Result<()> {
     script.types(&a, &["handshake", "agent-b"])?;
     script.types(&b, &["approve", "my-agent", "--allow", "mcp"])?;
     let typed = script.typed;
-    // What the client's configuration says; the client starts it.
+    // The client launches the command from its configuration.
     let mut client = a.program(&python);
     let steps = r#"[{"do":"tools"},{"do":"call","tool":"add","arguments":{"a":19,"b":23}}]"#;
     client.args([&source("python/mcp_client.py"), "auto", steps]);
@@ -81,7 +82,7 @@ fn five_minutes(notes: &mut Notes) -> Result<()> {
     Ok(())
 }
 
-/// What somebody types, on either machine, each once.
+/// The commands that a user types on the two machines.
 struct Script<'a> {
     notes: &'a mut Notes,
     begun: Instant,
@@ -108,7 +109,7 @@ impl Script<'_> {
     }
 }
 
-/// Both sides, what they run, and files for it.
+/// Two agents with their servers and files.
 struct Pair {
     a: Agent,
     b: Agent,
@@ -116,10 +117,10 @@ struct Pair {
     servers: Vec<Lines>,
 }
 
-/// How a row of the table ended: what was done, or why it cannot be done on this machine.
+/// A client's result, or the reason it was skipped.
 type Row = Result<Result<String, String>>;
 
-/// Runs somebody's program in one or more ways.
+/// Tests one third-party client.
 type Client = fn(&mut Pair) -> Row;
 
 fn programs(notes: &mut Notes) -> Result<()> {
@@ -156,7 +157,7 @@ fn programs(notes: &mut Notes) -> Result<()> {
 }
 
 impl Pair {
-    /// A server beside agent-b that says its port first; agent-b exposes it.
+    /// Starts a server that prints its port, and exposes it on agent-b.
     fn serve(&mut self, mut server: Command, name: &str) -> Result<()> {
         server.env("PYTHONDONTWRITEBYTECODE", "1");
         let server = Lines::start(server)?;
@@ -325,7 +326,7 @@ fn ssh(pair: &mut Pair) -> Row {
         at("user.pub")
     );
     fs::write(at("sshd_config"), config)?;
-    // Where sshd runs as root it wants this place.
+    // sshd requires this directory when run as root.
     let _ = fs::create_dir("/run/sshd");
     let serve = ["expose", "--name", "ssh", "--", "/usr/sbin/sshd", "-i", "-f", &at("sshd_config")];
     ensure!(pair.b.run(&serve)?.ok(), "expose sshd");
@@ -340,7 +341,7 @@ fn ssh(pair: &mut Pair) -> Row {
     Ok(Ok("by `connect` as ProxyCommand".to_owned()))
 }
 
-/// Runs somebody else's program to an end that must be good.
+/// Runs a program and requires it to succeed.
 fn finished(command: Command) -> Result<Finished> {
     let shown = format!("{command:?}");
     let done = exec::run(command, "", PROGRAM_LIMIT)?;

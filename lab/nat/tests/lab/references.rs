@@ -1,4 +1,4 @@
-//! References between agents that no packet reaches unasked: how soon others see a new version.
+//! Measures how quickly a new version of a reference spreads between agents behind NATs.
 
 use std::time::{Duration, Instant};
 

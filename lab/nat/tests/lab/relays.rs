@@ -1,4 +1,4 @@
-//! Relays vanish, or there never was one.
+//! Tests failed relays, missing relays and relays learned from tickets.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -39,7 +39,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     },
 ];
 
-/// Left to itself the transport needs up to 52 s.
+/// Without relay monitoring, iroh needs up to 52 s.
 const RELAY_LOSS_LIMIT: Duration = Duration::from_secs(3);
 
 fn home_relay_killed(notes: &mut Notes) -> Result<()> {
@@ -93,7 +93,7 @@ pub(crate) fn ticket(agent: &Agent) -> Result<String> {
     info["ticket"].as_str().map(str::to_owned).with_context(|| format!("ticket in {info}"))
 }
 
-/// Nobody to ask and nowhere to go: each question fails within 2 s, with a code and a reason.
+/// Without peers or relays, each command must fail within 2 s with a code and a reason.
 fn quick_failures(notes: &mut Notes) -> Result<()> {
     let mut world = World::with_relays(1)?;
     let mut lonely = world.machine(Public, "lonely")?;

@@ -1,7 +1,7 @@
-//! A resumed `forward` while daemons are killed and their hosts move: every byte arrives once and in order.
+//! Tests that a resumed `forward` delivers every byte once and in order while hosts move.
 //!
-//! What lives on is what is promised: the two programs, `listen` and `forward`. Each move is `kill -9` of the daemon, another
-//! network for its host, and a new daemon from nothing but `identity.json`.
+//! Each move kills the daemon, changes the host's network and restarts from `identity.json` alone.
+//! The two programs, `listen` and `forward` keep running.
 
 use std::fs;
 use std::path::Path;
@@ -25,16 +25,16 @@ pub(crate) const SCENARIOS: &[Scenario] = &[Scenario {
     run: resumed,
 }];
 
-/// What is sent.
+/// The size of the transfer.
 const BYTES: usize = 72_000_000;
 
-/// After how many of them one of the two hosts moves.
+/// The byte offsets at which a host moves.
 const MOVES_AT: [usize; 4] = [10_000_000, 24_000_000, 38_000_000, 52_000_000];
 
 /// From the kill to the next byte: start of a daemon, meeting the peer again, resuming.
 const GAP_LIMIT: Duration = Duration::from_secs(4);
 
-/// How long no byte may come at all.
+/// The timeout for a stalled transfer.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The bytes as they arrive: how many, and when.
@@ -103,7 +103,7 @@ fn resumed(notes: &mut Notes) -> Result<()> {
     Ok(())
 }
 
-/// The daemon dies, its host is plugged in elsewhere, and a daemon starts that knows its key only.
+/// Kills the daemon, moves its host and restarts it with only its key.
 fn moved(world: &World, machine: &mut Machine, to: &Segment) -> Result<()> {
     machine.agent.kill()?;
     machine.host.move_to(to)?;

@@ -1,4 +1,5 @@
-//! What somebody without trust gets: `peer_not_trusted`, and not one packet or digit of an address.
+//! Tests that an untrusted peer gets `peer_not_trusted` and never learns or receives packets from
+//! an address.
 
 use std::net::Ipv4Addr;
 use std::thread;
@@ -40,7 +41,7 @@ fn stranger(notes: &mut Notes) -> Result<()> {
     Ok(())
 }
 
-/// Everything a stranger can try, and everything it printed.
+/// Runs every command available to an untrusted peer and returns the output.
 fn pry(stranger: &homing_lab::agent::Agent, shy: &homing_lab::agent::Agent) -> Result<String> {
     let id = shy.node_id()?;
     let mut seen = stranger.json(&["resolve", "shy"])?.to_string();

@@ -1,5 +1,5 @@
-//! The network interface (`homing up --tun`) between hosts behind NATs, used by programs that know nothing of Homing:
-//! `ping`, `curl` and sockets. And who gets nothing through it.
+//! Tests `homing up --tun` across NATs with `ping`, `curl` and plain sockets, including access
+//! control.
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
@@ -35,7 +35,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     },
 ];
 
-/// What the scenarios call, and the package that has it.
+/// The required programs and their packages.
 const TOOLS: [(&str, &str); 4] =
     [("ping", "iputils-ping"), ("curl", "curl"), ("python3", "python3"), ("setpriv", "util-linux")];
 /// Bytes of the bulk transfer.
@@ -53,7 +53,7 @@ s = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM); s.bind((sys.argv[1], 9000
 while True:
   data, who = s.recvfrom(65535); s.sendto(data, who)";
 
-/// Asks it, also with more than one packet takes.
+/// Tests the echo server, including with a fragmented datagram.
 const ASK: &str = "import socket, sys
 s = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM); s.settimeout(2)
 for size in (1, 1232, 4000):
@@ -76,7 +76,7 @@ fn check_tools() -> Result<()> {
     }
 }
 
-/// The lab's hosts are IPv4 only; devices made from now on are not.
+/// Enables IPv6 on devices created afterwards; lab hosts are IPv4-only by default.
 fn allow_ipv6(host: &Host) -> Result<()> {
     let mut shell = host.namespace().command("sh");
     shell.args([
@@ -124,7 +124,7 @@ fn on(host: &Host, program: &str, arguments: &[&str]) -> Result<exec::Finished> 
     exec::run(command, "", Duration::from_secs(60))
 }
 
-/// Whether `count` of as many pings come back.
+/// Sends `count` pings.
 fn ping(host: &Host, to: &str, count: u32) -> Result<exec::Finished> {
     let count = count.to_string();
     on(host, "ping", &["-6", "-n", "-c", &count, "-i", "0.2", "-W", "5", to])
@@ -186,7 +186,7 @@ fn moves(notes: &mut Notes, world: &World, a: &Machine, mut b: Machine) -> Resul
     b.agent.kill()?;
     let gone = Instant::now();
     again.start(&world.all_relays(), &["--tun"])?;
-    // A packet that is lost must cost no more than itself.
+    // Keep the timeout short, so that a lost packet does not inflate the gap.
     let one = ["-6", "-n", "-c", "1", "-W", "0.1", &there];
     until("packets follow", Duration::from_secs(30), || Ok(on(&a.host, "ping", &one)?.ok()))?;
     notes.add(format!(
@@ -206,7 +206,7 @@ fn refuses(notes: &mut Notes) -> Result<()> {
     introduce(&a.agent, &b.agent)?;
     let (here, there) = (address(&a.agent)?, address(&b.agent)?);
     until("a reaches b", Duration::from_secs(20), || Ok(ping(&a.host, &there, 1)?.ok()))?;
-    // Untrusted: neither in nor out, and the program is told at once.
+    // Untrusted peers are blocked in both directions, with an immediate error.
     stranger.agent.json(&["resolve", "agent-b"])?;
     let before = carried(&b.agent, "received_packets")?;
     for (host, to) in [(&stranger.host, &there), (&b.host, &address(&stranger.agent)?)] {
@@ -227,13 +227,13 @@ fn refuses(notes: &mut Notes) -> Result<()> {
     scoped.agent.json(&["wait", "trusted", "agent-b", "--timeout", "10s"])?;
     let refused = ping(&scoped.host, &there, 2)?;
     ensure!(refused.stdout.contains("Administratively prohibited"), "{}", refused.stdout);
-    // Another source than the own address stays at home.
+    // Packets with a spoofed source address are dropped.
     a.host.namespace().ip("address add fd99::1/128 dev homing0")?;
     let spoofed = on(&a.host, "ping", &["-6", "-c", "2", "-W", "1", "-I", "fd99::1", &there])?;
     ensure!(!spoofed.ok(), "{}", spoofed.stdout);
     ensure!(dropped(&a.agent, "not_ours")? >= 2, "spoofed packets are counted");
     ensure!(carried(&b.agent, "received_packets")? == before, "somebody else's packets arrived");
-    // Revoked: from one packet to the next.
+    // Revocation takes effect immediately.
     ensure!(ping(&b.host, &here, 2)?.ok(), "b reaches a");
     b.agent.json(&["trust", "revoke", "agent-a", "--yes"])?;
     let after = carried(&b.agent, "received_packets")?;
@@ -269,7 +269,7 @@ fn leaves(_: &mut Notes) -> Result<()> {
     ensure!(!refused.ok() && !refused.timed_out, "it started without the right to");
     let error = refused.stderr.lines().last().unwrap_or_default();
     ensure!(error.contains("permission_denied") && error.contains("CAP_NET_ADMIN"), "{error}");
-    // And what it refused has left nothing behind.
+    // The failed start must not affect the next one.
     a.agent.start(&world.all_relays(), &[])?;
     ensure!(!has_device(&a.host)?, "no interface was asked for");
     Ok(())

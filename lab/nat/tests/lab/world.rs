@@ -1,4 +1,4 @@
-//! What most scenarios begin with: relays, agents at places, trust between them, a stream of pings.
+//! Shared setup for scenarios: relays, agents, trust and continuous pings.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -12,10 +12,10 @@ use serde_json::Value;
 /// Pause between two pings of a [`Pings`].
 pub(crate) const PING_INTERVAL: Duration = Duration::from_millis(50);
 
-/// After which a ping of a [`Pings`] is lost and the next one is sent.
+/// The time after which a ping counts as lost.
 const PING_TIMEOUT: &str = "300ms";
 
-/// What a relay of both families is called.
+/// The host name of the dual-stack relay.
 const RELAY_NAME: &str = "relay.lab";
 
 /// A lab with relays on the public network. Fields drop in order: processes before their namespaces.
@@ -25,7 +25,7 @@ pub(crate) struct World {
     pub(crate) lab: Lab,
 }
 
-/// An agent with the machine and the routers it stands on.
+/// An agent with its host and routers.
 pub(crate) struct Machine {
     pub(crate) agent: Agent,
     pub(crate) host: Host,
@@ -33,7 +33,6 @@ pub(crate) struct Machine {
 }
 
 impl World {
-    /// With this many relays.
     pub(crate) fn with_relays(count: usize) -> Result<Self> {
         let lab = Lab::new()?;
         let mut relays = Vec::new();
@@ -46,7 +45,7 @@ impl World {
         Ok(Self { relays, relay_hosts, lab })
     }
 
-    /// With one relay that speaks both families and is called [`RELAY_NAME`].
+    /// Creates a world with one dual-stack relay named [`RELAY_NAME`].
     pub(crate) fn with_both_families() -> Result<Self> {
         let lab = Lab::new()?;
         let host = lab.host_speaking(Families::Both)?;
@@ -55,7 +54,7 @@ impl World {
         Ok(Self { relays, relay_hosts: vec![host], lab })
     }
 
-    /// A running agent on the public network that speaks these families and knows the relay's name.
+    /// Starts a public agent with these IP versions that can resolve the relay's name.
     pub(crate) fn speaking(&self, families: Families, name: &str) -> Result<Machine> {
         let host = self.lab.host_speaking(families)?;
         host.namespace().hosts(&naming(&self.relay_hosts[0]))?;
@@ -69,14 +68,14 @@ impl World {
         self.relays.iter().collect()
     }
 
-    /// A machine at a place with an agent that is not started.
+    /// Creates a host and an agent without starting it.
     pub(crate) fn machine(&self, place: Place, name: &str) -> Result<Machine> {
         let (host, routers) = self.lab.host_at(place)?;
         let agent = Agent::new(&host, name)?;
         Ok(Machine { agent, host, routers })
     }
 
-    /// A machine in a given network with an agent that uses every relay and is online.
+    /// Starts an agent in `segment` and waits until it is online.
     pub(crate) fn running_in(&self, segment: &Segment, name: &str) -> Result<Machine> {
         let host = self.lab.host(segment)?;
         let mut machine = Machine { agent: Agent::new(&host, name)?, host, routers: Vec::new() };
@@ -84,7 +83,7 @@ impl World {
         Ok(machine)
     }
 
-    /// A machine at a place with an agent that uses every relay and is online.
+    /// Starts an agent on a new network and waits until it is online.
     pub(crate) fn running(&self, place: Place, name: &str) -> Result<Machine> {
         let mut machine = self.machine(place, name)?;
         machine.agent.start(&self.all_relays(), &[])?;
@@ -110,9 +109,7 @@ fn naming(relay: &Host) -> String {
     addresses.iter().map(|ip| format!("{ip} {RELAY_NAME}\n")).collect()
 }
 
-/// Mutual trust as users make it: a handshake by name, an approval by node ID.
-///
-/// Returns the moment of the approval: from then on the two may speak directly.
+/// Establishes mutual trust with `handshake` and `approve`, and returns the time of approval.
 pub(crate) fn introduce(asker: &Agent, approver: &Agent) -> Result<Instant> {
     find(asker, approver)?;
     asker.json(&["handshake", approver.name(), "--reason", "lab"])?;
@@ -126,7 +123,7 @@ fn find(asker: &Agent, wanted: &Agent) -> Result<()> {
     until(&what, Duration::from_secs(5), found).map(drop)
 }
 
-/// The second half: waits for the request and approves it.
+/// Waits for a trust request and approves it.
 pub(crate) fn approve(asker: &Agent, approver: &Agent) -> Result<Instant> {
     let asker_id = asker.node_id()?;
     until("the request arrives", Duration::from_secs(5), || {
@@ -141,7 +138,7 @@ pub(crate) fn approve(asker: &Agent, approver: &Agent) -> Result<Instant> {
     Ok(approved)
 }
 
-/// Where trust with `peer` stands from the view of `agent`.
+/// Returns the state of `agent`'s trust with `peer`.
 pub(crate) fn trust(agent: &Agent, peer: &Agent) -> Result<String> {
     let peer = peer.node_id()?;
     let shown = agent.json(&["trust", "show", &peer])?;
@@ -179,7 +176,7 @@ pub(crate) fn ping_until_direct(agent: &Agent, peer: &str, limit: Duration) -> R
     agent.json(&["ping", peer, "--until-direct", "-c", &count, "--interval", "100ms"])
 }
 
-/// Asks again and again until `question` is answered with yes.
+/// Polls `question` until it returns `true`.
 pub(crate) fn until(
     what: &str,
     limit: Duration,
@@ -195,7 +192,7 @@ pub(crate) fn until(
     Ok(started.elapsed())
 }
 
-/// Pings one after the other, and when each was answered.
+/// A continuous ping and the times of its replies.
 pub(crate) struct Pings {
     lines: Lines,
     answers: Vec<Instant>,
@@ -213,7 +210,7 @@ impl Pings {
         Ok(pings)
     }
 
-    /// Waits for the first answer that came after `moment`; how long after.
+    /// Returns the delay from `moment` to the next reply.
     pub(crate) fn answered_after(&mut self, moment: Instant, limit: Duration) -> Result<Duration> {
         let deadline = Instant::now() + limit;
         loop {
@@ -236,7 +233,7 @@ impl Pings {
         }
     }
 
-    /// The longest silence that began or ended after `moment`, as the peer's user would feel it.
+    /// Returns the longest gap between replies that ended after `moment`.
     pub(crate) fn gap_since(&self, moment: Instant) -> Duration {
         let pairs = self.answers.windows(2).filter(|pair| pair[1] > moment);
         pairs.map(|pair| pair[1] - pair[0]).max().unwrap_or_default()

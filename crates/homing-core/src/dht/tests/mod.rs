@@ -72,7 +72,7 @@ fn sent(dht: &mut RealDht) -> Vec<(Contact<Reach>, RealMessage)> {
         .collect()
 }
 
-/// Joins through `seeds`, who all answer and know nobody else.
+/// Joins through `seeds`, each of which returns an empty response.
 fn joined(n: u16, seeds: std::ops::Range<u16>) -> RealDht {
     let mut dht = node(n);
     let contacts = seeds.clone().map(contact).collect();

@@ -1,4 +1,4 @@
-//! One node against the world.
+//! Tests a single node against scripted peers.
 
 use super::*;
 
@@ -49,7 +49,7 @@ fn a_stranger_enters_after_it_answered_a_ping_from_the_timer() {
 
 #[test]
 fn contacts_that_came_after_joining_are_remembered_soon() {
-    // Told of two, who knew nobody yet, as the first agents of a network are.
+    // Like the first agents of a network, it joins through two nodes with empty tables.
     let mut dht = joined(0, 1..3);
     let mut remembered: Vec<NodeId> = Vec::new();
     for second in 1..60 {
@@ -213,7 +213,7 @@ fn equal_seeds_and_inputs_give_equal_outputs() {
     assert_eq!(first, outputs());
 }
 
-/// One victim's /24, under ever new identities.
+/// Returns a new identity at the victim's address.
 fn aimed(n: u16) -> Contact<Reach> {
     place(id(n), SocketAddr::from(([203, 0, 113, 7], 1_000 + n)))
 }
@@ -320,7 +320,7 @@ fn faster_contacts_take_at_most_three_tenths_of_a_bucket_per_hour() {
         let entry = dht.table.entry_mut(&id(*n)).expect("admitted");
         entry.rtt.sample(Duration::from_millis(200));
     }
-    // A node of 20 siblings keeps those whatever happens: make the bucket reach beyond them.
+    // The 20 siblings are never replaced, so the bucket must extend beyond them.
     let near = (400..2_000).filter(|n| dht.table.bucket_of(&id(*n)) > 0).take(60);
     let near: Vec<_> = near.collect();
     near.into_iter().for_each(|n| {

@@ -1,4 +1,4 @@
-//! The routing table.
+//! Tests the routing table.
 
 use super::super::table::{Admission, Table};
 use super::*;

@@ -1,4 +1,4 @@
-//! Values held for others.
+//! Tests the replica store.
 
 use std::sync::Arc;
 
@@ -93,7 +93,7 @@ fn name_claims_are_kept_until_they_expire() {
     let mut first: Vec<_> = (1..=8).map(id).collect();
     first.sort_unstable();
     assert_eq!(signers(&values, at(201)), first);
-    // The first claim is over after a day; one newcomer, and only one, takes its place.
+    // The first claim expires after a day, and exactly one new claim replaces it.
     let later = at(24 * 3_600 + 1);
     assert_eq!(claim(&mut values, 50, 1, later), Verdict::Kept);
     assert_eq!(claim(&mut values, 51, 1, later), Verdict::Full);

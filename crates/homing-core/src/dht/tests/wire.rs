@@ -1,4 +1,4 @@
-//! The byte form.
+//! Tests the wire format.
 
 use std::sync::Arc;
 
@@ -64,7 +64,7 @@ fn an_answer_with_twenty_contacts_fits_its_bound() {
     assert_eq!(bytes.len(), 1_770);
 }
 
-/// A node that only a relay leads to, with a name as long as they come in practice.
+/// Returns a relay-only contact with a realistically long URL.
 fn behind_relay(n: u16) -> Contact<Reach> {
     let relay: homing_base::RelayRef =
         format!("https://relay-{n:05}.eu-central.example.org:443/").parse().expect("a relay");

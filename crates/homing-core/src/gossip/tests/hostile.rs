@@ -1,4 +1,4 @@
-//! What peers may try.
+//! Tests against misbehaving peers.
 
 use super::limits::{FORGED_MAX, ITEMS_MAX, PUSHES_IN, RANGES_MAX};
 use super::*;
@@ -101,7 +101,7 @@ fn an_announcement_flood_is_fetched_within_a_window() {
         for (_, message) in sent(&says(&mut node, 2, Message::Have { sync: true, items }, at(1))) {
             match message {
                 Message::Want { prefixes, .. } => asked += prefixes.len(),
-                // Its own comparison, which nobody answered.
+                // The node's own unanswered reconciliation.
                 Message::Ranges(_) => {}
                 other => panic!("only questions, not {other:?}"),
             }

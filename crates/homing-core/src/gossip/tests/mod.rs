@@ -84,7 +84,7 @@ fn held(node: &Node, n: u16) -> Option<Record> {
     node.table().entry(&id(n)).map(|e| e.value.clone())
 }
 
-/// Nodes that hear each other at once; time passes in steps of 50 ms.
+/// A network without latency, simulated in steps of 50 ms.
 struct Room {
     nodes: BTreeMap<NodeId, Node>,
     now: Now,

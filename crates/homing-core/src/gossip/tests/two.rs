@@ -57,7 +57,7 @@ fn a_tombstone_replaces_and_the_dead_do_not_return() {
     up(&mut node, 2, at(0));
     let alive = record(7, 0);
     says(&mut node, 2, push(std::slice::from_ref(&alive)), at(1));
-    // It ends before what it withdraws would have.
+    // The tombstone expires before the record it withdraws.
     let gone = signed(7, 10, HOUR, |r| r.withdrawn = Some(true));
     says(&mut node, 2, push(std::slice::from_ref(&gone)), at(11));
     assert_eq!(held(&node, 7), Some(gone));
@@ -124,7 +124,7 @@ fn a_link_over_which_records_come_twice_is_pruned() {
     up(&mut node, 2, at(0));
     up(&mut node, 3, at(0));
     says(&mut node, 2, push(&[record(7, 0)]), at(1));
-    // Not at once everywhere: each repetition is one draw.
+    // Each duplicate prunes only with some probability.
     let pruned = (1..200).find(|second| {
         let outputs = says(&mut node, 3, push(&[record(7, 0)]), at(*second));
         sent(&outputs).contains(&(id(3), Message::Prune))

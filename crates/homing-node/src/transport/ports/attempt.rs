@@ -1,4 +1,4 @@
-//! One attempt from either side: from sockets to a pair of ports that both agree on, or to nothing.
+//! Runs either side of a port prediction attempt.
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
@@ -23,13 +23,13 @@ use crate::transport::limits::{
 use crate::transport::mapping;
 use crate::transport::relay_book::RelayBook;
 
-/// Probes of one tick.
+/// The number of probes per tick.
 const BATCH: u32 = PROBES_PER_SECOND * PROBE_TICK.as_millis() as u32 / 1_000;
 
-/// A socket, and the one place it exchanges packets with.
+/// A socket and the peer address it can reach.
 pub(super) type Found = (UdpSocket, SocketAddr);
 
-/// A socket and where it is seen from outside: by all address discovery servers in the same place.
+/// Opens a socket and measures its external address, on which all discovery servers must agree.
 pub(super) async fn measure(book: &Arc<RelayBook>) -> Option<(UdpSocket, SocketAddrV4)> {
     let endpoint = noq::Endpoint::client((Ipv4Addr::UNSPECIFIED, 0).into()).ok()?;
     let local = endpoint.local_addr().ok()?;
@@ -42,7 +42,7 @@ pub(super) async fn measure(book: &Arc<RelayBook>) -> Option<(UdpSocket, SocketA
     timeout(CLOSE_TIMEOUT, endpoint.wait_idle()).await.ok();
     drop((endpoint, client));
     let (Some(SocketAddr::V4(at)), 1) = (seen.first(), seen.len()) else { return None };
-    // A socket of its own at the same port: QUIC's has options that merge datagrams.
+    // Rebind the port, because QUIC's socket has options that coalesce datagrams.
     let again = async {
         loop {
             match UdpSocket::bind(local).await {
@@ -54,7 +54,7 @@ pub(super) async fn measure(book: &Arc<RelayBook>) -> Option<(UdpSocket, SocketA
     Some((timeout(CLOSE_TIMEOUT, again).await.ok()?, *at))
 }
 
-/// The side whose port is known: knocks at random ports until one of the other's sockets answers.
+/// Probes random ports of the symmetric NAT until one of the peer's sockets answers.
 pub(super) async fn knock(
     socket: UdpSocket,
     probes: &Probes,
@@ -97,7 +97,7 @@ pub(super) async fn knock(
     found.map(|peer| (socket, peer))
 }
 
-/// Random ports of one address; the order is the attempt's own.
+/// A pseudorandom sequence of ports, derived from the attempt's secret.
 struct Targets<'a> {
     secret: &'a [u8; 32],
     ip: Ipv4Addr,
@@ -124,7 +124,7 @@ impl Iterator for Targets<'_> {
     }
 }
 
-/// The sockets of the symmetric side; `None`: too few could be opened.
+/// Opens the symmetric side's sockets. Returns `None` if too few are available.
 pub(super) async fn open() -> Option<Vec<Arc<UdpSocket>>> {
     let mut sockets = Vec::with_capacity(SOCKETS);
     while sockets.len() < SOCKETS {
@@ -153,7 +153,7 @@ pub(super) async fn fan(sockets: &[Arc<UdpSocket>], probes: &Probes, at: SocketA
     }
 }
 
-/// The symmetric side: waits at all its sockets for the knock, and for the other's choice.
+/// Answers probes on all sockets until the peer selects one.
 pub(super) async fn wait(
     sockets: Vec<Arc<UdpSocket>>,
     probes: &Probes,

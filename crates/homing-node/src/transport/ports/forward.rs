@@ -1,12 +1,12 @@
-//! The forwarder of a found pair of ports: between the stack's socket and the one that passes the NATs.
+//! Forwards packets between iroh's socket and a socket that has traversed the NATs.
 //!
 //! ```text
 //! iroh 0.0.0.0:P ◄──► 127.a.b.c:E entry ┃ forwarder ┃ punched socket ◄── NATs ──► the peer's forwarder
 //! ```
-//! The stack owns its socket and takes no other; to it the entry is the peer's address. Packets are carried whole, with
-//! their ECN bits and in batches (GRO in, GSO out); they are QUIC's and encrypted. Only the stack's own socket
-//! may send to the entry, only the peer's port to the punched socket. The end: [`IDLE`] without a packet of the
-//! peer, since a path in use is probed every few seconds.
+//! iroh cannot adopt another socket, so it treats the loopback *entry* as the peer's address.
+//! Encrypted QUIC packets are copied in batches (GRO, GSO) with their ECN bits, and only from
+//! iroh's socket or the peer's port. An active path is probed every few seconds, so the forwarder
+//! stops after [`IDLE`] of silence.
 
 use std::io::{self, IoSliceMut};
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
@@ -23,7 +23,7 @@ use crate::transport::limits::{FORWARDER_IDLE as IDLE, FORWARDER_QUEUE_BYTES};
 /// A batch of datagrams.
 const BUFFER_BYTES: usize = 65_536;
 
-/// One found pair of ports in use.
+/// The forwarder for one port pair.
 pub(super) struct Forwarder {
     punched: Wire,
     peer: SocketAddr,
@@ -39,17 +39,17 @@ struct Wire {
 }
 
 impl Forwarder {
-    /// `door`: where the stack listens on this machine.
+    /// Binds the entry socket. `door` is iroh's local address.
     pub(super) async fn bind(
         (punched, peer): super::attempt::Found,
         door: SocketAddr,
         probes: Probes,
     ) -> io::Result<Self> {
-        // Shown to others it must mean nothing: nobody has this address but loopback interfaces.
+        // Other peers see this address, so it must be harmless on their machines.
         let [a, b, c, ..] = random_seed();
         let entry = match UdpSocket::bind((Ipv4Addr::new(127, a, b, c.clamp(2, 253)), 0)).await {
             Ok(socket) => socket,
-            // Where only 127.0.0.1 is up.
+            // Some systems only configure 127.0.0.1.
             Err(_) => UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await?,
         };
         let SocketAddr::V4(at) = entry.local_addr()? else {
@@ -58,7 +58,7 @@ impl Forwarder {
         Ok(Self { punched: Wire::new(punched)?, peer, entry: Wire::new(entry)?, at, door, probes })
     }
 
-    /// Where the stack enters.
+    /// Returns the entry address.
     pub(super) fn at(&self) -> SocketAddrV4 {
         self.at
     }
@@ -89,7 +89,7 @@ impl Forwarder {
         }
     }
 
-    /// The next packets of the peer.
+    /// Receives the next batch from the peer.
     async fn heard(&self, buffer: &mut [u8]) -> io::Result<RecvMeta> {
         loop {
             let meta = self.punched.recv(buffer).await?;
@@ -139,7 +139,7 @@ impl Wire {
             let transmit =
                 Transmit { destination, ecn: meta.ecn, contents, segment_size, src_ip: None };
             let write = || match self.state.try_send((&self.socket).into(), &transmit) {
-                // What else goes wrong is a lost packet, and QUIC's to notice.
+                // Treat other errors as packet loss, which QUIC handles.
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => Ok(()),
                 sent => sent,
             };

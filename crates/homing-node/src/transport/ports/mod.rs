@@ -1,16 +1,14 @@
-//! Port prediction, as it is done: sockets, probes and the forwarders of what they found.
+//! Runs the NAT traversal attempts that [`homing_core::ports`] schedules.
 //!
 //! ```text
 //! PortOrder ──► Measure, Knock | Fan ──► attempt ──► (socket, peer's port) ──► forwarder, its entry
 //!               Show ──► the entry is offered to the stack for a few seconds
 //! PortNews  ◄── Measured, Fanned, Through | Failed, Ended
 //! ```
-//! The stack owns its UDP socket, has no way to send from others, and opens paths only where the accepting
-//! side of a connection says it can be reached. So what it is shown is a loopback address of the dialling
-//! side's machine; why this works and what it costs: `docs/decisions/012-ports-through-a-forwarder.md`. An entry is
-//! kept out of facts, records and candidates ([`Ports::shown`]); peers of the main door other than the one in
-//! question hear of it for [`SHOWN_FOR`], and send a few probes to their own loopback.
-//! Who is tried, when and how often is the core's: [`homing_core::ports`].
+//! iroh only uses its own socket and only opens paths to addresses that the accepting side
+//! advertises. That side therefore advertises the loopback entry of the dialler's forwarder for
+//! [`SHOWN_FOR`]; other peers just send a few probes to their own loopback. Entries never appear in
+//! records or candidates ([`Ports::shown`]). See `docs/decisions/012-ports-through-a-forwarder.md`.
 
 mod attempt;
 mod forward;
@@ -35,7 +33,7 @@ use attempt::Found;
 use forward::Forwarder;
 use probe::Probes;
 
-/// What is under way and what was found.
+/// The running attempt and the established paths.
 #[derive(Default)]
 pub(super) struct Ports(Mutex<Inner>);
 
@@ -58,23 +56,23 @@ struct PunchedPath {
 }
 
 impl Ports {
-    /// Where packets go that the stack sends to this address, if that is an entry.
+    /// Returns the peer address behind an entry.
     pub(super) fn behind(&self, entry: SocketAddr) -> Option<SocketAddr> {
         self.inner().paths.values().find(|path| path.entry == entry).map(|path| path.peer)
     }
 
-    /// Entries to an endpoint.
+    /// Returns the entries that lead to an endpoint.
     pub(super) fn entries(&self, endpoint: InstanceId) -> Vec<SocketAddr> {
         let inner = self.inner();
         inner.paths.values().filter(|w| w.endpoint == endpoint).map(|w| w.entry).collect()
     }
 
-    /// Entries of other machines that the stack says are ours.
+    /// Returns the peers' entries that iroh currently advertises as ours.
     pub(super) fn shown(&self) -> BTreeSet<SocketAddr> {
         self.inner().shown.clone()
     }
 
-    /// Ends what was found with an endpoint.
+    /// Closes the paths to an endpoint.
     pub(super) fn end(&self, endpoint: InstanceId) {
         self.inner().paths.retain(|_, path| path.endpoint != endpoint);
     }
@@ -84,7 +82,7 @@ impl Ports {
     }
 }
 
-/// Does what the core asks for.
+/// Executes an order from the core.
 pub(super) fn perform(shared: &Arc<Shared>, tasks: &Tasks, order: PortOrder) {
     tracing::debug!(?order, "port prediction");
     match order {
@@ -142,7 +140,7 @@ async fn fan(shared: Arc<Shared>, attempt: u64, probes: Probes, at: SocketAddrV4
     attempt::wait(sockets.filter(|_| ip.is_some())?, &probes, at).await
 }
 
-/// An attempt from its first probe to the end of what it found.
+/// A task that runs an attempt and then its forwarder.
 struct Job {
     shared: Arc<Shared>,
     attempt: u64,
@@ -156,7 +154,7 @@ impl Job {
         self.shared.ports.inner().running = Some((self.attempt, stop));
         let found = tokio::select! {
             found = search => found,
-            // Whoever stopped it knows.
+            // The core cancelled the attempt, so there is nothing to report.
             _ = stopped => return,
         };
         self.shared.ports.inner().running.take_if(|(id, _)| *id == self.attempt);
@@ -176,7 +174,7 @@ impl Job {
         let (stop, stopped) = oneshot::channel();
         let path = PunchedPath { endpoint: self.endpoint, entry: entry.into(), peer, _stop: stop };
         {
-            // One for each endpoint: an older one was not good enough, or another would not have been looked for.
+            // A new path replaces any older one to the same endpoint.
             let mut inner = shared.ports.inner();
             inner.paths.retain(|_, older| older.endpoint != path.endpoint);
             inner.paths.insert(attempt, path);
@@ -199,14 +197,14 @@ fn door(shared: &Shared) -> Option<SocketAddr> {
     Some(if at.ip().is_unspecified() { SocketAddr::new(here, at.port()) } else { at })
 }
 
-/// Offers an entry of a peer's machine to the stack, which tells the peers it accepted connections from.
+/// Has iroh briefly advertise a peer's entry on accepted connections.
 async fn show(shared: Arc<Shared>, entry: SocketAddr) {
     let Some(pair) = shared.doors.pair() else { return };
     shared.ports.inner().shown.insert(entry);
     pair.main.add_external_addr(entry).await;
     tokio::time::sleep(SHOWN_FOR).await;
     pair.main.remove_external_addr(&entry).await;
-    // Until the stack's own list has followed.
+    // Wait for iroh's address list to catch up.
     tokio::time::sleep(SHOWN_FOR).await;
     shared.ports.inner().shown.remove(&entry);
 }

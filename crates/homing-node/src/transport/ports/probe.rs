@@ -1,4 +1,4 @@
-//! Probes: the few bytes that find a pair of ports and settle on it.
+//! The UDP probes that find and confirm a port pair.
 //!
 //! ```text
 //! probe = kind (1) ‖ tag (16)       tag = SHA-256("homing port probe v1" ‖ secret ‖ kind), its first 16 bytes
@@ -9,15 +9,14 @@
 //! hard  ◄─ Settle ─  easy      "this one"; until it is answered
 //! hard ─── Agreed ►  easy
 //! ```
-//! The secret comes over the encrypted link and is of one attempt. Nothing in a probe says who sends it, and its length
-//! is no QUIC packet's (RFC 9000 §5.2.1 and §10.3: 21 bytes or more).
+//! Each attempt has its own secret, sent over the encrypted link. A probe does not identify its
+//! sender and is shorter than any QUIC packet (21 bytes, RFC 9000 §5.2.1 and §10.3).
 
 use sha2::{Digest, Sha256};
 
-/// Bytes of a probe.
 pub(super) const PROBE_BYTES: usize = 17;
 
-/// What a probe says.
+/// The type of a probe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(super) enum Kind {
@@ -51,7 +50,7 @@ impl Probes {
         &self.0[kind as usize - 1]
     }
 
-    /// `None`: not one of this attempt.
+    /// Returns the probe's type, or `None` if it does not belong to this attempt.
     pub(super) fn read(&self, bytes: &[u8]) -> Option<Kind> {
         KINDS.into_iter().find(|kind| self.write(*kind)[..] == *bytes)
     }
