@@ -52,27 +52,28 @@ items! {
         "the disk is full", "free some disk space; no restart is needed";
     "identity_in_use" Error after 0, None,
         "a newer instance of this identity runs elsewhere",
-        "stop one of the two: homing down. One identity has one home";
+        "run homing down on the one you do not need; this one resumes if the other stops";
     "clock_skew" Error after 0, None,
-        "the clock of this machine or of a peer is wrong", "set the clock by NTP: timedatectl set-ntp true";
+        "this machine's clock or a peer's clock is wrong", "enable NTP: timedatectl set-ntp true";
     "relay_unreachable" Warning after 3, None,
-        "no relay answers", "check the relay and the way to it: homing netcheck";
+        "no relay is reachable", "check the connection: homing netcheck";
     "relay_degraded" Info after 10, Some("relay_unreachable"),
-        "one of the relays does not answer", "check it: homing netcheck";
+        "one of the relays is unreachable", "check the connection: homing netcheck";
     "udp_blocked" Warning after 5, None,
-        "UDP is blocked on this network", "everything goes through relays; let UDP out for direct paths";
+        "UDP is blocked on this network",
+        "all traffic is relayed; allow outbound UDP for direct connections";
     "no_relay" Info after 0, None,
         "no relay is configured",
-        "agents behind NATs cannot reach this one; run `homing relay serve` on a public host, then --relay";
+        "peers may be unreachable across NATs; run `homing relay serve` on a public host and pass its URL to --relay";
     "dht_slow" Warning after 30, None,
-        "the DHT around this node does not settle",
-        "many nodes come and go, or the network loses packets: homing dht stats, homing dht peers";
+        "the DHT is converging slowly around this node",
+        "check for churn or packet loss: homing dht stats";
     "dht_alone" Info after 60, None,
-        "this node serves the DHT and knows nobody else in it",
-        "join through any agent that runs: homing up --peer TICKET (from homing info --ticket)";
+        "this DHT server has no contacts",
+        "join through any running agent: homing up --peer TICKET (from homing info --ticket)";
     "store_damaged" Warning after 0, None,
-        "parts of the store could not be read",
-        "what was damaged was left out; peers give trust statements back by themselves";
+        "parts of the database could not be read",
+        "the damaged rows were skipped; peers restore trust automatically";
     "file_waiting" Warning after 0, None,
         "an incoming file cannot be saved", "the download resumes automatically once this is fixed";
     "file_offered" Info after 0, None,
@@ -80,29 +81,28 @@ items! {
     "message_failed" Info after 0, None,
         "a message failed in the last hour", "send it again if it is still needed";
     "content_damaged" Warning after 0, None,
-        "content on this disk has changed and is not served any more",
-        "check the disk; homing fetch CID repairs it from a peer, homing content rm CID forgets it";
+        "stored content is corrupt and no longer served",
+        "check the disk, then repair it (homing fetch CID) or remove it (homing content rm CID)";
     "equivocation" Warning after 0, None,
-        "an identity signed two different records with one sequence",
-        "two machines may hold one key: see homing events";
+        "an identity signed two different records with the same sequence",
+        "two machines may be using the same key: see homing events";
     "services_not_exposed" Warning after 0, None,
-        "services of the previous run are not exposed",
-        "see homing expose list, repair services.json in the home, then: homing down, then homing up with the flags you started it with";
+        "saved services could not be exposed",
+        "check homing expose list, fix services.json in the home, then: homing restart";
     "gateway_off" Warning after 0, None,
-        "programs on this machine have no gateway",
-        "choose a free port: homing config set gateway.listen 127.0.0.1:0, then: homing down, then homing up with the flags you started it with";
+        "the local gateway is not running",
+        "choose a free port: homing config set gateway.listen 127.0.0.1:0, then: homing restart";
     "reference_expired" Warning after 0, None,
-        "a reference has expired: nobody can resolve it any more",
-        "its owner must sign it anew: homing ref renew NAME there; homing ref list shows which";
+        "a reference has expired", "its owner must renew it: homing ref renew NAME";
     "reference_expiring" Warning after 0, None,
-        "a reference has less than half of its life left where others look",
-        "its owner must come back, or reach others: homing ref list, homing netcheck";
+        "remote copies of a reference are past half of their lifetime",
+        "its owner must be online to renew them: see homing ref list";
     "reference_alone" Warning after 60, None,
-        "nobody else holds a reference of this agent: it is dark while this agent is away",
-        "ask a trusted peer: homing publish NAME VALUE --keepers PEER; or join others: homing up --peer TICKET";
+        "no other node has a copy of one of this agent's references",
+        "add a keeper (homing publish NAME VALUE --keepers PEER) or join a network (homing up --peer TICKET)";
     "reference_unkept" Warning after 60, None,
-        "this agent is away for long, and nobody keeps its references alive meanwhile",
-        "copies fade with the nodes that hold them: homing publish NAME VALUE --keepers PEER, or a longer --lifetime";
+        "references had no keeper while this agent was offline",
+        "add one: homing publish NAME VALUE --keepers PEER, or use a longer --lifetime";
     "audit_delayed" Warning after 0, None,
         "the audit log cannot be written at the moment",
         "free disk space or make the home writable; keep the daemon running, it catches up by itself";
@@ -110,44 +110,45 @@ items! {
         "an external witness is not cosigning the audit log",
         "check audit.witnesses in: homing config list";
     "audit_failed" Warning after 0, None,
-        "the audit log does not take everything",
-        "see homing audit verify; free space or raise audit.bytes_max, then: homing down, then homing up";
+        "the audit log is not recording every event",
+        "run homing audit verify; free space or raise audit.bytes_max, then: homing restart";
     "audit_fork" Warning after 0, None,
-        "an audit log shows two histories",
-        "both signed heads are kept: its owner signed two histories, or its home was copied and runs twice";
+        "an audit log has two conflicting histories",
+        "both checkpoints are kept as evidence; the log was rewritten, or two copies of its home are running";
     "audit_rolled_back" Error after 0, None,
-        "witnesses know a longer history of this audit log",
-        "the home was restored from an old copy: put the newest audit directory back, or move it aside to begin a new log";
+        "witnesses have seen a longer version of this audit log",
+        "the home may be from an old backup: restore the latest audit directory, or move it aside to start a new log";
     "dns_off" Warning after 0, None,
-        "names of agents are not answered by DNS",
-        "choose a free port: homing config set dns.listen 127.0.0.1:5355, then: homing down, then homing up with the flags you started it with";
+        "the DNS server for agent names is not running",
+        "choose a free port: homing config set dns.listen 127.0.0.1:5355, then: homing restart";
     "tun_off" Error after 0, None,
-        "the network interface of agents' addresses is gone",
-        "somebody removed the device: homing down, then homing up with the flags you started it with";
+        "the TUN interface was removed", "create it again: homing restart";
     "anchor_off" Warning after 0, None,
         "the audit log is not anchored",
-        "disk and file errors are retried automatically; after changing a setting: homing down, then homing up";
+        "disk and file errors are retried automatically; after changing a setting: homing restart";
     "anchor_late" Warning after 300, None,
-        "the audit log waits to be anchored",
-        "nothing is lost: see homing audit anchor status; check audit.anchor.url, the account's balance and the fee ceiling";
+        "anchoring of the audit log is overdue",
+        "see homing audit anchor status; check audit.anchor.url, the account's balance and the fee ceiling";
     "name_moved" Warning after 0, None,
-        "a name is claimed by another agent than before",
-        "the first one still counts here; homing name alias decides otherwise";
+        "a pinned name is now claimed by a different agent",
+        "it still refers to the original agent; to change that, use homing name alias";
     "key_permissions" Error after 0, None,
-        "others than its owner can read the key", "chmod 600 identity.json, and consider the key stolen";
+        "other users can access the key",
+        "run chmod 600 on the key file, and treat the key as compromised";
     "key_world_readable" Warning after 0, None,
         "all local users can read the key", "anyone who reads it can impersonate this agent";
     "key_group_readable" Info after 0, None,
         "members of the key file's group can read the key", "anyone who reads it can impersonate this agent";
     "key_missing" Error after 0, None,
-        "the key file is gone", "restore identity.json from your backup before this daemon stops";
+        "the key file is missing",
+        "restore identity.json from your backup before this daemon stops";
     "key_not_backed_up" Info after 0, None,
-        "the key exists on this machine only",
-        "copy identity.json to a safe place, then: touch key-backed-up beside it";
+        "no backup of the key has been confirmed",
+        "copy identity.json to a safe place, then create a file named key-backed-up next to it";
 }
 
 /// Outlasts the one-minute interval at which clock skew is reported.
-const COMPLAINT_LASTS: Duration = Duration::from_secs(90);
+const SKEW_SHOWN: Duration = Duration::from_secs(90);
 /// How long a failed message is reported.
 const FAILURE_SHOWN: Duration = Duration::from_secs(3_600);
 
@@ -266,11 +267,11 @@ impl Health {
             Event::ClockSkew { offset_ms, .. } => {
                 let offset = match offset_ms {
                     Some(ms) => format!("this clock differs by {:.1} s", *ms as f64 / 1_000.0),
-                    None => "a record lies in the future".to_owned(),
+                    None => "a record is dated in the future".to_owned(),
                 };
                 // A peer connects before it rejects our clock, so a connection does not clear this.
                 // It expires once the reports stop.
-                self.raise_until("clock_skew", offset, clock::since_boot().after(COMPLAINT_LASTS));
+                self.raise_until("clock_skew", offset, clock::since_boot().after(SKEW_SHOWN));
             }
             Event::Message(MessageEvent::Failed { to, id, why }) if *why != "cancelled" => {
                 let text = format!("message {id} to {}: {why}", to.fmt_short());
