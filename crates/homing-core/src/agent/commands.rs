@@ -50,6 +50,8 @@ impl Agent {
             Command::SetServices(services) => self.set_services(services),
             Command::SetCard(card) => self.set_card(card),
             Command::Offer { record } => self.offer(now, *record),
+            Command::OfferBatch(records) => Ok(self.offer_batch(now, records)),
+            Command::RestoreGossip(entries) => Ok(self.restore_gossip(now, entries)),
             Command::Cosign(submission) => Ok(self.cosign_for_registry(now, &submission)),
             Command::Messages(command) => self.on_message_command(now, command),
             Command::NetworkChanged => {

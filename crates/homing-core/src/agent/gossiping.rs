@@ -124,6 +124,32 @@ impl Agent {
             return Err(Failure::Disabled { what: "gossip and the DHT" });
         }
         let known = self.gossiped(&record.node_id()).is_some_and(|known| *known == record);
+        self.publish_registered(now, record);
+        self.pump_gossip(now);
+        Ok(Answer::Done { changed: !known })
+    }
+
+    pub(super) fn offer_batch(&mut self, now: Now, mut records: Vec<Record>) -> Answer {
+        records.retain(|r| r.check_lifetime(now).is_ok() && self.gossiped(&r.node_id()) != Some(r));
+        let changed = !records.is_empty();
+        records.into_iter().for_each(|record| self.publish_registered(now, record));
+        self.pump_gossip(now);
+        Answer::Done { changed }
+    }
+
+    /// Adds stored entries to the table and deletes the rows of those that it does not keep.
+    pub(super) fn restore_gossip(&mut self, now: Now, entries: Vec<(Record, bool)>) -> Answer {
+        let Some(state) = self.gossiping() else { return Answer::Done { changed: false } };
+        let mut ids: Vec<NodeId> = entries.iter().map(|(record, _)| record.node_id()).collect();
+        state.gossip.restore(now, entries);
+        ids.retain(|id| state.gossip.table().entry(id).is_none());
+        self.persist(ids.into_iter().map(Write::ForgetGossip).collect());
+        self.pump_gossip(now);
+        Answer::Done { changed: true }
+    }
+
+    /// Hands a record to the DHT and to gossip. The caller drains the gossip outputs.
+    fn publish_registered(&mut self, now: Now, record: Record) {
         if self.is_related(record.node_id()) {
             self.absorb(now, record.clone(), None);
         }
@@ -135,12 +161,13 @@ impl Agent {
             }
             self.pump_dht(now);
         }
-        self.tell_gossip(now, GossipInput::Publish(record));
-        Ok(Answer::Done { changed: !known })
+        if let Some(state) = self.gossiping() {
+            state.gossip.handle(now, GossipInput::Publish(record));
+        }
     }
 
     fn pump_gossip(&mut self, now: Now) {
-        let mut batch = Batch::new();
+        let (mut batch, mut messages) = (Batch::new(), Vec::new());
         while let Some(output) = self.gossiping().and_then(|g| g.gossip.poll_output()) {
             match output {
                 GossipOutput::Persist { value, local } if value.node_id() != self.me => {
@@ -148,13 +175,7 @@ impl Agent {
                 }
                 GossipOutput::Persist { .. } => {}
                 GossipOutput::Forget(peer) => batch.push(Write::ForgetGossip(peer)),
-                GossipOutput::Send { to, message } => {
-                    // Accepted records are persisted before they are forwarded.
-                    self.persist(std::mem::take(&mut batch));
-                    if let Some(link) = self.gossip_link(now, to) {
-                        self.send(link, Message::Gossip(wire::encode(&message)));
-                    }
-                }
+                GossipOutput::Send { to, message } => messages.push((to, message)),
                 GossipOutput::Accepted { value, from, hops, .. } => {
                     self.on_heard(now, value, from, hops);
                 }
@@ -166,7 +187,13 @@ impl Agent {
                 GossipOutput::Muted { peer } => self.on_muted(now, peer),
             }
         }
+        // Records are durable before they are forwarded.
         self.persist(batch);
+        for (to, message) in messages {
+            if let Some(link) = self.gossip_link(now, to) {
+                self.send(link, Message::Gossip(wire::encode(&message)));
+            }
+        }
         if let Some(at) = self.gossiping.as_deref().and_then(Gossiping::deadline) {
             self.wake_by(at);
         }
@@ -196,7 +223,9 @@ impl Agent {
         }
     }
 
-    fn gossiped(&self, peer: &NodeId) -> Option<&Record> {
+    /// Returns the unexpired record of `peer` in the gossip table.
+    #[must_use]
+    pub fn gossiped(&self, peer: &NodeId) -> Option<&Record> {
         let entry = self.gossiping.as_deref()?.gossip.table().current(self.last, peer)?;
         Some(&entry.value)
     }

@@ -155,6 +155,10 @@ pub enum Command {
         /// The record, verified.
         record: Box<Record>,
     },
+    /// Publishes a batch of registered records with one write. Skips expired and known records.
+    OfferBatch(Vec<Record>),
+    /// Loads stored gossip entries after startup. The flag marks records registered on this node.
+    RestoreGossip(Vec<(Record, bool)>),
     /// Cosigns a log head submitted to this node's registry if it is consistent with the previous
     /// one.
     Cosign(Box<crate::audit::witness::Submission>),
