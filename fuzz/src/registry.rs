@@ -13,7 +13,7 @@ use homing_registry::listing::Listing;
 use crate::replay::Target;
 
 /// Every target of this file, by the name of its corpus.
-pub const TARGETS: &[Target] = &[("card_parse", card_parse)];
+pub const TARGETS: &[Target] = &[("card_parse", card_parse), ("ard_filter", ard_filter)];
 
 /// The bytes as a card: kept as they are, bounded as a listing, canonical twice the same, and signed by us
 /// verified, whatever else stands in it. The same bytes as a JWK set.
@@ -53,4 +53,10 @@ fn bounded(listing: &Listing) {
     assert!(listing.tags.len() <= TAGS_MAX && listing.protocols.len() <= PROTOCOLS_MAX);
     assert!(listing.tags.iter().chain(&listing.protocols).all(|word| printable(word)));
     assert!(listing.skills.len() <= SKILLS_MAX && listing.owner.is_none());
+}
+
+/// Parses the bytes as an ARD filter and checks the bound on its terms.
+pub fn ard_filter(data: &[u8]) {
+    use homing_registry::http::ard_filter::{TERMS_MAX, parse};
+    assert!(parse(&String::from_utf8_lossy(data)).is_none_or(|terms| terms.len() <= TERMS_MAX));
 }

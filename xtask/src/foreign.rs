@@ -25,8 +25,12 @@ struct Environment {
 const API: Environment = Environment {
     name: "api-tools",
     variable: "HOMING_API_TOOLS",
-    packages: &["schemathesis==4.32.5", "openapi-python-client==0.29.1"],
-    marks: &["bin/schemathesis", "bin/openapi-python-client"],
+    packages: &[
+        "schemathesis==4.32.5",
+        "openapi-python-client==0.29.1",
+        "openapi-spec-validator==0.9.0",
+    ],
+    marks: &["bin/schemathesis", "bin/openapi-python-client", "bin/openapi-spec-validator"],
 };
 
 /// The official SDKs of MCP and A2A, as clients and servers.

@@ -42,6 +42,8 @@ const SSHD: (&str, &str) = ("/usr/sbin/sshd", "openssh-server");
 const DIG: (&str, &str) = ("dig", "bind9-dnsutils");
 /// What the registry's second database is started from.
 const POSTGRES_PACKAGE: &str = "postgresql";
+/// The connection pooler that the registry is tested behind, and its package.
+const PGBOUNCER: (&str, &str) = ("/usr/sbin/pgbouncer", "pgbouncer");
 
 /// Runs every part that what was built allows, even after one failed. Whether nothing failed.
 pub fn all(root: &Path, extent: Extent) -> Result<bool> {
@@ -84,8 +86,8 @@ fn lacking_packages(members: &Workspace, with_lab: bool) -> Vec<&'static str> {
     if members.package("homing-registry").is_some() && !postgres_is_there() {
         packages.push(POSTGRES_PACKAGE);
     }
-    if !Path::new(SSHD.0).is_file() {
-        packages.push(SSHD.1);
+    for (program, package) in [SSHD, PGBOUNCER] {
+        packages.extend((!Path::new(program).is_file()).then_some(package));
     }
     if !run::is_installed(DIG.0) {
         packages.push(DIG.1);

@@ -47,9 +47,6 @@ pub const OFFSET_MAX: u32 = 10_000;
 pub const IMPORT_MAX: usize = 8_192;
 /// Records of one identity kept as evidence that it contradicts itself.
 pub const EVIDENCE_MAX: u32 = 8;
-/// How far a sequence may be ahead of the clock: sequences are milliseconds, and one from the far future
-/// would keep its identity from ever speaking again.
-pub const SEQUENCE_AHEAD_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// How long the DHT is asked for an IPNS record.
 pub const REFERENCE_LOOKUP_TIME: Duration = Duration::from_secs(5);
 /// A submission to the witness: a note of 16 KiB, 63 hashes, and the first line.
@@ -58,3 +55,9 @@ pub const CHECKPOINT_BYTES_MAX: usize = 132 * 1_024;
 pub const CHECKPOINT_PROOF_MAX: usize = 63;
 /// The longest that an IPNS record, or a checkpoint, may take to arrive.
 pub const REFERENCE_BODY_TIME: Duration = Duration::from_secs(10);
+
+/// Highest accepted sequence. It fits an SQL integer and exceeds any clock reading, because an agent
+/// whose clock once ran ahead can never lower its sequence.
+pub const SEQUENCE_MAX: u64 = 1 << 62;
+/// Maximum storage reads used to fill one page when a filter has no index.
+pub const PAGE_READS_MAX: usize = 50;

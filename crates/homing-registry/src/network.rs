@@ -77,7 +77,7 @@ pub enum NetworkError {
         spent: Vec<(Layer, Duration)>,
     },
     /// The peer is not trusted, or does not offer the service.
-    #[error("{peer} refuses {service}")]
+    #[error("{peer} denied access to {service}")]
     Refused {
         /// Who.
         peer: NodeId,
@@ -124,7 +124,7 @@ pub enum Cosigning {
 /// The node, as its registry sees it.
 #[async_trait]
 pub trait Network: Send + Sync + 'static {
-    /// Spreads a record that was registered here: gossip, DHT.
+    /// Queues a registered record for gossip and the DHT. Must not wait for the network.
     async fn announce(&self, record: Record);
 
     /// Finds records beyond the registry's own tables: neighbours, gossip, DHT, in this order.
@@ -191,7 +191,9 @@ impl Network for Alone {
     }
 
     async fn open(&self, peer: NodeId, _: &Service) -> Result<Box<dyn Tunnel>, NetworkError> {
-        Err(NetworkError::Unreachable(format!("this registry is in no network that has {peer}")))
+        Err(NetworkError::Unreachable(format!(
+            "cannot reach {peer}: this registry is not connected to a network"
+        )))
     }
 
     async fn registries(&self) -> Vec<NodeId> {

@@ -128,19 +128,19 @@ impl Heartbeat {
 #[non_exhaustive]
 pub enum ProofError {
     /// Too long, not deterministic CBOR, or another object.
-    #[error("not the signed object that is expected here: {0}")]
+    #[error("malformed signed object: {0}")]
     Encoding(#[from] CborError),
     /// The signature is not this key's.
-    #[error("the signature is not that of key {key}")]
+    #[error("the signature does not match key {key}")]
     Signature {
         /// The key that it names.
         key: PublicKey,
     },
     /// Signed with another key than the one it names.
-    #[error("the proof speaks for another key")]
+    #[error("the proof names a different owner key")]
     Key,
     /// Somebody shows a proof that was made for another agent.
-    #[error("the proof vouches for {named}, it was shown by {shown_by}")]
+    #[error("the proof is for {named} but was presented by {shown_by}")]
     OtherAgent {
         /// The agent in the proof.
         named: NodeId,
@@ -148,7 +148,7 @@ pub enum ProofError {
         shown_by: NodeId,
     },
     /// Ends before it begins, or lives too long.
-    #[error("a proof lives at most 366 days, this one from {issued} to {expires}")]
+    #[error("invalid proof lifetime from {issued} to {expires}; the maximum is 366 days")]
     Lifetime {
         /// Start of its life.
         issued: Wall,
@@ -156,7 +156,7 @@ pub enum ProofError {
         expires: Wall,
     },
     /// No longer true.
-    #[error("the proof expired at {expires}, it is {now}")]
+    #[error("the proof expired at {expires} (current time: {now})")]
     Expired {
         /// End of its life.
         expires: Wall,
@@ -164,7 +164,7 @@ pub enum ProofError {
         now: Wall,
     },
     /// Too far from the reader's clock.
-    #[error("it was issued at {issued}, it is {now} here: replayed, or one of the clocks is wrong")]
+    #[error("issued at {issued}, but the local time is {now}; it was replayed or a clock is wrong")]
     Clock {
         /// The signer's clock.
         issued: Wall,

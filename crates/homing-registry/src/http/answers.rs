@@ -91,7 +91,7 @@ pub(super) struct Ticket(u64);
 impl Answers {
     /// The answer for a key as it was written in the request.
     pub(super) fn find(&self, key: &str, now: Now) -> Option<Arc<Rendered>> {
-        let kept = self.kept.read().expect("no holder panics");
+        let kept = self.kept.read().expect("the lock is not poisoned");
         let found = kept.by_key.get(key)?;
         (now.wall < found.valid_until).then(|| Arc::clone(found))
     }
@@ -109,7 +109,7 @@ impl Answers {
         name: Option<&Name>,
         answer: &Arc<Rendered>,
     ) {
-        let mut kept = self.kept.write().expect("no holder panics");
+        let mut kept = self.kept.write().expect("the lock is not poisoned");
         if self.changes.load(Ordering::Acquire) != ticket.0 {
             return;
         }
@@ -127,7 +127,7 @@ impl Answers {
     /// An entity changed and claims this name now. A name that it gave up is among its own keys, if it was alone in
     /// claiming it; otherwise there was no answer.
     pub(super) fn forget(&self, id: &NodeId, name: Option<&Name>) {
-        let mut kept = self.kept.write().expect("no holder panics");
+        let mut kept = self.kept.write().expect("the lock is not poisoned");
         self.changes.fetch_add(1, Ordering::AcqRel);
         for key in kept.keys.remove(id).unwrap_or_default() {
             kept.by_key.remove(&key);
@@ -142,7 +142,7 @@ impl Answers {
 
     /// How many are kept.
     pub(super) fn len(&self) -> usize {
-        self.kept.read().expect("no holder panics").by_key.len()
+        self.kept.read().expect("the lock is not poisoned").by_key.len()
     }
 }
 
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_drops_what_it_concerns_and_nothing_else() {
+    fn a_change_invalidates_only_the_affected_entries() {
         let answers = Answers::default();
         let (one, other): (Name, Name) = ("one".parse().unwrap(), "other".parse().unwrap());
         let (a, b) = (rendered(1), rendered(2));

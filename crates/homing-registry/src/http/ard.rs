@@ -1,4 +1,4 @@
-//! Agentic Resource Discovery (ARD, draft 0.5): `/.well-known/ai-catalog.json`, `POST /search`, `GET /agents`.
+//! Agentic Resource Discovery (ARD, draft 0.9): `/.well-known/ai-catalog.json`, `POST /search`, `GET /agents`.
 //!
 //! Entries are entities in the words of the AI Catalog: a URN, a name, a media type, and either the card's URL at this
 //! registry or, for an agent without a card, its signed record. Failures are problems like everywhere here. Source:
@@ -14,13 +14,18 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use utoipa::ToSchema;
 
-use super::entities::uncached;
+use super::entities::{fill_page, uncached};
 use super::problem::{Outcome, Problem, Refusal};
 use super::request::{self, Nothing, Params};
 use super::search::{self, SEARCH_BYTES_MAX, SearchBody};
 use super::views::EntityView;
-use super::{App, clock, federation};
-use crate::storage::Filter;
+use super::{App, ard_filter, clock, federation};
+use crate::limits::HITS_MAX;
+use crate::storage::{Browse, Filter, SortKey};
+
+/// Routes whose errors carry the ARD fields.
+pub(super) const PATHS: [&str; 5] =
+    ["/search", "/explore", "/agents", "/.well-known/ai-catalog.json", "/.well-known/ard.json"];
 
 const CARD_TYPE: &str = "application/a2a-agent-card+json";
 const RECORD_TYPE: &str = "application/vnd.homing.entity+json";
@@ -140,7 +145,7 @@ pub(super) async fn catalog(
         kind: REGISTRY_TYPE.into(),
         url: Some(format!("{}/search", app.settings.public_url)),
         data: None,
-        description: "Search of every agent of this registry, and of others".into(),
+        description: "Searches the agents in this registry and its peers".into(),
         tags: Vec::new(),
         capabilities: Vec::new(),
         updated_at: None,
@@ -184,7 +189,7 @@ pub(super) struct ArdQuery {
     /// Words.
     #[schema(max_length = 512)]
     text: String,
-    /// By field: `type`, `tags`, `capabilities`; a value or a list of values.
+    /// Accepted values for `type`, `tags`, `capabilities`, `publisher`, `displayName` or `identifier`.
     #[serde(default)]
     #[schema(required = false)]
     filter: BTreeMap<String, OneOrMany>,
@@ -196,7 +201,7 @@ pub(super) struct ArdQuery {
 pub(super) enum OneOrMany {
     /// One.
     One(String),
-    /// Any of these, or all of these tags.
+    /// Alternatives, combined with OR.
     Many(Vec<String>),
 }
 
@@ -275,7 +280,7 @@ fn offset(text: Option<&str>) -> Outcome<u32> {
         let bytes = data_encoding::BASE64URL_NOPAD.decode(text.as_bytes()).ok()?;
         String::from_utf8(bytes).ok()?.strip_prefix('o')?.parse().ok().filter(|n| *n <= 10_000)
     };
-    read().ok_or_else(|| Problem::usage("the page token is not one of this search").into())
+    read().ok_or_else(|| Problem::usage("invalid page token").into())
 }
 
 impl ArdSearch {
@@ -288,22 +293,47 @@ impl ArdSearch {
             ..SearchBody::default()
         };
         for (field, values) in &self.query.filter {
-            match field.as_str() {
-                "tags" => body.tags = values.list(),
-                "capabilities" => body.skills = values.list(),
-                // Checked on what was found: the index knows no media types.
-                "type" => {}
-                _ => return Err(unknown_field(field)),
+            let values = values.list();
+            match (field.as_str(), values.len()) {
+                ("tags", 1) => body.tags = values,
+                ("tags", _) => body.any_tag = values,
+                ("capabilities", 1) => body.skills = values,
+                ("capabilities", _) => body.any_skill = values,
+                // These have no index, so a full page is read and filtered afterwards.
+                ("type" | "publisher" | "displayName" | "identifier", _) => {
+                    body.max_results = Some(HITS_MAX.into());
+                }
+                _ => {
+                    return Err(unsupported(
+                        field,
+                        "type, tags, capabilities, publisher, displayName or identifier",
+                    ));
+                }
             }
         }
         Ok(body)
     }
 }
 
-fn unknown_field(field: &str) -> Box<Problem> {
-    let field: String = field.chars().take(64).collect();
-    let problem = Problem::usage(format!("no filter is called {field:?}"));
-    problem.hint("filters are type, tags and capabilities").into()
+impl CatalogEntry {
+    /// Checks a condition on a field without an index. Storage has checked all other fields.
+    fn matches(&self, field: &str, values: &[String]) -> bool {
+        let actual = match field {
+            "type" => &self.kind,
+            "displayName" => &self.display_name,
+            "identifier" => &self.identifier,
+            "publisher" | "publisherId" => self.identifier.split(':').nth(2).unwrap_or_default(),
+            _ => return true,
+        };
+        values.is_empty() || values.iter().any(|v| v.to_lowercase() == actual.to_lowercase())
+    }
+}
+
+fn unsupported(text: &str, supported: &str) -> Box<Problem> {
+    let text: String = text.chars().take(64).collect();
+    Problem::usage(format!("cannot filter or sort by {text:?}"))
+        .hint(format!("use {supported}"))
+        .into()
 }
 
 /// `POST /search`.
@@ -321,10 +351,8 @@ pub(super) async fn search(
     let query = body.query()?;
     let found = match body.federated {
         true => federation::search(&app, &body).await?,
-        false => search::here(&app, &body, &query).await?,
+        false => search::search_local(&app, &body, &query).await?,
     };
-    let more = found.hits.len() == limit as usize && skip + limit <= 10_000;
-    let types = asked.query.filter.get("type").map(OneOrMany::list).unwrap_or_default();
     let public = &app.settings.public_url;
     let results = found.hits.iter().map(|hit| ArdResult {
         entry: entry(&app, &hit.entity),
@@ -336,7 +364,15 @@ pub(super) async fn search(
             node_id => format!("urn:homing:node:{node_id}"),
         },
     });
-    let results = results.filter(|r| types.is_empty() || types.contains(&r.entry.kind)).collect();
+    let filter = &asked.query.filter;
+    let mut examined = 0;
+    let results = results
+        .inspect(|_| examined += 1)
+        .filter(|r| filter.iter().all(|(field, values)| r.entry.matches(field, &values.list())))
+        .take(limit as usize)
+        .collect();
+    let read = found.hits.len() as u32;
+    let more = (examined < read || read == query.limit) && skip + examined <= 10_000;
     let refer = asked.federation == ArdFederation::Referrals;
     let referrals = app.settings.peers.iter().filter(|_| refer).map(|url| ArdReferral {
         identifier: format!("urn:air:{}:registry:search", url.host_str().unwrap_or("homing")),
@@ -344,7 +380,7 @@ pub(super) async fn search(
         kind: REGISTRY_TYPE,
         url: format!("{}/search", url.as_str().trim_end_matches('/')),
     });
-    let page_token = more.then(|| token(skip + limit));
+    let page_token = more.then(|| token(skip + examined));
     Ok(uncached(&ArdResults { results, referrals: referrals.collect(), page_token }))
 }
 
@@ -362,7 +398,7 @@ pub(super) struct AgentsParams {
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ArdPage {
-    /// In the order of registration.
+    /// The entries in the requested order.
     items: Vec<CatalogEntry>,
     /// The token of the next page.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -377,45 +413,66 @@ pub(super) async fn agents(
 ) -> Result<Response, Refusal> {
     let limit = request::page_limit(params.page_size, PAGE_DEFAULT, PAGE_MAX)?;
     let cursor = request::cursor(params.page_token.as_deref())?;
-    if let Some(order) = params.order_by.as_deref().filter(|o| *o != "createdAt") {
-        let order: String = order.chars().take(64).collect();
-        let problem = Problem::usage(format!("the catalogue is not ordered by {order:?}"));
-        return Err(problem.hint("its order is createdAt").into());
-    }
-    let (filter, kind) = filter(params.filter.as_deref())?;
+    let mut browse = order(params.order_by.as_deref().unwrap_or_default())?;
+    let unindexed = apply_filter(params.filter.as_deref().unwrap_or_default(), &mut browse)?;
     let now = clock::now();
-    let page = app.storage.page(now, &filter, cursor.as_ref(), limit).await;
-    let page = page.map_err(Box::<Problem>::from)?;
-    let entries = page.items.iter().map(|e| entry(&app, &EntityView::of(e, now)));
-    Ok(uncached(&ArdPage {
-        items: entries.filter(|e| kind.as_ref().is_none_or(|k| *k == e.kind)).collect(),
-        page_token: page.next.as_ref().map(request::cursor_text),
-    }))
+    let page = fill_page(&app, &browse, cursor, limit, |entity| {
+        let entry = entry(&app, &EntityView::of(entity, now));
+        unindexed.iter().all(|(field, values)| entry.matches(field, values)).then_some(entry)
+    })
+    .await?;
+    let page_token = page.next.as_ref().map(request::cursor_text);
+    Ok(uncached(&ArdPage { items: page.items, page_token }))
 }
 
-/// `field = 'value'` terms joined by `AND`; fields are `type`, `tags`, `capabilities`.
-fn filter(text: Option<&str>) -> Outcome<(Filter, Option<String>)> {
-    let (mut filter, mut kind) = (Filter::default(), None);
-    let terms = text.map(|t| t.split(" AND ").collect::<Vec<_>>()).unwrap_or_default();
-    for term in terms {
-        let parsed = term.split_once('=').and_then(|(field, value)| {
-            let value = value.trim();
-            let value = value.strip_prefix('\'').and_then(|v| v.strip_suffix('\''))?;
-            Some((field.trim(), value.to_owned()))
-        });
-        let Some((field, value)) = parsed else {
-            return Err(Problem::usage("the filter cannot be read")
-                .hint("terms are written field = 'value' and joined by AND")
-                .into());
+/// Parses `orderBy`. The specification spells fields both as `updatedAt` and as `created_at`.
+fn order(text: &str) -> Outcome<Browse> {
+    let invalid =
+        || unsupported(text, "one of createdAt, updatedAt and displayName, then ASC or DESC");
+    let normalised = text.trim().to_lowercase().replace('_', "");
+    let (field, direction) = normalised.split_once(' ').unwrap_or((&normalised, "asc"));
+    let sort = match field {
+        "" | "createdat" => SortKey::Created,
+        "updatedat" => SortKey::Updated,
+        "displayname" | "name" => SortKey::Title,
+        _ => return Err(invalid()),
+    };
+    let descending = match direction.trim() {
+        "asc" => false,
+        "desc" => true,
+        _ => return Err(invalid()),
+    };
+    Ok(Browse { sort, descending, ..Browse::default() })
+}
+
+/// Adds a filter's conditions to `browse` and returns those that storage cannot evaluate.
+fn apply_filter(text: &str, browse: &mut Browse) -> Outcome<Vec<(String, Vec<String>)>> {
+    let terms = ard_filter::parse(text).ok_or_else(|| {
+        Problem::usage("invalid filter syntax")
+            .hint("write up to 20 terms as field = 'value', joined by AND")
+    })?;
+    let mut unindexed = Vec::new();
+    for ard_filter::Term { field, operator, value } in terms {
+        let words = || request::words(Some(value));
+        let min_ms = || {
+            request::timestamp(field, value)
+                .map(|at| at.0.saturating_add((operator != ">=").into()))
         };
-        match field {
-            "type" => kind = Some(value),
-            "tags" => filter.tags.push(value.to_lowercase()),
-            "capabilities" => filter.skills.push(value.to_lowercase()),
-            _ => return Err(unknown_field(field)),
+        match (field, operator) {
+            ("createdAfter", _) => browse.created_min_ms = browse.created_min_ms.max(min_ms()?),
+            ("updatedAfter", _) => browse.updated_min_ms = browse.updated_min_ms.max(min_ms()?),
+            ("tags", "=" | ":") => browse.filter.tag_groups.push(words()?),
+            ("capabilities", "=" | ":") => browse.filter.skill_groups.push(words()?),
+            ("type" | "publisherId", "=" | ":") => unindexed.push((field.to_owned(), words()?)),
+            ("displayName", "=" | ":") if browse.titles.is_empty() => {
+                browse.titles = value.split(',').map(|title| title.trim().to_owned()).collect();
+                request::check_words(&browse.titles)?;
+            }
+            _ => {
+                let supported = "type, tags, capabilities, publisherId or displayName (once) with =, or createdAfter or updatedAfter with >";
+                return Err(unsupported(&format!("{field} {operator}"), supported));
+            }
         }
     }
-    request::check_words(&filter.tags)?;
-    request::check_words(&filter.skills)?;
-    Ok((filter, kind))
+    Ok(unindexed)
 }

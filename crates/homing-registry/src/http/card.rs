@@ -24,7 +24,7 @@ pub(super) async fn read(
     let entity = alive(&app, &id).await?;
     let card = match entity.card {
         Some(card) => card,
-        None => bring(&app, &entity.record).await?,
+        None => fetch_and_store(&app, &entity.record).await?,
     };
     let etag = format!("\"{}\"", data_encoding::HEXLOWER.encode(&card.sha256));
     let unchanged = request::none_match(&headers, &etag);
@@ -59,11 +59,11 @@ pub(super) async fn alive(app: &App, id: &str) -> Outcome<Entity> {
 }
 
 /// Fetches the card that a record names, keeps it and what it says.
-pub(super) async fn bring(app: &App, record: &Record) -> Outcome<StoredCard> {
+pub(super) async fn fetch_and_store(app: &App, record: &Record) -> Outcome<StoredCard> {
     let id = record.node_id();
     let Some(named) = &record.card else {
         return Err(Problem::new(Code::NotFound, format!("{id} has no card"))
-            .hint("its record names none")
+            .hint("the agent must publish a card first")
             .into());
     };
     let Ok(_slot) = app.outside.try_acquire() else {
@@ -75,7 +75,10 @@ pub(super) async fn bring(app: &App, record: &Record) -> Outcome<StoredCard> {
     let now = clock::now();
     let card = describe::stored(bytes, now);
     if card.sha256 != named.sha256 {
-        return Err(unavailable(&named.url, "what is served there is not what the agent signed"));
+        return Err(unavailable(
+            &named.url,
+            "the downloaded card does not match the signed digest",
+        ));
     }
     let listing = describe::listing(now, record, Some(&card.bytes));
     if app.storage.set_card(&id, card.clone(), listing).await? {
@@ -86,8 +89,8 @@ pub(super) async fn bring(app: &App, record: &Record) -> Outcome<StoredCard> {
 
 fn unavailable(url: &str, why: impl Into<String>) -> Box<Problem> {
     let url: String = url.chars().take(256).collect();
-    Problem::new(Code::PeerOffline, format!("the card cannot be had from {url}"))
+    Problem::new(Code::PeerOffline, format!("cannot fetch the card from {url}"))
         .why(why)
-        .hint("register again and send the card along")
+        .hint("register again and include the card in the request")
         .into()
 }

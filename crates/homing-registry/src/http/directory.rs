@@ -254,7 +254,7 @@ pub(super) struct InfoView {
     /// `open`: whoever signs may register.
     onboarding: &'static str,
     /// Interfaces that it offers.
-    interfaces: [&'static str; 3],
+    interfaces: [&'static str; 4],
     /// The key (C2SP vkey) that verifies this registry's cosignatures.
     #[serde(skip_serializing_if = "Option::is_none")]
     witness_key: Option<String>,
@@ -273,6 +273,6 @@ pub(super) async fn info(State(app): State<App>, _: Params<Nothing>) -> Result<R
         public_url: app.settings.public_url.clone(),
         witness_key: app.network.witness_key().await,
         onboarding: "open",
-        interfaces: ["homing/v1", "ard/0.5", "mcp-registry/v0.1"],
+        interfaces: ["homing/v1", "ard/0.5", "mcp-registry/v0.1", "ard/0.9"],
     }))
 }

@@ -3,8 +3,6 @@
 //! A record comes as it was signed (`application/cose`), or in JSON with the card it names. It is verified before
 //! anything else is done with it, and stored durably before the answer.
 
-use std::sync::Arc;
-
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
@@ -20,13 +18,15 @@ use super::lookup::{self, Found};
 use super::problem::{Outcome, Problem, Refusal};
 use super::request::{self, Nothing, Params, Segments};
 use super::views::{EntityPage, EntityView, FoundView, HistoryPage, KindView, StatusView};
-use super::{App, Shared, clock, describe};
-use crate::entity::{EntityKey, Source, StoredCard};
-use crate::limits::{CARD_BYTES_MAX, PAGE_DEFAULT, PAGE_MAX};
-use crate::storage::{Filter, Put, Registration};
+use super::{App, Shared, card_queue, clock, describe};
+use crate::entity::{Entity, EntityKey, Source, StoredCard};
+use crate::limits::{CARD_BYTES_MAX, PAGE_DEFAULT, PAGE_MAX, PAGE_READS_MAX};
+use crate::storage::{Browse, Cursor, Filter, Page, Put, Registration};
 
 /// The media type of signed objects (RFC 9052 §11.3.1).
 pub(super) const COSE: &str = "application/cose";
+/// Accepted in place of [`COSE`], because client generators support no other binary media type.
+pub(super) const BINARY: &str = "application/octet-stream";
 /// A record and a card in base64url, and the braces around them.
 const JSON_BYTES_MAX: usize = (RECORD_BYTES_MAX + CARD_BYTES_MAX) / 3 * 4 + 4_096;
 /// An answer may be kept for this long without asking again, in seconds.
@@ -55,7 +55,7 @@ struct Incoming {
 async fn incoming(app: &Shared, now: Now, headers: &HeaderMap, body: Body) -> Outcome<Incoming> {
     let time = app.settings.body_timeout;
     let (record, card) = match request::media_type(headers).as_str() {
-        COSE => (request::whole(body, RECORD_BYTES_MAX, time).await?.to_vec(), None),
+        COSE | BINARY => (request::whole(body, RECORD_BYTES_MAX, time).await?.to_vec(), None),
         "application/json" => {
             let bytes = request::whole(body, JSON_BYTES_MAX, time).await?;
             let read: RegistrationBody = request::from_json(&bytes)?;
@@ -74,19 +74,26 @@ async fn incoming(app: &Shared, now: Now, headers: &HeaderMap, body: Body) -> Ou
 /// A card is taken if and only if the agent has signed its digest.
 fn accepted_card(now: Now, record: &Record, bytes: Vec<u8>) -> Outcome<StoredCard> {
     let Some(named) = &record.card else {
-        return Err(Problem::usage("a card came along, the record names none").into());
+        return Err(Problem::usage(
+            "the request includes a card, but the record has no card digest",
+        )
+        .into());
     };
     let card = describe::stored(bytes, now);
     if card.sha256 != named.sha256 {
         let hex = |digest: &[u8; 32]| data_encoding::HEXLOWER.encode(digest);
-        return Err(Problem::usage("this is not the card that the record names")
-            .why(format!("its SHA-256 is {}, signed is {}", hex(&card.sha256), hex(&named.sha256)))
+        return Err(Problem::usage("the card does not match the digest in the record")
+            .why(format!(
+                "its SHA-256 is {}, but the record has {}",
+                hex(&card.sha256),
+                hex(&named.sha256)
+            ))
             .hint("send the card's bytes exactly as they were hashed")
             .into());
     }
     match crate::cards::Card::parse(&card.bytes) {
         Ok(_) => Ok(card),
-        Err(why) => Err(Problem::usage("the card is no agent card").why(why.to_string()).into()),
+        Err(why) => Err(Problem::usage("invalid agent card").why(why.to_string()).into()),
     }
 }
 
@@ -128,7 +135,7 @@ pub(super) async fn withdraw(
     let incoming = incoming(&app, now, &headers, body).await?;
     matches_path(&id, &incoming.record)?;
     if !incoming.record.is_withdrawn() {
-        return Err(Problem::usage("to withdraw takes a record that says so, signed by the agent")
+        return Err(Problem::usage("withdrawing requires a signed record with the withdrawn flag")
             .hint("sign a record with the withdrawn flag and a higher sequence")
             .into());
     }
@@ -142,8 +149,8 @@ fn matches_path(text: &str, record: &Record) -> Outcome<()> {
         EntityKey::NodeId(asked) => asked == id,
         EntityKey::Address(asked) => asked.matches(&id),
         EntityKey::Name(name) => {
-            return Err(Problem::usage(format!("{name} is a name, a change names its identity"))
-                .hint("put the node ID or the address into the path")
+            return Err(Problem::usage(format!("an entity cannot be changed by name ({name})"))
+                .hint("use the node ID or address in the path")
                 .into());
         }
     };
@@ -151,14 +158,14 @@ fn matches_path(text: &str, record: &Record) -> Outcome<()> {
         return Ok(());
     }
     let text: String = text.chars().take(80).collect();
-    Err(Problem::usage(format!("the record is that of {id}, the path names {text}")).into())
+    Err(Problem::usage(format!("the record belongs to {id}, but the path refers to {text}")).into())
 }
 
 async fn keep(app: &App, now: Now, incoming: Incoming) -> Outcome {
     let Incoming { record, card } = incoming;
     let id = record.node_id();
     if let Some(limiter) = &app.per_key {
-        limiter.check(id, 1, now.mono).map_err(|ms| too_many("changes of this identity", ms))?;
+        limiter.check(id, 1, now.mono).map_err(|ms| too_many("updates for this identity", ms))?;
     }
     let listing = describe::listing(now, &record, card.as_ref().map(|c| c.bytes.as_slice()));
     let has_card = card.is_some();
@@ -173,13 +180,13 @@ async fn keep(app: &App, now: Now, incoming: Incoming) -> Outcome {
         Put::Equivocation => {
             app.changed(&id, record.name.as_ref());
             return Err(Problem::new(Code::StaleSequence, "another record has this sequence")
-                .why("both are signed: both are kept as evidence, the one with the smaller digest is served")
+                .why("both records are kept as evidence, and the one with the smaller digest is served")
                 .hint("sign with a higher sequence; if you did not sign both, somebody else has the key")
                 .into());
         }
         Put::Full => {
-            return Err(Problem::new(Code::LimitReached, "this registry takes no more agents")
-                .hint("known agents still renew; register elsewhere")
+            return Err(Problem::new(Code::LimitReached, "this registry is full")
+                .hint("use another registry; agents that are already registered can still renew")
                 .into());
         }
     };
@@ -188,23 +195,20 @@ async fn keep(app: &App, now: Now, incoming: Incoming) -> Outcome {
         if let Some(limiter) = &app.per_key {
             let _ = limiter.take(id, 1, now.mono);
         }
-        settle(app, record, has_card);
     }
+    // Repeats count too: the first attempt may have been committed without confirmation.
+    propagate(app, record, has_card).await;
     answer(app, &id, status).await
 }
 
 /// What follows from a change, after it is durable.
-fn settle(app: &App, record: Record, has_card: bool) {
+async fn propagate(app: &App, record: Record, has_card: bool) {
     app.changed(&record.node_id(), record.name.as_ref());
     app.flights.forget_misses(&record);
-    let app = Arc::clone(app);
-    tokio::spawn(async move {
-        let wants_card = record.card.is_some() && !has_card && !record.is_withdrawn();
-        app.network.announce(record.clone()).await;
-        if wants_card {
-            let _ = super::card::bring(&app, &record).await;
-        }
-    });
+    if !has_card {
+        card_queue::request(app, &record);
+    }
+    app.network.announce(record).await;
 }
 
 pub(super) fn too_many(what: &str, retry_after_ms: u64) -> Box<Problem> {
@@ -215,9 +219,11 @@ pub(super) fn too_many(what: &str, retry_after_ms: u64) -> Box<Problem> {
 
 fn stale(record: &Record, current: u64) -> Box<Problem> {
     let sequence = record.sequence.0;
-    Problem::new(Code::StaleSequence, "a newer record is known")
-        .why(format!("sequence {current} is known, this record has {sequence}"))
-        .hint(format!("sign with a sequence above {current}"))
+    Problem::new(Code::StaleSequence, "a newer record already exists")
+        .why(format!("the stored sequence is {current}, but this record has {sequence}"))
+        .hint(format!(
+            "sign with a sequence above {current}: add --after {current} to `homing record`"
+        ))
         .into()
 }
 
@@ -357,6 +363,7 @@ impl ListParams {
             kind: self.kind.map(Into::into),
             status: self.status.map(Into::into),
             owner: self.owner.as_deref().map(owner).transpose()?,
+            ..Filter::default()
         })
     }
 }
@@ -372,7 +379,7 @@ pub(super) fn category(text: &str) -> Outcome<String> {
 pub(super) fn owner(text: &str) -> Outcome<String> {
     let id: Result<NodeId, _> = text.parse();
     let refused = |e: homing_base::node_id::NodeIdParseError| {
-        Box::new(Problem::usage("the owner is no node ID").why(e.to_string()))
+        Box::new(Problem::usage("the owner is not a valid node ID").why(e.to_string()))
     };
     id.map(|id| id.to_string()).map_err(refused)
 }
@@ -394,6 +401,32 @@ pub(super) async fn list(
         next: page.next.as_ref().map(request::cursor_text),
     };
     Ok(uncached(&view))
+}
+
+/// Fills a page with the entities that `select` accepts. After [`PAGE_READS_MAX`] reads it returns
+/// a short page with a cursor.
+pub(super) async fn fill_page<T>(
+    app: &App,
+    browse: &Browse,
+    after: Option<Cursor>,
+    limit: u32,
+    select: impl Fn(&Entity) -> Option<T>,
+) -> Outcome<Page<T>> {
+    let (now, mut page) = (clock::now(), Page { items: Vec::new(), next: after });
+    let index_only = *browse == Browse { filter: browse.filter.clone(), ..Browse::default() };
+    for _ in 0..PAGE_READS_MAX {
+        let (after, missing) = (page.next.as_ref(), limit - page.items.len() as u32);
+        let read = match index_only {
+            true => app.storage.page(now, &browse.filter, after, missing).await?,
+            false => app.storage.browse(now, browse, after, missing).await?,
+        };
+        page.items.extend(read.items.iter().filter_map(&select));
+        page.next = read.next;
+        if page.next.is_none() || page.items.len() == limit as usize {
+            break;
+        }
+    }
+    Ok(page)
 }
 
 /// JSON that changes with every change.

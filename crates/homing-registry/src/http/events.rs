@@ -75,7 +75,7 @@ impl Events {
     /// Changes, in order.
     pub(super) fn push(&self, changes: Vec<Change>) {
         let Some(newest) = changes.last().map(|c| c.number) else { return };
-        let mut recent = self.recent.lock().expect("no holder panics");
+        let mut recent = self.recent.lock().expect("the lock is not poisoned");
         recent.extend(changes);
         while recent.len() > RECENT_MAX {
             recent.pop_front();
@@ -95,7 +95,7 @@ impl Events {
 
     /// Changes after `after`, if the recent ones reach back that far.
     fn since(&self, after: u64) -> Option<Vec<Change>> {
-        let recent = self.recent.lock().expect("no holder panics");
+        let recent = self.recent.lock().expect("the lock is not poisoned");
         let first = recent.front()?.number;
         (first <= after.saturating_add(1)).then(|| {
             recent.iter().filter(|c| c.number > after).take(BATCH as usize).cloned().collect()
@@ -164,14 +164,17 @@ pub(super) async fn stream(
         None => params.after,
         Some(value) => {
             let number = value.to_str().ok().and_then(|t| t.trim().parse().ok());
-            Some(number.ok_or_else(|| Problem::usage("Last-Event-ID is no number of an event"))?)
+            Some(
+                number
+                    .ok_or_else(|| Problem::usage("Last-Event-ID is not a valid event number"))?,
+            )
         }
     };
     if app.events.is_stopping() {
-        return Err(Problem::busy("it is about to stop").into());
+        return Err(Problem::busy("it is shutting down").into());
     }
     let place = Arc::clone(&app.subscribers).try_acquire_owned();
-    let place = place.map_err(|_| Problem::busy("it has as many event streams as it can"))?;
+    let place = place.map_err(|_| Problem::busy("too many open event streams"))?;
     let newest = app.events.newest.subscribe();
     let last = app.storage.totals(clock::now()).await.map_err(Box::<Problem>::from)?.changes;
     let (mut at, mut queue) = (asked.unwrap_or(last), VecDeque::new());

@@ -93,7 +93,7 @@ async fn open(network: &dyn Network, peer: &Peer) -> Result<Opened, String> {
             let stream: Box<dyn Tunnel> = match url.scheme() {
                 "https" => Box::new(tls(tcp, bare).await?),
                 "http" => Box::new(tcp),
-                other => return Err(format!("{other} is not spoken here")),
+                other => return Err(format!("unsupported URL scheme {other}")),
             };
             Ok((stream, authority, prefix))
         }

@@ -103,15 +103,24 @@ pub(super) async fn search(app: &App, body: &SearchBody) -> Outcome<HitsView> {
         None => TIMEOUT,
         Some(ms @ 1..=TIMEOUT_MAX_MS) => Duration::from_millis(ms.unsigned_abs()),
         Some(_) => {
-            return Err(Problem::usage(format!("timeout_ms is 1 to {TIMEOUT_MAX_MS}")).into());
+            return Err(Problem::usage(format!(
+                "timeout_ms must be between 1 and {TIMEOUT_MAX_MS}"
+            ))
+            .into());
         }
     };
     let wanted = query.limit.saturating_add(query.offset).min(HITS_MAX);
     let whole = Query { limit: wanted, offset: 0, ..query.clone() };
     let peers = peers(app).await;
+    if peers.is_empty() {
+        return search::search_local(app, body, &query).await;
+    }
+    // Peers cannot filter by alternatives, so fetch a full page and filter it here.
+    let has_alternatives = !body.any_tag.is_empty() || !body.any_skill.is_empty();
+    let wanted = if has_alternatives { HITS_MAX } else { wanted };
     let mut asked: FuturesUnordered<_> =
         peers.iter().map(|peer| one(app, peer, body, wanted, timeout)).collect();
-    let mut local = search::here(app, body, &whole).await?;
+    let mut local = search::search_local(app, body, &whole).await?;
     let now = clock::now();
     let mut merged: HashMap<NodeId, (Record, HitView)> = HashMap::new();
     for hit in local.hits.drain(..) {
@@ -209,6 +218,11 @@ fn fits(listing: &Listing, filter: &Filter) -> bool {
     filter.category.as_ref().is_none_or(|c| listing.category.to_lowercase() == *c)
         && filter.tags.iter().all(|t| listing.tags.contains(t))
         && filter.skills.iter().all(skill)
+        && filter
+            .tag_groups
+            .iter()
+            .all(|g| g.is_empty() || g.iter().any(|t| listing.tags.contains(t)))
+        && filter.skill_groups.iter().all(|g| g.is_empty() || g.iter().any(skill))
         && (filter.protocols.is_empty()
             || filter.protocols.iter().any(|p| listing.protocols.contains(p)))
         && filter.kind.is_none_or(|k: EntityKind| listing.kind == k)

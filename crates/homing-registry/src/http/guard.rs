@@ -10,53 +10,64 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use axum::Router;
 use axum::extract::{MatchedPath, Request, State};
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use homing_api::Code;
 
 use super::hosts::{self, Misdirected};
-use super::problem::Problem;
+use super::problem::{Problem, SAFE_TO_REPEAT};
 use super::settings::{Caller, Settings};
-use super::{App, clock, entities, limiter};
+use super::{App, ard, clock, entities, limiter};
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const FORWARDED_FOR: &str = "x-forwarded-for";
 
 /// Tokens of a request that reads.
-pub(super) const READING: u32 = 1;
+pub(super) const READ_COST: u32 = 1;
 
 /// Tokens of a request: reading 1, searching 5, changing 5.
 fn cost(method: &Method, path: &str) -> u32 {
     if path.starts_with("/health") {
         return 0;
     }
-    if *method == Method::GET || *method == Method::HEAD { READING } else { 5 }
+    if *method == Method::GET || *method == Method::HEAD { READ_COST } else { 5 }
 }
 
 /// Routes with everything around them.
 pub(super) fn guarded(app: &App, routes: Router<App>) -> Router {
     routes
-        .fallback(nowhere)
+        .fallback(unknown_path)
         .method_not_allowed_fallback(wrong_method)
         .layer(from_fn_with_state(Arc::clone(app), guard))
         .with_state(Arc::clone(app))
 }
 
-async fn nowhere() -> Problem {
-    Problem::new(Code::NotFound, "no operation has this path")
-        .hint("/openapi.json lists the operations")
+async fn unknown_path(uri: Uri) -> Problem {
+    // ARD and delegated routing both require 501 for the optional operations that a server omits.
+    let omitted = ["/routing/v1/providers", "/routing/v1/peers", "/routing/v1/dht"];
+    if uri.path() == "/explore" || omitted.iter().any(|path| uri.path().starts_with(path)) {
+        return Problem::usage("this registry does not implement this operation")
+            .status(StatusCode::NOT_IMPLEMENTED);
+    }
+    Problem::new(Code::NotFound, "unknown path").hint("/openapi.json lists the operations")
 }
 
 async fn wrong_method() -> Problem {
-    Problem::usage("this path has other methods; see the Allow header")
+    Problem::usage("method not allowed; see the Allow header")
         .status(StatusCode::METHOD_NOT_ALLOWED)
 }
 
 async fn guard(State(app): State<App>, request: Request, next: Next) -> Response {
     let began = clock::mono();
     let id = request_id();
-    let origin = allowed_origin(&app.settings, request.headers());
+    let is_ard = ard::PATHS.contains(&request.uri().path());
+    // Delegated routing must be open to every origin. It only carries signed, public records.
+    let is_routing = request.uri().path().starts_with("/routing/v1/");
+    let origin = match is_routing {
+        true => Some(HeaderValue::from_static("*")),
+        false => allowed_origin(&app.settings, request.headers()),
+    };
     let path = request.extensions().get::<MatchedPath>().cloned();
     let mut response = match preflight(&origin, &request) {
         _ if request.extensions().get::<Misdirected>().is_some() => {
@@ -65,6 +76,14 @@ async fn guard(State(app): State<App>, request: Request, next: Next) -> Response
         Some(response) => response,
         None => admitted(&app, request, next).await,
     };
+    if is_ard && let Some(problem) = response.extensions_mut().remove::<Problem>() {
+        *response.body_mut() = problem.for_ard().into_response().into_body();
+        response.headers_mut().remove(header::CONTENT_LENGTH);
+    }
+    if is_routing {
+        let methods = HeaderValue::from_static("GET, PUT, OPTIONS");
+        response.headers_mut().insert(header::ACCESS_CONTROL_ALLOW_METHODS, methods);
+    }
     let took = clock::mono().since(began);
     let path = path.as_ref().map(MatchedPath::as_str);
     app.metrics.answered(path, response.status().as_u16(), took);
@@ -74,7 +93,7 @@ async fn guard(State(app): State<App>, request: Request, next: Next) -> Response
         let elapsed_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX);
         tracing::debug!(tx, path, elapsed_ms, "answered {status}");
     }
-    dress(response.headers_mut(), id, origin);
+    add_common_headers(response.headers_mut(), id, origin);
     response
 }
 
@@ -96,7 +115,10 @@ async fn admitted(app: &App, request: Request, next: Next) -> Response {
     };
     match tokio::time::timeout(app.settings.answer_timeout, next.run(request)).await {
         Ok(response) => response,
-        Err(_) => Problem::new(Code::Timeout, "the answer took too long").into_response(),
+        Err(_) => Problem::new(Code::Timeout, "the request timed out")
+            .why("a write may still take effect")
+            .hint(SAFE_TO_REPEAT)
+            .into_response(),
     }
 }
 
@@ -156,7 +178,11 @@ fn preflight(origin: &Option<HeaderValue>, request: &Request) -> Option<Response
 }
 
 /// Headers of every answer.
-pub(super) fn dress(headers: &mut HeaderMap, id: HeaderValue, origin: Option<HeaderValue>) {
+pub(super) fn add_common_headers(
+    headers: &mut HeaderMap,
+    id: HeaderValue,
+    origin: Option<HeaderValue>,
+) {
     headers.insert(REQUEST_ID, id);
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     headers.insert(header::REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
@@ -203,7 +229,7 @@ mod tests {
     }
 
     #[test]
-    fn the_right_most_hop_that_is_no_proxy_is_the_caller() {
+    fn the_caller_is_the_rightmost_untrusted_hop() {
         let proxies = ["10.0.0.0/8"];
         let invented = "203.0.113.9, 198.51.100.1, 10.0.0.2";
         assert_eq!(seen(&proxies, "10.0.0.1", &[invented]), "198.51.100.1");

@@ -34,13 +34,13 @@ pub(super) async fn live(_: Params<Nothing>) -> Result<Response, Refusal> {
 /// `GET /healthz/ready` and `GET /health`.
 pub(super) async fn ready(State(app): State<App>, _: Params<Nothing>) -> Result<Response, Refusal> {
     if app.events.is_stopping() {
-        return Err(Problem::busy("it is about to stop").into());
+        return Err(Problem::busy("it is shutting down").into());
     }
     match app.storage.ready().await {
         Ok(()) => Ok(uncached(&OK)),
         Err(error) => {
-            tracing::warn!(%error, "the database does not answer");
-            let problem = Problem::new(Code::Internal, "the registry's database does not answer");
+            tracing::warn!(%error, "the database is not responding");
+            let problem = Problem::new(Code::Internal, "the registry's database is not responding");
             let status = axum::http::StatusCode::SERVICE_UNAVAILABLE;
             Err(problem.status(status).retry_after_ms(1_000).into())
         }

@@ -8,7 +8,7 @@ use homing_api::Code;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::entities::{COSE, uncached};
+use super::entities::{BINARY, COSE, uncached};
 use super::lookup;
 use super::problem::{Problem, Refusal};
 use super::request::{self, Nothing, Params, Segments};
@@ -42,7 +42,7 @@ pub(super) async fn beat(
     body: Body,
 ) -> Result<Response, Refusal> {
     let media = request::media_type(&headers);
-    if media != COSE {
+    if media != COSE && media != BINARY {
         return Err(request::wrong_media_type(&media, COSE).into());
     }
     let bytes = request::whole(body, HEARTBEAT_BYTES_MAX, app.settings.body_timeout).await?;
@@ -55,8 +55,8 @@ pub(super) async fn beat(
         EntityKey::Name(_) => false,
     };
     if !same {
-        let detail = format!("the heartbeat is that of {signer}");
-        return Err(Problem::usage(detail).hint("put this node ID into the path").into());
+        let detail = format!("the heartbeat was signed by {signer}");
+        return Err(Problem::usage(detail).hint("use that node ID in the path").into());
     }
     let entity = app.storage.entity(&signer).await.map_err(Box::<Problem>::from)?;
     match entity.map(|e| e.status(now)) {
@@ -66,7 +66,11 @@ pub(super) async fn beat(
     }
     let kept = app.storage.heartbeat(&signer, heartbeat.issued).await;
     if !kept.map_err(Box::<Problem>::from)? {
-        return Err(Problem::new(Code::StaleSequence, "a later heartbeat is known").into());
+        return Err(Problem::new(
+            Code::StaleSequence,
+            "this heartbeat or a later one was already received",
+        )
+        .into());
     }
     app.answers.forget(&signer, None);
     Ok(uncached(&HeartbeatView {

@@ -54,9 +54,11 @@ impl Hosts {
 
 /// What whoever is misdirected hears.
 pub(super) fn refusal() -> Problem {
-    Problem::new(Code::Usage, "this registry does not answer to the host that the request names")
+    Problem::new(Code::Usage, "this registry does not serve the requested host")
         .status(StatusCode::MISDIRECTED_REQUEST)
-        .hint("ask it by its address, or name the host in registry.allowed_hosts or registry.public_url")
+        .hint(
+            "use its IP address, or add the host to registry.allowed_hosts or registry.public_url",
+        )
 }
 
 #[cfg(test)]
@@ -79,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn on_loopback_names_of_others_are_refused() {
+    fn foreign_hosts_are_rejected_on_loopback() {
         let hosts = hosts("127.0.0.1", &["lan.example"]).unwrap();
         for ours in [
             "localhost",

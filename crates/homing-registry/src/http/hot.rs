@@ -33,12 +33,12 @@ pub(super) fn answer<B>(app: &App, from: SocketAddr, request: &Request<B>) -> Op
     let raw = entities::wants_raw(headers).ok()?;
     if let Some(limiter) = &app.per_address {
         let caller = limiter::one_address(guard::caller(&app.settings, from.ip(), headers));
-        limiter.take(caller, guard::READING, began.mono).ok()?;
+        limiter.take(caller, guard::READ_COST, began.mono).ok()?;
     }
     app.metrics.answer_hit();
     let mut response = entities::found_response(&found, raw, headers);
     let took = clock::mono().since(began.mono);
     app.metrics.answered(Some(PATH), response.status().as_u16(), took);
-    guard::dress(response.headers_mut(), guard::request_id(), None);
+    guard::add_common_headers(response.headers_mut(), guard::request_id(), None);
     Some(response)
 }

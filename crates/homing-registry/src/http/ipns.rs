@@ -23,6 +23,8 @@ use crate::limits::{REFERENCE_BODY_TIME, REFERENCE_LOOKUP_TIME};
 
 /// The media type of a record.
 pub(super) const IPNS_RECORD: &str = "application/vnd.ipfs.ipns-record";
+/// Cache lifetime that the specification assigns to a record with a TTL of zero.
+const TTL_DEFAULT: Duration = Duration::from_secs(60);
 
 /// `GET`: the newest record that the node and the DHT have.
 pub(super) async fn read(
@@ -34,13 +36,21 @@ pub(super) async fn read(
     request::accepted(&headers, &[IPNS_RECORD])?;
     let name = name_of(&name)?;
     let Ok(_slot) = app.outside.try_acquire() else {
-        return Err(Problem::busy("many lookups are under way").into());
+        return Err(Problem::busy("too many concurrent network lookups").into());
     };
     let found = app.network.reference(&name, REFERENCE_LOOKUP_TIME).await;
-    let record = found.ok_or_else(|| {
-        Problem::new(Code::NotFound, format!("no valid record of {name} was found"))
-            .hint("its owner publishes one: homing publish NAME VALUE")
-    })?;
+    let Some(record) = found else {
+        // IPIP-513: any other content type means "no record"; browsers log a 404 as an error.
+        let fields = [(header::CACHE_CONTROL, "no-cache"), (header::VARY, "Accept")];
+        return Ok((
+            fields,
+            format!(
+                "no valid record found for {name}
+"
+            ),
+        )
+            .into_response());
+    };
     Ok(answer(&record, &headers))
 }
 
@@ -61,35 +71,36 @@ pub(super) async fn write(
     let bytes = request::whole(body, IPNS_BYTES_MAX, REFERENCE_BODY_TIME).await?;
     let record = IpnsRecord::verify(&bytes, &name, clock::now()).map_err(|e| refused(&e))?;
     let Ok(_slot) = app.outside.try_acquire() else {
-        return Err(Problem::busy("many lookups are under way").into());
+        return Err(Problem::busy("too many concurrent network lookups").into());
     };
     let known = app.network.reference(&name, REFERENCE_LOOKUP_TIME).await;
     if let Some(known) = known.filter(|known| known.precedence(&record).is_gt()) {
         let (found, known) = (record.sequence, known.sequence);
-        return Err(Problem::new(Code::StaleSequence, "a newer record is known")
+        return Err(Problem::new(Code::StaleSequence, "a newer record already exists")
             .why(IpnsError::Stale { found, known }.to_string())
             .into());
     }
     match app.network.offer_reference(record).await {
         true => Ok("taken\n".into_response()),
-        false => Err(Problem::busy("it is in no network that keeps records").into()),
+        false => Err(Problem::busy("its node did not confirm storing the record").into()),
     }
 }
 
 fn name_of(text: &str) -> Outcome<IpnsName> {
     text.parse().map_err(|e: homing_base::ipns::NameError| {
-        Problem::usage("this is no IPNS name").why(e.to_string()).into()
+        Problem::usage("invalid IPNS name").why(e.to_string()).into()
     })
 }
 
 fn refused(error: &IpnsError) -> Box<Problem> {
-    Problem::usage("this record is refused").why(error.to_string()).into()
+    Problem::usage("the IPNS record was rejected").why(error.to_string()).into()
 }
 
 /// The record with what caches need: it is fresh for its TTL, and never past its end.
 fn answer(record: &IpnsRecord, headers: &HeaderMap) -> Response {
     let left = record.ends().since(clock::now().wall);
-    let age = record.ttl.min(left).as_secs();
+    let ttl = if record.ttl.is_zero() { TTL_DEFAULT } else { record.ttl };
+    let age = ttl.min(left).as_secs();
     let etag = format!("\"{}\"", HEXLOWER.encode(&Sha256::digest(record.bytes())[..16]));
     let ends = UNIX_EPOCH + Duration::from_millis(record.ends().0);
     let fields: [(HeaderName, String); 6] = [

@@ -54,7 +54,7 @@ impl<K: Hash + Eq> Limiter<K> {
 
     fn with<T>(&self, key: K, now: Mono, act: impl FnOnce(&mut Bucket, Rate) -> T) -> T {
         let full = Bucket { millitokens: u64::from(self.rate.burst) * 1_000, at: now };
-        let mut state = self.state.lock().expect("no holder panics");
+        let mut state = self.state.lock().expect("the lock is not poisoned");
         if state.buckets.len() >= BUCKETS_MAX && !state.buckets.contains_key(&key) {
             let rate = self.rate;
             state.buckets.retain(|_, b| !b.refilled(rate, now).is_full(rate));
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bucket_empties_says_when_and_fills_again() {
+    fn an_empty_bucket_reports_the_delay_and_refills() {
         let limiter = Limiter::new(Rate { per_second: 10, burst: 5 }, at(0));
         for _ in 0..5 {
             assert_eq!(limiter.take("a", 1, at(0)), Ok(()));

@@ -35,26 +35,26 @@ pub(super) struct Found {
 
 /// Lookups under way and lookups that failed lately.
 #[derive(Default)]
-pub(super) struct Flights {
-    state: Mutex<FlightState>,
+pub(super) struct PendingLookups {
+    state: Mutex<LookupState>,
 }
 
 #[derive(Default)]
-struct FlightState {
-    under_way: BTreeMap<EntityKey, Arc<tokio::sync::Mutex<()>>>,
+struct LookupState {
+    in_progress: BTreeMap<EntityKey, Arc<tokio::sync::Mutex<()>>>,
     missed: BTreeMap<EntityKey, Mono>,
 }
 
-impl Flights {
+impl PendingLookups {
     fn of(&self, key: &EntityKey) -> Arc<tokio::sync::Mutex<()>> {
-        let mut state = self.state.lock().expect("no holder panics");
-        Arc::clone(state.under_way.entry(key.clone()).or_default())
+        let mut state = self.state.lock().expect("the lock is not poisoned");
+        Arc::clone(state.in_progress.entry(key.clone()).or_default())
     }
 
-    fn land(&self, key: &EntityKey, missed: Option<Mono>) {
-        let mut state = self.state.lock().expect("no holder panics");
-        if state.under_way.get(key).is_some_and(|f| Arc::strong_count(f) <= 2) {
-            state.under_way.remove(key);
+    fn finish(&self, key: &EntityKey, missed: Option<Mono>) {
+        let mut state = self.state.lock().expect("the lock is not poisoned");
+        if state.in_progress.get(key).is_some_and(|f| Arc::strong_count(f) <= 2) {
+            state.in_progress.remove(key);
         }
         if let Some(at) = missed {
             if state.missed.len() >= MISSES_MAX {
@@ -64,8 +64,8 @@ impl Flights {
         }
     }
 
-    fn missed_lately(&self, key: &EntityKey, now: Mono) -> bool {
-        let mut state = self.state.lock().expect("no holder panics");
+    fn missed_recently(&self, key: &EntityKey, now: Mono) -> bool {
+        let mut state = self.state.lock().expect("the lock is not poisoned");
         match state.missed.get(key) {
             Some(at) if now.since(*at) < MISS_LIFE => true,
             Some(_) => {
@@ -78,7 +78,7 @@ impl Flights {
 
     /// A record came in: what was missing may be there now.
     pub(super) fn forget_misses(&self, record: &Record) {
-        let mut state = self.state.lock().expect("no holder panics");
+        let mut state = self.state.lock().expect("the lock is not poisoned");
         let id = record.node_id();
         state.missed.remove(&EntityKey::NodeId(id));
         state.missed.remove(&EntityKey::Address(Address::of(&id)));
@@ -92,7 +92,7 @@ impl Flights {
 pub(super) fn key(text: &str) -> Outcome<EntityKey> {
     text.parse().map_err(|e: homing_base::name::LabelError| {
         let shown: String = text.chars().take(80).collect();
-        Problem::usage(format!("{shown:?} is no node ID, address or name"))
+        Problem::usage(format!("{shown:?} is not a valid node ID, address or name"))
             .why(e.to_string())
             .hint("a node ID has 64 hexadecimal digits, an address begins with fd, a name is a DNS label")
             .into()
@@ -121,8 +121,8 @@ fn ambiguous(key: &EntityKey, entities: &[Entity]) -> Box<Problem> {
     };
     let candidates = entities.iter().map(candidate).collect();
     Problem::new(Code::AmbiguousName, format!("{} agents claim {what}", entities.len()))
-        .why("a name is a claim that anybody may make; this registry does not choose")
-        .hint("ask by node ID or address")
+        .why("names are not unique, and the registry does not choose between claimants")
+        .hint("use the node ID or address instead")
         .candidates(candidates)
         .into()
 }
@@ -165,7 +165,7 @@ pub(super) async fn find(app: &App, text: &str, outside: bool) -> Outcome<Found>
         }
     }
     taken.extend(taken.is_empty().then(|| spent(LayerView::Local, began)));
-    if !outside || app.flights.missed_lately(&key, began.mono) {
+    if !outside || app.flights.missed_recently(&key, began.mono) {
         return Err(Problem::not_found(text).into());
     }
     beyond(app, text, &key, taken).await
@@ -175,15 +175,15 @@ pub(super) async fn find(app: &App, text: &str, outside: bool) -> Outcome<Found>
 async fn beyond(app: &App, text: &str, key: &EntityKey, taken: Vec<SpentView>) -> Outcome<Found> {
     let flight = app.flights.of(key);
     let _alone = flight.lock().await;
-    if app.flights.missed_lately(key, clock::mono()) {
+    if app.flights.missed_recently(key, clock::mono()) {
         return Err(Problem::not_found(text).into());
     }
     let Ok(_slot) = app.outside.try_acquire() else {
-        app.flights.land(key, None);
-        return Err(Problem::busy("too many lookups in the network").into());
+        app.flights.finish(key, None);
+        return Err(Problem::busy("too many concurrent network lookups").into());
     };
     let outcome = ask(app, text, key, taken).await;
-    app.flights.land(key, outcome.is_err().then(clock::mono));
+    app.flights.finish(key, outcome.is_err().then(clock::mono));
     outcome
 }
 

@@ -7,18 +7,20 @@
 
 use axum::extract::State;
 use axum::response::Response;
-use homing_base::{NodeId, Record, Wall};
+use homing_base::{Address, NodeId, Record};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::entities::uncached;
+use super::entities::{self, uncached};
 use super::problem::{Outcome, Problem, Refusal};
 use super::request::{self, Params, Segments};
 use super::views::time;
 use super::{App, clock};
+use crate::cards::Card;
 use crate::entity::{Entity, Status};
 use crate::limits::{HISTORY_MAX, PAGE_DEFAULT, PAGE_MAX};
-use crate::storage::{Filter, Version};
+use crate::listing::Listing;
+use crate::storage::{Browse, Filter, Version};
 
 /// A list of servers.
 #[derive(Serialize, ToSchema)]
@@ -132,11 +134,9 @@ fn older(entity: &Entity, version: &Version) -> Option<ServerResponse> {
 }
 
 fn described(entity: &Entity, is_latest: bool) -> Option<ServerResponse> {
-    let url = entity.listing.service_url.clone()?;
-    if !entity.listing.protocols.iter().any(|p| p == "mcp") {
-        return None;
-    }
     let id = entity.node_id();
+    let card = Card::parse(&entity.card.as_ref()?.bytes).ok()?;
+    let url = Listing::mcp_url(&card, &Address::of(&id))?;
     let short = entity.record.name.as_ref().map_or("agent".to_owned(), ToString::to_string);
     let cut = |text: &str| text.chars().take(100).collect::<String>();
     let title = match entity.listing.title.as_str() {
@@ -197,19 +197,21 @@ pub(super) async fn list(
 ) -> Result<Response, Refusal> {
     let limit = request::page_limit(params.limit, PAGE_DEFAULT, PAGE_MAX)?;
     let cursor = request::cursor(params.cursor.as_deref())?;
-    let since = params.updated_since.as_deref().map(str::parse::<Wall>).transpose();
-    let since = since.map_err(|e| Problem::usage("updated_since is no time").why(e.to_string()))?;
-    let now = clock::now();
-    let filter = Filter { protocols: vec!["mcp".into()], ..Filter::default() };
-    let page = app.storage.page(now, &filter, cursor.as_ref(), limit).await;
-    let page = page.map_err(Box::<Problem>::from)?;
+    let since = params.updated_since.as_deref().map(|t| request::timestamp("updated_since", t));
+    let browse = Browse {
+        filter: Filter { protocols: vec!["mcp".into()], ..Filter::default() },
+        updated_min_ms: since.transpose()?.map_or(0, |at| at.0),
+        ..Browse::default()
+    };
+    let search = params.search.unwrap_or_default().to_lowercase();
     let wanted = |s: &ServerResponse| {
-        let name = params.search.as_ref().is_none_or(|text| s.server.name.contains(text.as_str()));
+        let name = s.server.name.contains(&search);
         let version = params.version.as_ref();
         name && version.is_none_or(|v| v == "latest" || *v == s.server.version)
     };
-    let fresh = page.items.iter().filter(|e| since.is_none_or(|at| e.updated >= at));
-    let servers: Vec<_> = fresh.filter_map(server).filter(wanted).collect();
+    let page =
+        entities::fill_page(&app, &browse, cursor, limit, |e| server(e).filter(wanted)).await?;
+    let servers = page.items;
     let count = servers.len() as u64;
     let next_cursor = page.next.as_ref().map(request::cursor_text);
     Ok(uncached(&ServerList { servers, metadata: ServerListMetadata { next_cursor, count } }))
@@ -227,7 +229,8 @@ pub(super) struct ServerParams {
 /// The server of a name, `homing.<node ID>/<name>`.
 async fn named(app: &App, name: &str) -> Outcome<(Entity, ServerResponse)> {
     let shown: String = name.chars().take(160).collect();
-    let missing = || Box::new(Problem::not_found(&shown).hint("names are those of /v0.1/servers"));
+    let missing =
+        || Box::new(Problem::not_found(&shown).hint("GET /v0.1/servers lists the server names"));
     let id = name.strip_prefix("homing.").and_then(|rest| rest.split_once('/'));
     let id: NodeId = id.and_then(|(id, _)| id.parse().ok()).ok_or_else(missing)?;
     let entity = app.storage.entity(&id).await?.ok_or_else(missing)?;
@@ -267,6 +270,7 @@ pub(super) async fn one_version(
     }
     let versions = all_versions(&app, &name).await?;
     let found = versions.into_iter().find(|s| s.server.version == asked);
-    let missing = || Problem::not_found(&name).hint("its versions are those of …/versions");
+    let missing =
+        || Problem::not_found(&name).hint("GET /v0.1/servers/{name}/versions lists the versions");
     Ok(uncached(&found.ok_or_else(missing)?))
 }

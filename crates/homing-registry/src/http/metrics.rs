@@ -9,13 +9,16 @@ use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
-use super::problem::{Problem, Refusal};
+use super::problem::Refusal;
 use super::request::{Nothing, Params};
 use super::{App, clock, operations};
 use crate::storage::Put;
 
 /// Upper ends of the histogram's buckets, in milliseconds.
 const BUCKETS_MS: [u64; 6] = [1, 5, 25, 100, 500, 2_500];
+
+/// Time after which a scrape omits the database counts; Prometheus gives up after 10 s.
+const DATABASE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The counters.
 pub(super) struct Metrics {
@@ -105,20 +108,15 @@ impl Metrics {
             }
         }
         self.histogram(&mut out);
-        head(
-            &mut out,
-            "registrations_total",
-            "counter",
-            "Records received, by what became of them.",
-        );
+        head(&mut out, "registrations_total", "counter", "Records received, by result.");
         for (what, counter) in PUTS.iter().zip(&self.puts) {
             let n = counter.load(Ordering::Relaxed);
             line(&mut out, &format!("registrations_total{{result=\"{what}\"}}"), n);
         }
         for (name, counter, help) in [
-            ("answer_hits_total", &self.answer_hits, "Lookups answered from rendered answers."),
+            ("answer_hits_total", &self.answer_hits, "Lookups served from the response cache."),
             ("answer_misses_total", &self.answer_misses, "Lookups that went to the storage."),
-            ("limited_total", &self.limited, "Requests refused for their rate."),
+            ("limited_total", &self.limited, "Requests rejected by the rate limiter."),
         ] {
             head(&mut out, name, "counter", help);
             line(&mut out, name, counter.load(Ordering::Relaxed));
@@ -127,7 +125,7 @@ impl Metrics {
     }
 
     fn histogram(&self, out: &mut String) {
-        head(out, "request_seconds", "histogram", "Time from a request's head to the answer's.");
+        head(out, "request_seconds", "histogram", "Time from request headers to response headers.");
         let mut sum = 0;
         for (n, counter) in self.durations.iter().enumerate() {
             sum += counter.load(Ordering::Relaxed);
@@ -155,20 +153,27 @@ fn line(out: &mut String, name: &str, value: u64) {
 
 /// `GET /metrics`.
 pub(super) async fn read(State(app): State<App>, _: Params<Nothing>) -> Result<Response, Refusal> {
-    let totals = app.storage.totals(clock::now()).await.map_err(Box::<Problem>::from)?;
+    let totals = tokio::time::timeout(DATABASE_TIMEOUT, app.storage.totals(clock::now())).await;
+    let totals = totals.ok().and_then(Result::ok);
     let mut out = app.metrics.text();
     let used = app.settings.requests_max - app.requests.available_permits();
     let streams = app.settings.subscribers_max - app.subscribers.available_permits();
-    for (name, value, help) in [
-        ("entities", totals.entities, "Active and inactive entities."),
-        ("tombstones", totals.withdrawn, "Tombstones kept."),
-        ("cards", totals.cards, "Cards kept."),
-        ("changes", totals.changes, "Changes so far."),
-        ("evidence", totals.evidence, "Pairs of records that contradict each other."),
-        ("answers", app.answers.len() as u64, "Rendered answers kept."),
-        ("requests_in_flight", used as u64, "Requests being worked on."),
+    let stored = totals.as_ref().map(|totals| {
+        [
+            ("entities", totals.entities, "Active and inactive entities."),
+            ("tombstones", totals.withdrawn, "Tombstones kept."),
+            ("cards", totals.cards, "Cards kept."),
+            ("changes", totals.changes, "Changes so far."),
+            ("evidence", totals.evidence, "Pairs of records that contradict each other."),
+        ]
+    });
+    let process = [
+        ("database_up", u64::from(totals.is_some()), "1 if the database responded to this scrape."),
+        ("answers", app.answers.len() as u64, "Entries in the response cache."),
+        ("requests_in_flight", used as u64, "Requests in progress."),
         ("event_streams", streams as u64, "Event streams open."),
-    ] {
+    ];
+    for (name, value, help) in stored.into_iter().flatten().chain(process) {
         head(&mut out, name, "gauge", help);
         line(&mut out, name, value);
     }

@@ -13,7 +13,10 @@
 
 mod answers;
 mod ard;
+pub mod ard_filter;
 mod card;
+mod card_queue;
+mod change_feed;
 mod clock;
 mod describe;
 mod directory;
@@ -36,7 +39,6 @@ mod operations;
 mod owners;
 mod page;
 mod problem;
-mod pump;
 mod request;
 mod role;
 mod search;
@@ -67,9 +69,10 @@ struct Shared {
     storage: Arc<dyn Storage>,
     network: Arc<dyn Network>,
     cards: Fetcher,
+    card_queue: card_queue::CardQueue,
     settings: Settings,
     answers: answers::Answers,
-    flights: lookup::Flights,
+    flights: lookup::PendingLookups,
     events: events::Events,
     metrics: metrics::Metrics,
     per_address: Option<limiter::Limiter<IpAddr>>,
@@ -104,7 +107,8 @@ impl Registry {
         let now = clock::mono();
         let shared = Arc::new(Shared {
             answers: answers::Answers::default(),
-            flights: lookup::Flights::default(),
+            flights: lookup::PendingLookups::default(),
+            card_queue: card_queue::CardQueue::default(),
             events: events::Events::default(),
             metrics: metrics::Metrics::default(),
             per_address: settings.per_address.map(|rate| limiter::Limiter::new(rate, now)),
@@ -118,7 +122,7 @@ impl Registry {
             cards,
             settings,
         });
-        tokio::spawn(pump::follow(Arc::downgrade(&shared)));
+        tokio::spawn(change_feed::follow(Arc::downgrade(&shared)));
         Self { shared }
     }
 

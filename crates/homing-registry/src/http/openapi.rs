@@ -26,7 +26,14 @@ pub(super) fn of<T: ToSchema + PartialSchema>(components: &mut Components) -> Va
     let mut named: Vec<(String, RefOr<Schema>)> = vec![(T::name().into(), T::schema())];
     T::schemas(&mut named);
     for (name, schema) in named {
-        let value = serde_json::to_value(schema).expect("schemas serialise");
+        let mut value = serde_json::to_value(schema).expect("schemas serialise");
+        // utoipa emits `default: null` for optional fields, which is invalid for non-null types.
+        let properties = value.get_mut("properties").and_then(Value::as_object_mut);
+        for field in
+            properties.into_iter().flat_map(Map::values_mut).filter_map(Value::as_object_mut)
+        {
+            field.retain(|key, value| key != "default" || !value.is_null());
+        }
         components.0.insert(name, value);
     }
     json!({"$ref": format!("#/components/schemas/{}", T::name())})
@@ -47,7 +54,7 @@ pub(super) fn object(_: &mut Components) -> Value {
     json!({"type": "object"})
 }
 
-const ABOUT: &str = "Agents by the records they signed. Nothing is authorised by anything but a record's signature and sequence; every answer carries the signed record, so that you can verify it yourself. Unknown parameters and fields are refused.";
+const ABOUT: &str = "A directory of signed agent records. Changes are authorised only by a record's signature and sequence. Responses include the signed record so that clients can verify it. Unknown parameters and fields are rejected.";
 
 /// The whole document.
 pub(super) fn document(operations: &[Operation], public_url: &str) -> Bytes {
@@ -141,21 +148,21 @@ fn answer(answer: &Answer, components: &mut Components) -> Value {
 /// What a status means here.
 fn reason(status: u16) -> &'static str {
     match status {
-        400 => "The request makes no sense as written",
-        404 => "Nothing of that key is known, or it has expired",
+        400 => "The request is invalid",
+        404 => "Not found or expired",
         406 => "None of the accepted media types is offered",
         408 => "The body did not arrive in time",
-        409 => "Something newer is known, or several agents claim the name",
+        409 => "A newer version exists, or the name is ambiguous",
         410 => "The agent has withdrawn its record",
         413 => "The body is too large",
-        415 => "The body has another media type",
-        421 => "The registry does not answer to the host that the request names",
+        415 => "Unsupported media type",
+        421 => "The registry does not serve the requested host",
         422 => "A signature does not verify, or a signed object has expired",
         429 => "Too many requests or agents; see Retry-After",
         500 => "The registry failed",
-        502 => "Another agent or server does not answer",
+        502 => "An upstream agent or server is not responding",
         503 => "The registry is busy; see Retry-After",
-        504 => "The answer took too long",
+        504 => "The request timed out",
         507 => "The registry's disk is full",
         _ => "Refused",
     }

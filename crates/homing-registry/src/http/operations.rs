@@ -107,7 +107,7 @@ impl Operation {
     }
 
     fn unchanged(mut self) -> Self {
-        let about = "Nothing has changed since the ETag of If-None-Match";
+        let about = "Not modified";
         self.answers.push(Answer { status: 304, about, headers: Vec::new(), content: Vec::new() });
         self
     }
@@ -144,7 +144,7 @@ const fn segment(name: &'static str, about: &'static str) -> Param {
 }
 
 const ID: Param = segment("id", "A node ID (64 hexadecimal digits), an address (fd…) or a name");
-const OWN_ID: Param = segment("id", "The node ID or address of the identity that signed");
+const OWN_ID: Param = segment("id", "The signer's node ID or address");
 const NAME: Param = segment("name", "A name: a DNS label");
 const IPNS_NAME: Param = segment("name", "An IPNS name: CIDv1 of an Ed25519 key, k51…");
 const DELEGATION: Param = Param {
@@ -153,60 +153,49 @@ const DELEGATION: Param = Param {
     schema: r#"{"type":"string","maxLength":1400}"#,
     about: "The identity's delegation of the log's key, base64; needed once per log",
 };
-const LIMIT: Param = query(
-    "limit",
-    r#"{"type":"integer","minimum":1,"maximum":200}"#,
-    "Items on the page; 50 unless given",
-);
+const LIMIT: Param =
+    query("limit", r#"{"type":"integer","minimum":1,"maximum":200}"#, "Page size (default 50)");
 const WORDS: Param = query(
     "limit",
     r#"{"type":"integer","minimum":1,"maximum":1000}"#,
-    "Words on the list; 100 unless given",
+    "Maximum number of items (default 100)",
 );
-const CURSOR: Param =
-    query("cursor", r#"{"type":"string","maxLength":400}"#, "The `next` of the page before");
+const CURSOR: Param = query(
+    "cursor",
+    r#"{"type":"string","maxLength":400}"#,
+    "The cursor returned with the previous page",
+);
 const WORD_LIST: &str = r#"{"type":"string","minLength":1,"maxLength":1024}"#;
 const FILTERS: [Param; 7] = [
-    query(
-        "category",
-        r#"{"type":"string","minLength":1,"maxLength":128}"#,
-        "Exactly this category",
-    ),
+    query("category", r#"{"type":"string","minLength":1,"maxLength":128}"#, "Required category"),
     query("tags", WORD_LIST, "All of these tags, separated by commas"),
     query("skills", WORD_LIST, "All of these skills, separated by commas"),
     query("protocols", WORD_LIST, "One of these protocols, separated by commas"),
-    query("type", r#"{"type":"string","enum":["agent","service"]}"#, "This kind"),
+    query("type", r#"{"type":"string","enum":["agent","service"]}"#, "Required entity type"),
     query(
         "status",
         r#"{"type":"string","enum":["active","inactive","expired","withdrawn"]}"#,
-        "This status; active and inactive ones unless given",
+        "Required status (default: active or inactive)",
     ),
     query(
         "owner",
         r#"{"type":"string","pattern":"^[0-9a-f]{64}$"}"#,
-        "Vouched for by this identity",
+        "Node ID of the verified owner",
     ),
 ];
 const DELETED: Param = query(
     "include_deleted",
     r#"{"type":"boolean"}"#,
-    "Part of the format; withdrawn agents have no server",
+    "Accepted for compatibility; withdrawn agents are never listed",
 );
 const ETAG: (&str, &str) = ("ETag", "For If-None-Match");
 
 /// The table.
 pub(super) fn operations() -> Vec<Operation> {
-    [entity_operations(), finding_operations(), registry_operations(), other_formats()].concat_all()
-}
-
-trait ConcatAll {
-    fn concat_all(self) -> Vec<Operation>;
-}
-
-impl<const N: usize> ConcatAll for [Vec<Operation>; N] {
-    fn concat_all(self) -> Vec<Operation> {
-        self.into_iter().flatten().collect()
-    }
+    [entity_operations(), search_operations(), registry_operations(), other_formats()]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 fn entity_operations() -> Vec<Operation> {
@@ -216,13 +205,14 @@ fn entity_operations() -> Vec<Operation> {
     vec![
         Operation::new(Method::POST, "/v1/entities", "register", post(entities::register))
             .about("entities", "Registers an agent, or renews it")
-            .detail("The body is the record as its agent signed it. A card that comes along must have the SHA-256 that the record names. The answer comes after the record is durable.")
+            .detail("The body is the signed record. An included card must match the SHA-256 in the record. The response is sent once the record is stored durably.")
             .takes(COSE, openapi::bytes)
+            .takes(entities::BINARY, openapi::bytes)
             .takes(JSON, body)
             .answers(201, "The first record of this identity", JSON, entity)
-            .with(&[("Location", "Where the entity is"), ETAG])
-            .answers(200, "It replaced an older one, or was there already", JSON, entity)
-            .with(&[("Location", "Where the entity is"), ETAG])
+            .with(&[("Location", "URL of the entity"), ETAG])
+            .answers(200, "The record replaced an older one or was already stored", JSON, entity)
+            .with(&[("Location", "URL of the entity"), ETAG])
             .refuses(&change),
         Operation::get("/v1/entities", "list", get(entities::list))
             .about("entities", "Lists agents in the order of registration")
@@ -231,17 +221,17 @@ fn entity_operations() -> Vec<Operation> {
             .answers(200, "One page", JSON, of::<views::EntityPage>),
         Operation::get("/v1/entities/{id}", "read", get(entities::read))
             .about("entities", "Finds an agent")
-            .detail("Asks this registry's tables, then neighbours, gossip and the DHT. With `Accept: application/cose` the answer is the signed record itself.")
+            .detail("Checks the local database, then neighbours, gossip and the DHT. With `Accept: application/cose`, returns only the signed record.")
             .params(&[
                 ID,
-                query("local", r#"{"type":"boolean"}"#, "Whether to leave the network alone"),
+                query("local", r#"{"type":"boolean"}"#, "Skip the network lookup"),
             ])
             .answers(200, "The agent", JSON, of::<views::FoundEntity>)
             .or(COSE, openapi::bytes)
             .with(&[
                 ETAG,
                 ("Cache-Control", "At most 5 s, and never past the record's expiry"),
-                ("Homing-Layer", "The layer that had it"),
+                ("Homing-Layer", "The lookup layer that found the record"),
                 ("Server-Timing", "Time spent in each layer that was asked"),
             ])
             .unchanged()
@@ -250,49 +240,52 @@ fn entity_operations() -> Vec<Operation> {
             .about("entities", "Renews an agent's record")
             .params(&[OWN_ID])
             .takes(COSE, openapi::bytes)
+            .takes(entities::BINARY, openapi::bytes)
             .takes(JSON, body)
             .answers(201, "The first record of this identity", JSON, entity)
-            .answers(200, "It replaced an older one, or was there already", JSON, entity)
+            .answers(200, "The record replaced an older one or was already stored", JSON, entity)
             .refuses(&change),
         Operation::new(Method::DELETE, "/v1/entities/{id}", "withdraw", delete(entities::withdraw))
             .about("entities", "Withdraws an agent")
             .detail("The body is a record with the withdrawn flag and a higher sequence, signed by the agent.")
             .params(&[OWN_ID])
             .takes(COSE, openapi::bytes)
+            .takes(entities::BINARY, openapi::bytes)
             .takes(JSON, body)
             .answers(201, "The agent was not known; its tombstone is kept", JSON, entity)
             .answers(200, "Withdrawn", JSON, entity)
             .refuses(&change),
         Operation::get("/v1/entities/{id}/card", "card", get(card::read))
-            .about("entities", "The agent's card, byte for byte")
+            .about("entities", "Returns the agent's card unmodified")
             .params(&[ID])
             .answers(200, "The card", JSON, openapi::object)
             .with(&[ETAG, ("Homing-Card-Signature", "verified, unsigned, invalid or unknown_key")])
             .unchanged()
             .refuses(&[404, 409, 410, 502]),
         Operation::get("/v1/entities/{id}/history", "history", get(entities::history))
-            .about("entities", "Present and earlier records, newest first")
+            .about("entities", "Lists current and earlier records, newest first")
             .params(&[ID, LIMIT, CURSOR])
             .answers(200, "One page", JSON, of::<views::HistoryPage>)
             .refuses(&[404, 409]),
         Operation::new(Method::POST, "/v1/entities/{id}/heartbeat", "heartbeat", post(heartbeat::beat))
-            .about("entities", "An agent says that it is alive")
+            .about("entities", "Records a heartbeat")
             .detail("The body is a heartbeat signed by the agent, issued within 60 s of this registry's clock and later than the last one.")
             .params(&[OWN_ID])
             .takes(COSE, openapi::bytes)
-            .answers(200, "Taken", JSON, of::<heartbeat::HeartbeatView>)
+            .takes(entities::BINARY, openapi::bytes)
+            .answers(200, "Accepted", JSON, of::<heartbeat::HeartbeatView>)
             .refuses(&[404, 409, 410, 422, 507]),
     ]
 }
 
-fn finding_operations() -> Vec<Operation> {
+fn search_operations() -> Vec<Operation> {
     let words: SchemaOf = of::<directory::WordsView>;
     vec![
         Operation::new(Method::POST, "/v1/search", "search", post(search::search))
             .about("finding", "Searches agents")
-            .detail("With `federated`, other registries are asked in parallel; what they answer is verified here, and who did not answer in time is named.")
+            .detail("With `federated`, other registries are queried in parallel. Their results are verified locally, and `peers` reports those that failed.")
             .takes(JSON, of::<search::SearchBody>)
-            .answers(200, "Best first", JSON, of::<search::HitsView>),
+            .answers(200, "Results in order of relevance", JSON, of::<search::HitsView>),
         Operation::get("/v1/categories", "categories", get(directory::categories))
             .about("finding", "Categories of active agents, most frequent first")
             .params(&[WORDS])
@@ -302,11 +295,11 @@ fn finding_operations() -> Vec<Operation> {
             .params(&[WORDS])
             .answers(200, "The list", JSON, words),
         Operation::get("/v1/names/{name}", "name", get(directory::name))
-            .about("finding", "Who claims a name")
+            .about("finding", "Lists the agents that claim a name")
             .params(&[NAME])
             .answers(200, "Its claimants", JSON, of::<directory::NameView>),
         Operation::get("/v1/resolve/{owner}/{agent}", "resolve", get(owners::resolve))
-            .about("finding", "The agent of that name for which that owner vouches")
+            .about("finding", "Finds an agent by owner and name")
             .params(&[
                 segment("owner", "A node ID, an address, or the name of an identity"),
                 segment("agent", "The agent's name"),
@@ -314,10 +307,10 @@ fn finding_operations() -> Vec<Operation> {
             .answers(200, "The agent and the proof", JSON, of::<owners::OwnedView>)
             .refuses(&[404, 409]),
         Operation::get("/v1/events", "events", get(events::stream))
-            .about("finding", "What changes, as server-sent events")
+            .about("finding", "Streams changes as server-sent events")
             .detail("Resumes after `Last-Event-ID` or `after`. Events are registered, updated, withdrawn and expired; `gap` says that changes in between are no longer kept.")
             .params(&[query("after", r#"{"type":"integer","minimum":0}"#, "Continue after this number")])
-            .answers(200, "A stream that does not end", "text/event-stream", openapi::text),
+            .answers(200, "The event stream", "text/event-stream", openapi::text),
     ]
 }
 
@@ -325,34 +318,39 @@ fn registry_operations() -> Vec<Operation> {
     let ok: SchemaOf = of::<health::HealthView>;
     vec![
         Operation::get("/v1/info", "info", get(directory::info))
-            .about("registry", "What this registry is")
-            .answers(200, "About it", JSON, of::<directory::InfoView>),
+            .about("registry", "Describes this registry")
+            .answers(200, "Registry information", JSON, of::<directory::InfoView>),
         Operation::get("/v1/network/status", "networkStatus", get(directory::network_status))
-            .about("registry", "The node whose role this registry is")
-            .answers(200, "Its state", JSON, of::<directory::NetworkStatusView>),
+            .about("registry", "Returns the status of the registry's node")
+            .answers(200, "Node status", JSON, of::<directory::NetworkStatusView>),
         Operation::get("/v1/network/peers", "networkPeers", get(directory::network_peers))
             .about("registry", "Connected peers")
             .answers(200, "The list", JSON, of::<directory::NetworkPeersView>),
         Operation::get("/v1/network/stats", "networkStats", get(directory::network_stats))
-            .about("registry", "Counts")
-            .answers(200, "Counts", JSON, of::<directory::NetworkStatsView>),
+            .about("registry", "Registry and network statistics")
+            .answers(
+                200,
+                "Registry and network statistics",
+                JSON,
+                of::<directory::NetworkStatsView>,
+            ),
         Operation::get("/health", "health", get(health::ready))
-            .about("registry", "Whether requests are welcome; the same as /healthz/ready")
-            .answers(200, "They are", JSON, ok),
+            .about("registry", "Checks readiness; an alias of /healthz/ready")
+            .answers(200, "The registry is ready", JSON, ok),
         Operation::get("/healthz/live", "live", get(health::live))
-            .about("registry", "Whether the process answers")
-            .answers(200, "It does", JSON, ok),
+            .about("registry", "Checks liveness")
+            .answers(200, "The process is running", JSON, ok),
         Operation::get("/healthz/ready", "ready", get(health::ready))
-            .about("registry", "Whether requests are welcome")
-            .answers(200, "They are", JSON, ok),
+            .about("registry", "Checks readiness")
+            .answers(200, "The registry is ready", JSON, ok),
         Operation::get("/metrics", "metrics", get(metrics::read))
             .about("registry", "Counters for Prometheus")
             .answers(200, "Text exposition format 0.0.4", "text/plain", openapi::text),
         Operation::get("/openapi.json", "openapi", get(openapi::read))
-            .about("registry", "This description")
+            .about("registry", "Returns this OpenAPI document")
             .answers(200, "OpenAPI 3.1", JSON, openapi::object),
         Operation::get("/docs", "docs", get(page::html))
-            .about("registry", "This description for people")
+            .about("registry", "Shows the API reference as a web page")
             .answers(200, "A page", "text/html", openapi::text),
         Operation::get("/docs/docs.js", "docsScript", get(page::script))
             .about("registry", "The page's script")
@@ -370,25 +368,28 @@ fn other_formats() -> Vec<Operation> {
         Operation::get("/.well-known/ai-catalog.json", "aiCatalog", get(ard::catalog))
             .about("ARD", "The registry as an AI Catalog: itself, and its first 100 agents")
             .answers(200, "The catalogue", JSON, of::<ard::Catalog>),
+        Operation::get("/.well-known/ard.json", "ardManifest", get(ard::catalog))
+            .about("ARD", "Returns the same catalogue at the path that newer drafts use")
+            .answers(200, "The catalogue", JSON, of::<ard::Catalog>),
         Operation::new(Method::POST, "/search", "ardSearch", post(ard::search))
             .about("ARD", "Searches agents")
             .takes(JSON, of::<ard::ArdSearch>)
-            .answers(200, "Best first", JSON, of::<ard::ArdResults>),
+            .answers(200, "Results in order of relevance", JSON, of::<ard::ArdResults>),
         Operation::get("/agents", "ardAgents", get(ard::agents))
-            .about("ARD", "Lists agents in the order of registration")
+            .about("ARD", "Lists agents")
             .params(&[
                 query(
                     "filter",
                     text,
-                    "Terms field = 'value' joined by AND; fields are type, tags, capabilities",
+                    "Terms field = 'value' joined by AND; commas separate alternatives. Fields: type, tags, capabilities, displayName, publisherId, createdAfter, updatedAfter",
                 ),
-                query("orderBy", r#"{"type":"string","enum":["createdAt"]}"#, "The order"),
+                query("orderBy", text, "createdAt (default), updatedAt or displayName, optionally followed by DESC"),
                 query(
                     "pageSize",
                     r#"{"type":"integer","minimum":1,"maximum":100}"#,
-                    "Entries on the page; 20 unless given",
+                    "Page size (default 20)",
                 ),
-                query("pageToken", text, "The `pageToken` of the page before"),
+                query("pageToken", text, "The `pageToken` returned with the previous page"),
             ])
             .answers(200, "One page", JSON, of::<ard::ArdPage>),
         Operation::get("/v0.1/servers", "mcpServers", get(mcp::list))
@@ -400,7 +401,7 @@ fn other_formats() -> Vec<Operation> {
                 query(
                     "updated_since",
                     r#"{"type":"string","format":"date-time"}"#,
-                    "Not older than this",
+                    "Only servers updated at or after this time",
                 ),
                 query("version", text, "`latest`, or exactly this version"),
                 DELETED,
@@ -409,7 +410,7 @@ fn other_formats() -> Vec<Operation> {
         Operation::get("/v0.1/servers/{name}/versions", "mcpVersions", get(mcp::versions))
             .about(
                 "MCP registry",
-                "Versions of a server, newest first: those with the present card",
+                "Lists the versions of a server that share its current card, newest first",
             )
             .params(&[server, DELETED])
             .answers(200, "The list", JSON, of::<mcp::ServerList>)
@@ -425,22 +426,23 @@ fn other_formats() -> Vec<Operation> {
         .refuses(&[404]),
         Operation::get("/routing/v1/ipns/{name}", "ipnsRecord", get(ipns::read))
             .about("IPFS delegated routing", "The newest record of an IPNS name")
-            .detail("Asks the node's references and the DHT. The answer is the signed record, verified here; verify it again against the name.")
+            .detail("Checks the node's references and the DHT. The registry verifies the record, but clients should also verify it against the name.")
             .params(&[IPNS_NAME])
-            .answers(200, "The record", ipns::IPNS_RECORD, openapi::bytes)
+            .answers(200, "The record, or plain text if none was found", ipns::IPNS_RECORD, openapi::bytes)
+            .or("text/plain", openapi::text)
             .with(&[
                 ETAG,
-                ("Cache-Control", "The record's TTL, never past its end"),
-                ("Expires", "The record's end"),
+                ("Cache-Control", "The record's TTL (60 s if zero), capped at its expiry"),
+                ("Expires", "The record's expiry time"),
             ])
             .unchanged()
             .refuses(&[404, 406]),
         Operation::new(Method::PUT, "/routing/v1/ipns/{name}", "putIpnsRecord", put(ipns::write))
-            .about("IPFS delegated routing", "Takes the record of an IPNS name")
-            .detail("Stored in the DHT. Only the key that the name contains can have signed it; an older record than the known one is refused.")
+            .about("IPFS delegated routing", "Publishes an IPNS record")
+            .detail("Stores the record in the DHT. It must be signed by the name's key and must not be older than the current record.")
             .params(&[IPNS_NAME])
             .takes(ipns::IPNS_RECORD, openapi::bytes)
-            .answers(200, "Taken", "text/plain", openapi::text)
+            .answers(200, "Accepted", "text/plain", openapi::text)
             .refuses(&[406, 409]),
         Operation::new(Method::POST, "/add-checkpoint", "addCheckpoint", post(witness::add_checkpoint))
             .about("Audit logs", "Cosigns a checkpoint of a listed agent's audit log (C2SP tlog-witness)")

@@ -45,8 +45,10 @@ pub(super) async fn resolve(
 ) -> Result<Response, Refusal> {
     let now = clock::now();
     let EntityKey::Name(name) = lookup::key(&agent)? else {
-        let hint = "ask for it with GET /v1/entities/{id}";
-        return Err(Problem::usage("the agent is named by node ID or address").hint(hint).into());
+        let hint = "use GET /v1/entities/{id} instead";
+        return Err(Problem::usage("expected an agent name, not a node ID or address")
+            .hint(hint)
+            .into());
     };
     let owner_key = owner_id(&app, &owner, now).await?;
     let claimants = app.storage.by_name(now, &name).await.map_err(Box::<Problem>::from)?;
@@ -80,13 +82,16 @@ pub(super) async fn resolve(
 
 fn unowned(owner: &str, name: &Name, claimants: usize) -> Problem {
     let owner: String = owner.chars().take(80).collect();
-    let problem = Problem::new(Code::NotFound, format!("{owner} vouches for no agent {name}"));
+    let problem =
+        Problem::new(Code::NotFound, format!("{owner} has not vouched for an agent named {name}"));
     if claimants == 0 {
-        return problem.why("nobody claims that name here");
+        return problem.why("no agent in this registry has that name");
     }
     problem
-        .why(format!("{claimants} claim that name; none shows a valid proof by this owner"))
-        .hint("the owner signs a proof, the agent puts it into its card and registers again")
+        .why(format!(
+            "{claimants} agents claim that name, but none has a valid proof from this owner"
+        ))
+        .hint("have the owner sign a proof, add it to the agent's card and register again")
 }
 
 /// Whom the owner part of the path means.
@@ -113,7 +118,7 @@ async fn owner_id(app: &App, text: &str, now: Now) -> Outcome<OwnerKey> {
         key @ EntityKey::Name(_) => {
             let owner = lookup::local(app, &key, now).await?;
             let owner = owner.ok_or_else(|| {
-                Box::new(Problem::not_found(text).hint("name the owner by its node ID or address"))
+                Box::new(Problem::not_found(text).hint("specify the owner by node ID or address"))
             })?;
             Ok(OwnerKey::Exactly(owner.node_id()))
         }
@@ -125,7 +130,7 @@ async fn proven(app: &App, entity: &Entity, now: Now) -> Option<(OwnerProof, Vec
     entity.record.card.as_ref()?;
     let card = match &entity.card {
         Some(card) => card.clone(),
-        None => card::bring(&Arc::clone(app), &entity.record).await.ok()?,
+        None => card::fetch_and_store(&Arc::clone(app), &entity.record).await.ok()?,
     };
     describe::vouched(now, &entity.record, &card.bytes)
 }

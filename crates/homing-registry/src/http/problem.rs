@@ -20,6 +20,9 @@ use crate::storage::StorageError;
 /// The media type.
 pub(super) const PROBLEM_JSON: &str = "application/problem+json";
 
+/// The hint for a request whose outcome is unknown.
+pub(super) const SAFE_TO_REPEAT: &str = "send the same request again; repeating it is safe";
+
 /// What every failure answers.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub(super) struct Problem {
@@ -53,6 +56,14 @@ pub(super) struct Problem {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     candidates: Vec<Candidate>,
+    /// The ARD error code; present on ARD routes only.
+    #[serde(rename = "errorCode", skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    ard_code: Option<&'static str>,
+    /// A copy of `detail`; present on ARD routes only.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    message: Option<String>,
 }
 
 /// One claimant of a name.
@@ -86,6 +97,8 @@ impl Problem {
             retryable: code.retryable(),
             retry_after_ms: None,
             candidates: Vec::new(),
+            ard_code: None,
+            message: None,
         }
     }
 
@@ -121,16 +134,36 @@ impl Problem {
         self
     }
 
+    /// Adds the fields that ARD clients expect (ARD 0.9, appendix B).
+    pub(super) fn for_ard(mut self) -> Self {
+        self.message = Some(self.detail.clone());
+        self.ard_code = Some(match self.status {
+            404 => "NOT_FOUND",
+            429 => "RATE_LIMIT_EXCEEDED",
+            501 => "NOT_IMPLEMENTED",
+            500.. => "INTERNAL_ERROR",
+            _ => "INVALID_ARGUMENT",
+        });
+        self
+    }
+
+    fn database_unavailable() -> Self {
+        Self {
+            detail: "the registry's database is temporarily unavailable".into(),
+            ..Self::busy("")
+        }
+    }
+
     /// Nothing of that key is known.
     pub(super) fn not_found(asked: &str) -> Self {
-        Self::new(Code::NotFound, format!("no agent is known as {asked}"))
+        Self::new(Code::NotFound, format!("no agent found for {asked}"))
             .hint("keys are node IDs (64 hexadecimal digits), addresses (fd…) and names; search with POST /v1/search")
     }
 
     /// Its agent has withdrawn it.
     pub(super) fn withdrawn(id: &NodeId) -> Self {
         Self::new(Code::Withdrawn, format!("{id} has withdrawn its record"))
-            .hint("only the agent itself comes back, with a newer record")
+            .hint("the agent can register again with a newer record")
     }
 
     /// More is going on than this registry does at once.
@@ -166,6 +199,8 @@ impl IntoResponse for Problem {
         if let Some(after) = self.retry_after_ms {
             headers.insert(header::RETRY_AFTER, HeaderValue::from(after.div_ceil(1_000)));
         }
+        // Lets the middleware render it again for ARD routes.
+        response.extensions_mut().insert(self);
         response
     }
 }
@@ -195,22 +230,25 @@ impl From<Problem> for Refusal {
 impl From<StorageError> for Box<Problem> {
     fn from(error: StorageError) -> Self {
         Box::new(match error {
-            StorageError::Cursor => Problem::usage("the cursor is not one of this list")
-                .hint("pass the `next` of the page before, unchanged"),
+            StorageError::Cursor => Problem::usage("the cursor does not belong to this list")
+                .hint("pass the previous page's `next` value unchanged"),
             StorageError::Record(error) => return error.into(),
             StorageError::Ahead { .. } => Problem::new(Code::RecordExpired, error.to_string())
-                .hint("sequences follow the clock: max(previous + 1, Unix time in milliseconds)"),
-            StorageError::Full => {
-                Problem::new(Code::DiskFull, "the registry's disk is full; nothing was changed")
-            }
+                .hint("use max(previous + 1, Unix time in milliseconds) as the sequence"),
+            StorageError::Full => Problem::new(Code::DiskFull, "the registry's disk is full")
+                .hint("try again after the operator has freed disk space"),
+            StorageError::Unconfirmed { .. } => Problem::database_unavailable()
+                .why("the write was not confirmed, so it may or may not have been saved")
+                .hint(SAFE_TO_REPEAT),
             StorageError::Database { retryable: true, what } => {
-                tracing::warn!(error = %what, "the database did not answer");
-                Problem::busy("its database did not answer; nothing was changed")
+                tracing::debug!(error = %what, "the registry database is unavailable");
+                Problem::database_unavailable().hint(SAFE_TO_REPEAT)
             }
             error => {
                 // What a database says may name tables and hosts: for the log, not for strangers.
                 tracing::error!(%error, "the database failed");
-                Problem::new(Code::Internal, "the registry's database failed; nothing was changed")
+                Problem::new(Code::Internal, "the registry's database failed")
+                    .hint("the registry's log has the details")
             }
         })
     }
@@ -231,12 +269,12 @@ impl From<RecordError> for Box<Problem> {
             RecordError::FromTheFuture { .. } => (
                 Code::RecordExpired,
                 "the record is not valid yet",
-                "set the clock of the machine that signs",
+                "correct the clock on the signing machine",
             ),
             _ => (
                 Code::Usage,
                 "the body is not an agent record",
-                "send the signed COSE object as it is, or base64url of it in JSON",
+                "send the raw COSE object, or its base64url encoding in JSON",
             ),
         };
         Box::new(Problem::new(code, detail).why(why).hint(hint))
@@ -252,7 +290,7 @@ impl From<ProofError> for Box<Problem> {
             ProofError::Expired { .. } | ProofError::Clock { .. } => Code::RecordExpired,
             ProofError::Encoding(_) | ProofError::Lifetime { .. } => Code::Usage,
         };
-        Box::new(Problem::new(code, "the signed object is refused").why(error.to_string()))
+        Box::new(Problem::new(code, "the signed object was rejected").why(error.to_string()))
     }
 }
 
@@ -263,7 +301,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_the_fault_of_a_record_is_no_failure_of_the_registry() {
+    fn invalid_records_are_client_errors() {
         let (at, other) = (Wall(1), Wall(2));
         let faults = [
             (StorageError::Cursor, 400, "usage"),

@@ -8,6 +8,7 @@ use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
 use homing_api::Code;
+use homing_base::Wall;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -46,7 +47,7 @@ impl<S: Send + Sync, T: DeserializeOwned + Send> FromRequestParts<S> for Segment
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Refusal> {
         let read = Path::<T>::from_request_parts(parts, state).await;
         read.map(|Path(segments)| Self(segments))
-            .map_err(|e| Problem::usage("the path cannot be read").why(e.body_text()).into())
+            .map_err(|e| Problem::usage("invalid request path").why(e.body_text()).into())
     }
 }
 
@@ -67,7 +68,7 @@ pub(super) async fn whole(body: Body, bytes_max: usize, time: Duration) -> Outco
                 .status(StatusCode::PAYLOAD_TOO_LARGE)
                 .into()
         } else {
-            Problem::usage("the body broke off").into()
+            Problem::usage("the request body is incomplete").into()
         }
     })
 }
@@ -86,7 +87,7 @@ pub(super) fn media_type(headers: &HeaderMap) -> String {
 /// Refuses a body of another type.
 pub(super) fn wrong_media_type(got: &str, takes: &str) -> Box<Problem> {
     let got = if got.is_empty() { "none" } else { got };
-    Problem::usage(format!("this operation takes {takes}, the content type is {got}"))
+    Problem::usage(format!("expected content type {takes}, got {got}"))
         .status(StatusCode::UNSUPPORTED_MEDIA_TYPE)
         .into()
 }
@@ -107,14 +108,18 @@ pub(super) async fn json<T: DeserializeOwned>(
 
 /// Reads JSON.
 pub(super) fn from_json<T: DeserializeOwned>(bytes: &[u8]) -> Outcome<T> {
+    let text = homing_base::text::decode(bytes).map_err(|e| {
+        Problem::usage("the body is not valid UTF-8").why(e.to_string()).hint("send it as UTF-8")
+    })?;
+    let bytes = text.as_bytes();
     // An array would be read as a struct, field by field.
     if bytes.trim_ascii_start().first() == Some(&b'[') {
-        return Err(Problem::usage("the body is an array, this operation takes an object").into());
+        return Err(Problem::usage("the body must be a JSON object, not an array").into());
     }
     serde_json::from_slice(bytes).map_err(|e| {
-        Problem::usage("the body is not what this operation takes")
+        Problem::usage("invalid request body")
             .why(e.to_string())
-            .hint("/openapi.json describes it; unknown fields are refused")
+            .hint("see /openapi.json for the schema; unknown fields are rejected")
             .into()
     })
 }
@@ -124,7 +129,10 @@ pub(super) fn page_limit(asked: Option<i64>, default: u32, max: u32) -> Outcome<
     let Some(asked) = asked else { return Ok(default) };
     match u32::try_from(asked) {
         Ok(limit) if (1..=max).contains(&limit) => Ok(limit),
-        _ => Err(Problem::usage(format!("the limit is {asked}, it is 1 to {max}")).into()),
+        _ => {
+            Err(Problem::usage(format!("the limit must be between 1 and {max}, got {asked}"))
+                .into())
+        }
     }
 }
 
@@ -155,19 +163,40 @@ pub(super) fn words(text: Option<&str>) -> Outcome<Vec<String>> {
 /// Bounds of a list of words.
 pub(super) fn check_words(words: &[String]) -> Outcome<()> {
     if words.len() > 20 {
-        return Err(Problem::usage(format!("{} words, at most 20 are allowed", words.len())).into());
+        return Err(Problem::usage(format!(
+            "the filter has {} values; the maximum is 20",
+            words.len()
+        ))
+        .into());
     }
     match words.iter().find(|w| w.is_empty() || w.len() > 128 || w.chars().any(char::is_control)) {
         Some(wrong) => {
             let shown: String = wrong.chars().take(64).collect();
-            Err(Problem::usage(format!("{shown:?} is no word: 1 to 128 bytes, printable")).into())
+            Err(Problem::usage(format!(
+                "invalid filter value {shown:?}: expected 1 to 128 bytes of printable text"
+            ))
+            .into())
         }
         None => Ok(()),
     }
 }
 
-/// Base64url with or without padding.
+/// Parses a timestamp from a query string. A missing time or zone means midnight or UTC.
+pub(super) fn timestamp(what: &str, text: &str) -> Outcome<Wall> {
+    let (date, time) = text.trim().split_once(['T', 't', ' ']).unwrap_or((text.trim(), "00:00:00"));
+    // An unescaped `+` in a query string arrives as a space.
+    let time = time.replace(' ', "+");
+    let zone = if time.contains(['Z', 'z', '+', '-']) { "" } else { "Z" };
+    format!("{date}T{time}{zone}").parse().map_err(|_| {
+        Problem::usage(format!("{what} is not a valid timestamp"))
+            .hint("use RFC 3339, for example 2026-01-31T12:00:00Z")
+            .into()
+    })
+}
+
+/// Decodes base64 in either alphabet, ignoring padding and line breaks.
 pub(super) fn base64url(what: &str, text: &str) -> Outcome<Vec<u8>> {
+    let text = text.replace(['\r', '\n'], "").replace('+', "-").replace('/', "_");
     let trimmed = text.trim_end_matches('=');
     data_encoding::BASE64URL_NOPAD
         .decode(trimmed.as_bytes())
@@ -202,7 +231,7 @@ pub(super) fn accepted(headers: &HeaderMap, offers: &[&'static str]) -> Outcome<
         }
     }
     best.map(|(n, _)| n).ok_or_else(|| {
-        Problem::usage(format!("this operation answers {}", offers.join(" or ")))
+        Problem::usage(format!("this operation can only return {}", offers.join(" or ")))
             .status(StatusCode::NOT_ACCEPTABLE)
             .into()
     })
@@ -231,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn the_most_liked_offer_is_chosen() {
+    fn the_preferred_media_type_is_chosen() {
         let offers = ["application/json", "application/cose"];
         let choose = |accept: &str| accepted(&headers(header::ACCEPT, accept), &offers).ok();
         assert_eq!(choose("*/*"), Some(0));
@@ -250,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_outside_its_bounds_is_a_mistake() {
+    fn an_out_of_range_limit_is_rejected() {
         assert_eq!(page_limit(None, 50, 200).unwrap(), 50);
         assert_eq!(page_limit(Some(200), 50, 200).unwrap(), 200);
         for wrong in [-1, 0, 201, i64::MAX, i64::MIN] {

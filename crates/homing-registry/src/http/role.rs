@@ -4,12 +4,15 @@
 //! has done that. A record's card is fetched when a new one is named, a few at a time; who cannot be reached now is
 //! asked again when the next record comes or somebody asks for the card.
 
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
 use homing_api::ApiError;
-use homing_base::Record;
+use homing_base::{Mono, NodeId, Record};
 
 use super::problem::Problem;
 use super::search::SearchBody;
-use super::{Registry, card, clock, describe, federation};
+use super::{Registry, card_queue, clock, describe, federation};
 use crate::entity::Source;
 use crate::storage::{Put, Registration};
 
@@ -29,7 +32,7 @@ impl Registry {
         let named = record.card.as_ref().map(|named| named.sha256);
         let card = known.filter(|card| Some(card.sha256) == named);
         let listing = describe::listing(now, &record, card.as_ref().map(|c| c.bytes.as_slice()));
-        let wanted = named.is_some() && card.is_none() && !record.is_withdrawn();
+        let wanted = card.is_none();
         let registration = Registration { record: record.clone(), listing, card, source };
         match app.storage.put(now, registration).await {
             Ok(Put::Created | Put::Updated) => {
@@ -37,21 +40,33 @@ impl Registry {
                 app.changed(&id, record.name.as_ref());
             }
             Ok(_) => {}
-            Err(error) => return tracing::warn!(%error, "a heard record is not listed"),
+            Err(error) => return tracing::debug!(%error, "cannot store a received record"),
         }
         if wanted {
-            self.bring_card(record);
+            card_queue::request(app, &record);
         }
     }
 
-    fn bring_card(&self, record: Record) {
-        let app = self.shared.clone();
-        tokio::spawn(async move {
-            if let Err(problem) = card::bring(&app, &record).await {
-                let who = record.node_id().fmt_short();
-                tracing::debug!(%who, ?problem, "a card is not here yet");
+    /// Lists records received from peers, skipping those that are already stored.
+    pub async fn hear_all(&self, mut records: Vec<Record>) {
+        let app = &self.shared;
+        let stored = app.storage.summaries(records.iter().map(Record::node_id).collect()).await;
+        let Ok(stored) = stored else { return };
+        let has_card: BTreeMap<_, _> = stored.iter().map(|s| (s.digest, s.has_card)).collect();
+        records.retain(|record| {
+            let has_card = has_card.get(&record.digest());
+            if has_card == Some(&false) {
+                card_queue::request(app, record);
             }
+            has_card.is_none()
         });
+        // Concurrent writes share one transaction.
+        join_all(records.into_iter().map(|record| self.hear(record, Source::Gossip))).await;
+    }
+
+    /// Fetches a peer's missing card ahead of all others, because the peer may be reachable now.
+    pub fn retry_card(&self, peer: NodeId) {
+        card_queue::schedule(&self.shared, peer, Mono::default());
     }
 
     /// Lists many verified records at once, without their cards.
@@ -64,7 +79,7 @@ impl Registry {
                 Registration { record, listing, card: None, source: Source::Gossip }
             });
             if let Err(error) = self.shared.storage.put_many(now, listed.collect()).await {
-                return tracing::warn!(%error, "records are not listed");
+                return tracing::warn!(%error, "cannot index records");
             }
         }
     }
@@ -75,7 +90,7 @@ impl Registry {
     /// As the route's, with the same codes.
     pub async fn search(&self, body: serde_json::Value) -> Result<serde_json::Value, ApiError> {
         let body: SearchBody = serde_json::from_value(body)
-            .map_err(|e| Problem::usage("the search cannot be read").why(e.to_string()))?;
+            .map_err(|e| Problem::usage("invalid search request").why(e.to_string()))?;
         let found = federation::search(&self.shared, &body).await.map_err(|problem| *problem)?;
         Ok(serde_json::to_value(&found).expect("plain values serialise"))
     }

@@ -76,6 +76,12 @@ pub(super) struct SearchBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1, maximum = 10000)]
     pub(super) timeout_ms: Option<i64>,
+    /// Alternative tags of an ARD search.
+    #[serde(skip)]
+    pub(super) any_tag: Vec<String>,
+    /// Alternative skills of an ARD search.
+    #[serde(skip)]
+    pub(super) any_skill: Vec<String>,
 }
 
 /// What was found.
@@ -160,7 +166,7 @@ impl SearchBody {
         if text.len() > QUERY_BYTES_MAX {
             let len = text.len();
             return Err(Problem::usage(format!(
-                "the query has {len} bytes, at most {QUERY_BYTES_MAX} are allowed"
+                "the query is {len} bytes long; the maximum is {QUERY_BYTES_MAX}"
             ))
             .into());
         }
@@ -177,13 +183,18 @@ impl SearchBody {
             kind: self.kind.map(Into::into),
             status: self.status.map(Into::into),
             owner: self.owner.as_deref().map(entities::owner).transpose()?,
+            tag_groups: vec![lower(&self.any_tag)?],
+            skill_groups: vec![lower(&self.any_skill)?],
         };
         let limit = request::page_limit(self.max_results, HITS_DEFAULT, HITS_MAX)?;
         let offset = match self.offset.map(u32::try_from) {
             None => 0,
             Some(Ok(offset)) if offset <= OFFSET_MAX => offset,
             Some(_) => {
-                return Err(Problem::usage(format!("the offset is 0 to {OFFSET_MAX}")).into());
+                return Err(Problem::usage(format!(
+                    "the offset must be between 0 and {OFFSET_MAX}"
+                ))
+                .into());
             }
         };
         Ok(Query { text, filter, limit, offset })
@@ -202,13 +213,13 @@ pub(super) async fn search(
     let view = if body.federated {
         federation::search(&app, &body).await?
     } else {
-        here(&app, &body, &body.query()?).await?
+        search_local(&app, &body, &body.query()?).await?
     };
     Ok(uncached(&view))
 }
 
 /// In the own tables.
-pub(super) async fn here(app: &App, body: &SearchBody, query: &Query) -> Outcome<HitsView> {
+pub(super) async fn search_local(app: &App, body: &SearchBody, query: &Query) -> Outcome<HitsView> {
     let now = clock::now();
     let found = app.storage.search(now, query).await?;
     let mut room = CARDS_BYTES_MAX;

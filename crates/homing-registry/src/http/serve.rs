@@ -33,20 +33,20 @@ use crate::network::Tunnel;
 /// Bytes of a request's head.
 const HEAD_BYTES_MAX: usize = 32 * 1_024;
 /// After a failed accept, mostly for want of file descriptors.
-const BREATH: Duration = Duration::from_millis(50);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Serves until `shutdown` resolves and requests under way have ended.
 pub async fn serve(listener: TcpListener, registry: Registry, shutdown: impl Future<Output = ()>) {
     let settings = registry.shared.settings.clone();
     let router = registry.router();
-    let door = Door::new(&settings);
+    let acceptor = Acceptor::new(&settings);
     let hosts = listener.local_addr().ok().and_then(|own| Hosts::of(own.ip(), &settings));
     let hosts = hosts.map(Arc::new);
     let graceful = GracefulShutdown::new();
     let mut shutdown = pin!(shutdown);
     loop {
         let next = tokio::select! {
-            next = door.next(&listener) => next,
+            next = acceptor.next(&listener) => next,
             () = &mut shutdown => break,
         };
         match next {
@@ -57,14 +57,14 @@ pub async fn serve(listener: TcpListener, registry: Registry, shutdown: impl Fut
             }
             Err(error) => {
                 tracing::warn!(%error, "a connection could not be accepted");
-                tokio::time::sleep(BREATH).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
     }
     drop(listener);
     registry.shared.events.stop();
     if tokio::time::timeout(settings.drain_timeout, graceful.shutdown()).await.is_err() {
-        tracing::warn!("requests were cut off: they took longer than the registry waits");
+        tracing::warn!("aborted requests that exceeded the shutdown timeout");
     }
 }
 
@@ -76,7 +76,7 @@ struct Connection {
 }
 
 impl Connection {
-    async fn run(self, router: Router, watcher: Watcher, places: Places) {
+    async fn run(self, router: Router, watcher: Watcher, places: Permits) {
         let Self { stream, from, app, hosts } = self;
         let _ = stream.set_nodelay(true);
         let protocol = protocol(&app.settings);
@@ -133,7 +133,7 @@ fn tower_service(
 }
 
 /// How many connections there are, and from where.
-struct Door {
+struct Acceptor {
     all: Arc<Semaphore>,
     by_address: Arc<Mutex<HashMap<IpAddr, usize>>>,
     per_address_max: usize,
@@ -142,13 +142,13 @@ struct Door {
 }
 
 /// The places that one connection takes.
-struct Places {
+struct Permits {
     _one_of_all: OwnedSemaphorePermit,
     by_address: Arc<Mutex<HashMap<IpAddr, usize>>>,
     address: IpAddr,
 }
 
-impl Door {
+impl Acceptor {
     fn new(settings: &Settings) -> Self {
         Self {
             all: Arc::new(Semaphore::new(settings.connections_max)),
@@ -159,14 +159,14 @@ impl Door {
     }
 
     /// The next connection for which there is a place.
-    async fn next(&self, listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr, Places)> {
+    async fn next(&self, listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr, Permits)> {
         let place = Arc::clone(&self.all).acquire_owned().await.expect("never closed");
         loop {
             let (stream, from) = listener.accept().await?;
             let address = one_address(from.ip());
             if self.take(from.ip()) {
                 let by_address = Arc::clone(&self.by_address);
-                let places = Places { _one_of_all: place, by_address, address };
+                let places = Permits { _one_of_all: place, by_address, address };
                 return Ok((stream, from, places));
             }
             // Closed at once: an answer would cost what the bound protects.
@@ -174,7 +174,7 @@ impl Door {
     }
 
     fn take(&self, ip: IpAddr) -> bool {
-        let mut by_address = self.by_address.lock().expect("no holder panics");
+        let mut by_address = self.by_address.lock().expect("the lock is not poisoned");
         let count = by_address.entry(one_address(ip)).or_default();
         let proxy = self.proxies.iter().any(|range| range.contains(ip));
         let room = proxy || *count < self.per_address_max;
@@ -183,9 +183,9 @@ impl Door {
     }
 }
 
-impl Drop for Places {
+impl Drop for Permits {
     fn drop(&mut self) {
-        let mut by_address = self.by_address.lock().expect("no holder panics");
+        let mut by_address = self.by_address.lock().expect("the lock is not poisoned");
         if let Some(count) = by_address.get_mut(&self.address) {
             *count -= 1;
             if *count == 0 {

@@ -124,7 +124,7 @@ impl FromStr for AddressRange {
 
 /// Text that is no range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a range is written 10.0.0.1, 10.0.0.0/8 or fd00::/8")]
+#[error("expected an address or range such as 10.0.0.1, 10.0.0.0/8 or fd00::/8")]
 pub struct AddressRangeError;
 
 /// The far end of the connection that a request came by; [`super::serve()`] puts it into every request.
@@ -136,7 +136,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_hold_what_their_prefix_says() {
+    fn ranges_match_by_prefix() {
         let holds = |range: &str, ip: &str| {
             range.parse::<AddressRange>().unwrap().contains(ip.parse().unwrap())
         };

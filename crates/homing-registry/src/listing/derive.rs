@@ -48,6 +48,14 @@ impl Listing {
         listing
     }
 
+    /// Returns the card's MCP endpoint: the listing parameter `mcp_url`, or else an interface with
+    /// the binding `MCP`. All other interfaces speak A2A.
+    pub(crate) fn mcp_url(card: &Card, own: &Address) -> Option<String> {
+        let declared = card.listing_params().map(|params| text_of(params, "mcp_url"));
+        let bound = card.interfaces().into_iter().filter(|i| is_mcp(i.binding)).map(|i| i.url);
+        declared.into_iter().chain(bound).find_map(|url| web_url(url, own))
+    }
+
     fn describe(&mut self, card: &Card) {
         match clean(card.name(), TITLE_CHARS_MAX) {
             title if title.is_empty() => {}
@@ -61,8 +69,9 @@ impl Listing {
     fn place(&mut self, card: &Card, own: &Address) {
         let interfaces = card.interfaces();
         let bindings = interfaces.iter().map(|i| i.binding);
-        let a2a = (!interfaces.is_empty()).then_some("a2a");
-        add_words(&mut self.protocols, a2a.into_iter().chain(bindings), PROTOCOLS_MAX);
+        let a2a = interfaces.iter().any(|i| !is_mcp(i.binding)).then_some("a2a");
+        let mcp = Self::mcp_url(card, own).map(|_| "mcp");
+        add_words(&mut self.protocols, a2a.into_iter().chain(mcp).chain(bindings), PROTOCOLS_MAX);
         self.service_url = interfaces.iter().find_map(|i| web_url(i.url, own));
     }
 
@@ -129,6 +138,10 @@ fn clean(text: &str, max: usize) -> String {
     let mut cut: String = line.chars().take(max).collect();
     cut.truncate(cut.trim_end().len());
     cut
+}
+
+fn is_mcp(binding: &str) -> bool {
+    binding.eq_ignore_ascii_case("mcp")
 }
 
 fn is_web(text: &str) -> bool {

@@ -25,7 +25,7 @@ fn proof() -> OwnerProof {
 }
 
 #[test]
-fn a_proof_is_worth_something_only_for_the_agent_it_names() {
+fn a_proof_is_valid_only_for_its_agent() {
     let bytes = proof().sign(&key(1)).unwrap();
     assert_eq!(OwnerProof::verify(&bytes, &key(2).node_id(), now(HOUR + 1)), Ok(proof()));
     let stolen = OwnerProof::verify(&bytes, &key(3).node_id(), now(HOUR + 1));
@@ -44,7 +44,7 @@ fn a_proof_does_not_live_for_ever() {
 }
 
 #[test]
-fn a_heartbeat_is_fresh_or_nothing() {
+fn a_stale_heartbeat_is_rejected() {
     let bytes = Heartbeat::sign(&key(2), Wall(HOUR));
     for inside in [HOUR - 60_000, HOUR, HOUR + 60_000] {
         assert_eq!(Heartbeat::verify(&bytes, now(inside)).unwrap().agent, key(2).public());

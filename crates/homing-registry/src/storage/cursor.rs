@@ -9,7 +9,7 @@
 use homing_base::NodeId;
 use sha2::{Digest, Sha256};
 
-use super::{Cursor, Filter, StorageError};
+use super::{Cursor, StorageError};
 
 /// Which list.
 pub(crate) struct List {
@@ -19,7 +19,7 @@ pub(crate) struct List {
 
 impl List {
     /// Entities under a filter.
-    pub(crate) fn entities(filter: &Filter) -> Self {
+    pub(crate) fn entities(filter: &impl serde::Serialize) -> Self {
         let shown = serde_json::to_vec(filter).expect("a filter is plain data");
         Self::new(b'e', &shown)
     }

@@ -14,7 +14,7 @@ use homing_base::limits::RECORD_LIFETIME_MAX;
 use homing_base::{Now, Record, Seq, Wall};
 
 use super::{ChangeKind, Put, StorageError};
-use crate::limits::SEQUENCE_AHEAD_MAX;
+use crate::limits::SEQUENCE_MAX;
 
 /// What is known about an identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,7 +53,7 @@ pub(crate) enum Decision {
 /// Whether a record may be kept at all at this time.
 pub(crate) fn admit(now: Now, record: &Record) -> Result<(), StorageError> {
     record.check_lifetime(now).map_err(StorageError::Record)?;
-    if record.sequence.0 > now.wall.after(SEQUENCE_AHEAD_MAX).0 {
+    if record.sequence.0 > SEQUENCE_MAX {
         return Err(StorageError::Ahead { sequence: record.sequence, now: now.wall });
     }
     Ok(())

@@ -11,6 +11,7 @@
 //! ```
 //! Not here: signatures (every [`Record`] was verified before it became one), HTTP.
 
+mod browse;
 mod cursor;
 mod decide;
 mod index;
@@ -29,6 +30,7 @@ use serde::{Deserialize, Serialize};
 use crate::entity::{Entity, Source, Status, StoredCard};
 use crate::listing::{EntityKind, Listing};
 
+pub use browse::{Browse, SortKey};
 pub use postgres::PostgresStorage;
 pub use sqlite::SqliteStorage;
 
@@ -83,6 +85,12 @@ pub struct Filter {
     pub status: Option<Status>,
     /// Vouched for by this identity.
     pub owner: Option<String>,
+    /// Groups of tags; an entity needs at least one tag from each group.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tag_groups: Vec<Vec<String>>,
+    /// Groups of skills; an entity needs at least one skill from each group.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub skill_groups: Vec<Vec<String>>,
 }
 
 /// A position in a list that grows while it is read: opaque to users.
@@ -230,13 +238,26 @@ pub struct Swept {
     pub tombstones: u64,
 }
 
+/// Identifies a stored record without the cost of loading and verifying it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Summary {
+    /// Position in registration order.
+    pub position: i64,
+    /// The agent's node ID.
+    pub node_id: NodeId,
+    /// SHA-256 of the signed record.
+    pub digest: [u8; 32],
+    /// Whether the agent's card is stored.
+    pub has_card: bool,
+}
+
 /// A registry's storage.
 #[async_trait]
 pub trait Storage: Send + Sync + 'static {
     /// Keeps a registration if it wins; durable on return.
     ///
     /// # Errors
-    /// [`StorageError`]: nothing of it was kept.
+    /// [`StorageError`]. The write is atomic and safe to repeat.
     async fn put(&self, now: Now, registration: Registration) -> Result<Put, StorageError>;
 
     /// Keeps many, in transactions of [`crate::limits::IMPORT_MAX`]; answers in the order of the
@@ -285,6 +306,30 @@ pub trait Storage: Send + Sync + 'static {
         after: Option<&Cursor>,
         limit: u32,
     ) -> Result<Page<Entity>, StorageError>;
+
+    /// Returns a page of entities in the requested order.
+    ///
+    /// # Errors
+    /// [`StorageError::Cursor`] if the cursor belongs to another list.
+    async fn browse(
+        &self,
+        now: Now,
+        browse: &Browse,
+        after: Option<&Cursor>,
+        limit: u32,
+    ) -> Result<Page<Entity>, StorageError>;
+
+    /// Returns summaries of those `ids` that are stored.
+    ///
+    /// # Errors
+    /// [`StorageError`].
+    async fn summaries(&self, ids: Vec<NodeId>) -> Result<Vec<Summary>, StorageError>;
+
+    /// Lists records that were registered directly, tombstones included, after position `after`.
+    ///
+    /// # Errors
+    /// [`StorageError`].
+    async fn registered(&self, after: i64, limit: u32) -> Result<Vec<Summary>, StorageError>;
 
     /// Earlier and present versions, newest first.
     ///
@@ -355,22 +400,34 @@ pub trait Storage: Send + Sync + 'static {
     /// # Errors
     /// [`StorageError`].
     async fn ready(&self) -> Result<(), StorageError>;
+
+    /// Checks that the database accepts writes. Polling it also detects recovery.
+    ///
+    /// # Errors
+    /// The reason why writes fail.
+    async fn writable(&self) -> Result<(), StorageError>;
 }
 
 /// Why storage failed.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StorageError {
     /// The cursor was not made by this list.
-    #[error("the cursor is not one of this list")]
+    #[error("the cursor does not belong to this list")]
     Cursor,
-    /// The database failed; nothing was changed.
+    /// The database reported an error or is unreachable.
     #[error("the registry's database failed: {what}")]
     Database {
         /// What it says.
         what: String,
         /// Worth trying again: busy, connection lost.
         retryable: bool,
+    },
+    /// A write was sent but not confirmed, so it may or may not have been committed.
+    #[error("the registry's database did not confirm the write: {what}")]
+    Unconfirmed {
+        /// The driver's error message.
+        what: String,
     },
     /// There is no space left.
     #[error("the registry's disk is full")]
@@ -379,7 +436,7 @@ pub enum StorageError {
     #[error("{0}")]
     Record(RecordError),
     /// A sequence that would keep its identity from ever speaking again.
-    #[error("the sequence {sequence} is more than a day ahead of the clock here ({now})", sequence = sequence.0)]
+    #[error("the sequence {sequence} is too large to be a timestamp (registry time: {now})", sequence = sequence.0)]
     Ahead {
         /// The record's.
         sequence: Seq,
@@ -387,11 +444,24 @@ pub enum StorageError {
         now: Wall,
     },
     /// Written by a newer version of this program.
-    #[error("the registry's database has schema {found}, this version knows up to {known}")]
+    #[error(
+        "the registry's database has schema {found}, but this version only supports up to {known}"
+    )]
     Newer {
         /// Its version.
         found: i64,
         /// Ours.
         known: i64,
     },
+}
+
+impl StorageError {
+    /// Returns whether the cause is the state of the database or disk, which can clear by itself.
+    #[must_use]
+    pub fn is_temporary(&self) -> bool {
+        matches!(
+            self,
+            Self::Full | Self::Unconfirmed { .. } | Self::Database { retryable: true, .. }
+        )
+    }
 }

@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn every_part_lies_between_none_and_one() {
+    fn every_score_component_is_between_zero_and_one() {
         let now = Now { mono: Mono(0), wall: Wall(0) };
         let ranking = Ranking::new(now, vec![word("law", 3), word("german", 9)], 100);
         let best = ranking.score(&candidate("german law", "german law"));

@@ -49,7 +49,7 @@ pub(crate) fn listing_text(listing: &Listing) -> String {
 }
 
 pub(crate) fn listing_of(text: &str) -> Result<Listing, StorageError> {
-    serde_json::from_str(text).map_err(|e| damaged(&format!("a stored listing: {e}")))
+    serde_json::from_str(text).map_err(|e| damaged(&format!("a stored listing is corrupt: {e}")))
 }
 
 /// Times and sequences fit: both lie within days of the clock.
@@ -78,7 +78,7 @@ pub(crate) fn source_of(number: i16) -> Result<Source, StorageError> {
         0 => Ok(Source::Registered),
         1 => Ok(Source::Gossip),
         2 => Ok(Source::Dht),
-        other => Err(damaged(&format!("a stored source is {other}"))),
+        other => Err(damaged(&format!("invalid stored source {other}"))),
     }
 }
 
@@ -97,17 +97,21 @@ pub(crate) fn change_of(number: i16) -> Result<ChangeKind, StorageError> {
         1 => Ok(ChangeKind::Updated),
         2 => Ok(ChangeKind::Withdrawn),
         3 => Ok(ChangeKind::Expired),
-        other => Err(damaged(&format!("a stored change is {other}"))),
+        other => Err(damaged(&format!("invalid stored change type {other}"))),
     }
 }
 
 /// A name that was one when it was stored.
 pub(crate) fn name_of(text: Option<&str>) -> Result<Option<Name>, StorageError> {
     let name = text.map(str::parse).transpose();
-    name.map_err(|e| damaged(&format!("a stored name: {e}")))
+    name.map_err(|e| damaged(&format!("a stored name is invalid: {e}")))
 }
 
 /// Exactly 32 bytes.
 pub(crate) fn bytes32(bytes: &[u8]) -> Result<[u8; 32], StorageError> {
-    bytes.try_into().map_err(|_| damaged("a stored digest has not 32 bytes"))
+    bytes.try_into().map_err(|_| damaged("a stored digest is not 32 bytes long"))
 }
+
+/// Selects the fields of a [`super::Summary`], in order.
+pub(crate) const SUMMARY: &str = "SELECT e.seq, e.node_id, e.digest,
+  (SELECT k.seq FROM cards k WHERE k.seq = e.seq) IS NOT NULL FROM entities e";

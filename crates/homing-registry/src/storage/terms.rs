@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn tags_that_are_worded_alike_are_other_tags() {
+    fn tags_with_the_same_terms_have_different_digests() {
         let with = |tag: &str| Listing { tags: vec![tag.into()], ..Listing::default() };
         let (one, other) = (Entry::of(&with("Ab c"), None), Entry::of(&with("ab c"), None));
         assert_eq!(one.terms, other.terms);

@@ -56,7 +56,7 @@ impl Verified {
         }
         let record = UnverifiedRecord::parse(bytes)
             .and_then(UnverifiedRecord::verify_signature)
-            .map_err(|e| damaged(&format!("a stored record is not one any more: {e}")))?;
+            .map_err(|e| damaged(&format!("a stored record is corrupt: {e}")))?;
         self.remember(digest, &record);
         Ok(record)
     }

@@ -353,6 +353,10 @@ pub(crate) fn facet_groups(filter: &Filter) -> Vec<Vec<Facet>> {
     groups.extend(filter.skills.iter().map(|s| vec![facet('s', s)]));
     groups.extend(filter.kind.iter().map(|k| vec![facet('k', kind_letter(*k))]));
     groups.extend(filter.owner.iter().map(|o| vec![facet('o', o)]));
+    for (kind, lists) in [('t', &filter.tag_groups), ('s', &filter.skill_groups)] {
+        let lists = lists.iter().filter(|any| !any.is_empty());
+        groups.extend(lists.map(|any| any.iter().map(|word| facet(kind, word)).collect()));
+    }
     if !filter.protocols.is_empty() {
         groups.push(filter.protocols.iter().map(|p| facet('p', p)).collect());
     }

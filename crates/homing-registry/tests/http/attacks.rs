@@ -105,7 +105,7 @@ async fn attack_07_there_is_no_write_that_no_signature_covers() {
 }
 
 #[tokio::test]
-async fn attack_08_a_captured_registration_says_what_it_said_and_an_old_delete_stays_old() {
+async fn attack_08_replayed_registrations_and_deletes_have_no_effect() {
     let (first, second) = (Server::start().await, Server::start().await);
     let (captured, delete) = (record(1, "a", 5), tombstone(1, 6));
     let path = format!("/v1/entities/{}", key(1).node_id());
@@ -292,7 +292,7 @@ async fn attack_15_what_has_expired_is_not_served_however_often_it_was_renewed_h
 }
 
 #[tokio::test]
-async fn attack_17_a_limit_that_makes_no_sense_is_a_mistake_and_not_an_empty_answer() {
+async fn attack_17_an_invalid_limit_is_an_error() {
     let server = Server::start().await;
     server.register(&record(1, "a", 5)).await.ok(201);
     for path in ["/v1/entities", "/v1/tags", "/v1/categories", "/v0.1/servers"] {

@@ -19,7 +19,7 @@ async fn the_document_is_the_one_in_the_repository() {
         std::fs::write(GOLDEN, &text).unwrap();
     }
     let golden = std::fs::read_to_string(GOLDEN).unwrap_or_default();
-    assert!(golden == text, "{GOLDEN} is another one; HOMING_BLESS=1 writes it anew");
+    assert!(golden == text, "{GOLDEN} is out of date; regenerate it with HOMING_BLESS=1");
 }
 
 #[tokio::test]
@@ -135,6 +135,7 @@ async fn a_generated_client_registers_finds_and_withdraws() {
     std::fs::write(at("record.txt"), encode(record(1, "generated", 5).bytes())).unwrap();
     let tombstone = crate::support::tombstone(1, 6);
     std::fs::write(at("tombstone.txt"), encode(tombstone.bytes())).unwrap();
+    std::fs::write(at("record.cose"), record(2, "binary", 5).bytes()).unwrap();
     std::fs::write(at("script.py"), include_str!("generated_client.py")).unwrap();
     let python = tool.with_file_name("python3");
     let (url, id) = (format!("http://{}", server.address), key(1).node_id().to_string());
@@ -152,4 +153,12 @@ async fn a_generated_client_registers_finds_and_withdraws() {
     });
     assert!(ran.await.unwrap().contains("done"));
     server.get("/v1/entities/generated").await.refused(404, "not_found");
+}
+
+#[test]
+fn the_document_is_valid_openapi() {
+    let Some(tool) = api_tool("openapi-spec-validator") else {
+        return skip("openapi-spec-validator is not installed in HOMING_API_TOOLS");
+    };
+    assert!(run(Command::new(tool).arg(GOLDEN), "the validator").contains("OK"));
 }

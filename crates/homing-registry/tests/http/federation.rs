@@ -114,7 +114,7 @@ async fn hits_of_several_registries_are_merged_and_the_newest_record_wins() {
 }
 
 #[tokio::test]
-async fn who_does_not_answer_is_named_and_the_others_are_shown() {
+async fn unresponsive_peers_are_reported_with_partial_results() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let silent = format!("http://{}", listener.local_addr().unwrap());
     let dead = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -188,7 +188,7 @@ async fn attack_02_what_does_not_verify_is_dropped_and_counted() {
 }
 
 #[tokio::test]
-async fn an_answer_that_is_none_is_no_crash() {
+async fn a_malformed_peer_response_is_tolerated() {
     for answer in [json!([]), json!({"hits": "many"}), json!({"hits": [{}]}), json!(null)] {
         let asker = Server::with(asking(&[liar(answer.clone()).await])).await;
         let question = json!({"query": "weather", "federated": true});

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use crate::support::{Server, card, key, record, with_card};
 
 fn mcp_card() -> Vec<u8> {
-    let extension = json!({"uri": "urn:homing:listing:1", "params": {"protocols": ["mcp"]}});
+    let extension = json!({"uri": "urn:homing:listing:1", "params": {"mcp_url": "https://agent.example.com/mcp"}});
     card("Weather oracle", json!({"capabilities": {"extensions": [extension]}}))
 }
 
@@ -30,6 +30,7 @@ fn check_entry(entry: &Value) {
 async fn the_catalogue_lists_the_registry_and_its_agents() {
     let server = with_two_agents().await;
     let catalog = server.get("/.well-known/ai-catalog.json").await.ok(200);
+    assert_eq!(server.get("/.well-known/ard.json").await.ok(200), catalog);
     assert_eq!(catalog["specVersion"], "1.0");
     let entries = catalog["entries"].as_array().unwrap();
     entries.iter().for_each(check_entry);
@@ -59,7 +60,9 @@ async fn ard_searches_and_browses() {
     for wrong in
         ["/agents?filter=colour%20%3D%20'red'", "/agents?filter=x", "/agents?orderBy=colour"]
     {
-        server.get(wrong).await.refused(400, "usage");
+        let problem = server.get(wrong).await.refused(400, "usage");
+        assert_eq!(problem["errorCode"], "INVALID_ARGUMENT");
+        assert_eq!(problem["message"], problem["detail"]);
     }
     server.post_json("/search", &json!({"query": {}})).await.refused(400, "usage");
 }
@@ -91,4 +94,73 @@ async fn agents_that_speak_mcp_are_servers_of_an_mcp_registry() {
     let found = server.get("/v0.1/servers?search=oracle&version=latest").await.ok(200);
     assert_eq!(found["metadata"]["count"], 1);
     server.get("/v0.1/servers?updated_since=yesterday").await.refused(400, "usage");
+}
+
+#[tokio::test]
+async fn ard_combines_values_with_or_and_fields_with_and() {
+    let server = with_two_agents().await;
+    for (filter, hits) in [
+        (json!({"tags": ["weather", "taxes"]}), 1),
+        (json!({"capabilities": ["audit", "forecast"], "publisher": "127.0.0.1"}), 1),
+        (json!({"tags": ["weather", "taxes"], "capabilities": ["audit", "file"]}), 0),
+        (json!({"type": "application/vnd.homing.entity+json"}), 1),
+        (json!({"type": "application/a2a-agent-card+json"}), 1),
+    ] {
+        let request = json!({"query": {"text": "", "filter": filter}, "pageSize": 1});
+        let found = server.post_json("/search", &request).await.ok(200);
+        assert_eq!(found["results"].as_array().unwrap().len(), hits, "{filter}");
+    }
+    for (query, first) in [
+        ("filter=tags='taxes,weather' AND createdAfter %3E '2020-01-01'", Some("Weather oracle")),
+        ("filter=displayName=PLAIN", Some("plain")),
+        ("filter=type='application/vnd.homing.entity%2Bjson'", Some("plain")),
+        ("filter=updatedAfter='2999-01-01T00:00:00Z'", None),
+        ("orderBy=updatedAt DESC", Some("plain")),
+        ("orderBy=created_at", Some("Weather oracle")),
+        ("orderBy=name", Some("plain")),
+    ] {
+        let page = server.get(&format!("/agents?pageSize=1&{}", query.replace(' ', "%20"))).await;
+        assert_eq!(page.ok(200)["items"][0]["displayName"].as_str(), first, "{query}");
+    }
+    server.post_json("/explore", &json!({})).await.refused(501, "usage");
+}
+
+#[tokio::test]
+async fn an_a2a_endpoint_is_never_listed_as_an_mcp_remote() {
+    let server = with_two_agents().await;
+    let claim = json!({"uri": "urn:homing:listing:1", "params": {"protocols": ["mcp"]}});
+    let interface = |path: &str| json!({"url": format!("https://b.example/{path}"), "protocolBinding": path, "protocolVersion": "1.0"});
+    for (seed, fields) in [
+        (3, json!({"capabilities": {"extensions": [claim]}})),
+        (4, json!({"supportedInterfaces": [interface("JSONRPC"), interface("MCP")]})),
+    ] {
+        let bytes = card("Other", fields);
+        server.register_with_card(&with_card(seed, "b", 1, "/card", &bytes), &bytes).await.ok(201);
+    }
+    let list = server.get("/v0.1/servers?limit=2").await.ok(200);
+    let urls = [0, 1].map(|n| list["servers"][n]["server"]["remotes"][0]["url"].clone());
+    assert_eq!(urls, ["https://agent.example.com/mcp", "https://b.example/MCP"]);
+}
+
+#[tokio::test]
+async fn query_times_are_accepted_in_common_notations() {
+    let server = with_two_agents().await;
+    for time in ["", "T03:00:00Z", "%2003:00:00"] {
+        for (year, count) in [(2020, 1), (2999, 0)] {
+            let list = server.get(&format!("/v0.1/servers?updated_since={year}-01-02{time}")).await;
+            assert_eq!(list.ok(200)["metadata"]["count"], count, "{year} {time}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn bodies_are_accepted_as_editors_and_base64_write_them() {
+    let server = Server::start().await;
+    let wrapped = data_encoding::BASE64_MIME.encode(record(1, "oracle", 1).bytes());
+    let text = format!("\u{feff}{}\r\n", json!({"record": wrapped}));
+    let utf_16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for (body, status) in [(text.into_bytes(), 201), (utf_16, 200), (b"{\xe4}".to_vec(), 400)] {
+        let headers = [("content-type", "application/json")];
+        server.call("POST", "/v1/entities", &headers, body.into()).await.ok(status);
+    }
 }

@@ -1,4 +1,4 @@
-"""What schemathesis cannot invent: signed bytes, and keys of agents that are there. Read by the environment's SCHEMATHESIS_HOOKS."""
+"""Supplies schemathesis with signed records and existing agent IDs. Loaded through SCHEMATHESIS_HOOKS."""
 import os
 from pathlib import Path
 
@@ -13,15 +13,15 @@ schemathesis.openapi.media_type("application/cose", st.sampled_from(SIGNED) | st
 
 
 @schemathesis.serializer("application/cose", "application/vnd.ipfs.ipns-record")
-def signed(ctx, value):
+def signed(ctx: object, value: object) -> bytes:
     return value if isinstance(value, bytes) else str(value).encode()
 
 
 @schemathesis.hook
-def map_path_parameters(ctx, path_parameters):
+def map_path_parameters(ctx: object, path_parameters: dict[str, object] | None) -> dict[str, object] | None:
     for name in ("id", "name", "owner", "agent"):
         text = (path_parameters or {}).get(name)
-        # Half of them, by something that the seed decides.
+        # Replace about half of the values, deterministically.
         if isinstance(text, str) and len(text) % 2:
             path_parameters[name] = KEYS[sum(map(ord, text)) % len(KEYS)]
     return path_parameters

@@ -2,15 +2,16 @@
 import sys
 
 from registry_client import Client
-from registry_client.api.entities import list_, read, register, withdraw
+from registry_client.api.entities import heartbeat, list_, read, register, withdraw
 from registry_client.api.finding import search
 from registry_client.models import Registration, SearchRequest
+from registry_client.types import File
 
 url, node_id = sys.argv[1:]
 client = Client(base_url=url)
 
 
-def text(name):
+def text(name: str) -> str:
     with open(name, encoding="ascii") as file:
         return file.read()
 
@@ -28,4 +29,9 @@ assert [hit.entity.node_id for hit in hits.hits] == [node_id], hits
 gone = withdraw.sync_detailed(id=node_id, client=client, body=Registration(record=text("tombstone.txt")))
 assert gone.status_code == 200 and gone.parsed.status == "withdrawn", gone
 assert read.sync_detailed(id=node_id, client=client).status_code == 410
+with open("record.cose", "rb") as signed:
+    binary = register.sync_detailed(client=client, body=File(payload=signed))
+assert binary.status_code == 201, binary
+# The generator omits operations that have no media type it supports.
+assert callable(heartbeat.sync)
 print("done")

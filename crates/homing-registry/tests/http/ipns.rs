@@ -15,10 +15,10 @@ const MEDIA: &str = "application/vnd.ipfs.ipns-record";
 
 /// A network that keeps one record.
 #[derive(Default)]
-struct Keeping(Mutex<Option<IpnsRecord>>);
+struct SingleRecordNetwork(Mutex<Option<IpnsRecord>>);
 
 #[async_trait]
-impl Network for Keeping {
+impl Network for SingleRecordNetwork {
     async fn announce(&self, _: Record) {}
 
     async fn resolve(&self, _: &EntityKey, _: Duration) -> Result<Found, NetworkError> {
@@ -81,8 +81,12 @@ async fn put(server: &Server, media: &str, bytes: &[u8]) -> Reply {
 
 #[tokio::test]
 async fn a_record_that_was_put_is_served_with_what_caches_need() {
-    let server = Server::within(settings(), Arc::new(Keeping::default())).await;
-    server.get(&path()).await.refused(404, "not_found");
+    let server = Server::within(settings(), Arc::new(SingleRecordNetwork::default())).await;
+    let unknown = server.get(&path()).await;
+    assert_eq!(
+        (unknown.status, unknown.header("content-type")),
+        (200, "text/plain; charset=utf-8")
+    );
     let record = record(5, LATE);
     assert_eq!(put(&server, MEDIA, record.bytes()).await.status, 200);
     let reply = server.read_with(&path(), &[("accept", MEDIA)]).await;
@@ -96,8 +100,8 @@ async fn a_record_that_was_put_is_served_with_what_caches_need() {
 }
 
 #[tokio::test]
-async fn what_is_not_the_names_newest_is_refused_with_the_reason() {
-    let server = Server::within(settings(), Arc::new(Keeping::default())).await;
+async fn stale_and_invalid_records_are_rejected() {
+    let server = Server::within(settings(), Arc::new(SingleRecordNetwork::default())).await;
     put(&server, MEDIA, record(5, LATE).bytes()).await;
     put(&server, MEDIA, record(4, LATE).bytes()).await.refused(409, "stale_sequence");
     put(&server, MEDIA, record(6, 1_000).bytes()).await.refused(400, "usage");
@@ -121,4 +125,26 @@ async fn what_is_not_the_names_newest_is_refused_with_the_reason() {
 async fn a_registry_without_a_network_says_so() {
     let server = Server::start().await;
     assert_eq!(put(&server, MEDIA, record(5, LATE).bytes()).await.status, 503);
+}
+
+#[tokio::test]
+async fn browsers_of_any_origin_can_use_delegated_routing() {
+    let server = Server::start().await;
+    let headers = [("origin", "https://app.example"), ("access-control-request-method", "PUT")];
+    let providers = "/routing/v1/providers/bafkqaaa".to_owned();
+    for (method, path, status) in
+        [("OPTIONS", path(), 204), ("GET", path(), 200), ("GET", providers, 501)]
+    {
+        let reply = server.call(method, &path, &headers, Vec::new().into()).await;
+        assert_eq!((reply.status, reply.header("access-control-allow-origin")), (status, "*"));
+        assert_eq!(reply.header("access-control-allow-methods"), "GET, PUT, OPTIONS");
+    }
+}
+
+#[tokio::test]
+async fn a_ttl_of_zero_is_cached_for_a_minute() {
+    let server = Server::within(settings(), Arc::new(SingleRecordNetwork::default())).await;
+    let content = IpnsContent { ttl: Duration::ZERO, ..IpnsContent::clone(&record(1, LATE)) };
+    put(&server, MEDIA, content.sign(&key(7)).unwrap().bytes()).await;
+    assert_eq!(server.get(&path()).await.header("cache-control"), "public, max-age=60");
 }

@@ -3,16 +3,16 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on says so")]
 
 mod attacks;
-mod changing;
 mod documents;
 mod events;
 mod federation;
-mod finding;
 mod formats;
-mod guarding;
 #[path = "../gzip/mod.rs"]
 mod gzip;
 mod ipns;
-mod outside;
+mod lookups;
+mod middleware;
+mod network_lookups;
 mod owners;
 mod support;
+mod writes;

@@ -43,7 +43,7 @@ async fn an_owner_by_node_id_address_or_name_resolves_to_its_agent() {
 }
 
 #[tokio::test]
-async fn a_proof_for_another_name_or_two_agents_is_no_answer() {
+async fn mismatched_and_ambiguous_proofs_do_not_resolve() {
     let server = Server::start().await;
     let owner = key(1);
     let bytes = vouched_card(&owner, 2, Some("other"), 3_600_000);
@@ -61,7 +61,7 @@ async fn a_proof_for_another_name_or_two_agents_is_no_answer() {
 }
 
 #[tokio::test]
-async fn a_proof_ends_when_it_says() {
+async fn a_proof_expires_on_time() {
     let server = Server::start().await;
     let owner = key(1);
     let bytes = vouched_card(&owner, 2, None, 1_500);

@@ -25,7 +25,7 @@ pub(crate) struct Server {
     pub(crate) address: std::net::SocketAddr,
     pub(crate) registry: Registry,
     /// Gone with the server.
-    _folder: tempfile::TempDir,
+    pub(crate) folder: tempfile::TempDir,
     stop: Option<oneshot::Sender<()>>,
     served: JoinHandle<()>,
 }
@@ -61,7 +61,7 @@ impl Server {
         let served = tokio::spawn(serve(listener, registry.clone(), async {
             let _ = stopped.await;
         }));
-        Self { address, registry, _folder: folder, stop: Some(stop), served }
+        Self { address, registry, folder, stop: Some(stop), served }
     }
 
     /// Tells it to stop and waits until it has.

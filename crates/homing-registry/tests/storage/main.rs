@@ -6,16 +6,18 @@
 #![allow(clippy::unwrap_used, reason = "all of this is test code")]
 
 mod backend;
+mod browse;
 mod crash;
 mod fixtures;
-mod keeping;
 mod lists;
 mod order;
 mod postgres_only;
+mod postgres_proxies;
 mod postgres_server;
 mod race;
-mod searching;
+mod search;
 mod sqlite_only;
+mod writes;
 
 /// Each function as a test on both backends.
 macro_rules! on_both {
@@ -40,17 +42,20 @@ macro_rules! on_both {
 }
 
 on_both! {
-    keeping::a_registration_comes_back_as_it_was,
-    keeping::a_newer_record_replaces_and_an_older_does_not,
-    keeping::the_same_record_twice_changes_nothing,
-    keeping::of_two_with_one_sequence_the_smaller_digest_is_served,
-    keeping::a_tombstone_outlives_what_it_withdraws,
-    keeping::an_expired_entity_leaves_a_floor_against_replays,
-    keeping::a_sequence_from_the_far_future_is_refused,
-    keeping::records_of_other_times_are_refused,
-    keeping::a_card_is_kept_only_if_the_record_names_it,
-    keeping::a_renewal_without_its_card_keeps_what_the_card_said,
-    keeping::heartbeats_only_rise,
+    writes::a_registration_comes_back_as_it_was,
+    writes::a_newer_record_replaces_and_an_older_does_not,
+    writes::the_same_record_twice_changes_nothing,
+    writes::of_two_with_one_sequence_the_smaller_digest_is_served,
+    writes::a_tombstone_outlives_what_it_withdraws,
+    writes::an_expired_entity_leaves_a_floor_against_replays,
+    writes::a_sequence_above_the_maximum_is_rejected,
+    browse::sorted_pages_list_every_match_once,
+    browse::summaries_identify_stored_records,
+    writes::an_agent_whose_clock_once_ran_ahead_can_register,
+    writes::expired_and_future_records_are_rejected,
+    writes::a_card_is_kept_only_if_the_record_names_it,
+    writes::a_renewal_without_a_card_keeps_the_listing,
+    writes::heartbeats_only_rise,
     lists::history_is_newest_first_bounded_and_paged,
     lists::pages_are_stable_while_others_register,
     lists::a_foreign_cursor_is_refused,
@@ -59,16 +64,16 @@ on_both! {
     lists::changes_have_numbers_that_rise,
     lists::categories_and_tags_are_counted,
     lists::totals_count,
-    searching::words_find_what_they_name_and_say_why,
-    searching::better_fields_stand_higher,
-    searching::filters_restrict,
-    searching::syntax_is_only_words,
-    searching::a_changed_listing_is_found_by_its_new_words_only,
-    searching::the_beginning_of_a_last_word_is_enough,
-    searching::fewer_words_do_when_nobody_has_all,
-    searching::pages_of_hits_neither_overlap_nor_skip,
-    searching::the_dead_are_not_found,
-    searching::other_scripts_are_found,
+    search::hits_report_the_matching_fields,
+    search::important_fields_rank_higher,
+    search::filters_restrict,
+    search::query_operators_are_treated_as_text,
+    search::a_changed_listing_is_found_by_its_new_words_only,
+    search::the_last_word_matches_as_a_prefix,
+    search::search_falls_back_to_any_word,
+    search::pages_of_hits_neither_overlap_nor_skip,
+    search::expired_and_withdrawn_entities_are_not_found,
+    search::other_scripts_are_found,
     race::the_highest_of_a_hundred_writers_wins,
     race::changes_are_seen_in_their_order_by_a_reader,
     race::an_import_and_single_writes_agree,

@@ -63,7 +63,7 @@ async fn instances_lose_no_update_and_agree_on_the_order() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn after_a_lost_connection_it_goes_on() {
+async fn storage_reconnects_after_a_lost_connection() {
     let Some(url) = fresh("lost").await else { return };
     let url = format!("{url}&application_name=lost");
     let store = PostgresStorage::connect(&url).await.unwrap();
@@ -95,9 +95,44 @@ async fn a_newer_database_is_refused() {
 }
 
 #[tokio::test]
-async fn who_does_not_answer_is_said_without_the_password() {
+async fn connection_errors_omit_the_password() {
     for url in ["postgres://u:hunter2@127.0.0.1:1/x", "postgres://u:hunter2@[::", "hunter2"] {
         let refused = PostgresStorage::connect(url).await.unwrap_err().to_string();
         assert!(!refused.contains("hunter2"), "{refused}");
     }
+}
+
+#[tokio::test]
+async fn a_search_with_or_survives_the_index_error_of_yugabytedb() {
+    let Some(url) = fresh("ybgin").await else { return };
+    // Shadows `@@` with an operator that fails on OR with YugabyteDB's message.
+    let url = format!("{url},pg_catalog");
+    let operator = "CREATE FUNCTION scan(v tsvector, q tsquery) RETURNS bool AS $$ BEGIN
+          IF q::text LIKE '%|%' THEN
+            RAISE feature_not_supported USING MESSAGE = 'unsupported ybgin index scan';
+          END IF;
+          RETURN ts_match_vq(v, q);
+        END $$ LANGUAGE plpgsql;
+        CREATE OPERATOR @@ (LEFTARG = tsvector, RIGHTARG = tsquery, FUNCTION = scan)";
+    let mut other = PgConnection::connect(&url).await.unwrap();
+    other.execute(operator).await.unwrap();
+    assert!(other.execute("SELECT 'a'::tsvector @@ 'a | b'::tsquery").await.is_err());
+    let store = PostgresStorage::connect(&url).await.unwrap();
+    for (n, title) in [(1, "maps"), (2, "weather"), (3, "taxes")] {
+        store.put(at(0), draft(n, 0).title(title).done()).await.unwrap();
+    }
+    let query = Query { text: "maps weather".into(), limit: 9, ..Query::default() };
+    assert_eq!(store.search(at(0), &query).await.unwrap().hits.len(), 2);
+}
+
+#[tokio::test]
+async fn a_version_1_database_is_migrated() {
+    let Some(url) = fresh("migrated").await else { return };
+    let store = PostgresStorage::connect(&url).await.unwrap();
+    store.put(at(0), draft(1, 0).done()).await.unwrap();
+    let downgrade = "DROP INDEX entities_by_update, entities_by_until, contents_by_title;
+        DELETE FROM homing_schema WHERE version > 1";
+    PgConnection::connect(&url).await.unwrap().execute(downgrade).await.unwrap();
+    let store = PostgresStorage::connect(&url).await.unwrap();
+    assert!(store.entity(&key(1).node_id()).await.unwrap().is_some());
 }

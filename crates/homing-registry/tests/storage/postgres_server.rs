@@ -42,7 +42,7 @@ pub(crate) async fn fresh(name: &str) -> Option<String> {
 }
 
 /// Not through `println!`, whose output a passing test keeps for itself.
-fn skip(name: &str, reason: &str) {
+pub(crate) fn skip(name: &str, reason: &str) {
     use std::io::Write;
     let line = format!("SKIPPED: PostgreSQL {name}: {reason}\n");
     std::io::stdout().write_all(line.as_bytes()).unwrap();

@@ -12,7 +12,7 @@ fn beside(backend: &Sqlite) -> Connection {
 }
 
 #[tokio::test]
-async fn what_was_answered_is_there_after_reopening() {
+async fn acknowledged_writes_survive_reopening() {
     let backend = backend::sqlite();
     backend.storage.put(at(0), draft(1, 0).title("kept words").done()).await.unwrap();
     let folder = backend.folder;
@@ -40,7 +40,7 @@ async fn a_newer_file_is_refused_and_left_alone() {
 }
 
 #[tokio::test]
-async fn no_database_is_refused() {
+async fn a_file_that_is_not_a_database_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("registry.db");
     std::fs::write(&path, "not a database at all, but long enough to look at".repeat(99)).unwrap();
@@ -65,6 +65,8 @@ async fn a_file_of_an_older_version_is_brought_up_to_date_with_its_index() {
         }
         let file = beside(&backend);
         let same = "UPDATE entities SET indexed = NULL, terms = x'00';
+                    DROP INDEX entities_by_update; DROP INDEX contents_by_title;
+                    DROP INDEX cards_by_fetch;
                     ALTER TABLE entities RENAME COLUMN terms TO profile;";
         file.execute_batch(&format!("{same} {older}")).unwrap();
         let folder = backend.folder;
@@ -107,7 +109,7 @@ async fn the_index_is_made_from_the_rows_after_every_kind_of_change() {
 }
 
 #[tokio::test]
-async fn a_full_disk_is_said_and_changes_nothing() {
+async fn a_full_disk_is_reported_and_changes_nothing() {
     let backend = backend::sqlite();
     backend.storage.put(at(0), draft(1, 0).done()).await.unwrap();
     let folder = backend.folder;
@@ -124,6 +126,7 @@ async fn a_full_disk_is_said_and_changes_nothing() {
         assert!(kept < 100, "80 pages have 320 kB");
     };
     assert!(matches!(error, StorageError::Full), "{error}");
+    assert!(matches!(small.writable().await, Err(StorageError::Full)));
     let at_end = small.totals(at(0)).await.unwrap();
     assert_eq!((at_end.entities, at_end.changes), (u64::from(kept), u64::from(kept)));
     assert!(small.entity(&key(kept + 1).node_id()).await.unwrap().is_none());
@@ -134,7 +137,7 @@ async fn a_full_disk_is_said_and_changes_nothing() {
 }
 
 #[tokio::test]
-async fn one_that_fails_does_not_take_its_batch_along() {
+async fn one_failing_write_does_not_fail_its_batch() {
     let backend = backend::sqlite();
     let poisoned = draft(13, 0).done();
     beside(&backend)

@@ -132,6 +132,10 @@ impl Cache {
         self.by_use.insert(slot.used, key.to_owned());
     }
 
+    pub(super) fn forget(&mut self, key: &str) {
+        self.remove(key);
+    }
+
     fn remove(&mut self, key: &str) -> Option<Slot> {
         let slot = self.slots.remove(key)?;
         self.by_use.remove(&slot.used);

@@ -228,6 +228,14 @@ impl Fetcher {
         identity
     }
 
+    /// Drops the cached result for a card served through a tunnel, since trust may have changed.
+    pub(crate) fn forget_tunnel_result(&self, record: &Record, network: Arc<dyn Network>) {
+        let source = record.card.as_ref().map(|c| self.source(record.node_id(), c, Some(network)));
+        if let Some(Ok(source @ Source::Tunnel { .. })) = source {
+            self.state().cache.forget(&source.key());
+        }
+    }
+
     fn source(
         &self,
         peer: NodeId,

@@ -85,7 +85,7 @@ impl std::fmt::Debug for Index {
 
 /// Terms of new entities, to be sorted: each list is then visited once for all of them, and in order.
 #[derive(Default)]
-struct Gathered {
+struct PendingTerms {
     /// Term, posting, where its word stands in `text`; no word: a facet.
     terms: Vec<(u64, lists::Posting, u32, u32)>,
     text: String,
@@ -94,7 +94,7 @@ struct Gathered {
 impl Index {
     /// Takes over many changes, in their order.
     pub(crate) fn apply_all(&mut self, changes: impl Iterator<Item = Change>) {
-        let mut gathered = Gathered::default();
+        let mut gathered = PendingTerms::default();
         for change in changes {
             match change {
                 Change::Terms { seq, old, new } if old.0.is_empty() => {
@@ -102,18 +102,18 @@ impl Index {
                 }
                 Change::Row(place) if self.slots.len() < 1 << PLACE_BITS => self.row(place),
                 other => {
-                    self.take_in(&mut gathered);
+                    self.flush(&mut gathered);
                     self.apply(other);
                 }
             }
         }
-        self.take_in(&mut gathered);
+        self.flush(&mut gathered);
     }
 
-    fn gather(&mut self, seq: i64, terms: &Terms, gathered: &mut Gathered) {
+    fn gather(&mut self, seq: i64, terms: &Terms, gathered: &mut PendingTerms) {
         let Some(at) = self.at(seq) else { return };
         self.slots[at].length = terms.length();
-        let Gathered { terms: all, text } = gathered;
+        let PendingTerms { terms: all, text } = gathered;
         terms.each(|term| match term {
             Term::Word(word, mark) => {
                 let from = text.len() as u32;
@@ -127,8 +127,8 @@ impl Index {
         });
     }
 
-    fn take_in(&mut self, gathered: &mut Gathered) {
-        let Gathered { mut terms, text } = std::mem::take(gathered);
+    fn flush(&mut self, gathered: &mut PendingTerms) {
+        let PendingTerms { mut terms, text } = std::mem::take(gathered);
         terms.sort_unstable();
         for same in terms.chunk_by(|a, b| a.0 == b.0) {
             let (term, posting, from, to) = same[0];

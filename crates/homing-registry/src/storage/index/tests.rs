@@ -180,10 +180,10 @@ fn it_finds_what_a_plain_list_finds_whatever_was_changed() {
     }
     assert!(renumbered, "the gaps were never closed");
     world.take_over();
-    let mut anew = Index::default();
+    let mut rebuilt = Index::default();
     for (seq, model) in &world.model {
-        anew.apply(Change::Row(model.place));
-        anew.apply(Change::Terms { seq: *seq, old: Terms::default(), new: model.terms() });
+        rebuilt.apply(Change::Row(model.place));
+        rebuilt.apply(Change::Terms { seq: *seq, old: Terms::default(), new: model.terms() });
     }
-    assert_eq!(world.index.difference(&anew), None);
+    assert_eq!(world.index.difference(&rebuilt), None);
 }

@@ -7,6 +7,7 @@ use homing_base::{NodeId, Now, Record, Seq, Wall};
 use sqlx::postgres::PgRow;
 use sqlx::{PgConnection, Row};
 
+use super::statement;
 use super::writer::{Answer, Failure, Work};
 use crate::entity::StoredCard;
 use crate::limits::ENTITIES_MAX;
@@ -82,7 +83,7 @@ impl<'c> Batch<'c> {
         verified: &'c Verified,
     ) -> Outcome<Self> {
         let sql = "SELECT entities, versions, changes, known FROM ledger WHERE one FOR UPDATE";
-        let row = sqlx::query(sql).fetch_one(&mut *connection).await?;
+        let row = statement(sql).fetch_one(&mut *connection).await?;
         let ledger = Ledger {
             entities: row.try_get(0)?,
             versions: row.try_get(1)?,
@@ -124,13 +125,13 @@ impl<'c> Batch<'c> {
                      e.indexed, e.registered, e.updated, e.source, c.record, c.listing, k.sha256
                    FROM entities e JOIN contents c ON c.seq = e.seq
                    LEFT JOIN cards k ON k.seq = e.seq WHERE e.node_id = ANY($1)";
-        for row in sqlx::query(sql).bind(&ids).fetch_all(&mut *self.connection).await? {
+        for row in statement(sql).bind(&ids).fetch_all(&mut *self.connection).await? {
             let id = rows::bytes32(row.try_get(0)?)?;
             let state = self.state(&row)?;
             self.states.insert(NodeId(id), state);
         }
         let sql = "SELECT node_id, sequence, until FROM floors WHERE node_id = ANY($1)";
-        for row in sqlx::query(sql).bind(&ids).fetch_all(&mut *self.connection).await? {
+        for row in statement(sql).bind(&ids).fetch_all(&mut *self.connection).await? {
             let floor = (rows::seq(row.try_get(1)?), rows::wall(row.try_get(2)?));
             self.floors.insert(NodeId(rows::bytes32(row.try_get(0)?)?), floor);
         }
@@ -311,7 +312,7 @@ impl<'c> Batch<'c> {
     /// listing still holds: nothing came, and the record says of its card and itself what it said.
     fn exchange_card(&mut self, state: &mut State, registration: &Registration) -> bool {
         let record = &registration.record;
-        if let Some(card) = fitting(record, registration.card.as_ref()) {
+        if let Some(card) = matching_card(record, registration.card.as_ref()) {
             self.store_card(state, card);
             return false;
         }
@@ -355,7 +356,9 @@ impl<'c> Batch<'c> {
 
     /// The same record came again: perhaps with the card that was missing.
     fn complete(&mut self, registration: &Registration) {
-        let Some(card) = fitting(&registration.record, registration.card.as_ref()) else { return };
+        let Some(card) = matching_card(&registration.record, registration.card.as_ref()) else {
+            return;
+        };
         let id = registration.record.node_id();
         let Some(mut state) = self.states.remove(&id) else { return };
         if state.card.is_none() {
@@ -367,7 +370,7 @@ impl<'c> Batch<'c> {
 
     fn card(&mut self, id: &NodeId, card: &StoredCard, listing: &Listing) -> bool {
         let Some(mut state) = self.states.remove(id) else { return false };
-        let fits = fitting(&state.record, Some(card)).is_some();
+        let fits = matching_card(&state.record, Some(card)).is_some();
         if fits {
             self.store_card(&mut state, card);
             self.describe(&mut state, listing.clone());
@@ -378,7 +381,7 @@ impl<'c> Batch<'c> {
 }
 
 /// The card, if it is the one that the record names.
-fn fitting<'c>(record: &Record, card: Option<&'c StoredCard>) -> Option<&'c StoredCard> {
+fn matching_card<'c>(record: &Record, card: Option<&'c StoredCard>) -> Option<&'c StoredCard> {
     let named = record.card.as_ref()?;
     card.filter(|card| card.sha256 == named.sha256 && !record.is_withdrawn())
 }

@@ -21,17 +21,17 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use homing_base::{Address, Name, NodeId, Now, Wall};
-use sqlx::postgres::{PgConnectOptions, PgPoolOptions};
-use sqlx::{Executor, PgPool};
+use sqlx::postgres::{PgArguments, PgConnectOptions, PgPoolOptions};
+use sqlx::{PgPool, Postgres, SqlSafeStr};
 
 pub use schema::SCHEMA_VERSION;
 use writer::{Answer, Work, Writer};
 
-use super::rows::int;
+use super::rows::{SUMMARY, int};
 use super::verified::{Verified, damaged};
 use super::{
-    Change, Count, Cursor, Filter, Hits, Page, Put, Query, Registration, Storage, StorageError,
-    Swept, Totals, Version,
+    Browse, Change, Count, Cursor, Filter, Hits, Page, Put, Query, Registration, Storage,
+    StorageError, Summary, Swept, Totals, Version,
 };
 use crate::entity::{Entity, StoredCard};
 use crate::limits::IMPORT_MAX;
@@ -59,20 +59,12 @@ impl PostgresStorage {
     /// database of a newer version. Neither repeats the URL, which may hold a password.
     pub async fn connect(url: &str) -> Result<Self, StorageError> {
         let options = PgConnectOptions::from_str(url)
-            .map_err(|_| damaged("not a URL of a PostgreSQL database: postgres://host/name"))?;
+            .map_err(|_| damaged("invalid PostgreSQL URL; expected postgres://host/name"))?;
         let pool = PgPoolOptions::new()
             .max_connections(CONNECTIONS_MAX)
             .acquire_timeout(ACQUIRE_TIMEOUT)
-            .after_connect(|connection, _| {
-                Box::pin(async move {
-                    // Words are common or rare: a plan for one does not suit the other. Databases
-                    // that do not know the setting have no such plans.
-                    let set = connection.execute("SET plan_cache_mode = force_custom_plan").await;
-                    drop(set);
-                    Ok(())
-                })
-            })
-            .connect_with(options)
+            // PgBouncer rejects this startup parameter by default, and no column is a float.
+            .connect_with(options.extra_float_digits(None))
             .await
             .map_err(|e| failed(&e))?;
         schema::prepare(&pool).await?;
@@ -82,7 +74,26 @@ impl PostgresStorage {
     }
 }
 
-/// What PostgreSQL says, in our words.
+type Statement<'q> = sqlx::query::Query<'q, Postgres, PgArguments>;
+
+/// Creates an unnamed statement, which must run inside a transaction.
+///
+/// A transaction pooler may switch server connections between transactions, so named statements get
+/// lost or mixed up. The driver prepares and executes in two round trips, and only a transaction
+/// keeps both on one connection.
+fn statement<'q>(sql: impl SqlSafeStr) -> Statement<'q> {
+    sqlx::query(sql).persistent(false)
+}
+
+/// Classifies a failed `COMMIT`. Only a transaction conflict proves that it was rolled back.
+fn commit_failed(error: &sqlx::Error) -> StorageError {
+    match is_conflict(error) {
+        true => failed(error),
+        false => StorageError::Unconfirmed { what: error.to_string() },
+    }
+}
+
+/// Classifies a PostgreSQL error.
 fn failed(error: &sqlx::Error) -> StorageError {
     use sqlx::Error as E;
     let code = match error {
@@ -90,7 +101,8 @@ fn failed(error: &sqlx::Error) -> StorageError {
         _ => None,
     };
     let code = code.as_deref().unwrap_or("");
-    // 53100: disk full. 08: connection. 57P: shutting down, starting up. 53300: too many connections.
+    // 53100: disk full. 08: connection. 53: out of resources. 57: cancelled or restarting.
+    // 55P03: lock timeout. 25006: read-only, as during a failover.
     if code == "53100" {
         return StorageError::Full;
     }
@@ -98,18 +110,21 @@ fn failed(error: &sqlx::Error) -> StorageError {
         error,
         E::Io(_) | E::Tls(_) | E::PoolTimedOut | E::PoolClosed | E::WorkerCrashed | E::Protocol(_)
     );
-    let passing = code.starts_with("08") || code.starts_with("57P") || code == "53300";
-    StorageError::Database { what: error.to_string(), retryable: lost || passing || gave_up(error) }
+    let passing = ["08", "53", "57", "55P03", "25006"].iter().any(|class| code.starts_with(class));
+    StorageError::Database {
+        what: error.to_string(),
+        retryable: lost || passing || is_conflict(error),
+    }
 }
 
 /// Whether the database gave a transaction up so that another could go on (class 40).
-fn gave_up(error: &sqlx::Error) -> bool {
+fn is_conflict(error: &sqlx::Error) -> bool {
     let code = error.as_database_error().and_then(|e| e.code());
     code.is_some_and(|code| code == "40001" || code == "40P01")
 }
 
 fn unexpected() -> StorageError {
-    damaged("the writer answered another question")
+    damaged("unexpected reply from the database writer")
 }
 
 #[async_trait]
@@ -162,6 +177,27 @@ impl Storage for PostgresStorage {
         search::page(self, now, filter, after, limit).await
     }
 
+    async fn browse(
+        &self,
+        now: Now,
+        browse: &Browse,
+        after: Option<&Cursor>,
+        limit: u32,
+    ) -> Result<Page<Entity>, StorageError> {
+        search::browse(self, now, browse, after, limit).await
+    }
+
+    async fn summaries(&self, ids: Vec<NodeId>) -> Result<Vec<Summary>, StorageError> {
+        let ids: Vec<_> = ids.iter().map(|id| id.0.to_vec()).collect();
+        let query = read::dynamic_statement(format!("{SUMMARY} WHERE e.node_id = ANY($1)"));
+        read::summaries(self, query.bind(ids)).await
+    }
+
+    async fn registered(&self, after: i64, limit: u32) -> Result<Vec<Summary>, StorageError> {
+        let sql = format!("{SUMMARY} WHERE e.seq > $1 AND e.source = 0 ORDER BY e.seq LIMIT $2");
+        read::summaries(self, read::dynamic_statement(sql).bind(after).bind(i64::from(limit))).await
+    }
+
     async fn history(
         &self,
         id: &NodeId,
@@ -186,8 +222,10 @@ impl Storage for PostgresStorage {
     async fn heartbeat(&self, id: &NodeId, at: Wall) -> Result<bool, StorageError> {
         let sql = "UPDATE entities SET heartbeat = $2 WHERE node_id = $1 AND withdrawn = FALSE
             AND (heartbeat IS NULL OR heartbeat < $2)";
-        let query = sqlx::query(sql).bind(id.0.to_vec()).bind(int(at.0));
-        let done = query.execute(&self.pool).await.map_err(|e| failed(&e))?;
+        let query = statement(sql).bind(id.0.to_vec()).bind(int(at.0));
+        let mut transaction = self.pool.begin().await.map_err(|e| failed(&e))?;
+        let done = query.execute(&mut *transaction).await.map_err(|e| failed(&e))?;
+        transaction.commit().await.map_err(|e| commit_failed(&e))?;
         Ok(done.rows_affected() > 0)
     }
 
@@ -226,7 +264,10 @@ impl Storage for PostgresStorage {
     }
 
     async fn ready(&self) -> Result<(), StorageError> {
-        sqlx::query("SELECT 1").execute(&self.pool).await.map_err(|e| failed(&e))?;
-        Ok(())
+        self.all(statement("SELECT 1 FROM ledger")).await.map(drop)
+    }
+
+    async fn writable(&self) -> Result<(), StorageError> {
+        self.all(statement("UPDATE ledger SET known = known WHERE FALSE")).await.map(drop)
     }
 }

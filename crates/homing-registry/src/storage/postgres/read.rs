@@ -3,16 +3,15 @@
 use std::collections::BTreeMap;
 
 use homing_base::{NodeId, Now};
-use sqlx::postgres::{PgArguments, PgRow};
-use sqlx::query::Query;
+use sqlx::postgres::PgRow;
 use sqlx::{AssertSqlSafe, Postgres, Row};
 
-use super::{PostgresStorage, failed};
+use super::{PostgresStorage, Statement, failed, statement};
 use crate::entity::{Entity, StoredCard};
 use crate::limits::{HISTORY_MAX, PAGE_MAX};
 use crate::storage::cursor::List;
 use crate::storage::rows::{self, int};
-use crate::storage::{Change, Count, Cursor, Page, StorageError, Totals, Version};
+use crate::storage::{Change, Count, Cursor, Page, StorageError, Summary, Totals, Version};
 
 /// Changes, categories or tags of one answer.
 const ANSWER_MAX: u32 = 10_000;
@@ -25,19 +24,18 @@ const TABLES: &str = "entities e JOIN contents c ON c.seq = e.seq
   LEFT JOIN cards k ON k.seq = e.seq LEFT JOIN words w ON w.seq = e.seq";
 
 type Outcome<T> = Result<T, StorageError>;
-type Question<'q> = Query<'q, Postgres, PgArguments>;
 
 /// A query whose text is put together of our own constants; what users say is only ever bound.
-pub(super) fn question<'q>(sql: String) -> Question<'q> {
-    sqlx::query(AssertSqlSafe(sql))
+pub(super) fn dynamic_statement<'q>(sql: String) -> Statement<'q> {
+    statement(AssertSqlSafe(sql))
 }
 
 /// `SELECT` of whole entities; `rest` begins with `WHERE`.
-pub(super) fn entities_where<'q>(rest: &str) -> Question<'q> {
-    question(format!("SELECT {COLUMNS} FROM {TABLES} {rest}"))
+pub(super) fn entities_where<'q>(rest: &str) -> Statement<'q> {
+    dynamic_statement(format!("SELECT {COLUMNS} FROM {TABLES} {rest}"))
 }
 
-fn column<'r, T: sqlx::Decode<'r, Postgres> + sqlx::Type<Postgres>>(
+pub(super) fn column<'r, T: sqlx::Decode<'r, Postgres> + sqlx::Type<Postgres>>(
     row: &'r PgRow,
     place: usize,
 ) -> Outcome<T> {
@@ -45,8 +43,15 @@ fn column<'r, T: sqlx::Decode<'r, Postgres> + sqlx::Type<Postgres>>(
 }
 
 impl PostgresStorage {
-    pub(super) async fn all(&self, query: Question<'_>) -> Outcome<Vec<PgRow>> {
-        query.fetch_all(&self.pool).await.map_err(|e| failed(&e))
+    pub(super) async fn all(&self, query: Statement<'_>) -> Outcome<Vec<PgRow>> {
+        let mut transaction = self.pool.begin().await.map_err(|e| failed(&e))?;
+        let rows = query.fetch_all(&mut *transaction).await.map_err(|e| failed(&e))?;
+        transaction.commit().await.map_err(|e| failed(&e))?;
+        Ok(rows)
+    }
+
+    pub(super) async fn one(&self, query: Statement<'_>) -> Outcome<PgRow> {
+        self.all(query).await?.pop().ok_or_else(|| failed(&sqlx::Error::RowNotFound))
     }
 
     /// The entity of a row, its place in the order of registration, and its profile.
@@ -72,7 +77,7 @@ impl PostgresStorage {
         Ok((column(row, 9)?, entity, profile))
     }
 
-    async fn entities(&self, query: Question<'_>) -> Outcome<Vec<Entity>> {
+    async fn entities(&self, query: Statement<'_>) -> Outcome<Vec<Entity>> {
         let rows = self.all(query).await?;
         rows.iter().map(|row| self.entity_of(row).map(|(_, entity, _)| entity)).collect()
     }
@@ -118,7 +123,7 @@ pub(super) async fn history(
           SELECT h.id, h.record, h.received, h.source
           FROM history h JOIN entities e ON e.seq = h.entity WHERE e.node_id = $1) v
         WHERE $2::bigint IS NULL OR id < $2 ORDER BY id DESC LIMIT $3";
-    let query = sqlx::query(sql).bind(id.0.to_vec()).bind(place).bind(wanted as i64 + 1);
+    let query = statement(sql).bind(id.0.to_vec()).bind(place).bind(wanted as i64 + 1);
     let mut rows = store.all(query).await?;
     let more = rows.len() > wanted;
     rows.truncate(wanted);
@@ -147,7 +152,7 @@ pub(super) async fn counts(
     let sql = "SELECT c.listing FROM entities e JOIN contents c ON c.seq = e.seq
         WHERE e.withdrawn = FALSE AND e.expires <= $1";
     let mut less = BTreeMap::<String, i64>::new();
-    for row in store.all(sqlx::query(sql).bind(int(now.wall.0))).await? {
+    for row in store.all(statement(sql).bind(int(now.wall.0))).await? {
         let counted = rows::counted(&rows::listing_of(column(&row, 0)?)?).into_iter();
         counted.filter(|(k, _)| *k == kind).for_each(|(_, n)| *less.entry(n).or_default() += 1);
     }
@@ -155,7 +160,7 @@ pub(super) async fn counts(
     let sql = "SELECT name, count FROM counts WHERE kind = $1 ORDER BY count DESC, name LIMIT $2";
     let wanted = (limit + less.len()) as i64;
     let mut alive = Vec::new();
-    for row in store.all(sqlx::query(sql).bind(kind.to_string()).bind(wanted)).await? {
+    for row in store.all(statement(sql).bind(kind.to_string()).bind(wanted)).await? {
         let (name, count): (String, i64) = (column(&row, 0)?, column(&row, 1)?);
         let count = count - less.get(&name).copied().unwrap_or(0);
         alive.push(Count { name, count: u64::try_from(count).unwrap_or(0) });
@@ -174,7 +179,7 @@ pub(super) async fn changes(
     let sql = "SELECT c.number, c.kind, c.node_id, c.sequence, c.at, e.name FROM changes c
         LEFT JOIN entities e ON e.node_id = c.node_id WHERE c.number > $1 ORDER BY c.number LIMIT $2";
     let limit = i64::from(limit.min(ANSWER_MAX));
-    let rows = store.all(sqlx::query(sql).bind(int(after)).bind(limit)).await?;
+    let rows = store.all(statement(sql).bind(int(after)).bind(limit)).await?;
     let change = |row: &PgRow| {
         Ok(Change {
             number: column::<i64>(row, 0)?.unsigned_abs(),
@@ -194,8 +199,8 @@ pub(super) async fn totals(store: &PostgresStorage, now: Now) -> Outcome<Totals>
         (SELECT count(*) FROM entities WHERE withdrawn = TRUE),
         (SELECT count(*) FROM cards), (SELECT changes FROM ledger),
         (SELECT count(*) FROM (SELECT 1 FROM evidence GROUP BY node_id, sequence) pairs)";
-    let query = sqlx::query(sql).bind(int(now.wall.0));
-    let row = query.fetch_one(&store.pool).await.map_err(|e| failed(&e))?;
+    let query = statement(sql).bind(int(now.wall.0));
+    let row = store.one(query).await?;
     let count = |place| column::<i64>(&row, place).map(i64::unsigned_abs);
     Ok(Totals {
         entities: count(0)?,
@@ -204,4 +209,19 @@ pub(super) async fn totals(store: &PostgresStorage, now: Now) -> Outcome<Totals>
         changes: count(3)?,
         evidence: count(4)?,
     })
+}
+
+pub(super) async fn summaries(
+    store: &PostgresStorage,
+    query: Statement<'_>,
+) -> Outcome<Vec<Summary>> {
+    let summary = |row: &PgRow| {
+        Ok(Summary {
+            position: column(row, 0)?,
+            node_id: NodeId(rows::bytes32(column(row, 1)?)?),
+            digest: rows::bytes32(column(row, 2)?)?,
+            has_card: column(row, 3)?,
+        })
+    };
+    store.all(query).await?.iter().map(summary).collect()
 }

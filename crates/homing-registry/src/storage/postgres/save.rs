@@ -4,6 +4,7 @@ use homing_base::{NodeId, Now};
 use sqlx::Row;
 
 use super::batch::{Batch, Outcome};
+use super::statement;
 use crate::limits::{CHANGES_MAX, EVIDENCE_MAX, HISTORY_MAX};
 use crate::storage::rows::{self, int};
 use crate::storage::words::Indexed;
@@ -25,7 +26,7 @@ impl Batch<'_> {
         self.save_changes().await?;
         let ledger = self.ledger;
         let sql = "UPDATE ledger SET entities = $1, versions = $2, changes = $3, known = $4";
-        let update = sqlx::query(sql).bind(ledger.entities).bind(ledger.versions);
+        let update = statement(sql).bind(ledger.entities).bind(ledger.versions);
         update.bind(ledger.changes).bind(ledger.known).execute(&mut *self.connection).await?;
         Ok(())
     }
@@ -59,7 +60,7 @@ impl Batch<'_> {
               source = EXCLUDED.source, indexed = EXCLUDED.indexed,
               heartbeat = CASE WHEN entities.withdrawn OR EXCLUDED.withdrawn THEN NULL
                           ELSE entities.heartbeat END";
-        let query = sqlx::query(sql).bind(&seqs).bind(ids).bind(names);
+        let query = statement(sql).bind(&seqs).bind(ids).bind(names);
         let query = query.bind(each(|s| int(s.head.sequence.0))).bind(digests);
         let query = query.bind(each(|s| int(s.record.issued.0)));
         let query = query.bind(each(|s| int(s.head.expires.0))).bind(withdrawn);
@@ -70,7 +71,7 @@ impl Batch<'_> {
         let sql = "INSERT INTO contents (seq, record, listing)
             SELECT * FROM UNNEST($1::bigint[], $2::bytea[], $3::text[])
             ON CONFLICT (seq) DO UPDATE SET record = EXCLUDED.record, listing = EXCLUDED.listing";
-        let query = sqlx::query(sql).bind(seqs).bind(records).bind(listings);
+        let query = statement(sql).bind(seqs).bind(records).bind(listings);
         query.execute(&mut *self.connection).await?;
         Ok(())
     }
@@ -94,14 +95,14 @@ impl Batch<'_> {
         let sql = "INSERT INTO words (seq, search, profile)
             SELECT s, t::tsvector, p FROM UNNEST($1::bigint[], $2::text[], $3::bytea[]) AS n (s, t, p)
             ON CONFLICT (seq) DO UPDATE SET search = EXCLUDED.search, profile = EXCLUDED.profile";
-        let query = sqlx::query(sql).bind(seqs).bind(texts).bind(profiles);
+        let query = statement(sql).bind(seqs).bind(texts).bind(profiles);
         query.execute(&mut *self.connection).await?;
         Ok(())
     }
 
     async fn delete(&mut self, sql: &'static str, seqs: Vec<i64>) -> Outcome<()> {
         if !seqs.is_empty() {
-            sqlx::query(sql).bind(seqs).execute(&mut *self.connection).await?;
+            statement(sql).bind(seqs).execute(&mut *self.connection).await?;
         }
         Ok(())
     }
@@ -127,7 +128,7 @@ impl Batch<'_> {
             SELECT * FROM UNNEST($1::bigint[], $2::bytea[], $3::bigint[], $4::bytea[])
             ON CONFLICT (seq) DO UPDATE SET sha256 = EXCLUDED.sha256, fetched = EXCLUDED.fetched,
               bytes = EXCLUDED.bytes";
-        let query = sqlx::query(sql).bind(seqs).bind(digests).bind(fetched).bind(bytes);
+        let query = statement(sql).bind(seqs).bind(digests).bind(fetched).bind(bytes);
         query.execute(&mut *self.connection).await?;
         Ok(())
     }
@@ -146,12 +147,12 @@ impl Batch<'_> {
         let sources: Vec<_> = replaced.iter().map(|r| r.source).collect();
         let sql = "INSERT INTO history (id, entity, record, received, source)
             SELECT * FROM UNNEST($1::bigint[], $2::bigint[], $3::bytea[], $4::bigint[], $5::smallint[])";
-        let query = sqlx::query(sql).bind(ids).bind(&entities).bind(records);
+        let query = statement(sql).bind(ids).bind(&entities).bind(records);
         query.bind(received).bind(sources).execute(&mut *self.connection).await?;
         let sql = "DELETE FROM history h USING UNNEST($1::bigint[]) AS e (entity)
             WHERE h.entity = e.entity AND h.id <= (SELECT id FROM history o
               WHERE o.entity = e.entity ORDER BY id DESC LIMIT 1 OFFSET $2)";
-        let query = sqlx::query(sql).bind(entities).bind(i64::from(HISTORY_MAX) - 1);
+        let query = statement(sql).bind(entities).bind(i64::from(HISTORY_MAX) - 1);
         query.execute(&mut *self.connection).await?;
         Ok(())
     }
@@ -162,7 +163,7 @@ impl Batch<'_> {
                 SELECT $1, $2, $3, $4
                 WHERE (SELECT count(*) FROM evidence WHERE node_id = $1) < $5
                 ON CONFLICT DO NOTHING";
-            let query = sqlx::query(sql).bind(record.node_id().0.to_vec());
+            let query = statement(sql).bind(record.node_id().0.to_vec());
             let query = query.bind(int(record.sequence.0)).bind(record.digest().to_vec());
             let query = query.bind(record.bytes()).bind(i64::from(EVIDENCE_MAX));
             query.execute(&mut *self.connection).await?;
@@ -176,13 +177,13 @@ impl Batch<'_> {
                 "UPDATE entities SET until = greatest(until, $2) WHERE node_id = $1",
                 "UPDATE floors SET until = greatest(until, $2) WHERE node_id = $1",
             ] {
-                let query = sqlx::query(sql).bind(id.0.to_vec()).bind(int(until.0));
+                let query = statement(sql).bind(id.0.to_vec()).bind(int(until.0));
                 query.execute(&mut *self.connection).await?;
             }
         }
         let gone: Vec<_> = self.gone_floors.drain(..).map(|id| id.0.to_vec()).collect();
         if !gone.is_empty() {
-            let query = sqlx::query("DELETE FROM floors WHERE node_id = ANY($1)").bind(gone);
+            let query = statement("DELETE FROM floors WHERE node_id = ANY($1)").bind(gone);
             query.execute(&mut *self.connection).await?;
         }
         Ok(())
@@ -200,10 +201,10 @@ impl Batch<'_> {
         let sql = "INSERT INTO counts (kind, name, count)
             SELECT * FROM UNNEST($1::text[], $2::text[], $3::bigint[])
             ON CONFLICT (kind, name) DO UPDATE SET count = counts.count + EXCLUDED.count";
-        let query = sqlx::query(sql).bind(kinds).bind(&names).bind(by);
+        let query = statement(sql).bind(kinds).bind(&names).bind(by);
         query.execute(&mut *self.connection).await?;
-        let sql = "DELETE FROM counts WHERE name = ANY($1) AND count <= 0";
-        sqlx::query(sql).bind(names).execute(&mut *self.connection).await?;
+        let sql = "DELETE FROM counts WHERE kind IN ('c', 't') AND name = ANY($1) AND count <= 0";
+        statement(sql).bind(names).execute(&mut *self.connection).await?;
         Ok(())
     }
 
@@ -221,10 +222,10 @@ impl Batch<'_> {
         let at: Vec<_> = notes.iter().map(|n| n.at).collect();
         let sql = "INSERT INTO changes (number, kind, node_id, sequence, at)
             SELECT * FROM UNNEST($1::bigint[], $2::smallint[], $3::bytea[], $4::bigint[], $5::bigint[])";
-        let query = sqlx::query(sql).bind(numbers).bind(kinds).bind(ids).bind(sequences);
+        let query = statement(sql).bind(numbers).bind(kinds).bind(ids).bind(sequences);
         query.bind(at).execute(&mut *self.connection).await?;
         let oldest = self.ledger.changes - int(CHANGES_MAX);
-        let query = sqlx::query("DELETE FROM changes WHERE number <= $1").bind(oldest);
+        let query = statement("DELETE FROM changes WHERE number <= $1").bind(oldest);
         query.execute(&mut *self.connection).await?;
         Ok(())
     }
@@ -237,7 +238,7 @@ impl Batch<'_> {
         let sql = "SELECT e.seq, e.node_id, e.sequence, e.until, c.listing
             FROM entities e JOIN contents c ON c.seq = e.seq
             WHERE e.withdrawn = FALSE AND e.expires <= $1 ORDER BY e.expires, e.seq LIMIT $2";
-        let expired = sqlx::query(sql).bind(at).bind(SWEEP_MAX);
+        let expired = statement(sql).bind(at).bind(SWEEP_MAX);
         let expired = expired.fetch_all(&mut *self.connection).await?;
         let (mut seqs, mut ids) = (Vec::<i64>::new(), Vec::<Vec<u8>>::new());
         for row in &expired {
@@ -252,11 +253,11 @@ impl Batch<'_> {
         }
         let sql = "INSERT INTO floors (node_id, sequence, until)
             SELECT node_id, sequence, until FROM entities WHERE seq = ANY($1) AND until > $2";
-        let floors = sqlx::query(sql).bind(&seqs).bind(at);
+        let floors = statement(sql).bind(&seqs).bind(at);
         let floors = floors.execute(&mut *self.connection).await?.rows_affected();
         let sql = "SELECT seq, node_id FROM entities WHERE withdrawn AND until <= $1
             ORDER BY until, seq LIMIT $2";
-        let tombstones = sqlx::query(sql).bind(at).bind(SWEEP_MAX);
+        let tombstones = statement(sql).bind(at).bind(SWEEP_MAX);
         let tombstones = tombstones.fetch_all(&mut *self.connection).await?;
         for row in &tombstones {
             let id = NodeId(rows::bytes32(row.try_get(1)?)?);
@@ -265,7 +266,7 @@ impl Batch<'_> {
             self.states.remove(&id);
         }
         self.remove(&seqs, &ids).await?;
-        let old = sqlx::query("DELETE FROM floors WHERE until <= $1").bind(at);
+        let old = statement("DELETE FROM floors WHERE until <= $1").bind(at);
         let old = old.execute(&mut *self.connection).await?.rows_affected();
         self.ledger.known += int(floors) - int(old) - seqs.len() as i64;
         let full = |n: usize| n as i64 == SWEEP_MAX;
@@ -285,9 +286,9 @@ impl Batch<'_> {
             "DELETE FROM cards WHERE seq = ANY($1)",
             "DELETE FROM history WHERE entity = ANY($1)",
         ] {
-            sqlx::query(sql).bind(seqs).execute(&mut *self.connection).await?;
+            statement(sql).bind(seqs).execute(&mut *self.connection).await?;
         }
-        let query = sqlx::query("DELETE FROM evidence WHERE node_id = ANY($1)").bind(ids);
+        let query = statement("DELETE FROM evidence WHERE node_id = ANY($1)").bind(ids);
         query.execute(&mut *self.connection).await?;
         Ok(())
     }

@@ -8,6 +8,7 @@
 use sqlx::{Executor, PgPool, Row};
 
 use super::failed;
+use super::statement;
 use crate::storage::StorageError;
 
 /// The schema that this version writes.
@@ -17,13 +18,13 @@ pub const SCHEMA_VERSION: i64 = MIGRATIONS.len() as i64;
 const LOCK: i64 = 0x686f_6d69_6e67_2072;
 
 const MIGRATIONS: &[&str] = &["
--- One row: whoever writes holds it until the commit. Numbers are therefore given in the order of commits,
--- and whoever has seen one has seen all before it, which a sequence object cannot promise.
+-- A single row that each writer locks until it commits. Unlike a sequence object, it makes numbers
+-- become visible in order.
 CREATE TABLE ledger (one BOOLEAN PRIMARY KEY CHECK (one), entities BIGINT NOT NULL,
   versions BIGINT NOT NULL, changes BIGINT NOT NULL, known BIGINT NOT NULL);
 INSERT INTO ledger VALUES (TRUE, 0, 0, 0, 0);
--- seq is the order of registration and never given twice. Times are Unix milliseconds. until: the row, or
--- the floor that a sweep leaves, stands at least so long. indexed: digest of what `words` has.
+-- seq: registration order, never reused. Times are Unix milliseconds. until: end of replay protection.
+-- indexed: digest of the index entry, or NULL if there is none.
 CREATE TABLE entities (
   seq BIGINT PRIMARY KEY, node_id BYTEA NOT NULL UNIQUE, name TEXT,
   sequence BIGINT NOT NULL, digest BYTEA NOT NULL, issued BIGINT NOT NULL, expires BIGINT NOT NULL,
@@ -51,12 +52,18 @@ CREATE TABLE changes (
 CREATE TABLE counts (
   kind TEXT NOT NULL, name TEXT NOT NULL, count BIGINT NOT NULL, PRIMARY KEY (kind, name));
 CREATE INDEX counts_by_count ON counts (kind, count DESC, name);
+", r"
+CREATE INDEX entities_by_update ON entities (updated ASC, seq ASC);
+CREATE INDEX entities_by_until ON entities (until ASC) WHERE withdrawn;
+-- The JSON operators reject an escaped NUL, which a card's pricing may contain.
+CREATE INDEX contents_by_title ON contents
+  (substr(lower(replace(listing, '\u0000', '\u0020')::json ->> 'title'), 1, 40) ASC, seq ASC);
 "];
 
 /// Brings the schema up to date, or refuses a newer one.
 pub(super) async fn prepare(pool: &PgPool) -> Result<(), StorageError> {
     let mut transaction = pool.begin().await.map_err(|e| failed(&e))?;
-    let lock = sqlx::query("SELECT pg_advisory_xact_lock($1)").bind(LOCK);
+    let lock = statement("SELECT pg_advisory_xact_lock($1)").bind(LOCK);
     lock.execute(&mut *transaction).await.map_err(|e| failed(&e))?;
     transaction
         .execute("CREATE TABLE IF NOT EXISTS homing_schema (version BIGINT PRIMARY KEY)")
@@ -70,7 +77,7 @@ pub(super) async fn prepare(pool: &PgPool) -> Result<(), StorageError> {
     for version in found..SCHEMA_VERSION {
         let place = usize::try_from(version).unwrap_or(0);
         transaction.execute(MIGRATIONS[place]).await.map_err(|e| failed(&e))?;
-        let note = sqlx::query("INSERT INTO homing_schema (version) VALUES ($1)").bind(version + 1);
+        let note = statement("INSERT INTO homing_schema (version) VALUES ($1)").bind(version + 1);
         note.execute(&mut *transaction).await.map_err(|e| failed(&e))?;
     }
     transaction.commit().await.map_err(|e| failed(&e))

@@ -9,10 +9,12 @@ use homing_base::{NodeId, Now};
 use sqlx::Row;
 use sqlx::postgres::PgRow;
 
-use super::read::{entities_where, question};
+use super::read::{column, dynamic_statement, entities_where};
+use super::statement;
 use super::{PostgresStorage, failed};
 use crate::entity::{Entity, HEARTBEAT_LIFE_MS, Status};
 use crate::limits::{HITS_MAX, OFFSET_MAX, PAGE_MAX};
+use crate::storage::browse::{Browse, Dialect};
 use crate::storage::cursor::List;
 use crate::storage::rank::{
     self, CANDIDATES_MAX, Candidate, Expression, FREQUENCY_MAX, Ranking, TOTAL_MAX, Term, Word,
@@ -20,6 +22,16 @@ use crate::storage::rank::{
 use crate::storage::rows::{self, int};
 use crate::storage::words;
 use crate::storage::{Cursor, Filter, Hit, Hits, Page, Query, Score, StorageError};
+
+const MATCH_INDEXED: &str = "w.search @@ $1::tsquery";
+/// The same condition as a function call, which the planner never evaluates with the index.
+const MATCH_UNINDEXED: &str = "ts_match_vq(w.search, $1::tsquery)";
+
+const DIALECT: Dialect = Dialect {
+    title: r"lower(replace(c.listing, '\u0000', '\u0020')::json ->> 'title')",
+    find: "strpos",
+    placeholder: |n| format!("${}", n + 5),
+};
 
 type Outcome<T> = Result<T, StorageError>;
 
@@ -66,7 +78,7 @@ fn from(expression: &Expression, status: Option<Status>) -> String {
         ),
         false => format!(
             "FROM words w JOIN entities e ON e.seq = w.seq
-             WHERE {named} AND w.search @@ $1::tsquery AND {condition}"
+             WHERE {named} AND {MATCH_INDEXED} AND {condition}"
         ),
     }
 }
@@ -79,9 +91,30 @@ struct Search<'s> {
 
 impl Search<'_> {
     async fn rows(&self, sql: String, text: &str, limit: i64) -> Outcome<Vec<PgRow>> {
+        self.rows_with(sql, text, limit, &[]).await
+    }
+
+    /// Runs a query built with [`from`], binding `extra` as `$5` and up.
+    async fn rows_with(
+        &self,
+        sql: String,
+        text: &str,
+        limit: i64,
+        extra: &[String],
+    ) -> Outcome<Vec<PgRow>> {
         let silent = int(self.now.wall.0.saturating_sub(HEARTBEAT_LIFE_MS));
-        let query = question(sql).bind(text.to_owned()).bind(int(self.now.wall.0));
-        self.store.all(query.bind(silent).bind(limit)).await
+        let bound = |sql| {
+            let query = dynamic_statement(sql).bind(text.to_owned()).bind(int(self.now.wall.0));
+            extra.iter().fold(query.bind(silent).bind(limit), |q, text| q.bind(text.clone()))
+        };
+        match self.store.all(bound(sql.clone())).await {
+            // YugabyteDB plans an index scan for OR and then fails with "unsupported ybgin index
+            // scan" (yugabyte-db issues 9960 and 26035).
+            Err(StorageError::Database { what, .. }) if what.contains("ybgin") => {
+                self.store.all(bound(sql.replace(MATCH_INDEXED, MATCH_UNINDEXED))).await
+            }
+            outcome => outcome,
+        }
     }
 
     /// Entities with each word, dead ones included: weights, not answers.
@@ -91,7 +124,7 @@ impl Search<'_> {
         let sql = "SELECT (SELECT count(*) FROM
               (SELECT 1 FROM words w WHERE w.search @@ q.text::tsquery LIMIT $2) found)
             FROM UNNEST($1::text[]) WITH ORDINALITY AS q (text, n) ORDER BY q.n";
-        let query = sqlx::query(sql).bind(texts).bind(int(FREQUENCY_MAX));
+        let query = statement(sql).bind(texts).bind(int(FREQUENCY_MAX));
         let rows = self.store.all(query).await?;
         let count = |row: &PgRow| row.try_get::<i64, _>(0).map(i64::unsigned_abs);
         rows.iter().map(|row| count(row).map_err(|e| failed(&e))).collect()
@@ -222,8 +255,7 @@ pub(super) async fn search(store: &PostgresStorage, now: Now, query: &Query) -> 
         return Ok(Hits { hits: Vec::new(), total });
     }
     // A measure for weights: an upper bound that costs nothing.
-    let row = sqlx::query("SELECT entities FROM ledger").fetch_one(&store.pool).await;
-    let entities: i64 = row.and_then(|row| row.try_get(0)).map_err(|e| failed(&e))?;
+    let entities: i64 = column(&store.one(statement("SELECT entities FROM ledger")).await?, 0)?;
     let ranking = Ranking::new(now, words, entities.unsigned_abs());
     let ranked = ranking.sort(search.candidates(&expression, total).await?);
     let (first, end) = rank::window(query);
@@ -273,4 +305,25 @@ pub(super) async fn page(
     let next = seqs.last().filter(|_| more).map(|seq| list.cursor(*seq));
     let items = search.entities(&seqs).await?.into_iter().map(|(_, entity, _)| entity).collect();
     Ok(Page { items, next })
+}
+
+/// Returns a sorted page.
+pub(super) async fn browse(
+    store: &PostgresStorage,
+    now: Now,
+    browse: &Browse,
+    after: Option<&Cursor>,
+    limit: u32,
+) -> Outcome<Page<Entity>> {
+    let (plan, filter) = (browse.plan(&DIALECT, after, limit)?, &browse.filter);
+    let search = Search { store, now, status: filter.status };
+    let expression = Expression { facets: words::facet_groups(filter), ..Expression::default() };
+    let from = from(&expression, filter.status).replacen("FROM", "FROM contents c,", 1);
+    let sql = format!("SELECT {} {from} AND {} LIMIT $4", plan.columns, plan.tail);
+    let rows = search.rows_with(sql, &tsquery(&expression), plan.rows as i64, &plan.texts).await?;
+    let keys: Outcome<_> = rows.iter().map(|row| Ok((column(row, 0)?, column(row, 1)?))).collect();
+    let (seqs, next) = plan.page(keys?);
+    let mut found = search.entities(&seqs).await?;
+    found.sort_by_cached_key(|(seq, ..)| seqs.iter().position(|s| s == seq));
+    Ok(Page { items: found.into_iter().map(|(_, entity, _)| entity).collect(), next })
 }

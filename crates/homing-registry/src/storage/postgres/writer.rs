@@ -15,7 +15,7 @@ use sqlx::{Connection, PgConnection, PgPool};
 use tokio::sync::{mpsc, oneshot};
 
 use super::batch::Batch;
-use super::{failed, gave_up};
+use super::{commit_failed, failed, is_conflict};
 use crate::entity::StoredCard;
 use crate::listing::Listing;
 use crate::storage::verified::Verified;
@@ -27,6 +27,8 @@ const QUEUE_MAX: usize = 2_048;
 const GROUP_MAX: usize = 512;
 /// How often a transaction that the database gave up is tried.
 const TRIES_MAX: u32 = 6;
+/// Keeps a connection that went silent from blocking all later writes.
+const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What is to be written.
 pub(super) enum Work {
@@ -56,7 +58,7 @@ pub(super) struct Writer(mpsc::Sender<Job>);
 impl Writer {
     pub(super) fn start(pool: PgPool, verified: Arc<Verified>) -> Self {
         let (jobs, queue) = mpsc::channel(QUEUE_MAX);
-        tokio::spawn(Desk { pool, verified }.run(queue));
+        tokio::spawn(Worker { pool, verified }.run(queue));
         Self(jobs)
     }
 
@@ -69,15 +71,15 @@ impl Writer {
 }
 
 fn gone() -> StorageError {
-    StorageError::Database { what: "the writer has ended".into(), retryable: false }
+    StorageError::Database { what: "the database writer has stopped".into(), retryable: false }
 }
 
-struct Desk {
+struct Worker {
     pool: PgPool,
     verified: Arc<Verified>,
 }
 
-impl Desk {
+impl Worker {
     async fn run(self, mut queue: mpsc::Receiver<Job>) {
         let mut jobs = Vec::new();
         while queue.recv_many(&mut jobs, GROUP_MAX).await > 0 {
@@ -88,8 +90,8 @@ impl Desk {
                 }
                 Err(error) => error,
             };
-            if jobs.len() == 1 || matches!(error, StorageError::Database { retryable: true, .. }) {
-                tracing::warn!(%error, "the registry's database refused a write");
+            if jobs.len() == 1 || error.is_temporary() {
+                tracing::warn!(%error, "cannot write to the registry database");
                 jobs.drain(..).for_each(|job| refuse(job, &error));
                 continue;
             }
@@ -109,12 +111,21 @@ impl Desk {
         let mut connection = self.pool.acquire().await.map_err(|e| failed(&e))?;
         let mut tries = 1;
         loop {
-            match self.transaction(&mut connection, jobs).await {
-                Err(Failure::GivenUp(_)) if tries < TRIES_MAX => {
+            let attempt = self.transaction(&mut connection, jobs);
+            let outcome = tokio::time::timeout(TRANSACTION_TIMEOUT, attempt).await;
+            let timed_out = |_| Err(StorageError::Unconfirmed { what: "timed out".into() }.into());
+            match outcome.unwrap_or_else(timed_out) {
+                Err(Failure::Conflict(_)) if tries < TRIES_MAX => {
                     tokio::time::sleep(Duration::from_millis(5 << tries)).await;
                     tries += 1;
                 }
-                Err(Failure::GivenUp(error) | Failure::Error(error)) => return Err(error),
+                Err(Failure::Conflict(error) | Failure::Error(error)) => {
+                    if error.is_temporary() {
+                        // After a failover, only a new connection reaches the new primary.
+                        connection.close_on_drop();
+                    }
+                    return Err(error);
+                }
                 Ok(answers) => return Ok(answers),
             }
         }
@@ -134,7 +145,10 @@ impl Desk {
             answers.push(batch.apply(&job.work).await?);
         }
         batch.save().await?;
-        transaction.commit().await?;
+        transaction.commit().await.map_err(|error| match is_conflict(&error) {
+            true => Failure::from(error),
+            false => Failure::Error(commit_failed(&error)),
+        })?;
         Ok(answers)
     }
 }
@@ -147,27 +161,20 @@ fn answer(jobs: impl IntoIterator<Item = Job>, answers: Vec<Answer>) {
 }
 
 fn refuse(job: Job, error: &StorageError) {
-    let same = match error {
-        StorageError::Full => StorageError::Full,
-        StorageError::Database { what, retryable } => {
-            StorageError::Database { what: what.clone(), retryable: *retryable }
-        }
-        other => StorageError::Database { what: other.to_string(), retryable: false },
-    };
-    let _ = job.reply.send(Err(same));
+    let _ = job.reply.send(Err(error.clone()));
 }
 
 /// Why a transaction did not happen.
 pub(super) enum Failure {
     /// The database wants it tried again.
-    GivenUp(StorageError),
+    Conflict(StorageError),
     Error(StorageError),
 }
 
 impl From<sqlx::Error> for Failure {
     fn from(error: sqlx::Error) -> Self {
-        match gave_up(&error) {
-            true => Self::GivenUp(failed(&error)),
+        match is_conflict(&error) {
+            true => Self::Conflict(failed(&error)),
             false => Self::Error(failed(&error)),
         }
     }

@@ -12,7 +12,7 @@ use super::failed;
 use super::prepare::{self, Prepared};
 use super::writer::{Answer, Work};
 use crate::entity::StoredCard;
-use crate::limits::{ENTITIES_MAX, EVIDENCE_MAX, HISTORY_MAX};
+use crate::limits::{CARD_BYTES_MAX, ENTITIES_MAX, EVIDENCE_MAX, HISTORY_MAX};
 use crate::listing::Listing;
 use crate::storage::decide::{self, Decision, Head, Known};
 use crate::storage::index::{Change, Place};
@@ -80,6 +80,12 @@ impl<'t> Batch<'t> {
             }
             Work::Card(id, card, listing) => Answer::Kept(self.card(id, card, listing)?),
             Work::Heartbeat(id, at) => Answer::Kept(self.heartbeat(id, *at)?),
+            Work::Probe => {
+                // As large as the largest registration: a smaller write can fit on a full disk.
+                let sql = "INSERT INTO cards VALUES (0, x'', 0, zeroblob(?1))";
+                self.execute(sql, [2 * CARD_BYTES_MAX as i64])?;
+                Answer::Kept(self.execute("DELETE FROM cards WHERE seq = 0", [])? > 0)
+            }
             Work::Sweep(now) => {
                 let (swept, more) = self.sweep(*now)?;
                 Answer::Swept(swept, more)
@@ -237,7 +243,7 @@ impl<'t> Batch<'t> {
             self.count(&registration.listing, 1);
             self.changes.push(Change::Terms { seq, old: Terms::default(), new });
         }
-        if let Some(card) = fitting(record, registration.card.as_ref()) {
+        if let Some(card) = matching_card(record, registration.card.as_ref()) {
             self.store_card(seq, card)?;
         }
         self.verified.remember(*digest, record);
@@ -307,7 +313,7 @@ impl<'t> Batch<'t> {
         registration: &Registration,
     ) -> Outcome<bool> {
         let record = &registration.record;
-        if let Some(card) = fitting(record, registration.card.as_ref()) {
+        if let Some(card) = matching_card(record, registration.card.as_ref()) {
             self.store_card(seq, card)?;
             return Ok(false);
         }
@@ -371,7 +377,7 @@ impl<'t> Batch<'t> {
     /// The same record came again: perhaps with the card that was missing.
     fn complete(&mut self, row: &Row, prepared: &Prepared) -> Outcome<()> {
         let registration = &prepared.registration;
-        let Some(card) = fitting(&registration.record, registration.card.as_ref()) else {
+        let Some(card) = matching_card(&registration.record, registration.card.as_ref()) else {
             return Ok(());
         };
         let sql = "SELECT 1 FROM cards WHERE seq = ?1";
@@ -444,7 +450,7 @@ impl<'t> Batch<'t> {
     fn card(&mut self, id: &NodeId, card: &StoredCard, listing: &Listing) -> Outcome<bool> {
         let Some(row) = self.row(id)? else { return Ok(false) };
         let record = self.record_of(row.seq)?;
-        let Some(card) = fitting(&record, Some(card)) else { return Ok(false) };
+        let Some(card) = matching_card(&record, Some(card)) else { return Ok(false) };
         self.store_card(row.seq, card)?;
         self.describe(&row, &record, listing)?;
         Ok(true)
@@ -475,7 +481,7 @@ fn place_of(seq: i64, record: &Record, heartbeat: Option<Wall>) -> Place {
 }
 
 /// The card, if it is the one that the record names.
-fn fitting<'c>(record: &Record, card: Option<&'c StoredCard>) -> Option<&'c StoredCard> {
+fn matching_card<'c>(record: &Record, card: Option<&'c StoredCard>) -> Option<&'c StoredCard> {
     let named = record.card.as_ref()?;
     card.filter(|card| card.sha256 == named.sha256 && !record.is_withdrawn())
 }

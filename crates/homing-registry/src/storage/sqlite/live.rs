@@ -31,30 +31,38 @@ const LOAD_MAX: usize = 4_096;
 
 /// The index, as searches read it.
 #[derive(Debug, Default)]
-pub(super) struct Live {
+pub(super) struct SharedIndex {
     index: OnceLock<Result<RwLock<Index>, StorageError>>,
     /// Nobody waits for it any more.
     closed: AtomicBool,
+    loaded: tokio::sync::watch::Sender<bool>,
 }
 
 /// What is done when the index has a commit.
-type Then = Box<dyn FnOnce() + Send>;
+type Callback = Box<dyn FnOnce() + Send>;
 
 /// The thread that keeps the index. Dropped: what was committed is taken over, then the thread ends.
 #[derive(Debug)]
 pub(super) struct Indexer {
     /// Whether the index is ready. Held while something is sent, so that what is sent before is in it then.
     ready: Arc<Mutex<bool>>,
-    commits: Option<Sender<(Vec<Change>, Then)>>,
-    live: Arc<Live>,
+    commits: Option<Sender<(Vec<Change>, Callback)>>,
+    live: Arc<SharedIndex>,
     thread: Option<JoinHandle<()>>,
 }
 
-impl Live {
+impl SharedIndex {
+    /// Waits for the index without holding a reader connection, which lookups by key need.
+    pub(super) async fn loaded(&self) {
+        let _ = self.loaded.subscribe().wait_for(|loaded| *loaded).await;
+    }
+
     /// Waits until it is ready.
     pub(super) fn read(&self) -> Outcome<RwLockReadGuard<'_, Index>> {
         match self.index.wait() {
-            Ok(index) => index.read().map_err(|_| damaged("the search index is half changed")),
+            Ok(index) => {
+                index.read().map_err(|_| damaged("an update of the search index was interrupted"))
+            }
             Err(error) => Err(damaged(&error.to_string())),
         }
     }
@@ -71,9 +79,11 @@ impl Live {
 
     /// Whether the index is the one that the rows would give.
     pub(super) fn check(&self, connection: &Connection) -> Outcome<()> {
-        let anew = load(connection, &AtomicBool::new(false))?;
-        match self.read()?.difference(&anew) {
-            Some(what) => Err(damaged(&format!("the index is not that of the rows: {what}"))),
+        let rebuilt = load(connection, &AtomicBool::new(false))?;
+        match self.read()?.difference(&rebuilt) {
+            Some(what) => {
+                Err(damaged(&format!("the search index does not match the database: {what}")))
+            }
             None => Ok(()),
         }
     }
@@ -87,16 +97,16 @@ impl Indexer {
         let snapshot = "BEGIN; SELECT count(*) FROM (SELECT 1 FROM entities LIMIT 1)";
         connection.execute_batch(snapshot).map_err(|e| failed(&e))?;
         let (commits, queue) = channel();
-        let (ready, live) = (Arc::<Mutex<bool>>::default(), Arc::<Live>::default());
+        let (ready, live) = (Arc::<Mutex<bool>>::default(), Arc::<SharedIndex>::default());
         let (gate, kept) = (ready.clone(), live.clone());
         let thread = std::thread::Builder::new()
             .name("registry-indexer".into())
             .spawn(move || run(&connection, &kept, &gate, &queue))
-            .map_err(|e| damaged(&format!("no thread for the search index: {e}")))?;
+            .map_err(|e| damaged(&format!("cannot start the indexer thread: {e}")))?;
         Ok(Self { ready, commits: Some(commits), live, thread: Some(thread) })
     }
 
-    pub(super) fn live(&self) -> Arc<Live> {
+    pub(super) fn live(&self) -> Arc<SharedIndex> {
         self.live.clone()
     }
 
@@ -109,7 +119,7 @@ impl Indexer {
             true => commits.send((changes, Box::new(then))).err().map(|back| back.0.1),
             false => {
                 let _ = commits.send((changes, Box::new(|| {})));
-                Some(Box::new(then) as Then)
+                Some(Box::new(then) as Callback)
             }
         };
         drop(ready);
@@ -132,15 +142,15 @@ impl Drop for Indexer {
 
 fn run(
     connection: &Connection,
-    live: &Live,
+    live: &SharedIndex,
     ready: &Mutex<bool>,
-    commits: &Receiver<(Vec<Change>, Then)>,
+    commits: &Receiver<(Vec<Change>, Callback)>,
 ) {
     let loaded = load(connection, &live.closed);
     if let Err(error) = &loaded
         && !live.closed.load(Ordering::Relaxed)
     {
-        tracing::error!(%error, "the search index cannot be made");
+        tracing::error!(%error, "cannot build the search index");
     }
     // The snapshot keeps the log from being folded in.
     let _ = connection.execute_batch("COMMIT");
@@ -152,6 +162,7 @@ fn run(
         }
         let _ = live.index.set(loaded.map(RwLock::new));
         *ready = true;
+        live.loaded.send_replace(true);
     }
     while let Ok((changes, then)) = commits.recv() {
         live.apply(changes);
@@ -193,7 +204,7 @@ fn load(connection: &Connection, closed: &AtomicBool) -> Outcome<Index> {
 }
 
 /// Writes the terms of every row anew: the step from the schemas before 3.
-pub(super) fn terms_again(transaction: &Transaction<'_>) -> Outcome<()> {
+pub(super) fn rebuild_terms(transaction: &Transaction<'_>) -> Outcome<()> {
     let verified = Verified::default();
     let sql = "SELECT seq, record, listing FROM entities JOIN contents USING (seq) ORDER BY seq";
     let mut statement = transaction.prepare(sql).map_err(|e| failed(&e))?;

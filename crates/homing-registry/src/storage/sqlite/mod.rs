@@ -26,15 +26,15 @@ use homing_base::{Address, Name, NodeId, Now, Wall};
 use rusqlite::{Connection, ErrorCode};
 use tokio::sync::Semaphore;
 
-use live::Live;
+use live::SharedIndex;
 use prepare::Prepared;
 pub use schema::SCHEMA_VERSION;
-use writer::{Answer, Begun, Work, Writer};
+use writer::{Answer, PendingWrite, Work, Writer};
 
 use super::verified::{Verified, damaged};
 use super::{
-    Change, Count, Cursor, Filter, Hits, Page, Put, Query, Registration, Storage, StorageError,
-    Swept, Totals, Version,
+    Browse, Change, Count, Cursor, Filter, Hits, Page, Put, Query, Registration, Storage,
+    StorageError, Summary, Swept, Totals, Version,
 };
 use crate::entity::{Entity, StoredCard};
 use crate::listing::Listing;
@@ -48,7 +48,7 @@ pub struct SqliteStorage {
     writer: Writer,
     readers: Arc<Readers>,
     verified: Arc<Verified>,
-    live: Arc<Live>,
+    live: Arc<SharedIndex>,
 }
 
 #[derive(Debug)]
@@ -126,20 +126,26 @@ impl Readers {
     }
 }
 
-/// What SQLite says, in our words.
+/// Classifies an SQLite error.
 fn failed(error: &rusqlite::Error) -> StorageError {
-    match error.sqlite_error_code() {
-        Some(ErrorCode::DiskFull) => StorageError::Full,
-        code => {
-            let retryable =
-                matches!(code, Some(ErrorCode::DatabaseBusy | ErrorCode::DatabaseLocked));
-            StorageError::Database { what: error.to_string(), retryable }
-        }
+    use ErrorCode::{
+        CannotOpen, DatabaseBusy, DatabaseLocked, DiskFull, ReadOnly, SystemIoFailure,
+    };
+    let code = error.sqlite_error_code();
+    // SQLite reports a full disk as an I/O error when it cannot grow the `-shm` file.
+    let extended = error.sqlite_error().map(|e| e.extended_code);
+    if code == Some(DiskFull) || extended == Some(rusqlite::ffi::SQLITE_IOERR_SHMSIZE) {
+        return StorageError::Full;
     }
+    let retryable = matches!(
+        code,
+        Some(DatabaseBusy | DatabaseLocked | ReadOnly | SystemIoFailure | CannotOpen)
+    );
+    StorageError::Database { what: error.to_string(), retryable }
 }
 
 fn unexpected() -> StorageError {
-    damaged("the writer answered another question")
+    damaged("unexpected reply from the database writer")
 }
 
 #[async_trait]
@@ -159,7 +165,7 @@ impl Storage for SqliteStorage {
     ) -> Result<Vec<Result<Put, StorageError>>, StorageError> {
         let mut answers = Vec::with_capacity(registrations.len());
         let mut rest = registrations.into_iter();
-        let mut written: Option<Begun> = None;
+        let mut written: Option<PendingWrite> = None;
         loop {
             // One part is prepared while another is written and a third is indexed.
             let part = prepare::next(&mut rest).await?;
@@ -201,10 +207,41 @@ impl Storage for SqliteStorage {
         limit: u32,
     ) -> Result<Page<Entity>, StorageError> {
         let (filter, after, live) = (filter.clone(), after.cloned(), self.live.clone());
+        live.loaded().await;
         self.read(move |connection, verified| {
             search::page(connection, verified, &live, now, &filter, after.as_ref(), limit)
         })
         .await
+    }
+
+    async fn browse(
+        &self,
+        now: Now,
+        browse: &Browse,
+        after: Option<&Cursor>,
+        limit: u32,
+    ) -> Result<Page<Entity>, StorageError> {
+        let plan = browse.plan(&search::DIALECT, after, limit)?;
+        let (filter, live) = (browse.filter.clone(), self.live.clone());
+        live.loaded().await;
+        self.read(move |connection, verified| {
+            search::browse(connection, verified, &live, now, &filter, &plan)
+        })
+        .await
+    }
+
+    async fn summaries(&self, ids: Vec<NodeId>) -> Result<Vec<Summary>, StorageError> {
+        self.read(move |connection, _| {
+            let each =
+                ids.iter().map(|id| read::summaries(connection, "WHERE e.node_id = ?1", [id.0]));
+            Ok(each.collect::<Result<Vec<_>, _>>()?.concat())
+        })
+        .await
+    }
+
+    async fn registered(&self, after: i64, limit: u32) -> Result<Vec<Summary>, StorageError> {
+        let rest = "WHERE e.seq > ?1 AND e.source = 0 ORDER BY e.seq LIMIT ?2";
+        self.read(move |connection, _| read::summaries(connection, rest, (after, limit))).await
     }
 
     async fn history(
@@ -241,6 +278,7 @@ impl Storage for SqliteStorage {
 
     async fn search(&self, now: Now, query: &Query) -> Result<Hits, StorageError> {
         let (query, live) = (query.clone(), self.live.clone());
+        live.loaded().await;
         self.read(move |connection, verified| {
             search::search(connection, verified, &live, now, &query)
         })
@@ -275,6 +313,10 @@ impl Storage for SqliteStorage {
                 return Ok(sum);
             }
         }
+    }
+
+    async fn writable(&self) -> Result<(), StorageError> {
+        self.writer.writable()
     }
 
     async fn ready(&self) -> Result<(), StorageError> {

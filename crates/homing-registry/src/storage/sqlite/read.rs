@@ -11,10 +11,10 @@ use crate::limits::{HISTORY_MAX, PAGE_MAX};
 use crate::storage::cursor::List;
 use crate::storage::rows::{self, int};
 use crate::storage::verified::{Verified, damaged};
-use crate::storage::{Change, Count, Cursor, Page, StorageError, Totals, Version};
+use crate::storage::{Change, Count, Cursor, Page, StorageError, Summary, Totals, Version};
 
 /// Entities that one name may mean in an answer.
-const NAMESAKES_MAX: u32 = 32;
+const CLAIMANTS_MAX: u32 = 32;
 /// Changes of one answer.
 const CHANGES_PAGE_MAX: u32 = 10_000;
 /// Categories or tags of one answer.
@@ -26,6 +26,10 @@ pub(super) const COLUMNS: &str = "c.record, c.listing, e.source, e.registered, e
 /// Where they come from.
 pub(super) const TABLES: &str =
     "entities e JOIN contents c ON c.seq = e.seq LEFT JOIN cards k ON k.seq = e.seq";
+
+/// The unary `+` keeps the planner from choosing `entities_by_expiry`, which matches every live row.
+const BY_NAME: &str =
+    "WHERE e.name = ?1 AND +e.withdrawn = 0 AND +e.expires > ?2 ORDER BY e.seq LIMIT ?3";
 
 type Outcome<T> = Result<T, StorageError>;
 
@@ -129,8 +133,19 @@ pub(super) fn by_name(
     now: Now,
     name: &str,
 ) -> Outcome<Vec<Entity>> {
-    let rest = "WHERE e.name = ?1 AND e.withdrawn = 0 AND e.expires > ?2 ORDER BY e.seq LIMIT ?3";
-    entities(connection, verified, rest, params![name, int(now.wall.0), NAMESAKES_MAX])
+    entities(connection, verified, BY_NAME, params![name, int(now.wall.0), CLAIMANTS_MAX])
+}
+
+/// Returns the summaries that match `rest`, which begins with `WHERE`.
+pub(super) fn summaries(
+    connection: &Connection,
+    rest: &str,
+    params: impl Params,
+) -> Outcome<Vec<Summary>> {
+    all(connection, &format!("{} {rest}", rows::SUMMARY), params, |r| {
+        let node_id = NodeId(r.get(1)?);
+        Ok(Summary { position: r.get(0)?, node_id, digest: r.get(2)?, has_card: r.get(3)? })
+    })
 }
 
 pub(super) fn history(
@@ -299,8 +314,39 @@ fn check_terms(connection: &Connection) -> Outcome<()> {
             read().map_err(|e| failed(&e))?;
         let entry = prepare::entry_of(&verified.read(&record)?, &rows::listing_of(&listing)?);
         if entry.map(|entry| entry.terms.0).unwrap_or_default() != terms {
-            return Err(damaged(&format!("terms that are not those of the listing: {seq}")));
+            return Err(damaged(&format!(
+                "the search terms of row {seq} do not match its listing"
+            )));
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{schema, search};
+    use super::*;
+    use crate::storage::{Browse, SortKey};
+
+    fn query_plan(sql: &str, params: impl Params) -> String {
+        let connection = schema::open_writer(std::path::Path::new(":memory:")).unwrap();
+        let sql = format!("EXPLAIN QUERY PLAN {sql}");
+        all(&connection, &sql, params, |row| row.get::<_, String>(3)).unwrap().join("; ")
+    }
+
+    #[test]
+    fn lookup_by_name_uses_the_name_index() {
+        let plan = query_plan(&format!("SELECT {COLUMNS} FROM {TABLES} {BY_NAME}"), ("a", 1, 32));
+        assert!(plan.contains("entities_by_name (name=?)") && !plan.contains("SCAN"), "{plan}");
+    }
+
+    #[test]
+    fn every_sort_order_is_read_from_an_index() {
+        for sort in [SortKey::Created, SortKey::Updated, SortKey::Title] {
+            let browse = Browse { sort, descending: true, ..Browse::default() };
+            let sql = search::browse_sql(&browse.plan(&search::DIALECT, None, 1).unwrap());
+            let plan = query_plan(&sql, []);
+            assert!(!plan.contains("TEMP B-TREE"), "{sort:?}: {plan}");
+        }
+    }
 }

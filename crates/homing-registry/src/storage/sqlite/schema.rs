@@ -27,8 +27,8 @@ const CHECKPOINT_PAGES: i64 = 16_384;
 
 const MIGRATIONS: &[&str] = &[
     "
--- seq is the order of registration and never given twice. Times are Unix milliseconds. until: the row, or
--- the floor that a sweep leaves, stands at least so long. indexed: digest of what the index has; NULL: nothing.
+-- seq: registration order, never reused. Times are Unix milliseconds. until: end of replay protection.
+-- indexed: digest of the index entry, or NULL if there is none.
 CREATE TABLE entities (
   seq INTEGER PRIMARY KEY AUTOINCREMENT, node_id BLOB NOT NULL UNIQUE, name TEXT,
   sequence INTEGER NOT NULL, digest BLOB NOT NULL, issued INTEGER NOT NULL, expires INTEGER NOT NULL,
@@ -40,16 +40,16 @@ CREATE INDEX entities_by_until ON entities (until) WHERE withdrawn = 1;
 CREATE TABLE contents (seq INTEGER PRIMARY KEY, record BLOB NOT NULL, listing TEXT NOT NULL) STRICT;
 CREATE TABLE cards (
   seq INTEGER PRIMARY KEY, sha256 BLOB NOT NULL, fetched INTEGER NOT NULL, bytes BLOB NOT NULL) STRICT;
--- Versions that were replaced; ids rise in the order in which they were present.
+-- Replaced versions, oldest first.
 CREATE TABLE history (
   id INTEGER PRIMARY KEY AUTOINCREMENT, entity INTEGER NOT NULL, record BLOB NOT NULL,
   received INTEGER NOT NULL, source INTEGER NOT NULL) STRICT;
 CREATE INDEX history_by_entity ON history (entity, id);
--- Records of one identity with one sequence and other bytes.
+-- Conflicting records with the same identity and sequence.
 CREATE TABLE evidence (
   node_id BLOB NOT NULL, sequence INTEGER NOT NULL, digest BLOB NOT NULL, record BLOB NOT NULL,
   PRIMARY KEY (node_id, sequence, digest)) STRICT, WITHOUT ROWID;
--- What was swept and may not come back by a replay.
+-- Replay protection for swept entities.
 CREATE TABLE floors (
   node_id BLOB PRIMARY KEY, sequence INTEGER NOT NULL, until INTEGER NOT NULL) STRICT, WITHOUT ROWID;
 CREATE INDEX floors_by_until ON floors (until);
@@ -65,9 +65,15 @@ CREATE TABLE counts (
 CREATE INDEX counts_by_count ON counts (kind, count DESC, name);
 ",
     "
--- The index is in memory now (an FTS5 table before): terms is what it is made of.
+-- Replaces the FTS5 table with an in-memory index built from terms.
 DROP TABLE IF EXISTS words;
 ALTER TABLE entities RENAME COLUMN profile TO terms;
+",
+    "
+CREATE INDEX IF NOT EXISTS entities_by_update ON entities (updated);
+CREATE INDEX IF NOT EXISTS contents_by_title ON contents (substr(lower(listing ->> 'title'), 1, 40));
+-- Lets count(*) skip the pages that hold the cards.
+CREATE INDEX IF NOT EXISTS cards_by_fetch ON cards (fetched);
 ",
 ];
 
@@ -119,7 +125,7 @@ fn step(connection: &mut Connection, version: i64) -> Result<(), StorageError> {
     let transaction = connection.transaction().map_err(|e| failed(&e))?;
     transaction.execute_batch(MIGRATIONS[index]).map_err(|e| failed(&e))?;
     if version == 2 {
-        super::live::terms_again(&transaction)?;
+        super::live::rebuild_terms(&transaction)?;
     }
     transaction.pragma_update(None, "user_version", version + 1).map_err(|e| failed(&e))?;
     transaction.commit().map_err(|e| failed(&e))

@@ -7,9 +7,10 @@ use homing_base::Now;
 use rusqlite::Connection;
 
 use super::read::{self, COLUMNS, Raw, TABLES};
-use super::{Live, failed};
+use super::{SharedIndex, failed};
 use crate::entity::{Entity, Status};
 use crate::limits::PAGE_MAX;
+use crate::storage::browse::{Dialect, Plan};
 use crate::storage::cursor::List;
 use crate::storage::verified::Verified;
 use crate::storage::{Cursor, Filter, Hit, Hits, Page, Query, StorageError};
@@ -20,7 +21,7 @@ type Outcome<T> = Result<T, StorageError>;
 pub(super) fn search(
     connection: &Connection,
     verified: &Verified,
-    live: &Live,
+    live: &SharedIndex,
     now: Now,
     query: &Query,
 ) -> Outcome<Hits> {
@@ -39,7 +40,7 @@ pub(super) fn search(
 pub(super) fn page(
     connection: &Connection,
     verified: &Verified,
-    live: &Live,
+    live: &SharedIndex,
     now: Now,
     filter: &Filter,
     after: Option<&Cursor>,
@@ -53,6 +54,40 @@ pub(super) fn page(
     seqs.truncate(wanted);
     let next = seqs.last().filter(|_| more).map(|seq| list.cursor(*seq));
     let snapshot = connection.unchecked_transaction().map_err(|e| failed(&e))?;
+    let found = seqs.iter().map(|seq| entity(&snapshot, verified, filter.status, *seq));
+    Ok(Page { items: found.filter_map(Result::transpose).collect::<Outcome<_>>()?, next })
+}
+
+pub(super) const DIALECT: Dialect = Dialect {
+    title: "lower(c.listing ->> 'title')",
+    find: "instr",
+    placeholder: |n| format!("?{}", n + 1),
+};
+
+pub(super) fn browse_sql(plan: &Plan) -> String {
+    format!("SELECT {} FROM entities e, contents c WHERE {}", plan.columns, plan.tail)
+}
+
+/// Returns a sorted page. SQLite supplies the order and the search index applies the filter.
+pub(super) fn browse(
+    connection: &Connection,
+    verified: &Verified,
+    live: &SharedIndex,
+    now: Now,
+    filter: &Filter,
+    plan: &Plan,
+) -> Outcome<Page<Entity>> {
+    let matching = live.read()?.page(now, filter, 0, usize::MAX);
+    let snapshot = connection.unchecked_transaction().map_err(|e| failed(&e))?;
+    let mut statement = snapshot.prepare(&browse_sql(plan)).map_err(|e| failed(&e))?;
+    let rows = statement
+        .query_map(rusqlite::params_from_iter(&plan.texts), |r| {
+            Ok((r.get::<_, i64>(0)?, r.get(1)?))
+        })
+        .map_err(|e| failed(&e))?
+        .filter(|row| !matches!(row, Ok((seq, _)) if matching.binary_search(seq).is_err()))
+        .take(plan.rows.min(matching.len()));
+    let (seqs, next) = plan.page(rows.collect::<Result<_, _>>().map_err(|e| failed(&e))?);
     let found = seqs.iter().map(|seq| entity(&snapshot, verified, filter.status, *seq));
     Ok(Page { items: found.filter_map(Result::transpose).collect::<Outcome<_>>()?, next })
 }

@@ -32,7 +32,7 @@ impl Batch<'_> {
                 self.sizes.known += 1;
             }
         }
-        let tombstones = self.due("SELECT seq, node_id, sequence, until FROM entities WHERE withdrawn = 1 AND until <= ?1 ORDER BY until, seq LIMIT ?2", at)?;
+        let tombstones = self.due("SELECT seq, node_id, sequence, until FROM entities INDEXED BY entities_by_until WHERE withdrawn = 1 AND until <= ?1 ORDER BY until, seq LIMIT ?2", at)?;
         for (seq, id, _, _) in &tombstones {
             self.remove(*seq, id)?;
         }

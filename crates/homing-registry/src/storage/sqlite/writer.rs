@@ -6,16 +6,16 @@
 //! Nobody is answered before the commit and before the index has it. If one job fails the whole transaction is rolled back and each job
 //! is tried alone, so that only the culprit hears the error. Not here: what a job does (`batch`).
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use homing_base::{NodeId, Now, Wall};
 use rusqlite::{Connection, TransactionBehavior};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::batch::{Batch, Sizes};
-use super::live::{Indexer, Live};
+use super::live::{Indexer, SharedIndex};
 use super::prepare::Prepared;
 use super::{failed, schema};
 use crate::entity::StoredCard;
@@ -36,6 +36,8 @@ pub(super) enum Work {
     Card(NodeId, StoredCard, Box<Listing>),
     Heartbeat(NodeId, Wall),
     Sweep(Now),
+    /// Tests whether writes work, without changing any data.
+    Probe,
 }
 
 /// What became of it.
@@ -59,6 +61,7 @@ struct Job {
 pub(super) struct Writer {
     jobs: Option<mpsc::Sender<Job>>,
     thread: Option<JoinHandle<()>>,
+    outage: watch::Receiver<Option<StorageError>>,
 }
 
 impl Writer {
@@ -66,20 +69,29 @@ impl Writer {
         path: &Path,
         pages: u32,
         verified: Arc<Verified>,
-    ) -> Result<(Self, Arc<Live>), StorageError> {
-        let connection = schema::open_writer(path)?;
-        let limit = connection.pragma_update(None, "max_page_count", pages);
-        limit.map_err(|e| failed(&e))?;
+    ) -> Result<(Self, Arc<SharedIndex>), StorageError> {
+        let connection = connect(path, pages)?;
         let sizes = Sizes::read(&connection)?;
         let (jobs, queue) = mpsc::channel(QUEUE_MAX);
         let indexer = Indexer::start(path)?;
         let live = indexer.live();
-        let desk = Desk { connection, sizes, verified, indexer };
+        let (report, outage) = watch::channel(None);
+        let path = path.to_owned();
+        let desk = Worker { connection, path, pages, sizes, verified, indexer, outage: report };
         let thread = std::thread::Builder::new()
             .name("registry-writer".into())
             .spawn(move || desk.run(queue))
-            .map_err(|e| gone(&format!("no thread for the writer: {e}")))?;
-        Ok((Self { jobs: Some(jobs), thread: Some(thread) }, live))
+            .map_err(|e| gone(&format!("cannot start the writer thread: {e}")))?;
+        Ok((Self { jobs: Some(jobs), thread: Some(thread), outage }, live))
+    }
+
+    /// Returns the error of the current outage, if any, and queues a probe to detect its end.
+    pub(super) fn writable(&self) -> Result<(), StorageError> {
+        let Some(error) = self.outage.borrow().clone() else { return Ok(()) };
+        if let Some(jobs) = &self.jobs {
+            let _ = jobs.try_send(Job { work: Work::Probe, reply: oneshot::channel().0 });
+        }
+        Err(error)
     }
 
     /// Writes; durable on return.
@@ -88,21 +100,23 @@ impl Writer {
     }
 
     /// Puts it into the queue.
-    pub(super) async fn begin(&self, work: Work) -> Result<Begun, StorageError> {
+    pub(super) async fn begin(&self, work: Work) -> Result<PendingWrite, StorageError> {
         let (reply, answer) = oneshot::channel();
         let jobs = self.jobs.as_ref().ok_or_else(|| gone("the writer is closed"))?;
-        jobs.send(Job { work, reply }).await.map_err(|_| gone("the writer has ended"))?;
-        Ok(Begun(answer))
+        jobs.send(Job { work, reply })
+            .await
+            .map_err(|_| gone("the database writer has stopped"))?;
+        Ok(PendingWrite(answer))
     }
 }
 
 /// What is in the queue or being written.
-pub(super) struct Begun(oneshot::Receiver<Result<Answer, StorageError>>);
+pub(super) struct PendingWrite(oneshot::Receiver<Result<Answer, StorageError>>);
 
-impl Begun {
+impl PendingWrite {
     /// Waits; durable on return.
     pub(super) async fn end(self) -> Result<Answer, StorageError> {
-        self.0.await.map_err(|_| gone("the writer has ended"))?
+        self.0.await.map_err(|_| gone("the database writer has stopped"))?
     }
 }
 
@@ -120,20 +134,36 @@ fn gone(what: &str) -> StorageError {
     StorageError::Database { what: what.to_owned(), retryable: false }
 }
 
-struct Desk {
+fn connect(path: &Path, pages: u32) -> Result<Connection, StorageError> {
+    let connection = schema::open_writer(path)?;
+    connection.pragma_update(None, "max_page_count", pages).map_err(|e| failed(&e))?;
+    Ok(connection)
+}
+
+struct Worker {
+    path: PathBuf,
+    pages: u32,
+    /// The latest temporary error, until a probe succeeds.
+    outage: watch::Sender<Option<StorageError>>,
     connection: Connection,
     sizes: Sizes,
     verified: Arc<Verified>,
     indexer: Indexer,
 }
 
-impl Desk {
+impl Worker {
     fn run(mut self, mut queue: mpsc::Receiver<Job>) {
         while let Some(first) = queue.blocking_recv() {
             let mut jobs = vec![first];
             while jobs.len() < GROUP_MAX {
                 let Ok(job) = queue.try_recv() else { break };
                 jobs.push(job);
+            }
+            // SQLite opens a write-protected file read-only, and the connection stays that way.
+            if self.connection.is_readonly("main").unwrap_or(false)
+                && let Ok(connection) = connect(&self.path, self.pages)
+            {
+                self.connection = connection;
             }
             self.group(jobs);
         }
@@ -145,6 +175,9 @@ impl Desk {
         let works: Vec<_> = jobs.iter().map(|job| &job.work).collect();
         match self.transaction(&works) {
             Ok((answers, changes)) => {
+                if works.iter().any(|work| matches!(work, Work::Probe)) {
+                    self.outage.send_replace(None);
+                }
                 let replies: Vec<_> = jobs.into_iter().map(|job| job.reply).collect();
                 self.indexer.take(changes, || {
                     for (reply, answer) in replies.into_iter().zip(answers) {
@@ -153,10 +186,14 @@ impl Desk {
                     }
                 });
             }
-            Err(error) if jobs.len() == 1 => {
-                tracing::warn!(%error, "the registry's database refused a write");
+            // Retrying jobs one by one would repeat the busy timeout for each of them.
+            Err(error) if jobs.len() == 1 || error.is_temporary() => {
+                if !error.is_temporary() || self.outage.send_replace(Some(error.clone())).is_none()
+                {
+                    tracing::warn!(%error, "cannot write to the registry database");
+                }
                 for job in jobs {
-                    let _ = job.reply.send(Err(clone(&error)));
+                    let _ = job.reply.send(Err(error.clone()));
                 }
             }
             Err(_) => jobs.into_iter().for_each(|job| self.group(vec![job])),
@@ -175,15 +212,5 @@ impl Desk {
         transaction.commit().map_err(|e| failed(&e))?;
         self.sizes = sizes;
         Ok((answers, changes))
-    }
-}
-
-fn clone(error: &StorageError) -> StorageError {
-    match error {
-        StorageError::Full => StorageError::Full,
-        StorageError::Database { what, retryable } => {
-            StorageError::Database { what: what.clone(), retryable: *retryable }
-        }
-        other => gone(&other.to_string()),
     }
 }

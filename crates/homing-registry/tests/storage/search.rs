@@ -24,7 +24,7 @@ fn titles(hits: &Hits) -> Vec<&str> {
     hits.hits.iter().map(|h| h.entity.listing.title.as_str()).collect()
 }
 
-pub(crate) async fn words_find_what_they_name_and_say_why(store: Store) {
+pub(crate) async fn hits_report_the_matching_fields(store: Store) {
     let lawyer = draft(1, 0)
         .named("portia")
         .title("Contract reader")
@@ -48,7 +48,7 @@ pub(crate) async fn words_find_what_they_name_and_say_why(store: Store) {
     assert_eq!(find(&store, "nothing").await.total, 0);
 }
 
-pub(crate) async fn better_fields_stand_higher(store: Store) {
+pub(crate) async fn important_fields_rank_higher(store: Store) {
     put(&store, draft(1, 0).title("one").summary("knows a sonnet or two")).await;
     put(&store, draft(2, 0).title("two").tags(&["sonnet"])).await;
     put(&store, draft(3, 0).title("three").named("sonnet")).await;
@@ -92,7 +92,7 @@ pub(crate) async fn filters_restrict(store: Store) {
     assert_eq!(find(status, "law").await, set(&[]));
 }
 
-pub(crate) async fn syntax_is_only_words(store: Store) {
+pub(crate) async fn query_operators_are_treated_as_text(store: Store) {
     put(&store, draft(1, 0).title("near or not").summary("strong and weak")).await;
     put(&store, draft(2, 0).title("other")).await;
     let hostile = [
@@ -145,7 +145,7 @@ pub(crate) async fn a_changed_listing_is_found_by_its_new_words_only(store: Stor
     assert_eq!(find(&store, "second same").await.total, 1);
 }
 
-pub(crate) async fn the_beginning_of_a_last_word_is_enough(store: Store) {
+pub(crate) async fn the_last_word_matches_as_a_prefix(store: Store) {
     put(&store, draft(1, 0).title("german translator")).await;
     put(&store, draft(2, 0).title("german transcriber")).await;
     assert_eq!(find(&store, "german trans").await.total, 2);
@@ -156,7 +156,7 @@ pub(crate) async fn the_beginning_of_a_last_word_is_enough(store: Store) {
     assert_eq!(find(&store, "tr").await.total, 0, "too short for a beginning");
 }
 
-pub(crate) async fn fewer_words_do_when_nobody_has_all(store: Store) {
+pub(crate) async fn search_falls_back_to_any_word(store: Store) {
     put(&store, draft(1, 0).title("red apple")).await;
     put(&store, draft(2, 0).title("green pear")).await;
     put(&store, draft(3, 0).title("red pear basket")).await;
@@ -189,7 +189,7 @@ pub(crate) async fn pages_of_hits_neither_overlap_nor_skip(store: Store) {
     assert!(store.search(at(0), &beyond).await.unwrap().hits.is_empty());
 }
 
-pub(crate) async fn the_dead_are_not_found(store: Store) {
+pub(crate) async fn expired_and_withdrawn_entities_are_not_found(store: Store) {
     put(&store, draft(1, 0).title("moth").lives(HOUR)).await;
     put(&store, draft(2, 0).title("moth")).await;
     put(&store, draft(3, 0).title("moth")).await;

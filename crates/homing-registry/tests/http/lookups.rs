@@ -122,7 +122,7 @@ async fn search_explains_its_hits() {
 }
 
 #[tokio::test]
-async fn history_keeps_what_was_said_before() {
+async fn history_keeps_earlier_records() {
     let server = Server::start().await;
     for sequence in 1..=3 {
         let reply = server.register(&record(1, "a", sequence)).await;

@@ -4,7 +4,7 @@
 use std::sync::Weak;
 use std::time::Duration;
 
-use super::{Shared, clock};
+use super::{Shared, card_queue, clock};
 
 /// Changes read at once.
 const BATCH: u32 = 512;
@@ -19,6 +19,7 @@ pub(super) async fn follow(registry: Weak<Shared>) {
         let (poll, woken) = {
             let Some(app) = registry.upgrade() else { return };
             catch_up(&app, &mut position).await;
+            card_queue::start_due(&app);
             if clock::mono().since(swept) >= SWEEP {
                 swept = clock::mono();
                 sweep(&app).await;
@@ -44,7 +45,7 @@ async fn catch_up(app: &Shared, position: &mut Option<u64>) {
         let changes = match app.storage.changes(at, BATCH).await {
             Ok(changes) => changes,
             Err(error) => {
-                tracing::warn!(%error, "changes cannot be read");
+                tracing::debug!(%error, "cannot read the change log");
                 return;
             }
         };
@@ -71,6 +72,6 @@ async fn sweep(app: &Shared) {
             app.events.wake();
         }
         Ok(_) => {}
-        Err(error) => tracing::warn!(%error, "expired entities cannot be swept"),
+        Err(error) => tracing::warn!(%error, "cannot remove expired entities"),
     }
 }

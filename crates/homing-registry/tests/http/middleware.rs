@@ -60,7 +60,7 @@ async fn pages_of_other_origins_read_nothing_unless_configured() {
 }
 
 #[tokio::test]
-async fn a_page_that_gave_its_name_our_loopback_address_reads_nothing() {
+async fn dns_rebinding_is_blocked() {
     let server = Server::start().await;
     server.register(&record(1, "a", 1)).await.ok(201);
     let path = format!("/v1/entities/{}", record(1, "a", 1).node_id());
@@ -77,7 +77,7 @@ async fn a_page_that_gave_its_name_our_loopback_address_reads_nothing() {
 }
 
 #[tokio::test]
-async fn one_who_dribbles_is_cut_off_and_others_are_served() {
+async fn a_slow_client_is_disconnected_while_others_are_served() {
     let head_timeout = Duration::from_millis(300);
     let body_timeout = Duration::from_millis(300);
     let server = Server::with(Settings { head_timeout, body_timeout, ..settings() }).await;
@@ -162,5 +162,17 @@ async fn metrics_count_what_happened() {
         "homing_registry_entities 1",
     ] {
         assert!(text.lines().any(|l| l == line), "{line} is not in\n{text}");
+    }
+}
+
+#[tokio::test]
+async fn metrics_are_served_while_the_database_fails() {
+    let server = Server::start().await;
+    let file = rusqlite::Connection::open(server.folder.path().join("registry.db")).unwrap();
+    for (rename, up) in [("entities RENAME TO away", 0), ("away RENAME TO entities", 1)] {
+        file.execute_batch(&format!("ALTER TABLE {rename}")).unwrap();
+        let text = String::from_utf8(server.get("/metrics").await.body.to_vec()).unwrap();
+        assert!(text.contains(&format!("\nhoming_registry_database_up {up}\n")), "{text}");
+        assert_eq!(text.contains("homing_registry_entities"), up == 1);
     }
 }

@@ -98,17 +98,24 @@ pub(crate) async fn an_expired_entity_leaves_a_floor_against_replays(store: Stor
     assert_eq!(kinds, [Registered, Updated, Expired, Registered]);
 }
 
-pub(crate) async fn a_sequence_from_the_far_future_is_refused(store: Store) {
+pub(crate) async fn a_sequence_above_the_maximum_is_rejected(store: Store) {
     let mut pinned = draft(1, 0);
     pinned.record.sequence = Seq(u64::MAX - 1);
     let refused = store.put(at(0), pinned.done()).await;
     assert!(matches!(refused, Err(StorageError::Ahead { .. })), "{refused:?}");
-    let mut tomorrow = draft(1, 0);
-    tomorrow.record.sequence = Seq(T0 + 24 * HOUR);
-    assert_eq!(store.put(at(0), tomorrow.done()).await.unwrap(), Put::Created);
 }
 
-pub(crate) async fn records_of_other_times_are_refused(store: Store) {
+pub(crate) async fn an_agent_whose_clock_once_ran_ahead_can_register(store: Store) {
+    for (n, days) in [(1, 1), (2, 30), (3, 36_500)] {
+        for (step, expected) in [(0, Put::Created), (1, Put::Updated)] {
+            let mut ahead = draft(n, 0);
+            ahead.record.sequence = Seq(T0 + days * 24 * HOUR + step);
+            assert_eq!(store.put(at(0), ahead.done()).await.unwrap(), expected);
+        }
+    }
+}
+
+pub(crate) async fn expired_and_future_records_are_rejected(store: Store) {
     let early = store.put(at(0), draft(1, HOUR).done()).await;
     assert!(matches!(early, Err(StorageError::Record(_))), "{early:?}");
     let late = store.put(at(25 * HOUR), draft(1, 0).done()).await;
@@ -134,7 +141,7 @@ pub(crate) async fn a_card_is_kept_only_if_the_record_names_it(store: Store) {
     assert_eq!(store.entity(&id).await.unwrap().unwrap().card, None, "named no more");
 }
 
-pub(crate) async fn a_renewal_without_its_card_keeps_what_the_card_said(store: Store) {
+pub(crate) async fn a_renewal_without_a_card_keeps_the_listing(store: Store) {
     let first = draft(1, 0).with_card(b"one").title("from the card").done();
     store.put(at(0), first.clone()).await.unwrap();
     let mut renewal = draft(1, 9).with_card(b"one").title("from the record").done();

@@ -66,7 +66,7 @@ async fn server_among(records: Vec<Record>) -> (Server, Arc<Neighbourhood>) {
 }
 
 #[tokio::test]
-async fn what_the_network_finds_is_answered_with_its_layer_and_remembered() {
+async fn network_results_report_their_layer_and_are_stored() {
     let (server, network) = server_among(vec![record(1, "far", 5)]).await;
     let first = server.get("/v1/entities/far").await;
     let view = first.ok(200);
@@ -79,7 +79,7 @@ async fn what_the_network_finds_is_answered_with_its_layer_and_remembered() {
 }
 
 #[tokio::test]
-async fn many_who_ask_for_one_thing_cost_one_lookup_and_a_miss_is_believed_for_a_while() {
+async fn concurrent_lookups_are_merged_and_misses_are_cached() {
     let (server, network) = server_among(vec![record(1, "far", 5)]).await;
     let asks = (0..20).map(|_| server.get("/v1/entities/far"));
     for reply in futures_util::future::join_all(asks).await {
@@ -94,7 +94,7 @@ async fn many_who_ask_for_one_thing_cost_one_lookup_and_a_miss_is_believed_for_a
 }
 
 #[tokio::test]
-async fn an_answer_to_another_question_is_no_answer() {
+async fn a_record_for_a_different_key_is_ignored() {
     let (server, _) = server_among(vec![record(1, "far", 5)]).await;
     let other = format!("/v1/entities/{}", key(2).node_id());
     server.get(&other).await.refused(404, "not_found");

@@ -47,7 +47,7 @@ async fn an_older_record_never_replaces_a_newer_one() {
 }
 
 #[tokio::test]
-async fn what_is_no_valid_record_is_refused_and_changes_nothing() {
+async fn invalid_records_are_rejected_without_side_effects() {
     let server = Server::start().await;
     let mut forged = record(1, "a", 5).bytes().to_vec();
     *forged.last_mut().unwrap() ^= 1;
