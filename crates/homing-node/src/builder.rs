@@ -178,7 +178,8 @@ impl Builder {
             proxy: if self.environment { Proxy::from_environment()? } else { None },
             takeover: self.takeover,
         };
-        ground.run(lock, socket).await
+        let metrics = layers.metrics_listen()?;
+        ground.run(lock, socket).await.inspect(|node| node.serve_metrics(metrics))
     }
 
     fn layers(&self, home: &Home) -> Result<Layers, ConfigError> {
@@ -346,8 +347,10 @@ impl Ground {
         if node.shared.config.content.serve {
             tokio::spawn(node.clone().serve_content());
         }
+        let (database, requests) = (node.shared.home.database(), node.shared.requests.clone());
+        let gossip_restored = tokio::spawn(crate::gossip_restore::run(database, requests));
         if let (Some(role), Some(prepared)) = (&node.shared.registry, prepared) {
-            drop(prepared.serve(&node, role));
+            drop(prepared.serve(&node, role, gossip_restored));
         }
         if let (Some(role), Some(port)) = (node.shared.gateway, port) {
             role.serve(&node, port);

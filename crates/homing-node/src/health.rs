@@ -118,6 +118,12 @@ items! {
     "audit_rolled_back" Error after 0, None,
         "witnesses have seen a longer version of this audit log",
         "the home may be from an old backup: restore the latest audit directory, or move it aside to start a new log";
+    "registry_storage" Warning after 0, None,
+        "the registry cannot write to its database",
+        "check the disk or the database server; registrations resume automatically";
+    "metrics_off" Warning after 0, None,
+        "the metrics endpoint is not listening",
+        "free the port, or change metrics.listen and restart the daemon";
     "dns_off" Warning after 0, None,
         "the DNS server for agent names is not running",
         "choose a free port: homing config set dns.listen 127.0.0.1:5355, then: homing restart";

@@ -485,6 +485,9 @@ impl From<&RegistryStartError> for homing_api::ApiError {
                     .why(source.to_string())
                     .hint("choose another: --listen IP:PORT, or homing config set registry.listen IP:PORT")
             }
+            RegistryStartError::Storage(source @ homing_registry::storage::StorageError::Full) => {
+                ApiError::new(Code::DiskFull, source.to_string()).hint("free some disk space")
+            }
             RegistryStartError::Storage(source) => {
                 ApiError::new(Code::ConfigInvalid, error.to_string()).why(source.to_string()).hint(
                     "check registry.database and that the server is running: homing config list",

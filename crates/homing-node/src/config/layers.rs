@@ -168,6 +168,7 @@ impl Layers {
     /// # Errors
     /// [`ConfigError::Value`] for the first invalid value.
     pub fn resolve(&self) -> Result<Config, ConfigError> {
+        self.metrics_listen()?;
         Ok(Config {
             name: self.maybe("name", spelling::name)?,
             listen: self.optional("listen")?,

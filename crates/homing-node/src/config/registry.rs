@@ -50,6 +50,11 @@ pub enum RegistryDatabase {
 }
 
 impl Layers {
+    /// Returns the address of the daemon's metrics endpoint, if one is configured.
+    pub(crate) fn metrics_listen(&self) -> Result<Option<SocketAddr>, ConfigError> {
+        self.optional("metrics.listen")
+    }
+
     pub(super) fn registry(&self) -> Result<RegistryConfig, ConfigError> {
         Ok(RegistryConfig {
             enabled: self.bool("registry.enabled"),
@@ -73,7 +78,7 @@ fn database(text: &str) -> Result<RegistryDatabase, String> {
     let postgres = ["postgres://", "postgresql://"].iter().any(|p| text.starts_with(p));
     match postgres {
         true => Ok(RegistryDatabase::Postgres(text.to_owned())),
-        false => Err("expected postgres://USER@HOST/DATABASE, or nothing for SQLite".into()),
+        false => Err("expected postgres://USER@HOST/DATABASE; leave it unset to use SQLite".into()),
     }
 }
 
@@ -90,7 +95,7 @@ fn origin(text: &str) -> Result<String, String> {
     let origin = url.origin().ascii_serialization();
     match origin == text.trim_end_matches('/') {
         true => Ok(origin),
-        false => Err(format!("an origin has no path: {origin}")),
+        false => Err(format!("an origin must not include a path; use {origin}")),
     }
 }
 
@@ -110,6 +115,10 @@ fn title(text: &str) -> Result<String, String> {
 /// A database URL without its password.
 #[must_use]
 pub(crate) fn without_password(text: &str) -> String {
+    if let Some((before, secret)) = text.split_once("password=") {
+        let after = secret.find('&').map_or("", |end| &secret[end..]);
+        return format!("{}password=…{}", without_password(before), without_password(after));
+    }
     let Some((scheme, rest)) = text.split_once("://") else { return text.to_owned() };
     let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     match authority.rsplit_once('@') {
@@ -130,6 +139,8 @@ mod tests {
     fn a_password_is_not_shown() {
         let shown = without_password("postgres://planner:secret@db:5432/registry?sslmode=require");
         assert_eq!(shown, "postgres://planner:…@db:5432/registry?sslmode=require");
+        let shown = without_password("postgres://db/r?password=secret&user=a");
+        assert_eq!(shown, "postgres://db/r?password=…&user=a");
         for plain in ["postgres://planner@db/registry", "postgres:///registry", ""] {
             assert_eq!(without_password(plain), plain);
         }

@@ -17,7 +17,7 @@ use crate::node::Node;
 use crate::registry_role::{self, NodeNetwork};
 
 /// How long registries may take, unless asked otherwise.
-const PATIENCE: Duration = Duration::from_millis(2_000);
+const TIMEOUT_DEFAULT: Duration = Duration::from_millis(2_000);
 
 impl Node {
     /// Agents by words, tags, skills and protocols.
@@ -27,25 +27,28 @@ impl Node {
     pub async fn find(&self, request: &FindRequest) -> Result<Found, ApiError> {
         let role = self.shared.registry.as_ref().and_then(|role| role.registry().cloned());
         // Removed when the search is over.
-        let dir = tempfile::tempdir().map_err(|e| failed(&e))?;
+        let dir;
         let registry = match role {
             Some(registry) => registry,
-            None => self.index_of_the_moment(dir.path()).await?,
+            None => {
+                dir = tempfile::tempdir().map_err(|e| failed(&e))?;
+                self.temporary_index(dir.path()).await?
+            }
         };
         let body = json!({
             "query": request.query, "tags": request.tags, "skills": request.skills,
             "protocols": request.protocols, "max_results": request.limit.unwrap_or(20),
-            "timeout_ms": request.timeout_ms.unwrap_or(PATIENCE.as_millis() as u64),
+            "timeout_ms": request.timeout_ms.unwrap_or(TIMEOUT_DEFAULT.as_millis() as u64),
             "federated": true,
         });
         let answer = registry.search(body).await?;
         found(&answer).ok_or_else(|| {
-            ApiError::new(Code::Internal, "the search answered something unexpected")
+            ApiError::new(Code::Internal, "the search returned an unexpected result")
         })
     }
 
     /// Everything the agent knows, in files that last as long as the search.
-    async fn index_of_the_moment(&self, dir: &Path) -> Result<Registry, ApiError> {
+    async fn temporary_index(&self, dir: &Path) -> Result<Registry, ApiError> {
         let storage = SqliteStorage::open(dir.join("index.db")).map_err(|e| failed(&e))?;
         let network = Arc::new(NodeNetwork::of(self));
         let cards = Fetcher::new(FetcherConfig::default());

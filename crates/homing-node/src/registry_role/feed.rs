@@ -1,41 +1,58 @@
 //! What the agent knows becomes what the registry finds: its own record, its peers', and what gossip brings.
 //!
-//! Records are listed as they are published or heard; every [`LOOK`], and whenever too many came at once,
+//! Records are listed as they are published or heard; every [`RESYNC_INTERVAL`], and whenever too many came at once,
 //! everything the agent knows is offered once more. Storage decides what is newer.
 
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use homing_base::{NodeId, Record};
 use homing_registry::entity::Source;
 use homing_registry::http::Registry;
+use tokio::sync::Notify;
 use tokio::sync::broadcast::error::RecvError;
 
 use crate::node::{Node, Shared};
 
 /// Between two looks at everything.
-const LOOK: Duration = Duration::from_secs(300);
+const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
 /// Records taken from the agent at once; it does nothing else meanwhile.
-const PAGE: usize = 512;
+const PAGE: usize = 128;
+/// Events after which a peer's card may have become reachable.
+const ACCESS_EVENTS: [&str; 3] = ["trust_changed", "trust_restored", "peer_connected"];
 
 /// Feeds the registry until the agent has ended.
-pub(super) async fn run(shared: Weak<Shared>, registry: Registry) {
+pub(super) async fn run(shared: Weak<Shared>, registry: Registry, recovered: Arc<Notify>) {
     let Some(node) = handle(&shared) else { return };
     let (mut heard, mut events) = (node.records_heard(), node.events());
     drop(node);
-    let mut look = tokio::time::interval(LOOK);
+    let mut look = tokio::time::interval(RESYNC_INTERVAL);
     loop {
         tokio::select! {
             record = heard.recv() => match record {
-                Ok(record) => registry.hear(record, Source::Gossip).await,
+                Ok(first) => {
+                    let mut batch = vec![first];
+                    for _ in 0..heard.len().min(PAGE) {
+                        match heard.try_recv() {
+                            Ok(record) => batch.push(record),
+                            Err(_) => look.reset_immediately(),
+                        }
+                    }
+                    registry.hear_all(batch).await;
+                }
                 Err(RecvError::Lagged(_)) => look.reset_immediately(),
                 Err(RecvError::Closed) => return,
             },
             event = events.recv() => match event {
                 Ok(event) if event.kind == "published" => own(&shared, &registry).await,
                 Err(RecvError::Closed) => return,
-                _ => {}
+                Ok(event) if ACCESS_EVENTS.contains(&event.kind.as_str()) => {
+                    event.peer.iter().for_each(|peer| registry.retry_card(peer.node_id));
+                }
+                Err(RecvError::Lagged(_)) => look.reset_immediately(),
+                Ok(_) => {}
             },
+            () = recovered.notified() => look.reset_immediately(),
             _ = look.tick() => everything(&shared, &registry).await,
         }
     }
@@ -55,15 +72,11 @@ async fn own(shared: &Weak<Shared>, registry: &Registry) {
 async fn everything(shared: &Weak<Shared>, registry: &Registry) {
     own(shared, registry).await;
     let Some(node) = handle(shared) else { return };
-    for record in peers(&node).await {
-        registry.hear(record, Source::Gossip).await;
-    }
+    registry.hear_all(peers(&node).await).await;
     let mut after = None;
     while let Some(page) = gossiped(&node, after).await {
         after = page.last().map(Record::node_id);
-        for record in page {
-            registry.hear(record, Source::Gossip).await;
-        }
+        registry.hear_all(page).await;
     }
 }
 

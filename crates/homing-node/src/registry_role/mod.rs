@@ -8,7 +8,9 @@
 //! Ends with the node: open requests are drained first. Not here: what a registry answers
 //! (`homing-registry`), who may use the tunnel (trust decides, as for every service).
 
+mod announcer;
 mod feed;
+mod monitor;
 mod network;
 mod tunnel;
 
@@ -96,8 +98,16 @@ impl RegistryRole {
 
 impl Prepared {
     /// Serves until the node has ended.
-    pub(crate) fn serve(self, node: &Node, role: &RegistryRole) -> JoinHandle<()> {
-        let network = Arc::new(NodeNetwork::of(node));
+    pub(crate) fn serve(
+        self,
+        node: &Node,
+        role: &RegistryRole,
+        gossip_restored: JoinHandle<()>,
+    ) -> JoinHandle<()> {
+        let (storage, requests) = (self.storage.clone(), node.shared.requests.clone());
+        let (announcer, announcing) =
+            announcer::Announcer::new(storage.clone(), requests, gossip_restored);
+        let network = Arc::new(NodeNetwork::of(node).with_announcer(announcer));
         let fetcher = FetcherConfig {
             allow_private: self.wanted.card_networks.clone(),
             ..FetcherConfig::default()
@@ -107,11 +117,15 @@ impl Prepared {
         let _ = role.registry.set(registry.clone());
         let mut ended = node.shared.ended.clone();
         let until_end = async move { drop(ended.wait_for(Option::is_some).await) };
-        let mut side =
-            vec![tokio::spawn(feed::run(Arc::downgrade(&node.shared), registry.clone()))];
+        let recovered = Arc::new(tokio::sync::Notify::new());
+        let mut side = vec![
+            tokio::spawn(announcing),
+            tokio::spawn(monitor::run(storage, node.shared.health.clone(), recovered.clone())),
+            tokio::spawn(feed::run(Arc::downgrade(&node.shared), registry.clone(), recovered)),
+        ];
         match node.listen(service()) {
             Ok(door) => side.push(tokio::spawn(tunnel::answer(door, registry.clone()))),
-            Err(error) => tracing::warn!(%error, "peers cannot ask this registry"),
+            Err(error) => tracing::warn!(%error, "cannot serve the registry to peers"),
         }
         tokio::spawn(async move {
             http::serve(self.listener, registry, until_end).await;
@@ -143,7 +157,7 @@ fn settings(wanted: &RegistryConfig, public_url: String) -> Settings {
 #[derive(Debug, thiserror::Error)]
 pub enum RegistryStartError {
     /// The database cannot be used.
-    #[error("the registry's database cannot be used")]
+    #[error("cannot open the registry's database")]
     Storage(#[from] StorageError),
     /// The port cannot be had.
     #[error("the registry cannot listen on {addr}")]

@@ -19,6 +19,7 @@ use homing_registry::network::{
     Cosigning, Found, Layer, Network, NetworkError, NetworkPeer, NetworkStats, Submission, Tunnel,
 };
 
+use super::announcer::Announcer;
 use crate::clock::Clock;
 use crate::node::{Node, Shared};
 
@@ -30,6 +31,8 @@ pub(crate) struct NodeNetwork {
     shared: Weak<Shared>,
     node_id: NodeId,
     clock: Clock,
+    /// Absent for the temporary index of `find`, which accepts no registrations.
+    announcer: Option<Announcer>,
 }
 
 impl NodeNetwork {
@@ -38,7 +41,12 @@ impl NodeNetwork {
             shared: std::sync::Arc::downgrade(&node.shared),
             node_id: node.node_id(),
             clock: node.shared.clock,
+            announcer: None,
         }
+    }
+
+    pub(super) fn with_announcer(self, announcer: Announcer) -> Self {
+        Self { announcer: Some(announcer), ..self }
     }
 
     fn node(&self) -> Result<Node, NetworkError> {
@@ -72,10 +80,8 @@ impl NodeNetwork {
 #[async_trait]
 impl Network for NodeNetwork {
     async fn announce(&self, record: Record) {
-        let Ok(node) = self.node() else { return };
-        let command = Command::Offer { record: Box::new(record) };
-        if let Ok(Err(failure)) = node.raw_command(command).await {
-            tracing::debug!(?failure, "a registered record is not spread");
+        if let Some(announcer) = &self.announcer {
+            announcer.announce(record);
         }
     }
 

@@ -45,7 +45,10 @@ pub(super) fn contents(
     })?;
     let sql = "SELECT node_id, instance, direct, relay FROM dht_contacts ORDER BY place";
     stored.dht_contacts = rows(connection, sql, &mut damaged, contact_of)?;
-    let sql = "SELECT record, local FROM gossip_entries";
+    let sql = &format!(
+        "SELECT record, local FROM gossip_entries LIMIT {}",
+        crate::gossip_restore::STARTUP_ROWS_MAX
+    );
     let gossip = rows(connection, sql, &mut damaged, |row| {
         Some((record_of(row)?, row.get::<_, bool>(1).ok()?))
     })?;

@@ -9,6 +9,9 @@ use homing_api::cards::PublishCardRequest;
 use homing_api::find::FindRequest;
 use homing_base::{AgentRecord, IdentityKey, InstanceId, NodeId, Record, Seq, Wall};
 use homing_node::{Node, clock};
+use homing_registry::entity::Source;
+use homing_registry::listing::Listing;
+use homing_registry::storage::{Registration, SqliteStorage, Storage};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
 use hyper_util::rt::TokioIo;
@@ -82,7 +85,7 @@ async fn has(node: &Node, id: NodeId) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_record_crosses_three_links_outlives_its_registry_and_ends_when_it_was_signed_to_end() {
+async fn a_record_crosses_three_links_outlives_its_registry_and_expires_on_time() {
     let homes: Vec<_> = (0..5).map(|_| tempfile::tempdir().unwrap()).collect();
     let a = registry(homes[0].path(), "line-a", None).await;
     let b = registry(homes[1].path(), "line-b", Some(&a)).await;
@@ -149,7 +152,7 @@ async fn a_card_without_a_url_comes_through_the_tunnel_byte_for_byte_and_is_sear
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_that_is_no_registry_finds_what_trusted_registries_list() {
+async fn an_ordinary_agent_searches_trusted_registries() {
     let homes = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let listed = registry(homes[0].path(), "library", None).await;
     let ticket = listed.ticket().await.unwrap();
@@ -180,7 +183,7 @@ async fn an_agent_that_is_no_registry_finds_what_trusted_registries_list() {
 }
 
 #[tokio::test]
-async fn a_port_that_is_taken_is_said_and_leaves_nothing_behind() {
+async fn a_port_conflict_is_reported_and_a_later_start_succeeds() {
     let home = tempfile::tempdir().unwrap();
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let listen = taken.local_addr().unwrap().to_string();
@@ -189,4 +192,95 @@ async fn a_port_that_is_taken_is_said_and_leaves_nothing_behind() {
     assert_eq!(homing_api::ApiError::from(&error).code, homing_api::Code::PortInUse);
     let free = registry(home.path(), "library", None).await;
     free.stop().await.unwrap();
+}
+
+async fn gossip_entries(node: &Node) -> usize {
+    usize::try_from(node.gossip_stats().await.unwrap().entries).unwrap()
+}
+
+fn reports(node: &Node, code: &str) -> bool {
+    node.health().iter().any(|item| item.code == code)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stored_registrations_reach_gossip_in_batches_and_are_restored_after_startup() {
+    // More than the store loads before the agent starts.
+    const AGENTS: usize = 2_300;
+    let home = tempfile::tempdir().unwrap();
+    // The state after a crash: committed by the registry but never seen by the agent.
+    let storage = SqliteStorage::open(home.path().join("registry.db")).unwrap();
+    let registrations = (0..AGENTS).map(|n| Registration {
+        record: record(&format!("agent-{n}"), Duration::from_secs(3_600)),
+        listing: Listing::default(),
+        card: None,
+        source: Source::Registered,
+    });
+    let now = homing_base::Now { mono: homing_base::Mono(0), wall: clock::wall() };
+    storage.put_many(now, registrations.collect()).await.unwrap();
+    drop(storage);
+
+    let node = registry(home.path(), "library", None).await;
+    until("gossip has all records", || async { gossip_entries(&node).await > AGENTS }).await;
+    let metrics = node.metrics().await.unwrap();
+    let syncs = metrics.lines().find_map(|line| line.strip_prefix("homing_store_batches_total "));
+    assert!(syncs.unwrap().parse::<usize>().unwrap() < AGENTS / 50, "{syncs:?}");
+    node.stop().await.unwrap();
+
+    let node = on_loopback(home.path(), "library").start().await.unwrap();
+    until("the table is restored", || async { gossip_entries(&node).await > AGENTS }).await;
+    node.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_card_is_indexed_when_approval_follows_a_failed_fetch() {
+    let homes = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
+    let library = registry(homes[0].path(), "library", None).await;
+    let ticket = library.ticket().await.unwrap();
+    let agent = on_loopback(homes[1].path(), "router").peer(ticket).start().await.unwrap();
+    agent.publish_card(PublishCardRequest { text: Some(CARD.into()), url: None }).await.unwrap();
+    let card = format!("/v1/entities/{}/card", agent.node_id());
+    until("the fetch fails", || async { get(&library, &card).await.0 == 502 }).await;
+    befriend(&library, &agent).await;
+    let request = FindRequest { query: "cartography".into(), ..FindRequest::default() };
+    until("it is found", || async { library.find(&request).await.unwrap().hits.len() == 1 }).await;
+    agent.stop().await.unwrap();
+    library.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_locked_database_is_a_health_item_that_clears_by_itself() {
+    let home = tempfile::tempdir().unwrap();
+    let node = registry(home.path(), "library", None).await;
+    until("it lists itself", || has(&node, node.node_id())).await;
+    let backup = rusqlite::Connection::open(home.path().join("registry.db")).unwrap();
+    backup.execute_batch("BEGIN IMMEDIATE").unwrap();
+    let (to, planner) = (listens(&node).await, record("planner", Duration::from_secs(3_600)));
+    assert_eq!(http(to, "POST", "/v1/entities", "application/cose", planner.bytes()).await.0, 503);
+    until("the outage is reported", || async { reports(&node, "registry_storage") }).await;
+    assert_eq!(get(&node, "/v1/entities").await.0, 200, "reads continue");
+    drop(backup);
+    until("the item clears", || async { !reports(&node, "registry_storage") }).await;
+    register(&node, &planner).await;
+    node.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_metrics_endpoint_starts_once_its_port_is_free() {
+    let home = tempfile::tempdir().unwrap();
+    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let to = taken.local_addr().unwrap();
+    let builder = on_loopback(home.path(), "watched").set("metrics.listen", to.to_string());
+    let node = builder.start().await.unwrap();
+    until("the conflict is reported", || async { reports(&node, "metrics_off") }).await;
+    drop(taken);
+    until("the item clears", || async { !reports(&node, "metrics_off") }).await;
+    let text = String::from_utf8(http(to, "GET", "/metrics", "", &[]).await.1).unwrap();
+    assert!(text.contains("\nhoming_uptime_seconds "), "{text}");
+    // The naming rules that `promtool check metrics` enforces.
+    for (name, kind) in text.lines().filter_map(|l| l.strip_prefix("# TYPE ")?.split_once(' ')) {
+        assert_eq!(name.ends_with("_total"), kind == "counter", "{name}");
+        assert!(!name.split('_').any(|unit| ["bits", "ms", "minutes"].contains(&unit)), "{name}");
+    }
+    assert_eq!(http(to, "GET", "/v1/info", "", &[]).await.0, 404);
+    node.stop().await.unwrap();
 }
