@@ -56,7 +56,7 @@ fn text(found: &Found) -> String {
         }
     }
     let mut text = match table.is_empty() {
-        true => "nobody who is listed matches\n".to_owned(),
+        true => "no matching agents found\n".to_owned(),
         false => table.render(),
     };
     for asked in found.asked.iter().filter(|asked| asked.state != "answered") {

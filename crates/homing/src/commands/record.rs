@@ -58,7 +58,13 @@ enum RecordCommand {
     #[command(
         after_help = "Examples:\n  homing record withdraw --to gone.cose\n  homing record withdraw --identity /mnt/keys/identity.json --to gone.cose"
     )]
-    Withdraw(SignArgs),
+    Withdraw {
+        #[command(flatten)]
+        sign: SignArgs,
+        /// Use a sequence above this one, if an earlier record is ahead of the clock
+        #[arg(long, default_value_t = 0, value_name = "SEQUENCE")]
+        after: u64,
+    },
     /// Sign a heartbeat: this identity is alive now
     #[command(
         after_help = "Examples:\n  homing record heartbeat --to beat.cose\n  homing record heartbeat --identity /mnt/keys/identity.json --to beat.cose"
@@ -146,7 +152,7 @@ pub(crate) async fn run(session: &Session, args: RecordArgs) -> Outcome {
     match args.command {
         RecordCommand::New(args) => new(session, args).await,
         RecordCommand::Show { file } => show(session, &file),
-        RecordCommand::Withdraw(args) => withdraw(session, &args).await,
+        RecordCommand::Withdraw { sign, after } => withdraw(session, &sign, Seq(after)).await,
         RecordCommand::Heartbeat(args) => heartbeat(session, &args).await,
         RecordCommand::Vouch { agent, name, lifetime } => {
             vouch(session, agent, name, lifetime).await
@@ -159,8 +165,8 @@ async fn new(session: &Session, args: NewArgs) -> Outcome {
     let wall = clock::wall();
     let mut content = blank(&key, Seq(args.after).next(wall), wall);
     if args.lifetime > RECORD_LIFETIME_MAX {
-        return Err(ApiError::new(Code::Usage, "a record lives at most 24 hours")
-            .hint("sign a new one in time; a running daemon does so by itself"));
+        return Err(ApiError::new(Code::Usage, "a record's lifetime cannot exceed 24 hours")
+            .hint("use --lifetime 24h and renew the record before it expires"));
     }
     content.expires = wall.after(args.lifetime);
     content.name = args.name;
@@ -168,7 +174,7 @@ async fn new(session: &Session, args: NewArgs) -> Outcome {
     content.services = args.services;
     if let Some(file) = &args.card {
         let card = Card::parse(&read_text(file)?).map_err(|e| {
-            let message = format!("{} is no card", file.display());
+            let message = format!("{} is not a valid agent card", file.display());
             ApiError::new(Code::Usage, message).why(e.to_string()).hint("homing card lint")
         })?;
         let url = args.url.unwrap_or_else(|| WELL_KNOWN_PATH.to_owned());
@@ -178,10 +184,10 @@ async fn new(session: &Session, args: NewArgs) -> Outcome {
     deliver(session, &record, args.sign.to.as_deref())
 }
 
-async fn withdraw(session: &Session, args: &SignArgs) -> Outcome {
+async fn withdraw(session: &Session, args: &SignArgs, after: Seq) -> Outcome {
     let key = signer(session).await?;
     let wall = clock::wall();
-    let mut content = blank(&key, Seq(0).next(wall), wall);
+    let mut content = blank(&key, after.next(wall), wall);
     content.withdrawn = Some(true);
     let record = content.sign(&key).map_err(|e| unsigned(&e))?;
     deliver(session, &record, args.to.as_deref())
@@ -246,8 +252,8 @@ fn deliver(session: &Session, record: &Record, to: Option<&Path>) -> Outcome {
 
 fn raw(bytes: &[u8]) -> Outcome {
     if std::io::stdout().is_terminal() {
-        return Err(ApiError::new(Code::Usage, "this is binary and standard output is a terminal")
-            .hint("--to FILE, or pipe it"));
+        return Err(ApiError::new(Code::Usage, "refusing to write binary data to a terminal")
+            .hint("use --to FILE, or pipe the output"));
     }
     output::print_bytes(bytes);
     Ok(OK)
@@ -258,11 +264,9 @@ async fn signer(session: &Session) -> Result<IdentityKey, ApiError> {
     let key = key::own(session).await?;
     let owner = || Store::owner(&session.home.database()).ok().flatten();
     if session.home.holder().is_some() && owner() == Some(key.node_id()) {
-        return Err(ApiError::new(Code::IdentityInUse, "a daemon speaks for this identity")
-            .why("a record made here would outrank the daemon's, which would then fall silent")
-            .hint(
-                "the daemon publishes its record itself; homing down first, or another --identity",
-            ));
+        return Err(ApiError::new(Code::IdentityInUse, "a running daemon is using this identity")
+            .why("a new record would supersede the daemon's and make it unreachable")
+            .hint("run `homing down` first, or choose another key with --identity"));
     }
     Ok(key)
 }
@@ -274,7 +278,7 @@ fn blank(key: &IdentityKey, sequence: Seq, wall: Wall) -> AgentRecord {
 }
 
 fn unsigned(error: &homing_base::RecordError) -> ApiError {
-    ApiError::new(Code::Usage, "such a record cannot be signed")
+    ApiError::new(Code::Usage, "cannot sign this record")
         .why(error.to_string())
         .hint(format!("a record has at most {RECORD_BYTES_MAX} bytes, 20 tags and 16 services"))
 }

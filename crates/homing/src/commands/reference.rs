@@ -123,6 +123,11 @@ pub(crate) async fn publish(session: &Session, args: PublishArgs) -> Outcome {
         }
         None => args.value.unwrap_or_default(),
     };
+    if value.starts_with('/')
+        && !["/ipfs/", "/ipns/", "/ipld/"].iter().any(|p| value.starts_with(p))
+    {
+        crate::output::say("warning: IPFS tools only resolve paths under /ipfs, /ipns and /ipld");
+    }
     if let Some(file) = &args.delegation {
         let times = (args.lifetime, args.ttl);
         return super::delegation::publish(session, file, &args.name, &value, times).await;

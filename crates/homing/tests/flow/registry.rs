@@ -25,7 +25,7 @@ fn script() -> String {
 }
 
 #[test]
-fn the_commands_of_the_page_work_as_they_stand() {
+fn the_tutorial_commands_work_as_written() {
     if Command::new("curl").arg("--version").output().is_err() {
         // Not captured, so that it is counted.
         let line = b"SKIPPED: the commands of the page: `curl` is missing\n";
@@ -50,7 +50,7 @@ fn the_commands_of_the_page_work_as_they_stand() {
 }
 
 #[test]
-fn what_is_registered_is_found_and_a_taken_port_is_said() {
+fn registered_agents_are_found_and_startup_errors_are_reported() {
     let (home, url) = registry();
     let agent = Home::new();
     agent.json(&["key", "init"]);
@@ -63,7 +63,7 @@ fn what_is_registered_is_found_and_a_taken_port_is_said() {
     assert_eq!(found["schema"], "homing.found/v1");
     assert_eq!(found["hits"][0]["node_id"], agent.node_id());
     let nobody = home.run(&["find", "submarines"]);
-    assert_eq!((nobody.code, nobody.stdout.trim()), (0, "nobody who is listed matches"));
+    assert_eq!((nobody.code, nobody.stdout.trim()), (0, "no matching agents found"));
     let other = Home::new();
     let refused = other.failure(&["registry", "serve", "--listen", &listen]);
     assert_eq!(refused["code"], "port_in_use");
