@@ -102,7 +102,12 @@ fn describe(operation: &Operation, problem: &Value, components: &mut Components)
         let content = operation.body.iter();
         let content = content.map(|(m, s)| ((*m).to_owned(), json!({"schema": s(components)})));
         let content: Map<String, Value> = content.collect();
-        out.insert("requestBody".into(), json!({"required": true, "content": content}));
+        // openapi-python-client 0.29 generates broken code for a required body that is JSON or binary.
+        let body = match content.len() > 1 && content.contains_key("application/json") {
+            true => json!({"description": "Required, in one of these formats", "content": content}),
+            false => json!({"required": true, "content": content}),
+        };
+        out.insert("requestBody".into(), body);
     }
     let mut responses: Vec<(u16, Value)> =
         operation.answers.iter().map(|a| (a.status, answer(a, components))).collect();
