@@ -39,7 +39,7 @@ async fn an_owner_by_node_id_address_or_name_resolves_to_its_agent() {
     assert_eq!(filtered["items"].as_array().unwrap().len(), 1);
     let stranger = format!("/v1/resolve/{}/planner", key(3).node_id());
     let problem = server.get(&stranger).await.refused(404, "not_found");
-    assert!(problem["why"].as_str().unwrap().contains("2 claim that name"), "{problem}");
+    assert!(problem["why"].as_str().unwrap().contains("2 agents claim that name"), "{problem}");
 }
 
 #[tokio::test]
