@@ -172,3 +172,27 @@ async fn a_damaged_row_is_an_error_and_not_an_answer() {
     assert!(backend.storage.entity(&key(1).node_id()).await.is_err());
     backend.storage.ready().await.unwrap();
 }
+
+#[tokio::test]
+async fn a_database_that_was_read_only_at_startup_becomes_writable() {
+    let (original, folder) = (backend::sqlite(), tempfile::tempdir().unwrap());
+    original.storage.put(at(0), draft(1, 0).done()).await.unwrap();
+    for file in ["registry.db", "registry.db-wal", "registry.db-shm"] {
+        std::fs::copy(original.folder.path().join(file), folder.path().join(file)).unwrap();
+    }
+    // Maps the `-shm` file read-only for the whole process, as a read-only mount does.
+    let uri = format!("file:{}/registry.db?readonly_shm=1", folder.path().display());
+    let read_only = Connection::open(uri).unwrap();
+    read_only.query_row("SELECT count(*) FROM entities", [], |_| Ok(())).unwrap();
+    let store = backend::open(folder.path());
+    assert!(store.entity(&key(1).node_id()).await.unwrap().is_some());
+    assert!(store.put(at(0), draft(2, 0).done()).await.unwrap_err().is_temporary());
+    drop(read_only);
+    for _ in 0..600 {
+        if store.writable().await.is_ok() {
+            break;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+    }
+    assert_eq!(store.put(at(0), draft(2, 0).done()).await.unwrap(), Put::Created);
+}

@@ -101,7 +101,7 @@ impl Indexer {
         let (gate, kept) = (ready.clone(), live.clone());
         let thread = std::thread::Builder::new()
             .name("registry-indexer".into())
-            .spawn(move || run(&connection, &kept, &gate, &queue))
+            .spawn(move || run(connection, &kept, &gate, &queue))
             .map_err(|e| damaged(&format!("cannot start the indexer thread: {e}")))?;
         Ok(Self { ready, commits: Some(commits), live, thread: Some(thread) })
     }
@@ -141,19 +141,19 @@ impl Drop for Indexer {
 }
 
 fn run(
-    connection: &Connection,
+    connection: Connection,
     live: &SharedIndex,
     ready: &Mutex<bool>,
     commits: &Receiver<(Vec<Change>, Callback)>,
 ) {
-    let loaded = load(connection, &live.closed);
+    let loaded = load(&connection, &live.closed);
     if let Err(error) = &loaded
         && !live.closed.load(Ordering::Relaxed)
     {
         tracing::error!(%error, "cannot build the search index");
     }
     // The snapshot keeps the log from being folded in.
-    let _ = connection.execute_batch("COMMIT");
+    drop(connection);
     {
         let mut ready = ready.lock().unwrap_or_else(PoisonError::into_inner);
         let mut loaded = loaded;

@@ -19,7 +19,7 @@ mod sweep;
 mod writer;
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
 use async_trait::async_trait;
 use homing_base::{Address, Name, NodeId, Now, Wall};
@@ -55,6 +55,8 @@ pub struct SqliteStorage {
 struct Readers {
     idle: Mutex<Vec<Connection>>,
     free: Arc<Semaphore>,
+    /// Held shared during each read, and exclusively while the connections are closed.
+    in_use: RwLock<()>,
     path: PathBuf,
 }
 
@@ -76,14 +78,14 @@ impl SqliteStorage {
     pub fn open_with_pages_max(path: impl AsRef<Path>, pages: u32) -> Result<Self, StorageError> {
         let path = path.as_ref();
         let verified = Arc::new(Verified::default());
-        let (writer, live) = Writer::open(path, pages, verified.clone())?;
-        let idle: Result<Vec<_>, _> = (0..READERS).map(|_| schema::open_reader(path)).collect();
-        let readers = Readers {
-            idle: Mutex::new(idle?),
+        let readers = Arc::new(Readers {
+            idle: Mutex::default(),
             free: Arc::new(Semaphore::new(READERS)),
+            in_use: RwLock::default(),
             path: path.to_owned(),
-        };
-        Ok(Self { writer, readers: Arc::new(readers), verified, live })
+        });
+        let (writer, live) = Writer::open(readers.clone(), pages, verified.clone())?;
+        Ok(Self { writer, readers, verified, live })
     }
 
     /// Checks every page, the index and that rows and index agree. Takes seconds on a large file.
@@ -108,6 +110,7 @@ impl SqliteStorage {
         let permit = readers.free.clone().acquire_owned().await;
         let permit = permit.map_err(|_| damaged("the readers are closed"))?;
         let read = move || {
+            let _in_use = readers.in_use.read().unwrap_or_else(PoisonError::into_inner);
             let connection = readers.take()?;
             let answer = work(&connection, &verified);
             readers.idle.lock().unwrap_or_else(PoisonError::into_inner).push(connection);
@@ -119,9 +122,14 @@ impl SqliteStorage {
 }
 
 impl Readers {
+    /// Waits for running reads and closes all connections. Later reads open new ones.
+    fn close(&self) {
+        let _exclusive = self.in_use.write().unwrap_or_else(PoisonError::into_inner);
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    }
+
     fn take(&self) -> Result<Connection, StorageError> {
         let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
-        // One is missing only after a panic in a read.
         idle.map_or_else(|| schema::open_reader(&self.path), Ok)
     }
 }

@@ -6,7 +6,7 @@
 //! Nobody is answered before the commit and before the index has it. If one job fails the whole transaction is rolled back and each job
 //! is tried alone, so that only the culprit hears the error. Not here: what a job does (`batch`).
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::batch::{Batch, Sizes};
 use super::live::{Indexer, SharedIndex};
 use super::prepare::Prepared;
-use super::{failed, schema};
+use super::{Readers, failed, schema};
 use crate::entity::StoredCard;
 use crate::listing::Listing;
 use crate::storage::index::Change;
@@ -66,18 +66,25 @@ pub(super) struct Writer {
 
 impl Writer {
     pub(super) fn open(
-        path: &Path,
+        readers: Arc<Readers>,
         pages: u32,
         verified: Arc<Verified>,
     ) -> Result<(Self, Arc<SharedIndex>), StorageError> {
-        let connection = connect(path, pages)?;
+        let connection = connect(&readers.path, pages)?;
         let sizes = Sizes::read(&connection)?;
         let (jobs, queue) = mpsc::channel(QUEUE_MAX);
-        let indexer = Indexer::start(path)?;
+        let indexer = Indexer::start(&readers.path)?;
         let live = indexer.live();
         let (report, outage) = watch::channel(None);
-        let path = path.to_owned();
-        let desk = Worker { connection, path, pages, sizes, verified, indexer, outage: report };
+        let desk = Worker {
+            connection: Some(connection),
+            readers,
+            pages,
+            sizes,
+            verified,
+            indexer,
+            outage: report,
+        };
         let thread = std::thread::Builder::new()
             .name("registry-writer".into())
             .spawn(move || desk.run(queue))
@@ -141,11 +148,11 @@ fn connect(path: &Path, pages: u32) -> Result<Connection, StorageError> {
 }
 
 struct Worker {
-    path: PathBuf,
+    readers: Arc<Readers>,
     pages: u32,
     /// The latest temporary error, until a probe succeeds.
     outage: watch::Sender<Option<StorageError>>,
-    connection: Connection,
+    connection: Option<Connection>,
     sizes: Sizes,
     verified: Arc<Verified>,
     indexer: Indexer,
@@ -159,16 +166,26 @@ impl Worker {
                 let Ok(job) = queue.try_recv() else { break };
                 jobs.push(job);
             }
-            // SQLite opens a write-protected file read-only, and the connection stays that way.
-            if self.connection.is_readonly("main").unwrap_or(false)
-                && let Ok(connection) = connect(&self.path, self.pages)
-            {
-                self.connection = connection;
+            if jobs.iter().any(|job| matches!(job.work, Work::Probe)) {
+                self.close_if_read_only();
             }
             self.group(jobs);
         }
         // The next start finds a short log. Failing costs nothing but that.
-        let _ = self.connection.execute_batch("PRAGMA wal_checkpoint(TRUNCATE)");
+        if let Some(connection) = &self.connection {
+            let _ = connection.execute_batch("PRAGMA wal_checkpoint(TRUNCATE)");
+        }
+    }
+
+    /// Files opened on a read-only disk stay read-only until the process has closed every
+    /// connection, because connections share the `-shm` file.
+    fn close_if_read_only(&mut self) {
+        let read_only =
+            self.outage.borrow().as_ref().is_some_and(|e| e.to_string().contains("readonly"));
+        if read_only {
+            self.connection = None;
+            self.readers.close();
+        }
     }
 
     fn group(&mut self, jobs: Vec<Job>) {
@@ -203,7 +220,11 @@ impl Worker {
     /// All of it or nothing.
     fn transaction(&mut self, works: &[&Work]) -> Result<(Vec<Answer>, Vec<Change>), StorageError> {
         let sizes = self.sizes.clone();
-        let begun = self.connection.transaction_with_behavior(TransactionBehavior::Immediate);
+        let connection = match &mut self.connection {
+            Some(connection) => connection,
+            closed => closed.insert(connect(&self.readers.path, self.pages)?),
+        };
+        let begun = connection.transaction_with_behavior(TransactionBehavior::Immediate);
         let transaction = begun.map_err(|e| failed(&e))?;
         let mut batch = Batch::new(&transaction, sizes, &self.verified);
         let answers: Result<Vec<_>, _> = works.iter().map(|work| batch.apply(work)).collect();
