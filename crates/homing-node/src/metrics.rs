@@ -13,7 +13,6 @@ use homing_core::view::{Counters, DhtView};
 use crate::VERSION;
 use crate::node::Node;
 
-/// The text under construction.
 #[derive(Default)]
 struct Text(String);
 
@@ -35,7 +34,7 @@ impl Text {
         self.one(name, "gauge", about, value);
     }
 
-    /// Label values are our own words: no escaping needed.
+    /// Writes a labelled counter. Label values are constants and need no escaping.
     fn by(&mut self, name: &str, about: &str, label: &str, values: &BTreeMap<&'static str, u64>) {
         self.head(name, "counter", about);
         for (key, value) in values {
@@ -44,7 +43,7 @@ impl Text {
     }
 }
 
-/// What the agent itself counts.
+/// Counters read from the agent in one query.
 struct Snapshot {
     counters: Counters,
     peers: usize,
@@ -63,10 +62,10 @@ fn snapshot(agent: &Agent, now: Now) -> Snapshot {
 }
 
 impl Node {
-    /// All counters as text.
+    /// Renders all metrics in the Prometheus text format.
     ///
     /// # Errors
-    /// Only when the node has stopped.
+    /// Fails if the node has stopped.
     pub async fn metrics(&self) -> Result<String, ApiError> {
         let now = self.shared.clock.now();
         let snapshot = self.query(move |agent| snapshot(agent, now)).await?;
@@ -190,7 +189,7 @@ impl Node {
         text.gauge("homing_health_items", "Active health items.", self.health().len());
     }
 
-    /// All of them are there, and zero, when this node takes no part.
+    /// Writes the DHT metrics, which are zero when the DHT is disabled.
     async fn dht_metrics(&self, text: &mut Text) -> Result<(), ApiError> {
         let (view, counters) = self.dht_numbers().await?;
         text.gauge("homing_dht_enabled", "1 if enabled.", u8::from(view.is_some()));
@@ -277,7 +276,7 @@ impl Node {
         }
     }
 
-    /// All of them are there, and zero, when this node takes no part.
+    /// Writes the gossip metrics, which are zero when gossip is disabled.
     async fn gossip_metrics(&self, text: &mut Text) -> Result<(), ApiError> {
         let s = self.gossip_stats().await?;
         let (records, rounds, traffic) = (s.records, s.reconciliations, s.traffic);
@@ -319,7 +318,7 @@ impl Node {
         Ok(())
     }
 
-    /// Own references, and those kept for others; names have no characters that need escaping.
+    /// Writes metrics for owned and kept references. Their names need no escaping.
     async fn reference_metrics(&self, text: &mut Text) -> Result<(), ApiError> {
         let list = self.references().await?.references;
         let (own, kept): (Vec<_>, Vec<_>) = list.iter().partition(|r| r.own);

@@ -1,12 +1,13 @@
-//! The registry over HTTP/1.1 with keep-alive, the load generator in the same process on the same cores.
+//! Benchmarks the registry over HTTP/1.1 with keep-alive and an in-process load generator.
 //!
 //! ```text
 //! hello     a bare axum route behind axum::serve, 5 bytes
 //! resolve   GET /v1/entities/{node ID}: a local hit, the whole answer with its signed record
 //! register  POST /v1/entities: verified, durable in SQLite before the answer, every record another identity
 //! ```
-//! Rounds are interleaved, medians are printed; CPU time per answer (server and generator together) also where the machine
-//! is busy with something else. `BENCH_SECONDS` (3) per round, `BENCH_ROUNDS` (3), `BENCH_CONNECTIONS` (32).
+//! Interleaves the rounds and prints medians. CPU time per response includes the generator and
+//! stays meaningful on a busy machine. Settings: `BENCH_SECONDS` (3) per round, `BENCH_ROUNDS` (3),
+//! `BENCH_CONNECTIONS` (32).
 
 #![allow(clippy::unwrap_used, clippy::print_stdout)]
 
@@ -134,7 +135,7 @@ async fn bare() -> SocketAddr {
     address
 }
 
-/// Answers per second while every connection asks again as soon as it has its answer, and µs of CPU per answer.
+/// Measures responses per second and CPU µs per response under closed-loop load.
 async fn flood(
     at: SocketAddr,
     asks: Vec<Vec<u8>>,
@@ -167,7 +168,7 @@ async fn flood(
     (answers / began.elapsed().as_secs_f64(), cpu_us / answers)
 }
 
-/// How long it takes until each ask was answered once.
+/// Measures the time to complete each request once.
 async fn burst(at: SocketAddr, asks: Vec<Vec<u8>>, connections: usize) -> Duration {
     let asks = Arc::new(asks);
     let next = Arc::new(AtomicU64::new(0));
@@ -191,7 +192,7 @@ async fn burst(at: SocketAddr, asks: Vec<Vec<u8>>, connections: usize) -> Durati
     began.elapsed()
 }
 
-/// One connection that asks one thing at a time.
+/// A connection with one request in flight.
 struct Client {
     stream: TcpStream,
     buffer: Vec<u8>,
@@ -217,7 +218,7 @@ impl Client {
     }
 }
 
-/// The status of an answer that is there completely.
+/// Returns the status once the response is complete.
 fn whole(bytes: &[u8]) -> Option<u16> {
     let end = bytes.windows(4).position(|w| w == b"\r\n\r\n")? + 4;
     let head = std::str::from_utf8(&bytes[..end]).unwrap();

@@ -1,4 +1,4 @@
-//! Storage in numbers: `cargo bench -p homing-registry --bench storage [-- --records 100000] [--sqlite]`.
+//! Storage benchmark: `cargo bench -p homing-registry --bench storage [-- --records N] [--sqlite]`.
 //!
 //! ```text
 //! import     real signed records with cards of generated text (Zipf words): durable and found
@@ -6,7 +6,8 @@
 //! open       a new process opens the file and answers; its memory after all queries
 //! durable    registrations per second, each waited for, by 1, 16 and 64 writers; synced
 //! ```
-//! SQLite in a temporary folder; PostgreSQL in a private cluster with `fsync` on, or skipped. Not asserted.
+//! SQLite uses a temporary folder. PostgreSQL, if installed, uses a private cluster with `fsync`
+//! on.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a program for one reader")]
 
@@ -143,7 +144,7 @@ fn open_elsewhere(path: &Path) {
     assert!(status.success());
 }
 
-/// In a process that has done nothing else.
+/// Measures opening the file in a fresh process.
 async fn reopened(path: &Path) {
     let begun = Instant::now();
     let store: Arc<dyn Storage> = Arc::new(SqliteStorage::open(path).unwrap());
@@ -161,7 +162,7 @@ async fn reopened(path: &Path) {
     println!("memory: {} MiB after {QUERIES} searches", resident());
 }
 
-/// CPU time of this process so far: what the machine's other work does not change.
+/// Returns this process's CPU time, which is independent of other load.
 fn cpu_seconds() -> f64 {
     let usage = getrusage(UsageWho::RUSAGE_SELF).unwrap();
     let seconds = |t: nix::sys::time::TimeVal| t.tv_sec() as f64 + t.tv_usec() as f64 / 1e6;
@@ -175,7 +176,7 @@ fn resident() -> u64 {
     line.split_whitespace().next().and_then(|n| n.parse::<u64>().ok()).unwrap_or(0) >> 10
 }
 
-/// The n-th most frequent word: syllables, so that words share beginnings.
+/// Builds the n-th most frequent word from syllables, so that words share prefixes.
 fn word(n: u64) -> String {
     const SYLLABLES: [&str; 20] = [
         "ra", "ti", "mo", "len", "ka", "sur", "vi", "do", "pre", "ta", "no", "gra", "bel", "co",
@@ -193,7 +194,7 @@ fn uniform(rng: &mut ChaCha8Rng) -> f64 {
     f64::from(rng.next_u32()) / f64::from(u32::MAX)
 }
 
-/// Zipf's law with exponent 1, by the inverse of the continuous distribution.
+/// Samples a Zipf distribution with exponent 1 by inverse transform.
 fn zipf(rng: &mut ChaCha8Rng) -> u64 {
     let n = (VOCABULARY as f64).powf(uniform(rng));
     (n as u64).min(VOCABULARY - 1)
@@ -203,7 +204,7 @@ fn text(rng: &mut ChaCha8Rng, words: u64) -> String {
     (0..words).map(|_| word(zipf(rng))).collect::<Vec<_>>().join(" ")
 }
 
-/// `count` registrations from number `first` on, by two threads.
+/// Generates `count` registrations on two threads, numbered from `first`.
 fn generate(first: u32, count: u32) -> Vec<Registration> {
     let middle = first + count / 2;
     std::thread::scope(|scope| {
@@ -267,7 +268,7 @@ fn card(listing: &Listing) -> StoredCard {
     StoredCard { bytes, sha256, fetched: Wall(T0) }
 }
 
-/// One to three words, common and rare, with and without filters, beginnings of words, unknown words.
+/// Returns a mix of common, rare, filtered, prefix and unmatched queries.
 fn queries() -> Vec<Query> {
     let mut rng = ChaCha8Rng::seed_from_u64(77);
     let mut queries = Vec::with_capacity(QUERIES);

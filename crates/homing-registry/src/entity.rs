@@ -1,4 +1,4 @@
-//! An entity: the newest record of one identity as a registry keeps it.
+//! Entities: the latest record of each identity, as stored by a registry.
 //!
 //! ```text
 //! key  = node ID (64 hex) | address (fd…) | name (a DNS label, may mean several)
@@ -14,14 +14,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::listing::Listing;
 
-/// How an entity is asked for.
+/// The key used to look up an entity.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum EntityKey {
-    /// By its node ID.
+    /// The entity's node ID.
     NodeId(NodeId),
-    /// By its address.
+    /// The entity's address.
     Address(Address),
-    /// By a name that it claims.
+    /// A name that the entity claims.
     Name(Name),
 }
 
@@ -39,33 +39,33 @@ impl FromStr for EntityKey {
     }
 }
 
-/// How a record came to this registry.
+/// The way a record reached this registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Source {
-    /// Registered here.
+    /// Registered directly with this registry.
     Registered,
-    /// Heard from a peer.
+    /// Received from a peer.
     Gossip,
-    /// Found in the DHT when somebody asked.
+    /// Found by a DHT lookup.
     Dht,
 }
 
-/// Whether an entity is true now.
+/// The current state of an entity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Status {
-    /// Its record is valid and its agent was heard lately, or never promised to be.
+    /// The record is valid, and the agent sent a recent heartbeat or has never sent one.
     Active,
     /// Its record is valid, but its heartbeats have stopped.
     Inactive,
-    /// Its record's life is over.
+    /// The record has expired.
     Expired,
     /// Its agent has withdrawn it.
     Withdrawn,
 }
 
-/// A card as it was received: every byte.
+/// An agent card exactly as received.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredCard {
     /// The card's bytes, passed through unchanged.
@@ -76,36 +76,36 @@ pub struct StoredCard {
     pub fetched: Wall,
 }
 
-/// What a registry keeps about one identity.
+/// The data that a registry stores for one identity.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Entity {
-    /// The newest record; verified before it became this.
+    /// The latest verified record.
     pub record: Record,
-    /// What its card says, in the words of the search.
+    /// The searchable description derived from the record and card.
     pub listing: Listing,
     /// The card whose digest the record names, if it was received.
     pub card: Option<StoredCard>,
-    /// How the record came here.
+    /// The origin of the record.
     pub source: Source,
-    /// When the first record of this identity came here.
+    /// Time of first registration.
     pub registered: Wall,
-    /// When this record came here.
+    /// Arrival time of the current record.
     pub updated: Wall,
     /// The newest signed heartbeat.
     pub heartbeat: Option<Wall>,
 }
 
-/// After this long without a heartbeat an entity that sent one is inactive. Milliseconds.
+/// Time after its last heartbeat at which an entity becomes inactive.
 pub const HEARTBEAT_LIFE_MS: u64 = 90_000;
 
 impl Entity {
-    /// Whose.
+    /// Returns the agent's node ID.
     #[must_use]
     pub fn node_id(&self) -> NodeId {
         self.record.node_id()
     }
 
-    /// Whether it is true now.
+    /// Returns the entity's status at `now`.
     #[must_use]
     pub fn status(&self, now: Now) -> Status {
         if self.record.withdrawn == Some(true) {

@@ -1,4 +1,4 @@
-//! The registry: where people and programs that run no daemon find agents over HTTP.
+//! An HTTP directory of agents for clients that do not run a daemon.
 //!
 //! ```text
 //!            http (routes, limits, events)
@@ -7,9 +7,9 @@
 //!   (what a   (fetch,    (SQLite or
 //!   card says) verify)    PostgreSQL)
 //! ```
-//! An *entity* is the newest record that an identity has signed, with what its card says about it. Nothing
-//! is authorised by anything but that signature and its sequence; a registry is a role of a node and is
-//! believed no more than any other. Not here: the daemon, QUIC, the core (`homing-node` composes them).
+//! An *entity* is an identity's latest signed record plus the details from its card. Only the
+//! signature and sequence authorise changes; a registry is trusted no more than any other node.
+//! `homing-node` connects it to the network.
 //!
 //! Reading order: [`entity`], [`proof`], [`cards`], [`listing`], [`storage`], [`network`].
 

@@ -1,59 +1,58 @@
-//! Every number that bounds the registry, with its unit and its reason. Those of records are in
-//! [`homing_base::limits`].
+//! The registry's limits. Record limits are in [`homing_base::limits`].
 
 use std::time::Duration;
 
-/// Bytes of one card, fetched or pushed. Cards in the wild are 2–20 kB.
+/// Maximum card size. Typical cards are 2–20 kB.
 pub const CARD_BYTES_MAX: usize = 256 * 1_024;
-/// Characters of an entity's title.
+/// Maximum length of a title.
 pub const TITLE_CHARS_MAX: usize = 100;
-/// Characters of an entity's summary; longer card descriptions are cut here, the card stays whole.
+/// Maximum length of a summary. Longer descriptions are truncated in the listing only.
 pub const SUMMARY_CHARS_MAX: usize = 200;
-/// Characters of a category.
+/// Maximum length of a category.
 pub const CATEGORY_CHARS_MAX: usize = 50;
-/// Tags of one entity: those of its record, then those of its card.
+/// Maximum tags per entity; record tags take priority over card tags.
 pub const TAGS_MAX: usize = 20;
-/// Skills of one entity.
+/// Maximum skills per entity.
 pub const SKILLS_MAX: usize = 64;
-/// Protocols of one entity.
+/// Maximum protocols per entity.
 pub const PROTOCOLS_MAX: usize = 16;
-/// Bytes of the pricing block.
+/// Maximum size of the pricing block.
 pub const PRICING_BYTES_MAX: usize = 2_048;
-/// Entities on one page, unless asked otherwise.
+/// Default page size.
 pub const PAGE_DEFAULT: u32 = 50;
-/// Entities on one page at most.
+/// Maximum page size.
 pub const PAGE_MAX: u32 = 200;
-/// Hits of one search at most.
+/// Maximum hits per search.
 pub const HITS_MAX: u32 = 100;
-/// Bytes of a search query.
+/// Maximum size of a search query.
 pub const QUERY_BYTES_MAX: usize = 512;
-/// Versions of one entity that are kept as history.
+/// Versions kept per entity.
 pub const HISTORY_MAX: u32 = 64;
-/// Entities of one registry; a new one is then refused, known ones still renew.
+/// Maximum entities. At the limit, new agents are rejected but existing ones can renew.
 pub const ENTITIES_MAX: u64 = 2_000_000;
 /// Changes kept for event streams to resume from.
 pub const CHANGES_MAX: u64 = 100_000;
-/// Bytes of a signed owner proof.
+/// Maximum size of a signed owner proof.
 pub const OWNER_PROOF_BYTES_MAX: usize = 512;
-/// Life of an owner proof: a year and a day, so that yearly renewal leaves no gap.
+/// Maximum lifetime of an owner proof: a year and a day, so that yearly renewal leaves no gap.
 pub const OWNER_PROOF_LIFETIME_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
-/// Bytes of a signed heartbeat; honest ones have some 130.
+/// Maximum size of a signed heartbeat, which is typically about 130 bytes.
 pub const HEARTBEAT_BYTES_MAX: usize = 256;
 /// How far a heartbeat's time may be from the registry's clock.
 pub const HEARTBEAT_SKEW: Duration = Duration::from_secs(60);
-/// Hits that a search may skip; beyond there are none.
+/// Maximum search offset.
 pub const OFFSET_MAX: u32 = 10_000;
-/// Registrations of one transaction of an import; some 60 MB of cards and their words in memory.
+/// Registrations per import transaction, which use about 60 MB of memory.
 pub const IMPORT_MAX: usize = 8_192;
-/// Records of one identity kept as evidence that it contradicts itself.
+/// Conflicting records kept per identity as evidence of equivocation.
 pub const EVIDENCE_MAX: u32 = 8;
-/// How long the DHT is asked for an IPNS record.
+/// Timeout for looking up an IPNS record.
 pub const REFERENCE_LOOKUP_TIME: Duration = Duration::from_secs(5);
 /// A submission to the witness: a note of 16 KiB, 63 hashes, and the first line.
 pub const CHECKPOINT_BYTES_MAX: usize = 132 * 1_024;
-/// Hashes of a consistency proof (C2SP tlog-witness).
+/// Maximum hashes in a consistency proof (C2SP tlog-witness).
 pub const CHECKPOINT_PROOF_MAX: usize = 63;
-/// The longest that an IPNS record, or a checkpoint, may take to arrive.
+/// Timeout for receiving an IPNS record or a checkpoint.
 pub const REFERENCE_BODY_TIME: Duration = Duration::from_secs(10);
 
 /// Highest accepted sequence. It fits an SQL integer and exceeds any clock reading, because an agent

@@ -1,63 +1,63 @@
-//! What an agent's card and record say about it, in the words of the registry.
+//! The searchable description derived from an agent's record and card.
 //!
-//! Derived, never signed on its own: the record's signature covers the card by its digest, and the record
-//! its own name and tags. A registry that derives otherwise shows other words, never another agent.
+//! A listing is not signed itself, but all its inputs are. A registry that derives it differently
+//! can change the description but not the identity.
 
 mod derive;
 
 use serde::{Deserialize, Serialize};
 
-/// An agent, or a service that answers without a mind of its own.
+/// The type of an entity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum EntityKind {
-    /// An agent.
+    /// An autonomous agent.
     #[default]
     Agent,
-    /// A service.
+    /// A non-autonomous service.
     Service,
 }
 
-/// One skill of a card.
+/// A skill from an agent card.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Skill {
-    /// The card's identifier for it.
+    /// The skill's ID.
     pub id: String,
-    /// For people.
+    /// The human-readable name.
     pub name: String,
-    /// For people.
+    /// A short description.
     pub description: String,
-    /// Words.
+    /// Keywords for search.
     pub tags: Vec<String>,
 }
 
 /// The searchable description of an entity. Every field is bounded by [`crate::limits`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Listing {
-    /// What it is called in lists: the card's name, or the record's.
+    /// The display name, from the card or else the record.
     pub title: String,
     /// The beginning of the card's description.
     pub summary: String,
-    /// One word for what it is about; empty: none.
+    /// A one-word category, or empty.
     pub category: String,
     /// Agent or service.
     pub kind: EntityKind,
-    /// Words, lower case, without duplicates: the record's, then the card's.
+    /// Unique lower-case tags from the record, then from the card.
     pub tags: Vec<String>,
-    /// What it can do.
+    /// The skills from the card.
     pub skills: Vec<Skill>,
-    /// Lower case, e.g. `a2a`, `mcp`, `jsonrpc`, `grpc`, `http+json`.
+    /// Lower-case protocol names such as `a2a`, `mcp` or `grpc`.
     pub protocols: Vec<String>,
-    /// Where it is served to programs without a daemon.
+    /// The endpoint for clients that do not run a daemon.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub service_url: Option<String>,
-    /// Where its API is described.
+    /// The URL of its OpenAPI document.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub openapi_url: Option<String>,
-    /// What it costs, as the card says it.
+    /// Pricing, copied from the card.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pricing: Option<serde_json::Value>,
-    /// The identity that vouches for this agent, if its proof verifies: 64 hexadecimal digits.
+    /// The node ID of the verified owner, in hexadecimal.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub owner: Option<String>,
 }

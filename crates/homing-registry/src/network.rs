@@ -1,4 +1,4 @@
-//! What a registry asks of the node whose role it is.
+//! The interface through which a registry uses its node.
 
 use std::time::Duration;
 
@@ -9,26 +9,26 @@ use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::entity::EntityKey;
 
-/// Where an answer was found.
+/// The lookup layer that found a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Layer {
-    /// The own tables.
+    /// Local storage.
     Local,
     /// Connected neighbours.
     Neighbours,
-    /// What gossip brought.
+    /// The gossip table.
     Gossip,
     /// The DHT.
     Dht,
 }
 
-/// A record found by the node, verified.
+/// The verified result of a network lookup.
 #[derive(Clone, Debug)]
 pub struct Found {
-    /// The records: one for a node ID or an address, every claimant's for a name.
+    /// One record for a node ID or address, or one per claimant for a name.
     pub records: Vec<Record>,
-    /// The layer that had it.
+    /// The layer that found the records.
     pub layer: Layer,
     /// Time spent in each layer that was asked.
     pub spent: Vec<(Layer, Duration)>,
@@ -37,7 +37,7 @@ pub struct Found {
 /// A neighbour of the node, for `/v1/network/peers`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NetworkPeer {
-    /// Who.
+    /// The peer's node ID.
     pub node_id: NodeId,
     /// The name it claims.
     pub name: Option<String>,
@@ -47,16 +47,16 @@ pub struct NetworkPeer {
     pub path: String,
 }
 
-/// Counts of the node, for `/v1/network/stats`.
+/// Node statistics for `/v1/network/stats`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct NetworkStats {
     /// Connected peers.
     pub peers: u64,
-    /// Records that gossip brought.
+    /// Records in the gossip table.
     pub gossip_entries: u64,
-    /// Contacts of the DHT table; `None`: the DHT is off.
+    /// Contacts in the routing table, or `None` if the DHT is off.
     pub dht_contacts: Option<u64>,
-    /// Values that the DHT keeps here; `None`: the DHT is off.
+    /// DHT values stored on this node, or `None` if the DHT is off.
     pub dht_values: Option<u64>,
 }
 
@@ -65,13 +65,13 @@ pub trait Tunnel: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Tunnel for T {}
 
-/// Why the node could not.
+/// An error from a network operation.
 #[derive(Debug, thiserror::Error)]
 pub enum NetworkError {
-    /// No layer has it.
+    /// No layer found the record.
     #[error("not found in {asked} layers")]
     NotFound {
-        /// Layers that were asked.
+        /// The number of layers queried.
         asked: usize,
         /// Time spent in each.
         spent: Vec<(Layer, Duration)>,
@@ -79,30 +79,30 @@ pub enum NetworkError {
     /// The peer is not trusted, or does not offer the service.
     #[error("{peer} denied access to {service}")]
     Refused {
-        /// Who.
+        /// The peer's node ID.
         peer: NodeId,
-        /// What.
+        /// The requested service.
         service: Service,
     },
-    /// It did not answer in time, or cannot be reached.
+    /// The peer is unreachable or timed out.
     #[error("{0}")]
     Unreachable(String),
 }
 
-/// A head of an audit log, to be cosigned (C2SP tlog-witness).
+/// An audit log checkpoint submitted for cosigning (C2SP tlog-witness).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Submission {
-    /// The delegation of the log's key; empty: the log is known here.
+    /// The delegation of the log's key; empty if the witness already knows the log.
     pub delegation: Vec<u8>,
     /// The signed head.
     pub note: String,
-    /// Size of the head that the witness is believed to hold.
+    /// The tree size that the witness is expected to hold.
     pub old: u64,
-    /// The consistency proof from there.
+    /// The consistency proof from `old`.
     pub proof: Vec<[u8; 32]>,
 }
 
-/// What became of a [`Submission`].
+/// The result of a [`Submission`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cosigning {
     /// The witness's signature line, without its newline.
@@ -115,13 +115,13 @@ pub enum Cosigning {
     Malformed,
     /// The witness holds another head, of this size.
     Conflict(u64),
-    /// The proof does not hold.
+    /// The consistency proof is invalid.
     Proof,
-    /// Nobody here cosigns, or too much already.
+    /// The witness is unavailable or at capacity.
     Busy,
 }
 
-/// The node, as its registry sees it.
+/// The node operations that a registry needs.
 #[async_trait]
 pub trait Network: Send + Sync + 'static {
     /// Queues a registered record for gossip and the DHT. Must not wait for the network.
@@ -139,24 +139,23 @@ pub trait Network: Send + Sync + 'static {
     /// [`NetworkError::Refused`], [`NetworkError::Unreachable`].
     async fn open(&self, peer: NodeId, service: &Service) -> Result<Box<dyn Tunnel>, NetworkError>;
 
-    /// Peers that are known to be registries, to ask in federated searches.
+    /// Returns the trusted peers that run a registry.
     async fn registries(&self) -> Vec<NodeId>;
 
-    /// Connected peers.
+    /// Returns the connected peers.
     async fn peers(&self) -> Vec<NetworkPeer>;
 
-    /// The newest valid record of an IPNS name, verified; `None`: nobody who was asked has one. A registry
-    /// without a network has nobody to ask.
+    /// Looks up the latest valid record of an IPNS name.
     async fn reference(&self, _name: &IpnsName, _timeout: Duration) -> Option<IpnsRecord> {
         None
     }
 
-    /// Stores a verified record; `false`: there is nowhere to store it.
+    /// Stores a verified IPNS record and returns whether that succeeded.
     async fn offer_reference(&self, _record: IpnsRecord) -> bool {
         false
     }
 
-    /// Cosigns the head of an audit log that continues what this node cosigned before.
+    /// Cosigns a checkpoint if it is consistent with the previous one.
     async fn cosign(&self, _submission: Submission) -> Cosigning {
         Cosigning::Busy
     }
@@ -166,19 +165,17 @@ pub trait Network: Send + Sync + 'static {
         None
     }
 
-    /// Counts.
+    /// Returns node statistics.
     async fn stats(&self) -> NetworkStats;
 
-    /// Who this node is.
+    /// Returns this node's ID.
     fn node_id(&self) -> NodeId;
 }
 
-/// A registry that belongs to no network: it knows what was registered here, and nobody to ask.
-///
-/// A real mode: a registry for one machine or one team, or a node that is off the net.
+/// A [`Network`] without peers, for a standalone registry.
 #[derive(Clone, Copy, Debug)]
 pub struct Alone {
-    /// Who the registry is.
+    /// The registry's node ID.
     pub node_id: NodeId,
 }
 

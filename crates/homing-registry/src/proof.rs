@@ -1,4 +1,4 @@
-//! Two small signed objects of the registry: an owner's proof and an agent's heartbeat.
+//! Signed owner proofs and heartbeats, specified in `spec/10-registry.md`.
 //!
 //! ```text
 //! owner proof  COSE_Sign1 by the owner,  AAD "homing owner proof v1":
@@ -6,9 +6,8 @@
 //! heartbeat    COSE_Sign1 by the agent,  AAD "homing heartbeat v1":
 //!              { 1 agent key bstr32 | 2 issued ms }
 //! ```
-//! A proof names the one agent that it vouches for, so that no other agent can show it as its own. It
-//! travels in the agent's card, which the agent's record covers by its digest: both sides have signed.
-//! Normative: `spec/10-registry.md`. Not here: where cards come from and where in them a proof stands.
+//! A proof identifies its agent, so no other agent can reuse it. It is embedded in the agent's
+//! card, whose digest is in the agent's record, so both parties have signed.
 
 use homing_base::cbor::{self, CborError};
 use homing_base::sign1::{self, Domain};
@@ -19,23 +18,23 @@ use crate::limits::{
     HEARTBEAT_BYTES_MAX, HEARTBEAT_SKEW, OWNER_PROOF_BYTES_MAX, OWNER_PROOF_LIFETIME_MAX,
 };
 
-/// "This agent is mine."
+/// An owner's statement that an agent belongs to them.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct OwnerProof {
-    /// Who vouches.
+    /// The owner's public key.
     #[n(1)]
     pub owner: PublicKey,
-    /// For whom.
+    /// The agent's node ID.
     #[n(2)]
     pub agent: NodeId,
-    /// What the owner calls it; must be the name in the agent's record, if both have one.
+    /// The agent's name, which must match the record's name if both are present.
     #[n(3)]
     pub name: Option<Name>,
     /// When it was signed, by the owner's clock.
     #[n(4)]
     pub issued: Wall,
-    /// When it ends; at most [`OWNER_PROOF_LIFETIME_MAX`] after `issued`.
+    /// The expiry time, at most [`OWNER_PROOF_LIFETIME_MAX`] after `issued`.
     #[n(5)]
     pub expires: Wall,
 }
@@ -53,10 +52,10 @@ impl OwnerProof {
         Ok(sign1::sign(key, Domain::OwnerProof, &cbor::encode(self)))
     }
 
-    /// The only way to a proof from bytes: the owner signed it, for `agent`, and it is valid now.
+    /// Decodes a proof and checks its signature, agent and lifetime.
     ///
     /// # Errors
-    /// [`ProofError`].
+    /// [`ProofError`] identifies the failed check.
     pub fn verify(bytes: &[u8], agent: &NodeId, now: Now) -> Result<Self, ProofError> {
         let (payload, signature) = sign1::parse(bytes, OWNER_PROOF_BYTES_MAX)?;
         let proof: Self = cbor::decode(payload, OWNER_PROOF_BYTES_MAX)?;
@@ -85,14 +84,14 @@ impl OwnerProof {
     }
 }
 
-/// "I am alive."
+/// An agent's signed liveness signal.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Heartbeat {
-    /// Who.
+    /// The agent's public key.
     #[n(1)]
     pub agent: PublicKey,
-    /// When, by the agent's clock: within [`HEARTBEAT_SKEW`] of the registry's, and rising.
+    /// The signing time, which must increase and be within [`HEARTBEAT_SKEW`] of the registry's.
     #[n(2)]
     pub issued: Wall,
 }
@@ -105,10 +104,10 @@ impl Heartbeat {
         sign1::sign(key, Domain::Heartbeat, &cbor::encode(&heartbeat))
     }
 
-    /// The only way to a heartbeat from bytes: its agent signed it, just now.
+    /// Decodes a heartbeat and checks its signature and age.
     ///
     /// # Errors
-    /// [`ProofError`].
+    /// [`ProofError`] identifies the failed check.
     pub fn verify(bytes: &[u8], now: Now) -> Result<Self, ProofError> {
         let (payload, signature) = sign1::parse(bytes, HEARTBEAT_BYTES_MAX)?;
         let heartbeat: Self = cbor::decode(payload, HEARTBEAT_BYTES_MAX)?;
@@ -123,47 +122,47 @@ impl Heartbeat {
     }
 }
 
-/// Why a proof or heartbeat is refused.
+/// The reason a proof or heartbeat was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProofError {
-    /// Too long, not deterministic CBOR, or another object.
+    /// The object is too long, is not deterministic CBOR or has the wrong type.
     #[error("malformed signed object: {0}")]
     Encoding(#[from] CborError),
-    /// The signature is not this key's.
+    /// The signature is invalid.
     #[error("the signature does not match key {key}")]
     Signature {
-        /// The key that it names.
+        /// The key in the object.
         key: PublicKey,
     },
-    /// Signed with another key than the one it names.
+    /// The signing key is not the owner's key.
     #[error("the proof names a different owner key")]
     Key,
-    /// Somebody shows a proof that was made for another agent.
+    /// The proof was issued for a different agent.
     #[error("the proof is for {named} but was presented by {shown_by}")]
     OtherAgent {
         /// The agent in the proof.
         named: NodeId,
-        /// The agent whose card had it.
+        /// The agent that presented it.
         shown_by: NodeId,
     },
-    /// Ends before it begins, or lives too long.
+    /// The lifetime is not positive or is too long.
     #[error("invalid proof lifetime from {issued} to {expires}; the maximum is 366 days")]
     Lifetime {
-        /// Start of its life.
+        /// The issue time.
         issued: Wall,
-        /// End of its life.
+        /// The expiry time.
         expires: Wall,
     },
-    /// No longer true.
+    /// The proof has expired.
     #[error("the proof expired at {expires} (current time: {now})")]
     Expired {
-        /// End of its life.
+        /// The expiry time.
         expires: Wall,
         /// The reader's clock.
         now: Wall,
     },
-    /// Too far from the reader's clock.
+    /// The issue time is too far from the local clock.
     #[error("issued at {issued}, but the local time is {now}; it was replayed or a clock is wrong")]
     Clock {
         /// The signer's clock.

@@ -1,7 +1,7 @@
-//! `[registry]`: whether and how this node is a registry.
+//! The `[registry]` settings, described in `docs/registry.md`.
 //!
-//! What each number means is told in `docs/registry.md`. The database URL may hold a password: it is shown
-//! without it, and is better given as `HOMING_REGISTRY_DATABASE` than as a flag.
+//! The database URL may contain a password, which is redacted when displayed. Prefer
+//! `HOMING_REGISTRY_DATABASE` to a flag for such URLs.
 
 use std::net::SocketAddr;
 
@@ -12,40 +12,39 @@ use url::Url;
 use super::layers::parsed;
 use super::{ConfigError, Layers};
 
-/// The registry role.
+/// Settings of the registry role.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RegistryConfig {
     /// Whether this daemon is a registry. Default `false`.
     pub enabled: bool,
-    /// TCP address for HTTP. Default `127.0.0.1:7400`: a registry that faces the internet stands behind a proxy
-    /// that ends TLS.
+    /// HTTP listen address. Default `127.0.0.1:7400`; a public registry needs a TLS proxy.
     pub listen: SocketAddr,
-    /// Where entities are kept. Default: SQLite in the home.
+    /// The storage backend. Default: SQLite in the home directory.
     pub database: RegistryDatabase,
-    /// Where programs reach it. Default: `http://` and where it listens.
+    /// The base URL for clients. Default: `http://` plus the listen address.
     pub public_url: Option<Url>,
-    /// What it is called in catalogues. Default `Homing registry`.
+    /// The display name in catalogues. Default `Homing registry`.
     pub title: String,
-    /// Other registries to ask in searches, besides those of trusted peers. Default: none.
+    /// Registries to search in addition to trusted peers. Default: none.
     pub peers: Vec<Url>,
-    /// Origins whose pages may read answers. Default: none.
+    /// Origins allowed by CORS. Default: none.
     pub cors_origins: Vec<String>,
-    /// Proxies whose `X-Forwarded-For` is believed. Default: none.
+    /// Proxies whose `X-Forwarded-For` is trusted. Default: none.
     pub trusted_proxies: Vec<AddressRange>,
-    /// Hosts that requests may name besides `localhost`, addresses and the public URL's. Default: none.
+    /// Hosts accepted besides `localhost`, IP addresses and the public URL. Default: none.
     pub allowed_hosts: Vec<String>,
-    /// Requests per second and socket address; 0: no limit. Default 100.
+    /// Requests per second per client address, or 0 for no limit. Default 100.
     pub rate_per_second: u32,
     /// Private networks from which cards may be fetched. Default: none.
     pub card_networks: Vec<CardNetwork>,
 }
 
-/// Where a registry keeps its entities.
+/// The storage backend of a registry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RegistryDatabase {
     /// `registry.db` in the home.
     Embedded,
-    /// A PostgreSQL server, or what speaks its protocol; shared by several registries if they name the same one.
+    /// The URL of a PostgreSQL-compatible database, which several registries may share.
     Postgres(String),
 }
 
@@ -112,7 +111,7 @@ fn title(text: &str) -> Result<String, String> {
     }
 }
 
-/// A database URL without its password.
+/// Redacts the password in a database URL.
 #[must_use]
 pub(crate) fn without_password(text: &str) -> String {
     if let Some((before, secret)) = text.split_once("password=") {

@@ -1,5 +1,4 @@
-//! `find`: the own registry, or an index of what the agent knows made for the moment, and every
-//! registry that is configured or trusted.
+//! Implements `find` over the local index and all configured or trusted registries.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,14 +15,14 @@ use serde_json::{Value, json};
 use crate::node::Node;
 use crate::registry_role::{self, NodeNetwork};
 
-/// How long registries may take, unless asked otherwise.
+/// Default timeout for remote registries.
 const TIMEOUT_DEFAULT: Duration = Duration::from_millis(2_000);
 
 impl Node {
-    /// Agents by words, tags, skills and protocols.
+    /// Searches for agents by keyword, tag, skill and protocol.
     ///
     /// # Errors
-    /// `usage` for a query out of bounds; `internal` when the index fails.
+    /// `usage` if the query exceeds a limit; `internal` if the index fails.
     pub async fn find(&self, request: &FindRequest) -> Result<Found, ApiError> {
         let role = self.shared.registry.as_ref().and_then(|role| role.registry().cloned());
         // Removed when the search is over.
@@ -47,7 +46,7 @@ impl Node {
         })
     }
 
-    /// Everything the agent knows, in files that last as long as the search.
+    /// Builds an index of the agent's known records for a single search.
     async fn temporary_index(&self, dir: &Path) -> Result<Registry, ApiError> {
         let storage = SqliteStorage::open(dir.join("index.db")).map_err(|e| failed(&e))?;
         let network = Arc::new(NodeNetwork::of(self));

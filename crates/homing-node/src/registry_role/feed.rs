@@ -1,7 +1,7 @@
-//! What the agent knows becomes what the registry finds: its own record, its peers', and what gossip brings.
+//! Copies the agent's own, peer and gossip records into the registry.
 //!
-//! Records are listed as they are published or heard; every [`RESYNC_INTERVAL`], and whenever too many came at once,
-//! everything the agent knows is offered once more. Storage decides what is newer.
+//! Records are copied as they arrive, and all of them again every [`RESYNC_INTERVAL`] or after an
+//! overflow or outage. Storage decides which version is newer.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -14,14 +14,13 @@ use tokio::sync::broadcast::error::RecvError;
 
 use crate::node::{Node, Shared};
 
-/// Between two looks at everything.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
-/// Records taken from the agent at once; it does nothing else meanwhile.
+/// Records read per query; the agent is blocked while it copies them.
 const PAGE: usize = 128;
 /// Events after which a peer's card may have become reachable.
 const ACCESS_EVENTS: [&str; 3] = ["trust_changed", "trust_restored", "peer_connected"];
 
-/// Feeds the registry until the agent has ended.
+/// Feeds the registry until the agent stops.
 pub(super) async fn run(shared: Weak<Shared>, registry: Registry, recovered: Arc<Notify>) {
     let Some(node) = handle(&shared) else { return };
     let (mut heard, mut events) = (node.records_heard(), node.events());
@@ -80,7 +79,7 @@ async fn everything(shared: &Weak<Shared>, registry: &Registry) {
     }
 }
 
-/// Every record that the agent knows, its own included.
+/// Returns every record that the agent knows, including its own.
 pub(crate) async fn known(node: &Node) -> Vec<Record> {
     let own = node.query(|agent| agent.own_record().cloned()).await.ok().flatten();
     let mut all: Vec<Record> = own.into_iter().chain(peers(node).await).collect();
@@ -98,7 +97,7 @@ async fn peers(node: &Node) -> Vec<Record> {
     views.into_iter().filter_map(|view| view.record).collect()
 }
 
-/// The next page of the table of gossip; `None`: that was all.
+/// Returns the next page of the gossip table, or `None` at the end.
 async fn gossiped(node: &Node, after: Option<NodeId>) -> Option<Vec<Record>> {
     let page = node.query(move |agent| agent.gossip_records(after, PAGE)).await.ok()?;
     (!page.is_empty()).then_some(page)

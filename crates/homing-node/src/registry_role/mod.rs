@@ -1,12 +1,12 @@
-//! The registry role of a daemon: its database, its listener, and the two ways in.
+//! The daemon's registry role: database, TCP listener and tunnel service.
 //!
 //! ```text
 //! TCP registry.listen ─────────────► http::serve ─┐
 //! tunnel, service "registry" ──────► the same routes ├─► homing-registry ─► storage
 //! the agent's own and heard records ─► feed ─────────┘        └─► network: gossip, DHT, tunnels
 //! ```
-//! Ends with the node: open requests are drained first. Not here: what a registry answers
-//! (`homing-registry`), who may use the tunnel (trust decides, as for every service).
+//! The role stops with the node after draining open requests. The routes live in `homing-registry`;
+//! trust controls tunnel access, as for every service.
 
 mod announcer;
 mod feed;
@@ -31,7 +31,7 @@ use crate::node::Node;
 pub(crate) use feed::known;
 pub(crate) use network::NodeNetwork;
 
-/// A registry that is about to serve: everything that can fail has not.
+/// A registry whose database and port are open but which is not serving yet.
 pub(crate) struct Prepared {
     listener: TcpListener,
     storage: Arc<dyn Storage>,
@@ -75,29 +75,27 @@ impl RegistryRole {
         Ok((Self { listen, public_url, database, registry: OnceLock::new() }, prepared))
     }
 
-    /// Where it listens.
     pub(crate) fn listen(&self) -> SocketAddr {
         self.listen
     }
 
-    /// Where programs reach it.
     pub(crate) fn public_url(&self) -> &str {
         &self.public_url
     }
 
-    /// Where entities are kept, without a password.
+    /// Returns the database location with the password redacted.
     pub(crate) fn database(&self) -> &str {
         &self.database
     }
 
-    /// The registry, once it serves.
+    /// Returns the registry once it is serving.
     pub(crate) fn registry(&self) -> Option<&Registry> {
         self.registry.get()
     }
 }
 
 impl Prepared {
-    /// Serves until the node has ended.
+    /// Serves requests until the node stops.
     pub(crate) fn serve(
         self,
         node: &Node,
@@ -134,7 +132,7 @@ impl Prepared {
     }
 }
 
-/// What a registry's record offers, and what trusted peers ask for.
+/// Returns the service name that a registry advertises.
 pub(crate) fn service() -> Service {
     http::REGISTRY_SERVICE.parse().expect("a label")
 }
@@ -153,18 +151,18 @@ fn settings(wanted: &RegistryConfig, public_url: String) -> Settings {
     }
 }
 
-/// Why the registry role cannot be taken.
+/// An error while starting the registry role.
 #[derive(Debug, thiserror::Error)]
 pub enum RegistryStartError {
     /// The database cannot be used.
     #[error("cannot open the registry's database")]
     Storage(#[from] StorageError),
-    /// The port cannot be had.
+    /// The port cannot be bound.
     #[error("the registry cannot listen on {addr}")]
     Listen {
-        /// Where.
+        /// The listen address.
         addr: SocketAddr,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: std::io::Error,
     },

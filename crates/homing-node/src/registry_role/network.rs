@@ -1,6 +1,6 @@
-//! The node, as its registry sees it.
+//! Implements the registry's `Network` trait for a node.
 //!
-//! Holds the node weakly: a registry does not keep a node alive that everybody else has let go.
+//! The reference is weak so that the registry does not keep a dropped node alive.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -26,7 +26,6 @@ use crate::node::{Node, Shared};
 /// How long a stream to a peer may take to open.
 const OPEN_MAX: Duration = Duration::from_secs(5);
 
-/// What a registry asks of its node.
 pub(crate) struct NodeNetwork {
     shared: Weak<Shared>,
     node_id: NodeId,
@@ -54,7 +53,7 @@ impl NodeNetwork {
         shared.map(|shared| Node { shared }).ok_or_else(stopping)
     }
 
-    /// Something read from the agent; the default when the node stops.
+    /// Queries the agent, returning the default value if the node is stopping.
     async fn look<T: Default + Send + 'static>(
         &self,
         look: impl FnOnce(&Agent) -> T + Send + 'static,
@@ -70,7 +69,7 @@ impl NodeNetwork {
         self.look(move |agent| agent.peers(now)).await
     }
 
-    /// The records of everybody who claims a name.
+    /// Returns the known records of the given claimants.
     async fn claims(&self, claimants: Vec<NodeId>) -> Vec<Record> {
         let known = self.views().await.into_iter();
         known.filter(|p| claimants.contains(&p.node_id)).filter_map(|p| p.record).collect()
@@ -185,13 +184,13 @@ impl Network for NodeNetwork {
     }
 }
 
-/// Whether the peer's record says that it is a registry.
+/// Returns whether the peer advertises the registry service.
 fn serves(peer: &PeerView) -> bool {
     let services = peer.record.as_ref().map(|record| record.services.as_slice());
     services.unwrap_or_default().iter().any(|service| service.as_str() == REGISTRY_SERVICE)
 }
 
-/// What everybody may know of a neighbour: never its addresses.
+/// Returns the public description of a peer, which omits its addresses.
 fn summary(peer: &PeerView) -> NetworkPeer {
     let roles = [("public", peer.neighbour), ("registry", serves(peer))];
     NetworkPeer {

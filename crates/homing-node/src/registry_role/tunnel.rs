@@ -1,4 +1,4 @@
-//! The registry's routes through the tunnel: trusted peers ask it without knowing its URL.
+//! Serves the registry through the tunnel, so that trusted peers need no URL.
 
 use homing_registry::http::{self, Registry};
 use tokio::sync::Semaphore;
@@ -6,9 +6,9 @@ use tokio::sync::Semaphore;
 use crate::shares::Shares;
 use crate::streams::Listener;
 
-/// Peers' connections at once.
+/// Limits concurrent connections across all peers.
 static CONNECTIONS: Semaphore = Semaphore::const_new(64);
-/// One peer's; what it opens beyond them ends at once.
+/// Connections per peer; additional ones are closed immediately.
 const CONNECTIONS_PER_PEER: usize = 8;
 
 /// Serves every stream that trusted peers open, until the listener ends.

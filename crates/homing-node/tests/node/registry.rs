@@ -1,5 +1,4 @@
-//! The registry role of real nodes: records travel by real gossip, cards and searches through real tunnels,
-//! people ask over real HTTP.
+//! Tests the registry role with real nodes, gossip, tunnels and HTTP.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -33,7 +32,7 @@ async fn listens(node: &Node) -> SocketAddr {
     node.info().await.unwrap().serving_registry.unwrap().listen
 }
 
-/// One request; status and body.
+/// Sends a request and returns the status and body.
 async fn http(to: SocketAddr, method: &str, path: &str, kind: &str, body: &[u8]) -> (u16, Vec<u8>) {
     let stream = tokio::net::TcpStream::connect(to).await.unwrap();
     let io = TokioIo::new(stream);
@@ -58,7 +57,7 @@ async fn get(node: &Node, path: &str) -> (u16, Value) {
     (status, serde_json::from_slice(&body).unwrap_or(Value::Null))
 }
 
-/// A record of somebody who runs no daemon.
+/// Signs a record for a new identity that has no daemon.
 fn record(name: &str, life: Duration) -> Record {
     let key = IdentityKey::from_seed(rand_bytes());
     let instance = InstanceId(rand_bytes());
@@ -91,7 +90,7 @@ async fn a_record_crosses_three_links_outlives_its_registry_and_expires_on_time(
     let b = registry(homes[1].path(), "line-b", Some(&a)).await;
     let c = registry(homes[2].path(), "line-c", Some(&b)).await;
     let d = registry(homes[3].path(), "line-d", Some(&c)).await;
-    // The line stands when its ends know each other's own records.
+    // The chain is connected once one end lists the other.
     until("d lists a", || has(&d, a.node_id())).await;
 
     let planner = record("planner", Duration::from_secs(14));

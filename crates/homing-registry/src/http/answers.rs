@@ -1,9 +1,9 @@
-//! Rendered answers of the hot read path: one JSON text and the raw record per entity, by the key it was asked with.
+//! The response cache for entity lookups, indexed by the requested key.
 //!
-//! An answer is dropped when its entity changes, when its name gains or loses a claimant, and when its status changes
-//! by time alone (expiry, silence). Changes by other registries over the same database are seen by [`super::pump`] within
-//! its poll. An answer that was read from the storage before a change must not be kept after it: [`Answers::ticket`] is
-//! taken before the read, [`Answers::keep`] refuses when something changed since.
+//! An entry is dropped when its entity changes, its name gains or loses a claimant, or its status
+//! times out. [`super::change_feed`] picks up changes by other instances. To avoid caching a stale
+//! read, take [`Answers::ticket`] before reading; [`Answers::keep`] discards the result if anything
+//! changed in between.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -17,30 +17,28 @@ use sha2::{Digest, Sha256};
 use super::views::{EntityView, StatusView};
 use crate::entity::{Entity, HEARTBEAT_LIFE_MS};
 
-/// Answers kept at once; some 2 kB each.
+/// Maximum cached responses, about 2 kB each.
 const ANSWERS_MAX: usize = 32_768;
 
-/// One entity, ready to be sent.
+/// A serialised entity.
 #[derive(Debug)]
 pub(super) struct Rendered {
     pub(super) node_id: NodeId,
-    /// The JSON object without its closing brace: where it was found follows.
+    /// The JSON object without its closing brace, so that `found` can be appended.
     pub(super) json: Bytes,
     /// The signed record.
     pub(super) record: Bytes,
-    /// Weak: the same entity, found elsewhere, is the same entity.
+    /// A weak ETag, because `found` varies between responses.
     pub(super) json_etag: HeaderValue,
-    /// Strong.
     pub(super) record_etag: HeaderValue,
     pub(super) issued: Wall,
     pub(super) expires: Wall,
     pub(super) status: StatusView,
-    /// From here on the status may be another.
+    /// The earliest time at which the status can change without a write.
     valid_until: Wall,
 }
 
 impl Rendered {
-    /// Renders an entity.
     pub(super) fn of(entity: &Entity, now: Now) -> Self {
         let view = EntityView::of(entity, now);
         let mut json = serde_json::to_vec(&view).expect("plain values serialise");
@@ -69,11 +67,10 @@ impl Rendered {
     }
 }
 
-/// The cache.
 #[derive(Default)]
 pub(super) struct Answers {
     kept: RwLock<Kept>,
-    /// Counts changes.
+    /// The number of invalidations so far.
     changes: AtomicU64,
 }
 
@@ -81,7 +78,7 @@ pub(super) struct Answers {
 struct Kept {
     by_key: HashMap<String, Arc<Rendered>>,
     keys: HashMap<NodeId, Vec<String>>,
-    /// Keys that are names: another claimant makes them ambiguous.
+    /// Cache keys by name, invalidated when another agent claims the name.
     names: HashMap<Name, Vec<String>>,
 }
 
@@ -89,19 +86,19 @@ struct Kept {
 pub(super) struct Ticket(u64);
 
 impl Answers {
-    /// The answer for a key as it was written in the request.
+    /// Returns the cached response for a key as spelled in the request.
     pub(super) fn find(&self, key: &str, now: Now) -> Option<Arc<Rendered>> {
         let kept = self.kept.read().expect("the lock is not poisoned");
         let found = kept.by_key.get(key)?;
         (now.wall < found.valid_until).then(|| Arc::clone(found))
     }
 
-    /// To be taken before an entity is read.
+    /// Captures the cache state; call it before reading an entity.
     pub(super) fn ticket(&self) -> Ticket {
         Ticket(self.changes.load(Ordering::Acquire))
     }
 
-    /// Keeps an answer unless something changed since the ticket was taken; `name`: what the key is, if it is one.
+    /// Caches a response unless the ticket is stale. `name` is set if the key is a name.
     pub(super) fn keep(
         &self,
         ticket: Ticket,
@@ -124,8 +121,8 @@ impl Answers {
         }
     }
 
-    /// An entity changed and claims this name now. A name that it gave up is among its own keys, if it was alone in
-    /// claiming it; otherwise there was no answer.
+    /// Invalidates an entity and its current name. A former name is either among the entity's own
+    /// keys or was ambiguous and never cached.
     pub(super) fn forget(&self, id: &NodeId, name: Option<&Name>) {
         let mut kept = self.kept.write().expect("the lock is not poisoned");
         self.changes.fetch_add(1, Ordering::AcqRel);
@@ -140,7 +137,6 @@ impl Answers {
         }
     }
 
-    /// How many are kept.
     pub(super) fn len(&self) -> usize {
         self.kept.read().expect("the lock is not poisoned").by_key.len()
     }
@@ -185,7 +181,7 @@ mod tests {
         let kept = |key: &str| answers.find(key, now()).is_some();
         answers.forget(&NodeId([9; 32]), None);
         assert!(kept("one") && kept("id-of-a") && kept("other"));
-        // Somebody else claims the name: it is ambiguous, who had it is what he was.
+        // A second claimant invalidates the name but not the first claimant's other keys.
         answers.forget(&NodeId([9; 32]), Some(&one));
         assert!(!kept("one") && kept("id-of-a") && kept("other"));
         answers.keep(answers.ticket(), "one", Some(&one), &a);

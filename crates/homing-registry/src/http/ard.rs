@@ -1,8 +1,7 @@
-//! Agentic Resource Discovery (ARD, draft 0.9): `/.well-known/ai-catalog.json`, `POST /search`, `GET /agents`.
+//! The catalogue, search and list routes of Agentic Resource Discovery (ARD) 0.9.
 //!
-//! Entries are entities in the words of the AI Catalog: a URN, a name, a media type, and either the card's URL at this
-//! registry or, for an agent without a card, its signed record. Failures are problems like everywhere here. Source:
-//! ards-project/ard-spec, `spec/schemas/ard.openapi.yaml` and `ai-catalog.schema.json`.
+//! Each entity maps to an AI Catalog entry with either its card's URL or, without a card, its
+//! signed record. Source: ards-project/ard-spec, `ard.openapi.yaml` and `ai-catalog.schema.json`.
 
 use std::collections::BTreeMap;
 
@@ -30,70 +29,70 @@ pub(super) const PATHS: [&str; 5] =
 const CARD_TYPE: &str = "application/a2a-agent-card+json";
 const RECORD_TYPE: &str = "application/vnd.homing.entity+json";
 const REGISTRY_TYPE: &str = "application/ai-registry+json";
-/// Entities in the catalogue; the rest is found by search.
+/// Maximum entities in the catalogue; search covers the rest.
 const CATALOG_MAX: u32 = 100;
 const PAGE_DEFAULT: u32 = 20;
 const PAGE_MAX: u32 = 100;
 
-/// `/.well-known/ai-catalog.json`.
+/// An AI Catalog manifest.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Catalog {
-    /// `1.0`.
+    /// Always `1.0`.
     spec_version: &'static str,
-    /// Who publishes it.
+    /// The catalogue's publisher.
     host: CatalogHost,
     /// The registry itself, and its first agents.
     entries: Vec<CatalogEntry>,
 }
 
-/// Who publishes a catalogue.
+/// The publisher of a catalogue.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct CatalogHost {
-    /// For people.
+    /// The human-readable name.
     display_name: String,
     /// The registry's node ID as a URN.
     identifier: String,
 }
 
-/// One resource: with `url` or with `data`.
+/// A resource, which has either `url` or `data`.
 #[derive(Clone, Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct CatalogEntry {
-    /// A URN.
+    /// The resource's URN.
     #[schema(pattern = "^urn:air:[a-zA-Z0-9.-]+(:[a-zA-Z0-9._-]+)+$")]
     identifier: String,
-    /// For people.
+    /// The human-readable name.
     display_name: String,
-    /// Media type of what `url` or `data` has.
+    /// The media type of the resource.
     #[serde(rename = "type")]
     kind: String,
-    /// Where it is.
+    /// The resource's URL.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     url: Option<String>,
-    /// What it is.
+    /// The resource, inline.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Object, required = false)]
     data: Option<serde_json::Value>,
-    /// For people.
+    /// A short description.
     #[serde(skip_serializing_if = "String::is_empty")]
     #[schema(required = false)]
     description: String,
-    /// Words.
+    /// Keywords for search.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     tags: Vec<String>,
-    /// Skills.
+    /// The agent's skill IDs.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     capabilities: Vec<String>,
-    /// When its record came here.
+    /// Arrival time of the current record.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, format = DateTime)]
     updated_at: Option<String>,
-    /// Address, node ID and record, by which it can be verified and dialled.
+    /// The address, node ID and record needed to verify and dial the agent.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     #[schema(required = false)]
     metadata: BTreeMap<String, String>,
@@ -131,7 +130,7 @@ fn entry(app: &App, view: &EntityView) -> CatalogEntry {
     }
 }
 
-/// `GET /.well-known/ai-catalog.json`.
+/// Handles `GET /.well-known/ai-catalog.json`.
 pub(super) async fn catalog(
     State(app): State<App>,
     _: Params<Nothing>,
@@ -162,31 +161,31 @@ pub(super) async fn catalog(
     }))
 }
 
-/// A search in the words of ARD.
+/// An ARD search request.
 #[derive(Deserialize, ToSchema)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct ArdSearch {
-    /// What to look for.
+    /// The search text and filters.
     query: ArdQuery,
-    /// Whether other registries are asked (`auto`), named (`referrals`) or neither (`none`).
+    /// Whether to query other registries (`auto`), list them (`referrals`) or neither (`none`).
     #[serde(default)]
     #[schema(required = false)]
     federation: ArdFederation,
-    /// Results at most.
+    /// Maximum number of results.
     #[serde(default)]
     #[schema(nullable = false, minimum = 1, maximum = 100)]
     page_size: Option<i64>,
-    /// The token of the page before.
+    /// The token returned with the previous page.
     #[serde(default)]
     #[schema(nullable = false)]
     page_token: Option<String>,
 }
 
-/// What to look for.
+/// The text and filters of a search.
 #[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ArdQuery {
-    /// Words.
+    /// The search text.
     #[schema(max_length = 512)]
     text: String,
     /// Accepted values for `type`, `tags`, `capabilities`, `publisher`, `displayName` or `identifier`.
@@ -199,7 +198,7 @@ pub(super) struct ArdQuery {
 #[derive(Clone, Deserialize, ToSchema)]
 #[serde(untagged)]
 pub(super) enum OneOrMany {
-    /// One.
+    /// A single value.
     One(String),
     /// Alternatives, combined with OR.
     Many(Vec<String>),
@@ -214,26 +213,26 @@ impl OneOrMany {
     }
 }
 
-/// Whether other registries take part.
+/// The federation mode of a search.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum ArdFederation {
-    /// They are asked.
+    /// Queries other registries.
     #[default]
     Auto,
-    /// They are named.
+    /// Lists other registries without querying them.
     Referrals,
-    /// Neither.
+    /// Searches only this registry.
     None,
 }
 
-/// What was found.
+/// An ARD search response.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ArdResults {
-    /// Best first.
+    /// Results in order of relevance.
     results: Vec<ArdResult>,
-    /// Registries to ask, for `referrals`.
+    /// Other registries that the client can query.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     referrals: Vec<ArdReferral>,
@@ -243,30 +242,30 @@ pub(super) struct ArdResults {
     page_token: Option<String>,
 }
 
-/// One result.
+/// A catalogue entry with its score.
 #[derive(Serialize, ToSchema)]
 pub(super) struct ArdResult {
     #[serde(flatten)]
     entry: CatalogEntry,
-    /// How well it fits, 0–100. Not a measure of trust.
+    /// Relevance from 0 to 100; not a measure of trust.
     #[schema(minimum = 0, maximum = 100)]
     score: u8,
-    /// The registry that had it.
+    /// The registry that returned the result.
     source: String,
 }
 
-/// Another registry.
+/// A referral to another registry.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ArdReferral {
-    /// A URN.
+    /// The registry's URN.
     identifier: String,
-    /// For people.
+    /// The human-readable name.
     display_name: String,
-    /// `application/ai-registry+json`.
+    /// Always `application/ai-registry+json`.
     #[serde(rename = "type")]
     kind: &'static str,
-    /// Its search.
+    /// The URL of its search endpoint.
     url: String,
 }
 
@@ -336,7 +335,7 @@ fn unsupported(text: &str, supported: &str) -> Box<Problem> {
         .into()
 }
 
-/// `POST /search`.
+/// Handles `POST /search`.
 pub(super) async fn search(
     State(app): State<App>,
     _: Params<Nothing>,
@@ -356,7 +355,6 @@ pub(super) async fn search(
     let public = &app.settings.public_url;
     let results = found.hits.iter().map(|hit| ArdResult {
         entry: entry(&app, &hit.entity),
-        // In 0–100 by the clamp.
         score: (hit.score.total * 100.0).clamp(0.0, 100.0) as u8,
         source: match hit.origin.as_str() {
             "local" => public.clone(),
@@ -406,7 +404,7 @@ pub(super) struct ArdPage {
     page_token: Option<String>,
 }
 
-/// `GET /agents`.
+/// Handles `GET /agents`.
 pub(super) async fn agents(
     State(app): State<App>,
     Params(params): Params<AgentsParams>,

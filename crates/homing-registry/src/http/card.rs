@@ -1,4 +1,4 @@
-//! `GET /v1/entities/{id}/card`: the agent's card, byte for byte, with what became of its signatures.
+//! Serves an agent's card unmodified, with the result of checking its signatures.
 
 use axum::extract::State;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
@@ -14,7 +14,7 @@ use crate::entity::{Entity, Status, StoredCard};
 
 const SIGNATURE: HeaderName = HeaderName::from_static("homing-card-signature");
 
-/// `GET /v1/entities/{id}/card`.
+/// Handles `GET /v1/entities/{id}/card`.
 pub(super) async fn read(
     State(app): State<App>,
     _: Params<Nothing>,
@@ -45,7 +45,7 @@ pub(super) async fn read(
     Ok(response)
 }
 
-/// The entity of a key, if its record is valid.
+/// Looks up an entity whose record is currently valid.
 pub(super) async fn alive(app: &App, id: &str) -> Outcome<Entity> {
     let found = lookup::find(app, id, true).await?;
     let node_id = found.answer.node_id;
@@ -58,7 +58,7 @@ pub(super) async fn alive(app: &App, id: &str) -> Outcome<Entity> {
     }
 }
 
-/// Fetches the card that a record names, keeps it and what it says.
+/// Fetches a record's card and stores it with the derived listing.
 pub(super) async fn fetch_and_store(app: &App, record: &Record) -> Outcome<StoredCard> {
     let id = record.node_id();
     let Some(named) = &record.card else {

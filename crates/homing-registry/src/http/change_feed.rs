@@ -1,5 +1,5 @@
-//! Follows the storage: tells answers and event streams of changes, also of those that other registries over the same
-//! database made, and has the storage drop what has expired.
+//! Follows the change log, including writes by other instances, to invalidate cached responses and
+//! feed event streams. Also sweeps expired entities and starts due card fetches.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -11,7 +11,7 @@ const BATCH: u32 = 512;
 /// How often expired entities are swept.
 const SWEEP: Duration = Duration::from_secs(30);
 
-/// Runs until the registry is gone.
+/// Runs until the registry is dropped.
 pub(super) async fn follow(registry: Weak<Shared>) {
     let mut position = None;
     let mut swept = clock::mono();

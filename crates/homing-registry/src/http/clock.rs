@@ -1,4 +1,4 @@
-//! The only file of the registry's HTTP side that reads time.
+//! The single source of time for the HTTP layer.
 
 use std::sync::LazyLock;
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
@@ -7,13 +7,13 @@ use homing_base::{Mono, Now, Wall};
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
-/// Both clocks, read once.
+/// Reads the monotonic and wall clocks.
 pub(super) fn now() -> Now {
     let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Now { mono: mono(), wall: Wall::default().after(wall) }
 }
 
-/// Time since the process first asked.
+/// Returns the time since the first call.
 pub(super) fn mono() -> Mono {
     Mono::default().after(START.elapsed())
 }

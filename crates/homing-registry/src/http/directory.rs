@@ -1,4 +1,4 @@
-//! What a registry says about itself and about words: categories, tags, names, the network, info.
+//! Routes for categories, tags, names, network status and registry information.
 
 use axum::extract::State;
 use axum::response::Response;
@@ -14,35 +14,33 @@ use crate::entity::EntityKey;
 use crate::network::NetworkPeer;
 use crate::storage::Count;
 
-/// Words on one list.
 const WORDS_DEFAULT: u32 = 100;
-/// Words on one list at most.
 const WORDS_MAX: u32 = 1_000;
 
-/// Parameters of lists of words.
+/// Parameters of the tag and category lists.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct WordsParams {
     limit: Option<i64>,
 }
 
-/// Words and how many active entities have them, most frequent first.
+/// Tags or categories with the number of active entities for each.
 #[derive(Serialize, ToSchema)]
 #[schema(title = "Words")]
 pub(super) struct WordsView {
-    /// `homing.words/v1`.
+    /// Always `homing.words/v1`.
     schema: &'static str,
     /// Most frequent first.
     items: Vec<WordView>,
 }
 
-/// One word.
+/// A tag or category with its count.
 #[derive(Serialize, ToSchema)]
 #[schema(title = "Word")]
 pub(super) struct WordView {
-    /// The word.
+    /// The tag or category.
     name: String,
-    /// Active entities with it.
+    /// The number of active entities that use it.
     count: u64,
 }
 
@@ -51,7 +49,7 @@ fn words(items: Vec<Count>) -> Response {
     uncached(&WordsView { schema: "homing.words/v1", items })
 }
 
-/// `GET /v1/categories`.
+/// Handles `GET /v1/categories`.
 pub(super) async fn categories(
     State(app): State<App>,
     Params(params): Params<WordsParams>,
@@ -61,7 +59,7 @@ pub(super) async fn categories(
     Ok(words(items.map_err(Box::<Problem>::from)?))
 }
 
-/// `GET /v1/tags`.
+/// Handles `GET /v1/tags`.
 pub(super) async fn tags(
     State(app): State<App>,
     Params(params): Params<WordsParams>,
@@ -71,21 +69,21 @@ pub(super) async fn tags(
     Ok(words(items.map_err(Box::<Problem>::from)?))
 }
 
-/// Who claims a name.
+/// The claimants of a name.
 #[derive(Serialize, ToSchema)]
 #[schema(title = "Name")]
 pub(super) struct NameView {
-    /// `homing.name/v1`.
+    /// Always `homing.name/v1`.
     schema: &'static str,
-    /// The name.
+    /// The requested name.
     name: String,
-    /// Whether nobody claims it here. No promise: a name is a claim, and anybody may make it.
+    /// Whether the name is unclaimed in this registry. Names cannot be reserved.
     available: bool,
     /// Agents whose valid records claim it, oldest registration first, at most 32.
     claimants: Vec<Candidate>,
 }
 
-/// `GET /v1/names/{name}`.
+/// Handles `GET /v1/names/{name}`.
 pub(super) async fn name(
     State(app): State<App>,
     _: Params<Nothing>,
@@ -103,11 +101,11 @@ pub(super) async fn name(
     }))
 }
 
-/// The node whose role this registry is.
+/// The status of the registry's node.
 #[derive(Serialize, ToSchema)]
 #[schema(title = "NetworkStatus")]
 pub(super) struct NetworkStatusView {
-    /// `homing.network/v1`.
+    /// Always `homing.network/v1`.
     schema: &'static str,
     /// The registry's node.
     node_id: String,
@@ -117,11 +115,11 @@ pub(super) struct NetworkStatusView {
     connected: bool,
     /// Connected peers.
     peers: u64,
-    /// Registries that federated searches ask.
+    /// The number of registries that a federated search queries.
     registries: u64,
 }
 
-/// `GET /v1/network/status`.
+/// Handles `GET /v1/network/status`.
 pub(super) async fn network_status(
     State(app): State<App>,
     _: Params<Nothing>,
@@ -143,23 +141,23 @@ pub(super) async fn network_status(
 #[derive(Serialize, ToSchema)]
 #[schema(title = "NetworkPeers")]
 pub(super) struct NetworkPeersView {
-    /// `homing.network_peers/v1`.
+    /// Always `homing.network_peers/v1`.
     schema: &'static str,
-    /// At most 1,000.
+    /// Up to 1,000 peers.
     items: Vec<NetworkPeerView>,
 }
 
-/// One peer. Where it is, is not told to strangers.
+/// A connected peer, without its network addresses.
 #[derive(Serialize, ToSchema)]
 #[schema(title = "NetworkPeer")]
 pub(super) struct NetworkPeerView {
-    /// Who.
+    /// The peer's node ID.
     node_id: String,
     /// The name it claims.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     name: Option<String>,
-    /// `relay`, `registry`, `dht`.
+    /// The peer's roles, such as `registry`.
     roles: Vec<String>,
     /// `direct`, `relay` or `none`.
     path: String,
@@ -172,7 +170,7 @@ impl From<NetworkPeer> for NetworkPeerView {
     }
 }
 
-/// `GET /v1/network/peers`.
+/// Handles `GET /v1/network/peers`.
 pub(super) async fn network_peers(
     State(app): State<App>,
     _: Params<Nothing>,
@@ -182,11 +180,11 @@ pub(super) async fn network_peers(
     Ok(uncached(&NetworkPeersView { schema: "homing.network_peers/v1", items }))
 }
 
-/// Counts.
+/// Registry and network statistics.
 #[derive(Serialize, ToSchema)]
 #[schema(title = "NetworkStats")]
 pub(super) struct NetworkStatsView {
-    /// `homing.network_stats/v1`.
+    /// Always `homing.network_stats/v1`.
     schema: &'static str,
     /// Active and inactive entities.
     entities: u64,
@@ -200,19 +198,19 @@ pub(super) struct NetworkStatsView {
     evidence: u64,
     /// Connected peers.
     peers: u64,
-    /// Records that gossip brought.
+    /// Records in the gossip table.
     gossip_entries: u64,
-    /// Contacts of the DHT table; absent: the DHT is off.
+    /// Contacts in the DHT routing table; absent if the DHT is off.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     dht_contacts: Option<u64>,
-    /// Values that the DHT keeps here; absent: the DHT is off.
+    /// DHT values stored on this node; absent if the DHT is off.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     dht_values: Option<u64>,
 }
 
-/// `GET /v1/network/stats`.
+/// Handles `GET /v1/network/stats`.
 pub(super) async fn network_stats(
     State(app): State<App>,
     _: Params<Nothing>,
@@ -233,34 +231,34 @@ pub(super) async fn network_stats(
     }))
 }
 
-/// What this registry is.
+/// General information about the registry.
 #[derive(Serialize, ToSchema)]
 #[schema(title = "Info")]
 pub(super) struct InfoView {
-    /// `homing.info/v1`.
+    /// Always `homing.info/v1`.
     schema: &'static str,
-    /// `homing`.
+    /// Always `homing`.
     name: &'static str,
     /// The program's version.
     version: &'static str,
-    /// What its operator calls it.
+    /// The display name set by the operator.
     title: String,
     /// The registry's node.
     node_id: String,
     /// Its address.
     address: String,
-    /// Where programs reach it.
+    /// The base URL for clients.
     public_url: String,
-    /// `open`: whoever signs may register.
+    /// Always `open`: anyone with a signed record may register.
     onboarding: &'static str,
-    /// Interfaces that it offers.
+    /// The supported APIs.
     interfaces: [&'static str; 4],
     /// The key (C2SP vkey) that verifies this registry's cosignatures.
     #[serde(skip_serializing_if = "Option::is_none")]
     witness_key: Option<String>,
 }
 
-/// `GET /v1/info`.
+/// Handles `GET /v1/info`.
 pub(super) async fn info(State(app): State<App>, _: Params<Nothing>) -> Result<Response, Refusal> {
     let id = app.network.node_id();
     Ok(uncached(&InfoView {

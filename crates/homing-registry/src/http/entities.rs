@@ -1,7 +1,7 @@
-//! `/v1/entities`: registering, replacing, withdrawing, reading.
+//! The `/v1/entities` routes: register, replace, withdraw and read.
 //!
-//! A record comes as it was signed (`application/cose`), or in JSON with the card it names. It is verified before
-//! anything else is done with it, and stored durably before the answer.
+//! A record arrives as raw COSE or in JSON together with its card. It is verified first and stored
+//! durably before the response is sent.
 
 use axum::body::{Body, Bytes};
 use axum::extract::State;
@@ -27,12 +27,12 @@ use crate::storage::{Browse, Cursor, Filter, Page, Put, Registration};
 pub(super) const COSE: &str = "application/cose";
 /// Accepted in place of [`COSE`], because client generators support no other binary media type.
 pub(super) const BINARY: &str = "application/octet-stream";
-/// A record and a card in base64url, and the braces around them.
+/// Fits a record and a card in base64url, plus JSON overhead.
 const JSON_BYTES_MAX: usize = (RECORD_BYTES_MAX + CARD_BYTES_MAX) / 3 * 4 + 4_096;
-/// An answer may be kept for this long without asking again, in seconds.
+/// How long clients may cache a response.
 const FRESH_SECONDS: u64 = 5;
 
-/// A record, and the card whose digest it names.
+/// A signed record with an optional agent card.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(title = "Registration")]
@@ -46,7 +46,7 @@ pub(super) struct RegistrationBody {
     card: Option<String>,
 }
 
-/// What a body brought, verified.
+/// The verified contents of a request body.
 struct Incoming {
     record: Record,
     card: Option<StoredCard>,
@@ -71,7 +71,7 @@ async fn incoming(app: &Shared, now: Now, headers: &HeaderMap, body: Body) -> Ou
     Ok(Incoming { record, card })
 }
 
-/// A card is taken if and only if the agent has signed its digest.
+/// Accepts a card only if the record contains its digest.
 fn accepted_card(now: Now, record: &Record, bytes: Vec<u8>) -> Outcome<StoredCard> {
     let Some(named) = &record.card else {
         return Err(Problem::usage(
@@ -97,7 +97,7 @@ fn accepted_card(now: Now, record: &Record, bytes: Vec<u8>) -> Outcome<StoredCar
     }
 }
 
-/// `POST /v1/entities`.
+/// Handles `POST /v1/entities`.
 pub(super) async fn register(
     State(app): State<App>,
     _: Params<Nothing>,
@@ -109,7 +109,7 @@ pub(super) async fn register(
     Ok(keep(&app, now, incoming).await?)
 }
 
-/// `PUT /v1/entities/{id}`.
+/// Handles `PUT /v1/entities/{id}`.
 pub(super) async fn replace(
     State(app): State<App>,
     _: Params<Nothing>,
@@ -123,7 +123,7 @@ pub(super) async fn replace(
     Ok(keep(&app, now, incoming).await?)
 }
 
-/// `DELETE /v1/entities/{id}`.
+/// Handles `DELETE /v1/entities/{id}`.
 pub(super) async fn withdraw(
     State(app): State<App>,
     _: Params<Nothing>,
@@ -142,7 +142,7 @@ pub(super) async fn withdraw(
     Ok(keep(&app, now, incoming).await?)
 }
 
-/// The path names the record's identity, by node ID or address.
+/// Checks that the path is the record's node ID or address.
 fn matches_path(text: &str, record: &Record) -> Outcome<()> {
     let id = record.node_id();
     let same = match lookup::key(text)? {
@@ -191,7 +191,7 @@ async fn keep(app: &App, now: Now, incoming: Incoming) -> Outcome {
         }
     };
     if put != Put::Same {
-        // A replayed record changes nothing and costs its signer nothing.
+        // Replays do not count against the signer's rate limit.
         if let Some(limiter) = &app.per_key {
             let _ = limiter.take(id, 1, now.mono);
         }
@@ -201,7 +201,7 @@ async fn keep(app: &App, now: Now, incoming: Incoming) -> Outcome {
     answer(app, &id, status).await
 }
 
-/// What follows from a change, after it is durable.
+/// Invalidates caches, queues the card and announces a committed record.
 async fn propagate(app: &App, record: Record, has_card: bool) {
     app.changed(&record.node_id(), record.name.as_ref());
     app.flights.forget_misses(&record);
@@ -230,7 +230,7 @@ fn stale(record: &Record, current: u64) -> Box<Problem> {
 async fn answer(app: &App, id: &NodeId, status: StatusCode) -> Outcome {
     let now = clock::now();
     let entity = app.storage.entity(id).await?;
-    // Swept between write and read: only possible for what had just expired.
+    // A record that just expired may be swept between the write and this read.
     let entity = entity.ok_or_else(|| Box::new(Problem::not_found(&id.to_string())))?;
     let rendered = Rendered::of(&entity, now);
     let mut json = rendered.json.to_vec();
@@ -256,7 +256,7 @@ pub(super) struct ReadParams {
 const LAYER: HeaderName = HeaderName::from_static("homing-layer");
 const SERVER_TIMING: HeaderName = HeaderName::from_static("server-timing");
 
-/// `GET /v1/entities/{id}`.
+/// Handles `GET /v1/entities/{id}`.
 pub(super) async fn read(
     State(app): State<App>,
     Params(params): Params<ReadParams>,
@@ -268,7 +268,7 @@ pub(super) async fn read(
     Ok(found_response(&found, raw, &headers))
 }
 
-/// Whether the signed record alone is asked for.
+/// Returns whether the client prefers raw COSE to JSON.
 pub(super) fn wants_raw(headers: &HeaderMap) -> Outcome<bool> {
     Ok(request::accepted(headers, &["application/json", COSE])? == 1)
 }
@@ -304,7 +304,7 @@ pub(super) fn found_response(found: &Found, raw: bool, headers: &HeaderMap) -> R
 }
 
 fn cache_control(fresh: u64) -> HeaderValue {
-    // Written out: this is on the hot path.
+    // A literal avoids formatting on the hot path.
     match fresh {
         FRESH_SECONDS.. => HeaderValue::from_static("public, max-age=5, must-revalidate"),
         _ => HeaderValue::try_from(format!("public, max-age={fresh}, must-revalidate"))
@@ -368,14 +368,14 @@ impl ListParams {
     }
 }
 
-/// A category as filters take it.
+/// Normalises and validates a category filter.
 pub(super) fn category(text: &str) -> Outcome<String> {
     let text = text.trim().to_lowercase();
     request::check_words(std::slice::from_ref(&text))?;
     Ok(text)
 }
 
-/// An owner as filters take it.
+/// Normalises and validates an owner filter.
 pub(super) fn owner(text: &str) -> Outcome<String> {
     let id: Result<NodeId, _> = text.parse();
     let refused = |e: homing_base::node_id::NodeIdParseError| {
@@ -384,7 +384,7 @@ pub(super) fn owner(text: &str) -> Outcome<String> {
     id.map(|id| id.to_string()).map_err(refused)
 }
 
-/// `GET /v1/entities`.
+/// Handles `GET /v1/entities`.
 pub(super) async fn list(
     State(app): State<App>,
     Params(params): Params<ListParams>,
@@ -429,7 +429,7 @@ pub(super) async fn fill_page<T>(
     Ok(page)
 }
 
-/// JSON that changes with every change.
+/// Builds a JSON response that clients must revalidate.
 pub(super) fn uncached<T: serde::Serialize>(view: &T) -> Response {
     let mut response = axum::Json(view).into_response();
     let value = HeaderValue::from_static("no-cache");
@@ -445,7 +445,7 @@ pub(super) struct HistoryParams {
     cursor: Option<String>,
 }
 
-/// `GET /v1/entities/{id}/history`: what the agent said before, a withdrawn one too.
+/// Handles `GET /v1/entities/{id}/history`, including for withdrawn agents.
 pub(super) async fn history(
     State(app): State<App>,
     Params(params): Params<HistoryParams>,

@@ -1,14 +1,14 @@
-//! `GET /v1/events`: what changes, as server-sent events (WHATWG HTML §9.2), resumable.
+//! Streams changes as resumable server-sent events (WHATWG HTML §9.2).
 //!
 //! ```text
 //! id: 17
 //! event: updated
 //! data: {"number":17,"kind":"updated","node_id":"…","sequence":…,"at":"…"}
 //! ```
-//! `Last-Event-ID` (or `?after=`) continues after that number; without it the stream begins with what happens next. If
-//! the changes asked for are no longer kept, the first event is `gap`: read `/v1/entities` again. A subscriber that reads
-//! slowly costs one position, not a queue: its next changes are read when it has taken the last ones. At most
-//! `subscribers_max` streams; a comment every 15 s keeps proxies awake.
+//! `Last-Event-ID` or `?after=` resumes after that number; otherwise the stream starts with the
+//! next change. If the requested changes were pruned, the first event is `gap` and the client
+//! should reload `/v1/entities`. Each subscriber holds a position rather than a queue, so slow
+//! readers use no extra memory. `subscribers_max` limits the number of streams.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -30,14 +30,14 @@ use super::{App, clock};
 use crate::limits::CHANGES_MAX;
 use crate::storage::{Change, ChangeKind};
 
-/// Changes that every subscriber can have without asking the database.
+/// Recent changes cached in memory for subscribers.
 const RECENT_MAX: usize = 1_024;
 /// Changes read at once.
 const BATCH: u32 = 256;
 /// A comment is sent after this long without an event.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
-/// What the pump tells the streams.
+/// State shared between the change feed and the event streams.
 pub(super) struct Events {
     recent: Mutex<VecDeque<Change>>,
     newest: watch::Sender<u64>,
@@ -57,22 +57,22 @@ impl Default for Events {
 }
 
 impl Events {
-    /// Something was changed here: the pump shall look now.
+    /// Wakes the change feed after a local write.
     pub(super) fn wake(&self) {
         self.woken.notify_one();
     }
 
-    /// Resolves when somebody calls [`Events::wake`].
+    /// Returns the signal that [`Events::wake`] triggers.
     pub(super) fn woken(&self) -> Arc<Notify> {
         Arc::clone(&self.woken)
     }
 
-    /// Where the pump begins.
+    /// Sets the starting position of the change feed.
     pub(super) fn begin(&self, newest: u64) {
         self.newest.send_replace(newest);
     }
 
-    /// Changes, in order.
+    /// Publishes changes, which must be in order.
     pub(super) fn push(&self, changes: Vec<Change>) {
         let Some(newest) = changes.last().map(|c| c.number) else { return };
         let mut recent = self.recent.lock().expect("the lock is not poisoned");
@@ -84,7 +84,7 @@ impl Events {
         self.newest.send_replace(newest);
     }
 
-    /// Ends every stream; no new ones begin.
+    /// Ends all streams and rejects new ones.
     pub(super) fn stop(&self) {
         self.stopping.send_replace(true);
     }
@@ -93,7 +93,7 @@ impl Events {
         *self.stopping.borrow()
     }
 
-    /// Changes after `after`, if the recent ones reach back that far.
+    /// Returns the changes after `after` if they are still cached.
     fn since(&self, after: u64) -> Option<Vec<Change>> {
         let recent = self.recent.lock().expect("the lock is not poisoned");
         let first = recent.front()?.number;
@@ -114,15 +114,15 @@ pub(super) struct EventParams {
 #[derive(Serialize, ToSchema)]
 #[schema(title = "Change")]
 pub(super) struct ChangeView {
-    /// Rises; also the event's ID.
+    /// The increasing change number, also used as the event ID.
     number: u64,
     /// `registered`, `updated`, `withdrawn` or `expired`; also the event's name.
     kind: &'static str,
-    /// Whose.
+    /// The agent's node ID.
     node_id: String,
     /// The record's sequence.
     sequence: u64,
-    /// When.
+    /// The time of the change.
     #[schema(format = DateTime)]
     at: String,
 }
@@ -154,7 +154,7 @@ struct Stream {
     _place: OwnedSemaphorePermit,
 }
 
-/// `GET /v1/events`.
+/// Handles `GET /v1/events`.
 pub(super) async fn stream(
     State(app): State<App>,
     Params(params): Params<EventParams>,
@@ -190,7 +190,7 @@ pub(super) async fn stream(
         Some((Ok::<_, Infallible>(event), state))
     });
     let keep_alive = KeepAlive::new().interval(KEEP_ALIVE).text("still here");
-    // The head alone tells a client nothing for 15 s otherwise.
+    // Without this, the client would see no data for 15 s.
     let hello = futures_util::stream::once(async { Ok(Event::default().comment("following")) });
     let stream = futures_util::StreamExt::chain(hello, stream);
     Ok(Sse::new(stream).keep_alive(keep_alive).into_response())
@@ -217,7 +217,7 @@ impl Stream {
     async fn fill(&mut self) {
         let changes = match self.app.events.since(self.at) {
             Some(changes) => changes,
-            // A database that fails is asked again at the next change.
+            // After a database error, the next change triggers a retry.
             None => self.app.storage.changes(self.at, BATCH).await.unwrap_or_default(),
         };
         if let Some(last) = changes.last() {

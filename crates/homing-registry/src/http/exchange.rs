@@ -1,6 +1,7 @@
-//! One HTTP/1.1 exchange with another registry: through the node's tunnel, or over TCP or TLS to a configured URL.
+//! An HTTP/1.1 client for other registries, over the tunnel, TCP or TLS.
 //!
-//! Bounded in time (by the caller) and size. Redirects are not followed: a peer is who was configured or proven.
+//! Responses are limited in size, and the caller sets the timeout. Redirects are not followed, so
+//! only configured or authenticated peers are contacted.
 
 use std::fmt;
 use std::sync::{Arc, LazyLock};
@@ -18,15 +19,15 @@ use url::Url;
 
 use crate::network::{Network, Tunnel};
 
-/// The service that a registry answers through its node's tunnel.
+/// The name of the registry's tunnel service.
 pub const REGISTRY_SERVICE: &str = "registry";
-/// Bytes of an answer: 100 hits with 2 MiB of cards in base64url fit.
+/// Fits 100 hits with 2 MiB of cards in base64url.
 const ANSWER_BYTES_MAX: usize = 4 * 1_024 * 1_024;
 
 /// Another registry.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Peer {
-    /// A node of the network.
+    /// A node reached through the tunnel.
     Node(NodeId),
     /// A configured URL.
     Url(Url),
@@ -41,10 +42,7 @@ impl fmt::Display for Peer {
     }
 }
 
-/// Posts JSON; the status and the body.
-///
-/// # Errors
-/// What went wrong, for people.
+/// Posts JSON and returns the status and body, or a human-readable error.
 pub(super) async fn post(
     network: &dyn Network,
     peer: &Peer,

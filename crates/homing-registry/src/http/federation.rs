@@ -1,13 +1,13 @@
-//! Federated search: other registries are asked in parallel, and nothing they say is believed.
+//! Federated search: queries other registries in parallel and verifies their results.
 //!
 //! ```text
 //! own tables ──────────────┐
 //! registry A ─► verify ────┼─► merge by node ID, newest record wins ─► rank ─► page
 //! registry B ─► verify ────┘        (until the deadline; who did not answer is named)
 //! ```
-//! Of a remote hit only the signed record counts, and the card if its digest is in that record: title, summary, score, price
-//! and endpoint are derived here again from what the agent signed. A hit that does not verify, has expired or has none of
-//! the query's words is dropped and counted. Peers are asked not to ask others: one hop, no loops.
+//! Only a hit's signed record and matching card are used; title, summary, score, price and endpoint
+//! are derived locally. Invalid, expired and irrelevant hits are dropped and counted. Requests are
+//! not forwarded further, which prevents loops.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -29,48 +29,47 @@ use crate::limits::HITS_MAX;
 use crate::listing::{EntityKind, Listing};
 use crate::storage::{Filter, Query};
 
-/// Registries asked in one search.
+/// Maximum registries queried per search.
 const PEERS_MAX: usize = 16;
-/// How long they may take, unless asked otherwise.
+/// Default timeout for other registries.
 const TIMEOUT: Duration = Duration::from_millis(2_000);
-/// How long they may take at most, in milliseconds.
 const TIMEOUT_MAX_MS: i64 = 10_000;
 
-/// What became of one registry that was asked.
+/// The outcome of querying one registry.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 #[schema(title = "PeerAnswer")]
 pub(super) struct PeerView {
     /// Its node ID or URL.
     pub(super) peer: String,
-    /// What became of the question.
+    /// The result of the request.
     pub(super) state: PeerState,
     /// Hits that were verified.
     pub(super) hits: u64,
     /// Hits that were dropped: not verifiable, expired, or no match.
     pub(super) dropped: u64,
-    /// How long it took.
+    /// The duration of the request.
     pub(super) elapsed_ms: u64,
-    /// Why it did not answer.
+    /// The reason for a failure.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) why: Option<String>,
 }
 
-/// What became of a question to a registry.
+/// The result of a request to another registry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum PeerState {
-    /// It answered.
+    /// The registry returned results.
     Answered,
-    /// Not before the deadline.
+    /// The request timed out.
     Timeout,
     /// It cannot be reached.
     Unreachable,
-    /// It answered something else.
+    /// The registry returned an error or an invalid response.
     Refused,
 }
 
-/// What is read of a remote answer: the signed parts.
+/// The signed parts of a remote response.
 #[derive(Deserialize)]
 struct RemoteAnswer {
     hits: Vec<RemoteHit>,
@@ -96,7 +95,7 @@ struct Verified {
     score: ScoreView,
 }
 
-/// Searches here and elsewhere.
+/// Searches this registry and its peers.
 pub(super) async fn search(app: &App, body: &SearchBody) -> Outcome<HitsView> {
     let query = body.query()?;
     let timeout = match body.timeout_ms {
@@ -157,7 +156,7 @@ fn own_record(hit: &HitView) -> Option<Record> {
     UnverifiedRecord::parse(&bytes).ok()?.verify_signature().ok()
 }
 
-/// Asks one registry.
+/// Queries one registry.
 async fn one(
     app: &App,
     peer: &Peer,
@@ -206,7 +205,7 @@ fn verify(now: Now, hit: RemoteHit, query: &Query) -> Option<Verified> {
     Some(Verified { record, listing, card, score })
 }
 
-/// Whether what was derived here passes the filter that the peer was asked to apply.
+/// Applies the filter to a locally derived listing.
 fn fits(listing: &Listing, filter: &Filter) -> bool {
     let skill = |word: &String| {
         listing.skills.iter().any(|s| {
@@ -233,7 +232,7 @@ fn contains(text: &str, word: &str) -> bool {
     text.to_lowercase().split(|c: char| !c.is_alphanumeric()).any(|w| w.starts_with(word))
 }
 
-/// Scores by words alone: there is no index of what others have. `None`: none of the words is there.
+/// Scores a remote hit without index statistics. Returns `None` if no word matches.
 fn score(record: &Record, listing: &Listing, query: &Query, now: Now) -> Option<ScoreView> {
     let words: Vec<String> = query
         .text
@@ -277,7 +276,7 @@ fn score(record: &Record, listing: &Listing, query: &Query, now: Now) -> Option<
     Some(ScoreView { total, text, exact, freshness, active: 1.0, matched })
 }
 
-/// Whether the hit is new or newer than what is there.
+/// Adds a hit unless an equal or newer record is already present.
 fn merge(
     merged: &mut HashMap<NodeId, (Record, HitView)>,
     verified: Verified,

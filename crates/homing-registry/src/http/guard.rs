@@ -1,8 +1,8 @@
-//! What every request passes: request ID, who calls, rate, concurrency, time, CORS, headers, metrics, one log line.
+//! Middleware for request IDs, rate and concurrency limits, timeouts, CORS, metrics and logging.
 //!
-//! The caller is the far end of the connection. `X-Forwarded-For` is read only if that is a configured proxy, and then
-//! from the right: the first address that is no configured proxy is the caller, whatever stands left of it. The log has
-//! path templates, never bodies, keys or names.
+//! The caller is the remote address of the connection. If that is a trusted proxy, the caller is
+//! the rightmost untrusted address in `X-Forwarded-For`. Logs contain path templates but never
+//! bodies, keys or names.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -23,10 +23,9 @@ use super::{App, ard, clock, entities, limiter};
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 const FORWARDED_FOR: &str = "x-forwarded-for";
 
-/// Tokens of a request that reads.
 pub(super) const READ_COST: u32 = 1;
 
-/// Tokens of a request: reading 1, searching 5, changing 5.
+/// Returns the rate-limit cost: 1 token for a read, 5 for a search or write.
 fn cost(method: &Method, path: &str) -> u32 {
     if path.starts_with("/health") {
         return 0;
@@ -34,7 +33,7 @@ fn cost(method: &Method, path: &str) -> u32 {
     if *method == Method::GET || *method == Method::HEAD { READ_COST } else { 5 }
 }
 
-/// Routes with everything around them.
+/// Wraps the routes in the middleware and fallbacks.
 pub(super) fn guarded(app: &App, routes: Router<App>) -> Router {
     routes
         .fallback(unknown_path)
@@ -97,7 +96,7 @@ async fn guard(State(app): State<App>, request: Request, next: Next) -> Response
     response
 }
 
-/// Runs the request if its caller may and there is room.
+/// Runs the request within the rate, concurrency and time limits.
 async fn admitted(app: &App, request: Request, next: Next) -> Response {
     let far_end = request.extensions().get::<Caller>();
     let far_end = far_end.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |c| c.0.ip());
@@ -122,7 +121,7 @@ async fn admitted(app: &App, request: Request, next: Next) -> Response {
     }
 }
 
-/// Who calls, when the connection's far end is this.
+/// Determines the client's address.
 pub(super) fn caller(settings: &Settings, far_end: IpAddr, headers: &HeaderMap) -> IpAddr {
     match settings.trusted_proxies.is_empty() {
         true => far_end,
@@ -130,7 +129,7 @@ pub(super) fn caller(settings: &Settings, far_end: IpAddr, headers: &HeaderMap) 
     }
 }
 
-/// The right-most hop that is no configured proxy.
+/// Returns the rightmost hop that is not a trusted proxy.
 fn forwarded(settings: &Settings, far_end: IpAddr, headers: &HeaderMap) -> IpAddr {
     let trusted = |ip: IpAddr| settings.trusted_proxies.iter().any(|range| range.contains(ip));
     let mut caller = far_end;
@@ -142,7 +141,7 @@ fn forwarded(settings: &Settings, far_end: IpAddr, headers: &HeaderMap) -> IpAdd
             }
             match hop_address(hop) {
                 Some(ip) => caller = ip,
-                // A proxy that writes nonsense is the last one we know.
+                // Stop at the proxy that wrote an invalid address.
                 None => return caller,
             }
         }
@@ -150,7 +149,7 @@ fn forwarded(settings: &Settings, far_end: IpAddr, headers: &HeaderMap) -> IpAdd
     caller
 }
 
-/// `192.0.2.1`, `192.0.2.1:80`, `2001:db8::1`, `[2001:db8::1]:80`.
+/// Parses an IP address with an optional port.
 fn hop_address(hop: &str) -> Option<IpAddr> {
     let hop = hop.trim();
     hop.parse().ok().or_else(|| hop.parse::<std::net::SocketAddr>().ok().map(|a| a.ip()))
@@ -162,7 +161,7 @@ fn allowed_origin(settings: &Settings, headers: &HeaderMap) -> Option<HeaderValu
     settings.cors_origins.iter().any(|o| o == text || o == "*").then(|| origin.clone())
 }
 
-/// The browser asks whether it may ask (Fetch §3.2.2); answered for configured origins only.
+/// Answers a CORS preflight from an allowed origin (Fetch §3.2.2).
 fn preflight(origin: &Option<HeaderValue>, request: &Request) -> Option<Response> {
     origin.as_ref()?;
     let asks = request.headers().contains_key(header::ACCESS_CONTROL_REQUEST_METHOD);
@@ -177,7 +176,6 @@ fn preflight(origin: &Option<HeaderValue>, request: &Request) -> Option<Response
     Some((StatusCode::NO_CONTENT, allowed).into_response())
 }
 
-/// Headers of every answer.
 pub(super) fn add_common_headers(
     headers: &mut HeaderMap,
     id: HeaderValue,
@@ -200,7 +198,7 @@ pub(super) fn add_common_headers(
     }
 }
 
-/// Unique in this process: never taken from the caller, who could make two requests look like one.
+/// Generates a request ID. Client-supplied IDs are ignored because they may not be unique.
 pub(super) fn request_id() -> HeaderValue {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     let n = NEXT.fetch_add(1, Ordering::Relaxed);

@@ -1,7 +1,7 @@
-//! `GET /health`, `/healthz/live`, `/healthz/ready`: for load balancers and supervisors.
+//! Health checks for load balancers and supervisors.
 //!
-//! Live: the process answers; restart it if it does not. Ready: its database answers too and it is not about to stop;
-//! send it no requests if it does not.
+//! Liveness means that the process responds. Readiness also requires a working database and no
+//! shutdown in progress.
 
 use axum::extract::State;
 use axum::response::Response;
@@ -14,19 +14,19 @@ use super::entities::uncached;
 use super::problem::{Problem, Refusal};
 use super::request::{Nothing, Params};
 
-/// All is well.
+/// A successful health check.
 #[derive(Serialize, ToSchema)]
 #[schema(title = "Health")]
 pub(super) struct HealthView {
-    /// `homing.health/v1`.
+    /// Always `homing.health/v1`.
     schema: &'static str,
-    /// `ok`.
+    /// Always `ok`.
     status: &'static str,
 }
 
 const OK: HealthView = HealthView { schema: "homing.health/v1", status: "ok" };
 
-/// `GET /healthz/live`.
+/// Handles `GET /healthz/live`.
 pub(super) async fn live(_: Params<Nothing>) -> Result<Response, Refusal> {
     Ok(uncached(&OK))
 }

@@ -1,4 +1,4 @@
-//! `POST /v1/entities/{id}/heartbeat`: an agent says that it is alive, signed.
+//! Accepts signed heartbeats at `POST /v1/entities/{id}/heartbeat`.
 
 use axum::body::Body;
 use axum::extract::State;
@@ -18,22 +18,22 @@ use crate::entity::{EntityKey, HEARTBEAT_LIFE_MS, Status};
 use crate::limits::HEARTBEAT_BYTES_MAX;
 use crate::proof::Heartbeat;
 
-/// A heartbeat was taken.
+/// Confirmation of an accepted heartbeat.
 #[derive(Serialize, ToSchema)]
 #[schema(title = "HeartbeatTaken")]
 pub(super) struct HeartbeatView {
-    /// `homing.heartbeat/v1`.
+    /// Always `homing.heartbeat/v1`.
     schema: &'static str,
-    /// Whose.
+    /// The agent's node ID.
     node_id: String,
-    /// Its time.
+    /// The heartbeat's timestamp.
     #[schema(format = DateTime)]
     at: String,
     /// Send the next one well before this time has passed.
     life_ms: u64,
 }
 
-/// `POST /v1/entities/{id}/heartbeat`.
+/// Handles `POST /v1/entities/{id}/heartbeat`.
 pub(super) async fn beat(
     State(app): State<App>,
     _: Params<Nothing>,

@@ -1,8 +1,8 @@
-//! Under which names a registry on loopback answers.
+//! Host header validation against DNS rebinding.
 //!
-//! A page in a browser may give its own name the address 127.0.0.1 (DNS rebinding) and then asks as if the registry
-//! were its own server. Its requests name that host: whoever listens on loopback answers to `localhost`, to addresses,
-//! which nobody can rebind, to the host of its public URL and to what is configured (RFC 9110 §7.4: 421).
+//! A web page can point its own host name at 127.0.0.1 and read a loopback registry as same-origin.
+//! Such a registry therefore accepts only `localhost`, IP addresses, the public URL's host and
+//! configured hosts. Others get 421 (RFC 9110 §7.4).
 
 use std::net::IpAddr;
 
@@ -14,16 +14,16 @@ use url::Url;
 use super::Settings;
 use super::problem::Problem;
 
-/// Marks a request that is for somebody else.
+/// Marks a request for a host that is not allowed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Misdirected;
 
-/// The names; without ports, in lower case.
+/// The allowed hosts, in lower case and without ports.
 #[derive(Debug)]
 pub(super) struct Hosts(Vec<String>);
 
 impl Hosts {
-    /// `None`: every name will do, for the network can reach it anyway and nobody named hosts.
+    /// Returns `None`, allowing all hosts, if none are configured and `listen` is not loopback.
     pub(super) fn of(listen: IpAddr, settings: &Settings) -> Option<Self> {
         if !listen.to_canonical().is_loopback() && settings.allowed_hosts.is_empty() {
             return None;
@@ -34,7 +34,7 @@ impl Hosts {
         Some(Self(named.map(|host| host.to_ascii_lowercase()).collect()))
     }
 
-    /// Whether every host that the request names is ours. Without any no browser asks.
+    /// Checks every host in the request. A request without one cannot come from a browser.
     pub(super) fn allow<B>(&self, request: &Request<B>) -> bool {
         let target = request.uri().authority().cloned();
         let headers = request.headers().get_all(header::HOST).iter();
@@ -52,7 +52,7 @@ impl Hosts {
     }
 }
 
-/// What whoever is misdirected hears.
+/// Returns the 421 error.
 pub(super) fn refusal() -> Problem {
     Problem::new(Code::Usage, "this registry does not serve the requested host")
         .status(StatusCode::MISDIRECTED_REQUEST)

@@ -1,8 +1,8 @@
-//! The short way of the request that comes most: `GET /v1/entities/{id}`, answered from what is rendered already.
+//! The fast path that serves `GET /v1/entities/{id}` from the response cache.
 //!
-//! Everything that a request passes ([`super::guard`]) holds here too: caller, rate, request ID, headers, metrics. What is
-//! unusual in any way (a query, an origin, an escaped path, a refusal, a log at debug) goes the long way, which answers
-//! the same; nothing is taken from a bucket before it is known that the short way will do.
+//! It applies the same rate limit, headers and metrics as [`super::guard`]. Queries, CORS, escaped
+//! paths, errors and debug logging use the router instead. Tokens are only charged once the fast
+//! path is certain to succeed.
 
 use std::net::SocketAddr;
 
@@ -11,11 +11,11 @@ use axum::response::Response;
 
 use super::{App, clock, entities, guard, limiter, lookup};
 
-/// The path template, as metrics count it.
+/// The path label for metrics.
 const PATH: &str = "/v1/entities/{id}";
 const PREFIX: &str = "/v1/entities/";
 
-/// The answer, if there is one without asking anybody.
+/// Returns the cached response if the request qualifies.
 pub(super) fn answer<B>(app: &App, from: SocketAddr, request: &Request<B>) -> Option<Response> {
     let key = request.uri().path().strip_prefix(PREFIX)?;
     let plain = key.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b':'));

@@ -1,8 +1,7 @@
-//! `GET` and `PUT /routing/v1/ipns/{name}`: IPNS records for every IPFS tool.
+//! The IPNS routes of the IPFS Delegated Routing V1 HTTP API.
 //!
-//! After the Delegated Routing V1 HTTP API of the IPFS project. The body is the signed record itself, verified
-//! here both ways; a record that is older than the known one, expired or not the name's is refused. Not here:
-//! where records live (the node's references and DHT).
+//! Records are verified in both directions; stale, expired and wrongly signed ones are rejected.
+//! The node's references and the DHT store them.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -26,7 +25,7 @@ pub(super) const IPNS_RECORD: &str = "application/vnd.ipfs.ipns-record";
 /// Cache lifetime that the specification assigns to a record with a TTL of zero.
 const TTL_DEFAULT: Duration = Duration::from_secs(60);
 
-/// `GET`: the newest record that the node and the DHT have.
+/// Returns the latest record from the node or the DHT.
 pub(super) async fn read(
     State(app): State<App>,
     _: Params<Nothing>,
@@ -54,7 +53,7 @@ pub(super) async fn read(
     Ok(answer(&record, &headers))
 }
 
-/// `PUT`: takes a record, which only the name's key can have signed.
+/// Publishes a record signed by the name's key.
 pub(super) async fn write(
     State(app): State<App>,
     _: Params<Nothing>,
@@ -96,7 +95,7 @@ fn refused(error: &IpnsError) -> Box<Problem> {
     Problem::usage("the IPNS record was rejected").why(error.to_string()).into()
 }
 
-/// The record with what caches need: it is fresh for its TTL, and never past its end.
+/// Builds a response that is cacheable for the record's TTL, capped at its expiry.
 fn answer(record: &IpnsRecord, headers: &HeaderMap) -> Response {
     let left = record.ends().since(clock::now().wall);
     let ttl = if record.ttl.is_zero() { TTL_DEFAULT } else { record.ttl };

@@ -1,7 +1,7 @@
-//! Token buckets, many and bounded: one per socket address, one per signing key.
+//! A bounded table of token buckets, keyed by client address or signing key.
 //!
-//! The table never grows past its bound: when it is full, buckets that are full again (their owners rest) are
-//! dropped; if all are in use, newcomers share one bucket. So inventing keys or addresses buys nothing.
+//! A full table drops idle buckets. If all are in use, new clients share one bucket, so generating
+//! keys or addresses does not bypass the limit.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -12,17 +12,14 @@ use homing_base::Mono;
 
 use super::settings::Rate;
 
-/// Buckets of one table.
 const BUCKETS_MAX: usize = 65_536;
 
 #[derive(Clone, Copy)]
 struct Bucket {
-    /// Thousandths of a token.
     millitokens: u64,
     at: Mono,
 }
 
-/// A table of buckets.
 pub(super) struct Limiter<K> {
     rate: Rate,
     state: Mutex<State<K>>,
@@ -39,12 +36,12 @@ impl<K: Hash + Eq> Limiter<K> {
         Self { rate, state: Mutex::new(State { buckets: HashMap::new(), overflow }) }
     }
 
-    /// Takes `cost` tokens. `Err`: milliseconds until they will be there; nothing was taken.
+    /// Takes `cost` tokens, or takes none and returns the milliseconds to wait.
     pub(super) fn take(&self, key: K, cost: u32, now: Mono) -> Result<(), u64> {
         self.with(key, now, |bucket, rate| bucket.take(cost, rate))
     }
 
-    /// Whether `cost` tokens are there; takes nothing.
+    /// Checks for `cost` tokens without taking them.
     pub(super) fn check(&self, key: K, cost: u32, now: Mono) -> Result<(), u64> {
         self.with(key, now, |bucket, rate| {
             let mut copy = *bucket;
@@ -75,7 +72,7 @@ impl Bucket {
         let gained = elapsed_us.saturating_mul(rate.per_second.into()) / 1_000;
         let full = u64::from(rate.burst) * 1_000;
         let millitokens = self.millitokens.saturating_add(gained).min(full);
-        // Time that gained nothing yet is not lost.
+        // Keep the old timestamp so that fractional refills accumulate.
         let at = if gained == 0 && millitokens < full { self.at } else { now };
         Self { millitokens, at }
     }
@@ -99,7 +96,7 @@ impl Bucket {
     }
 }
 
-/// What counts as one address: a whole IPv4 address, or the /64 that one IPv6 host usually has.
+/// Returns the rate-limit key: the IPv4 address or the IPv6 /64.
 pub(super) fn one_address(ip: IpAddr) -> IpAddr {
     match ip.to_canonical() {
         IpAddr::V4(ip) => IpAddr::V4(ip),

@@ -1,10 +1,10 @@
-//! Finding an entity: the own tables, then the network, whose finds are remembered.
+//! Entity lookup in local storage and then in the network. Network results are stored.
 //!
 //! ```text
 //! key ─► answers ─► storage ─ miss ─► one flight per key ─► Network::resolve ─► verified, stored, answered
 //!                      └ withdrawn: 410, whatever the network says
 //! ```
-//! A miss is remembered for [`MISS_LIFE`], so that asking for what is not there does not flood the network.
+//! Misses are cached for [`MISS_LIFE`] so that repeated requests do not flood the network.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -21,19 +21,18 @@ use crate::entity::{Entity, EntityKey, Source};
 use crate::network::{Layer, NetworkError};
 use crate::storage::{Put, Registration};
 
-/// How long a miss is believed.
+/// How long a miss is cached.
 const MISS_LIFE: Duration = Duration::from_secs(2);
-/// Misses that are remembered.
 const MISSES_MAX: usize = 16_384;
 
-/// An entity, where it was found, and what that took.
+/// An entity with the layer that found it and the lookup times.
 pub(super) struct Found {
     pub(super) answer: Arc<Rendered>,
     pub(super) layer: LayerView,
     pub(super) spent: Vec<SpentView>,
 }
 
-/// Lookups under way and lookups that failed lately.
+/// Lookups in progress and recent misses.
 #[derive(Default)]
 pub(super) struct PendingLookups {
     state: Mutex<LookupState>,
@@ -76,7 +75,7 @@ impl PendingLookups {
         }
     }
 
-    /// A record came in: what was missing may be there now.
+    /// Clears the cached misses for a new record's keys.
     pub(super) fn forget_misses(&self, record: &Record) {
         let mut state = self.state.lock().expect("the lock is not poisoned");
         let id = record.node_id();
@@ -88,7 +87,7 @@ impl PendingLookups {
     }
 }
 
-/// Parses a key as the path has it.
+/// Parses a key from a request path.
 pub(super) fn key(text: &str) -> Outcome<EntityKey> {
     text.parse().map_err(|e: homing_base::name::LabelError| {
         let shown: String = text.chars().take(80).collect();
@@ -99,7 +98,7 @@ pub(super) fn key(text: &str) -> Outcome<EntityKey> {
     })
 }
 
-/// What the own tables say about a key: at most one entity, active, inactive, expired or withdrawn.
+/// Looks up a single entity of any status in local storage.
 pub(super) async fn local(app: &Shared, key: &EntityKey, now: Now) -> Outcome<Option<Entity>> {
     let mut entities = match key {
         EntityKey::NodeId(id) => app.storage.entity(id).await?.into_iter().collect(),
@@ -127,7 +126,6 @@ fn ambiguous(key: &EntityKey, entities: &[Entity]) -> Box<Problem> {
         .into()
 }
 
-/// One claimant.
 pub(super) fn candidate(entity: &Entity) -> Candidate {
     let id = entity.node_id();
     Candidate {
@@ -138,13 +136,13 @@ pub(super) fn candidate(entity: &Entity) -> Candidate {
     }
 }
 
-/// What is rendered already, of an entity that is not withdrawn.
+/// Returns the cached response unless the entity is withdrawn.
 pub(super) fn rendered(app: &App, text: &str, began: Now) -> Option<Found> {
     let answer = app.answers.find(text, began)?;
     finish(answer, LayerView::Local, vec![spent(LayerView::Local, began)]).ok()
 }
 
-/// Finds what `text` means; asks the network only if the own tables have nothing valid and `outside` allows it.
+/// Looks up `text` locally, then in the network if `outside` is set.
 pub(super) async fn find(app: &App, text: &str, outside: bool) -> Outcome<Found> {
     let began = clock::now();
     if let Some(answer) = app.answers.find(text, began) {
@@ -171,7 +169,7 @@ pub(super) async fn find(app: &App, text: &str, outside: bool) -> Outcome<Found>
     beyond(app, text, &key, taken).await
 }
 
-/// Asks the network; one lookup per key at a time, the others wait for what it finds.
+/// Queries the network, merging concurrent lookups for the same key.
 async fn beyond(app: &App, text: &str, key: &EntityKey, taken: Vec<SpentView>) -> Outcome<Found> {
     let flight = app.flights.of(key);
     let _alone = flight.lock().await;
@@ -189,7 +187,7 @@ async fn beyond(app: &App, text: &str, key: &EntityKey, taken: Vec<SpentView>) -
 
 async fn ask(app: &App, text: &str, key: &EntityKey, mut taken: Vec<SpentView>) -> Outcome<Found> {
     let began = clock::now();
-    // Somebody else's flight may have brought it.
+    // A concurrent lookup may have stored it.
     if let Some(entity) = local(app, key, began).await? {
         let answer = Arc::new(Rendered::of(&entity, began));
         if answer.status != StatusView::Expired {
@@ -226,7 +224,7 @@ async fn ask(app: &App, text: &str, key: &EntityKey, mut taken: Vec<SpentView>) 
     }
 }
 
-/// Keeps what the network found, if it is an answer to what was asked.
+/// Stores a record from the network if it matches the requested key.
 async fn remember(app: &App, key: &EntityKey, record: Record, layer: Layer) -> Outcome<()> {
     let now = clock::now();
     let id = record.node_id();
@@ -261,14 +259,14 @@ fn spent(layer: LayerView, began: Now) -> SpentView {
 }
 
 impl Shared {
-    /// An entity changed here and claims this name: answers and event streams must know at once.
+    /// Invalidates cached responses and wakes event streams after a local change.
     pub(super) fn changed(&self, id: &NodeId, name: Option<&Name>) {
         self.answers.forget(id, name);
         self.events.wake();
     }
 }
 
-/// The entity of a key, for operations that need more than its rendering; from the own tables only.
+/// Loads the full entity from local storage.
 pub(super) async fn known(app: &App, text: &str, now: Now) -> Outcome<Entity> {
     let key = key(text)?;
     local(app, &key, now).await?.ok_or_else(|| Problem::not_found(text).into())

@@ -1,9 +1,9 @@
-//! The read side of the MCP registry API v0.1: `GET /v0.1/servers` and its versions.
+//! The read-only routes of the MCP registry API v0.1.
 //!
-//! A server is an entity that speaks MCP at a public URL. Its name is `homing.<node ID>/<name>`: the part before the slash is
-//! the identity, so that no two agents can have one name. Its version is the record's sequence, `0.0.<sequence>`; the list
-//! has the newest. Of older ones the history keeps the records, not their cards: those that name the present card are
-//! served as versions. Source: modelcontextprotocol/registry, `docs/reference/api/openapi.yaml` of 2025-12-01.
+//! A server is an entity with a public MCP endpoint. Its name, `homing.<node ID>/<name>`, is unique
+//! and its version is `0.0.<sequence>`. Old cards are not stored, so only earlier records with the
+//! current card count as versions. Source: modelcontextprotocol/registry,
+//! `docs/reference/api/openapi.yaml` of 2025-12-01.
 
 use axum::extract::State;
 use axum::response::Response;
@@ -25,13 +25,13 @@ use crate::storage::{Browse, Filter, Version};
 /// A list of servers.
 #[derive(Serialize, ToSchema)]
 pub(super) struct ServerList {
-    /// Servers.
+    /// The servers on this page.
     servers: Vec<ServerResponse>,
-    /// Where the next page begins.
+    /// Pagination details.
     metadata: ServerListMetadata,
 }
 
-/// About a list.
+/// Pagination details of a server list.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ServerListMetadata {
@@ -39,80 +39,80 @@ pub(super) struct ServerListMetadata {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     next_cursor: Option<String>,
-    /// Servers on this page.
+    /// The number of servers on this page.
     count: u64,
 }
 
-/// One server, and what the registry knows about it.
+/// A server with its registry metadata.
 #[derive(Serialize, ToSchema)]
 pub(super) struct ServerResponse {
-    /// The server.
+    /// The server description.
     server: ServerDetail,
-    /// What the registry knows.
+    /// Registry metadata.
     #[serde(rename = "_meta")]
     meta: ServerMeta,
 }
 
-/// One server.
+/// The description of an MCP server.
 #[derive(Serialize, ToSchema)]
 pub(super) struct ServerDetail {
-    /// The format.
+    /// The URL of the JSON schema.
     #[serde(rename = "$schema")]
     schema: &'static str,
-    /// `homing.<node ID>/<name>`.
+    /// The server name, `homing.<node ID>/<name>`.
     name: String,
-    /// For people.
+    /// A short description.
     description: String,
-    /// For people.
+    /// The human-readable name.
     title: String,
-    /// `0.0.<sequence>`.
+    /// The version, `0.0.<sequence>`.
     version: String,
-    /// Where it is served.
+    /// The server's MCP endpoints.
     remotes: Vec<ServerRemote>,
 }
 
-/// Where a server is served.
+/// An MCP endpoint.
 #[derive(Serialize, ToSchema)]
 pub(super) struct ServerRemote {
-    /// `streamable-http`.
+    /// Always `streamable-http`.
     #[serde(rename = "type")]
     kind: &'static str,
-    /// Its URL.
+    /// The endpoint's URL.
     url: String,
 }
 
-/// What the registry knows.
+/// Registry metadata of a server.
 #[derive(Serialize, ToSchema)]
 pub(super) struct ServerMeta {
-    /// In the words of the official registry.
+    /// Metadata in the official registry's format.
     #[serde(rename = "io.modelcontextprotocol.registry/official")]
     official: OfficialMeta,
-    /// In ours.
+    /// Homing-specific metadata.
     #[serde(rename = "dev.homing/entity")]
     entity: EntityMeta,
 }
 
-/// In the words of the official registry.
+/// Metadata in the official registry's format.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct OfficialMeta {
     /// `active` or `deleted`.
     status: &'static str,
-    /// When its first record came here.
+    /// Time of first registration.
     #[schema(format = DateTime)]
     published_at: String,
-    /// When this record came here.
+    /// Arrival time of this record.
     #[schema(format = DateTime)]
     updated_at: String,
-    /// Whether nothing newer is known.
+    /// Whether this is the latest version.
     is_latest: bool,
 }
 
-/// By which it can be verified and dialled.
+/// The data needed to verify and dial the agent.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct EntityMeta {
-    /// Who.
+    /// The agent's node ID.
     node_id: String,
     /// The signed record, base64url.
     record: String,
@@ -124,7 +124,7 @@ fn server(entity: &Entity) -> Option<ServerResponse> {
     described(entity, true)
 }
 
-/// An older version, if its record says what the present one says of name and card.
+/// Describes an earlier version if it has the current name and card.
 fn older(entity: &Entity, version: &Version) -> Option<ServerResponse> {
     let (present, past) = (&entity.record, &version.record);
     let card = |record: &Record| record.card.as_ref().map(|card| card.sha256);
@@ -184,13 +184,13 @@ pub(super) struct ServersParams {
     search: Option<String>,
     updated_since: Option<String>,
     version: Option<String>,
-    // Part of the format; withdrawn agents have no server to list, so both values mean the same.
+    // Accepted for compatibility; withdrawn agents are never listed.
     #[serde(default)]
     #[allow(dead_code)]
     include_deleted: bool,
 }
 
-/// `GET /v0.1/servers`.
+/// Handles `GET /v0.1/servers`.
 pub(super) async fn list(
     State(app): State<App>,
     Params(params): Params<ServersParams>,
@@ -226,7 +226,7 @@ pub(super) struct ServerParams {
     include_deleted: bool,
 }
 
-/// The server of a name, `homing.<node ID>/<name>`.
+/// Looks up a server by its full name.
 async fn named(app: &App, name: &str) -> Outcome<(Entity, ServerResponse)> {
     let shown: String = name.chars().take(160).collect();
     let missing =
@@ -239,7 +239,7 @@ async fn named(app: &App, name: &str) -> Outcome<(Entity, ServerResponse)> {
     server.map(|s| (entity, s)).ok_or_else(missing)
 }
 
-/// Its versions, newest first, at most [`HISTORY_MAX`].
+/// Returns up to [`HISTORY_MAX`] versions, newest first.
 async fn all_versions(app: &App, name: &str) -> Outcome<Vec<ServerResponse>> {
     let (entity, newest) = named(app, name).await?;
     let history = app.storage.history(&entity.node_id(), None, HISTORY_MAX).await?;
@@ -248,7 +248,7 @@ async fn all_versions(app: &App, name: &str) -> Outcome<Vec<ServerResponse>> {
     Ok(std::iter::once(newest).chain(past).collect())
 }
 
-/// `GET /v0.1/servers/{name}/versions`.
+/// Handles `GET /v0.1/servers/{name}/versions`.
 pub(super) async fn versions(
     State(app): State<App>,
     Params(_): Params<ServerParams>,
@@ -259,7 +259,7 @@ pub(super) async fn versions(
     Ok(uncached(&ServerList { servers, metadata }))
 }
 
-/// `GET /v0.1/servers/{name}/versions/{version}`.
+/// Handles `GET /v0.1/servers/{name}/versions/{version}`.
 pub(super) async fn one_version(
     State(app): State<App>,
     Params(_): Params<ServerParams>,

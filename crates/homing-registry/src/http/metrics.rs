@@ -1,4 +1,4 @@
-//! Counters in the text format of Prometheus (exposition format 0.0.4): `GET /metrics`.
+//! Registry metrics in the Prometheus text format (0.0.4).
 
 use std::collections::HashMap;
 use std::fmt::Write;
@@ -14,13 +14,12 @@ use super::request::{Nothing, Params};
 use super::{App, clock, operations};
 use crate::storage::Put;
 
-/// Upper ends of the histogram's buckets, in milliseconds.
+/// Upper bounds of the histogram buckets.
 const BUCKETS_MS: [u64; 6] = [1, 5, 25, 100, 500, 2_500];
 
 /// Time after which a scrape omits the database counts; Prometheus gives up after 10 s.
 const DATABASE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The counters.
 pub(super) struct Metrics {
     /// By path template: one counter per status class, 1xx to 5xx.
     by_path: HashMap<&'static str, [AtomicU64; 5]>,
@@ -52,7 +51,7 @@ impl Default for Metrics {
 const PUTS: [&str; 6] = ["created", "updated", "same", "stale", "equivocation", "full"];
 
 impl Metrics {
-    /// A request was answered.
+    /// Records a completed request.
     pub(super) fn answered(&self, path: Option<&str>, status: u16, took: Duration) {
         let counters = path.and_then(|p| self.by_path.get(p)).unwrap_or(&self.elsewhere);
         let class = usize::from(status / 100).clamp(1, 5) - 1;
@@ -64,7 +63,7 @@ impl Metrics {
         self.duration_us.fetch_add(us, Ordering::Relaxed);
     }
 
-    /// A registration ended.
+    /// Records the result of a registration.
     pub(super) fn put(&self, put: &Put) {
         let n = match put {
             Put::Created => 0,
@@ -85,7 +84,7 @@ impl Metrics {
         self.answer_misses.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// A request was refused for its rate.
+    /// Records a rate-limited request.
     pub(super) fn limited(&self) {
         self.limited.fetch_add(1, Ordering::Relaxed);
     }
@@ -151,7 +150,7 @@ fn line(out: &mut String, name: &str, value: u64) {
     let _ = writeln!(out, "homing_registry_{name} {value}");
 }
 
-/// `GET /metrics`.
+/// Handles `GET /metrics`.
 pub(super) async fn read(State(app): State<App>, _: Params<Nothing>) -> Result<Response, Refusal> {
     let totals = tokio::time::timeout(DATABASE_TIMEOUT, app.storage.totals(clock::now())).await;
     let totals = totals.ok().and_then(Result::ok);

@@ -1,15 +1,12 @@
-//! The registry over HTTP/1.1: routes, limits, events, and the loop that serves them.
+//! The registry's HTTP/1.1 server.
 //!
 //! ```text
-//! connection ─► serve (timeouts, connection bounds, drain) ─► hot (what is rendered already)
-//!                 └─► guard (request ID, caller, rate, concurrency, CORS, headers, metrics)
-//!                       └─► routes ─► answers (rendered, cached) ─► lookup ─► storage
-//!                                                                     └──► network (neighbours, gossip, DHT)
-//!                             storage ─► pump (changes) ─► answers, events
+//! connection ─► serve (timeouts, drain) ─► hot (cached lookups) or guard (middleware) ─► routes
+//! routes ─► answers (response cache) ─► lookup ─► storage, then network
+//! storage ─► change_feed ─► answers, events
 //! ```
-//! [`routes`](self) are one table (`operations.rs`) from which both the router and `/openapi.json` are made, so that
-//! neither can know what the other does not. Nothing is authorised by anything but signature and sequence. Bodies are
-//! never logged. Not here: what a record is (`homing-base`), how it is kept ([`crate::storage`]).
+//! The router and `/openapi.json` are both generated from the table in `operations.rs`. Only
+//! signatures and sequences authorise changes. Bodies are never logged.
 
 mod answers;
 mod ard;
@@ -61,10 +58,10 @@ use crate::cards::Fetcher;
 use crate::network::Network;
 use crate::storage::Storage;
 
-/// Network lookups and card fetches at once.
+/// Maximum concurrent network lookups and card fetches.
 const FLIGHTS_MAX: usize = 64;
 
-/// What the handlers share.
+/// State shared by the handlers.
 struct Shared {
     storage: Arc<dyn Storage>,
     network: Arc<dyn Network>,
@@ -85,18 +82,17 @@ struct Shared {
 
 type App = Arc<Shared>;
 
-/// A registry that answers HTTP.
+/// A handle to an HTTP registry.
 #[derive(Clone)]
 pub struct Registry {
     shared: App,
 }
 
 impl Registry {
-    /// A registry over `storage`, a role of `network`'s node. Follows the storage's changes in a task that ends with
-    /// the last handle.
+    /// Creates a registry and a background task that follows `storage` until the last handle drops.
     ///
     /// # Panics
-    /// Outside a tokio runtime.
+    /// Panics outside a tokio runtime.
     #[must_use]
     pub fn new(
         storage: Arc<dyn Storage>,
@@ -126,13 +122,12 @@ impl Registry {
         Self { shared }
     }
 
-    /// The routes, to be served by [`serve()`] or mounted elsewhere. Without [`Caller`] in a request's extensions every
-    /// request counts as one caller's.
+    /// Returns the routes. Requests without a [`Caller`] extension share one rate limit.
     pub fn router(&self) -> Router {
         guard::guarded(&self.shared, operations::router())
     }
 
-    /// The OpenAPI 3.1 document of every operation.
+    /// Returns the OpenAPI 3.1 document.
     #[must_use]
     pub fn openapi(&self) -> &[u8] {
         &self.shared.openapi

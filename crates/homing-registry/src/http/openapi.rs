@@ -1,4 +1,4 @@
-//! The OpenAPI 3.1 document, made from the table of operations and the schemas of the types that are sent.
+//! Generates the OpenAPI 3.1 document from the operation table and the type schemas.
 
 use axum::body::Bytes;
 use axum::extract::State;
@@ -18,10 +18,10 @@ use super::request::{Nothing, Params};
 #[derive(Default)]
 pub(super) struct Components(Map<String, Value>);
 
-/// How an operation names the type of a body.
+/// A function that returns the schema of a body.
 pub(super) type SchemaOf = fn(&mut Components) -> Value;
 
-/// A reference to `T`, whose schema (and those it needs) is collected.
+/// Registers the schema of `T` with its dependencies and returns a reference to it.
 pub(super) fn of<T: ToSchema + PartialSchema>(components: &mut Components) -> Value {
     let mut named: Vec<(String, RefOr<Schema>)> = vec![(T::name().into(), T::schema())];
     T::schemas(&mut named);
@@ -39,24 +39,23 @@ pub(super) fn of<T: ToSchema + PartialSchema>(components: &mut Components) -> Va
     json!({"$ref": format!("#/components/schemas/{}", T::name())})
 }
 
-/// Text that has no schema.
+/// Returns the schema for plain text.
 pub(super) fn text(_: &mut Components) -> Value {
     json!({"type": "string"})
 }
 
-/// Bytes (OpenAPI 3.1 §4.8.14.3: no schema beyond the media type).
+/// Returns the schema for binary data (OpenAPI 3.1 §4.8.14.3).
 pub(super) fn bytes(_: &mut Components) -> Value {
     json!({"type": "string", "format": "binary"})
 }
 
-/// A JSON object of another specification.
+/// Returns the schema for an object that another specification defines.
 pub(super) fn object(_: &mut Components) -> Value {
     json!({"type": "object"})
 }
 
 const ABOUT: &str = "A directory of signed agent records. Changes are authorised only by a record's signature and sequence. Responses include the signed record so that clients can verify it. Unknown parameters and fields are rejected.";
 
-/// The whole document.
 pub(super) fn document(operations: &[Operation], public_url: &str) -> Bytes {
     let mut components = Components::default();
     let problem = of::<Problem>(&mut components);
@@ -150,7 +149,7 @@ fn answer(answer: &Answer, components: &mut Components) -> Value {
     out.into()
 }
 
-/// What a status means here.
+/// Describes an error status.
 fn reason(status: u16) -> &'static str {
     match status {
         400 => "The request is invalid",
@@ -173,7 +172,7 @@ fn reason(status: u16) -> &'static str {
     }
 }
 
-/// `GET /openapi.json`.
+/// Handles `GET /openapi.json`.
 pub(super) async fn read(State(app): State<App>, _: Params<Nothing>) -> Result<Response, Refusal> {
     let mut response = app.openapi.clone().into_response();
     let headers = response.headers_mut();

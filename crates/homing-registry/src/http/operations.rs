@@ -1,5 +1,4 @@
-//! Every operation: method, path, parameters, bodies, answers, handler. One thing: the table from which both the router
-//! and `/openapi.json` are made.
+//! The table of operations from which the router and `/openapi.json` are generated.
 
 use axum::Router;
 use axum::http::Method;
@@ -11,7 +10,6 @@ use super::{
     page, search, views, witness,
 };
 
-/// One operation.
 pub(super) struct Operation {
     pub(super) method: Method,
     pub(super) path: &'static str,
@@ -26,17 +24,16 @@ pub(super) struct Operation {
     route: MethodRouter<App>,
 }
 
-/// One parameter.
 #[derive(Clone, Copy)]
 pub(super) struct Param {
     pub(super) name: &'static str,
     pub(super) place: &'static str,
-    /// JSON.
+    /// The JSON Schema as text.
     pub(super) schema: &'static str,
     pub(super) about: &'static str,
 }
 
-/// One answer that is no problem.
+/// A response other than a problem document.
 pub(super) struct Answer {
     pub(super) status: u16,
     pub(super) about: &'static str,
@@ -91,7 +88,7 @@ impl Operation {
         self
     }
 
-    /// Another media type, or headers, of the last answer.
+    /// Adds a media type to the last response.
     fn or(mut self, media: &'static str, schema: SchemaOf) -> Self {
         if let Some(answer) = self.answers.last_mut() {
             answer.content.push((media, schema));
@@ -117,7 +114,7 @@ impl Operation {
         self
     }
 
-    /// Statuses of problems: those that every operation has, and its own.
+    /// Returns the common and operation-specific error statuses.
     pub(super) fn problems(&self) -> Vec<u16> {
         let mut all = vec![400, 421, 429, 500, 503, 504];
         if !self.body.is_empty() {
@@ -190,7 +187,6 @@ const DELETED: Param = query(
 );
 const ETAG: (&str, &str) = ("ETag", "For If-None-Match");
 
-/// The table.
 pub(super) fn operations() -> Vec<Operation> {
     [entity_operations(), search_operations(), registry_operations(), other_formats()]
         .into_iter()
@@ -455,12 +451,11 @@ fn other_formats() -> Vec<Operation> {
     ]
 }
 
-/// Every path template.
+/// Returns all path templates.
 pub(super) fn paths() -> Vec<&'static str> {
     operations().iter().map(|o| o.path).collect()
 }
 
-/// The router of the table.
 pub(super) fn router() -> Router<App> {
     operations().into_iter().fold(Router::new(), |router, o| router.route(o.path, o.route))
 }

@@ -1,7 +1,7 @@
-//! `GET /v1/resolve/{owner}/{agent}`: the agent of that name for which that owner vouches.
+//! Resolves an agent by owner and name at `GET /v1/resolve/{owner}/{agent}`.
 //!
-//! The answer rests on two signatures: the agent's record covers its card, and the card carries the owner's proof for
-//! this very agent. Without a proof that verifies now there is no answer, however often the name is claimed.
+//! This relies on two signatures: the agent's record covers its card, and the card contains the
+//! owner's proof for that agent. Claimants without a valid proof are ignored.
 
 use std::sync::Arc;
 
@@ -20,24 +20,24 @@ use super::{App, card, clock, describe, lookup};
 use crate::entity::{Entity, EntityKey};
 use crate::proof::OwnerProof;
 
-/// An agent and the proof that it is its owner's.
+/// An agent with its proof of ownership.
 #[derive(Serialize, ToSchema)]
 #[schema(title = "OwnedAgent")]
 pub(super) struct OwnedView {
-    /// `homing.owned/v1`.
+    /// Always `homing.owned/v1`.
     schema: &'static str,
-    /// The identity that vouches.
+    /// The owner's node ID.
     owner: String,
     /// The agent.
     entity: EntityView,
-    /// Until when the owner vouches.
+    /// The proof's expiry time.
     #[schema(format = DateTime)]
     vouched_until: String,
     /// The signed proof, base64url of the COSE object.
     proof: String,
 }
 
-/// `GET /v1/resolve/{owner}/{agent}`.
+/// Handles `GET /v1/resolve/{owner}/{agent}`.
 pub(super) async fn resolve(
     State(app): State<App>,
     _: Params<Nothing>,
@@ -94,7 +94,7 @@ fn unowned(owner: &str, name: &Name, claimants: usize) -> Problem {
         .hint("have the owner sign a proof, add it to the agent's card and register again")
 }
 
-/// Whom the owner part of the path means.
+/// The owner given in the path.
 enum OwnerKey {
     Exactly(NodeId),
     Address(homing_base::Address),
@@ -110,7 +110,7 @@ impl OwnerKey {
     }
 }
 
-/// An owner named by node ID or address needs no record here; one named by name must be the only claimant.
+/// Resolves the owner. An ID or address needs no record, but a name must be unambiguous.
 async fn owner_id(app: &App, text: &str, now: Now) -> Outcome<OwnerKey> {
     match lookup::key(text)? {
         EntityKey::NodeId(id) => Ok(OwnerKey::Exactly(id)),
@@ -125,7 +125,7 @@ async fn owner_id(app: &App, text: &str, now: Now) -> Outcome<OwnerKey> {
     }
 }
 
-/// The proof in an agent's card, verified now.
+/// Extracts and verifies the owner proof in an agent's card.
 async fn proven(app: &App, entity: &Entity, now: Now) -> Option<(OwnerProof, Vec<u8>)> {
     entity.record.card.as_ref()?;
     let card = match &entity.card {

@@ -1,5 +1,5 @@
-//! `/docs`: a page that shows `/openapi.json` to people. One HTML file, one script, one style sheet, all from here: nothing
-//! is loaded from elsewhere and no script stands inline, so that the content security policy can say so.
+//! The `/docs` page, which renders `/openapi.json`. It uses no external or inline resources, which
+//! allows a strict content security policy.
 
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
@@ -18,17 +18,17 @@ fn asset(media: &'static str, text: &'static str) -> Response {
     response
 }
 
-/// `GET /docs`.
+/// Handles `GET /docs`.
 pub(super) async fn html(_: Params<Nothing>) -> Result<Response, Refusal> {
     Ok(asset("text/html; charset=utf-8", include_str!("page/docs.html")))
 }
 
-/// `GET /docs/docs.js`.
+/// Handles `GET /docs/docs.js`.
 pub(super) async fn script(_: Params<Nothing>) -> Result<Response, Refusal> {
     Ok(asset("text/javascript; charset=utf-8", include_str!("page/docs.js")))
 }
 
-/// `GET /docs/docs.css`.
+/// Handles `GET /docs/docs.css`.
 pub(super) async fn style(_: Params<Nothing>) -> Result<Response, Refusal> {
     Ok(asset("text/css; charset=utf-8", include_str!("page/docs.css")))
 }

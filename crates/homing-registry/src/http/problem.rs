@@ -1,11 +1,6 @@
-//! Failures over HTTP: `application/problem+json` (RFC 9457) with the codes of [`homing_api::Code`].
+//! HTTP errors as `application/problem+json` (RFC 9457) with the codes of [`homing_api::Code`].
 //!
-//! ```json
-//! {"type":"urn:homing:error:stale_sequence","title":"Something newer is known.","status":409,
-//!  "detail":"sequence 7 is known, this record has 5","code":"stale_sequence","why":"…","hint":"…",
-//!  "retryable":false}
-//! ```
-//! Refusals of HTTP itself (405, 406, 413, 415) carry `usage` with their own status.
+//! Protocol-level errors (405, 406, 413, 415) use the code `usage` with their own status.
 
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
@@ -17,42 +12,41 @@ use utoipa::ToSchema;
 use crate::proof::ProofError;
 use crate::storage::StorageError;
 
-/// The media type.
 pub(super) const PROBLEM_JSON: &str = "application/problem+json";
 
 /// The hint for a request whose outcome is unknown.
 pub(super) const SAFE_TO_REPEAT: &str = "send the same request again; repeating it is safe";
 
-/// What every failure answers.
+/// The body of every error response.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub(super) struct Problem {
-    /// `urn:homing:error:` and the code.
+    /// The code, prefixed with `urn:homing:error:`.
     #[serde(rename = "type")]
     kind: String,
-    /// What the code means.
+    /// A general description of the code.
     title: &'static str,
     /// The HTTP status.
     #[schema(minimum = 400, maximum = 599)]
     status: u16,
-    /// What went wrong here.
+    /// A description of this particular error.
     detail: String,
-    /// For programs; stable.
+    /// A stable, machine-readable error code.
     code: String,
-    /// What is known about the cause.
+    /// The cause, if known.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     why: Option<String>,
-    /// What to try.
+    /// A suggested next step.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     hint: Option<String>,
-    /// Whether the same request may succeed later without anybody changing anything.
+    /// Whether the same request may succeed later.
     retryable: bool,
-    /// When to try again.
+    /// The suggested delay before retrying.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     retry_after_ms: Option<u64>,
-    /// Who claims the name, for `ambiguous_name`.
+    /// The claimants of the name, for `ambiguous_name`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schema(required = false)]
     candidates: Vec<Candidate>,
@@ -69,22 +63,22 @@ pub(super) struct Problem {
 /// One claimant of a name.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub(super) struct Candidate {
-    /// Who.
+    /// The agent's node ID.
     pub(super) node_id: String,
     /// Its address.
     pub(super) address: String,
     /// The name it claims.
     pub(super) name: String,
-    /// When its first record came here.
+    /// Time of first registration.
     #[schema(format = DateTime)]
     pub(super) registered: String,
 }
 
-/// The end of most handlers.
+/// The result type of most handlers.
 pub(super) type Outcome<T = Response> = Result<T, Box<Problem>>;
 
 impl Problem {
-    /// With the status that belongs to the code.
+    /// Creates a problem with the code's default status.
     pub(super) fn new(code: Code, detail: impl Into<String>) -> Self {
         Self {
             kind: format!("urn:homing:error:{code}"),
@@ -102,12 +96,12 @@ impl Problem {
         }
     }
 
-    /// The request makes no sense as written.
+    /// Reports an invalid request.
     pub(super) fn usage(detail: impl Into<String>) -> Self {
         Self::new(Code::Usage, detail)
     }
 
-    /// With another status than the code's own.
+    /// Overrides the HTTP status.
     pub(super) fn status(mut self, status: StatusCode) -> Self {
         self.status = status.as_u16();
         self
@@ -154,19 +148,17 @@ impl Problem {
         }
     }
 
-    /// Nothing of that key is known.
     pub(super) fn not_found(asked: &str) -> Self {
         Self::new(Code::NotFound, format!("no agent found for {asked}"))
             .hint("keys are node IDs (64 hexadecimal digits), addresses (fd…) and names; search with POST /v1/search")
     }
 
-    /// Its agent has withdrawn it.
     pub(super) fn withdrawn(id: &NodeId) -> Self {
         Self::new(Code::Withdrawn, format!("{id} has withdrawn its record"))
             .hint("the agent can register again with a newer record")
     }
 
-    /// More is going on than this registry does at once.
+    /// Reports temporary overload as 503.
     pub(super) fn busy(what: &str) -> Self {
         Self::new(Code::RateLimited, format!("this registry is busy: {what}"))
             .status(StatusCode::SERVICE_UNAVAILABLE)
@@ -174,7 +166,7 @@ impl Problem {
     }
 }
 
-/// For the node's own faces, which speak `homing.error/v1`.
+/// Converts to `homing.error/v1` for the CLI and the local API.
 impl From<Problem> for homing_api::ApiError {
     fn from(problem: Problem) -> Self {
         let code = Code::from_text(&problem.code).unwrap_or(Code::Internal);
@@ -205,7 +197,7 @@ impl IntoResponse for Problem {
     }
 }
 
-/// Failures are rare and large: the handlers pass a pointer.
+/// A boxed problem, which keeps handler results small.
 #[derive(Debug)]
 pub(super) struct Refusal(pub(super) Box<Problem>);
 
@@ -245,7 +237,7 @@ impl From<StorageError> for Box<Problem> {
                 Problem::database_unavailable().hint(SAFE_TO_REPEAT)
             }
             error => {
-                // What a database says may name tables and hosts: for the log, not for strangers.
+                // Database errors can reveal tables and hosts, so they are only logged.
                 tracing::error!(%error, "the database failed");
                 Problem::new(Code::Internal, "the registry's database failed")
                     .hint("the registry's log has the details")

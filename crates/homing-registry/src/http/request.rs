@@ -1,5 +1,5 @@
-//! Requests in: path keys, query parameters, bounded bodies. Everything that is not understood is refused, an
-//! unknown parameter or field too: who misspells a filter must not get the unfiltered answer.
+//! Parses paths, query parameters and size-limited bodies. Unknown parameters and fields are
+//! rejected, so that a misspelled filter does not return unfiltered results.
 
 use std::time::Duration;
 
@@ -73,8 +73,8 @@ pub(super) async fn whole(body: Body, bytes_max: usize, time: Duration) -> Outco
     })
 }
 
-/// The media type of a body, without parameters, in lower case. A body that is compressed has one that no operation
-/// takes: nothing is unpacked here, so that no bytes become more bytes.
+/// Returns the lower-case media type without parameters. Compressed bodies get a type that no
+/// operation accepts, which rules out decompression bombs.
 pub(super) fn media_type(headers: &HeaderMap) -> String {
     let text = |name| headers.get(name).and_then(|v| v.to_str().ok()).unwrap_or("").trim();
     let media = text(header::CONTENT_TYPE).split(';').next().unwrap_or("").trim();
@@ -84,7 +84,6 @@ pub(super) fn media_type(headers: &HeaderMap) -> String {
     }
 }
 
-/// Refuses a body of another type.
 pub(super) fn wrong_media_type(got: &str, takes: &str) -> Box<Problem> {
     let got = if got.is_empty() { "none" } else { got };
     Problem::usage(format!("expected content type {takes}, got {got}"))
@@ -106,7 +105,7 @@ pub(super) async fn json<T: DeserializeOwned>(
     from_json(&whole(body, bytes_max, time).await?)
 }
 
-/// Reads JSON.
+/// Parses a JSON object in UTF-8, or in UTF-16 with a byte-order mark.
 pub(super) fn from_json<T: DeserializeOwned>(bytes: &[u8]) -> Outcome<T> {
     let text = homing_base::text::decode(bytes).map_err(|e| {
         Problem::usage("the body is not valid UTF-8").why(e.to_string()).hint("send it as UTF-8")
@@ -124,7 +123,7 @@ pub(super) fn from_json<T: DeserializeOwned>(bytes: &[u8]) -> Outcome<T> {
     })
 }
 
-/// A page's length: 1 to [`PAGE_MAX`]; anything else is a mistake, not a wish.
+/// Validates a page size; out-of-range values are rejected rather than clamped.
 pub(super) fn page_limit(asked: Option<i64>, default: u32, max: u32) -> Outcome<u32> {
     let Some(asked) = asked else { return Ok(default) };
     match u32::try_from(asked) {
@@ -138,7 +137,7 @@ pub(super) fn page_limit(asked: Option<i64>, default: u32, max: u32) -> Outcome<
 
 const _: () = assert!(PAGE_MAX > 0);
 
-/// A cursor in its text form.
+/// Decodes a cursor.
 pub(super) fn cursor(text: Option<&str>) -> Outcome<Option<Cursor>> {
     let Some(text) = text else { return Ok(None) };
     let bytes = data_encoding::BASE64URL_NOPAD.decode(text.as_bytes()).ok();
@@ -147,12 +146,12 @@ pub(super) fn cursor(text: Option<&str>) -> Outcome<Option<Cursor>> {
     bytes.map(|b| Some(Cursor(b))).ok_or_else(refused)
 }
 
-/// Text form of a cursor.
+/// Encodes a cursor.
 pub(super) fn cursor_text(cursor: &Cursor) -> String {
     data_encoding::BASE64URL_NOPAD.encode(&cursor.0)
 }
 
-/// `a,b` as a list; at most 20 words.
+/// Parses a comma-separated list of up to 20 values.
 pub(super) fn words(text: Option<&str>) -> Outcome<Vec<String>> {
     let Some(text) = text else { return Ok(Vec::new()) };
     let words: Vec<String> = text.split(',').map(|w| w.trim().to_lowercase()).collect();
@@ -160,7 +159,7 @@ pub(super) fn words(text: Option<&str>) -> Outcome<Vec<String>> {
     Ok(words)
 }
 
-/// Bounds of a list of words.
+/// Checks the number and length of filter values.
 pub(super) fn check_words(words: &[String]) -> Outcome<()> {
     if words.len() > 20 {
         return Err(Problem::usage(format!(
@@ -203,7 +202,7 @@ pub(super) fn base64url(what: &str, text: &str) -> Outcome<Vec<u8>> {
         .map_err(|e| Problem::usage(format!("{what} is not base64url")).why(e.to_string()).into())
 }
 
-/// Which of `offers` the caller likes best (RFC 9110 §12.5.1); the first where it does not care.
+/// Returns the index of the client's preferred offer, or 0 by default (RFC 9110 §12.5.1).
 pub(super) fn accepted(headers: &HeaderMap, offers: &[&'static str]) -> Outcome<usize> {
     let lines: Vec<&str> =
         headers.get_all(header::ACCEPT).iter().filter_map(|v| v.to_str().ok()).collect();

@@ -1,8 +1,7 @@
-//! What the node whose role this registry is tells it and asks of it, without HTTP in between.
+//! The in-process interface between the registry and its node.
 //!
-//! Records that the node publishes or hears become entities like registered ones; nothing is spread again, the node
-//! has done that. A record's card is fetched when a new one is named, a few at a time; who cannot be reached now is
-//! asked again when the next record comes or somebody asks for the card.
+//! Records from the node are stored like registered ones but are not announced again. Missing cards
+//! go to the card queue.
 
 use std::collections::BTreeMap;
 
@@ -20,14 +19,14 @@ use crate::storage::{Put, Registration};
 const BATCH: usize = 512;
 
 impl Registry {
-    /// Lists a verified record that the node published (`registered`) or heard.
+    /// Lists a verified record that the node published or received.
     pub async fn hear(&self, record: Record, source: Source) {
         let app = &self.shared;
         let (now, id) = (clock::now(), record.node_id());
         if record.check_lifetime(now).is_err() {
             return;
         }
-        // A card that is known goes on being known while the record names it.
+        // Keep the stored card if the new record has the same digest.
         let known = app.storage.entity(&id).await.ok().flatten().and_then(|entity| entity.card);
         let named = record.card.as_ref().map(|named| named.sha256);
         let card = known.filter(|card| Some(card.sha256) == named);
@@ -84,10 +83,10 @@ impl Registry {
         }
     }
 
-    /// `POST /v1/search` for the node's own user: the body and the answer are those of the route.
+    /// Runs a federated search with the request and response formats of `POST /v1/search`.
     ///
     /// # Errors
-    /// As the route's, with the same codes.
+    /// Returns the same error codes as the route.
     pub async fn search(&self, body: serde_json::Value) -> Result<serde_json::Value, ApiError> {
         let body: SearchBody = serde_json::from_value(body)
             .map_err(|e| Problem::usage("invalid search request").why(e.to_string()))?;

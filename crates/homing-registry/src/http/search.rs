@@ -1,4 +1,4 @@
-//! `POST /v1/search`: by words, tags, skills, protocols, status; here, or at other registries too.
+//! Local and federated search at `POST /v1/search`.
 
 use axum::body::Body;
 use axum::extract::State;
@@ -16,16 +16,13 @@ use super::{App, clock, federation};
 use crate::limits::{HITS_MAX, QUERY_BYTES_MAX};
 use crate::storage::{Filter, Hit, Query, Score};
 
-/// Bytes of a search request.
 pub(super) const SEARCH_BYTES_MAX: usize = 16 * 1_024;
-/// Hits, unless asked otherwise.
 const HITS_DEFAULT: u32 = 20;
-/// Hits that may be skipped.
 const OFFSET_MAX: u32 = 10_000;
-/// Bytes of cards in one answer; hits after that come without theirs.
+/// Maximum total size of the cards in a response; further hits omit their cards.
 const CARDS_BYTES_MAX: usize = 2 * 1_024 * 1_024;
 
-/// A search. Everything is optional; without words the filters alone decide.
+/// A search request. All fields are optional; without a query, only the filters apply.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields, default)]
 #[schema(title = "SearchRequest")]
@@ -33,32 +30,32 @@ pub(super) struct SearchBody {
     /// Words to look for in titles, names, summaries, tags, skills.
     #[schema(max_length = 512, nullable = false)]
     pub(super) query: Option<String>,
-    /// Exactly this category.
+    /// The required category.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, min_length = 1, max_length = 128)]
     pub(super) category: Option<String>,
-    /// All of these tags.
+    /// Tags that must all be present.
     #[schema(max_items = 20, required = false)]
     pub(super) tags: Vec<String>,
-    /// All of these skills, by identifier or word.
+    /// Skills that must all be present, by ID or keyword.
     #[schema(max_items = 20, required = false)]
     pub(super) skills: Vec<String>,
-    /// One of these protocols.
+    /// Protocols of which at least one must be supported.
     #[schema(max_items = 20, required = false)]
     pub(super) protocols: Vec<String>,
-    /// This kind.
+    /// The required entity type.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) kind: Option<KindView>,
-    /// This status; active and inactive ones unless given.
+    /// The required status. Default: active or inactive.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) status: Option<StatusView>,
-    /// Vouched for by this identity: a node ID.
+    /// The node ID of the verified owner.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, pattern = "^[0-9a-f]{64}$")]
     pub(super) owner: Option<String>,
-    /// Hits at most.
+    /// Maximum number of hits.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1, maximum = 100)]
     pub(super) max_results: Option<i64>,
@@ -66,13 +63,13 @@ pub(super) struct SearchBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 0, maximum = 10000)]
     pub(super) offset: Option<i64>,
-    /// Whether other registries are asked too.
+    /// Whether to query other registries as well.
     #[schema(required = false)]
     pub(super) federated: bool,
-    /// Whether hits carry their agent card.
+    /// Whether to include agent cards.
     #[schema(required = false)]
     pub(super) enrich: bool,
-    /// How long other registries may take; 2,000 unless given.
+    /// Timeout for other registries. Default: 2,000.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1, maximum = 10000)]
     pub(super) timeout_ms: Option<i64>,
@@ -84,33 +81,33 @@ pub(super) struct SearchBody {
     pub(super) any_skill: Vec<String>,
 }
 
-/// What was found.
+/// A search response.
 #[derive(Serialize, ToSchema)]
 #[schema(title = "SearchAnswer")]
 pub(super) struct HitsView {
-    /// `homing.hits/v1`.
+    /// Always `homing.hits/v1`.
     pub(super) schema: &'static str,
-    /// Best first.
+    /// Hits in order of relevance.
     pub(super) hits: Vec<HitView>,
-    /// How many there are in this registry, counted up to 10,000.
+    /// The number of local matches, capped at 10,000.
     pub(super) total: u64,
-    /// Whether a registry that was asked did not answer in full.
+    /// Whether any queried registry failed to respond.
     pub(super) partial: bool,
-    /// The registries that were asked.
+    /// The registries that were queried.
     pub(super) peers: Vec<federation::PeerView>,
 }
 
-/// One hit.
+/// A search result.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 #[schema(title = "Hit")]
 pub(super) struct HitView {
-    /// What was found; its record was verified.
+    /// The matching entity, with a verified record.
     pub(super) entity: EntityView,
-    /// Why it stands where it stands.
+    /// The breakdown of its score.
     pub(super) score: ScoreView,
     /// `local`, or the registry that had the newest record: a node ID or URL.
     pub(super) origin: String,
-    /// The agent card, base64url of its bytes, if asked for and known.
+    /// The agent card in base64url, if requested and available.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) card: Option<String>,
@@ -124,23 +121,23 @@ pub(super) struct ScoreView {
     pub(super) total: f64,
     /// How well the words match.
     pub(super) text: f64,
-    /// Share of the words that are its name, tags or skills exactly.
+    /// Fraction of query words that exactly match the name, a tag or a skill.
     pub(super) exact: f64,
     /// How fresh the record is.
     pub(super) freshness: f64,
     /// 1 if active.
     pub(super) active: f64,
-    /// Words that were found, and where.
+    /// The matching words and their fields.
     pub(super) matched: Vec<MatchView>,
 }
 
-/// One word and the field that has it.
+/// A query word and the field that it matched.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 #[schema(title = "Match")]
 pub(super) struct MatchView {
-    /// The word as asked.
+    /// The word from the query.
     pub(super) word: String,
-    /// The field.
+    /// The name of the matching field.
     pub(super) field: String,
 }
 
@@ -160,7 +157,7 @@ impl From<&Score> for ScoreView {
 }
 
 impl SearchBody {
-    /// Checks every bound.
+    /// Validates the request and converts it to a storage query.
     pub(super) fn query(&self) -> Outcome<Query> {
         let text = self.query.clone().unwrap_or_default();
         if text.len() > QUERY_BYTES_MAX {
@@ -201,7 +198,7 @@ impl SearchBody {
     }
 }
 
-/// `POST /v1/search`.
+/// Handles `POST /v1/search`.
 pub(super) async fn search(
     State(app): State<App>,
     _: Params<Nothing>,
@@ -218,7 +215,6 @@ pub(super) async fn search(
     Ok(uncached(&view))
 }
 
-/// In the own tables.
 pub(super) async fn search_local(app: &App, body: &SearchBody, query: &Query) -> Outcome<HitsView> {
     let now = clock::now();
     let found = app.storage.search(now, query).await?;

@@ -1,9 +1,8 @@
-//! The accept loop: connections with bounds and timeouts, and an end that loses nothing.
+//! The accept loop, with connection limits, timeouts and graceful shutdown.
 //!
-//! A connection must send a request's head within `head_timeout`, also while it rests between requests, so that one who
-//! dribbles bytes (slow loris) or forgets connections holds them for that long. At the bound of connections new ones wait in the
-//! kernel's queue; one address cannot take them all. Told to stop, the loop accepts no more, ends event streams, lets requests
-//! under way finish for `drain_timeout` and returns.
+//! `head_timeout` closes slow (slowloris) and idle connections. At the connection limit, new ones
+//! wait in the kernel backlog; a single address cannot use all slots. Shutdown stops accepting,
+//! ends event streams and gives active requests `drain_timeout` to finish.
 
 use std::collections::HashMap;
 use std::future::Future;
@@ -30,12 +29,12 @@ use super::limiter::one_address;
 use super::{AddressRange, App, Caller, Registry, Settings, hot};
 use crate::network::Tunnel;
 
-/// Bytes of a request's head.
+/// Maximum size of the request line and headers.
 const HEAD_BYTES_MAX: usize = 32 * 1_024;
-/// After a failed accept, mostly for want of file descriptors.
+/// Delay after a failed accept, usually caused by running out of file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 
-/// Serves until `shutdown` resolves and requests under way have ended.
+/// Serves until `shutdown` resolves and active requests have finished.
 pub async fn serve(listener: TcpListener, registry: Registry, shutdown: impl Future<Output = ()>) {
     let settings = registry.shared.settings.clone();
     let router = registry.router();
@@ -82,20 +81,20 @@ impl Connection {
         let protocol = protocol(&app.settings);
         let service = tower_service(app, router, from, hosts);
         let connection = protocol.serve_connection(TokioIo::new(stream), service);
-        // A client that breaks off is no event of ours.
+        // Client disconnects are normal.
         let _ = watcher.watch(connection).await;
         drop(places);
     }
 }
 
-/// Serves one peer that came through the node's tunnel, service `registry`; returns when it has left.
+/// Serves one tunnel connection until the peer closes it.
 ///
-/// For the rate limits the peer's address is its own, so that every identity has a bucket.
+/// Rate limits use the peer's Homing address, so each identity has its own bucket.
 pub async fn serve_peer(stream: impl Tunnel, peer: NodeId, registry: &Registry) {
     let from = SocketAddr::new(Address::of(&peer).ip().into(), 0);
     let service = tower_service(Arc::clone(&registry.shared), registry.router(), from, None);
     let protocol = protocol(&registry.shared.settings);
-    // A peer that breaks off is no event of ours.
+    // Peer disconnects are normal.
     let _ = protocol.serve_connection(TokioIo::new(stream), service).await;
 }
 
@@ -108,7 +107,7 @@ fn protocol(settings: &Settings) -> http1::Builder {
     protocol
 }
 
-/// The short way, or the router with the caller in every request.
+/// Tries the fast path, then passes the request and its caller to the router.
 fn tower_service(
     app: App,
     router: Router,
@@ -132,16 +131,16 @@ fn tower_service(
     })
 }
 
-/// How many connections there are, and from where.
+/// Enforces the total and per-address connection limits.
 struct Acceptor {
     all: Arc<Semaphore>,
     by_address: Arc<Mutex<HashMap<IpAddr, usize>>>,
     per_address_max: usize,
-    /// Who brings the connections of many.
+    /// Proxies, which are exempt from the per-address limit.
     proxies: Vec<AddressRange>,
 }
 
-/// The places that one connection takes.
+/// The slots held by one connection.
 struct Permits {
     _one_of_all: OwnedSemaphorePermit,
     by_address: Arc<Mutex<HashMap<IpAddr, usize>>>,
@@ -158,7 +157,7 @@ impl Acceptor {
         }
     }
 
-    /// The next connection for which there is a place.
+    /// Accepts the next connection that is within the limits.
     async fn next(&self, listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr, Permits)> {
         let place = Arc::clone(&self.all).acquire_owned().await.expect("never closed");
         loop {
@@ -169,7 +168,7 @@ impl Acceptor {
                 let places = Permits { _one_of_all: place, by_address, address };
                 return Ok((stream, from, places));
             }
-            // Closed at once: an answer would cost what the bound protects.
+            // Close without responding, which would use the resources that the limit protects.
         }
     }
 

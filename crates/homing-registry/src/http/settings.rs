@@ -1,4 +1,4 @@
-//! What the person who runs a registry decides about its HTTP side.
+//! Operator settings for the HTTP server.
 
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
@@ -6,46 +6,46 @@ use std::time::Duration;
 
 use url::Url;
 
-/// Settings of the HTTP side. [`Settings::default`] is for a registry that faces the internet.
+/// HTTP server settings. The defaults suit a registry exposed to the internet.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Where programs reach it, without a slash at the end; stands in catalogues.
+    /// The base URL shown in catalogues, without a trailing slash.
     pub public_url: String,
-    /// What it is called in catalogues.
+    /// The display name in catalogues.
     pub title: String,
-    /// Origins whose pages may read answers; empty: none. Default: none.
+    /// Origins allowed by CORS. Default: none.
     pub cors_origins: Vec<String>,
-    /// Proxies whose `X-Forwarded-For` is believed. Default: none.
+    /// Proxies whose `X-Forwarded-For` is trusted. Default: none.
     pub trusted_proxies: Vec<AddressRange>,
-    /// Hosts that requests may name besides `localhost`, addresses and the public URL's. Empty: on loopback none but
-    /// those, elsewhere every one. Default: none.
+    /// Hosts accepted besides `localhost`, IP addresses and the public URL. If this is empty (the
+    /// default), a registry that is not on loopback accepts every host.
     pub allowed_hosts: Vec<String>,
-    /// Requests per socket address; `None`: without limit.
+    /// Optional request rate limit per client address.
     pub per_address: Option<Rate>,
-    /// Changes per signing key; `None`: without limit.
+    /// Optional update rate limit per signing key.
     pub per_key: Option<Rate>,
-    /// Registries that are asked in federated searches besides those of the network.
+    /// Registries to query in federated searches, in addition to trusted peers.
     pub peers: Vec<Url>,
-    /// How long a lookup beyond the own tables may take.
+    /// Timeout for network lookups.
     pub resolve_timeout: Duration,
-    /// Requests that are worked on at once.
+    /// Maximum concurrent requests.
     pub requests_max: usize,
-    /// Open connections.
+    /// Maximum open connections.
     pub connections_max: usize,
-    /// Open connections from one address (IPv6: from one /64); configured proxies are exempt. Below `subscribers_max`, so
-    /// that nobody takes every event stream.
+    /// Maximum connections per address (or IPv6 /64), except for trusted proxies. Keep it below
+    /// `subscribers_max` so that one client cannot use every event stream.
     pub connections_per_address_max: usize,
-    /// Event streams at once.
+    /// Maximum concurrent event streams.
     pub subscribers_max: usize,
-    /// How long a request's head may take, and how long a connection may rest.
+    /// Timeout for request headers and idle connections.
     pub head_timeout: Duration,
-    /// How long a request's body may take.
+    /// Timeout for request bodies.
     pub body_timeout: Duration,
-    /// How long an answer may take to begin.
+    /// Timeout for the start of a response.
     pub answer_timeout: Duration,
-    /// How long requests under way may take after the registry was told to stop.
+    /// Grace period for active requests at shutdown.
     pub drain_timeout: Duration,
-    /// How often the database is asked for changes made by others and for what has expired.
+    /// Interval for polling the database for changes.
     pub poll: Duration,
 }
 
@@ -79,7 +79,7 @@ impl Default for Settings {
 pub struct Rate {
     /// Tokens per second.
     pub per_second: u32,
-    /// Tokens at most.
+    /// The bucket's capacity.
     pub burst: u32,
 }
 
@@ -91,7 +91,7 @@ pub struct AddressRange {
 }
 
 impl AddressRange {
-    /// Whether `address` is inside. IPv4 inside IPv6 (`::ffff:…`) counts as IPv4.
+    /// Returns whether the range contains `address`. IPv4-mapped addresses count as IPv4.
     #[must_use]
     pub fn contains(&self, address: IpAddr) -> bool {
         match (self.base, address.to_canonical()) {
@@ -122,12 +122,12 @@ impl FromStr for AddressRange {
     }
 }
 
-/// Text that is no range.
+/// An invalid address range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected an address or range such as 10.0.0.1, 10.0.0.0/8 or fd00::/8")]
 pub struct AddressRangeError;
 
-/// The far end of the connection that a request came by; [`super::serve()`] puts it into every request.
+/// The client's socket address, which [`super::serve()`] adds to every request.
 #[derive(Clone, Copy, Debug)]
 pub struct Caller(pub SocketAddr);
 

@@ -1,5 +1,5 @@
-//! What entities look like in JSON. The signed record travels along whole (`record`, base64url), so that whoever reads
-//! it can verify it and dial the agent without believing the registry.
+//! JSON representations of entities. Each includes the signed record, so that clients can verify
+//! and dial the agent without trusting the registry.
 
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use homing_base::{Address, Now, Record, Wall};
@@ -11,11 +11,11 @@ use crate::entity::{Entity, Source, Status};
 use crate::listing::{EntityKind, Listing, Skill};
 use crate::storage::Version;
 
-/// One agent as the registry knows it.
+/// A registered agent.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 #[schema(title = "Entity")]
 pub(super) struct EntityView {
-    /// `homing.entity/v1`.
+    /// Always `homing.entity/v1`.
     pub(super) schema: &'static str,
     /// SHA-256 of its public key, 64 hexadecimal digits.
     #[schema(min_length = 64, max_length = 64)]
@@ -26,23 +26,23 @@ pub(super) struct EntityView {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) name: Option<String>,
-    /// Whether it is true now.
+    /// The current status.
     pub(super) status: StatusView,
     /// The record's sequence: the highest wins.
     pub(super) sequence: u64,
     /// When the record was signed.
     #[schema(format = DateTime)]
     pub(super) issued: String,
-    /// When it stops being true.
+    /// The record's expiry time.
     #[schema(format = DateTime)]
     pub(super) expires: String,
-    /// When its first record came here.
+    /// Time of first registration.
     #[schema(format = DateTime)]
     pub(super) registered: String,
-    /// When this record came here.
+    /// Arrival time of the current record.
     #[schema(format = DateTime)]
     pub(super) updated: String,
-    /// How this record came here.
+    /// The origin of the record.
     pub(super) source: SourceView,
     /// The newest heartbeat.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -51,31 +51,31 @@ pub(super) struct EntityView {
     /// Agent or service.
     #[serde(rename = "type")]
     pub(super) kind: KindView,
-    /// What it is called in lists.
+    /// The display name.
     pub(super) title: String,
-    /// What it does, in a sentence or two.
+    /// A short description.
     pub(super) summary: String,
-    /// One word for what it is about; empty: none.
+    /// A one-word category, or empty.
     pub(super) category: String,
-    /// Words for the search.
+    /// Keywords for search.
     pub(super) tags: Vec<String>,
-    /// What it can do.
+    /// The skills from its card.
     pub(super) skills: Vec<SkillView>,
     /// Protocols it speaks, lower case.
     pub(super) protocols: Vec<String>,
-    /// Where programs without a node reach it.
+    /// The endpoint for clients that do not run a node.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) service_url: Option<String>,
-    /// Where its API is described.
+    /// The URL of its OpenAPI document.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) openapi_url: Option<String>,
-    /// What it costs, as its card says it.
+    /// Pricing, copied from its card.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Object, required = false)]
     pub(super) pricing: Option<Value>,
-    /// The identity that vouches for it, by a proof that was verified.
+    /// The node ID of its verified owner.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) owner: Option<String>,
@@ -91,31 +91,31 @@ pub(super) struct EntityView {
     pub(super) record: String,
 }
 
-/// What a record says about its agent's card.
+/// A record's reference to an agent card.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub(super) struct CardView {
-    /// Where the agent serves it.
+    /// The card's URL.
     pub(super) url: String,
-    /// What its bytes must hash to, 64 hexadecimal digits.
+    /// The card's SHA-256 as 64 hexadecimal digits.
     pub(super) sha256: String,
     /// Whether this registry has it.
     pub(super) stored: bool,
 }
 
-/// One skill.
+/// A skill from an agent card.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub(super) struct SkillView {
-    /// The card's identifier for it.
+    /// The skill's ID.
     pub(super) id: String,
-    /// For people.
+    /// The human-readable name.
     pub(super) name: String,
-    /// For people.
+    /// A short description.
     pub(super) description: String,
-    /// Words.
+    /// Keywords for search.
     pub(super) tags: Vec<String>,
 }
 
-/// Whether an entity is true now.
+/// The current state of an entity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum StatusView {
@@ -129,13 +129,13 @@ pub(super) enum StatusView {
     Withdrawn,
 }
 
-/// How a record came here.
+/// The way a record reached this registry.
 #[derive(Clone, Copy, Debug, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum SourceView {
     /// Registered here.
     Registered,
-    /// Heard from a peer.
+    /// Received from a peer.
     Gossip,
     /// Found in the DHT.
     Dht,
@@ -149,7 +149,7 @@ pub(super) enum SourceView {
 pub(super) enum KindView {
     /// An agent.
     Agent,
-    /// A service that answers without a mind of its own.
+    /// A non-autonomous service.
     Service,
 }
 
@@ -201,7 +201,7 @@ impl From<&Skill> for SkillView {
     }
 }
 
-/// When something came and how, for views of what is not an [`Entity`].
+/// Registry metadata for a view that has no stored [`Entity`].
 pub(super) struct Known {
     pub(super) status: StatusView,
     pub(super) source: SourceView,
@@ -212,7 +212,7 @@ pub(super) struct Known {
 }
 
 impl EntityView {
-    /// An entity of this registry.
+    /// Builds the view of a stored entity.
     pub(super) fn of(entity: &Entity, now: Now) -> Self {
         let known = Known {
             status: entity.status(now).into(),
@@ -225,7 +225,7 @@ impl EntityView {
         Self::build(&entity.record, &entity.listing, &known)
     }
 
-    /// Any verified record with the words that were derived from it.
+    /// Builds the view of a verified record and its listing.
     pub(super) fn build(record: &Record, listing: &Listing, known: &Known) -> Self {
         let kind = match listing.kind {
             EntityKind::Agent => KindView::Agent,
@@ -267,16 +267,16 @@ impl EntityView {
     }
 }
 
-/// RFC 3339. A record may name times that no calendar of RFC 3339 has: years past 9999 are cut there.
+/// Formats a time as RFC 3339, clamped to the year 9999.
 pub(super) fn time(wall: Wall) -> String {
     const LAST: Wall = Wall(253_402_300_799_999);
     wall.min(LAST).to_string()
 }
 
-/// Where and how fast an answer was found.
+/// The source and timing of a lookup.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub(super) struct FoundView {
-    /// The layer that had it.
+    /// The layer that found the record.
     pub(super) layer: LayerView,
     /// Time since the record was signed.
     pub(super) age_ms: u64,
@@ -287,13 +287,13 @@ pub(super) struct FoundView {
 /// Time spent in one layer.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub(super) struct SpentView {
-    /// Which.
+    /// The lookup layer.
     pub(super) layer: LayerView,
-    /// How long, in microseconds.
+    /// The duration in microseconds.
     pub(super) us: u64,
 }
 
-/// Where answers come from, in the order in which they are asked.
+/// The lookup layers, in the order in which they are tried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum LayerView {
@@ -301,7 +301,7 @@ pub(super) enum LayerView {
     Local,
     /// Connected neighbours.
     Neighbours,
-    /// What gossip brought.
+    /// The gossip table.
     Gossip,
     /// The DHT.
     Dht,
@@ -335,16 +335,16 @@ impl LayerView {
 pub(super) struct FoundEntity {
     #[serde(flatten)]
     pub(super) entity: EntityView,
-    /// Where and how fast.
+    /// The source and timing of the lookup.
     pub(super) found: FoundView,
 }
 
 /// One page of entities.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub(super) struct EntityPage {
-    /// `homing.entities/v1`.
+    /// Always `homing.entities/v1`.
     pub(super) schema: &'static str,
-    /// In the order of registration.
+    /// Entities in registration order.
     pub(super) items: Vec<EntityView>,
     /// The cursor of the next page; absent on the last.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -360,13 +360,13 @@ pub(super) struct VersionView {
     /// When it was signed.
     #[schema(format = DateTime)]
     pub(super) issued: String,
-    /// When it stops or stopped being true.
+    /// The record's expiry time.
     #[schema(format = DateTime)]
     pub(super) expires: String,
-    /// When it came here.
+    /// The record's arrival time.
     #[schema(format = DateTime)]
     pub(super) received: String,
-    /// How it came here.
+    /// The origin of the record.
     pub(super) source: SourceView,
     /// Whether it is a tombstone.
     pub(super) withdrawn: bool,
@@ -392,9 +392,9 @@ impl From<&Version> for VersionView {
 /// One page of versions.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub(super) struct HistoryPage {
-    /// `homing.history/v1`.
+    /// Always `homing.history/v1`.
     pub(super) schema: &'static str,
-    /// Whose.
+    /// The agent's node ID.
     pub(super) node_id: String,
     /// Newest first.
     pub(super) items: Vec<VersionView>,

@@ -1,7 +1,7 @@
-//! From a record and its card to the words of the search, every one of them bounded.
+//! Derives a size-limited listing from a record and its card.
 //!
-//! Text of strangers is shown in terminals and pages: control characters and marks that turn the
-//! direction of text (Unicode TR 9) become spaces, runs of spaces one. What does not fit is cut.
+//! This untrusted text appears in terminals and web pages, so control and bidirectional characters
+//! (Unicode TR 9) become spaces. Whitespace is collapsed and long values are truncated.
 
 use std::net::IpAddr;
 
@@ -16,15 +16,14 @@ use crate::limits::{
     TITLE_CHARS_MAX,
 };
 
-/// Bytes of a URL that is shown.
 const URL_BYTES_MAX: usize = 512;
 
 const _: () = assert!(RECORD_TAGS_MAX <= TAGS_MAX);
 
 impl Listing {
-    /// What a record and its card say. Without a card the record speaks alone.
+    /// Derives the listing of a record and its optional card.
     ///
-    /// `owner` stays empty: whoever verifies the proof ([`Card::owner_proof`]) fills it in.
+    /// The caller sets `owner` after verifying [`Card::owner_proof`].
     #[must_use]
     pub fn of(record: &Record, card: Option<&Card>) -> Self {
         let mut listing = Self {
@@ -75,7 +74,7 @@ impl Listing {
         self.service_url = interfaces.iter().find_map(|i| web_url(i.url, own));
     }
 
-    /// The `params` of the extension `urn:homing:listing:1`.
+    /// Applies the parameters of the `urn:homing:listing:1` extension.
     fn refine(&mut self, params: &Map<String, Value>) {
         if text_of(params, "kind") == "service" {
             self.kind = EntityKind::Service;
@@ -105,7 +104,7 @@ fn texts<'c>(fields: &'c Map<String, Value>, key: &str) -> impl Iterator<Item = 
     fields.get(key).and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str)
 }
 
-/// Lower case, without duplicates, none longer than a record's tag may be, at most `max`.
+/// Appends unique lower-case words within the tag size limit, up to `max` in total.
 fn add_words<'w>(list: &mut Vec<String>, words: impl Iterator<Item = &'w str>, max: usize) {
     for word in words {
         if list.len() >= max {
@@ -118,11 +117,10 @@ fn add_words<'w>(list: &mut Vec<String>, words: impl Iterator<Item = &'w str>, m
     }
 }
 
-/// One line of at most `max` characters.
+/// Sanitises text to a single line of at most `max` characters.
 fn clean(text: &str, max: usize) -> String {
     let is_mark = |c: char| matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     let mut line = String::new();
-    // Longer than this many words is longer than `max` characters.
     for word in text.split(|c: char| c.is_whitespace() || c.is_control() || is_mark(c)) {
         if word.is_empty() {
             continue;
@@ -149,7 +147,7 @@ fn is_web(text: &str) -> bool {
     parsed.is_some_and(|u| matches!(u.scheme(), "http" | "https") && u.username().is_empty())
 }
 
-/// A URL for programs without a daemon: not the agent's own address, which only daemons reach.
+/// Accepts a web URL unless it uses the agent's Homing address, which only daemons can reach.
 fn web_url(text: &str, own: &Address) -> Option<String> {
     if !is_web(text) {
         return None;

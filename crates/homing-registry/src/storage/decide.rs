@@ -1,4 +1,4 @@
-//! Which of two records wins, and how long its memory is kept: pure, the same for both databases.
+//! Pure precedence and retention rules, shared by both backends.
 //!
 //! ```text
 //!                      ┌ higher sequence ──► replaces
@@ -6,9 +6,9 @@
 //!                      └ lower ──► stale
 //! kept until = max over everything seen of (issued + 24 h)
 //! ```
-//! A record with a lower sequence was signed earlier by an honest identity and is dead 24 h after the newer
-//! one was issued. Until then its replay must fail even if the newer one is withdrawn, expired or swept: what
-//! a sweep drops leaves a *floor* (sequence, until). After spec/02-agent-record.md, "Sequence and precedence".
+//! An older record can stay valid for 24 h after a newer one is issued. Replaying it must fail
+//! during that time even if the newer one was withdrawn, expired or swept, so a sweep leaves a
+//! *floor* (sequence, until). See spec/02-agent-record.md, "Sequence and precedence".
 
 use homing_base::limits::RECORD_LIFETIME_MAX;
 use homing_base::{Now, Record, Seq, Wall};
@@ -16,18 +16,19 @@ use homing_base::{Now, Record, Seq, Wall};
 use super::{ChangeKind, Put, StorageError};
 use crate::limits::SEQUENCE_MAX;
 
-/// What is known about an identity.
+/// The stored state of an identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Known {
-    /// Nothing.
     Nothing,
-    /// It was swept; records up to `sequence` stay dead until `until`.
-    Floor { sequence: Seq, until: Wall },
-    /// It has a record.
+    /// The entity was swept; sequences up to `sequence` are rejected until `until`.
+    Floor {
+        sequence: Seq,
+        until: Wall,
+    },
     Entity(Head),
 }
 
-/// The present record, as far as a decision needs it.
+/// The fields of the current record that a decision needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
     pub(crate) sequence: Seq,
@@ -37,20 +38,20 @@ pub(crate) struct Head {
     pub(crate) until: Wall,
 }
 
-/// What is to be done.
+/// The action to take for an incoming record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {
-    /// Nothing of the record.
+    /// Stores nothing.
     Nothing(Put),
-    /// Only the memory is kept longer.
+    /// Only extends the replay protection.
     Remember(Put, Wall),
-    /// It is kept as evidence, the present record is served on.
+    /// Stores the record as evidence and keeps the current one.
     Evidence(Wall),
-    /// It becomes the present record.
+    /// Makes it the current record.
     Replace { put: Put, kind: ChangeKind, until: Wall },
 }
 
-/// Whether a record may be kept at all at this time.
+/// Checks a record's lifetime and sequence range.
 pub(crate) fn admit(now: Now, record: &Record) -> Result<(), StorageError> {
     record.check_lifetime(now).map_err(StorageError::Record)?;
     if record.sequence.0 > SEQUENCE_MAX {
@@ -59,7 +60,7 @@ pub(crate) fn admit(now: Now, record: &Record) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// Decides; the record was admitted.
+/// Decides how to store a record that passed [`admit`].
 pub(crate) fn decide(now: Now, known: &Known, record: &Record) -> Decision {
     let lives = record.issued.after(RECORD_LIFETIME_MAX);
     let born = match record.is_withdrawn() {

@@ -1,15 +1,13 @@
-//! Storage: one trait, two backends (`sqlite`, `postgres`), one suite of tests on both.
+//! The storage trait and its SQLite and PostgreSQL backends, which share one test suite.
 //!
-//! What [`Storage::put`] has answered is durable: a crash at any instruction leaves the whole registration or
-//! nothing. Which of two records wins is decided inside the transaction by [`Record::precedence`], so that
-//! two registries over one database, or two requests at once, never let an older record replace a newer.
-//! Search (words, filters, ranking inputs) is the backend's: an index in memory beside SQLite, full text in PostgreSQL.
+//! Writes are atomic and durable once acknowledged. [`Record::precedence`] is applied inside the
+//! transaction, so concurrent writers never replace a newer record with an older one. SQLite
+//! searches an in-memory index; PostgreSQL uses its full-text index.
 //!
 //! ```text
 //! put ─► queue ─► one transaction for many ─► answers      decide (which record wins)
 //! search ─► words ─► index ─► candidates ─► rank ─► hits   the databases only keep and fetch
 //! ```
-//! Not here: signatures (every [`Record`] was verified before it became one), HTTP.
 
 mod browse;
 mod cursor;
@@ -34,31 +32,31 @@ pub use browse::{Browse, SortKey};
 pub use postgres::PostgresStorage;
 pub use sqlite::SqliteStorage;
 
-/// One registration: a verified record and what is known about its card.
+/// A verified record with its listing and optional card.
 #[derive(Clone, Debug)]
 pub struct Registration {
-    /// Verified.
+    /// The verified record.
     pub record: Record,
-    /// Derived from record and card.
+    /// The listing derived from the record and card.
     pub listing: Listing,
-    /// The card, if it came along or is known; its digest is the record's.
+    /// The card that matches the record's digest, if available.
     pub card: Option<StoredCard>,
-    /// How it came.
+    /// The origin of the record.
     pub source: Source,
 }
 
-/// What became of a [`Registration`].
+/// The result of storing a [`Registration`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Put {
     /// The first record of this identity.
     Created,
     /// It replaced an older one.
     Updated,
-    /// The very same record was there.
+    /// The same record was already stored.
     Same,
-    /// A newer one is there.
+    /// A newer record is stored.
     Stale {
-        /// Its sequence.
+        /// The stored sequence.
         current: Seq,
     },
     /// Another record with the same sequence: both are kept as evidence, the smaller digest is served.
@@ -67,23 +65,23 @@ pub enum Put {
     Full,
 }
 
-/// What a page or search is restricted to. Empty: everything.
+/// Conditions for a listing or search. The default matches all live entities.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Filter {
-    /// Exactly this category.
+    /// The required category.
     pub category: Option<String>,
-    /// All of these tags.
+    /// Tags that must all be present.
     pub tags: Vec<String>,
-    /// All of these skills, by identifier or word.
+    /// Skills that must all be present, by ID or keyword.
     pub skills: Vec<String>,
-    /// One of these protocols.
+    /// Protocols of which at least one must be supported.
     pub protocols: Vec<String>,
-    /// This kind.
+    /// The required entity type.
     pub kind: Option<EntityKind>,
-    /// This status; `None`: active and inactive ones.
+    /// The required status; `None` matches active and inactive entities.
     pub status: Option<Status>,
-    /// Vouched for by this identity.
+    /// The node ID of the verified owner.
     pub owner: Option<String>,
     /// Groups of tags; an entity needs at least one tag from each group.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -93,128 +91,128 @@ pub struct Filter {
     pub skill_groups: Vec<Vec<String>>,
 }
 
-/// A position in a list that grows while it is read: opaque to users.
+/// An opaque list position that stays valid while the list grows.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cursor(pub Vec<u8>);
 
-/// One page.
+/// A page of results.
 #[derive(Clone, Debug)]
 pub struct Page<T> {
-    /// In the order of the list.
+    /// The items in list order.
     pub items: Vec<T>,
-    /// Where the next page begins; `None`: this was the last.
+    /// The cursor for the next page, or `None` on the last page.
     pub next: Option<Cursor>,
 }
 
-/// A search.
+/// A search query.
 #[derive(Clone, Debug, Default)]
 pub struct Query {
-    /// Words; empty: the filter alone decides.
+    /// The search text; if empty, only the filter applies.
     pub text: String,
-    /// Restrictions.
+    /// Conditions that every hit must meet.
     pub filter: Filter,
-    /// At most this many hits, ≤ [`crate::limits::HITS_MAX`].
+    /// Maximum number of hits, up to [`crate::limits::HITS_MAX`].
     pub limit: u32,
-    /// Skip this many.
+    /// The number of hits to skip.
     pub offset: u32,
 }
 
-/// Why a hit stands where it stands: parts of its score, each 0–1, and their weights' sum.
+/// The components of a hit's score, each from 0 to 1.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Score {
-    /// The sum, 0–1.
+    /// The weighted sum of the components.
     pub total: f64,
     /// How well the words match, by BM25 (Robertson & Zaragoza 2009) scaled to 0–1.
     pub text: f64,
-    /// Share of the query's words that are its name, tags or skills exactly.
+    /// Fraction of query words that exactly match the name, a tag or a skill.
     pub exact: f64,
     /// How fresh the record is.
     pub freshness: f64,
     /// 1 if active.
     pub active: f64,
-    /// Words of the query that were found, and where.
+    /// The matching words and their fields.
     pub matched: Vec<Match>,
 }
 
-/// One word of a query and the field that has it.
+/// A query word and the field that it matched.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Match {
-    /// The word as asked.
+    /// The word from the query.
     pub word: String,
     /// `title`, `name`, `summary`, `tags`, `skills`, `category`, `protocols`.
     pub field: String,
 }
 
-/// One hit of a search.
+/// A search result.
 #[derive(Clone, Debug)]
 pub struct Hit {
-    /// What was found.
+    /// The matching entity.
     pub entity: Entity,
-    /// Why.
+    /// The breakdown of its score.
     pub score: Score,
 }
 
 /// The hits of a search.
 #[derive(Clone, Debug)]
 pub struct Hits {
-    /// Best first.
+    /// Hits in order of relevance.
     pub hits: Vec<Hit>,
-    /// How many there are in all, counted up to 10,000.
+    /// The number of matches, capped at 10,000.
     pub total: u64,
 }
 
 /// One earlier version of an entity.
 #[derive(Clone, Debug)]
 pub struct Version {
-    /// As it was signed.
+    /// The signed record.
     pub record: Record,
-    /// When it came here.
+    /// The record's arrival time.
     pub received: Wall,
-    /// How it came.
+    /// The origin of the record.
     pub source: Source,
 }
 
-/// A word and how many active entities have it.
+/// A tag or category with its usage count.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Count {
     /// The category or tag.
     pub name: String,
-    /// Active entities with it.
+    /// The number of active entities that use it.
     pub count: u64,
 }
 
-/// What happened to an entity, for event streams.
+/// The type of an entry in the change log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ChangeKind {
-    /// First record.
+    /// The agent registered.
     Registered,
-    /// Newer record.
+    /// A newer record was stored.
     Updated,
-    /// Tombstone.
+    /// A tombstone was stored.
     Withdrawn,
-    /// Its record's life ended.
+    /// The record expired.
     Expired,
 }
 
-/// One change; numbers rise by the order of commits and never repeat.
+/// An entry in the change log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// Its number.
+    /// A unique number that increases in commit order.
     pub number: u64,
-    /// What.
+    /// The type of change.
     pub kind: ChangeKind,
-    /// Whose.
+    /// The agent's node ID.
     pub node_id: NodeId,
     /// The record's sequence.
     pub sequence: Seq,
-    /// When.
+    /// The time of the change.
     pub at: Wall,
-    /// The name that the entity claims at the time of reading; `None`: none, or the entity is gone.
+    /// The entity's current name, if it still exists and has one.
     pub name: Option<Name>,
 }
 
-/// Counts, for stats and metrics.
+/// Row counts for statistics and metrics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Totals {
     /// Active and inactive entities.
@@ -229,12 +227,12 @@ pub struct Totals {
     pub evidence: u64,
 }
 
-/// What a sweep removed.
+/// The number of rows that a sweep removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Swept {
     /// Expired entities.
     pub expired: u64,
-    /// Tombstones that have outlived what they withdrew.
+    /// Tombstones that are no longer needed.
     pub tombstones: u64,
 }
 
@@ -254,17 +252,18 @@ pub struct Summary {
 /// A registry's storage.
 #[async_trait]
 pub trait Storage: Send + Sync + 'static {
-    /// Keeps a registration if it wins; durable on return.
+    /// Stores a registration durably if it takes precedence. The write is atomic and safe to
+    /// repeat.
     ///
     /// # Errors
-    /// [`StorageError`]. The write is atomic and safe to repeat.
+    /// [`StorageError`] if the database fails.
     async fn put(&self, now: Now, registration: Registration) -> Result<Put, StorageError>;
 
-    /// Keeps many, in transactions of [`crate::limits::IMPORT_MAX`]; answers in the order of the
-    /// registrations. For imports and federation.
+    /// Stores registrations in batches of [`crate::limits::IMPORT_MAX`] and returns the results in
+    /// order.
     ///
     /// # Errors
-    /// [`StorageError`]: transactions before the failed one are durable.
+    /// [`StorageError`]; batches before the failed one stay committed.
     async fn put_many(
         &self,
         now: Now,
@@ -277,28 +276,28 @@ pub trait Storage: Send + Sync + 'static {
         Ok(answers)
     }
 
-    /// The entity of an identity, whatever its status.
+    /// Returns an entity regardless of its status.
     ///
     /// # Errors
-    /// [`StorageError`].
+    /// [`StorageError`] if the database fails.
     async fn entity(&self, id: &NodeId) -> Result<Option<Entity>, StorageError>;
 
-    /// Entities whose node ID begins with an address: one, unless somebody found a collision.
+    /// Returns the entities with an address; more than one means a hash collision.
     ///
     /// # Errors
-    /// [`StorageError`].
+    /// [`StorageError`] if the database fails.
     async fn by_address(&self, address: &Address) -> Result<Vec<Entity>, StorageError>;
 
-    /// Active entities that claim a name, oldest registration first, at most 32.
+    /// Returns up to 32 live entities that claim a name, oldest first.
     ///
     /// # Errors
-    /// [`StorageError`].
+    /// [`StorageError`] if the database fails.
     async fn by_name(&self, now: Now, name: &Name) -> Result<Vec<Entity>, StorageError>;
 
-    /// A page of entities in the order of registration; stable while others are added.
+    /// Returns a page in registration order, which is stable under concurrent inserts.
     ///
     /// # Errors
-    /// [`StorageError::Cursor`] for a foreign cursor.
+    /// [`StorageError::Cursor`] if the cursor belongs to another list.
     async fn page(
         &self,
         now: Now,
@@ -331,10 +330,10 @@ pub trait Storage: Send + Sync + 'static {
     /// [`StorageError`].
     async fn registered(&self, after: i64, limit: u32) -> Result<Vec<Summary>, StorageError>;
 
-    /// Earlier and present versions, newest first.
+    /// Returns the current and earlier versions, newest first.
     ///
     /// # Errors
-    /// [`StorageError::Cursor`] for a foreign cursor.
+    /// [`StorageError::Cursor`] if the cursor belongs to another list.
     async fn history(
         &self,
         id: &NodeId,
@@ -342,10 +341,10 @@ pub trait Storage: Send + Sync + 'static {
         limit: u32,
     ) -> Result<Page<Version>, StorageError>;
 
-    /// Keeps a card (and what it says) if the entity's present record still names its digest; `false`: not.
+    /// Stores a card and its listing. Returns `false` if the record's digest no longer matches.
     ///
     /// # Errors
-    /// [`StorageError`].
+    /// [`StorageError`] if the database fails.
     async fn set_card(
         &self,
         id: &NodeId,
@@ -353,10 +352,10 @@ pub trait Storage: Send + Sync + 'static {
         listing: Listing,
     ) -> Result<bool, StorageError>;
 
-    /// Remembers a heartbeat; `false`: unknown entity, or a newer one is known.
+    /// Records a heartbeat. Returns `false` if it is stale or the entity is unknown.
     ///
     /// # Errors
-    /// [`StorageError`].
+    /// [`StorageError`] if the database fails.
     async fn heartbeat(&self, id: &NodeId, at: Wall) -> Result<bool, StorageError>;
 
     /// Finds entities.
@@ -365,40 +364,40 @@ pub trait Storage: Send + Sync + 'static {
     /// [`StorageError`].
     async fn search(&self, now: Now, query: &Query) -> Result<Hits, StorageError>;
 
-    /// Categories of active entities, most frequent first, at most `limit`.
+    /// Returns the `limit` most common categories of live entities.
     ///
     /// # Errors
-    /// [`StorageError`].
+    /// [`StorageError`] if the database fails.
     async fn categories(&self, now: Now, limit: u32) -> Result<Vec<Count>, StorageError>;
 
-    /// Tags of active entities, most frequent first, at most `limit`.
+    /// Returns the `limit` most common tags of live entities.
     ///
     /// # Errors
-    /// [`StorageError`].
+    /// [`StorageError`] if the database fails.
     async fn tags(&self, now: Now, limit: u32) -> Result<Vec<Count>, StorageError>;
 
-    /// Changes after number `after`, in order, at most `limit`; those older than the kept ones are gone.
+    /// Returns up to `limit` retained changes after number `after`, in order.
     ///
     /// # Errors
-    /// [`StorageError`].
+    /// [`StorageError`] if the database fails.
     async fn changes(&self, after: u64, limit: u32) -> Result<Vec<Change>, StorageError>;
 
-    /// Counts.
+    /// Returns the row counts.
     ///
     /// # Errors
-    /// [`StorageError`].
+    /// [`StorageError`] if the database fails.
     async fn totals(&self, now: Now) -> Result<Totals, StorageError>;
 
-    /// Drops what has expired, and tombstones that have outlived what they withdrew.
+    /// Deletes expired entities and tombstones that are no longer needed.
     ///
     /// # Errors
-    /// [`StorageError`].
+    /// [`StorageError`] if the database fails.
     async fn sweep(&self, now: Now) -> Result<Swept, StorageError>;
 
-    /// Whether the database answers, for readiness.
+    /// Checks that the database responds.
     ///
     /// # Errors
-    /// [`StorageError`].
+    /// [`StorageError`] if the database fails.
     async fn ready(&self) -> Result<(), StorageError>;
 
     /// Checks that the database accepts writes. Polling it also detects recovery.
@@ -408,19 +407,19 @@ pub trait Storage: Send + Sync + 'static {
     async fn writable(&self) -> Result<(), StorageError>;
 }
 
-/// Why storage failed.
+/// An error from a storage operation.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StorageError {
-    /// The cursor was not made by this list.
+    /// The cursor belongs to another list.
     #[error("the cursor does not belong to this list")]
     Cursor,
     /// The database reported an error or is unreachable.
     #[error("the registry's database failed: {what}")]
     Database {
-        /// What it says.
+        /// The database's error message.
         what: String,
-        /// Worth trying again: busy, connection lost.
+        /// Whether the cause is temporary, such as a lock or a lost connection.
         retryable: bool,
     },
     /// A write was sent but not confirmed, so it may or may not have been committed.
@@ -435,10 +434,10 @@ pub enum StorageError {
     /// The record is expired or from the future.
     #[error("{0}")]
     Record(RecordError),
-    /// A sequence that would keep its identity from ever speaking again.
+    /// The sequence exceeds [`crate::limits::SEQUENCE_MAX`].
     #[error("the sequence {sequence} is too large to be a timestamp (registry time: {now})", sequence = sequence.0)]
     Ahead {
-        /// The record's.
+        /// The record's sequence.
         sequence: Seq,
         /// The registry's clock.
         now: Wall,
@@ -448,9 +447,9 @@ pub enum StorageError {
         "the registry's database has schema {found}, but this version only supports up to {known}"
     )]
     Newer {
-        /// Its version.
+        /// The database's schema version.
         found: i64,
-        /// Ours.
+        /// The highest supported version.
         known: i64,
     },
 }

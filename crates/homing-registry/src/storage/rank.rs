@@ -1,14 +1,14 @@
-//! Ranking: which entities a query means, and why in this order. Both databases only fetch.
+//! Query interpretation and ranking, shared by both backends.
 //!
 //! ```text
 //! query ─► words ─► how many entities have each ─► expressions, narrow to wide ─► ≤ 512 candidates ─► scores
 //! total = 0.6 · text + 0.2 · exact + 0.1 · freshness + 0.1 · active        ties: smaller node ID first
 //! text  = Σ idf · tf / (k₁ · (1 − b + b · length / 60) + tf) / Σ idf       tf = Σ weights of the fields
 //! ```
-//! BM25F (Robertson & Zaragoza 2009, §3.5 and eq. 3.15) with a fixed mean length, so that a score does not
-//! depend on who else is registered. Every word that anybody has must be there; if no entity has them all,
-//! fewer will do. The last word may be the beginning of one if nobody has it whole. Candidates come newest
-//! first, strong fields before descriptions; behind the 512 that are ranked the rest follows in that order.
+//! Scoring is BM25F (Robertson & Zaragoza 2009, §3.5 and eq. 3.15) with a fixed mean length, which
+//! keeps it independent of other listings. All indexed query words are required unless no entity
+//! has them all. An unknown last word matches as a prefix. Candidates are taken newest first,
+//! strong fields before descriptions; matches beyond the ranked 512 follow unranked.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -22,15 +22,15 @@ use super::{Match, Query, Score};
 use crate::entity::{Entity, HEARTBEAT_LIFE_MS, Status};
 use crate::limits::{HITS_MAX, OFFSET_MAX};
 
-/// Words of a query; further ones are not looked at.
+/// Maximum query words; the rest are ignored.
 pub(crate) const QUERY_WORDS_MAX: usize = 16;
-/// Entities that are scored against each other.
+/// Maximum candidates ranked per search.
 pub(crate) const CANDIDATES_MAX: usize = 512;
-/// Entities are counted up to here.
+/// Cap on the reported number of matches.
 pub(crate) const TOTAL_MAX: u64 = 10_000;
-/// Entities with a word are counted up to here: beyond, words weigh alike.
+/// Cap on document frequency; more common words all weigh the same.
 pub(crate) const FREQUENCY_MAX: u64 = 2_000;
-/// Characters of a last word that may be a beginning.
+/// Minimum length of a prefix.
 pub(crate) const PREFIX_CHARS_MIN: usize = 3;
 
 const WEIGHTS: [(u8, f64); 7] = [
@@ -66,45 +66,42 @@ const EXACT: f64 = 0.2;
 const FRESHNESS: f64 = 0.1;
 const ACTIVE: f64 = 0.1;
 
-/// One word of a query.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Word {
     pub(crate) text: String,
-    /// Any word that begins so.
+    /// Whether the word matches as a prefix.
     pub(crate) prefix: bool,
-    /// Entities that have it, up to [`FREQUENCY_MAX`].
+    /// Document frequency, capped at [`FREQUENCY_MAX`].
     pub(crate) frequency: u64,
 }
 
-/// The words of a query, each once.
+/// Returns the unique words of a query.
 pub(crate) fn query_words(text: &str) -> Vec<Word> {
     let mut seen = BTreeSet::new();
     let all = words::words(text).into_iter().filter(|w| seen.insert(w.clone()));
     all.take(QUERY_WORDS_MAX).map(|text| Word { text, prefix: false, frequency: 0 }).collect()
 }
 
-/// Whether a word that nobody has may be taken as a beginning.
+/// Returns whether an unmatched word can be tried as a prefix.
 pub(crate) fn may_be_prefix(word: &Word) -> bool {
     word.frequency == 0 && word.text.chars().count() >= PREFIX_CHARS_MIN
 }
 
-/// What an index is asked for.
+/// A boolean query for the index.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Expression {
-    /// Terms; all, or any of them.
     pub(crate) terms: Vec<Term>,
-    /// One of the terms is enough.
+    /// Whether terms are combined with OR rather than AND.
     pub(crate) any: bool,
-    /// One of each group.
+    /// Facet groups, each of which needs at least one match.
     pub(crate) facets: Vec<Vec<Facet>>,
 }
 
-/// One word in an index.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Term {
     pub(crate) token: String,
     pub(crate) prefix: bool,
-    /// Only in the strong fields.
+    /// Whether to match strong fields only.
     pub(crate) strong: bool,
 }
 
@@ -120,7 +117,7 @@ impl Expression {
         Self { terms, any, facets: facets.to_vec() }
     }
 
-    /// Nothing is asked: everything.
+    /// Returns whether the expression matches everything.
     pub(crate) fn is_empty(&self) -> bool {
         self.terms.is_empty() && self.facets.is_empty()
     }
@@ -139,7 +136,7 @@ impl Expression {
         fewer
     }
 
-    /// Narrower expressions to fill the candidates from, best first; the last is this one.
+    /// Returns progressively wider expressions for selecting candidates, ending with this one.
     pub(crate) fn tiers(&self) -> Vec<Self> {
         let n = self.terms.len();
         let mut tiers = Vec::new();
@@ -158,7 +155,7 @@ impl Expression {
     }
 }
 
-/// What ranking reads of one entity.
+/// The fields of an entity that ranking needs.
 #[derive(Clone, Debug)]
 pub(crate) struct Candidate {
     pub(crate) seq: i64,
@@ -169,7 +166,7 @@ pub(crate) struct Candidate {
     pub(crate) profile: Vec<u8>,
 }
 
-/// What a score is made of besides words.
+/// The non-textual inputs to a score.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Read {
     pub(crate) length: u16,
@@ -178,7 +175,7 @@ pub(crate) struct Read {
     pub(crate) live: bool,
 }
 
-/// A query in numbers.
+/// The precomputed weights of a query.
 pub(crate) struct Ranking {
     words: Vec<(Word, u32, f64)>,
     idf_sum: f64,
@@ -186,7 +183,7 @@ pub(crate) struct Ranking {
 }
 
 impl Ranking {
-    /// `entities`: how many there are in all.
+    /// Computes the weights for a registry with `entities` entries.
     pub(crate) fn new(now: Now, words: Vec<Word>, entities: u64) -> Self {
         let n = entities as f64;
         let idf = |w: &Word| {
@@ -202,7 +199,7 @@ impl Ranking {
         Self { words, idf_sum, now }
     }
 
-    /// Why one candidate stands where it stands; `matched` is left for [`Ranking::explain`].
+    /// Scores a candidate; [`Ranking::explain`] fills in `matched`.
     pub(crate) fn score(&self, candidate: &Candidate) -> Score {
         let profile = Profile(&candidate.profile);
         let marks = self.words.iter().map(|(word, hash, _)| {
@@ -218,7 +215,7 @@ impl Ranking {
         self.score_read(marks, &read)
     }
 
-    /// The score of one entity; `marks`: where each word of the query stands.
+    /// Scores an entity from the marks of the query words.
     pub(crate) fn score_read(
         &self,
         marks: impl Iterator<Item = Option<Mark>>,
@@ -246,7 +243,7 @@ impl Ranking {
         score
     }
 
-    /// The score of an entity that was not among the candidates.
+    /// Scores an entity that was not a candidate.
     pub(crate) fn score_of(&self, seq: i64, entity: &Entity, profile: &[u8]) -> Score {
         self.score(&Candidate {
             seq,
@@ -268,7 +265,7 @@ impl Ranking {
         !heartbeat.is_some_and(silent)
     }
 
-    /// Words and fields of a hit, by its profile.
+    /// Fills in a hit's matching words and fields from its profile.
     pub(crate) fn explain(&self, profile: &[u8], entity: &Entity, score: &mut Score) {
         let mark = |(_, hash, _): &(Word, u32, f64)| {
             let found = Profile(profile).find(*hash);
@@ -278,7 +275,7 @@ impl Ranking {
         self.explain_marks(&marks, entity, score);
     }
 
-    /// Words and fields of a hit; `marks`: where each word of the query stands.
+    /// Fills in a hit's matching words and fields from its marks.
     pub(crate) fn explain_marks(&self, marks: &[Option<Mark>], entity: &Entity, score: &mut Score) {
         for ((word, ..), mark) in self.words.iter().zip(marks) {
             let fields = match word.prefix {
@@ -294,7 +291,7 @@ impl Ranking {
         }
     }
 
-    /// Best first.
+    /// Scores the candidates and sorts them best first.
     pub(crate) fn sort(&self, candidates: Vec<Candidate>) -> Vec<(Candidate, Score)> {
         let mut scored: Vec<_> = candidates
             .into_iter()
@@ -312,14 +309,14 @@ fn order(x: &Score, a: &NodeId, y: &Score, b: &NodeId) -> Ordering {
     y.total.total_cmp(&x.total).then_with(|| a.cmp(b))
 }
 
-/// BM25's term frequency; `norm` is its share that grows with the listing.
+/// Computes BM25's saturated term frequency with length normalisation `norm`.
 fn saturated(mark: Mark, norm: f64) -> f64 {
     let tf = WEIGHT_OF[usize::from(mark.fields)]
         + f64::from(mark.times.saturating_sub(1)).min(4.0) * 0.25;
     tf / (norm + tf)
 }
 
-/// First and one past the last place of the hits that a query asks for.
+/// Returns the half-open range of ranks that a query requests.
 pub(crate) fn window(query: &Query) -> (usize, usize) {
     let first = query.offset.min(OFFSET_MAX) as usize;
     (first, first + query.limit.min(HITS_MAX) as usize)

@@ -1,4 +1,4 @@
-//! What both databases write and read alike: numbers for words, listings as text, digests of index content.
+//! Column encodings shared by both backends.
 
 use homing_base::{Name, Seq, Wall};
 use sha2::{Digest, Sha256};
@@ -9,10 +9,10 @@ use super::{ChangeKind, StorageError};
 use crate::entity::Source;
 use crate::listing::Listing;
 
-/// What the index has of one entity.
+/// An entity's index entry.
 pub(crate) struct Entry {
     pub(crate) indexed: Indexed,
-    /// Of everything that the index and the counts are made from.
+    /// A digest of all inputs to the index and the counts.
     pub(crate) digest: Vec<u8>,
 }
 
@@ -33,7 +33,7 @@ impl Entry {
     }
 }
 
-/// Category and tags, as they are counted.
+/// Returns the unique tags and category to count.
 pub(crate) fn counted(listing: &Listing) -> Vec<(char, String)> {
     let mut counted: Vec<_> = listing.tags.iter().map(|t| ('t', t.clone())).collect();
     if !listing.category.is_empty() {
@@ -52,7 +52,7 @@ pub(crate) fn listing_of(text: &str) -> Result<Listing, StorageError> {
     serde_json::from_str(text).map_err(|e| damaged(&format!("a stored listing is corrupt: {e}")))
 }
 
-/// Times and sequences fit: both lie within days of the clock.
+/// Converts to an SQL integer. Admitted times and sequences always fit.
 pub(crate) fn int(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
@@ -101,13 +101,12 @@ pub(crate) fn change_of(number: i16) -> Result<ChangeKind, StorageError> {
     }
 }
 
-/// A name that was one when it was stored.
+/// Parses a stored name.
 pub(crate) fn name_of(text: Option<&str>) -> Result<Option<Name>, StorageError> {
     let name = text.map(str::parse).transpose();
     name.map_err(|e| damaged(&format!("a stored name is invalid: {e}")))
 }
 
-/// Exactly 32 bytes.
 pub(crate) fn bytes32(bytes: &[u8]) -> Result<[u8; 32], StorageError> {
     bytes.try_into().map_err(|_| damaged("a stored digest is not 32 bytes long"))
 }

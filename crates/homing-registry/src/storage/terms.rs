@@ -1,39 +1,39 @@
-//! The terms of one entity: what an index knows it by, as the bytes that are stored beside it.
+//! The stored encoding of an entity's search terms.
 //!
 //! ```text
 //! length u16 | words u16 | (fields u8, times u8, bytes u8, UTF-8)* | facet u64*        little-endian
 //! ```
-//! `length` counts the words of the whole listing with repetitions, `fields` and `times` say where a word
-//! stands and how often ([`words::field`]). Some 800 bytes for a card of three skills. An index in memory is
-//! made from these bytes alone, without reading listings.
+//! `length` is the listing's total word count. `fields` ([`words::field`]) and `times` record where
+//! and how often a word occurs. A card with three skills takes about 800 bytes. The in-memory index
+//! is built from these bytes alone.
 
 use sha2::{Digest, Sha256};
 
 use super::words::{self, Collected};
 use crate::listing::Listing;
 
-/// See the module. Empty: the entity is not searched for.
+/// Encoded search terms; empty if the entity is not searchable.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Terms(pub(crate) Vec<u8>);
 
-/// Where and how often a word stands in a listing.
+/// The fields and frequency of a word in a listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Mark {
     pub(crate) fields: u8,
     pub(crate) times: u8,
 }
 
-/// One of them.
+/// A decoded term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Term<'t> {
     /// A word of the listing.
     Word(&'t str, Mark),
-    /// What a filter asks for.
+    /// A filter value.
     Facet(u64),
 }
 
 impl Terms {
-    /// What a listing and the name in its record give.
+    /// Encodes the terms of a listing and its record's name.
     pub(crate) fn of(listing: &Listing, name: Option<&str>) -> Self {
         let collected = Collected::of(listing, name);
         let words = collected.words();
@@ -51,7 +51,7 @@ impl Terms {
         Self(bytes)
     }
 
-    /// Words of the whole listing, with repetitions.
+    /// Returns the listing's total word count.
     pub(crate) fn length(&self) -> u16 {
         self.number(0)
     }
@@ -60,7 +60,7 @@ impl Terms {
         self.0.get(at..at + 2).map_or(0, |b| u16::from_le_bytes([b[0], b[1]]))
     }
 
-    /// Hands out every term. Bytes that are no terms end early.
+    /// Visits each term, stopping at malformed data.
     pub(crate) fn each(&self, mut take: impl FnMut(Term<'_>)) {
         let mut rest = self.0.get(4..).unwrap_or_default();
         for _ in 0..self.number(2) {
@@ -74,11 +74,11 @@ impl Terms {
     }
 }
 
-/// What the index has of one entity, and the digest by which a change is noticed.
+/// An entity's terms with a digest for detecting changes.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     pub(crate) terms: Terms,
-    /// Of everything that the index and the counts are made from.
+    /// A digest of all inputs to the index and the counts.
     pub(crate) digest: Vec<u8>,
 }
 

@@ -1,8 +1,8 @@
-//! Records whose signature was checked in this run, by the digest of their bytes.
+//! A cache of verified records, keyed by digest.
 //!
-//! A record read back from a database is bytes again until [`UnverifiedRecord::verify_signature`] has said
-//! otherwise (some 50 µs). The digest of the bytes (some 2 µs) finds those that have been checked already.
-//! Two generations: when the young one is full the old one is forgotten. At most 2 · [`GENERATION_MAX`].
+//! Stored records must pass [`UnverifiedRecord::verify_signature`] again (about 50 µs), while
+//! hashing takes about 2 µs. The cache has two generations of [`GENERATION_MAX`] entries and drops
+//! the old one when the young one is full.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 
 use super::StorageError;
 
-/// Records of one generation; each takes some 1.5 kB.
+/// Records per generation, about 1.5 kB each.
 const GENERATION_MAX: usize = 8_192;
 
 #[derive(Debug, Default)]
@@ -43,12 +43,12 @@ impl Generations {
 }
 
 impl Verified {
-    /// Remembers a record that came verified.
+    /// Caches an already verified record.
     pub(crate) fn remember(&self, digest: [u8; 32], record: &Record) {
         self.generations().insert(digest, record.clone());
     }
 
-    /// The record that `bytes` are.
+    /// Parses and verifies a stored record, using the cache.
     pub(crate) fn read(&self, bytes: &[u8]) -> Result<Record, StorageError> {
         let digest: [u8; 32] = Sha256::digest(bytes).into();
         if let Some(record) = self.generations().find(&digest) {
@@ -62,12 +62,12 @@ impl Verified {
     }
 
     fn generations(&self) -> std::sync::MutexGuard<'_, Generations> {
-        // A panic between two map operations leaves at worst one record less.
+        // A panic can at worst lose one cache entry.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// The database holds what was never written.
+/// Creates a non-retryable error for corrupt data or state.
 pub(crate) fn damaged(what: &str) -> StorageError {
     StorageError::Database { what: what.to_owned(), retryable: false }
 }

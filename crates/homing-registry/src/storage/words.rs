@@ -1,4 +1,4 @@
-//! Words: how text becomes what an index holds, and what it holds for one listing.
+//! Tokenises text and listings for the search indexes.
 //!
 //! ```text
 //! text   ─► compatibility form, lower case, marks removed ─► runs of letters and digits (Han and Kana: each sign)
@@ -6,9 +6,9 @@
 //! listing ─► strong (title, name, tags, skills, category, protocols) | weak (summary, descriptions) | facets
 //!        └─► profile: words u16 | (hash u32, fields u8, times u8)*       little-endian, ascending by hash
 //! ```
-//! A facet is `_` ‖ letter ‖ 16 hex digits of a SHA-256: what a filter asks for, exactly. The profile answers
-//! "which word stands in which field, how often" without the listing; ranking reads nothing else.
-//! A hash of 32 bits may collide; that costs a place in the order, never a wrong hit.
+//! A facet is an exact filter value, encoded as `_` ‖ letter ‖ 16 hex digits of a SHA-256. The
+//! profile records each word's fields and frequency, so ranking does not need the listing. A
+//! collision of its 32-bit hashes can affect the order but never causes a false hit.
 
 use sha2::{Digest, Sha256};
 use unicode_normalization::UnicodeNormalization;
@@ -19,12 +19,12 @@ use super::terms::Mark;
 use crate::entity::Entity;
 use crate::listing::{EntityKind, Listing};
 
-/// Characters of one word; the rest of a longer one is cut off.
+/// Maximum word length; longer words are truncated.
 pub(crate) const WORD_CHARS_MAX: usize = 40;
-/// Different words of one listing that are indexed.
+/// Maximum distinct words indexed per listing.
 pub(crate) const LISTING_WORDS_MAX: usize = 1_024;
 
-/// Where a word stands: bits of a profile.
+/// Bit flags for the fields in which a word occurs.
 pub(crate) mod field {
     pub(crate) const TITLE: u8 = 1;
     pub(crate) const NAME: u8 = 2;
@@ -35,7 +35,7 @@ pub(crate) mod field {
     pub(crate) const PROTOCOLS: u8 = 64;
     /// The word is the whole name, tag or skill.
     pub(crate) const EXACT: u8 = 128;
-    /// Every field with the word that users see.
+    /// The user-visible name of each field.
     pub(crate) const NAMES: [(u8, &str); 7] = [
         (TITLE, "title"),
         (NAME, "name"),
@@ -47,7 +47,7 @@ pub(crate) mod field {
     ];
 }
 
-/// The words of a text, folded, in order, with repetitions.
+/// Splits text into normalised words, keeping order and repeats.
 pub(crate) fn words(text: &str) -> Vec<String> {
     let mut found = Vec::new();
     each_word(text, |word| found.push(word.to_owned()));
@@ -96,12 +96,12 @@ fn fold(text: &str) -> impl Iterator<Item = char> + '_ {
     plain.flat_map(char::to_lowercase).filter(|c| !is_combining_mark(*c))
 }
 
-/// Scripts that write no spaces: every sign is a word.
+/// Detects scripts without spaces, where each character counts as a word.
 fn stands_alone(c: char) -> bool {
     matches!(c, '\u{3040}'..='\u{30ff}' | '\u{3400}'..='\u{9fff}' | '\u{20000}'..='\u{3ffff}')
 }
 
-/// A word as both databases see it.
+/// Encodes a word as an ASCII token.
 pub(crate) fn token(word: &str) -> String {
     if word.is_ascii() {
         return word.to_owned();
@@ -114,21 +114,21 @@ pub(crate) fn hash(word: &str) -> u32 {
     word.bytes().fold(0x811c_9dc5, |h, b| (h ^ u32::from(b)).wrapping_mul(0x0100_0193))
 }
 
-/// What the index holds for one entity.
+/// The indexed form of an entity.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Indexed {
     /// Tokens of the fields that name the entity, separated by spaces.
     pub(crate) strong: String,
     /// Tokens of its descriptions that are not in `strong`.
     pub(crate) weak: String,
-    /// What filters ask for.
+    /// Tokens for filter values.
     pub(crate) facets: String,
-    /// See the module.
+    /// The encoded [`Profile`].
     pub(crate) profile: Vec<u8>,
 }
 
 impl Indexed {
-    /// What a listing and the name in its record give.
+    /// Tokenises a listing and its record's name.
     pub(crate) fn of(listing: &Listing, name: Option<&str>) -> Self {
         let collected = Collected::of(listing, name);
         let mut indexed = Self::default();
@@ -151,17 +151,17 @@ fn push(column: &mut String, token: &str) {
     column.push_str(token);
 }
 
-/// The words of a listing and where they stand.
+/// The words of a listing with their fields.
 #[derive(Default)]
 pub(crate) struct Collected {
-    /// Every word, one after the other, with repetitions.
+    /// All words concatenated, including repeats.
     text: String,
     found: Vec<Occurrence>,
-    /// Words of the whole listing, with repetitions.
+    /// The listing's total word count.
     length: u16,
 }
 
-/// One word, or all its places together.
+/// One occurrence of a word, or all of them after merging.
 #[derive(Clone, Copy)]
 struct Occurrence {
     from: usize,
@@ -178,12 +178,11 @@ impl Collected {
         collected
     }
 
-    /// Words of the whole listing, with repetitions.
     pub(crate) fn length(&self) -> u16 {
         self.length
     }
 
-    /// Every word once, in order.
+    /// Returns the unique words in order.
     pub(crate) fn words(&self) -> impl ExactSizeIterator<Item = (&str, Mark)> {
         self.found.iter().map(|word| (&self.text[word.from..word.to], word.mark))
     }
@@ -211,7 +210,7 @@ impl Collected {
         }
     }
 
-    /// A short text that may be one word as a whole.
+    /// Adds a name, which counts as an exact match if it is a single word.
     fn named(&mut self, text: &str, field: u8) {
         let first = self.found.len();
         self.text(text, field, true);
@@ -230,7 +229,7 @@ impl Collected {
         });
     }
 
-    /// Brings the places of each word together; the words that come first in the listing stay.
+    /// Merges repeated words. At the limit, the earliest words are kept.
     fn merge(&mut self) {
         let Self { text, found, .. } = self;
         let word = |o: &Occurrence| &text[o.from..o.to];
@@ -263,17 +262,17 @@ impl Collected {
     }
 }
 
-/// A profile, read.
+/// A view of an encoded profile.
 #[derive(Clone, Copy)]
 pub(crate) struct Profile<'a>(pub(crate) &'a [u8]);
 
 impl Profile<'_> {
-    /// Words of the whole listing, with repetitions.
+    /// Returns the listing's total word count.
     pub(crate) fn length(self) -> u16 {
         self.0.first_chunk().map_or(0, |b| u16::from_le_bytes(*b))
     }
 
-    /// Fields and times of a word.
+    /// Returns a word's fields and frequency.
     pub(crate) fn find(self, word: u32) -> Option<(u8, u8)> {
         let rows = self.0.get(2..)?.as_chunks::<6>().0;
         let key = |row: &[u8; 6]| u32::from_le_bytes([row[0], row[1], row[2], row[3]]);
@@ -282,7 +281,7 @@ impl Profile<'_> {
     }
 }
 
-/// What a filter asks for: a letter for what it is, and the beginning of the digest of its value.
+/// A filter value: a type letter and a prefix of the value's digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Facet(char, u64);
 
@@ -292,12 +291,12 @@ impl Facet {
         Self(letter, u64::from_be_bytes(*digest.first_chunk().expect("32 bytes")))
     }
 
-    /// As databases see it.
+    /// Returns the database token.
     pub(crate) fn text(self) -> String {
         format!("_{}{:016x}", self.0, self.1)
     }
 
-    /// As an index in memory sees it: another letter is another number.
+    /// Returns the key for the in-memory index, which includes the type letter.
     pub(crate) fn key(self) -> u64 {
         self.1 ^ u64::from(self.0) << 56
     }
@@ -314,12 +313,12 @@ fn kind_letter(kind: EntityKind) -> &'static str {
     }
 }
 
-/// Every facet of a listing, each once, in numbers.
+/// Returns the keys of a listing's unique facets.
 pub(crate) fn facet_keys(listing: &Listing) -> impl Iterator<Item = u64> {
     facets_of(listing).into_iter().map(Facet::key)
 }
 
-/// Every facet of a listing, each once.
+/// Returns a listing's unique facets.
 fn facets_of(listing: &Listing) -> Vec<Facet> {
     let mut facets = vec![facet('k', kind_letter(listing.kind))];
     if !listing.category.is_empty() {
@@ -345,7 +344,7 @@ fn facets_of(listing: &Listing) -> Vec<Facet> {
     facets
 }
 
-/// What a filter asks for: one of each group. Status is not here, it depends on the time.
+/// Converts a filter to groups that each need one match. Status is checked separately.
 pub(crate) fn facet_groups(filter: &Filter) -> Vec<Vec<Facet>> {
     let mut groups = Vec::new();
     groups.extend(filter.category.iter().map(|c| vec![facet('c', c)]));
@@ -363,7 +362,7 @@ pub(crate) fn facet_groups(filter: &Filter) -> Vec<Vec<Facet>> {
     groups
 }
 
-/// Fields of an entity that have a word beginning with `prefix`.
+/// Returns the fields that contain a word starting with `prefix`.
 pub(crate) fn fields_with_prefix(entity: &Entity, prefix: &str) -> u8 {
     let name = entity.record.name.as_ref().map(ToString::to_string);
     let collected = Collected::of(&entity.listing, name.as_deref());

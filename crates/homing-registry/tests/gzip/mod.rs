@@ -1,7 +1,7 @@
-//! Gzip as a bomb is made of it (RFC 1952, RFC 1951): one space, then copies of 258 at distance 1, in the
-//! fixed code of §3.2.6; 13 bits for 258 bytes, so that 16 MiB take 106 kB.
+//! Builds a gzip bomb (RFC 1952, RFC 1951 §3.2.6): one space followed by 258-byte back-references
+//! of 13 bits each, so that 16 MiB compress to 106 kB.
 
-/// `length` spaces, compressed.
+/// Compresses `length` spaces.
 pub(crate) fn of_spaces(length: usize) -> Vec<u8> {
     let mut bits = Bits::default();
     // The last block, with the fixed code.
@@ -22,7 +22,7 @@ pub(crate) fn of_spaces(length: usize) -> Vec<u8> {
     bytes
 }
 
-/// Bits from the lowest of each byte on.
+/// A bit writer, least significant bit first.
 #[derive(Default)]
 struct Bits {
     bytes: Vec<u8>,

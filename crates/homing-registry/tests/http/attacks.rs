@@ -1,5 +1,5 @@
-//! The attacks that succeed against the closest existing system, against ours. Each is named after what it does there;
-//! those that need gossip or the DHT stand in the simulator, the table in `SECURITY.md` says where.
+//! Replays attacks that succeed against the closest comparable system. Those that need gossip or
+//! the DHT are in the simulator; `SECURITY.md` lists them all.
 
 use homing_base::{AgentRecord, Wall};
 use homing_registry::http::{AddressRange, Rate, Settings};
@@ -129,7 +129,7 @@ async fn attack_09_old_records_old_updates_and_quick_updates() {
     };
     let dated_2020 = dated_2020.sign(&key(1)).unwrap();
     server.register(&dated_2020).await.refused(422, "record_expired");
-    // Any number of updates within one millisecond: sequence decides, none is lost.
+    // Updates within one millisecond are ordered by sequence, and none is lost.
     for sequence in 1..=20 {
         let reply = server.register(&record(1, "a", sequence)).await;
         assert!(reply.status < 300, "{sequence}");
@@ -190,7 +190,7 @@ async fn attack_11_no_single_message_stops_the_registry() {
 #[tokio::test]
 async fn attack_11_a_body_is_never_unpacked() {
     let server = Server::start().await;
-    // Each would be a well-formed body of 16 MiB; as they come they are within every bound.
+    // Each body is within the size limit but would expand to 16 MiB.
     let bomb = Bytes::from(gzip::of_spaces(16 << 20));
     for path in ["/v1/entities", "/v1/search", "/search"] {
         for coding in ["gzip", "deflate", "br", "identity, gzip"] {
@@ -201,10 +201,10 @@ async fn attack_11_a_body_is_never_unpacked() {
     let path = format!("/v1/entities/{}/heartbeat", key(1).node_id());
     let headers = [("content-type", "application/cose"), ("content-encoding", "gzip")];
     server.call("POST", &path, &headers, bomb.clone()).await.refused(415, "usage");
-    // Unsaid, they are what they are: no JSON.
+    // Without the header, the bytes are simply invalid JSON.
     let headers = [("content-type", "application/json")];
     server.call("POST", "/v1/entities", &headers, bomb).await.refused(400, "usage");
-    // And a card that came that way inside a registration is no card.
+    // A compressed card inside a registration is rejected too.
     let card = gzip::of_spaces(1 << 20);
     let signed = with_card(1, "a", 5, "/card", &card);
     server.register_with_card(&signed, &card).await.refused(400, "usage");
@@ -226,7 +226,7 @@ async fn attack_12_a_flood_of_invented_identities_is_cut_off() {
             }
         }
     }
-    // 50 tokens, 5 a change; a slow machine gains some while it runs.
+    // 50 tokens at 5 per write, plus any refill on a slow machine.
     assert!((10..100).contains(&taken), "{taken}");
 }
 
@@ -239,7 +239,7 @@ async fn attack_12_one_identity_cannot_change_itself_without_end() {
         refused += u32::from(server.register(&record(1, "", sequence)).await.status == 429);
     }
     assert!(refused > 0);
-    // Replaying what somebody signed costs that somebody nothing.
+    // Replays do not count against the signer.
     let server = Server::with(Settings { per_key, ..settings() }).await;
     let captured = record(2, "", 1);
     server.register(&captured).await.ok(201);

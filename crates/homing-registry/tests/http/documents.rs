@@ -1,4 +1,4 @@
-//! The OpenAPI document, its page, and programs that others wrote against the document.
+//! Tests the OpenAPI document and its page, also with third-party tools.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -43,13 +43,13 @@ async fn every_reference_of_the_document_leads_somewhere() {
     }
 }
 
-/// Not through `println!`, whose output a passing test keeps for itself.
+/// Writes to stdout directly, because the harness captures `println!`.
 fn skip(what: &str) {
     use std::io::Write;
     std::io::stdout().write_all(format!("SKIPPED: {what}\n").as_bytes()).unwrap();
 }
 
-/// Tools in a virtual environment that `cargo xtask test` prepares.
+/// Finds a tool in the environment that `cargo xtask test` installs.
 fn api_tool(name: &str) -> Option<PathBuf> {
     let tool = PathBuf::from(std::env::var_os("HOMING_API_TOOLS")?).join("bin").join(name);
     tool.is_file().then_some(tool)

@@ -1,4 +1,4 @@
-//! Event streams: what changes, resumed where they broke off.
+//! Tests event streams and resumption.
 
 use http_body_util::BodyExt;
 use hyper::body::{Bytes, Incoming};
@@ -21,7 +21,7 @@ impl Stream {
         stream
     }
 
-    /// Reads until the text contains `mark`; what stands up to its line's end.
+    /// Reads through the end of the line that contains `mark`.
     async fn until(&mut self, mark: &str) -> String {
         loop {
             if let Some(at) = self.text.find(mark)

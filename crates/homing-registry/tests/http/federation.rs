@@ -1,4 +1,4 @@
-//! Federated search: honest registries, dead ones, and one that lies.
+//! Tests federated search with honest, unreachable and malicious registries.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -133,7 +133,7 @@ async fn unresponsive_peers_are_reported_with_partial_results() {
     drop(listener);
 }
 
-/// Attack 2: another registry's word about an entity's endpoint, price or title.
+/// Attack 2: another registry forges an entity's endpoint, price or title.
 #[tokio::test]
 async fn attack_02_what_a_registry_says_about_an_agent_is_derived_here_again() {
     let signed = record(1, "weather", 5);

@@ -1,4 +1,4 @@
-//! Other formats: AI Catalog and ARD, the MCP registry.
+//! Tests the ARD and MCP registry routes and the accepted input formats.
 
 use serde_json::{Value, json};
 
@@ -18,7 +18,7 @@ async fn with_two_agents() -> Server {
     server
 }
 
-/// What `ai-catalog.schema.json` asks of an entry.
+/// Checks the requirements of `ai-catalog.schema.json`.
 fn check_entry(entry: &Value) {
     let identifier = entry["identifier"].as_str().unwrap();
     assert!(identifier.starts_with("urn:air:") && identifier.split(':').count() >= 4, "{entry}");

@@ -1,4 +1,4 @@
-//! IPNS records by the delegated routing API: what is served, taken and refused.
+//! Tests the IPNS routes of the delegated routing API.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -13,7 +13,6 @@ use crate::support::{Reply, Server, key, registry_id, settings};
 
 const MEDIA: &str = "application/vnd.ipfs.ipns-record";
 
-/// A network that keeps one record.
 #[derive(Default)]
 struct SingleRecordNetwork(Mutex<Option<IpnsRecord>>);
 

@@ -1,4 +1,4 @@
-//! Reading, listing, names, search.
+//! Tests lookups, listings, names and search.
 
 use serde_json::json;
 

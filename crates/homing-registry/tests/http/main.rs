@@ -1,4 +1,4 @@
-//! The registry over HTTP: a real server on a loopback port, a real database, real signatures.
+//! Tests the registry over loopback HTTP with a real database and signatures.
 
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on says so")]
 

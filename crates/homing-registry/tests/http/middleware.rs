@@ -1,4 +1,4 @@
-//! What every request passes: methods, media types, sizes, slowness, CORS, headers, the end.
+//! Tests methods, media types, limits, timeouts, CORS, headers and shutdown.
 
 use std::time::Duration;
 
@@ -65,7 +65,7 @@ async fn dns_rebinding_is_blocked() {
     server.register(&record(1, "a", 1)).await.ok(201);
     let path = format!("/v1/entities/{}", record(1, "a", 1).node_id());
     let ask = |host: &'static str| server.read_naming(&path, host);
-    // The second answer to an allowed host is one that is rendered already: that way is guarded, too.
+    // The second request takes the cached fast path, which must check the host too.
     for _ in 0..2 {
         ask("localhost").await.ok(200);
         ask("evil.example:7400").await.refused(421, "usage");

@@ -1,4 +1,4 @@
-//! A miss in the own tables: the network is asked, its find is verified, answered with its layer, and remembered.
+//! Tests lookups that miss local storage and fall back to the network.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -34,7 +34,7 @@ impl Network for Neighbourhood {
             EntityKey::Name(name) if name.as_str() == "nowhere" => {
                 Err(NetworkError::NotFound { asked: 3, spent })
             }
-            // Whatever is asked: an honest registry takes only what fits.
+            // Ignores the key, so the registry has to filter the results.
             _ => Ok(Found { records: self.records.clone(), layer: Layer::Dht, spent }),
         }
     }

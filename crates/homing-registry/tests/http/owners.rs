@@ -1,4 +1,4 @@
-//! Owners who vouch for agents.
+//! Tests owner proofs.
 
 use homing_base::{IdentityKey, Wall};
 use homing_registry::proof::OwnerProof;

@@ -1,4 +1,4 @@
-//! A real registry on a loopback port, records to send it, and a client without manners.
+//! Test support: a loopback registry, signed records and a raw HTTP client.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,18 +24,17 @@ use tokio::task::JoinHandle;
 pub(crate) struct Server {
     pub(crate) address: std::net::SocketAddr,
     pub(crate) registry: Registry,
-    /// Gone with the server.
+    /// Deleted when the server is dropped.
     pub(crate) folder: tempfile::TempDir,
     stop: Option<oneshot::Sender<()>>,
     served: JoinHandle<()>,
 }
 
-/// Settings without rate limits: tests that need them say so.
+/// Returns settings without rate limits.
 pub(crate) fn settings() -> Settings {
     Settings { per_address: None, per_key: None, ..Settings::default() }
 }
 
-/// Who the registry of these tests is.
 pub(crate) fn registry_id() -> NodeId {
     key(250).node_id()
 }
@@ -64,7 +63,7 @@ impl Server {
         Self { address, registry, folder, stop: Some(stop), served }
     }
 
-    /// Tells it to stop and waits until it has.
+    /// Shuts the server down and waits for it.
     pub(crate) async fn stop(mut self) {
         drop(self.stop.take());
         tokio::time::timeout(Duration::from_secs(30), &mut self.served).await.unwrap().unwrap();
@@ -82,7 +81,7 @@ impl Server {
         self.call("GET", path, headers, Bytes::new()).await
     }
 
-    /// With another `Host` than the one that was dialled.
+    /// Sends a GET with a custom `Host` header.
     pub(crate) async fn read_naming(&self, path: &str, host: &str) -> Reply {
         self.call("GET", path, &[("host", host)], Bytes::new()).await
     }
@@ -120,7 +119,7 @@ impl Server {
         Reply { status: parts.status.as_u16(), headers: parts.headers, body }
     }
 
-    /// The head of an answer, its body still to be read.
+    /// Sends a request and returns the response with its body unread.
     pub(crate) async fn open(
         &self,
         method: &str,
@@ -143,7 +142,7 @@ impl Server {
     }
 }
 
-/// What came back.
+/// A complete HTTP response.
 pub(crate) struct Reply {
     pub(crate) status: u16,
     pub(crate) headers: HeaderMap,
@@ -160,7 +159,7 @@ impl Reply {
         self.headers.get(name).map_or("", |v| v.to_str().unwrap())
     }
 
-    /// Checks a refusal: status, code, and that it is a problem that helps.
+    /// Asserts a problem response with the given status and code.
     #[track_caller]
     pub(crate) fn refused(&self, status: u16, code: &str) -> Value {
         let text = String::from_utf8_lossy(&self.body).into_owned();
@@ -239,7 +238,7 @@ pub(crate) fn card(title: &str, more: Value) -> Vec<u8> {
     serde_json::to_vec(&card).unwrap()
 }
 
-/// Repeats until `check` says yes; for what happens soon, not at once.
+/// Polls until `check` returns true.
 pub(crate) async fn soon<F: Future<Output = bool>>(what: &str, check: impl Fn() -> F) {
     for _ in 0..600 {
         if check().await {

@@ -1,4 +1,4 @@
-//! Registering, replacing, withdrawing, heartbeats.
+//! Tests registration, replacement, withdrawal and heartbeats.
 
 use homing_base::{AgentRecord, Wall};
 use homing_registry::proof::Heartbeat;

@@ -17,7 +17,7 @@ impl Sqlite {
         self.folder.path().join("registry.db")
     }
 
-    /// Pages, index and rows agree.
+    /// Asserts that the file and the index are consistent.
     pub(crate) async fn check(&self) {
         self.concrete.check().await.unwrap();
     }

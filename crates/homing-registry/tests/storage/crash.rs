@@ -1,8 +1,8 @@
-//! `kill -9` under load: what was acknowledged is there, nothing is torn, the index agrees.
+//! Checks that acknowledged writes survive `kill -9` under load without corruption.
 //!
-//! The parent starts this test binary again with `HOMING_CRASH_FOLDER` set: that child registers as fast as
-//! it can and writes a line for each answer *after* it came. The parent kills it at a random moment, opens
-//! the file, and looks for every line. `HOMING_CRASH_ROUNDS` says how often (10 unless told).
+//! The test reruns its own binary with `HOMING_CRASH_FOLDER` set. That child registers agents and
+//! prints a line after each acknowledgement. The parent kills it at a random moment and looks up
+//! every printed agent. `HOMING_CRASH_ROUNDS` sets the number of rounds (default 10).
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -18,9 +18,9 @@ use crate::fixtures::{at, draft, key};
 const FOLDER: &str = "HOMING_CRASH_FOLDER";
 const ROUNDS: &str = "HOMING_CRASH_ROUNDS";
 const WRITERS: u32 = 16;
-/// Identities of one round; a child that is not killed in time ends by itself.
+/// Identities per round, after which the child exits by itself.
 const PER_ROUND: u32 = 20_000;
-/// A number in a line of the child.
+/// The prefix of the child's output lines.
 const ACKNOWLEDGED: &str = "acknowledged ";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -34,7 +34,7 @@ async fn what_was_acknowledged_survives_kill_9() {
     println!("seed {chance}");
     let mut all = Vec::new();
     for round in 0..rounds {
-        // xorshift (Marsaglia 2003): only the moment of death hangs on it.
+        // xorshift (Marsaglia 2003), used only to pick the kill time.
         chance ^= chance << 13;
         chance ^= chance >> 17;
         chance ^= chance << 5;
@@ -78,7 +78,7 @@ fn one_life(folder: &Path, round: u32, delay: Duration) -> Vec<u32> {
         let lines = BufReader::new(stdout).lines().map_while(Result::ok);
         let numbers = lines.filter_map(|line| line.strip_prefix(ACKNOWLEDGED)?.parse().ok());
         let told = numbers.inspect(|_| {
-            // Only the first is waited for.
+            // The parent only waits for the first signal.
             let _ = first.send(());
         });
         told.collect()
@@ -100,7 +100,7 @@ async fn child(folder: &Path) {
                 for n in (first + writer..first + PER_ROUND).step_by(WRITERS as usize) {
                     let registration = draft(n, 0).title(&title(n)).with_card(&[b'c'; 700]).done();
                     assert_eq!(store.put(at(0), registration).await.unwrap(), Put::Created);
-                    // One write: a line is there whole or not at all.
+                    // A single write keeps the line atomic.
                     std::io::stdout().write_all(format!("{ACKNOWLEDGED}{n}\n").as_bytes()).unwrap();
                 }
             })

@@ -1,4 +1,4 @@
-//! Identities, records and registrations with small numbers for names.
+//! Numbered test identities, records and registrations.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use homing_registry::listing::{Listing, Skill};
 use homing_registry::storage::Registration;
 use sha2::{Digest, Sha256};
 
-/// The clock of all tests at their beginning, Unix milliseconds.
+/// The start time of all tests, in Unix milliseconds.
 pub(crate) const T0: u64 = 1_780_000_000_000;
 pub(crate) const HOUR: u64 = 3_600_000;
 
@@ -32,7 +32,7 @@ pub(crate) struct Draft {
     pub(crate) source: Source,
 }
 
-/// Identity `n` says its `sequence`-th word, `sequence` ms after the beginning.
+/// Drafts a record for identity `n`, issued `sequence` ms after [`T0`].
 pub(crate) fn draft(n: u32, sequence: u64) -> Draft {
     let key = key(n);
     let wall = Wall(T0 + sequence);
@@ -81,7 +81,7 @@ impl Draft {
         self
     }
 
-    /// Lives for so long after it was issued.
+    /// Sets the record's lifetime.
     pub(crate) fn lives(mut self, ms: u64) -> Self {
         self.record.expires = self.record.issued.after(Duration::from_millis(ms));
         self
@@ -92,7 +92,7 @@ impl Draft {
         self
     }
 
-    /// Other bytes, the same sequence.
+    /// Changes the content but not the sequence.
     pub(crate) fn varied(mut self, by: u8) -> Self {
         self.record.attestation = Some([by; 32]);
         self

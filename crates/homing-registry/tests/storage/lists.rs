@@ -1,4 +1,4 @@
-//! Lists: pages, versions, changes, counts.
+//! Tests pages, history, changes and counts.
 
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ pub(crate) async fn history_is_newest_first_bounded_and_paged(store: Store) {
         let page = store.history(&id, cursor.as_ref(), 7).await.unwrap();
         assert!(page.items.len() <= 7);
         seen.extend(page.items.iter().map(|v| v.record.sequence.0 - T0));
-        // What comes now is not shown in the middle of the list.
+        // A version added now must not appear in the middle of the list.
         let n = versions + seen.len() as u64;
         store.put(at(n), draft(1, n).done()).await.unwrap();
         cursor = page.next;

@@ -1,7 +1,7 @@
-//! One suite, two backends: every test runs on SQLite, and on PostgreSQL where a server can be had.
+//! Runs the storage suite on SQLite and, if available, PostgreSQL.
 //!
-//! `HOMING_TEST_POSTGRES` names a server (a URL); without it a private cluster is started from the installed
-//! binaries. Without those the tests of PostgreSQL say `SKIPPED` and are counted.
+//! `HOMING_TEST_POSTGRES` gives a server URL. Otherwise a private cluster is started from the
+//! installed binaries; without those, the PostgreSQL tests print `SKIPPED`.
 
 #![allow(clippy::unwrap_used, reason = "all of this is test code")]
 
@@ -19,7 +19,7 @@ mod search;
 mod sqlite_only;
 mod writes;
 
-/// Each function as a test on both backends.
+/// Generates a test per backend for each function.
 macro_rules! on_both {
     ($($module:ident :: $name:ident),* $(,)?) => {
         mod sqlite {

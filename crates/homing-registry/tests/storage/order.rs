@@ -1,4 +1,4 @@
-//! Records of one identity may come in any order.
+//! Checks that the arrival order of records does not matter.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::fixtures::{HOUR, at, draft};
 
 const ROUNDS: u32 = 24;
 
-/// One word of identity 0–3: which of few sequences, which bytes, a tombstone or not.
+/// Generates records as identity (0–3), sequence, content variant and tombstone flag.
 fn words() -> impl Strategy<Value = Vec<(u32, u64, u8, bool)>> {
     prop::collection::vec((0..4u32, 0..4u64, 0..3u8, prop::bool::weighted(0.2)), 1..24)
 }
@@ -26,7 +26,7 @@ fn registration(first: u32, (n, sequence, variant, gone): (u32, u64, u8, bool)) 
     draft.done()
 }
 
-/// The set as it was drawn and shuffled, by other identities: each time what the rule alone says.
+/// Stores each set in original and shuffled order and compares with the precedence rule.
 pub(crate) async fn any_order_ends_in_the_same_state(store: Arc<dyn Storage>) {
     let seed: [u8; 32] = std::array::from_fn(|n| n as u8 ^ std::process::id().to_le_bytes()[n % 4]);
     let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &seed);
@@ -45,7 +45,7 @@ pub(crate) async fn any_order_ends_in_the_same_state(store: Arc<dyn Storage>) {
     }
 }
 
-/// Puts them in this order; the winners by the rule itself.
+/// Stores the records in order and returns the expected winners.
 async fn put_all(
     store: &Arc<dyn Storage>,
     first: u32,

@@ -1,11 +1,11 @@
-//! A private PostgreSQL cluster, for tests of whatever talks to one.
+//! A private PostgreSQL cluster for tests.
 //!
 //! ```text
 //! initdb in a new folder ─► server with its socket in that folder, no TCP
 //! shell: postgres & ; wait for the end of its input ; stop the server by its pid ; remove the folder
 //! ```
-//! The server refuses root: then it runs as `postgres`, or as root by another number in a user namespace.
-//! The input is a pipe that only this process holds: however it ends, the server ends and nothing stays.
+//! PostgreSQL refuses to run as root, so root uses the `postgres` user or a user namespace. Only
+//! this process holds the input pipe, so the server is cleaned up however the tests end.
 
 #![allow(clippy::unwrap_used, dead_code, reason = "shared by tests, each of which uses its part")]
 
@@ -14,16 +14,13 @@ use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-/// A slow machine needs seconds; one that never gets there fails the tests.
+/// Startup timeout, generous enough for slow machines.
 const START_MAX: Duration = Duration::from_secs(60);
 
-/// Where Debian and others put binaries that are not in `PATH`; the newest version last.
+/// Installation directories outside `PATH`.
 const FOLDERS: [&str; 2] = ["/usr/lib/postgresql", "/usr/local/pgsql"];
 
-/// Starts one, durable or quick; the folder that holds its socket. Once per process.
-///
-/// # Errors
-/// Why there is none, for the skip line.
+/// Starts the cluster and returns its socket folder, or a reason to skip. Call once per process.
 pub(crate) fn start_cluster(durable: bool) -> Result<PathBuf, String> {
     let binaries = binaries().ok_or("no server binaries (package postgresql)")?;
     let folder = std::env::temp_dir().join(format!("homing-pg-{}", std::process::id()));
@@ -33,7 +30,7 @@ pub(crate) fn start_cluster(durable: bool) -> Result<PathBuf, String> {
             Ok(()) => return Ok(folder),
             Err(reason) => reasons.push(reason),
         }
-        // What is left behind by who could not.
+        // Clean up after the failed attempt.
         let _ = std::fs::remove_dir_all(&folder);
     }
     Err(reasons.join("; "))
@@ -50,12 +47,12 @@ fn binaries() -> Option<PathBuf> {
     folders().into_iter().find(|f| f.join("initdb").is_file() && f.join("postgres").is_file())
 }
 
-/// The client.
+/// Locates the `psql` client.
 pub(crate) fn psql() -> Option<PathBuf> {
     folders().into_iter().map(|folder| folder.join("psql")).find(|psql| psql.is_file())
 }
 
-/// Where programs may be, in the order of preference.
+/// Returns candidate directories in order of preference.
 fn folders() -> Vec<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut folders: Vec<PathBuf> = std::env::split_paths(&path).collect();
@@ -69,11 +66,11 @@ fn folders() -> Vec<PathBuf> {
     folders
 }
 
-/// Who runs the server.
+/// The user that runs the server.
 enum Who {
     Myself,
     User(nix::unistd::User),
-    /// Root in the eyes of files, another number in the eyes of the server (unshare(1)).
+    /// Root, mapped to another UID with unshare(1).
     Namespace,
 }
 
@@ -87,7 +84,7 @@ impl Who {
         user.map(Self::User).into_iter().chain([Self::Namespace]).collect()
     }
 
-    /// A command as this one, inside the folder.
+    /// Builds a command that runs as this user in `folder`.
     fn command(&self, program: &Path, folder: &Path) -> Command {
         use std::os::unix::process::CommandExt;
         let mut command = match self {
@@ -152,7 +149,7 @@ fn run(binaries: &Path, folder: &Path, who: &Who, durable: bool) -> Result<(), S
         .stdin(Stdio::piped())
         .spawn()
         .map_err(|e| format!("sh: {e}"))?;
-    // Held to the end of the process, and with it the pipe.
+    // Keeps the pipe open until the process exits.
     let _ = KEEPER_CHILD.set(child);
     let socket = folder.join(".s.PGSQL.5432");
     let begun = Instant::now();
@@ -166,7 +163,7 @@ fn run(binaries: &Path, folder: &Path, who: &Who, durable: bool) -> Result<(), S
     wait_until_ready(folder, begun)
 }
 
-/// The socket answers a little before the server takes clients.
+/// Waits for readiness, since the socket opens before the server accepts clients.
 fn wait_until_ready(folder: &Path, begun: Instant) -> Result<(), String> {
     loop {
         let log = std::fs::read_to_string(folder.join("log")).unwrap_or_default();

@@ -1,4 +1,4 @@
-//! What only a server can do: several instances, a lost connection, another version.
+//! PostgreSQL-specific tests: multiple instances, lost connections and schema versions.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::fixtures::{T0, at, draft, key};
 use crate::postgres_server::fresh;
 
 async fn instances(url: &str, count: usize) -> Vec<Arc<PostgresStorage>> {
-    // At the same time, into an empty schema: one of them creates it.
+    // Start concurrently on an empty schema; exactly one instance creates the tables.
     let starting: Vec<_> = (0..count)
         .map(|_| {
             let url = url.to_owned();
@@ -30,7 +30,7 @@ async fn instances_lose_no_update_and_agree_on_the_order() {
     let writers: Vec<_> = (0..300)
         .map(|n| {
             let store = instances[n as usize % 3].clone();
-            // Ten identities, thirty words each, in an order that is neither up nor down.
+            // Ten identities with thirty records each, in scrambled order.
             let registration = draft(n % 10, u64::from(n) * 37 % 300).done();
             tokio::spawn(async move { store.put(at(300), registration).await.unwrap() })
         })

@@ -12,16 +12,16 @@ use sqlx::{Connection, Executor, PgConnection};
 
 /// The URL of a server.
 const SERVER: &str = "HOMING_TEST_POSTGRES";
-/// Whether commits reach the disk: for measurements. Tests are faster without.
+/// Enables `fsync` for benchmarks; tests are faster without it.
 pub(crate) static SYNCED: AtomicBool = AtomicBool::new(false);
 
-/// A fresh storage in a schema of its own; `None` after it was said that there is no server.
+/// Creates storage in a new schema, or reports a skip and returns `None`.
 pub(crate) async fn storage(name: &str) -> Option<Arc<dyn Storage>> {
     let url = fresh(name).await?;
     Some(Arc::new(PostgresStorage::connect(&url).await.unwrap()))
 }
 
-/// The URL of an empty schema.
+/// Creates an empty schema and returns its URL.
 pub(crate) async fn fresh(name: &str) -> Option<String> {
     static SERVER_URL: OnceLock<Result<String, String>> = OnceLock::new();
     let started = tokio::task::spawn_blocking(|| SERVER_URL.get_or_init(server)).await.unwrap();
@@ -41,7 +41,7 @@ pub(crate) async fn fresh(name: &str) -> Option<String> {
     Some(format!("{url}{glue}options=-c%20search_path%3D{schema}"))
 }
 
-/// Not through `println!`, whose output a passing test keeps for itself.
+/// Writes to stdout directly, because the harness captures `println!`.
 pub(crate) fn skip(name: &str, reason: &str) {
     use std::io::Write;
     let line = format!("SKIPPED: PostgreSQL {name}: {reason}\n");

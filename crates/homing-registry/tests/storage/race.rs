@@ -1,4 +1,4 @@
-//! Many at once.
+//! Tests concurrent writers and readers.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ type Store = Arc<dyn Storage>;
 pub(crate) async fn the_highest_of_a_hundred_writers_wins(store: Store) {
     let writers: Vec<_> = (0..100)
         .map(|n| {
-            // In an order that is neither up nor down.
+            // Scramble the order.
             let registration = draft(1, n * 37 % 100).done();
             let store = store.clone();
             tokio::spawn(async move { store.put(at(100), registration).await.unwrap() })

@@ -1,4 +1,4 @@
-//! Search: what is found, in which order, and why.
+//! Tests matching, ranking and score explanations.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! What only a file can do: be full, old, new, damaged or torn.
+//! SQLite-specific tests: full, old, newer and damaged files.
 
 use homing_registry::storage::{Hits, Put, Query, SqliteStorage, Storage, StorageError};
 use rusqlite::Connection;
@@ -6,7 +6,7 @@ use rusqlite::Connection;
 use crate::backend::{self, Sqlite};
 use crate::fixtures::{HOUR, at, draft, key};
 
-/// A second connection, as somebody with the file in hands has it.
+/// Opens a second connection, as an external tool would.
 fn beside(backend: &Sqlite) -> Connection {
     Connection::open(backend.path()).unwrap()
 }

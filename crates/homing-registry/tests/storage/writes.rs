@@ -1,4 +1,4 @@
-//! What is kept, what replaces what, and for how long.
+//! Tests precedence and retention.
 
 use std::sync::Arc;
 
@@ -66,7 +66,7 @@ pub(crate) async fn a_tombstone_outlives_what_it_withdraws(store: Store) {
     let tombstone = draft(1, 10).withdrawn().lives(HOUR).done();
     assert_eq!(store.put(at(10), tombstone).await.unwrap(), Put::Updated);
     assert_eq!(store.entity(&id).await.unwrap().unwrap().status(at(10)), Status::Withdrawn);
-    // Its own life is over, that of what it withdrew is not.
+    // The tombstone has expired, but the record that it withdrew has not.
     let later = 23 * HOUR;
     assert_eq!(store.sweep(at(later)).await.unwrap().tombstones, 0);
     let put = store.put(at(later), replay).await.unwrap();

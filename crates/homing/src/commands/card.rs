@@ -64,7 +64,7 @@ enum CardCommand {
     Get {
         /// Name, address or node ID
         peer: String,
-        /// Write it there [default: standard output]
+        /// Output file [default: standard output]
         #[arg(long, value_name = "FILE")]
         to: Option<PathBuf>,
         #[command(flatten)]

@@ -1,4 +1,4 @@
-//! `homing find`: agents by what they do.
+//! `homing find`: searches for agents.
 
 use clap::Args;
 use homing_api::find::{FindRequest, Found};
@@ -7,7 +7,7 @@ use super::{OK, Outcome};
 use crate::render::table::Table;
 use crate::session::Session;
 
-/// Find agents by what they do
+/// Search for agents by keyword, tag, skill or protocol
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing find translate contracts\n  homing find --tag gpu --protocol mcp\n  homing find summarise --limit 5 --json\n  homing find translate -o name         # addresses and nothing else"
@@ -15,16 +15,16 @@ use crate::session::Session;
 pub(crate) struct FindArgs {
     /// Words to look for
     query: Vec<String>,
-    /// Must have this tag; may be repeated
+    /// Require this tag; may be repeated
     #[arg(long, value_name = "TAG")]
     tag: Vec<String>,
-    /// Must have this skill; may be repeated
+    /// Require this skill; may be repeated
     #[arg(long, value_name = "SKILL")]
     skill: Vec<String>,
-    /// Must speak one of these, such as mcp or a2a; may be repeated
+    /// Require one of these protocols, such as mcp or a2a; may be repeated
     #[arg(long, value_name = "PROTOCOL")]
     protocol: Vec<String>,
-    /// Hits at most
+    /// Maximum number of results
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=100))]
     limit: u32,
 }

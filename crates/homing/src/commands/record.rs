@@ -1,7 +1,6 @@
-//! `homing record`: signed records without a daemon, for agents that only a registry knows.
+//! `homing record`: signs records for agents that use a registry but run no daemon.
 //!
-//! The daemon signs its own records; a record made here outranks them (its sequence is the time), so a
-//! home whose daemon runs refuses to make one.
+//! Such a record would supersede a daemon's, so signing is refused while one is running.
 
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
@@ -28,7 +27,7 @@ use crate::output;
 use crate::render::{fields, time};
 use crate::session::Session;
 
-/// Signed records without a daemon: make, look at, withdraw
+/// Create, inspect and withdraw signed records without a daemon
 #[derive(Debug, Args)]
 #[command(
     arg_required_else_help = true,
@@ -54,7 +53,7 @@ enum RecordCommand {
         /// The record, or - for standard input
         file: PathBuf,
     },
-    /// Sign a tombstone: this identity is gone until it says otherwise
+    /// Sign a tombstone that withdraws this identity's record
     #[command(
         after_help = "Examples:\n  homing record withdraw --to gone.cose\n  homing record withdraw --identity /mnt/keys/identity.json --to gone.cose"
     )]
@@ -65,12 +64,12 @@ enum RecordCommand {
         #[arg(long, default_value_t = 0, value_name = "SEQUENCE")]
         after: u64,
     },
-    /// Sign a heartbeat: this identity is alive now
+    /// Sign a heartbeat to show that this agent is alive
     #[command(
         after_help = "Examples:\n  homing record heartbeat --to beat.cose\n  homing record heartbeat --identity /mnt/keys/identity.json --to beat.cose"
     )]
     Heartbeat(SignArgs),
-    /// Sign a proof that an agent is this identity's, for the agent's card
+    /// Sign a proof of ownership to include in an agent's card
     #[command(
         after_help = "Examples:\n  homing record vouch 3a91c277e04b1d9f026c8ae511d04e3a91c277e04b1d9f026c8ae511d04e0011\n  homing record vouch 3a91c277e04b1d9f026c8ae511d04e3a91c277e04b1d9f026c8ae511d04e0011 --identity owner.json --lifetime 720h"
     )]
@@ -80,7 +79,7 @@ enum RecordCommand {
         /// The name that the agent must claim, if it claims one
         #[arg(long)]
         name: Option<Name>,
-        /// How long the proof lives
+        /// How long the proof is valid
         #[arg(long, default_value = "2160h", value_parser = time::parse_duration, value_name = "DURATION")]
         lifetime: Duration,
     },
@@ -88,7 +87,7 @@ enum RecordCommand {
 
 #[derive(Debug, Args)]
 struct SignArgs {
-    /// Write it there [default: standard output]
+    /// Output file [default: standard output]
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
 }
@@ -100,27 +99,27 @@ struct NewArgs {
     /// The name to claim
     #[arg(long)]
     name: Option<Name>,
-    /// A word to be found by; may be repeated
+    /// A search tag; may be repeated
     #[arg(long = "tag", value_name = "WORD")]
     tags: Vec<String>,
-    /// A service it offers; may be repeated
+    /// A service to advertise; may be repeated
     #[arg(long = "service", value_name = "SERVICE")]
     services: Vec<Service>,
-    /// The agent's card, whose digest the record shall name
+    /// Agent card whose digest to include in the record
     #[arg(long, value_name = "FILE")]
     card: Option<PathBuf>,
-    /// Where that card is served [default: through the agent's tunnel]
+    /// URL of the card [default: served through the agent's tunnel]
     #[arg(long, requires = "card")]
     url: Option<String>,
-    /// How long the record lives
+    /// How long the record is valid
     #[arg(long, default_value = "24h", value_parser = time::parse_duration, value_name = "DURATION")]
     lifetime: Duration,
-    /// The sequence of the newest record, if the clock may be behind it
+    /// Use a sequence above this one, if an earlier record is ahead of the clock
     #[arg(long, default_value_t = 0, value_name = "SEQUENCE")]
     after: u64,
 }
 
-/// `homing.record/v1`.
+/// The `homing.record/v1` output.
 #[derive(Debug, Serialize)]
 struct RecordView {
     schema: &'static str,
@@ -259,7 +258,7 @@ fn raw(bytes: &[u8]) -> Outcome {
     Ok(OK)
 }
 
-/// The key, unless a daemon speaks for it here.
+/// Loads the key, unless a daemon in this home is using it.
 async fn signer(session: &Session) -> Result<IdentityKey, ApiError> {
     let key = key::own(session).await?;
     let owner = || Store::owner(&session.home.database()).ok().flatten();
@@ -271,7 +270,7 @@ async fn signer(session: &Session) -> Result<IdentityKey, ApiError> {
     Ok(key)
 }
 
-/// A record of an instance that nobody runs: such an agent is found, but not dialled.
+/// Creates a record with a random instance ID, so the agent can be found but not dialled.
 fn blank(key: &IdentityKey, sequence: Seq, wall: Wall) -> AgentRecord {
     let nobody = InstanceId(identity_file::generate().public().0);
     AgentRecord::new(key.public(), nobody, sequence, wall)

@@ -1,8 +1,7 @@
-//! `homing registry serve`: a node in the registry role, in the foreground.
+//! `homing registry serve`: runs a registry node in the foreground.
 //!
-//! It is an ordinary node with a home of its own (`~/.homing-registry` unless `--home` or `HOMING_HOME`
-//! says otherwise), so that an agent can run beside it. A running daemon takes the role with
-//! `homing config set registry.enabled true`.
+//! It defaults to the home `~/.homing-registry`, so an agent can run alongside it. An existing
+//! daemon can take the role with `registry.enabled`.
 
 use std::net::SocketAddr;
 
@@ -19,7 +18,7 @@ use crate::output::{self, Output};
 use crate::render::fields;
 use crate::session::Session;
 
-/// A registry: where people and programs that run no daemon find agents over HTTP
+/// Run an HTTP registry where clients can find agents without a daemon
 #[derive(Debug, Args)]
 #[command(
     arg_required_else_help = true,
@@ -32,7 +31,7 @@ pub(crate) struct RegistryArgs {
 
 #[derive(Debug, Subcommand)]
 enum RegistryCommand {
-    /// Serve, in the foreground, and print where
+    /// Run a registry in the foreground and print its URL
     #[command(
         after_help = "Examples:\n  homing registry serve --peer TICKET\n  homing registry serve --listen 0.0.0.0:7400 --public-url https://registry.example.net\n  HOMING_REGISTRY_DATABASE=postgres://homing@db/registry homing registry serve --json"
     )]
@@ -44,22 +43,22 @@ struct ServeArgs {
     /// TCP address for HTTP [default: 127.0.0.1:7400]
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
-    /// postgres://USER@HOST/DATABASE; with a password, better as HOMING_REGISTRY_DATABASE [default: SQLite in the home]
+    /// PostgreSQL URL; use HOMING_REGISTRY_DATABASE if it contains a password [default: SQLite]
     #[arg(long, value_name = "URL")]
     database: Option<String>,
-    /// Where programs reach it, behind a proxy that ends TLS
+    /// Base URL for clients, for example that of a TLS proxy
     #[arg(long, value_name = "URL")]
     public_url: Option<String>,
-    /// What it is called in catalogues
+    /// Display name in catalogues
     #[arg(long, value_name = "TEXT")]
     title: Option<String>,
-    /// Another registry to ask in searches; may be repeated
+    /// Another registry to include in searches; may be repeated
     #[arg(long, value_name = "URL")]
     registry: Vec<String>,
     /// The name to claim
     #[arg(long, value_name = "NAME")]
     hostname: Option<Name>,
-    /// A relay, as `homing relay serve` prints it; may be repeated
+    /// Relay URL as printed by `homing relay serve`; may be repeated
     #[arg(long, value_name = "URL")]
     relay: Vec<RelayRef>,
     /// A peer to join through; may be repeated
@@ -67,7 +66,7 @@ struct ServeArgs {
     peer: Vec<String>,
 }
 
-/// `homing.registry/v1`: printed once, when the registry serves.
+/// The `homing.registry/v1` output, printed once the registry is serving.
 #[derive(Debug, Serialize)]
 struct Ready {
     schema: &'static str,
@@ -91,7 +90,7 @@ fn settings(args: &ServeArgs) -> Settings {
     let relays: Vec<String> = args.relay.iter().map(ToString::to_string).collect();
     let all = [
         ("registry.enabled", Some("true".to_owned())),
-        // No program of this machine asks through it: the port is left to an agent.
+        // Leave the gateway port free for an agent on the same machine.
         ("gateway.enabled", Some("false".to_owned())),
         ("registry.listen", args.listen.map(|l| l.to_string())),
         ("registry.database", args.database.clone()),

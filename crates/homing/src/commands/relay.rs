@@ -89,7 +89,7 @@ fn settings(args: &ServeArgs) -> Settings {
     let limited = !ids.is_empty();
     let all = [
         ("relay.enabled", Some("true".to_owned())),
-        // No program of this machine asks through it: the port is left to an agent.
+        // Leave the gateway port free for an agent on the same machine.
         ("gateway.enabled", Some("false".to_owned())),
         ("relay.listen", args.listen.map(|l| l.to_string())),
         ("relay.quic_port", args.quic_port.map(|p| p.to_string())),

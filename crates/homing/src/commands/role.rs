@@ -1,7 +1,7 @@
-//! A node that is there for others (`relay serve`, `registry serve`), in the foreground.
+//! Runs an infrastructure node (`relay serve`, `registry serve`) in the foreground.
 //!
-//! It is an ordinary node with a home of its own, `~/.homing-ROLE`, unless `--home` or `HOMING_HOME`
-//! says otherwise: an agent can run beside it.
+//! Unless `--home` or `HOMING_HOME` is set, it uses `~/.homing-ROLE`, so an agent can run
+//! alongside.
 
 use homing_api::ApiError;
 use homing_api::agent::Info;
@@ -14,7 +14,7 @@ use super::start::Settings;
 use crate::output::{self, Output};
 use crate::session::{Session, told};
 
-/// Prints what the role offers, once it does.
+/// Prints the role's details once it is ready.
 pub(super) type Announcement = fn(Output, &Info) -> Result<(), ApiError>;
 
 /// Runs the node until it is told to stop.
@@ -40,7 +40,7 @@ pub(super) async fn serve(
     daemon_run::serve(&session, serving, ready).await
 }
 
-/// An agent's default home is not shared with a node that is there for others.
+/// Returns the role's home, which is separate from the agent's by default.
 fn home_of(session: &Session, role: &str) -> Home {
     let chosen =
         session.home_given || std::env::var_os("HOMING_HOME").is_some_and(|v| !v.is_empty());

@@ -1,4 +1,4 @@
-//! A registry as a newcomer meets it: the page of documentation, command by command, and `find`.
+//! Tests the registry tutorial and `homing find`.
 
 use std::io::{Read, Write};
 use std::path::Path;
@@ -8,7 +8,7 @@ use crate::support::{self, Home};
 
 const TUTORIAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/registry.md");
 
-/// A registry on loopback; the second value is its URL.
+/// Starts a loopback registry and returns its home and URL.
 fn registry() -> (Home, String) {
     let mut home = Home::new();
     home.spawn(&["registry", "serve", "--listen", "127.0.0.1:0"]);
@@ -17,7 +17,7 @@ fn registry() -> (Home, String) {
     (home, url)
 }
 
-/// Every `sh` block of the page.
+/// Concatenates the tutorial's `sh` blocks.
 fn script() -> String {
     let page = std::fs::read_to_string(TUTORIAL).unwrap();
     let blocks = page.split("```sh\n").skip(1).map(|block| block.split("```").next().unwrap());
@@ -71,7 +71,7 @@ fn registered_agents_are_found_and_startup_errors_are_reported() {
     assert_eq!(wrong["code"], "config_invalid");
 }
 
-/// Registers a record; the status line.
+/// Registers a record and returns the status line.
 fn post(to: &str, record: &[u8]) -> String {
     let mut stream = std::net::TcpStream::connect(to).unwrap();
     let length = record.len();

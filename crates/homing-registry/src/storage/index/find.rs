@@ -1,10 +1,10 @@
-//! Matching: which entities a query means, walked from the newest to the oldest.
+//! Matches a query against the index, from the newest entity to the oldest.
 //!
 //! ```text
 //! shortest list ─► each place: status? ─► in every other list? ─► score ─► the best `limit` from `offset` on
 //! ```
-//! Every match is scored, up to [`SCORED_MAX`], so that an old entity with the better name stands before a
-//! thousand new ones that mention the word. The order of equals is that of their node IDs.
+//! Up to [`SCORED_MAX`] matches are scored, so an old entity with a matching name outranks newer
+//! ones that only mention the word. Ties are ordered by node ID.
 
 use std::borrow::Cow;
 use std::ops::Bound;
@@ -19,26 +19,26 @@ use crate::storage::terms::Mark;
 use crate::storage::words::{self, Facet};
 use crate::storage::{Filter, Query, Score};
 
-/// Matches that are scored; those beyond are older than all of them.
+/// Maximum matches scored; older ones are ignored.
 const SCORED_MAX: usize = 262_144;
-/// Words that one beginning stands for.
+/// Maximum words that a prefix expands to.
 const PREFIX_WORDS_MAX: usize = 1_024;
 
 type List<'i> = Cow<'i, [Posting]>;
 
-/// What a query found.
+/// The result of an index query.
 pub(crate) struct Found {
-    /// Rows, best first; scores without `matched`, and where each word of the query stands.
+    /// Row numbers in rank order, with scores (without `matched`) and per-word marks.
     pub(crate) hits: Vec<(i64, Score, Vec<Option<Mark>>)>,
-    /// How many there are in all, up to [`TOTAL_MAX`].
+    /// The number of matches, capped at [`TOTAL_MAX`].
     pub(crate) total: u64,
     pub(crate) ranking: Ranking,
 }
 
-/// What must hold of a place.
+/// The conditions that an entity must meet.
 struct Wanted<'i> {
     words: Vec<List<'i>>,
-    /// One of the words is enough.
+    /// Whether words are combined with OR.
     any: bool,
     facets: Vec<List<'i>>,
     status: Option<Status>,
@@ -46,7 +46,7 @@ struct Wanted<'i> {
 }
 
 impl Index {
-    /// The hits of a query in their order.
+    /// Returns the ranked hits of a query.
     pub(crate) fn find(&self, now: Now, query: &Query) -> Found {
         let words = self.weighted(&query.text);
         let entities = self.slots.len() - self.gone;
@@ -74,7 +74,7 @@ impl Index {
         Found { hits: hits.collect(), total, ranking }
     }
 
-    /// Rows under a filter, in the order of registration: at most `limit` after the row `after`.
+    /// Returns up to `limit` matching row numbers after `after`, in registration order.
     pub(crate) fn page(&self, now: Now, filter: &Filter, after: i64, limit: usize) -> Vec<i64> {
         let facets = self.facets(filter);
         let fits = |at: u32| {
@@ -99,7 +99,7 @@ impl Index {
         }
     }
 
-    /// The words of a query and how many entities have each, dead ones included: weights, not answers.
+    /// Returns the query's words with their document frequencies, counting expired entities too.
     fn weighted(&self, text: &str) -> Vec<Word> {
         let mut words = rank::query_words(text);
         for word in &mut words {
@@ -135,7 +135,7 @@ impl Index {
         words::facet_groups(filter).iter().map(group).collect()
     }
 
-    /// Every place of the lists once.
+    /// Merges posting lists without duplicates.
     fn union<'l>(&self, several: impl Iterator<Item = List<'l>>) -> List<'static> {
         let mut there = vec![0_u64; self.slots.len().div_ceil(64)];
         for posting in several.flat_map(Cow::into_owned) {
@@ -153,7 +153,7 @@ impl Index {
         Cow::Owned(all)
     }
 
-    /// Everything that matches, newest first, with its score.
+    /// Scores the matches, newest first.
     fn scored(&self, wanted: &Wanted<'_>, ranking: &Ranking) -> Vec<(f64, u32)> {
         let mut walk = wanted.walk();
         let mut marks = Vec::with_capacity(wanted.words.len());
@@ -176,7 +176,7 @@ impl Index {
             }
             false => all.min_by_key(|list| list.len()),
         };
-        // Until the bound is met.
+        // Stops early at the limit.
         let _ = match shortest {
             Some(list) => list.iter().rev().all(|posting| visit(lists::place(*posting))),
             None => (0..self.slots.len() as u32).rev().all(visit),
@@ -184,7 +184,7 @@ impl Index {
         matched
     }
 
-    /// Those from `first` to `end` in the order of their scores.
+    /// Selects ranks `first..end`.
     fn best(&self, mut matched: Vec<(f64, u32)>, first: usize, end: usize) -> Vec<(f64, u32)> {
         let tie = |at: u32| self.slots[at as usize].place.tie;
         let order = |a: &(f64, u32), b: &(f64, u32)| {
@@ -237,22 +237,22 @@ impl Wanted<'_> {
         }
     }
 
-    /// Where each word stands in one place.
+    /// Returns the mark of each query word in one entity.
     fn marks(&self, at: u32) -> Vec<Option<Mark>> {
         let mark = |list: &List<'_>| Cursor(list).seek(at).map(lists::mark);
         self.words.iter().map(mark).collect()
     }
 }
 
-/// A walk through all lists, from the newest place to the oldest.
+/// A parallel scan of the posting lists, from newest to oldest.
 struct Walk<'l> {
-    /// And whether anybody has the word: what nobody has is not asked for.
+    /// The flag is false for words that no entity has, which are ignored.
     words: Vec<(Cursor<'l>, bool)>,
     facets: Vec<Cursor<'l>>,
 }
 
 impl Walk<'_> {
-    /// Whether a place has what is wanted, and where its words stand.
+    /// Tests one entity and records the marks of its words.
     fn matches(&mut self, at: u32, any: bool, marks: &mut Vec<Option<Mark>>) -> bool {
         marks.clear();
         for (word, known) in &mut self.words {

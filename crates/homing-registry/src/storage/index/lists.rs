@@ -1,12 +1,12 @@
-//! Postings: for every term the entities that have it, in the order of their places.
+//! Posting lists: for each term, the entities that contain it, in slot order.
 //!
 //! ```text
 //! posting u32 = place (21 bits) | times (3) | fields (8)         a list ascends by place
 //! term u64 ─► posting itself, if it is the only one              most terms are one entity's
 //!        └──► number of a list
 //! ```
-//! Terms are hashes under a key of this process: nobody outside can make two of them meet. Sixteen bytes for
-//! a term and four for a posting, so that 100,000 cards of some 85 terms take about 60 MB.
+//! Terms are hashed with a per-process key, so attackers cannot force collisions. A term takes 16
+//! bytes and a posting 4, or about 60 MB for 100,000 cards of 85 terms.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -16,13 +16,13 @@ use std::hash::{BuildHasher, BuildHasherDefault, Hasher, RandomState};
 use super::super::terms::Mark;
 use super::super::words::field;
 
-/// Bits of a place.
+/// Width of a slot number.
 pub(super) const PLACE_BITS: u32 = 21;
 const SHIFT: u32 = 32 - PLACE_BITS;
-/// Set: the value is a posting, not the number of a list.
+/// Flags a value as an inline posting rather than a list number.
 const ALONE: u64 = 1 << 63;
 
-/// One entity in the list of one term.
+/// An entry in a posting list.
 pub(super) type Posting = u32;
 
 pub(super) fn posting(place: u32, mark: Mark) -> Posting {
@@ -38,10 +38,10 @@ pub(super) fn mark(posting: Posting) -> Mark {
     Mark { fields, times: times & 7 }
 }
 
-/// The mark of facets, and of words that are only known by their beginning.
+/// The mark for facets and prefix matches.
 pub(super) const PLAIN: Mark = Mark { fields: field::SUMMARY, times: 1 };
 
-/// Keys are hashes already.
+/// An identity hasher for keys that are already hashes.
 #[derive(Default)]
 struct Hashed(u64);
 
@@ -57,7 +57,6 @@ impl Hasher for Hashed {
     }
 }
 
-/// See the module.
 #[derive(Default)]
 pub(super) struct Lists {
     terms: HashMap<u64, u64, BuildHasherDefault<Hashed>>,
@@ -74,7 +73,7 @@ impl Lists {
         self.key.hash_one(facet)
     }
 
-    /// The postings of a term.
+    /// Returns the postings of a term.
     pub(super) fn find(&self, term: u64) -> Cow<'_, [Posting]> {
         match self.terms.get(&term) {
             None => Cow::Borrowed(&[]),
@@ -83,7 +82,7 @@ impl Lists {
         }
     }
 
-    /// Adds a posting, or replaces the one of its place. Whether the term is new.
+    /// Adds or replaces a slot's posting and returns whether the term is new.
     pub(super) fn insert(&mut self, term: u64, new: Posting) -> bool {
         let mut entry = match self.terms.entry(term) {
             Entry::Vacant(entry) => {
@@ -107,7 +106,7 @@ impl Lists {
         false
     }
 
-    /// Adds postings of one term that ascend by place. Whether the term is new.
+    /// Adds postings sorted by slot and returns whether the term is new.
     pub(super) fn extend(&mut self, term: u64, new: impl Iterator<Item = Posting>) -> bool {
         let next = self.lists.len();
         let (at, is_new) = match self.terms.entry(term) {
@@ -129,7 +128,7 @@ impl Lists {
         is_new
     }
 
-    /// Takes a place out of the list of a term.
+    /// Removes a slot from a term's list.
     pub(super) fn remove(&mut self, term: u64, gone: u32) {
         let Entry::Occupied(entry) = self.terms.entry(term) else { return };
         let value = *entry.get();
@@ -143,7 +142,7 @@ impl Lists {
         }
     }
 
-    /// Gives every place its new number; postings without one are dropped, and terms without postings.
+    /// Renumbers the slots, dropping deleted postings and empty terms.
     pub(super) fn renumber(&mut self, new: &[Option<u32>]) {
         let moved = |p: Posting| {
             let to = new.get(place(p) as usize).copied().flatten()?;
@@ -175,7 +174,7 @@ impl Lists {
 fn insert(list: &mut Vec<Posting>, new: Posting) {
     if list.last().is_none_or(|last| place(*last) < place(new)) {
         if list.len() == list.capacity() {
-            // By a quarter: doubling would leave a third of the memory empty.
+            // Grow by a quarter; doubling would leave a third of the memory unused.
             list.reserve_exact(list.len() / 4 + 2);
         }
         return list.push(new);
@@ -186,11 +185,11 @@ fn insert(list: &mut Vec<Posting>, new: Posting) {
     }
 }
 
-/// A list that is walked from its end.
+/// A backward cursor over a posting list.
 pub(super) struct Cursor<'l>(pub(super) &'l [Posting]);
 
 impl Cursor<'_> {
-    /// The posting of a place. Places are asked for in descending order.
+    /// Returns a slot's posting. Slots must be requested in descending order.
     pub(super) fn seek(&mut self, asked: u32) -> Option<Posting> {
         let (list, mut step) = (self.0, 1);
         while step <= list.len() && place(list[list.len() - step]) > asked {

@@ -1,13 +1,9 @@
-//! The search index of the SQLite backend: in memory, derived from the rows, never written.
+//! The in-memory search index of the SQLite backend.
 //!
-//! ```text
-//! rows ─ open ─► places (one for each entity, in the order of registration) + lists (term ─► places)
-//! writer ─ commit ─► apply ─► answer              whoever was answered is found from then on
-//! ```
-//! Nothing can be lost with it: it is made anew from the `terms` of every row when the file is opened, and a
-//! crash leaves rows only. A renewed record touches its place, not the lists. What is gone keeps its place
-//! until half of all are gone. Why no library and no FTS5: `docs/decisions/008-search-index-in-memory.md`.
-//! Not here: how matches are found (`find`), how they are ranked ([`super::rank`]).
+//! The index is rebuilt from each row's `terms` on open, so a crash cannot corrupt it. Each entity
+//! has a slot in registration order. A renewal updates only the slot, and deleted slots are
+//! compacted once they make up half of the total. Writes are acknowledged after indexing. See
+//! `docs/decisions/008-search-index-in-memory.md`; ranking is in [`super::rank`].
 
 mod find;
 mod lists;
@@ -22,15 +18,15 @@ use crate::limits::ENTITIES_MAX;
 
 const _: () = assert!(ENTITIES_MAX < 1 << PLACE_BITS);
 
-/// Places are renumbered when this many are empty and half of all are.
+/// Minimum deleted slots before compaction.
 const GONE_MIN: usize = 1_024;
 
-/// What matching and ranking read of one entity.
+/// The fields of an entity that matching and ranking need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Place {
-    /// Of its row; ascends with the places.
+    /// The row number, which increases with the slot number.
     pub(crate) seq: i64,
-    /// The beginning of its node ID: the order of those with one score.
+    /// A prefix of the node ID, used to break ties.
     pub(crate) tie: u64,
     pub(crate) issued: Wall,
     pub(crate) expires: Wall,
@@ -44,36 +40,35 @@ impl Place {
     }
 }
 
-/// What one write changed.
+/// An index update caused by a write.
 #[derive(Clone, Debug)]
 pub(crate) enum Change {
-    /// A row is there, or has another record.
+    /// A row was inserted or has a new record.
     Row(Place),
-    /// What an entity is known by is no longer `old`.
+    /// The entity's search terms changed.
     Terms { seq: i64, old: Terms, new: Terms },
     /// A newer heartbeat.
     Heartbeat { seq: i64, at: Wall },
-    /// The row is gone.
+    /// The row was deleted.
     Gone { seq: i64 },
 }
 
-/// A place, and what only the index knows of it.
+/// An entity's entry in the index.
 #[derive(Clone, Copy)]
 struct Slot {
     place: Place,
-    /// Words of its listing.
+    /// The word count of its listing.
     length: u16,
     gone: bool,
 }
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct Index {
     slots: Vec<Slot>,
-    /// Slots that are gone.
+    /// The number of deleted slots.
     gone: usize,
     lists: Lists,
-    /// For the beginnings of words.
+    /// The sorted vocabulary, for prefix search.
     words: BTreeSet<Box<str>>,
 }
 
@@ -83,16 +78,16 @@ impl std::fmt::Debug for Index {
     }
 }
 
-/// Terms of new entities, to be sorted: each list is then visited once for all of them, and in order.
+/// Buffers the terms of new entities, so that each posting list is updated once.
 #[derive(Default)]
 struct PendingTerms {
-    /// Term, posting, where its word stands in `text`; no word: a facet.
+    /// Term, posting and the word's range in `text`, which is empty for a facet.
     terms: Vec<(u64, lists::Posting, u32, u32)>,
     text: String,
 }
 
 impl Index {
-    /// Takes over many changes, in their order.
+    /// Applies changes in order.
     pub(crate) fn apply_all(&mut self, changes: impl Iterator<Item = Change>) {
         let mut gathered = PendingTerms::default();
         for change in changes {
@@ -142,7 +137,6 @@ impl Index {
         }
     }
 
-    /// Takes over what a transaction changed.
     pub(crate) fn apply(&mut self, change: Change) {
         match change {
             Change::Row(place) => self.row(place),
@@ -207,7 +201,7 @@ impl Index {
         });
     }
 
-    /// What is not the same in an index of the same rows.
+    /// Describes the first difference from another index, if any.
     pub(crate) fn difference(&self, other: &Self) -> Option<String> {
         let there = |index: &Self| {
             let slots = index.slots.iter().filter(|slot| !slot.gone);
@@ -228,7 +222,7 @@ impl Index {
             .map(|word| format!("{word:?}"))
     }
 
-    /// Closes the gaps that the gone have left.
+    /// Compacts deleted slots.
     fn renumber(&mut self) {
         let mut next = 0;
         let number = |slot: &Slot| {

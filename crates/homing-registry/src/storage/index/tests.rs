@@ -1,4 +1,4 @@
-//! The index against a plain list of the same entities, under changes in any order.
+//! Compares the index with a simple model under random changes.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +48,7 @@ impl Model {
 struct World {
     rng: ChaCha8Rng,
     index: Index,
-    /// Not yet taken over.
+    /// Changes not yet applied to the index.
     changes: Vec<Change>,
     model: BTreeMap<i64, Model>,
     next: i64,
@@ -103,7 +103,7 @@ impl World {
         }
     }
 
-    /// One by one or together: it makes no difference.
+    /// Applies pending changes singly or as a batch, which must be equivalent.
     fn take_over(&mut self) {
         let changes = std::mem::take(&mut self.changes).into_iter();
         match self.below(2) {

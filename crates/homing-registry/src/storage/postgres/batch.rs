@@ -1,5 +1,5 @@
-//! One transaction: everything that is known of its identities is read at once, decided in memory in the
-//! order of the jobs, and written at once (`save`). The ledger's lock, taken first, keeps others out.
+//! A write transaction: locks the ledger, loads the affected rows, applies the jobs in memory and
+//! saves the result in bulk.
 
 use std::collections::BTreeMap;
 
@@ -20,17 +20,17 @@ use crate::storage::{ChangeKind, Put, Registration, StorageError};
 
 pub(super) type Outcome<T> = Result<T, Failure>;
 
-/// Numbers that were given last.
+/// The last allocated numbers.
 #[derive(Clone, Copy)]
 pub(super) struct Ledger {
     pub(super) entities: i64,
     pub(super) versions: i64,
     pub(super) changes: i64,
-    /// Entities and floors.
+    /// The number of entities and floors.
     pub(super) known: i64,
 }
 
-/// What is known of one identity, and what it shall become.
+/// The working copy of an entity.
 pub(super) struct State {
     pub(super) seq: i64,
     pub(super) head: Head,
@@ -77,7 +77,7 @@ pub(super) struct Batch<'c> {
 }
 
 impl<'c> Batch<'c> {
-    /// Takes the ledger; whoever holds it writes alone.
+    /// Locks the ledger row, which excludes other writers.
     pub(super) async fn begin(
         connection: &'c mut PgConnection,
         verified: &'c Verified,
@@ -107,7 +107,7 @@ impl<'c> Batch<'c> {
         })
     }
 
-    /// Reads what is known of everybody that the jobs are about.
+    /// Loads the state of every identity that the jobs affect.
     pub(super) async fn load<'w>(&mut self, works: impl Iterator<Item = &'w Work>) -> Outcome<()> {
         let mut ids = Vec::new();
         for work in works {
@@ -308,8 +308,8 @@ impl<'c> Batch<'c> {
         }
     }
 
-    /// Stores the card that came, keeps the one that still fits, drops another. Whether the present
-    /// listing still holds: nothing came, and the record says of its card and itself what it said.
+    /// Stores a new card or drops one that no longer matches. Returns whether the listing is still
+    /// valid, which requires an unchanged card, name and tags.
     fn exchange_card(&mut self, state: &mut State, registration: &Registration) -> bool {
         let record = &registration.record;
         if let Some(card) = matching_card(record, registration.card.as_ref()) {
@@ -329,7 +329,7 @@ impl<'c> Batch<'c> {
         self.cards.insert(state.seq, Some(card.clone()));
     }
 
-    /// Writes a listing, and what the index has of it if that differs.
+    /// Sets the listing and updates the index entry if it changed.
     fn describe(&mut self, state: &mut State, listing: Listing) {
         state.dirty = true;
         let name = state.record.name.as_ref().map(ToString::to_string);
@@ -354,7 +354,7 @@ impl<'c> Batch<'c> {
         }
     }
 
-    /// The same record came again: perhaps with the card that was missing.
+    /// Stores the missing card if a repeated registration includes it.
     fn complete(&mut self, registration: &Registration) {
         let Some(card) = matching_card(&registration.record, registration.card.as_ref()) else {
             return;
@@ -380,7 +380,7 @@ impl<'c> Batch<'c> {
     }
 }
 
-/// The card, if it is the one that the record names.
+/// Returns the card if it matches the record's digest.
 fn matching_card<'c>(record: &Record, card: Option<&'c StoredCard>) -> Option<&'c StoredCard> {
     let named = record.card.as_ref()?;
     card.filter(|card| card.sha256 == named.sha256 && !record.is_withdrawn())

@@ -1,12 +1,12 @@
-//! The PostgreSQL backend: several registries over one database.
+//! The PostgreSQL backend, which several registries can share.
 //!
 //! ```text
 //! instance A ─ writer ─┐ ledger row (one writer at a time,   ┌ pool ─ reads, searches
 //! instance B ─ writer ─┴ many jobs in each transaction) ─ DB ┴ heartbeats (rows of their own)
 //! ```
-//! Which record wins is decided under the ledger's lock, so instances cannot lose each other's updates, and
-//! numbers of changes, entities and versions become visible in their order. A lost connection is an error
-//! that may be tried again; the pool connects anew. CockroachDB and YugabyteDB: see `schema`. Not tried there.
+//! Writers hold the ledger lock, so no update is lost and allocated numbers become visible in
+//! order. The pool reconnects after a lost connection. CockroachDB and YugabyteDB are untested; see
+//! `schema`.
 
 mod batch;
 mod read;
@@ -37,7 +37,7 @@ use crate::entity::{Entity, StoredCard};
 use crate::limits::IMPORT_MAX;
 use crate::listing::Listing;
 
-/// Connections of one instance.
+/// Pool size per instance.
 const CONNECTIONS_MAX: u32 = 10;
 /// How long a request waits for a connection.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -51,12 +51,11 @@ pub struct PostgresStorage {
 }
 
 impl PostgresStorage {
-    /// Connects and brings the schema up to date. `url` as libpq knows it:
-    /// `postgres://user:password@host:5432/database?sslmode=verify-full`.
+    /// Connects to a libpq-style URL and migrates the schema.
     ///
     /// # Errors
-    /// [`StorageError::Database`] when the URL is none or nobody answers, [`StorageError::Newer`] for the
-    /// database of a newer version. Neither repeats the URL, which may hold a password.
+    /// [`StorageError::Database`] for an invalid URL or unreachable server, [`StorageError::Newer`]
+    /// for an unsupported schema. Errors omit the URL, which may contain a password.
     pub async fn connect(url: &str) -> Result<Self, StorageError> {
         let options = PgConnectOptions::from_str(url)
             .map_err(|_| damaged("invalid PostgreSQL URL; expected postgres://host/name"))?;
@@ -117,7 +116,7 @@ fn failed(error: &sqlx::Error) -> StorageError {
     }
 }
 
-/// Whether the database gave a transaction up so that another could go on (class 40).
+/// Returns whether the error is a serialisation failure or deadlock.
 fn is_conflict(error: &sqlx::Error) -> bool {
     let code = error.as_database_error().and_then(|e| e.code());
     code.is_some_and(|code| code == "40001" || code == "40P01")

@@ -1,4 +1,4 @@
-//! Reading: entities, versions, counts, changes.
+//! Queries for entities, versions, counts and changes.
 
 use std::collections::BTreeMap;
 
@@ -13,19 +13,18 @@ use crate::storage::cursor::List;
 use crate::storage::rows::{self, int};
 use crate::storage::{Change, Count, Cursor, Page, StorageError, Summary, Totals, Version};
 
-/// Changes, categories or tags of one answer.
+/// Maximum changes, categories or tags per query.
 const ANSWER_MAX: u32 = 10_000;
 
-/// The columns that `entity_of` reads, in its order.
+/// The columns that [`Raw::of`] reads, in order.
 const COLUMNS: &str = "c.record, c.listing, e.source, e.registered, e.updated, e.heartbeat,
   k.sha256, k.fetched, k.bytes, e.seq, w.profile";
-/// Where they come from.
 const TABLES: &str = "entities e JOIN contents c ON c.seq = e.seq
   LEFT JOIN cards k ON k.seq = e.seq LEFT JOIN words w ON w.seq = e.seq";
 
 type Outcome<T> = Result<T, StorageError>;
 
-/// A query whose text is put together of our own constants; what users say is only ever bound.
+/// Wraps SQL assembled from constants. User input must be bound, never interpolated.
 pub(super) fn dynamic_statement<'q>(sql: String) -> Statement<'q> {
     statement(AssertSqlSafe(sql))
 }
@@ -54,7 +53,7 @@ impl PostgresStorage {
         self.all(query).await?.pop().ok_or_else(|| failed(&sqlx::Error::RowNotFound))
     }
 
-    /// The entity of a row, its place in the order of registration, and its profile.
+    /// Decodes a row into its row number, entity and profile.
     pub(super) fn entity_of(&self, row: &PgRow) -> Outcome<(i64, Entity, Vec<u8>)> {
         let card = match column::<Option<&[u8]>>(row, 6)? {
             Some(sha256) => Some(StoredCard {
@@ -105,7 +104,7 @@ pub(super) async fn by_name(store: &PostgresStorage, now: Now, name: &str) -> Ou
     store.entities(query.bind(name.to_owned()).bind(int(now.wall.0))).await
 }
 
-/// One statement: the present version and those before it belong together.
+/// Reads current and earlier versions in one statement, for a consistent snapshot.
 pub(super) async fn history(
     store: &PostgresStorage,
     id: &NodeId,
@@ -115,7 +114,7 @@ pub(super) async fn history(
     let list = List::versions(id);
     let place = list.place(after)?;
     let wanted = limit.clamp(1, PAGE_MAX.min(HISTORY_MAX)) as usize;
-    // What is archived later gets a higher number than the present one's place and is not shown again.
+    // Versions archived later get numbers beyond the cursor, so they are not repeated.
     let sql = "SELECT * FROM (
           SELECT (SELECT versions + 1 FROM ledger) AS id, c.record, e.updated AS received, e.source
           FROM entities e JOIN contents c ON c.seq = e.seq WHERE e.node_id = $1
@@ -141,7 +140,7 @@ pub(super) async fn history(
     Ok(Page { items: rows.iter().map(version).collect::<Outcome<_>>()?, next })
 }
 
-/// Counted of what is kept, less what has expired and waits for the sweep.
+/// Returns the stored counts minus entities that have expired but are not swept yet.
 pub(super) async fn counts(
     store: &PostgresStorage,
     now: Now,
@@ -156,7 +155,7 @@ pub(super) async fn counts(
         let counted = rows::counted(&rows::listing_of(column(&row, 0)?)?).into_iter();
         counted.filter(|(k, _)| *k == kind).for_each(|(_, n)| *less.entry(n).or_default() += 1);
     }
-    // Whatever is among the first after the subtraction was among the first `limit + less` before.
+    // The top `limit` after subtracting are within the top `limit + less` before.
     let sql = "SELECT name, count FROM counts WHERE kind = $1 ORDER BY count DESC, name LIMIT $2";
     let wanted = (limit + less.len()) as i64;
     let mut alive = Vec::new();

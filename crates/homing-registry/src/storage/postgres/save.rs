@@ -1,4 +1,4 @@
-//! The end of a transaction: everything that changed, one statement for each table.
+//! Saves a batch with one statement per table.
 
 use homing_base::{NodeId, Now};
 use sqlx::Row;
@@ -10,7 +10,7 @@ use crate::storage::rows::{self, int};
 use crate::storage::words::Indexed;
 use crate::storage::{ChangeKind, Swept};
 
-/// Entities that one transaction sweeps of each kind.
+/// Maximum expired entities, and maximum tombstones, swept per transaction.
 const SWEEP_MAX: i64 = 1_000;
 
 impl Batch<'_> {
@@ -230,9 +230,9 @@ impl Batch<'_> {
         Ok(())
     }
 
-    /// What has expired leaves a floor; tombstones leave when what they withdrew is dead.
+    /// Replaces expired entities with floors and deletes obsolete tombstones.
     pub(super) async fn sweep(&mut self, now: Now) -> Outcome<(Swept, bool)> {
-        // What came before in this transaction must be seen by the statements below.
+        // The statements below must see the earlier jobs of this batch.
         self.save().await?;
         let at = int(now.wall.0);
         let sql = "SELECT e.seq, e.node_id, e.sequence, e.until, c.listing
@@ -294,7 +294,7 @@ impl Batch<'_> {
     }
 }
 
-/// Tokens with the weight of their field (A: strong, D: weak, none: facets); every one is `[a-z0-9_]+`.
+/// Formats `[a-z0-9_]+` tokens with weight A (strong), D (weak) or none (facets).
 fn tsvector(indexed: &Indexed) -> String {
     let strong = indexed.strong.split(' ').filter(|t| !t.is_empty()).map(|t| format!("{t}:1A"));
     let weak = indexed.weak.split(' ').filter(|t| !t.is_empty()).map(|t| format!("{t}:1"));

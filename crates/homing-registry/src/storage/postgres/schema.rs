@@ -1,9 +1,9 @@
 //! Tables and migrations of the PostgreSQL backend.
 //!
-//! Instances start at the same time: each takes one advisory lock, then brings the schema up to date in one
-//! transaction. What is renewed often (`entities`) lies apart from what is indexed (`words`): a renewed record
-//! then does not touch the inverted index. CockroachDB has GIN over tsvector since 23.1 and takes the lock for
-//! granted: let one instance start first there. YugabyteDB knows advisory locks since 2025.1.
+//! An advisory lock serialises the migrations of instances that start together. `entities` is
+//! separate from `words` so that renewals do not touch the inverted index. CockroachDB (GIN over
+//! tsvector since 23.1) ignores the lock, so start one instance first. YugabyteDB supports advisory
+//! locks since 2025.1.
 
 use sqlx::{Executor, PgPool, Row};
 
@@ -14,7 +14,7 @@ use crate::storage::StorageError;
 /// The schema that this version writes.
 pub const SCHEMA_VERSION: i64 = MIGRATIONS.len() as i64;
 
-/// `homing r` as a number: no other program locks it by accident.
+/// The advisory lock ID: `homing r` in ASCII, which other programs are unlikely to use.
 const LOCK: i64 = 0x686f_6d69_6e67_2072;
 
 const MIGRATIONS: &[&str] = &["

@@ -1,7 +1,7 @@
-//! Pages and searches. What is asked and how it is ranked is decided in `rank`; here it is fetched.
+//! Fetches pages and search candidates; `rank` defines matching and scoring.
 //!
-//! A query reaches PostgreSQL as a bound `tsquery` of quoted tokens of `[a-z0-9_]`: no operator, weight or
-//! prefix mark of the user's gets through. Statements of one search see what was committed before each.
+//! Queries are bound as a `tsquery` of quoted `[a-z0-9_]` tokens, so users cannot inject operators.
+//! The statements of one search do not share a snapshot.
 
 use std::collections::BTreeSet;
 
@@ -35,7 +35,7 @@ const DIALECT: Dialect = Dialect {
 
 type Outcome<T> = Result<T, StorageError>;
 
-/// An expression in the language of `tsquery`.
+/// Formats an expression as a `tsquery`.
 fn tsquery(expression: &Expression) -> String {
     let term = |t: &Term| {
         let mark = match (t.prefix, t.strong) {
@@ -59,8 +59,8 @@ fn tsquery(expression: &Expression) -> String {
     parts.join(" & ")
 }
 
-/// Rows of an expression under a status: `$1` the expression, `$2` now, `$3` the oldest heartbeat of an
-/// active entity, `$4` a limit. Every one is named, so that every one has a type.
+/// Builds the `FROM` and `WHERE` clauses. `$1` is the expression, `$2` the time, `$3` the heartbeat
+/// cutoff and `$4` the limit. Unused parameters are mentioned so that they have a type.
 fn from(expression: &Expression, status: Option<Status>) -> String {
     let condition = match status {
         None => "e.withdrawn = FALSE AND e.expires > $2",
@@ -117,7 +117,7 @@ impl Search<'_> {
         }
     }
 
-    /// Entities with each word, dead ones included: weights, not answers.
+    /// Returns document frequencies for weighting, counting expired entities too.
     async fn frequencies(&self, words: &[Word]) -> Outcome<Vec<u64>> {
         let texts: Vec<_> =
             words.iter().map(|w| tsquery(&Expression::of([w], &[], false))).collect();
@@ -152,7 +152,7 @@ impl Search<'_> {
         Ok(count.unsigned_abs())
     }
 
-    /// What the query means: the expression and how many entities it fits.
+    /// Chooses AND, or OR if that matches nothing, and counts the matches.
     async fn meaning(
         &self,
         words: &[Word],
@@ -221,7 +221,7 @@ impl Search<'_> {
         Ok(candidate)
     }
 
-    /// Places behind the ranked ones, in the order of the index.
+    /// Returns the matches after the ranked ones, in index order.
     async fn rest(
         &self,
         expression: &Expression,
@@ -245,7 +245,6 @@ impl Search<'_> {
     }
 }
 
-/// Finds entities.
 pub(super) async fn search(store: &PostgresStorage, now: Now, query: &Query) -> Outcome<Hits> {
     let search = Search { store, now, status: query.filter.status };
     let words = search.weighted(&query.text).await?;
@@ -254,7 +253,7 @@ pub(super) async fn search(store: &PostgresStorage, now: Now, query: &Query) -> 
     if total == 0 {
         return Ok(Hits { hits: Vec::new(), total });
     }
-    // A measure for weights: an upper bound that costs nothing.
+    // A cheap upper bound is good enough for weighting.
     let entities: i64 = column(&store.one(statement("SELECT entities FROM ledger")).await?, 0)?;
     let ranking = Ranking::new(now, words, entities.unsigned_abs());
     let ranked = ranking.sort(search.candidates(&expression, total).await?);
@@ -271,7 +270,7 @@ pub(super) async fn search(store: &PostgresStorage, now: Now, query: &Query) -> 
     let mut found = search.entities(&seqs).await?;
     let mut hits = Vec::with_capacity(shown.len());
     for (seq, score) in shown {
-        // Swept between two statements: one hit less.
+        // Skip an entity that was swept between statements.
         let Some(place) = found.iter().position(|(s, ..)| *s == seq) else { continue };
         let (_, entity, profile) = found.swap_remove(place);
         let mut score = score.unwrap_or_else(|| ranking.score_of(seq, &entity, &profile));
@@ -281,7 +280,7 @@ pub(super) async fn search(store: &PostgresStorage, now: Now, query: &Query) -> 
     Ok(Hits { hits, total })
 }
 
-/// A page in the order of registration.
+/// Returns a page in registration order.
 pub(super) async fn page(
     store: &PostgresStorage,
     now: Now,
@@ -295,7 +294,7 @@ pub(super) async fn page(
     let search = Search { store, now, status: filter.status };
     let expression = Expression { facets: words::facet_groups(filter), ..Expression::default() };
     let from = from(&expression, filter.status);
-    // The place is a number of ours.
+    // Interpolating an integer is safe.
     let sql = format!("SELECT e.seq {from} AND e.seq > {place} ORDER BY e.seq LIMIT $4");
     let rows = search.rows(sql, &tsquery(&expression), wanted as i64 + 1).await?;
     let seqs: Result<Vec<i64>, _> = rows.iter().map(|row| row.try_get(0)).collect();

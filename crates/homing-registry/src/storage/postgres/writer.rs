@@ -1,11 +1,8 @@
-//! The writer of one instance: a task that gathers what waits into one transaction.
+//! The writer task, which commits up to 512 queued jobs per transaction.
 //!
-//! ```text
-//! put, put, set_card … ─► queue ─► BEGIN · lock the ledger · all that wait, ≤ 512, set by set · COMMIT ─► answers
-//! ```
-//! Instances take turns by the ledger's row lock; each turn carries many jobs. Nobody is answered before the
-//! commit. A transaction that the database gave up (40001, 40P01) is tried again; if a job fails, each is tried
-//! alone. After a lost connection the callers hear that they may try again: to put a record twice is harmless.
+//! Instances take turns through the ledger's row lock, and callers get their results after the
+//! commit. Conflicts (40001, 40P01) are retried. If a job fails, each job is retried separately.
+//! After a lost connection, callers can safely repeat the write.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,16 +18,16 @@ use crate::listing::Listing;
 use crate::storage::verified::Verified;
 use crate::storage::{Put, Registration, StorageError, Swept};
 
-/// Jobs that may wait; then callers wait for room.
+/// Queue capacity; callers block when it is full.
 const QUEUE_MAX: usize = 2_048;
-/// Jobs of one transaction.
+/// Maximum jobs per transaction.
 const GROUP_MAX: usize = 512;
-/// How often a transaction that the database gave up is tried.
+/// Maximum attempts after transaction conflicts.
 const TRIES_MAX: u32 = 6;
 /// Keeps a connection that went silent from blocking all later writes.
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What is to be written.
+/// A write request.
 pub(super) enum Work {
     Put(Now, Box<Registration>),
     Import(Now, Vec<Registration>),
@@ -38,7 +35,7 @@ pub(super) enum Work {
     Sweep(Now),
 }
 
-/// What became of it.
+/// The result of a write.
 pub(super) enum Answer {
     Put(Result<Put, StorageError>),
     Import(Vec<Result<Put, StorageError>>),
@@ -51,7 +48,7 @@ struct Job {
     reply: oneshot::Sender<Result<Answer, StorageError>>,
 }
 
-/// The queue of the task; the task ends with the last of its senders.
+/// A handle to the writer task, which ends when the last handle is dropped.
 #[derive(Clone, Debug)]
 pub(super) struct Writer(mpsc::Sender<Job>);
 
@@ -62,7 +59,7 @@ impl Writer {
         Self(jobs)
     }
 
-    /// Writes; durable on return.
+    /// Performs a write and waits until it is durable.
     pub(super) async fn write(&self, work: Work) -> Result<Answer, StorageError> {
         let (reply, answer) = oneshot::channel();
         self.0.send(Job { work, reply }).await.map_err(|_| gone())?;
@@ -131,7 +128,7 @@ impl Worker {
         }
     }
 
-    /// All of it or nothing: dropped before the commit, the transaction is rolled back.
+    /// Applies the jobs atomically; dropping the future before the commit rolls back.
     async fn transaction(
         &self,
         connection: &mut PgConnection,
@@ -155,7 +152,7 @@ impl Worker {
 
 fn answer(jobs: impl IntoIterator<Item = Job>, answers: Vec<Answer>) {
     for (job, answer) in jobs.into_iter().zip(answers) {
-        // Whoever asked may have left; what was written stays.
+        // The write stays committed even if the caller is gone.
         let _ = job.reply.send(Ok(answer));
     }
 }
@@ -164,9 +161,9 @@ fn refuse(job: Job, error: &StorageError) {
     let _ = job.reply.send(Err(error.clone()));
 }
 
-/// Why a transaction did not happen.
+/// The reason a transaction failed.
 pub(super) enum Failure {
-    /// The database wants it tried again.
+    /// A conflict that should be retried.
     Conflict(StorageError),
     Error(StorageError),
 }

@@ -1,7 +1,7 @@
-//! One transaction: what each job changes. Sweeping is in `sweep`, the index at the end in `finish`.
+//! Applies jobs inside a write transaction; see also `sweep` and `finish`.
 //!
-//! Rows change at once, the index after the commit. What is counted (categories, tags) is summed up and
-//! written once. An entity whose words did not change (the rule when a record is renewed) keeps its terms.
+//! Rows change immediately and the index after the commit. Tag and category counts are accumulated
+//! and written once. A renewal with an unchanged listing keeps its terms.
 
 use std::collections::BTreeMap;
 
@@ -21,10 +21,10 @@ use crate::storage::terms::{Entry, Terms};
 use crate::storage::verified::Verified;
 use crate::storage::{ChangeKind, Put, Registration, StorageError};
 
-/// Sizes that the writer keeps in mind.
+/// Row counts cached by the writer.
 #[derive(Clone, Debug)]
 pub(super) struct Sizes {
-    /// Entities and floors.
+    /// The number of entities and floors.
     pub(super) known: u64,
 }
 
@@ -36,11 +36,11 @@ impl Sizes {
     }
 }
 
-/// The present row of an identity.
+/// The current row of an identity.
 struct Row {
     seq: i64,
     head: Head,
-    /// Digest of what the index has; nothing for a tombstone.
+    /// The digest of the index entry, or `None` for a tombstone.
     indexed: Option<Vec<u8>>,
     updated: i64,
     source: i16,
@@ -51,7 +51,7 @@ pub(super) struct Batch<'t> {
     pub(super) transaction: &'t Transaction<'t>,
     verified: &'t Verified,
     pub(super) sizes: Sizes,
-    /// What the index learns after the commit.
+    /// Index updates to apply after the commit.
     pub(super) changes: Vec<Change>,
     pub(super) counts: BTreeMap<(char, String), i64>,
     /// Whether the list of changes has grown.
@@ -98,7 +98,7 @@ impl<'t> Batch<'t> {
         statement.execute(params).map_err(|e| failed(&e))
     }
 
-    /// The inner error is the record's fault and changes nothing.
+    /// Stores a record. The inner error rejects the record without failing the transaction.
     fn admit_and_put(&mut self, now: Now, prepared: &Prepared) -> Outcome<Outcome<Put>> {
         match decide::admit(now, &prepared.registration.record) {
             Ok(()) => self.put(now, prepared).map(Ok),
@@ -295,7 +295,7 @@ impl<'t> Batch<'t> {
             "INSERT INTO history (entity, record, received, source) VALUES (?1, ?2, ?3, ?4)",
             params![row.seq, previous.bytes(), row.updated, row.source],
         )?;
-        // The present version is one of them.
+        // The current version counts towards the limit.
         self.execute(
             "DELETE FROM history WHERE entity = ?1 AND id <=
                (SELECT id FROM history WHERE entity = ?1 ORDER BY id DESC LIMIT 1 OFFSET ?2)",
@@ -304,8 +304,8 @@ impl<'t> Batch<'t> {
         Ok(())
     }
 
-    /// Stores the card that came, keeps the one that still fits, drops another. Whether the present
-    /// listing still holds: nothing came, and the record says of its card and itself what it said.
+    /// Stores a new card or drops one that no longer matches. Returns whether the listing is still
+    /// valid, which requires an unchanged card, name and tags.
     fn keep_card(
         &mut self,
         seq: i64,
@@ -338,7 +338,7 @@ impl<'t> Batch<'t> {
         self.write_listing(row, &registration.listing, listing, entry.as_ref())
     }
 
-    /// Writes a listing and what the index has of it, if it differs.
+    /// Writes the listing and its index entry if they changed.
     fn write_listing(
         &mut self,
         row: &Row,
@@ -374,7 +374,7 @@ impl<'t> Batch<'t> {
         statement.query_row([seq], |r| r.get(0)).map(Terms).map_err(|e| failed(&e))
     }
 
-    /// The same record came again: perhaps with the card that was missing.
+    /// Stores the missing card if a repeated registration includes it.
     fn complete(&mut self, row: &Row, prepared: &Prepared) -> Outcome<()> {
         let registration = &prepared.registration;
         let Some(card) = matching_card(&registration.record, registration.card.as_ref()) else {
@@ -468,7 +468,7 @@ impl<'t> Batch<'t> {
     }
 }
 
-/// What the index reads of a row.
+/// Extracts the fields that the index needs.
 fn place_of(seq: i64, record: &Record, heartbeat: Option<Wall>) -> Place {
     Place {
         seq,
@@ -480,7 +480,7 @@ fn place_of(seq: i64, record: &Record, heartbeat: Option<Wall>) -> Place {
     }
 }
 
-/// The card, if it is the one that the record names.
+/// Returns the card if it matches the record's digest.
 fn matching_card<'c>(record: &Record, card: Option<&'c StoredCard>) -> Option<&'c StoredCard> {
     let named = record.card.as_ref()?;
     card.filter(|card| card.sha256 == named.sha256 && !record.is_withdrawn())

@@ -1,4 +1,4 @@
-//! The end of a transaction: the counts, the bound on changes.
+//! Completes a batch by writing the counts and pruning the change log.
 
 use rusqlite::params;
 

@@ -1,11 +1,10 @@
-//! The index that goes with an open file: made from the rows by a thread of its own, which then keeps it.
+//! The thread that builds the search index from a snapshot and keeps it up to date.
 //!
 //! ```text
 //! open ─► indexer: rows of one snapshot ─► what was committed meanwhile ─► ready ─► each commit ─► answer
 //! ```
-//! Opening does not wait for it: whoever asks by key is answered at once, searches wait until it is ready. A
-//! write is answered when the index has it, so that it is found from then on; before the index is ready that
-//! holds anyway. While one commit is indexed the writer is at the next.
+//! Lookups by key work while the index is loading; searches wait for it. An acknowledged write is
+//! always visible to later searches. Indexing one commit overlaps with writing the next.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,27 +23,27 @@ use crate::storage::rows;
 use crate::storage::terms::Terms;
 use crate::storage::verified::{Verified, damaged};
 
-/// Changes that are taken over while searches wait.
+/// Changes applied per write lock, which blocks searches.
 const APPLY_MAX: usize = 2_048;
 /// Rows whose terms are sorted together.
 const LOAD_MAX: usize = 4_096;
 
-/// The index, as searches read it.
+/// The index as shared with readers.
 #[derive(Debug, Default)]
 pub(super) struct SharedIndex {
     index: OnceLock<Result<RwLock<Index>, StorageError>>,
-    /// Nobody waits for it any more.
+    /// Set to cancel loading.
     closed: AtomicBool,
     loaded: tokio::sync::watch::Sender<bool>,
 }
 
-/// What is done when the index has a commit.
+/// A function to run once a commit is indexed.
 type Callback = Box<dyn FnOnce() + Send>;
 
-/// The thread that keeps the index. Dropped: what was committed is taken over, then the thread ends.
+/// A handle to the indexer thread. Dropping it drains the queue and joins the thread.
 #[derive(Debug)]
 pub(super) struct Indexer {
-    /// Whether the index is ready. Held while something is sent, so that what is sent before is in it then.
+    /// Whether loading has finished. Locked while sending, so that no commit misses the switch.
     ready: Arc<Mutex<bool>>,
     commits: Option<Sender<(Vec<Change>, Callback)>>,
     live: Arc<SharedIndex>,
@@ -57,7 +56,7 @@ impl SharedIndex {
         let _ = self.loaded.subscribe().wait_for(|loaded| *loaded).await;
     }
 
-    /// Waits until it is ready.
+    /// Locks the index for reading, blocking until it is loaded.
     pub(super) fn read(&self) -> Outcome<RwLockReadGuard<'_, Index>> {
         match self.index.wait() {
             Ok(index) => {
@@ -71,13 +70,13 @@ impl SharedIndex {
         let Some(Ok(index)) = self.index.get() else { return };
         let mut changes = changes.into_iter().peekable();
         while changes.peek().is_some() {
-            // A panic in a change would leave it poisoned: searches then fail, nothing else does.
+            // A poisoned lock fails searches but nothing else.
             let Ok(mut index) = index.write() else { return };
             index.apply_all(changes.by_ref().take(APPLY_MAX));
         }
     }
 
-    /// Whether the index is the one that the rows would give.
+    /// Compares the index with one rebuilt from the rows.
     pub(super) fn check(&self, connection: &Connection) -> Outcome<()> {
         let rebuilt = load(connection, &AtomicBool::new(false))?;
         match self.read()?.difference(&rebuilt) {
@@ -90,10 +89,10 @@ impl SharedIndex {
 }
 
 impl Indexer {
-    /// Begins to read the rows of `path` as they are now.
+    /// Starts loading from a snapshot of the database.
     pub(super) fn start(path: &Path) -> Outcome<Self> {
         let connection = schema::open_reader(path)?;
-        // From here on the connection sees this moment; what comes later is sent.
+        // Pin the snapshot now; later commits arrive through the channel.
         let snapshot = "BEGIN; SELECT count(*) FROM (SELECT 1 FROM entities LIMIT 1)";
         connection.execute_batch(snapshot).map_err(|e| failed(&e))?;
         let (commits, queue) = channel();
@@ -110,11 +109,11 @@ impl Indexer {
         self.live.clone()
     }
 
-    /// Hands over what was committed; `then` is done when whoever searches will find it.
+    /// Queues committed changes and calls `then` once searches will see them.
     pub(super) fn take(&self, changes: Vec<Change>, then: impl FnOnce() + Send + 'static) {
         let ready = self.ready.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(commits) = &self.commits else { return };
-        // The thread ends before its sender only by a panic: searches fail then, writes do not.
+        // Sending only fails if the indexer panicked, which must not fail writes.
         let unsent = match *ready {
             true => commits.send((changes, Box::new(then))).err().map(|back| back.0.1),
             false => {
@@ -134,7 +133,7 @@ impl Drop for Indexer {
         self.live.closed.store(true, Ordering::Relaxed);
         self.commits = None;
         if let Some(thread) = self.thread.take() {
-            // Whoever waited for one that panicked has been answered already.
+            // After a panic, waiting callers have already been notified.
             let _ = thread.join();
         }
     }
@@ -152,7 +151,7 @@ fn run(
     {
         tracing::error!(%error, "cannot build the search index");
     }
-    // The snapshot keeps the log from being folded in.
+    // Release the snapshot, which blocks WAL checkpoints.
     drop(connection);
     {
         let mut ready = ready.lock().unwrap_or_else(PoisonError::into_inner);
@@ -203,7 +202,7 @@ fn load(connection: &Connection, closed: &AtomicBool) -> Outcome<Index> {
     Ok(index)
 }
 
-/// Writes the terms of every row anew: the step from the schemas before 3.
+/// Recomputes every row's terms for the migration to schema 3.
 pub(super) fn rebuild_terms(transaction: &Transaction<'_>) -> Outcome<()> {
     let verified = Verified::default();
     let sql = "SELECT seq, record, listing FROM entities JOIN contents USING (seq) ORDER BY seq";

@@ -1,12 +1,11 @@
-//! The SQLite backend: one file, one process, nothing to run beside it.
+//! The embedded SQLite backend, for use by a single process.
 //!
 //! ```text
 //! put, set_card, heartbeat, sweep ─► writer (one thread, group commit, WAL, synchronous = FULL) ─► index
 //! everything else ─► one of a few reading connections, on a blocking thread; readers never wait for the writer
 //! ```
-//! A crash at any instruction leaves whole transactions. The index is in memory ([`super::index`]) and is made
-//! from the rows, beside the first answers, when the file is opened; one process has the file.
-//! Not here: several registries over one database (`postgres`).
+//! Transactions are crash-safe. The in-memory index ([`super::index`]) is rebuilt in the background
+//! when the file is opened.
 
 mod batch;
 mod finish;
@@ -39,10 +38,10 @@ use super::{
 use crate::entity::{Entity, StoredCard};
 use crate::listing::Listing;
 
-/// Reading connections, and so reads at one time.
+/// The number of read connections, which limits concurrent reads.
 const READERS: usize = 4;
 
-/// A registry in one file.
+/// Registry storage in an SQLite file.
 #[derive(Debug)]
 pub struct SqliteStorage {
     writer: Writer,
@@ -61,16 +60,16 @@ struct Readers {
 }
 
 impl SqliteStorage {
-    /// Opens or creates the file and brings it up to date.
+    /// Opens or creates the database and migrates its schema.
     ///
     /// # Errors
-    /// [`StorageError::Newer`] for the file of a newer version, [`StorageError::Database`] when it cannot be
-    /// opened or is no database. Nothing is changed then.
+    /// [`StorageError::Newer`] for an unsupported schema, [`StorageError::Database`] if the file
+    /// cannot be opened or is not a database.
     pub fn open(path: impl AsRef<Path>) -> Result<Self, StorageError> {
         Self::open_with_pages_max(path, u32::MAX)
     }
 
-    /// Like [`SqliteStorage::open`], for a file of at most so many pages of 4 KiB; more is
+    /// Opens the database with a limit of `pages` 4 KiB pages, beyond which it is
     /// [`StorageError::Full`].
     ///
     /// # Errors
@@ -88,10 +87,10 @@ impl SqliteStorage {
         Ok(Self { writer, readers, verified, live })
     }
 
-    /// Checks every page, the index and that rows and index agree. Takes seconds on a large file.
+    /// Checks the integrity of the file and the index, which takes seconds on a large file.
     ///
     /// # Errors
-    /// [`StorageError::Database`] says what is wrong.
+    /// [`StorageError::Database`] describes the damage.
     pub async fn check(&self) -> Result<(), StorageError> {
         let (path, live) = (self.readers.path.clone(), self.live.clone());
         let work = move || {

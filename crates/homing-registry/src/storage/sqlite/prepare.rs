@@ -1,5 +1,5 @@
-//! What can be done for a registration before its transaction: words, texts, digests. The writer is one
-//! thread; this is done by whoever asks it, and for imports by every processor.
+//! Computes terms, JSON and digests before a transaction, off the single writer thread. Imports use
+//! all processors.
 
 use homing_base::Record;
 
@@ -11,17 +11,17 @@ use crate::storage::rows;
 use crate::storage::terms::Entry;
 use crate::storage::verified::damaged;
 
-/// Registrations that are worth a thread of their own.
+/// Minimum registrations per thread.
 const SHARE_MIN: usize = 256;
 
-/// A registration, and what the tables will have of it.
+/// A registration with its precomputed column values.
 pub(super) struct Prepared {
     pub(super) registration: Registration,
     pub(super) digest: [u8; 32],
     pub(super) name: Option<String>,
-    /// As text.
+    /// The listing as JSON.
     pub(super) listing: String,
-    /// Nothing for a tombstone: it is not searched for.
+    /// `None` for tombstones, which are not searchable.
     pub(super) entry: Option<Entry>,
 }
 
@@ -38,13 +38,13 @@ impl Prepared {
     }
 }
 
-/// What the index is to have of a record with this listing.
+/// Returns the index entry, unless the record is a tombstone.
 pub(super) fn entry_of(record: &Record, listing: &Listing) -> Option<Entry> {
     let name = record.name.as_ref().map(ToString::to_string);
     (!record.is_withdrawn()).then(|| Entry::of(listing, name.as_deref()))
 }
 
-/// The next transaction of an import; empty: that was all.
+/// Prepares the next batch of an import, which is empty at the end.
 pub(super) async fn next(
     rest: &mut (impl Iterator<Item = Registration> + Send),
 ) -> Outcome<Vec<Prepared>> {

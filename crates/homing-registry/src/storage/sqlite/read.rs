@@ -1,4 +1,4 @@
-//! Reading: entities, versions, counts, changes. Every function runs on a blocking thread.
+//! Blocking queries for entities, versions, counts and changes.
 
 use std::collections::BTreeMap;
 
@@ -13,17 +13,15 @@ use crate::storage::rows::{self, int};
 use crate::storage::verified::{Verified, damaged};
 use crate::storage::{Change, Count, Cursor, Page, StorageError, Summary, Totals, Version};
 
-/// Entities that one name may mean in an answer.
+/// Maximum entities returned for a name.
 const CLAIMANTS_MAX: u32 = 32;
-/// Changes of one answer.
 const CHANGES_PAGE_MAX: u32 = 10_000;
-/// Categories or tags of one answer.
+/// Maximum categories or tags per query.
 const COUNTS_MAX: u32 = 10_000;
 
-/// The columns that `entity_of` reads, in its order.
+/// The columns that [`Raw::of`] reads, in order.
 pub(super) const COLUMNS: &str = "c.record, c.listing, e.source, e.registered, e.updated,
   e.heartbeat, k.sha256, k.fetched, k.bytes";
-/// Where they come from.
 pub(super) const TABLES: &str =
     "entities e JOIN contents c ON c.seq = e.seq LEFT JOIN cards k ON k.seq = e.seq";
 
@@ -33,7 +31,7 @@ const BY_NAME: &str =
 
 type Outcome<T> = Result<T, StorageError>;
 
-/// Reads the row of an entity; the text and signature of what it holds are checked outside of SQLite.
+/// An entity row that has not been parsed or verified yet.
 pub(super) struct Raw {
     record: Vec<u8>,
     listing: String,
@@ -82,7 +80,7 @@ impl Raw {
     }
 }
 
-/// All rows of a query.
+/// Collects all rows of a query.
 pub(super) fn all<T>(
     connection: &Connection,
     sql: &str,
@@ -170,7 +168,7 @@ pub(super) fn history(
     let sql = "SELECT coalesce(max(id), 0) + 1 FROM history";
     let first_after: i64 = snapshot.query_row(sql, [], |r| r.get(0)).map_err(|e| failed(&e))?;
     if place.is_none() {
-        // What is archived later gets a higher number than this place and is not shown again.
+        // Versions archived later get numbers beyond the cursor, so they are not repeated.
         found.push((first_after, present.1, present.2, present.3));
     }
     let sql = "SELECT id, record, received, source FROM history WHERE entity = ?1 AND id < ?2
@@ -194,7 +192,7 @@ fn version(row: &Row<'_>) -> rusqlite::Result<(i64, Vec<u8>, i64, i16)> {
     Ok((row.get(0)?, row.get(1)?, row.get(2)?, row.get(3)?))
 }
 
-/// Counted of what is kept, less what has expired and waits for the sweep.
+/// Returns the stored counts minus entities that have expired but are not swept yet.
 pub(super) fn counts(
     connection: &Connection,
     now: Now,
@@ -211,7 +209,7 @@ pub(super) fn counts(
         let counted = rows::counted(&rows::listing_of(&text)?).into_iter();
         counted.filter(|(k, _)| *k == kind).for_each(|(_, n)| *less.entry(n).or_default() += 1);
     }
-    // Whatever is among the first after the subtraction was among the first `limit + less` before.
+    // The top `limit` after subtracting are within the top `limit + less` before.
     let sql = "SELECT name, count FROM counts WHERE kind = ?1 ORDER BY count DESC, name LIMIT ?2";
     let wanted = (limit + less.len()) as i64;
     let kept: Vec<(String, i64)> =
@@ -266,7 +264,7 @@ pub(super) fn totals(connection: &Connection, now: Now) -> Outcome<Totals> {
     Ok(Totals { entities, withdrawn, cards, changes, evidence })
 }
 
-/// Every page, the terms against the listings, the tables against each other.
+/// Checks page integrity, stored terms and consistency between tables.
 pub(super) fn check(connection: &Connection) -> Outcome<()> {
     let said: String = connection
         .query_row("PRAGMA integrity_check(10)", [], |r| r.get(0))

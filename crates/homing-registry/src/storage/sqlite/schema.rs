@@ -1,8 +1,8 @@
 //! Tables and migrations of the SQLite backend.
 //!
-//! `PRAGMA user_version` counts migrations: version *n* is reached from *n − 1* by `MIGRATIONS[n-1]`, in one
-//! transaction. A newer file is refused, never guessed at. What the index is made from (`entities`, some
-//! 1,000 bytes) lies apart from what only a hit needs (`contents`, `cards`): opening reads no more.
+//! `PRAGMA user_version` counts applied migrations, each of which is one transaction. Newer files
+//! are rejected. `entities` (about 1,000 bytes per row) is separate from `contents` and `cards` so
+//! that building the index reads as little as possible.
 
 use std::path::Path;
 use std::time::Duration;
@@ -15,14 +15,13 @@ use crate::storage::StorageError;
 /// The schema that this version writes.
 pub const SCHEMA_VERSION: i64 = MIGRATIONS.len() as i64;
 
-/// Another process may hold the file for this long (backup tools do).
+/// How long to wait for a lock held by another process, such as a backup tool.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pages that a reading connection keeps in memory, in KiB.
+/// Page cache size per reader.
 const CACHE_KIB: i64 = 8 * 1_024;
-/// Pages that the writing connection keeps: those of one import and the inner pages of every table.
+/// The writer's page cache, sized for one import batch plus all interior pages.
 const WRITER_CACHE_KIB: i64 = 32 * 1_024;
-/// The write-ahead log is folded into the file at this many pages (4 KiB each): a page that many
-/// transactions change is then written once.
+/// WAL checkpoint threshold in 4 KiB pages; high, so that hot pages are written once.
 const CHECKPOINT_PAGES: i64 = 16_384;
 
 const MIGRATIONS: &[&str] = &[
@@ -85,7 +84,7 @@ pub(super) fn open_writer(path: &Path) -> Result<Connection, StorageError> {
     Ok(connection)
 }
 
-/// Opens a connection that only reads.
+/// Opens a read-only connection.
 pub(super) fn open_reader(path: &Path) -> Result<Connection, StorageError> {
     let flags = OpenFlags::SQLITE_OPEN_READ_ONLY | OpenFlags::SQLITE_OPEN_NO_MUTEX;
     let connection = Connection::open_with_flags(path, flags).map_err(|e| failed(&e))?;
@@ -118,7 +117,7 @@ fn migrate(connection: &mut Connection) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// From `version` to the next, whole or not at all.
+/// Applies one migration atomically.
 fn step(connection: &mut Connection, version: i64) -> Result<(), StorageError> {
     let index = usize::try_from(version)
         .map_err(|_| StorageError::Newer { found: version, known: SCHEMA_VERSION })?;

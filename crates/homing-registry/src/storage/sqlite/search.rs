@@ -1,7 +1,6 @@
-//! Pages and searches: the index says which rows in which order, SQLite has them.
+//! Pages and searches: the index selects and orders rows, and SQLite loads them.
 //!
-//! The index learns of a transaction after its commit, so that every row it names was there. One that is gone
-//! or withdrawn by the time it is read is one hit less.
+//! The index is updated after each commit, so rows deleted or withdrawn in between are skipped.
 
 use homing_base::Now;
 use rusqlite::Connection;
@@ -17,7 +16,6 @@ use crate::storage::{Cursor, Filter, Hit, Hits, Page, Query, StorageError};
 
 type Outcome<T> = Result<T, StorageError>;
 
-/// Finds entities.
 pub(super) fn search(
     connection: &Connection,
     verified: &Verified,
@@ -36,7 +34,7 @@ pub(super) fn search(
     Ok(Hits { hits, total: found.total })
 }
 
-/// A page in the order of registration.
+/// Returns a page in registration order.
 pub(super) fn page(
     connection: &Connection,
     verified: &Verified,

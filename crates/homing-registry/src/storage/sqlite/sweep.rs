@@ -1,4 +1,4 @@
-//! Sweeping: what has expired leaves a floor, tombstones leave when what they withdrew is dead.
+//! Replaces expired entities with floors and deletes obsolete tombstones.
 
 use homing_base::Now;
 use rusqlite::params;
@@ -9,7 +9,7 @@ use crate::storage::index::Change;
 use crate::storage::rows::int;
 use crate::storage::{ChangeKind, Swept};
 
-/// Entities that one transaction sweeps of each kind.
+/// Maximum expired entities, and maximum tombstones, swept per transaction.
 const SWEEP_MAX: usize = 1_000;
 
 /// `seq`, node ID, sequence, until.

@@ -1,10 +1,8 @@
-//! The one writer: a thread with the only writing connection, and group commit. Answers come from the indexer.
+//! The writer thread, which commits up to 512 queued jobs with one disk sync.
 //!
-//! ```text
-//! put, put, heartbeat … ──► queue ──► BEGIN IMMEDIATE · all that wait, ≤ 512 · COMMIT (one sync) ──► index ──► answers
-//! ```
-//! Nobody is answered before the commit and before the index has it. If one job fails the whole transaction is rolled back and each job
-//! is tried alone, so that only the culprit hears the error. Not here: what a job does (`batch`).
+//! Callers get their results once the commit is indexed. If a job fails, the transaction is rolled
+//! back and each job is retried separately. A temporary error fails the whole group and is reported
+//! until a probe succeeds. `batch` implements the jobs.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -24,12 +22,12 @@ use crate::storage::index::Change;
 use crate::storage::verified::Verified;
 use crate::storage::{Put, StorageError, Swept};
 
-/// Jobs that may wait; then callers wait for room.
+/// Queue capacity; callers block when it is full.
 const QUEUE_MAX: usize = 2_048;
-/// Jobs of one transaction.
+/// Maximum jobs per transaction.
 const GROUP_MAX: usize = 512;
 
-/// What is to be written.
+/// A write request.
 pub(super) enum Work {
     Put(Now, Box<Prepared>),
     Import(Now, Vec<Prepared>),
@@ -40,12 +38,12 @@ pub(super) enum Work {
     Probe,
 }
 
-/// What became of it.
+/// The result of a write.
 pub(super) enum Answer {
     Put(Result<Put, StorageError>),
     Import(Vec<Result<Put, StorageError>>),
     Kept(bool),
-    /// More is waiting to be swept.
+    /// The flag is set if more rows are due.
     Swept(Swept, bool),
 }
 
@@ -56,7 +54,7 @@ struct Job {
     reply: Reply,
 }
 
-/// The thread and its queue. Dropped: what waits is written, then the thread ends.
+/// A handle to the writer thread. Dropping it drains the queue and joins the thread.
 #[derive(Debug)]
 pub(super) struct Writer {
     jobs: Option<mpsc::Sender<Job>>,
@@ -101,12 +99,12 @@ impl Writer {
         Err(error)
     }
 
-    /// Writes; durable on return.
+    /// Performs a write and waits until it is durable.
     pub(super) async fn write(&self, work: Work) -> Result<Answer, StorageError> {
         self.begin(work).await?.end().await
     }
 
-    /// Puts it into the queue.
+    /// Queues a write without waiting for its result.
     pub(super) async fn begin(&self, work: Work) -> Result<PendingWrite, StorageError> {
         let (reply, answer) = oneshot::channel();
         let jobs = self.jobs.as_ref().ok_or_else(|| gone("the writer is closed"))?;
@@ -117,11 +115,10 @@ impl Writer {
     }
 }
 
-/// What is in the queue or being written.
 pub(super) struct PendingWrite(oneshot::Receiver<Result<Answer, StorageError>>);
 
 impl PendingWrite {
-    /// Waits; durable on return.
+    /// Waits until the write is durable.
     pub(super) async fn end(self) -> Result<Answer, StorageError> {
         self.0.await.map_err(|_| gone("the database writer has stopped"))?
     }
@@ -131,7 +128,7 @@ impl Drop for Writer {
     fn drop(&mut self) {
         self.jobs = None;
         if let Some(thread) = self.thread.take() {
-            // A writer that panicked has already failed everybody who waited for it.
+            // After a panic, waiting callers have already received an error.
             let _ = thread.join();
         }
     }
@@ -171,7 +168,7 @@ impl Worker {
             }
             self.group(jobs);
         }
-        // The next start finds a short log. Failing costs nothing but that.
+        // Best effort: a short WAL speeds up the next start.
         if let Some(connection) = &self.connection {
             let _ = connection.execute_batch("PRAGMA wal_checkpoint(TRUNCATE)");
         }
@@ -198,7 +195,7 @@ impl Worker {
                 let replies: Vec<_> = jobs.into_iter().map(|job| job.reply).collect();
                 self.indexer.take(changes, || {
                     for (reply, answer) in replies.into_iter().zip(answers) {
-                        // Whoever asked may have left; what was written stays.
+                        // The write stays committed even if the caller is gone.
                         let _ = reply.send(Ok(answer));
                     }
                 });
@@ -217,7 +214,7 @@ impl Worker {
         }
     }
 
-    /// All of it or nothing.
+    /// Applies the jobs atomically.
     fn transaction(&mut self, works: &[&Work]) -> Result<(Vec<Answer>, Vec<Change>), StorageError> {
         let sizes = self.sizes.clone();
         let connection = match &mut self.connection {
