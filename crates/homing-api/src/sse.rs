@@ -15,12 +15,24 @@ const EVENT_BYTES_MAX: usize = 1_024 * 1_024;
 /// Splits a byte stream into events. Feed with [`SseDecoder::push`], drain with [`SseDecoder::poll_event`].
 #[derive(Debug)]
 pub struct SseDecoder {
-    line: Vec<u8>,
-    current: SseEvent,
+    current: PartialEvent,
+    /// Whether the last byte was a CR, in which case a following LF is part of the same line ending.
+    after_cr: bool,
     ready: std::collections::VecDeque<SseEvent>,
     bytes_max: usize,
     last_id: Option<String>,
     retry_ms: Option<u64>,
+}
+
+/// An event whose closing blank line has not arrived yet.
+#[derive(Debug, Default)]
+struct PartialEvent {
+    line: Vec<u8>,
+    name: String,
+    id: Option<String>,
+    /// The `data:` lines so far, each followed by a line feed.
+    data: Vec<u8>,
+    oversized: bool,
 }
 
 impl Default for SseDecoder {
@@ -31,7 +43,7 @@ impl Default for SseDecoder {
 
 /// An event is larger than the decoder takes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("an event has more than {bytes_max} bytes")]
+#[error("an event is larger than {bytes_max} bytes")]
 pub struct SseTooLong {
     /// What was taken at most.
     pub bytes_max: usize,
@@ -42,8 +54,8 @@ impl SseDecoder {
     #[must_use]
     pub fn with_limit(bytes_max: usize) -> Self {
         Self {
-            line: Vec::new(),
-            current: SseEvent::default(),
+            current: PartialEvent::default(),
+            after_cr: false,
             ready: std::collections::VecDeque::new(),
             bytes_max,
             last_id: None,
@@ -65,8 +77,7 @@ impl SseDecoder {
 
     /// Forgets what was half read: the next bytes are of another connection.
     pub fn restart(&mut self) {
-        self.line.clear();
-        self.current = SseEvent::default();
+        (self.current, self.after_cr) = (PartialEvent::default(), false);
     }
 
     /// Takes more bytes.
@@ -74,49 +85,87 @@ impl SseDecoder {
     /// # Errors
     /// [`SseTooLong`] when an event exceeds the bound.
     pub fn push(&mut self, bytes: &[u8]) -> Result<(), SseTooLong> {
-        for byte in bytes {
-            if *byte == b'\n' {
-                let line = std::mem::take(&mut self.line);
-                self.on_line(String::from_utf8_lossy(&line).trim_end_matches('\r'));
-            } else {
-                self.line.push(*byte);
-            }
-            if self.line.len() + self.current.data.len() > self.bytes_max {
-                return Err(SseTooLong { bytes_max: self.bytes_max });
-            }
-        }
-        Ok(())
+        let mut fits = true;
+        self.push_with_overflow(bytes, |_| fits = false);
+        if fits { Ok(()) } else { Err(SseTooLong { bytes_max: self.bytes_max }) }
     }
 
-    /// The next complete event.
+    /// Decodes more bytes, passing oversized events to `overflow` instead of queuing them.
+    ///
+    /// `overflow` receives the data of such an event in pieces, followed by `None` at its end.
+    pub fn push_with_overflow(&mut self, bytes: &[u8], mut overflow: impl FnMut(Option<&[u8]>)) {
+        for piece in bytes.split_inclusive(|byte| matches!(byte, b'\r' | b'\n')) {
+            if std::mem::replace(&mut self.after_cr, piece.ends_with(b"\r")) && piece == b"\n" {
+                continue;
+            }
+            let complete = piece.strip_suffix(b"\n").or(piece.strip_suffix(b"\r"));
+            let current = &mut self.current;
+            current.line.extend_from_slice(complete.unwrap_or(piece));
+            if current.line.len() + current.data.len() > self.bytes_max {
+                current.oversized = true;
+                overflow(Some(&std::mem::take(&mut current.data)));
+                match split_field(&current.line) {
+                    (b"data", value) if !value.is_empty() => {
+                        overflow(Some(value));
+                        current.line = b"data: ".to_vec();
+                    }
+                    // The rest of an overlong line is treated as a comment.
+                    _ if current.line.len() > self.bytes_max => current.line = b":".to_vec(),
+                    _ => {}
+                }
+            }
+            match complete {
+                Some(_) if current.line.is_empty() => self.dispatch(&mut overflow),
+                Some(_) => self.on_line(),
+                None => {}
+            }
+        }
+    }
+
+    /// Returns the next complete event.
     pub fn poll_event(&mut self) -> Option<SseEvent> {
         self.ready.pop_front()
     }
 
-    fn on_line(&mut self, line: &str) {
-        if line.is_empty() {
-            let event = std::mem::take(&mut self.current);
-            if !event.data.is_empty() {
-                self.ready.push_back(event);
-            }
-            return;
+    /// Completes an event. Its ID counts only now (§9.2.6), so an interrupted event is requested again.
+    fn dispatch(&mut self, overflow: &mut impl FnMut(Option<&[u8]>)) {
+        let PartialEvent { name, id, mut data, oversized, .. } = std::mem::take(&mut self.current);
+        if let Some(id) = id {
+            self.last_id = Some(id).filter(|id| !id.is_empty());
         }
-        let (field, value) = line.split_once(':').unwrap_or((line, ""));
-        let value = value.strip_prefix(' ').unwrap_or(value);
+        data.pop();
+        if oversized {
+            overflow(Some(&data));
+            overflow(None);
+        } else if !data.is_empty() {
+            let data = String::from_utf8_lossy(&data).into_owned();
+            self.ready.push_back(SseEvent { event: name, data });
+        }
+    }
+
+    fn on_line(&mut self) {
+        let line = std::mem::take(&mut self.current.line);
+        let (field, value) = split_field(&line);
+        let text = || String::from_utf8_lossy(value).into_owned();
         match field {
-            "event" => self.current.event = value.to_owned(),
-            "data" => {
-                if !self.current.data.is_empty() {
-                    self.current.data.push('\n');
-                }
-                self.current.data.push_str(value);
+            b"event" => self.current.name = text(),
+            b"data" => {
+                self.current.data.extend_from_slice(value);
+                self.current.data.push(b'\n');
             }
-            "id" => self.last_id = Some(value.to_owned()),
-            "retry" => self.retry_ms = value.parse().ok().or(self.retry_ms),
-            // Comments keep the connection alive.
+            b"id" if !value.contains(&0) => self.current.id = Some(text()),
+            b"retry" => self.retry_ms = text().parse().ok().or(self.retry_ms),
             _ => {}
         }
     }
+}
+
+/// Splits a line into field name and value, ignoring the byte-order mark that may start a stream.
+fn split_field(line: &[u8]) -> (&[u8], &[u8]) {
+    let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
+    let mut parts = line.splitn(2, |byte| *byte == b':');
+    let (field, value) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+    (field, value.strip_prefix(b" ").unwrap_or(value))
 }
 
 #[cfg(test)]
@@ -142,18 +191,39 @@ mod tests {
     }
 
     #[test]
-    fn where_to_go_on_is_known_even_without_data() {
+    fn an_id_counts_once_its_event_is_complete_even_without_data() {
         let mut decoder = SseDecoder::default();
         decoder.push(b"id: 7\nretry: 250\ndata:\n\n").unwrap();
         assert_eq!((decoder.last_id(), decoder.retry_ms()), (Some("7"), Some(250)));
         assert_eq!(decoder.poll_event(), None);
-        decoder.push(b"data: {\"half").unwrap();
+        decoder.push(b"id: 8\ndata: {\"half").unwrap();
         decoder.restart();
         decoder.push(b"data: 1\n\n").unwrap();
         assert_eq!(
             (decoder.poll_event().unwrap().data.as_str(), decoder.last_id()),
             ("1", Some("7"))
         );
+    }
+
+    #[test]
+    fn a_byte_order_mark_and_bare_carriage_returns_are_accepted() {
+        assert_eq!(events(&["\u{feff}data: a\r\r"])[0].data, "a");
+    }
+
+    #[test]
+    fn an_oversized_event_is_passed_on_in_pieces_and_the_stream_continues() {
+        let long = "x y".repeat(20);
+        let text = format!("data: {long}\r\ndata: z\nid: 5\n\ndata: next\n\n");
+        for size in 1..text.len() {
+            let (mut decoder, mut overflow) = (SseDecoder::with_limit(20), Vec::new());
+            for chunk in text.as_bytes().chunks(size) {
+                decoder.push_with_overflow(chunk, |data| overflow.extend(data.unwrap_or(b"$")));
+            }
+            let overflow = String::from_utf8(overflow).unwrap().replace("\n$", "$");
+            assert_eq!(overflow, format!("{long}\nz$"), "chunks of {size}");
+            assert_eq!(decoder.poll_event().unwrap().data, "next");
+            assert_eq!(decoder.last_id(), Some("5"));
+        }
     }
 
     #[test]
