@@ -1,13 +1,34 @@
 //! Bodies for the decoders of homing-node.
 
+#[path = "../../crates/homing/src/json/scan.rs"]
+mod scan;
+
 use homing_node::config;
 use homing_node::transport::stream::{StreamHeader, StreamReply};
 
 use crate::replay::Target;
 
 /// Every target of this file, by the name of its corpus.
-pub const TARGETS: &[Target] =
-    &[("config_file", config_file), ("stream_header", stream_header), ("time_stamp", time_stamp)];
+pub const TARGETS: &[Target] = &[
+    ("config_file", config_file),
+    ("json_scan", json_scan),
+    ("stream_header", stream_header),
+    ("time_stamp", time_stamp),
+];
+
+/// Checks that outlines are bounded and that neither JSON scan damages valid input.
+pub fn json_scan(data: &[u8]) {
+    let parse = |bytes: &[u8]| serde_json::from_slice::<serde_json::Value>(bytes).ok();
+    let mut outline = scan::Outline::default();
+    outline.push(data);
+    let outline = outline.finish();
+    assert!(outline.len() <= scan::OUTLINE_BYTES_MAX);
+    let repaired = scan::replace_lone_surrogates(&String::from_utf8_lossy(data));
+    if let Some(value) = parse(data).filter(|_| data.len() <= scan::OUTLINE_BYTES_MAX) {
+        assert_eq!(repaired.as_bytes(), data);
+        assert_eq!(parse(&outline).expect("still JSON")["id"].as_i64(), value["id"].as_i64());
+    }
+}
 
 /// `config.toml`: a verdict, twice the same, and the file is as it was.
 pub fn config_file(data: &[u8]) {

@@ -211,17 +211,15 @@ fn body(text: &str) -> Result<String, ApiError> {
     if text != "-" {
         return Ok(text.to_owned());
     }
-    let mut input = String::new();
-    let read = std::io::stdin().take(BODY_BYTES_MAX as u64 + 1).read_to_string(&mut input);
-    read.map_err(|e| {
-        ApiError::new(Code::Usage, "standard input is not UTF-8 text")
-            .why(e.to_string())
-            .hint("send binary data as a file: homing send PEER --file FILE")
-    })?;
-    Ok(input)
+    let mut input = Vec::new();
+    // UTF-16 takes up to twice the bytes; anything cut off here is still over the limit.
+    let read = std::io::stdin().take(2 * BODY_BYTES_MAX as u64 + 4).read_to_end(&mut input);
+    read.map_err(|e| ApiError::new(Code::Usage, "cannot read standard input").why(e.to_string()))?;
+    String::from_utf8(input)
+        .or_else(|e| crate::json::decode("standard input", e.as_bytes()))
+        .map_err(|e| e.hint("send binary data as a file: homing send PEER --file FILE"))
 }
 
 fn json_body(text: &str) -> Result<serde_json::Value, ApiError> {
-    serde_json::from_str(&body(text)?)
-        .map_err(|e| ApiError::new(Code::Usage, "the body is not valid JSON").why(e.to_string()))
+    crate::json::parse("the body", body(text)?.as_bytes())
 }

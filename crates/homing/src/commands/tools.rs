@@ -190,7 +190,9 @@ pub(crate) async fn api(session: &Session, args: &ApiArgs) -> Outcome {
         return Err(ApiError::new(Code::Usage, format!("{path} is a stream of events"))
             .hint("homing events, or homing listen SERVICE"));
     }
-    let body = args.data.as_deref().map(body).transpose()?;
+    let body = args.data.as_deref().map(body).transpose()?.filter(|body| !body.is_empty());
+    let body = body.map(|body| crate::json::parse("--data", &body)).transpose()?;
+    let body = body.map(|body| body.to_string().into_bytes());
     let answer = session.client()?.raw(&method, path, body).await?;
     if answer.status >= 400 {
         return Err(serde_json::from_slice(&answer.body).unwrap_or_else(|_| {

@@ -1,0 +1,114 @@
+//! Reads JSON as other programs and people write it.
+
+mod scan;
+
+use homing_api::{ApiError, Code};
+use homing_node::text_file::SAVE_AS_UTF_8;
+use jsonc_parser::tokens::Token;
+use jsonc_parser::{CollectOptions, ParseOptions};
+use serde_json::Value;
+
+pub(crate) use scan::{Outline, replace_lone_surrogates};
+
+/// JSON with comments and trailing commas, as editors use it for their settings.
+pub(crate) const JSONC: ParseOptions = ParseOptions {
+    allow_comments: true,
+    allow_trailing_commas: true,
+    allow_loose_object_property_names: false,
+    allow_missing_commas: false,
+    allow_single_quoted_strings: false,
+    allow_hexadecimal_numbers: false,
+    allow_unary_plus_numbers: false,
+    allow_bare_decimal_point_numbers: false,
+    allow_non_finite_numbers: false,
+    allow_extended_string_escapes: false,
+};
+
+/// Decodes a user's text in any supported encoding; `source` names it in the error.
+pub(crate) fn decode(source: &str, bytes: &[u8]) -> Result<String, ApiError> {
+    homing_base::text::decode(bytes).map(Into::into).map_err(|error| {
+        ApiError::new(Code::Usage, format!("{source} is not UTF-8 text"))
+            .why(error.to_string())
+            .hint(SAVE_AS_UTF_8)
+    })
+}
+
+/// Parses JSON that a user typed or saved; `source` names it in the error.
+pub(crate) fn parse(source: &str, bytes: &[u8]) -> Result<Value, ApiError> {
+    let invalid = |why: String| {
+        ApiError::new(Code::Usage, format!("{source} is not valid JSON"))
+            .why(why)
+            .hint("put keys and strings in straight double quotes; in a shell: '{\"key\": 1}'")
+    };
+    let text = replace_lone_surrogates(&decode(source, bytes)?);
+    let text = strip_comments(&text).map_err(|e| invalid(e.to_string()))?;
+    serde_json::from_str(&text).map_err(|e| invalid(e.to_string()))
+}
+
+/// Blanks out comments and trailing commas. Positions are preserved, and plain JSON is unchanged.
+pub(crate) fn strip_comments(text: &str) -> Result<String, jsonc_parser::errors::ParseError> {
+    let collect = CollectOptions { tokens: true, ..CollectOptions::default() };
+    let tokens = jsonc_parser::parse_to_ast(text, &collect, &JSONC)?.tokens.unwrap_or_default();
+    let blank = |byte: u8| if b"\t\r\n".contains(&byte) { byte } else { b' ' };
+    let mut plain: Vec<u8> = text.bytes().map(blank).collect();
+    for (i, token) in tokens.iter().enumerate() {
+        let next = tokens.get(i + 1).map(|next| &next.token);
+        let last = matches!(next, Some(Token::CloseBrace | Token::CloseBracket));
+        if !(last && matches!(token.token, Token::Comma)) {
+            let range = token.range.start..token.range.end;
+            plain[range.clone()].copy_from_slice(&text.as_bytes()[range]);
+        }
+    }
+    Ok(String::from_utf8(plain).expect("tokens consist of whole characters"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn comments_trailing_commas_and_byte_order_marks_are_accepted() {
+        let text = "\u{feff}// süd\r\n{\"url\": \"http://a/*,]\", \"n\": [1, /* 2 */ ], }";
+        let utf_16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [text.as_bytes(), &utf_16] {
+            assert_eq!(parse("x", bytes).unwrap(), json!({ "url": "http://a/*,]", "n": [1] }));
+        }
+        let plain = "{\r\n\t\"a\" : [1.50, -2e3, \"é\"]\n}\n";
+        assert_eq!(strip_comments(plain).unwrap(), plain);
+        for invalid in ["", "{'a': 1}", "{a: 1}", "[1 2]", "{“a”: 1}", "{} {}"] {
+            assert_eq!(parse("x", invalid.as_bytes()).unwrap_err().code, Code::Usage, "{invalid}");
+        }
+    }
+
+    #[test]
+    fn any_sequence_of_escapes_decodes_like_lossy_utf_16() {
+        let pieces: [(&str, &[u16]); 5] = [
+            (r"\ud83d", &[0xd83d]),
+            (r"\uDE00", &[0xde00]),
+            (r"\\", &[0x5c]),
+            ("ud83d", &[0x75, 0x64, 0x38, 0x33, 0x64]),
+            ("é", &[0xe9]),
+        ];
+        for case in 0..625 {
+            let chosen = [1, 5, 25, 125].map(|digit| pieces[case / digit % 5]);
+            let text = format!("\"{}\"", chosen.map(|piece| piece.0).concat());
+            let read: String = serde_json::from_str(&replace_lone_surrogates(&text)).unwrap();
+            assert_eq!(read, String::from_utf16_lossy(&chosen.map(|piece| piece.1).concat()));
+        }
+    }
+
+    #[test]
+    fn an_outline_keeps_top_level_members_however_the_input_is_split() {
+        let one =
+            json!({ "result": { "id": 1, "a": ["}\"\\"] }, "b": "\"".repeat(600), "id": "a b" });
+        let short = json!({ "result": {}, "b": "", "id": "a b" });
+        for (value, expected) in [(json!([one, one]), json!([short, short])), (one, short)] {
+            for size in 1..20 {
+                let mut outline = Outline::default();
+                format!("{value:#}").as_bytes().chunks(size).for_each(|c| outline.push(c));
+                assert_eq!(outline.finish(), expected.to_string().as_bytes());
+            }
+        }
+    }
+}
