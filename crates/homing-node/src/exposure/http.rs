@@ -23,7 +23,7 @@ use super::problem::problem;
 use super::{Content, Visit};
 
 /// What a target, a file or we say.
-type Body = Either<Incoming, FileBody>;
+type Body = Either<super::announced::UpstreamBody, FileBody>;
 
 /// Serves one connection to its end, or until trust or the service ends.
 pub(super) async fn serve(io: Opened, first: First, visit: Arc<Visit>) {

@@ -11,6 +11,7 @@
 //! Reading order: `file`, `serve`, `first`, `http`, `headers`, `proxy`, `directory`, `process`. Not here: who may reach
 //! a service ([`crate::streams`] asks the core), and the peer's side ([`crate::Node::connect`], the gateway).
 
+mod announced;
 mod directory;
 mod file;
 mod first;

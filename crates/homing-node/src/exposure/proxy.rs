@@ -27,6 +27,7 @@ use tokio::sync::{Mutex, Semaphore};
 use tracing::debug;
 use url::Url;
 
+use super::announced::{AnnouncedPaths, UpstreamBody};
 use super::first::PREFACE;
 use super::limits::{
     CONNECT_TIMEOUT, CONNECTIONS_MAX, HTTP2_ASKED_LIFE, HTTP2_PING, IDLE_CONNECTIONS_MAX,
@@ -41,7 +42,7 @@ use crate::shares::Shares;
 type Asked = MapFrame<Incoming, fn(Frame<Bytes>) -> Frame<Bytes>>;
 
 /// What the target answers, or we.
-pub(super) type Answer = Response<Either<Incoming, Full<Bytes>>>;
+pub(super) type Answer = Response<Either<UpstreamBody, Full<Bytes>>>;
 /// Resolves when trust with the peer has ended, or the service.
 pub(super) type Ended = Shared<BoxFuture<'static, ()>>;
 
@@ -58,6 +59,7 @@ pub(super) struct Proxy {
     speaks_http2: Mutex<Option<(bool, Mono)>>,
     requests: Arc<Shares>,
     scheme: Scheme,
+    announced: AnnouncedPaths,
     authority: Authority,
     /// The URL's path as it was written: what `/` means. Empty: the target has no path of its own.
     base: String,
@@ -113,6 +115,7 @@ impl Proxy {
             authority: authority.parse().map_err(|_| wrong("its host is none".into()))?,
             scheme,
             base,
+            announced: AnnouncedPaths::default(),
             local,
         }))
     }
@@ -128,11 +131,13 @@ impl Proxy {
             return told(StatusCode::TOO_MANY_REQUESTS, "rate_limited", why);
         };
         let version = request.version();
+        let public = request.uri().clone();
         let switch = hyper::upgrade::on(&mut request);
         let wanted = match self.prepare(&mut request, visit) {
             Ok(wanted) => wanted,
             Err(why) => return told(StatusCode::BAD_REQUEST, "usage", why),
         };
+        let root = self.announced.reroute(visit.peer, &public, &mut request);
         let grpc = is_grpc(request.headers());
         let request = request.map(|body| body.map_frame(headers::of_trailers as fn(_) -> _));
         let sent = match version {
@@ -149,7 +154,7 @@ impl Proxy {
             },
             _ => self.http1.request(request).await,
         };
-        match sent {
+        match sent.map(|response| self.announced.observe(root, response)) {
             Ok(response) => self.received(response, wanted.map(|_| switch), visit),
             Err(error) => self.failed(&error),
         }
@@ -246,7 +251,7 @@ impl Proxy {
 
     fn received(
         &self,
-        mut response: Response<Incoming>,
+        mut response: Response<UpstreamBody>,
         switch: Option<OnUpgrade>,
         visit: &Arc<Visit>,
     ) -> Answer {
