@@ -60,7 +60,9 @@ impl Node {
             self.name_card(None).await?;
             self.write_card(None).await?;
         }
-        Ok(Done { schema: Schema::new(), changed: before != card })
+        let changed = before != card;
+        crate::own_record::wait_until(self, move |record| record.card == card).await;
+        Ok(Done { schema: Schema::new(), changed })
     }
 
     /// The published card.
@@ -70,8 +72,8 @@ impl Node {
     pub async fn published_card(&self) -> Result<PublishedCard, ApiError> {
         let named = self.query(|agent| agent.own_card().cloned()).await?;
         let (Some(card), Some(text)) = (named, self.read_card().await) else {
-            return Err(ApiError::new(Code::NotFound, "this agent has published no card")
-                .hint("homing card init, then homing card publish"));
+            return Err(ApiError::new(Code::NotFound, "this agent has not published a card")
+                .hint("homing card init, then homing card publish agent-card.json"));
         };
         let sha256 = HEXLOWER.encode(&card.sha256);
         Ok(PublishedCard { schema: Schema::new(), url: card.url, sha256, text })
@@ -83,7 +85,7 @@ impl Node {
         let service = Service::CARD.parse().expect("a service name");
         let mut listener = match self.shared.streams.listen_built_in(service, Protocol::Bytes) {
             Ok(listener) => listener,
-            Err(error) => return warn!(%error, "cards are not served"),
+            Err(error) => return warn!(%error, "cannot serve the agent card"),
         };
         let slots = std::sync::Arc::new(tokio::sync::Semaphore::new(STREAMS_MAX));
         while let Some(stream) = listener.accept().await {
@@ -104,7 +106,7 @@ impl Node {
             (found, _) => found,
         };
         if let Err(error) = self.name_card(card).await {
-            warn!(%error, "the card is not in the record");
+            warn!(%error, "cannot add the card to the record");
         }
     }
 
@@ -138,10 +140,12 @@ impl Node {
         })
         .await;
         let failed = |why: String| {
-            ApiError::new(Code::PermissionDenied, format!("{shown} cannot be written")).why(why)
+            ApiError::new(Code::PermissionDenied, format!("cannot write {shown}")).why(why)
         };
         written.map_err(|e| failed(e.to_string()))?.map_err(|e| match e.kind() {
-            io::ErrorKind::StorageFull => ApiError::new(Code::DiskFull, "no space for the card"),
+            io::ErrorKind::StorageFull => {
+                ApiError::new(Code::DiskFull, "not enough disk space for the card")
+            }
             _ => failed(e.to_string()),
         })
     }
@@ -159,12 +163,12 @@ fn write(path: PathBuf, bytes: &[u8]) -> io::Result<()> {
 
 fn card_ref(text: &str, url: Option<String>) -> Result<CardRef, ApiError> {
     if text.len() > CARD_BYTES_MAX {
-        let message = format!("a card has at most {CARD_BYTES_MAX} bytes, this has {}", text.len());
+        let message = format!("the card has {} bytes; the limit is {CARD_BYTES_MAX}", text.len());
         return Err(ApiError::new(Code::Usage, message));
     }
     let is_object = serde_json::from_str::<serde_json::Map<_, _>>(text);
     is_object.map_err(|e| {
-        ApiError::new(Code::Usage, "a card is a JSON object")
+        ApiError::new(Code::Usage, "the card must be a JSON object")
             .why(e.to_string())
             .hint("homing card lint FILE")
     })?;

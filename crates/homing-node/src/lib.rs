@@ -44,6 +44,7 @@ mod metrics;
 mod metrics_endpoint;
 pub mod node;
 mod operations;
+mod own_record;
 mod paths;
 mod problem;
 mod reference_watch;

@@ -37,10 +37,11 @@ pub(super) fn json<T>(result: Result<T, ApiError>) -> Answer<T> {
 pub(super) fn body<T: DeserializeOwned>(
     bytes: Result<Bytes, BytesRejection>,
 ) -> Result<T, ApiError> {
-    let bytes = bytes
-        .map_err(|e| ApiError::new(Code::Usage, "the body cannot be read").why(e.body_text()))?;
+    let bytes = bytes.map_err(|e| {
+        ApiError::new(Code::Usage, "cannot read the request body").why(e.body_text())
+    })?;
     serde_json::from_slice(&bytes).map_err(|e| {
-        ApiError::new(Code::Usage, "the body is not what this operation takes")
+        ApiError::new(Code::Usage, "the request body is invalid for this operation")
             .why(e.to_string())
             .hint("homing schema lists the operations and their types")
     })

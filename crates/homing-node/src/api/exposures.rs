@@ -12,6 +12,7 @@ use homing_api::operations as op;
 use super::answer::{Answer, Failed, body, json};
 use super::router::{ApiState, Body, Here};
 use super::sse;
+use crate::own_record;
 
 pub(super) fn routes() -> Router<ApiState> {
     Router::new()
@@ -25,12 +26,19 @@ async fn services(State(s): Here) -> Answer<Services> {
 }
 
 async fn expose(State(s): Here, bytes: Body) -> Answer<Exposed> {
-    json(s.node.expose(body(bytes)?).await)
+    let exposed = s.node.expose(body(bytes)?).await?;
+    if exposed.service.listed {
+        let name = exposed.service.name.clone();
+        own_record::wait_until(&s.node, move |record| record.services.contains(&name)).await;
+    }
+    json(Ok(exposed))
 }
 
 async fn unexpose(State(s): Here, bytes: Body) -> Answer<Done> {
     let request: UnexposeRequest = body(bytes)?;
-    json(s.node.unexpose(&request.name).await)
+    let done = s.node.unexpose(&request.name).await?;
+    own_record::wait_until(&s.node, move |record| !record.services.contains(&request.name)).await;
+    json(Ok(done))
 }
 
 /// The service is exposed as long as the response is read, and the node runs.

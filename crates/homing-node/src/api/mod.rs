@@ -58,10 +58,9 @@ fn remove_stale(path: &Path) -> io::Result<()> {
         Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(e) => Err(e),
         Ok(found) if found.file_type().is_socket() => std::fs::remove_file(path),
-        Ok(_) => Err(io::Error::new(
-            io::ErrorKind::AlreadyExists,
-            "something that is no socket is there",
-        )),
+        Ok(_) => {
+            Err(io::Error::new(io::ErrorKind::AlreadyExists, "the path exists and is not a socket"))
+        }
     }
 }
 
@@ -78,7 +77,7 @@ impl Caller {
     }
 
     /// The daemon's own user, or root.
-    fn is_welcome(self) -> bool {
+    fn is_authorized(self) -> bool {
         let own = nix::unistd::geteuid().as_raw();
         self.uid.is_some_and(|uid| uid == own || uid == 0)
     }

@@ -84,7 +84,7 @@ pub(super) fn router(node: Node) -> Router {
 async fn guard(ConnectInfo(caller): ConnectInfo<Caller>, request: Request, next: Next) -> Response {
     let announced = request.headers().get(header::CONTENT_LENGTH).and_then(|v| v.to_str().ok());
     let bytes = announced.and_then(|text| text.parse::<usize>().ok()).unwrap_or(0);
-    let mut response = match (caller.is_welcome(), bytes) {
+    let mut response = match (caller.is_authorized(), bytes) {
         (true, 0..=BODY_BYTES_MAX) => next.run(request).await,
         (true, _) => Failed(too_long(bytes)).into_response(),
         (false, _) => Failed(stranger(caller)).into_response(),
@@ -103,11 +103,11 @@ fn stranger(caller: Caller) -> ApiError {
 }
 
 fn too_long(bytes: usize) -> ApiError {
-    ApiError::new(Code::Usage, format!("a body has at most {BODY_BYTES_MAX} bytes, not {bytes}"))
+    ApiError::new(Code::Usage, format!("the body has {bytes} bytes; the limit is {BODY_BYTES_MAX}"))
 }
 
 async fn no_operation(request: Request) -> Failed {
-    let message = format!("there is no operation {} {}", request.method(), request.uri().path());
+    let message = format!("unknown operation {} {}", request.method(), request.uri().path());
     Failed(ApiError::new(Code::Usage, message).hint("homing schema lists the operations"))
 }
 

@@ -30,7 +30,7 @@ const HEAD_MAX: Duration = Duration::from_secs(30);
 /// Bytes of a head.
 const HEAD_BYTES_MAX: usize = 64 * 1_024;
 /// After a failed accept, mostly for want of file descriptors.
-const BREATH: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Serves until `shutdown` resolves and requests under way have ended.
 pub(super) async fn serve(
@@ -38,23 +38,23 @@ pub(super) async fn serve(
     router: Router,
     shutdown: impl Future<Output = ()>,
 ) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let stop = watch::Sender::new(false);
     let mut shutdown = pin!(shutdown);
     loop {
         let next = async {
-            let place = places.clone().acquire_owned().await.expect("never closed");
-            listener.accept().await.map(|(stream, _)| (stream, place))
+            let permit = permits.clone().acquire_owned().await.expect("never closed");
+            listener.accept().await.map(|(stream, _)| (stream, permit))
         };
         let next = tokio::select! {
             next = next => next,
             () = &mut shutdown => break,
         };
-        let (stream, place) = match next {
+        let (stream, permit) = match next {
             Ok(next) => next,
             Err(error) => {
                 tracing::warn!(%error, "a connection to the local API could not be accepted");
-                tokio::time::sleep(BREATH).await;
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
                 continue;
             }
         };
@@ -78,7 +78,7 @@ pub(super) async fn serve(
                 connection.as_mut().graceful_shutdown();
                 let _ = connection.await;
             }
-            drop(place);
+            drop(permit);
         });
     }
     drop(listener);

@@ -56,7 +56,8 @@ pub(super) async fn connect(
     let Query(wanted): Query<Wanted> = Query::try_from_uri(request.uri())
         .map_err(|e| ApiError::new(Code::Usage, "the query is not valid").why(e.body_text()))?;
     let service = wanted.service.parse().map_err(|e: homing_base::name::LabelError| {
-        ApiError::new(Code::Usage, format!("{:?} is no service", wanted.service)).why(e.to_string())
+        ApiError::new(Code::Usage, format!("{:?} is not a valid service name", wanted.service))
+            .why(e.to_string())
     })?;
     let timeout = wanted.timeout_ms.unwrap_or(TIMEOUT_DEFAULT_MS).min(TIMEOUT_MS_MAX);
     let timeout = Duration::from_millis(timeout);
@@ -73,8 +74,8 @@ pub(super) async fn take(
     let switch = upgradable(&mut request)?;
     let stream = state.waiting.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
     let stream = stream.ok_or_else(|| {
-        ApiError::new(Code::NotFound, format!("no stream {id} waits to be taken"))
-            .why("it was taken already, or 10 seconds have passed")
+        ApiError::new(Code::NotFound, format!("stream {id} is not waiting to be accepted"))
+            .why("it was already accepted, or it expired after 10 seconds")
     })?;
     Ok(carry(switch, stream, &state.node))
 }
@@ -98,8 +99,8 @@ pub(super) async fn outcome(
     Path(id): Path<u64>,
 ) -> Answer<StreamOutcome> {
     let entry = state.node.shared.streams.find(id).ok_or_else(|| {
-        ApiError::new(Code::NotFound, format!("nothing is known about stream {id}"))
-            .why("the last 8,192 streams of this run are remembered")
+        ApiError::new(Code::NotFound, format!("unknown stream {id}"))
+            .why("the daemon remembers only the last 8,192 streams since it started")
     })?;
     let (stream_state, error) = entry.state();
     Ok(Json(StreamOutcome {
@@ -127,7 +128,7 @@ fn upgradable(request: &mut Request) -> Result<Switch, ApiError> {
     let switch = request.extensions_mut().remove::<OnUpgrade>();
     match (to, switch) {
         (Some(to), Some(switch)) => Ok(Switch { to, switch }),
-        _ => Err(ApiError::new(Code::Usage, "this operation carries raw bytes")
+        _ => Err(ApiError::new(Code::Usage, "this operation requires a connection upgrade")
             .hint(format!("send Connection: Upgrade and Upgrade: {UPGRADE_PROTOCOL}"))),
     }
 }
@@ -149,7 +150,7 @@ fn carry(Switch { to, switch }: Switch, stream: Stream, node: &Node) -> Response
             Ok(upgraded) if to == UPGRADE_SOCKET => over_socket(upgraded, stream, &node).await,
             Ok(upgraded) => over(upgraded, stream).await,
             Err(error) => {
-                debug!(%error, "the caller was gone before its stream began");
+                debug!(%error, "the caller disconnected before its stream started");
                 return;
             }
         };

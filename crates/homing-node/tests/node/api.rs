@@ -31,7 +31,7 @@ async fn every_operation_has_its_route_and_names_the_version() {
             operation.method
         );
         let answer = raw(&socket, &request).await;
-        assert!(!answer.contains("there is no operation"), "{operation:?}: {answer}");
+        assert!(!answer.contains("unknown operation"), "{operation:?}: {answer}");
         assert!(answer.contains("homing-api: 1\r\n"), "{operation:?}: {answer}");
         assert!(answer.contains("homing-version: "), "{operation:?}: {answer}");
         if operation.kind == Kind::Upgrade {

@@ -135,12 +135,44 @@ pub fn payload(card: &Card) -> Vec<u8> {
 pub(super) fn payloads(card: &Card) -> Vec<Vec<u8>> {
     let plain = Value::Object(unsigned(card));
     let mut forms = vec![payload(card)];
-    for form in [jcs(&plain), jcs(&without_empties(&plain).unwrap_or_default())] {
+    for form in [jcs(&plain), jcs(&without_empties(&plain).unwrap_or_default()), sdk_payload(card)]
+    {
         if !forms.contains(&form) {
             forms.push(form);
         }
     }
     forms
+}
+
+/// Returns the payload that the official SDKs verify: [`payload`] without any empty value.
+pub(super) fn sdk_payload(card: &Card) -> Vec<u8> {
+    let reduced = Value::Object(without_defaults(&unsigned(card), CARD));
+    jcs(&without_empties(&reduced).unwrap_or_default())
+}
+
+/// Returns JSON pointers to fields that A2A 1.0 does not define. The SDKs drop them before verifying.
+///
+/// Security schemes and the provider are not examined.
+pub(super) fn unknown_fields(card: &Card) -> Vec<String> {
+    let mut found = Vec::new();
+    find_unknown("", &Value::Object(unsigned(card)), CARD, &mut found);
+    found
+}
+
+fn find_unknown(at: &str, message: &Value, schema: &[Field], found: &mut Vec<String>) {
+    for (key, value) in message.as_object().into_iter().flatten() {
+        let at = format!("{at}/{}", key.replace('~', "~0").replace('/', "~1"));
+        match schema.iter().find(|Field(name, ..)| name == key).map(|field| field.2) {
+            None => found.push(at),
+            Some(One(inner)) if !inner.is_empty() => find_unknown(&at, value, inner, found),
+            Some(List(inner)) => {
+                for (i, item) in value.as_array().into_iter().flatten().enumerate() {
+                    find_unknown(&format!("{at}/{i}"), item, inner, found);
+                }
+            }
+            Some(_) => {}
+        }
+    }
 }
 
 fn unsigned(card: &Card) -> Map<String, Value> {
@@ -195,7 +227,7 @@ fn is_default(value: &Value) -> bool {
 }
 
 /// Without `null`, empty strings, lists and objects, inside out; `None`: nothing is left.
-fn without_empties(value: &Value) -> Option<Value> {
+pub(super) fn without_empties(value: &Value) -> Option<Value> {
     match value {
         Value::Null => None,
         Value::String(text) if text.is_empty() => None,

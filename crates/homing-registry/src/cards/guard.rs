@@ -74,7 +74,7 @@ impl fmt::Display for AllowedNetwork {
 
 /// Text that names no network.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no network; write 10.0.0.0/8, 10.1.2.3 or 10.1.2.3:8080")]
+#[error("{0:?} is not a valid network; use a form such as 10.0.0.0/8, 10.1.2.3 or 10.1.2.3:8080")]
 pub struct NetworkParseError(String);
 
 /// Whether a fetch may connect there; else why not.

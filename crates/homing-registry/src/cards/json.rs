@@ -99,7 +99,7 @@ impl<'de> Visitor<'de> for Strict<'_> {
             if map.contains_key(&key) {
                 let key: String = key.chars().take(64).collect();
                 return Err(A::Error::custom(format!(
-                    "the key {key:?} stands twice in one object"
+                    "the key {key:?} appears twice in one object"
                 )));
             }
             let value = entries.next_value_seed(inner)?;

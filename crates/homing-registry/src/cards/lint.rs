@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::limits::PROBLEMS_MAX;
-use super::{Card, CardError, Dialect, LISTING_URI};
+use super::{Card, CardError, Dialect, LISTING_URI, canonical};
 use crate::limits::{
     CATEGORY_CHARS_MAX, PRICING_BYTES_MAX, SKILLS_MAX, SUMMARY_CHARS_MAX, TITLE_CHARS_MAX,
 };
@@ -66,7 +66,7 @@ impl Kind {
         }
     }
 
-    fn words(self) -> &'static str {
+    fn description(self) -> &'static str {
         match self {
             Kind::Text => "a string",
             Kind::Texts => "a list of strings",
@@ -166,7 +166,7 @@ impl Lint {
         self.part(fields, "provider", PROVIDER);
         self.urls(card, list);
         self.skills(card);
-        self.taste(card);
+        self.recommendations(card);
         self.params(card);
     }
 
@@ -174,9 +174,14 @@ impl Lint {
         for (name, kind, required) in rules {
             let pointer = format!("{at}/{name}");
             match fields.get(*name) {
-                None if *required => self.error(&pointer, &format!("missing: {}", kind.words())),
+                None if *required => {
+                    self.error(&pointer, &format!("missing: {}", kind.description()))
+                }
                 Some(value) if !kind.matches(value) => {
-                    self.error(&pointer, &format!("expected {}", kind.words()));
+                    self.error(&pointer, &format!("expected {}", kind.description()));
+                }
+                Some(value) if *required && canonical::without_empties(value).is_none() => {
+                    self.warn(&pointer, "required but empty; verifiers disagree on how to sign it");
                 }
                 _ => {}
             }
@@ -206,19 +211,33 @@ impl Lint {
                 (true, i) => format!("/{list}/{}/url", i - 1),
                 (false, i) => format!("/{list}/{i}/url"),
             };
+            // Custom bindings are identified by a URI.
+            let binding = interface.binding;
+            if !["JSONRPC", "GRPC", "HTTP+JSON"].contains(&binding) && !binding.contains(':') {
+                let message = format!("the binding {binding:?} is not JSONRPC, GRPC or HTTP+JSON");
+                self.warn(pointer.trim_end_matches("/url"), &message);
+            }
             match url::Url::parse(interface.url) {
                 Err(error) => self.error(&pointer, &format!("not an absolute URL: {error}")),
                 Ok(url) if !url.username().is_empty() || url.password().is_some() => {
-                    self.error(&pointer, "a card is public: no credentials in its URLs");
+                    self.error(&pointer, "cards are public, so URLs must not contain credentials");
                 }
+                Ok(_) if interface.is_local() => {
+                    self.warn(
+                        &pointer,
+                        "other machines cannot reach a loopback or wildcard address",
+                    );
+                }
+                // The mesh encrypts these connections.
+                Ok(url) if url.domain().is_some_and(|host| host.ends_with(".agent.internal")) => {}
                 Ok(url) if url.scheme() == "http" => {
-                    self.warn(&pointer, "http is for tests; clients expect https");
+                    self.warn(&pointer, "clients expect https outside of tests");
                 }
                 Ok(_) => {}
             }
         }
         if card.interfaces().is_empty() {
-            self.warn(&format!("/{list}"), "no interface: clients learn what it is, not where");
+            self.warn(&format!("/{list}"), "A2A requires at least one interface");
         }
     }
 
@@ -237,7 +256,7 @@ impl Lint {
             }
         }
         match seen.len() {
-            0 => self.warn("/skills", "no skills: searches find it by name only"),
+            0 => self.warn("/skills", "no skills: searches can find the agent only by name"),
             n if n > SKILLS_MAX => {
                 self.warn("/skills", &format!("a registry indexes the first {SKILLS_MAX} only"));
             }
@@ -245,7 +264,7 @@ impl Lint {
         }
     }
 
-    fn taste(&mut self, card: &Card) {
+    fn recommendations(&mut self, card: &Card) {
         if card.name().chars().count() > TITLE_CHARS_MAX {
             self.warn("/name", &format!("a registry shows the first {TITLE_CHARS_MAX} characters"));
         }
@@ -254,7 +273,12 @@ impl Lint {
             self.warn("/description", &message);
         }
         if card.dialect() == Dialect::V03 {
-            self.warn("", "an A2A 0.3 card; homing card init writes one of version 1.0");
+            self.warn("", "this is an A2A 0.3 card; homing card init creates a 1.0 card");
+        } else {
+            for pointer in canonical::unknown_fields(card) {
+                let pointer: String = pointer.chars().filter(|c| !c.is_control()).collect();
+                self.warn(&pointer, "not an A2A 1.0 field; the A2A SDKs will reject the signature");
+            }
         }
         if card.signatures().is_empty() {
             self.warn("/signatures", "unsigned; homing card publish signs it");

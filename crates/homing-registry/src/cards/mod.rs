@@ -58,6 +58,19 @@ pub struct Interface<'c> {
     pub binding: &'c str,
 }
 
+impl Interface<'_> {
+    /// Returns whether the URL has a loopback or wildcard host, which other machines cannot reach.
+    #[must_use]
+    pub fn is_local(&self) -> bool {
+        let Ok(url) = url::Url::parse(self.url) else { return false };
+        let host = url.host_str().unwrap_or_default().trim_matches(['[', ']', '.']);
+        match host.parse::<std::net::IpAddr>().map(|ip| ip.to_canonical()) {
+            Ok(ip) => ip.is_loopback() || ip.is_unspecified(),
+            Err(_) => host.rsplit('.').next() == Some("localhost"),
+        }
+    }
+}
+
 /// A card that was read, with the bytes it was read from.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Card {
@@ -75,6 +88,10 @@ impl Card {
     pub fn parse(bytes: &[u8]) -> Result<Self, CardError> {
         if bytes.len() > CARD_BYTES_MAX {
             return Err(CardError::TooLong { len: bytes.len(), max: CARD_BYTES_MAX });
+        }
+        if bytes.starts_with("\u{feff}".as_bytes()) || homing_base::text::is_utf_16(bytes) {
+            let why = "a published card must be UTF-8 without a byte-order mark".to_owned();
+            return Err(CardError::Json { why, line: 1, column: 1 });
         }
         let value = json::read(bytes).map_err(|e| CardError::of_json(&e))?;
         let Value::Object(fields) = value else { return Err(CardError::NoObject) };
@@ -205,7 +222,7 @@ pub(crate) fn text_of<'c>(fields: &'c Map<String, Value>, key: &str) -> &'c str 
 #[non_exhaustive]
 pub enum CardError {
     /// Longer than any honest card.
-    #[error("the card has {len} bytes, at most {max} are allowed")]
+    #[error("the card has {len} bytes; the limit is {max}")]
     TooLong {
         /// Its length.
         len: usize,
@@ -223,7 +240,7 @@ pub enum CardError {
         column: usize,
     },
     /// A list, a string, a number.
-    #[error("a card is a JSON object")]
+    #[error("the card must be a JSON object")]
     NoObject,
     /// A field that every reader needs.
     #[error("{pointer}: expected {expected}")]

@@ -120,20 +120,22 @@ pub fn key_urls(card: &Card) -> Vec<String> {
 }
 
 fn check_one(signature: &Value, payloads: &[Vec<u8>], keys: &Keys) -> Verdict {
-    let Some(parts) = signature.as_object() else { return invalid("a signature is an object") };
+    let Some(parts) = signature.as_object() else {
+        return invalid("a signature must be an object");
+    };
     let protected = text_of(parts, "protected");
     let header = match header_of(protected) {
         Ok(header) => header,
         Err(why) => return invalid(why),
     };
     if header.contains_key("crit") || header.contains_key("b64") {
-        return invalid("it demands extensions that are unknown here (crit, b64)");
+        return invalid("it requires unsupported extensions (crit, b64)");
     }
     let Ok(bytes) = BASE64URL_NOPAD.decode(text_of(parts, "signature").as_bytes()) else {
         return invalid("signature is not base64url");
     };
     let Ok(bytes) = <[u8; 64]>::try_from(bytes) else {
-        return unknown(&header, "an algorithm with signatures of another length than 64 bytes");
+        return unknown(&header, "unsupported algorithm: the signature is not 64 bytes long");
     };
     let (by, key) = match key_of(&header, keys) {
         Ok(found) => found,
@@ -149,12 +151,12 @@ fn check_one(signature: &Value, payloads: &[Vec<u8>], keys: &Keys) -> Verdict {
             let key = ring::signature::UnparsedPublicKey::new(algorithm, &point[..]);
             payloads.iter().any(|p| key.verify(&jws::signing_input(protected, p), &bytes).is_ok())
         }
-        ("EdDSA" | "Ed25519" | "ES256", _) => return invalid("alg is not that of its key"),
-        _ => return unknown(&header, "its algorithm is not checked here, only EdDSA and ES256"),
+        ("EdDSA" | "Ed25519" | "ES256", _) => return invalid("alg does not match the key type"),
+        _ => return unknown(&header, "only EdDSA and ES256 are supported"),
     };
     match good {
         true => Verdict::Verified { by, kid: shown(text_of(&header, "kid")) },
-        false => invalid("the card is not the one that was signed"),
+        false => invalid("the signature does not match the card"),
     }
 }
 
@@ -167,13 +169,13 @@ fn key_of(header: &Map<String, Value>, keys: &Keys) -> Result<(Signer, Verifying
             return Ok((Signer::Identity(key.node_id()), VerifyingKey::Ed25519(key)));
         }
         if by_did.is_some() {
-            return Err("it is another identity's than the record's".into());
+            return Err("the key belongs to a different identity than the record".into());
         }
     } else if let Some(key) = by_did {
         return Ok((Signer::Identity(key.node_id()), VerifyingKey::Ed25519(key)));
     }
     let Some((origin, set)) = &keys.origin else {
-        return Err("it is neither this identity's nor its origin's".into());
+        return Err("the key belongs to neither this identity nor the card's origin".into());
     };
     match set.iter().find(|jwk| jwk.kid == kid) {
         Some(jwk) => Ok((Signer::Origin(origin.clone()), jwk.key.clone())),
@@ -201,8 +203,12 @@ pub fn sign(card: &Card, key: &IdentityKey) -> Result<Card, CardError> {
     let kid = did_key::encode(&key.public());
     let header = json!({ "alg": "EdDSA", "typ": "JOSE", "kid": kid });
     let protected = BASE64URL_NOPAD.encode(&canonical::jcs(&header));
-    let signature =
-        jws::sign(key, &protected, &canonical::payload(card)).expect("base64url was just made");
+    let mut payloads = vec![canonical::payload(card)];
+    // The official SDKs drop empty values that the specification keeps, so they need their own signature.
+    if canonical::unknown_fields(card).is_empty() {
+        payloads.push(canonical::sdk_payload(card));
+        payloads.dedup();
+    }
     let node_id = key.node_id().to_string();
     let is_ours = |s: &Value| {
         let header = header_of(s.get("protected").and_then(Value::as_str).unwrap_or_default());
@@ -211,11 +217,11 @@ pub fn sign(card: &Card, key: &IdentityKey) -> Result<Card, CardError> {
             did_key::decode(kid) == Some(key.public()) || kid == node_id
         })
     };
-    let mut list: Vec<Value> = card.signatures().iter().filter(|s| !is_ours(s)).cloned().collect();
-    let ours = json!({
-        "protected": protected, "signature": BASE64URL_NOPAD.encode(&signature.0),
+    let ours = payloads.iter().map(|payload| {
+        let signature = jws::sign(key, &protected, payload).expect("the header is base64url");
+        json!({ "protected": protected, "signature": BASE64URL_NOPAD.encode(&signature.0) })
     });
-    list.insert(0, ours);
+    let list = ours.chain(card.signatures().iter().filter(|s| !is_ours(s)).cloned()).collect();
     let mut fields = card.fields().clone();
     fields.insert("signatures".to_owned(), Value::Array(list));
     let mut text = serde_json::to_string_pretty(&fields).expect("JSON values serialise");

@@ -131,7 +131,7 @@ impl Target {
 #[non_exhaustive]
 pub enum TargetError {
     /// No absolute URL.
-    #[error("not a URL that can be fetched: {why}")]
+    #[error("invalid URL: {why}")]
     Url {
         /// What is wrong with it.
         why: String,
@@ -143,15 +143,15 @@ pub enum TargetError {
         got: String,
     },
     /// User name or password.
-    #[error("a URL with credentials is not fetched")]
+    #[error("URLs with credentials are not allowed")]
     Credentials,
     /// A port at which no card can be.
-    #[error("port {port} is not one for HTTP")]
+    #[error("port {port} is not allowed for HTTP")]
     Port {
         /// Which.
         port: u16,
     },
     /// From `https` to `http`.
-    #[error("a redirect from https to http is not followed")]
+    #[error("redirects from https to http are not allowed")]
     Downgrade,
 }

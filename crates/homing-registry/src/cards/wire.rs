@@ -198,7 +198,8 @@ pub async fn exchange(
     // Both in one task: when this future is dropped, so is the connection.
     let answer = async {
         let sent = timeout(HEAD_TIMEOUT, sender.send_request(request)).await;
-        let answer = sent.map_err(|_| FetchError::Timeout { what: "the answer's head" })?;
+        let answer =
+            sent.map_err(|_| FetchError::Timeout { what: "reading the response headers" })?;
         read(answer.map_err(http)?).await
     };
     tokio::pin!(answer);

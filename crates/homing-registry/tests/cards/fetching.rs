@@ -32,7 +32,7 @@ async fn requests(server: &Server, count: usize) {
 }
 
 #[tokio::test]
-async fn a_fresh_answer_is_asked_for_once() {
+async fn a_fresh_response_is_served_from_the_cache() {
     let server =
         Server::start(|_, n| ok("Cache-Control: max-age=60\r\n", format!("card {n}"))).await;
     let fetcher = server.fetcher(|_| {});
@@ -50,7 +50,7 @@ async fn a_fresh_answer_is_asked_for_once() {
 }
 
 #[tokio::test]
-async fn a_hundred_at_once_are_one_fetch() {
+async fn concurrent_requests_share_one_fetch() {
     let (open, gate) = watch::channel(false);
     let server = Server::start(move |_, _| {
         Reply::Gated(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}".to_vec(), gate.clone())

@@ -14,7 +14,7 @@ fn parse(value: &Value) -> Result<Card, CardError> {
 }
 
 #[test]
-fn a_card_of_1_0_reads_and_its_bytes_stay() {
+fn a_1_0_card_parses_and_keeps_its_bytes() {
     let text = format!("  {} \n", serde_json::to_string_pretty(&full_card()).unwrap());
     let card = Card::parse(text.as_bytes()).unwrap();
     assert_eq!(card.dialect(), Dialect::V1);
@@ -27,7 +27,7 @@ fn a_card_of_1_0_reads_and_its_bytes_stay() {
 }
 
 #[test]
-fn a_card_of_0_3_reads_with_its_preferred_transport_first() {
+fn a_0_3_card_lists_its_preferred_transport_first() {
     let card = Card::parse(V03.as_bytes()).unwrap();
     assert_eq!(card.dialect(), Dialect::V03);
     let urls: Vec<_> = card.interfaces().iter().map(|i| (i.binding, i.url)).collect();
@@ -38,7 +38,7 @@ fn a_card_of_0_3_reads_with_its_preferred_transport_first() {
 }
 
 #[test]
-fn what_is_no_card_is_refused_with_the_place() {
+fn an_invalid_card_is_rejected_with_the_error_location() {
     let field = |value: Value| match parse(&value) {
         Err(CardError::Field { pointer, .. }) => pointer,
         other => panic!("{other:?}"),
@@ -55,7 +55,7 @@ fn what_is_no_card_is_refused_with_the_place() {
 }
 
 #[test]
-fn a_key_that_stands_twice_is_refused_at_every_depth() {
+fn duplicate_keys_are_rejected_at_every_depth() {
     for text in [
         r#"{"name":"a","url":"https://a","name":"b"}"#,
         r#"{"name":"a","url":"https://a","x":[{"y":{"z":1,"z":2}}]}"#,
@@ -87,7 +87,7 @@ fn length_depth_and_number_of_values_are_bounded() {
 
 /// RFC 8785 §3.2.2 and §3.2.3.
 #[test]
-fn canonical_json_is_that_of_the_rfc() {
+fn canonical_json_matches_the_rfc() {
     let sample: Value = serde_json::from_str(
         r#"{"numbers":[333333333.33333329,1E30,4.50,2e-3,0.000000000000000000000000001],
             "string":"\u20ac$\u000F\u000aA'\u0042\u0022\u005c\\\"\/","literals":[null,true,false]}"#,
@@ -153,7 +153,7 @@ fn defaults_are_left_out_by_the_presence_rules() {
 }
 
 #[test]
-fn a_did_key_reads_back_and_nothing_else_does() {
+fn a_did_key_round_trips_and_other_text_is_rejected() {
     let key = "2e6fcce36701dc791488e0d0b1745cc1e33a4c1c9fcc41c63bd343dbbe0970e6".parse().unwrap();
     let did = "did:key:z6MkhaXgBZDvotDkL5257faiztiGiC2QtKLGpbnnEGta2doK";
     assert_eq!(did_key::encode(&key), did);
@@ -180,7 +180,32 @@ fn a_did_key_reads_back_and_nothing_else_does() {
 }
 
 #[test]
-fn a_lint_names_the_place_of_every_error() {
+fn lint_warns_about_empty_and_unknown_fields_and_local_urls() {
+    for host in
+        ["127.0.0.1:9", "0.0.0.0", "[::]", "[::ffff:127.0.0.2]", "LOCALHOST.", "a.localhost"]
+    {
+        let mut card = full_card();
+        card["capabilities"] = json!({ "extensions": [] });
+        card["supportedInterfaces"][0]["url"] = json!(format!("https://{host}/"));
+        card["supportedInterfaces"][1]["url"] = json!("http://a2a.planner.agent.internal/");
+        card["supportedInterfaces"][1]["protocolBinding"] = json!("grpc");
+        let found = lint(card.to_string().as_bytes());
+        let pointers: Vec<_> = found.warnings.iter().map(|p| p.pointer.as_str()).collect();
+        assert_eq!(
+            pointers,
+            [
+                "/capabilities",
+                "/supportedInterfaces/0/url",
+                "/supportedInterfaces/1",
+                "/x-unknown",
+                "/signatures"
+            ]
+        );
+    }
+}
+
+#[test]
+fn lint_reports_the_location_of_every_error() {
     let clean = lint(full_card().to_string().as_bytes());
     assert_eq!(clean.errors, []);
     let mut broken = full_card();

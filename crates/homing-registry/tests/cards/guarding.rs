@@ -133,7 +133,7 @@ fn a_network_that_the_configuration_names_is_allowed_and_no_other() {
 }
 
 #[test]
-fn a_url_is_what_it_means_before_anybody_looks_at_it() {
+fn urls_are_normalised_before_they_are_checked() {
     let ip = |text: &str| Target::parse(text, true).unwrap().ip().map(|ip| ip.to_string());
     for text in [
         "http://2130706433/",

@@ -19,7 +19,7 @@ fn is_refused(error: &FetchError) -> bool {
 }
 
 #[tokio::test]
-async fn inner_addresses_are_refused_however_they_are_written() {
+async fn private_addresses_are_refused_in_every_notation() {
     let inner = secret().await;
     let port = inner.addr.port();
     let config = FetcherConfig { allow_http: true, ..FetcherConfig::default() };
@@ -54,7 +54,7 @@ async fn inner_addresses_are_refused_however_they_are_written() {
 }
 
 #[tokio::test]
-async fn a_redirect_to_an_inner_address_is_refused() {
+async fn a_redirect_to_a_private_address_is_refused() {
     let inner = secret().await;
     let port = inner.addr.port();
     for location in [
@@ -86,7 +86,7 @@ async fn a_redirect_to_an_inner_address_is_refused() {
 }
 
 #[tokio::test]
-async fn a_name_with_one_inner_address_is_refused_whole() {
+async fn a_host_with_any_private_address_is_refused() {
     let inner = secret().await;
     let config = || FetcherConfig { allow_http: true, ..FetcherConfig::default() };
     let url = format!("http://cards.example.com:{}/", inner.addr.port());
@@ -163,7 +163,7 @@ async fn an_answer_longer_than_a_card_is_cut_off() {
 }
 
 #[tokio::test]
-async fn heads_without_end_are_cut_off() {
+async fn endless_headers_are_cut_off() {
     for (first, again) in [
         (&b"HTTP/1.1 200 OK\r\nX: "[..], &b"xxxxxxxxxxxxxxxx"[..]),
         (b"HTTP/1.1 200 OK\r\n", b"X-More: x\r\n"),
@@ -193,7 +193,7 @@ async fn a_compressed_answer_is_not_unpacked() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn whoever_is_slow_is_given_up() {
+async fn slow_servers_time_out() {
     // Time is virtual and runs as soon as everybody waits.
     for first in
         [&b""[..], b"HTTP/1.1 200 OK\r\n", b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nxx"]
@@ -205,7 +205,7 @@ async fn whoever_is_slow_is_given_up() {
 }
 
 #[tokio::test]
-async fn a_truncated_answer_is_no_card() {
+async fn a_truncated_response_is_rejected() {
     let server = Server::start(|_, _| {
         Reply::Whole(b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nhalf".to_vec())
     })

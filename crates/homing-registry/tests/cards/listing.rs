@@ -30,7 +30,7 @@ fn a_record_alone_is_listed_by_its_name_or_address() {
 }
 
 #[test]
-fn a_card_says_the_rest() {
+fn a_card_fills_in_the_listing() {
     let listing = of(&full_card());
     assert_eq!(listing.title, "Route Planner");
     assert_eq!(listing.category, "travel");
@@ -78,7 +78,7 @@ fn everything_is_cut_to_its_limit() {
 }
 
 #[test]
-fn what_garbles_a_terminal_or_turns_text_around_is_gone() {
+fn control_and_bidirectional_characters_are_removed() {
     let listing = of(&json!({
         "name": "\u{1b}[2Jroot\u{202e}gpj.exe\r\n", "description": "a\u{7}\u{0}b\tc",
         "supportedInterfaces": [{ "url": "file:///etc/passwd", "protocolBinding": "\u{1b}X" }],
@@ -91,7 +91,7 @@ fn what_garbles_a_terminal_or_turns_text_around_is_gone() {
 }
 
 #[test]
-fn the_agents_own_address_is_no_url_for_programs_without_a_daemon() {
+fn a_mesh_address_is_not_listed_as_a_service_url() {
     let own = homing_base::Address::of(&record(|_| {}).node_id());
     let listing = of(&json!({ "name": "a", "supportedInterfaces": [
         { "url": format!("http://[{own}]:8080/"), "protocolBinding": "JSONRPC" },

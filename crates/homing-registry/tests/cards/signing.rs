@@ -124,7 +124,7 @@ fn signers_that_keep_or_drop_empty_values_are_understood() {
 }
 
 #[test]
-fn an_embedded_key_and_unknown_demands_prove_nothing() {
+fn embedded_keys_and_unknown_extensions_are_not_trusted() {
     let keys = Keys::of_identity(identity().public());
     let attacker = IdentityKey::from_seed([66; 32]);
     let by_attacker = |protected: &str, card: &Card| {
@@ -155,7 +155,7 @@ fn an_embedded_key_and_unknown_demands_prove_nothing() {
 }
 
 #[test]
-fn es256_by_a_key_of_the_origin_is_verified_and_says_so() {
+fn an_es256_signature_is_attributed_to_the_origin() {
     let random = SystemRandom::new();
     let pkcs8 = EcdsaKeyPair::generate_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &random).unwrap();
     let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, pkcs8.as_ref(), &random)

@@ -16,12 +16,13 @@ use homing_registry::cards::{Fetcher, FetcherConfig};
 
 pub(crate) use view::of_trusted_peer;
 
-pub(super) use files::{hex, read, read_text, save};
+pub(super) use files::{hex, read, read_text, save, write_error};
+pub(super) use write::warn_about_local_urls;
 
 use super::Outcome;
 use crate::session::Session;
 
-/// Agent cards: what an agent says about itself, as A2A defines it
+/// Create, publish and inspect A2A agent cards
 #[derive(Debug, Args)]
 #[command(
     arg_required_else_help = true,
@@ -34,12 +35,12 @@ pub(crate) struct CardArgs {
 
 #[derive(Debug, Subcommand)]
 enum CardCommand {
-    /// Write a valid card for this agent, to be filled in
+    /// Create a card template for this agent
     #[command(
         after_help = "Examples:\n  homing card init\n  homing card init planner.json --title 'Route Planner' --url https://routes.example.com/a2a"
     )]
     Init(InitArgs),
-    /// Say what a strict reader would object to
+    /// Check a card for errors and compatibility problems
     #[command(
         after_help = "Examples:\n  homing card lint agent-card.json\n  homing card lint - --json < agent-card.json"
     )]
@@ -52,19 +53,19 @@ enum CardCommand {
         after_help = "Examples:\n  homing card show agent-b\n  homing card show ./agent-card.json\n  homing card show https://routes.example.com/.well-known/agent-card.json\n  homing card show agent-b --raw > card.json"
     )]
     Show(ShowArgs),
-    /// Sign a card and let the record of this agent name it
+    /// Sign a card and publish it in this agent's record
     #[command(
         after_help = "Examples:\n  homing card publish agent-card.json\n  homing card publish agent-card.json --url https://routes.example.com/.well-known/agent-card.json\n  homing card publish --withdraw"
     )]
     Publish(PublishArgs),
-    /// The card of an agent, byte for byte
+    /// Download an agent's card exactly as published
     #[command(
         after_help = "Examples:\n  homing card get agent-b\n  homing card get agent-b --to agent-b.json"
     )]
     Get {
-        /// Name, address or node ID
+        /// A peer's name, address or node ID
         peer: String,
-        /// Output file [default: standard output]
+        /// Write the card to this file [default: standard output]
         #[arg(long, value_name = "FILE")]
         to: Option<PathBuf>,
         #[command(flatten)]
@@ -74,28 +75,28 @@ enum CardCommand {
 
 #[derive(Debug, Args)]
 struct InitArgs {
-    /// Where to write it
+    /// The file to create
     #[arg(default_value = "agent-card.json")]
     file: PathBuf,
-    /// What the agent is called [default: its name, else its address]
+    /// The agent's display name [default: its name or address]
     #[arg(long)]
     title: Option<String>,
-    /// What it does, in a sentence or two
+    /// A short description of the agent
     #[arg(long)]
     description: Option<String>,
-    /// Where it is served, if anywhere
+    /// The URL of its A2A interface [default: http://a2a.NAME.agent.internal/]
     #[arg(long)]
     url: Option<String>,
-    /// Write over a file that is there
+    /// Overwrite an existing file
     #[arg(long)]
     force: bool,
 }
 
 #[derive(Debug, Args)]
 struct ShowArgs {
-    /// Name, address or node ID; a file (with a slash or .json); or a URL
+    /// A peer's name, address or node ID; a file (with a slash or .json); or a URL
     what: String,
-    /// The card itself, byte for byte, and nothing else
+    /// Print only the card's JSON
     #[arg(long)]
     raw: bool,
     #[command(flatten)]
@@ -104,26 +105,26 @@ struct ShowArgs {
 
 #[derive(Debug, Args)]
 struct PublishArgs {
-    /// The card
+    /// The card to publish, or - for standard input
     #[arg(required_unless_present = "withdraw")]
     file: Option<PathBuf>,
-    /// Where the published bytes will be found [default: through this agent's tunnel]
+    /// The URL at which you will serve the card [default: this agent serves it to its peers]
     #[arg(long)]
     url: Option<String>,
-    /// Publish the file as it is
+    /// Publish the card without signing it
     #[arg(long)]
     unsigned: bool,
-    /// This agent has no card any more
+    /// Withdraw the published card
     #[arg(long, conflicts_with_all = ["file", "url", "unsigned"])]
     withdraw: bool,
 }
 
 #[derive(Debug, Args)]
 struct FetchArgs {
-    /// Fetch from this network although it is not public; may be repeated
+    /// Allow fetching from this private network; may be repeated
     #[arg(long, value_name = "NETWORK", value_parser = AllowedNetwork::from_str)]
     allow_private: Vec<AllowedNetwork>,
-    /// Fetch over http too
+    /// Allow fetching over plain HTTP
     #[arg(long)]
     allow_http: bool,
 }

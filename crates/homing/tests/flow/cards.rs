@@ -2,8 +2,9 @@
 
 use std::io::Write;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use crate::python;
 use crate::support::{self, Home, agent, befriend, relay};
 
 fn text(home: &Home, file: &str) -> String {
@@ -22,7 +23,7 @@ fn ask(home: &Home, peer: &str, request: &str) -> String {
 }
 
 #[test]
-fn a_new_card_is_valid_and_never_overwritten_unasked() {
+fn a_new_card_is_valid_and_only_overwritten_with_force() {
     let home = Home::new();
     let file = path(&home, "card.json");
     assert_eq!(home.failure(&["card", "init", &file])["code"], "not_found", "there is no identity");
@@ -50,7 +51,7 @@ fn a_new_card_is_valid_and_never_overwritten_unasked() {
 }
 
 #[test]
-fn the_command_line_fetches_from_public_places_only_unless_told() {
+fn private_addresses_are_fetched_only_when_allowed() {
     let home = Home::new();
     for url in ["https://127.0.0.1:8443/", "https://[::1]:8443/", "https://2130706433/"] {
         let error = home.failure(&["card", "show", url]);
@@ -66,7 +67,7 @@ fn the_command_line_fetches_from_public_places_only_unless_told() {
 }
 
 #[test]
-fn a_record_is_made_looked_at_and_withdrawn_without_a_daemon() {
+fn a_record_is_created_shown_and_withdrawn_without_a_daemon() {
     let home = Home::new();
     home.json(&["key", "init"]);
     let (card, record) = (path(&home, "card.json"), path(&home, "record.cose"));
@@ -159,4 +160,50 @@ fn a_published_card_reaches_a_trusted_peer_byte_for_byte_and_outlives_a_restart(
     b.json(&["card", "publish", "--withdraw"]);
     assert!(!b.path("card.json").exists());
     assert_eq!(b.failure(&["api", "/v1/card"])["code"], "not_found");
+}
+
+#[test]
+fn changes_are_in_the_record_when_their_command_returns() {
+    let (_relay, url) = relay();
+    let home = agent("agent-b", &url);
+    let (file, id) = (path(&home, "draft.json"), home.node_id());
+    home.json(&["card", "init", &file]);
+    let edited = format!("\u{feff}// draft\n{}", text(&home, "draft.json").replace("\n}", ",\n}"));
+    let utf_16: Vec<u8> = edited.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    std::fs::write(&file, utf_16).unwrap();
+    let record = || home.json(&["resolve", &id]);
+    home.json(&["expose", "8080", "--name", "web"]);
+    assert!(record()["services"].to_string().contains("web"));
+    home.json(&["card", "publish", &file]);
+    assert!(record()["card"].is_object());
+    assert_eq!(home.json(&["card", "show", &id])["signature"]["status"], "verified");
+    home.json(&["card", "publish", "--withdraw"]);
+    assert!(record()["card"].is_null());
+    home.json(&["api", "/v1/services/rm", "--data", "\u{feff}{\"name\": \"web\", /* ok */ }"]);
+    assert!(!record()["services"].to_string().contains("web"));
+}
+
+#[test]
+fn the_a2a_sdk_verifies_the_template_and_cards_with_empty_fields() {
+    let Some(python) = python::python() else { return python::skip("card signatures") };
+    let (_relay, url) = relay();
+    let home = agent("agent-b", &url);
+    let file = path(&home, "draft.json");
+    home.json(&["card", "init", &file]);
+    let template: Value = serde_json::from_str(&text(&home, "draft.json")).unwrap();
+    assert_eq!(template["supportedInterfaces"][0]["url"], "http://a2a.agent-b.agent.internal/");
+    let mut sparse = template.clone();
+    (sparse["capabilities"], sparse["supportedInterfaces"]) = (json!({}), json!([]));
+    let mut verify = std::process::Command::new(python);
+    let record = home.json(&["resolve", &home.node_id()]);
+    verify.arg(python::script("a2a_verify.py")).arg(record["public_key"].as_str().unwrap());
+    for (card, signatures) in [(template, 1), (sparse, 2)] {
+        std::fs::write(&file, card.to_string()).unwrap();
+        home.json(&["card", "publish", &file]);
+        let signed = text(&home, "card.json");
+        assert_eq!(signed.matches("\"protected\"").count(), signatures);
+        verify.arg(signed);
+    }
+    let done = support::finished(verify.output().unwrap());
+    assert_eq!(done.stdout, "verified\nverified\n", "{done:?}");
 }

@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn failures_are_bounded_and_end() {
+    fn cached_failures_are_bounded_and_expire() {
         let now = Instant::now();
         let mut cache = Cache::new(100);
         for i in 0..CACHE_ENTRIES_MAX + 10 {

@@ -14,7 +14,7 @@ use crate::cards::target::TargetError;
 #[non_exhaustive]
 pub enum FetchError {
     /// The record names none.
-    #[error("the record names no card")]
+    #[error("the record has no card")]
     NoCard,
     /// The record's card is in the agent's tunnel, and there is no node to open it.
     #[error("{peer} serves its card through its tunnel only")]
@@ -34,7 +34,7 @@ pub enum FetchError {
         why: String,
     },
     /// The host is not public.
-    #[error("{host} leads to {ip}, which is {what}; only public addresses are fetched from")]
+    #[error("{host} resolves to {ip}, which is {what}; only public addresses are allowed")]
     Address {
         /// Which host.
         host: String,
@@ -44,13 +44,13 @@ pub enum FetchError {
         what: &'static str,
     },
     /// Nobody answers there, or not as the URL's host.
-    #[error("no connection: {why}")]
+    #[error("cannot connect: {why}")]
     Connect {
         /// What happened.
         why: String,
     },
     /// The agent's tunnel does not open.
-    #[error("no way through the agent's tunnel: {why}")]
+    #[error("cannot open a stream to the agent: {why}")]
     Tunnel {
         /// What happened.
         why: String,
@@ -62,25 +62,25 @@ pub enum FetchError {
         what: &'static str,
     },
     /// An answer, but not the document.
-    #[error("the answer has status {status}")]
+    #[error("the server returned status {status}")]
     Status {
         /// The HTTP status.
         status: u16,
     },
     /// Not HTTP/1.1, or more of it than is read.
-    #[error("the answer is not readable: {why}")]
+    #[error("invalid HTTP response: {why}")]
     Http {
         /// What is wrong.
         why: String,
     },
     /// Compressed, although that was not asked for.
-    #[error("the answer is encoded as {encoding:?}; only plain ones are read")]
+    #[error("the response uses the unsupported encoding {encoding:?}")]
     Encoding {
         /// What it says.
         encoding: String,
     },
     /// Longer than any card.
-    #[error("the answer is longer than {max} bytes")]
+    #[error("the response is larger than {max} bytes")]
     TooLong {
         /// The limit.
         max: usize,
@@ -89,7 +89,7 @@ pub enum FetchError {
     #[error("more than {REDIRECTS_MAX} redirects")]
     Redirects,
     /// Another document than the record names.
-    #[error("the card has SHA-256 {got}, its record names {expected}")]
+    #[error("the card's SHA-256 is {got}, but its record has {expected}")]
     Digest {
         /// What the record says, in hexadecimal digits.
         expected: String,
@@ -97,7 +97,7 @@ pub enum FetchError {
         got: String,
     },
     /// Too many fetches under way, here or to this host.
-    #[error("too many fetches under way, try again")]
+    #[error("too many fetches in progress; try again")]
     Busy,
 }
 

@@ -41,7 +41,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_is_fresh_for_as_long_as_it_says_within_bounds() {
+    fn freshness_follows_the_headers_within_limits() {
         assert_eq!(of(&[]), 77);
         assert_eq!(of(&[("cache-control", "public, max-age=60")]), 60);
         assert_eq!(of(&[("cache-control", "max-age=60, s-maxage=\"9\"")]), 9);

@@ -1,10 +1,9 @@
-//! Files of cards and records, and what a user is told when there is none.
+//! Files of cards and records, and what a user is failure when there is none.
 
 use std::io::{self, Read, Write};
 use std::path::Path;
 
 use homing_api::{ApiError, Code};
-use homing_node::text_file::SAVE_AS_UTF_8;
 use homing_registry::cards::target::TargetError;
 use homing_registry::cards::{CardError, FetchError};
 use homing_registry::limits::CARD_BYTES_MAX;
@@ -12,7 +11,7 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use crate::commands::{OK, Outcome};
-use crate::output;
+use crate::{json, output};
 
 /// `homing.card_file/v1`.
 #[derive(Debug, Serialize)]
@@ -33,7 +32,7 @@ impl CardFile {
 pub(crate) fn read(file: &Path) -> Result<Vec<u8>, ApiError> {
     let failed = |e: io::Error| {
         let code = if e.kind() == io::ErrorKind::NotFound { Code::NotFound } else { Code::Usage };
-        ApiError::new(code, format!("{} cannot be read", file.display())).why(e.to_string())
+        ApiError::new(code, format!("cannot read {}", file.display())).why(e.to_string())
     };
     let mut bytes = Vec::new();
     let limit = CARD_BYTES_MAX as u64 + 1;
@@ -46,47 +45,69 @@ pub(crate) fn read(file: &Path) -> Result<Vec<u8>, ApiError> {
     Ok(bytes)
 }
 
-/// A card as it is read, whatever encoding an editor saved it in.
+/// Reads a card as plain UTF-8 JSON, accepting other encodings, comments and trailing commas.
+pub(super) fn read_card(file: &Path) -> Result<Vec<u8>, ApiError> {
+    normalize(file, &read(file)?)
+}
+
+/// Like [`read_card`], but warns if the result differs from the file, whose digest then will not match.
 pub(crate) fn read_text(file: &Path) -> Result<Vec<u8>, ApiError> {
     let bytes = read(file)?;
-    let text = homing_base::text::decode(&bytes).map_err(|error| {
-        ApiError::new(Code::Usage, format!("{} is not a UTF-8 text", file.display()))
-            .why(error.to_string())
-            .hint(SAVE_AS_UTF_8)
-    })?;
-    Ok(text.into_owned().into_bytes())
+    let card = normalize(file, &bytes)?;
+    if card != bytes {
+        let file = file.display();
+        output::say(&format!(
+            "note: {file} was converted to plain UTF-8 JSON; serve the output of:\n  homing card show - --raw < {file}"
+        ));
+    }
+    Ok(card)
+}
+
+fn normalize(file: &Path, bytes: &[u8]) -> Result<Vec<u8>, ApiError> {
+    if bytes.len() > CARD_BYTES_MAX {
+        // The card parser reports the size; decoding a truncated file would report something else.
+        return Ok(bytes.to_vec());
+    }
+    let text = json::decode(&file.display().to_string(), bytes)?;
+    // The card parser also reports syntax errors.
+    Ok(json::strip_comments(&text).unwrap_or(text).into_bytes())
 }
 
 /// Whole or not at all.
 pub(crate) fn save(file: &Path, bytes: &[u8]) -> Result<(), ApiError> {
-    let beside = file.with_extension(format!("{}.tmp", std::process::id()));
+    let temporary = file.with_extension(format!("{}.tmp", std::process::id()));
     let write = || {
-        let mut draft = std::fs::File::create(&beside)?;
+        let mut draft = std::fs::File::create(&temporary)?;
         draft.write_all(bytes)?;
         draft.sync_all()?;
-        std::fs::rename(&beside, file)
+        std::fs::rename(&temporary, file)
     };
     write().map_err(|e: io::Error| {
-        std::fs::remove_file(&beside).ok();
-        let message = format!("{} cannot be written", file.display());
-        let code = match e.kind() {
-            io::ErrorKind::NotFound => Code::NotFound,
-            _ => Code::PermissionDenied,
-        };
-        ApiError::new(code, message).why(e.to_string())
+        std::fs::remove_file(&temporary).ok();
+        write_error(file, &e)
     })
 }
 
-pub(super) fn whole(bytes: &[u8]) -> Outcome {
+pub(crate) fn write_error(file: &Path, error: &io::Error) -> ApiError {
+    let code = match error.kind() {
+        io::ErrorKind::NotFound => Code::NotFound,
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Code::DiskFull,
+        _ => Code::PermissionDenied,
+    };
+    ApiError::new(code, format!("cannot write {}", file.display())).why(error.to_string())
+}
+
+pub(super) fn print_raw(bytes: &[u8]) -> Outcome {
     output::print_bytes(bytes);
     Ok(OK)
 }
 
-pub(super) fn no_card(what: &str, error: &CardError) -> ApiError {
-    ApiError::new(Code::Usage, format!("{what} is no card")).why(error.to_string())
+pub(super) fn invalid_card(what: &str, error: &CardError) -> ApiError {
+    let what = if what == "-" { "standard input" } else { what };
+    ApiError::new(Code::Usage, format!("{what} is not a valid agent card")).why(error.to_string())
 }
 
-pub(super) fn not_fetched(what: &str, error: &FetchError) -> ApiError {
+pub(super) fn fetch_error(what: &str, error: &FetchError) -> ApiError {
     let code = match error {
         FetchError::Timeout { .. } => Code::Timeout,
         FetchError::Status { status: 404 } => Code::NotFound,
@@ -94,11 +115,16 @@ pub(super) fn not_fetched(what: &str, error: &FetchError) -> ApiError {
         FetchError::Target(_) => Code::Usage,
         _ => Code::NoRoute,
     };
-    let told = ApiError::new(code, format!("no card at {what}")).why(error.to_string());
+    let failure =
+        ApiError::new(code, format!("cannot fetch the card from {what}")).why(error.to_string());
     match error {
-        FetchError::Address { .. } => told.hint("if you mean it: --allow-private NETWORK"),
-        FetchError::Target(TargetError::Scheme { .. }) => told.hint("for tests: --allow-http"),
-        _ => told,
+        FetchError::Address { .. } => {
+            failure.hint("if you trust this address, add --allow-private NETWORK")
+        }
+        FetchError::Target(TargetError::Scheme { .. }) => {
+            failure.hint("use https, or add --allow-http")
+        }
+        _ => failure,
     }
 }
 

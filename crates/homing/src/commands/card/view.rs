@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use tokio::time::{Instant, sleep};
 
-use super::files::{CardFile, hex, no_card, not_fetched, read_text, save, whole};
+use super::files::{CardFile, fetch_error, hex, invalid_card, print_raw, read_card, save};
 use super::{FetchArgs, ShowArgs};
 use crate::commands::{OK, Outcome};
 use crate::render::fields;
@@ -22,7 +22,9 @@ use crate::session::Session;
 
 /// How long a new record may be on its way here after its card is served.
 const RECORD_LAG_MAX: Duration = Duration::from_secs(5);
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// The same for a record without a card; shorter, because most such agents really have none.
+const FIRST_CARD_LAG_MAX: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A card that was found, and what its signature can be checked against.
 struct Found {
@@ -50,9 +52,9 @@ pub(super) async fn show(session: &Session, args: &ShowArgs) -> Outcome {
     let fetcher = args.fetch.fetcher();
     let found = find(session, &args.what, &fetcher).await?;
     if args.raw {
-        return whole(&found.bytes);
+        return print_raw(&found.bytes);
     }
-    let card = Card::parse(&found.bytes).map_err(|e| no_card(&args.what, &e))?;
+    let card = Card::parse(&found.bytes).map_err(|e| invalid_card(&args.what, &e))?;
     let keys = Keys { identity: found.identity, origin: None };
     let keys = fetcher.keys_of(&card, found.url.as_deref(), keys).await;
     let verdict = signature::check(&card, &keys);
@@ -83,7 +85,7 @@ pub(super) async fn show(session: &Session, args: &ShowArgs) -> Outcome {
 }
 
 fn view_text(card: &Card, view: &CardView<'_>) -> String {
-    let plain = |text: &str| text.chars().filter(|c| !c.is_control()).collect::<String>();
+    let plain = |text: &str| text.replace(char::is_control, " ");
     let mut pairs = vec![
         ("name", plain(view.name)),
         ("version", plain(view.version)),
@@ -121,7 +123,7 @@ pub(super) async fn get(
     fetch: &FetchArgs,
 ) -> Outcome {
     let found = of_peer(session, peer, &fetch.fetcher()).await?;
-    let Some(file) = to else { return whole(&found.bytes) };
+    let Some(file) = to else { return print_raw(&found.bytes) };
     save(file, &found.bytes)?;
     let made = CardFile::of(file, &found.bytes);
     session.out.result(&made, || vec![made.file.clone()], || format!("✓ {}\n", made.file));
@@ -136,12 +138,12 @@ pub(crate) async fn of_trusted_peer(session: &Session, peer: &str) -> Result<Vec
 
 async fn find(session: &Session, what: &str, fetcher: &Fetcher) -> Result<Found, ApiError> {
     if what.starts_with("https://") || what.starts_with("http://") {
-        let got = fetcher.get(what).await.map_err(|e| not_fetched(what, &e))?;
+        let got = fetcher.get(what).await.map_err(|e| fetch_error(what, &e))?;
         let url = Some(what.to_owned());
         return Ok(Found { bytes: got.bytes.to_vec(), identity: None, url });
     }
     if what == "-" || what.contains('/') || what.ends_with(".json") {
-        return Ok(Found { bytes: read_text(Path::new(what))?, identity: None, url: None });
+        return Ok(Found { bytes: read_card(Path::new(what))?, identity: None, url: None });
     }
     of_peer(session, what, fetcher).await
 }
@@ -150,26 +152,28 @@ async fn find(session: &Session, what: &str, fetcher: &Fetcher) -> Result<Found,
 async fn of_peer(session: &Session, peer: &str, fetcher: &Fetcher) -> Result<Found, ApiError> {
     let client = session.client()?;
     let mut record = client.resolve(peer, session.answer_timeout()).await?;
-    let deadline = Instant::now() + RECORD_LAG_MAX;
+    let started = Instant::now();
     loop {
-        let found = named_by(&record, session, peer, fetcher).await;
-        if !matches!(&found, Err(error) if error.code == Code::SignatureInvalid) {
-            return found;
-        }
+        let found = fetch_for_record(&record, session, peer, fetcher).await;
+        let lag_max = match &found {
+            Err(error) if error.code == Code::SignatureInvalid => RECORD_LAG_MAX,
+            Err(_) if record.card.is_none() => FIRST_CARD_LAG_MAX,
+            _ => return found,
+        };
         // The card may be newer than the record that is known here: then that one comes.
         let old = record.sequence;
         while record.sequence == old {
-            if Instant::now() >= deadline {
+            if started.elapsed() >= lag_max {
                 return found;
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
             record = client.resolve(peer, session.answer_timeout()).await?;
         }
     }
 }
 
 /// The card that this record names.
-async fn named_by(
+async fn fetch_for_record(
     record: &Resolution,
     session: &Session,
     peer: &str,
@@ -178,20 +182,23 @@ async fn named_by(
     let client = session.client()?;
     let Some(named) = record.card.clone() else {
         return Err(ApiError::new(Code::NotFound, format!("{peer} has no card"))
-            .why("its record names none"));
+            .why("its record does not refer to one"));
     };
     let is_path = named.url.is_empty() || named.url.starts_with('/');
     let bytes = if is_path {
         through_tunnel(session, client, peer, record, &named.url).await?
     } else {
-        let got = fetcher.get(&named.url).await.map_err(|e| not_fetched(&named.url, &e))?;
+        let got = fetcher.get(&named.url).await.map_err(|e| fetch_error(&named.url, &e))?;
         got.bytes.to_vec()
     };
     let got = hex(&Sha256::digest(&bytes));
     if got != named.sha256 {
-        return Err(ApiError::new(Code::SignatureInvalid, format!("that is not {peer}'s card"))
-            .why(format!("it has SHA-256 {got}, the record names {}", named.sha256))
-            .hint("the card was changed after it was published: homing card publish there"));
+        return Err(ApiError::new(
+            Code::SignatureInvalid,
+            format!("the card does not match {peer}'s record"),
+        )
+        .why(format!("its SHA-256 is {got}, but the record has {}", named.sha256))
+        .hint("the card changed after it was published; ask its owner to publish it again"));
     }
     Ok(Found { bytes, identity: Some(record.public_key), url: (!is_path).then_some(named.url) })
 }
@@ -211,9 +218,9 @@ async fn through_tunnel(
     let path = if path.is_empty() { WELL_KNOWN_PATH } else { path };
     let io = Box::new(stream.io);
     let answer = wire::exchange(io, &id, path, &Validators::default()).await;
-    let answer = answer.map_err(|e| not_fetched(peer, &e))?;
+    let answer = answer.map_err(|e| fetch_error(peer, &e))?;
     match answer.status.as_u16() {
         200 => Ok(answer.body.to_vec()),
-        status => Err(not_fetched(peer, &FetchError::Status { status })),
+        status => Err(fetch_error(peer, &FetchError::Status { status })),
     }
 }

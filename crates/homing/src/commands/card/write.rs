@@ -10,7 +10,7 @@ use homing_registry::cards::{Card, LISTING_URI, signature};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::files::{CardFile, no_card, read_text, save};
+use super::files::{CardFile, invalid_card, read_card, read_text, save};
 use super::{InitArgs, PublishArgs};
 use crate::commands::{OK, Outcome, key};
 use crate::output::say;
@@ -19,15 +19,21 @@ use crate::session::Session;
 
 pub(super) async fn init(session: &Session, args: &InitArgs) -> Outcome {
     if args.file.exists() && !args.force {
-        let message = format!("{} exists already", args.file.display());
+        let message = format!("{} already exists", args.file.display());
         return Err(ApiError::new(Code::AlreadyExists, message)
-            .hint("choose another file, or --force to write over it"));
+            .hint("choose another file, or add --force to overwrite it"));
     }
+    let own = own_names(session).await;
     let title = match &args.title {
         Some(title) => title.clone(),
-        None => own_title(session).await?,
+        None => own.clone()?.title,
     };
-    let text = serde_json::to_string_pretty(&skeleton(&title, args)).expect("JSON") + "\n";
+    // A2A 1.0 §5.7 requires at least one interface.
+    let url = args.url.clone().unwrap_or_else(|| match own {
+        Ok(own) => format!("http://a2a.{}/", own.host),
+        Err(_) => "https://agent.example.com/a2a".to_owned(),
+    });
+    let text = serde_json::to_string_pretty(&skeleton(&title, &url, args)).expect("JSON") + "\n";
     save(&args.file, text.as_bytes())?;
     let made = CardFile::of(&args.file, text.as_bytes());
     session.out.result(
@@ -38,31 +44,46 @@ pub(super) async fn init(session: &Session, args: &InitArgs) -> Outcome {
     Ok(OK)
 }
 
-/// The name that the daemon claims, else the address of the identity, running or not.
-async fn own_title(session: &Session) -> Result<String, ApiError> {
-    match session.client()?.info().await {
-        Ok(info) => Ok(info.name.map_or_else(|| info.address.to_string(), |n| n.to_string())),
+/// This agent's display name, and its host name at its peers' gateways.
+#[derive(Clone)]
+struct OwnNames {
+    title: String,
+    host: String,
+}
+
+/// Uses the running daemon's name if it has one, otherwise the identity's address.
+async fn own_names(session: &Session) -> Result<OwnNames, ApiError> {
+    let (name, address) = match session.client()?.info().await {
+        Ok(info) => (info.name.map(|name| name.to_string()), info.address.to_string()),
         Err(error) if error.code == Code::DaemonNotRunning => {
-            let key = key::own(session).await?;
-            Ok(homing_base::Address::of(&key.node_id()).to_string())
+            (None, homing_base::Address::of(&key::own(session).await?.node_id()).to_string())
         }
-        Err(error) => Err(error),
+        Err(error) => return Err(error),
+    };
+    let label = name.clone().unwrap_or_else(|| format!("{}.address", address.replace(':', "-")));
+    Ok(OwnNames { title: name.unwrap_or(address), host: format!("{label}.agent.internal") })
+}
+
+/// Warns about interface URLs that only work on this machine, and proposes those of `service`.
+pub(crate) async fn warn_about_local_urls(session: &Session, card: &Card, service: &str) {
+    for interface in card.interfaces().iter().filter(|interface| interface.is_local()) {
+        let (Ok(url), Ok(own)) = (url::Url::parse(interface.url), own_names(session).await) else {
+            continue;
+        };
+        say(&format!("warning: A2A clients on other machines cannot reach {url}"));
+        say("  `homing a2a call` works; for other clients, put this URL in the card instead:");
+        say(&format!("  http://{service}.{}{}", own.host, &url[url::Position::BeforePath..]));
     }
 }
 
-fn skeleton(title: &str, args: &InitArgs) -> Value {
-    let description = args.description.clone();
-    let description = description.unwrap_or_else(|| format!("What {title} does, in a sentence"));
-    let interfaces: Vec<_> = args
-        .url
-        .iter()
-        .map(|url| json!({ "url": url, "protocolBinding": "JSONRPC", "protocolVersion": "1.0" }))
-        .collect();
+fn skeleton(title: &str, url: &str, args: &InitArgs) -> Value {
+    let description = args.description.clone().filter(|text| !text.is_empty());
+    let description = description.unwrap_or_else(|| format!("Describe {title} in one sentence"));
     json!({
         "name": title,
         "description": description,
         "version": "0.1.0",
-        "supportedInterfaces": interfaces,
+        "supportedInterfaces": [{ "url": url, "protocolBinding": "JSONRPC", "protocolVersion": "1.0" }],
         "capabilities": {
             "streaming": false,
             "extensions": [{
@@ -76,7 +97,7 @@ fn skeleton(title: &str, args: &InitArgs) -> Value {
         "skills": [{
             "id": "example",
             "name": "Example",
-            "description": "What it can do, in a sentence",
+            "description": "Describe this skill in one sentence",
             "tags": ["example"],
         }],
     })
@@ -93,7 +114,7 @@ struct LintResult<'l> {
 }
 
 pub(super) fn lint_file(session: &Session, file: &Path) -> Outcome {
-    let found = lint(&read_text(file)?);
+    let found = lint(&read_card(file)?);
     let valid = found.errors.is_empty();
     let name = file.display().to_string();
     let result = LintResult {
@@ -108,11 +129,12 @@ pub(super) fn lint_file(session: &Session, file: &Path) -> Outcome {
     Ok(if valid { OK } else { Code::SignatureInvalid.exit() })
 }
 
+fn location(problem: &Problem) -> &str {
+    if problem.pointer.is_empty() { "the card" } else { &problem.pointer }
+}
+
 fn lint_text(name: &str, found: &Lint) -> String {
-    let line = |kind: &str, p: &Problem| {
-        let place = if p.pointer.is_empty() { "the card" } else { &p.pointer };
-        format!("{kind}  {place}: {}\n", p.message)
-    };
+    let line = |kind: &str, p: &Problem| format!("{kind}  {}: {}\n", location(p), p.message);
     let mut text: String = found.errors.iter().map(|p| line("error  ", p)).collect();
     text.extend(found.warnings.iter().map(|p| line("warning", p)));
     let errors = words::count(found.errors.len() as u64, "error");
@@ -124,37 +146,40 @@ fn lint_text(name: &str, found: &Lint) -> String {
 pub(super) async fn publish(session: &Session, args: PublishArgs) -> Outcome {
     let Some(file) = &args.file else {
         let done = session.client()?.publish_card(&PublishCardRequest::default()).await?;
-        return Ok(report(session, &done, "✓ the record names no card any more\n"));
+        return Ok(report(session, &done, "✓ card withdrawn\n"));
     };
-    let bytes = read_text(file)?;
+    let bytes =
+        if args.unsigned && args.url.is_some() { read_text(file)? } else { read_card(file)? };
     let found = lint(&bytes);
     if let Some(first) = found.errors.first() {
-        let message = format!("{} is no valid card", file.display());
+        let message = format!("{} is not a valid agent card", file.display());
         return Err(ApiError::new(Code::Usage, message)
-            .why(format!("{}: {}", first.pointer, first.message))
+            .why(format!("{}: {}", location(first), first.message))
             .hint(format!("homing card lint {}", file.display())));
     }
-    let mut card = Card::parse(&bytes).map_err(|e| no_card(&file.display().to_string(), &e))?;
+    let mut card =
+        Card::parse(&bytes).map_err(|e| invalid_card(&file.display().to_string(), &e))?;
     if !args.unsigned {
         let key = key::own(session).await?;
-        card = signature::sign(&card, &key).map_err(|e| no_card("the signed card", &e))?;
+        card = signature::sign(&card, &key).map_err(|e| invalid_card("the signed card", &e))?;
     }
     let text = String::from_utf8(card.bytes().to_vec()).expect("JSON is UTF-8");
     let request = PublishCardRequest { text: Some(text), url: args.url.clone() };
     let done = session.client()?.publish_card(&request).await?;
+    warn_about_local_urls(session, &card, "a2a").await;
     if args.url.is_some() && !args.unsigned {
         say(
-            "note: the URL must serve the signed bytes: homing api /v1/card has them, or --unsigned publishes the file as it is",
+            "note: the URL must serve the signed card; get it with:\n  homing api /v1/card | jq -j .text",
         );
     }
     let signed = if args.unsigned { "unsigned" } else { "signed by this agent" };
-    let place = args.url.as_deref().unwrap_or("this agent's tunnel, for trusted peers");
-    let text = format!("✓ published, {signed}: {place}\n");
+    let url = args.url.as_deref().unwrap_or("available to trusted peers");
+    let text = format!("✓ published, {signed}: {url}\n");
     Ok(report(session, &done, &text))
 }
 
 fn report(session: &Session, done: &Done, text: &str) -> u8 {
-    let text = if done.changed { text } else { "unchanged: it was published already\n" };
+    let text = if done.changed { text } else { "unchanged: the record is already up to date\n" };
     session.out.result(done, || vec![done.changed.to_string()], || text.to_owned());
     OK
 }
