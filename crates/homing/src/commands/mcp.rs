@@ -1,21 +1,29 @@
 //! `homing mcp`: MCP servers through the mesh.
 //!
 //! ```text
-//! MCP client ──stdio──► mcp connect ──stream──► peer's daemon ──► stdio server    ([`relay`])
-//!                                                           └──► HTTP server      ([`bridge`])
-//! MCP client ──stdio──► mcp serve ──local API──► this daemon                      ([`serve`])
+//! MCP client ──stdio──► mcp connect ──stream──► peer's daemon ─┬─► stdio server     (stdio)
+//!             (local)               (remote)                   ├─► Streamable HTTP  (streamable)
+//!                                                              └─► HTTP+SSE         (http_sse)
+//! MCP client ──stdio──► mcp serve ──local API──► this daemon                        (serve)
 //! ```
-//! Which of the two a service is, its host says when it lets the stream in. Standard output carries
-//! JSON-RPC and nothing else.
+//! The peer announces whether a service uses HTTP when it accepts the stream. Standard output carries only
+//! JSON-RPC.
 
-mod bridge;
 mod clients;
 mod connect;
 mod expose;
 mod headers;
+mod http;
+mod http_sse;
 mod install;
-mod relay;
+mod limits;
+mod local;
+mod remote;
+mod requests;
 mod serve;
+mod settings;
+mod stdio;
+mod streamable;
 mod tools;
 mod wire;
 
@@ -31,7 +39,7 @@ use crate::session::Session;
 /// The service that is meant when none is named.
 pub(crate) const SERVICE: &str = "mcp";
 
-/// MCP servers: offer one to trusted peers, use a peer's, or use this agent as one
+/// Share MCP servers with trusted peers, or use theirs
 #[derive(Debug, Args)]
 #[command(
     arg_required_else_help = true,
@@ -44,22 +52,22 @@ pub(crate) struct McpArgs {
 
 #[derive(Debug, Subcommand)]
 enum McpCommand {
-    /// Offer an MCP server to trusted peers, across restarts
+    /// Expose an MCP server to trusted peers; persists across restarts
     #[command(
         after_help = "Examples:\n  homing mcp expose -- uvx mcp-server-git          # one process per client\n  homing mcp expose --name docs -- ./docs.py\n  homing mcp expose --url http://127.0.0.1:8000/mcp\n  homing expose list                               # and: homing expose rm mcp"
     )]
     Expose(expose::ExposeArgs),
-    /// A peer's MCP server on standard input and output, as MCP clients start it
+    /// Connect standard input and output to a peer's MCP server
     #[command(
         after_help = "Examples:\n  homing mcp connect agent-b\n  homing mcp connect agent-b/docs --retry"
     )]
     Connect(connect::ConnectArgs),
-    /// The entry by which an MCP client starts `mcp connect`
+    /// Add a peer's MCP server to the configuration of an MCP client
     #[command(
         after_help = "Examples:\n  homing mcp install agent-b                         # print it\n  homing mcp install agent-b/docs --client claude-desktop --write\n  homing mcp install agent-b --client vscode --write"
     )]
     Install(install::InstallArgs),
-    /// This agent's own operations as an MCP server on standard input and output
+    /// Serve this agent's operations as MCP tools on standard input and output
     #[command(
         after_help = "Examples:\n  homing mcp serve --read-only\n  homing mcp serve                            # in a client's configuration\n  claude mcp add homing -- homing mcp serve"
     )]
@@ -88,10 +96,14 @@ impl FromStr for Target {
     fn from_str(text: &str) -> Result<Self, ApiError> {
         let (peer, service) = text.split_once('/').unwrap_or((text, SERVICE));
         let service = service.parse::<Service>().map_err(|e| {
-            ApiError::new(Code::Usage, format!("{service:?} is no service")).why(e.to_string())
+            ApiError::new(Code::Usage, format!("{service:?} is not a valid service name"))
+                .why(e.to_string())
         })?;
         if peer.is_empty() {
-            return Err(ApiError::new(Code::Usage, "the peer is missing: PEER or PEER/SERVER"));
+            return Err(ApiError::new(
+                Code::Usage,
+                "the peer is missing; expected PEER or PEER/SERVER",
+            ));
         }
         Ok(Self { peer: peer.to_owned(), service })
     }
@@ -111,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_target_names_a_peer_and_perhaps_a_server() {
+    fn a_target_is_a_peer_with_an_optional_service() {
         let target = |text: &str| text.parse::<Target>().map(|t| (t.peer, t.service.to_string()));
         assert_eq!(target("agent-b").unwrap(), ("agent-b".into(), "mcp".into()));
         assert_eq!(target("fd3a::1/files").unwrap(), ("fd3a::1".into(), "files".into()));

@@ -20,6 +20,7 @@ mod gossip;
 mod homes;
 mod keys;
 mod mcp;
+mod mcp_transports;
 mod messages;
 mod moves;
 #[path = "../../../homing-registry/tests/storage/postgres_cluster.rs"]

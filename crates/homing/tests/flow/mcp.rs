@@ -41,12 +41,12 @@ fn answers(done: Finished) -> Vec<Value> {
 }
 
 /// A client that waits at its step `wait` for the test.
-struct Waiting {
+struct PausedClient {
     child: Child,
     input: ChildStdin,
 }
 
-impl Waiting {
+impl PausedClient {
     fn start(mut command: Command) -> Self {
         let mut child = command.stdin(Stdio::piped()).spawn().unwrap();
         let mut stderr = BufReader::new(child.stderr.take().unwrap());
@@ -61,7 +61,7 @@ impl Waiting {
         Self { child, input }
     }
 
-    fn go_on(mut self) -> Vec<Value> {
+    fn resume(mut self) -> Vec<Value> {
         self.input.write_all(b"\n").unwrap();
         drop(self.input);
         answers(finished(self.child.wait_with_output().unwrap()))
@@ -73,7 +73,7 @@ fn call(tool: &str, arguments: Value) -> Value {
 }
 
 /// Tools are listed and called, and what a tool says on its way arrives.
-fn uses_the_porter(home: &Home, target: &str) {
+fn check_sample_tools(home: &Home, target: &str) {
     for (mode, version) in REVISIONS {
         let steps = json!([{ "do": "version" }, { "do": "tools" }, call("add", json!({ "a": 2, "b": 3 })), call("steps", json!({ "count": 3 }))]);
         let answers = ask(home, mode, &steps, &["mcp", "connect", target]);
@@ -85,14 +85,14 @@ fn uses_the_porter(home: &Home, target: &str) {
     }
 }
 
-fn pair() -> (Home, Home, Home, String) {
+pub(crate) fn pair() -> (Home, Home, Home, String) {
     let (relay, url) = relay();
     let (a, b) = (agent("my-agent", &url), agent("agent-b", &url));
     befriend(&a, &b, "agent-b");
     (relay, a, b, url)
 }
 
-fn expose_porter(home: &Home) {
+fn expose_sample_server(home: &Home) {
     let (python, server) = (python().unwrap(), script("mcp_server.py"));
     let done = expose(home, &[python.to_str().unwrap(), server.to_str().unwrap()]);
     assert_eq!(done.code, 0, "{done:?}");
@@ -109,18 +109,18 @@ fn a_stdio_server_is_used_from_the_other_side_and_outlives_every_restart() {
         return python::skip("MCP on stdio");
     }
     let (_relay, a, mut b, url) = pair();
-    expose_porter(&b);
-    uses_the_porter(&a, "agent-b");
+    expose_sample_server(&b);
+    check_sample_tools(&a, "agent-b");
 
     let retry = ["mcp", "connect", "agent-b", "--retry"];
     let who = || call("who", json!({}));
     // The first request after it may meet the dead connection: then it is answered with an error.
     let steps = json!([who(), { "do": "wait", "for": "a restart" }, who(), who()]);
     for (mode, _) in REVISIONS {
-        let waiting = Waiting::start(client(&a, mode, &steps, &retry));
+        let waiting = PausedClient::start(client(&a, mode, &steps, &retry));
         b.kill();
         b.start(&["--hostname", "agent-b", "--listen", "127.0.0.1:0", "--relay", &url]);
-        let answers = waiting.go_on();
+        let answers = waiting.resume();
         let [before, after] = [0, 3].map(|i| {
             answers[i]["content"][0]["text"]
                 .as_str()
@@ -137,14 +137,14 @@ fn a_stdio_server_is_used_from_the_other_side_and_outlives_every_restart() {
     assert!(answers[0]["error"]["message"].as_str().unwrap().contains("ended"), "{answers:?}");
     assert_eq!(answers[1]["structuredContent"]["result"], 2);
     let alone = a.command(&["mcp", "connect", "agent-b", "--json"]);
-    let done = said_and_gone(alone, br#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"leave","arguments":{},"_meta":{"io.modelcontextprotocol/protocolVersion":"2026-07-28","io.modelcontextprotocol/clientCapabilities":{}}}}"#);
+    let done = send_until_exit(alone, br#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"leave","arguments":{},"_meta":{"io.modelcontextprotocol/protocolVersion":"2026-07-28","io.modelcontextprotocol/clientCapabilities":{}}}}"#);
     assert_eq!((done.code, &done.error()["code"]), (7, &json!("stream_broken")));
     let told: Value = serde_json::from_str(&done.stdout).unwrap();
     assert_eq!((&told["id"], &told["error"]["data"]["code"]), (&json!(1), &json!("stream_broken")));
 }
 
 /// One line into a program whose input then stays open until it ends.
-fn said_and_gone(mut command: Command, line: &[u8]) -> Finished {
+fn send_until_exit(mut command: Command, line: &[u8]) -> Finished {
     let mut child = converse_with(&mut command);
     let mut input = child.stdin.take().unwrap();
     input.write_all(&[line, b"\n"].concat()).unwrap();
@@ -167,16 +167,16 @@ fn streamable_http_servers_pass_with_sessions_and_without() {
         let url = format!("http://127.0.0.1:{}/mcp", server.port);
         assert_eq!(b.json(&["mcp", "expose", "--name", name, "--url", &url])["changed"], true);
         assert_eq!(b.json(&["mcp", "expose", "--name", name, "--url", &url])["changed"], false);
-        uses_the_porter(&a, &format!("agent-b/{name}"));
+        check_sample_tools(&a, &format!("agent-b/{name}"));
 
         // The process that knew the session is gone; another one has its port.
         let target = format!("agent-b/{name}");
         let args = ["mcp", "connect", &target];
         let steps = json!([call("who", json!({})), { "do": "wait", "for": "a restart" }, call("who", json!({}))]);
         for (mode, _) in REVISIONS {
-            let waiting = Waiting::start(client(&a, mode, &steps, &args));
+            let waiting = PausedClient::start(client(&a, mode, &steps, &args));
             server = server.again();
-            let answers = waiting.go_on();
+            let answers = waiting.resume();
             let [before, after] = [0, 2].map(|i| {
                 answers[i]["content"][0]["text"]
                     .as_str()
@@ -192,13 +192,29 @@ fn streamable_http_servers_pass_with_sessions_and_without() {
         assert!(answers[0]["error"].is_object(), "{answers:?}");
         assert_eq!(answers[1]["structuredContent"]["result"], 2);
         drop(server);
-        let answers = said_and_gone_quietly(&a, &args);
+        let answers = ping_once(&a, &args);
         assert!(answers["error"]["message"].is_string(), "{answers}");
     }
 }
 
+#[test]
+fn an_sdk_client_reaches_an_http_sse_server_across_a_restart() {
+    if python().is_none() {
+        return python::skip("MCP over HTTP+SSE");
+    }
+    let (_relay, a, b, _) = pair();
+    let server = Program::with_port("mcp_server.py", &b.path("port"), &["http"], Some("sse"));
+    b.json(&["mcp", "expose", "--url", &format!("http://127.0.0.1:{}/sse", server.port)]);
+    let steps = json!([call("steps", json!({ "count": 2 })), { "do": "wait", "for": "a restart" }, call("add", json!({ "a": 1, "b": 2 }))]);
+    let paused = PausedClient::start(client(&a, "auto", &steps, &["mcp", "connect", "agent-b"]));
+    let _server = server.again();
+    let answers = paused.resume();
+    assert_eq!(answers[0]["progress"], json!(["step 1", "step 2"]), "{answers:?}");
+    assert_eq!(answers[2]["structuredContent"]["result"], 3, "{answers:?}");
+}
+
 /// Without the server behind it a request is answered with an error.
-fn said_and_gone_quietly(home: &Home, args: &[&str]) -> Value {
+fn ping_once(home: &Home, args: &[&str]) -> Value {
     let mut child =
         home.command(args).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     child
@@ -212,7 +228,7 @@ fn said_and_gone_quietly(home: &Home, args: &[&str]) -> Value {
 }
 
 #[test]
-fn whoever_is_not_trusted_reads_why_on_stderr_only() {
+fn an_untrusted_client_gets_the_reason_on_stderr_only() {
     let (_relay, url) = relay();
     let (a, b) = (agent("my-agent", &url), agent("agent-b", &url));
     assert_eq!(expose(&b, &["/bin/cat"]).code, 0);
@@ -240,7 +256,7 @@ fn whoever_is_not_trusted_reads_why_on_stderr_only() {
 }
 
 #[test]
-fn this_agent_is_a_server_of_tools_that_a_reader_cannot_use_to_let_anybody_in() {
+fn serve_offers_tools_and_read_only_mode_cannot_approve_peers() {
     if python().is_none() {
         return python::skip("MCP tools of this agent");
     }
@@ -305,6 +321,7 @@ fn an_entry_is_merged_into_a_clients_file_once_and_nothing_else_changes() {
             home.command(args)
                 .env("HOME", home.dir())
                 .env_remove("XDG_CONFIG_HOME")
+                .env_remove("CODEX_HOME")
                 .output()
                 .unwrap(),
         )
@@ -321,6 +338,8 @@ fn an_entry_is_merged_into_a_clients_file_once_and_nothing_else_changes() {
         ("claude-code", ".claude.json", "mcpServers"),
         ("cursor", ".cursor/mcp.json", "mcpServers"),
         ("vscode", ".config/Code/User/mcp.json", "servers"),
+        ("windsurf", ".codeium/windsurf/mcp_config.json", "mcpServers"),
+        ("zed", ".config/zed/settings.json", "context_servers"),
     ] {
         let file = home.path(file);
         std::fs::create_dir_all(file.parent().unwrap()).unwrap();
@@ -339,7 +358,20 @@ fn an_entry_is_merged_into_a_clients_file_once_and_nothing_else_changes() {
         assert_eq!(std::fs::read(&file).unwrap(), whole);
     }
     let file = home.path("commented.json");
-    let text = "{ // mine\n \"mcpServers\": {} }";
+    std::fs::write(&file, "\u{feff}{ // mine\n \"mcpServers\": {},\n}").unwrap();
+    home.json(&["mcp", "install", "agent-b", "--write", "--file", file.to_str().unwrap()]);
+    let edited = std::fs::read_to_string(&file).unwrap();
+    assert!(
+        edited.starts_with("\u{feff}{ // mine\n") && edited.contains("\"agent-b\":"),
+        "{edited}"
+    );
+    user(&["mcp", "install", "agent-b", "--client", "codex", "--path", "v1/mcp", "--write"]);
+    let toml = std::fs::read_to_string(home.path(".codex/config.toml")).unwrap();
+    assert!(
+        toml.starts_with("[mcp_servers.agent-b]\n") && toml.contains(r#""--path", "/v1/mcp""#),
+        "{toml}"
+    );
+    let text = "{ \"mcpServers\": ";
     std::fs::write(&file, text).unwrap();
     let error =
         home.failure(&["mcp", "install", "agent-b", "--write", "--file", file.to_str().unwrap()]);
@@ -352,7 +384,7 @@ fn an_entry_is_merged_into_a_clients_file_once_and_nothing_else_changes() {
 }
 
 #[test]
-fn the_five_minutes_of_the_page_end_in_a_client_that_uses_the_server() {
+fn the_quick_start_in_the_docs_produces_a_working_client() {
     let Some(python) = python() else { return python::skip("the page's five minutes") };
     let (_relay, url) = relay();
     let homes = [("agent-b", Home::new()), ("my-agent", Home::new())];

@@ -1,4 +1,4 @@
-"""A client of the official SDK over standard input and output: `mcp_client.py MODE SCRIPT COMMAND ARGS…`.
+"""An MCP stdio client built on the official SDK: `mcp_client.py MODE SCRIPT COMMAND ARGS…`.
 
 MODE is `auto`, `legacy` or a protocol version. SCRIPT is a JSON array of steps; the answers are printed as one JSON array."""
 
@@ -32,7 +32,7 @@ async def step(client: Client, what: dict) -> object:
             answer = result.model_dump(mode="json", by_alias=True, exclude_none=True)
             return answer | {"progress": seen}
         case "wait":
-            # Something happens outside, and the test says when.
+            # Pause until the test writes a line.
             print(json.dumps({"waiting": what["for"]}), file=sys.stderr, flush=True)
             await asyncio.to_thread(sys.stdin.readline)
             return None

@@ -5,6 +5,9 @@
 //! claude-code     ~/.claude.json (user scope)                     mcpServers.NAME, "type":"stdio"
 //! cursor          ~/.cursor/mcp.json                              mcpServers.NAME
 //! vscode          <config>/Code/User/mcp.json                     servers.NAME, "type":"stdio"
+//! codex           ~/.codex/config.toml, or in $CODEX_HOME         [mcp_servers.NAME]
+//! windsurf        ~/.codeium/windsurf/mcp_config.json             mcpServers.NAME
+//! zed             ~/.config/zed/settings.json                     context_servers.NAME
 //! generic         ./.mcp.json                                     mcpServers.NAME
 //! ```
 //! `<config>` is `~/Library/Application Support` on macOS, else `$XDG_CONFIG_HOME` or `~/.config`. As the
@@ -15,18 +18,18 @@ use std::path::PathBuf;
 use clap::ValueEnum;
 use serde_json::{Value, json};
 
+use super::settings::{edit_json, edit_toml};
+
 /// A program that starts MCP servers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub(super) enum Program {
-    // Claude Desktop.
     ClaudeDesktop,
-    // Claude Code, for this user.
     ClaudeCode,
-    // Cursor, for this user.
+    Codex,
     Cursor,
-    // Visual Studio Code, for this user.
     Vscode,
-    // .mcp.json in this folder, which several clients read.
+    Windsurf,
+    Zed,
     #[default]
     Generic,
 }
@@ -34,22 +37,35 @@ pub(super) enum Program {
 impl Program {
     /// Its configuration file; `None` when the home folder is not known.
     pub(super) fn file(self) -> Option<PathBuf> {
-        let home = || std::env::home_dir().filter(|h| !h.as_os_str().is_empty());
         match self {
             Program::ClaudeDesktop => Some(config()?.join("Claude/claude_desktop_config.json")),
             Program::ClaudeCode => Some(home()?.join(".claude.json")),
             Program::Cursor => Some(home()?.join(".cursor/mcp.json")),
             Program::Vscode => Some(config()?.join("Code/User/mcp.json")),
+            Program::Codex => Some(directory("CODEX_HOME", ".codex")?.join("config.toml")),
+            Program::Windsurf => Some(home()?.join(".codeium/windsurf/mcp_config.json")),
+            Program::Zed if cfg!(target_os = "macos") => {
+                Some(home()?.join(".config/zed/settings.json"))
+            }
+            Program::Zed => Some(config()?.join("zed/settings.json")),
             Program::Generic => Some(PathBuf::from(".mcp.json")),
         }
     }
 
     /// The object of the file in which servers are members.
-    pub(super) fn section(self) -> &'static str {
+    fn section(self) -> &'static str {
         match self {
             Program::Vscode => "servers",
+            Program::Codex => "mcp_servers",
+            Program::Zed => "context_servers",
             _ => "mcpServers",
         }
+    }
+
+    /// Returns the text of a configuration file with the entry added, or the reason why it cannot be.
+    pub(super) fn edit(self, text: &str, name: &str, entry: &Value) -> Result<String, String> {
+        let edit = if self == Program::Codex { edit_toml } else { edit_json };
+        edit(text, self.section(), name, entry)
     }
 
     /// An entry that starts `command` with `args`.
@@ -64,10 +80,18 @@ impl Program {
 }
 
 fn config() -> Option<PathBuf> {
-    let home = std::env::home_dir().filter(|h| !h.as_os_str().is_empty());
     if cfg!(target_os = "macos") {
-        return Some(home?.join("Library/Application Support"));
+        return Some(home()?.join("Library/Application Support"));
     }
-    let named = std::env::var_os("XDG_CONFIG_HOME").map(PathBuf::from);
-    named.filter(|p| p.is_absolute()).or_else(|| Some(home?.join(".config")))
+    directory("XDG_CONFIG_HOME", ".config")
+}
+
+/// Returns the directory in an environment variable, or `default` in the user's home directory.
+fn directory(variable: &str, default: &str) -> Option<PathBuf> {
+    let configured = std::env::var_os(variable).map(PathBuf::from);
+    configured.filter(|path| path.is_absolute()).or_else(|| Some(home()?.join(default)))
+}
+
+fn home() -> Option<PathBuf> {
+    std::env::home_dir().filter(|home| !home.as_os_str().is_empty())
 }

@@ -1,72 +1,51 @@
-//! `mcp connect`: a peer's MCP server on standard input and output.
+//! `mcp connect`: chooses the transport to a peer's MCP server and releases the server on exit.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use clap::Args;
-use homing_api::client::RawStream;
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code};
-use tokio::time::Instant;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::timeout;
 
-use super::wire::{self, Out};
-use super::{Target, bridge, relay};
-use crate::commands::Outcome;
+use super::limits::SHUTDOWN_TIMEOUT;
+use super::local::LocalClient;
+use super::remote::Remote;
+use super::stdio::Stdio;
+use super::streamable::Streamable;
+use super::{Target, http};
 use crate::commands::tunnel::Tunnel;
-use crate::output;
+use crate::commands::{OK, Outcome};
 use crate::session::Session;
 
-/// The first pause of `--retry`; every further one is twice as long.
-pub(super) const RETRY_AFTER: Duration = Duration::from_millis(200);
-/// The longest pause.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(5);
+/// The exit status after SIGTERM: 128 plus the signal's number.
+const TERMINATED: u8 = 143;
 
-/// A peer's MCP server on standard input and output, as MCP clients start it
 #[derive(Debug, Args)]
 pub(super) struct ConnectArgs {
-    /// Name, address or node ID; and the name of the service [default: mcp]
+    /// The peer's name, address or node ID, and optionally its service [default: mcp]
     #[arg(value_name = "PEER[/SERVER]")]
     target: Target,
-    /// Connect again when the peer is away or the stream breaks, each time until --timeout
+    /// Reconnect when the peer is offline or the stream breaks; --timeout limits each outage
     #[arg(long)]
     retry: bool,
-    /// Speak Streamable HTTP, whatever the host says that the service speaks
+    #[command(flatten)]
+    transport: TransportArgs,
+}
+
+#[derive(Debug, Args)]
+pub(super) struct TransportArgs {
+    /// Use HTTP even if the peer does not announce it, as for a server exposed by port number
     #[arg(long)]
-    http: bool,
+    pub(super) http: bool,
+    /// Path of the MCP endpoint within the service; implies --http [default: try /, /mcp, /sse]
+    #[arg(long, value_parser = parse_path)]
+    pub(super) path: Option<String>,
 }
 
-/// The way to the server, and how patient to be.
-#[derive(Debug)]
-pub(super) struct Way {
-    pub(super) tunnel: Tunnel,
-    retry: bool,
-    patience: Option<Duration>,
-}
-
-impl Way {
-    /// A stream to the server; with `--retry` as soon as there is one.
-    pub(super) async fn open(&self) -> Result<RawStream, ApiError> {
-        let (started, mut pause) = (Instant::now(), RETRY_AFTER);
-        loop {
-            let error = match self.tunnel.open().await {
-                Ok(stream) => return Ok(stream),
-                Err(error) => error,
-            };
-            let late = self.patience.is_some_and(|p| started.elapsed() >= p);
-            if !self.goes_on_after(&error) || late {
-                return Err(error);
-            }
-            output::say(&format!("{error}; trying again"));
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(RETRY_AFTER_MAX);
-        }
-    }
-
-    /// Whether `--retry` covers this error.
-    pub(super) fn goes_on_after(&self, error: &ApiError) -> bool {
-        let codes = [Code::PeerOffline, Code::NoRoute, Code::RelayUnavailable, Code::StreamBroken];
-        self.retry && (codes.contains(&error.code) || error.code == Code::Timeout)
-    }
+fn parse_path(text: &str) -> Result<String, &'static str> {
+    let path = http::resolve("/", text).filter(|path| path.starts_with('/'));
+    path.ok_or("expected a path such as /mcp")
 }
 
 pub(super) async fn run(session: &Session, args: &ConnectArgs) -> Outcome {
@@ -76,14 +55,38 @@ pub(super) async fn run(session: &Session, args: &ConnectArgs) -> Outcome {
         service: args.target.service.to_string(),
         timeout: session.answer_timeout(),
     };
-    let way = Arc::new(Way { tunnel, retry: args.retry, patience: session.timeout });
-    let out = Arc::new(Out::new());
-    let input = wire::standard_input();
-    let stream = way.open().await?;
-    if args.http || stream.protocol == Protocol::Http {
-        // Servers close connections that say nothing; the first message opens its own.
+    let mut terminate = signal(SignalKind::terminate())
+        .map_err(|e| ApiError::new(Code::Internal, format!("cannot handle signals: {e}")))?;
+    let client = LocalClient::start();
+    let remote = Arc::new(Remote::new(tunnel, client.clone(), args.retry, session.timeout));
+    let mut stdio = Stdio::new(remote.clone());
+    let streamable = Streamable::new(remote.clone(), args.transport.path.clone());
+    let transport = async {
+        let stream = remote.open().await?;
+        let TransportArgs { http, path } = &args.transport;
+        if !http && path.is_none() && stream.protocol != Protocol::Http {
+            return stdio.run(stream).await;
+        }
+        // HTTP servers close idle connections, so each request opens its own.
         drop(stream);
-        return bridge::run(way, input, out).await;
-    }
-    relay::run(&way, stream, input, &out).await
+        streamable.run().await
+    };
+    let forwarding = async {
+        let result = tokio::select! {
+            result = transport => result,
+            () = client.gone() => Ok(()),
+        };
+        if let Err(error) = &result {
+            client.fail_sent(error, None).await;
+        }
+        client.finish().await;
+        result.map(|()| OK)
+    };
+    let outcome = tokio::select! {
+        outcome = forwarding => outcome,
+        _ = terminate.recv() => Ok(TERMINATED),
+        _ = tokio::signal::ctrl_c() => Ok(Code::Interrupted.exit()),
+    };
+    timeout(SHUTDOWN_TIMEOUT, async { tokio::join!(stdio.close(), streamable.close()) }).await.ok();
+    outcome
 }

@@ -12,17 +12,17 @@ use homing_api::exposures::{ExposeRequest, Exposed, Mode, Target};
 use homing_api::{ApiError, Code};
 use homing_base::Service;
 
+use super::limits::PROBE_TIMEOUT;
 use crate::commands::{OK, Outcome};
 use crate::output;
 use crate::session::Session;
 
-/// Offer an MCP server to trusted peers, across restarts
 #[derive(Debug, Args)]
 pub(super) struct ExposeArgs {
-    /// What peers call it
+    /// The service name that peers use
     #[arg(long, value_name = "SERVICE", default_value = super::SERVICE)]
     name: Service,
-    /// A Streamable HTTP server, with its path
+    /// The URL of a Streamable HTTP or HTTP+SSE server, including its path
     #[arg(
         long,
         value_name = "URL",
@@ -30,7 +30,7 @@ pub(super) struct ExposeArgs {
         required_unless_present = "command"
     )]
     url: Option<String>,
-    /// A stdio server: program and arguments, one process per client
+    /// The command of a stdio server; it runs once per client
     #[arg(last = true, value_name = "CMD")]
     command: Vec<String>,
 }
@@ -47,7 +47,19 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
     request.target.check()?;
     let exposed = session.client()?.expose(&request).await?;
     report(session, &exposed);
+    if let Some(url) = &args.url
+        && let Some(error) = connection_error(url).await
+    {
+        output::say(&format!("warning: cannot connect to {url}: {error}; is the server running?"));
+    }
     Ok(OK)
+}
+
+/// Returns the error if a TCP connection to the server fails promptly.
+async fn connection_error(url: &str) -> Option<std::io::Error> {
+    let url = url::Url::parse(url).ok()?;
+    let address = format!("{}:{}", url.host_str()?, url.port_or_known_default()?);
+    tokio::time::timeout(PROBE_TIMEOUT, tokio::net::TcpStream::connect(address)).await.ok()?.err()
 }
 
 fn report(session: &Session, exposed: &Exposed) {
@@ -57,26 +69,26 @@ fn report(session: &Session, exposed: &Exposed) {
         if exposed.changed {
             format!("{} {name}: {}\n", session.out.good("✓"), service.target)
         } else {
-            format!("unchanged: {name} is {} already\n", service.target)
+            format!("unchanged: {name} already points to {}\n", service.target)
         }
     };
     session.out.result(exposed, || vec![name.to_string()], text);
     if !session.out.format.is_json() {
         let server =
             if name.as_str() == super::SERVICE { String::new() } else { format!("/{name}") };
-        output::say(&format!("trusted peers reach it with: homing mcp connect THIS-AGENT{server}"));
+        output::say(&format!("trusted peers can run: homing mcp connect THIS-AGENT{server}"));
     }
 }
 
 /// The daemon has its own working directory and search path: what is meant here is written out.
 fn command(argv: &[String]) -> Result<Target, ApiError> {
-    let (program, arguments) = argv.split_first().expect("clap wants a URL or a command");
+    let (program, arguments) = argv.split_first().expect("clap requires a URL or a command");
     let cwd = std::env::current_dir().map_err(|e| {
-        ApiError::new(Code::NotFound, "the working directory is gone").why(e.to_string())
+        ApiError::new(Code::NotFound, "cannot access the working directory").why(e.to_string())
     })?;
     let found = find(program, &cwd).ok_or_else(|| {
-        ApiError::new(Code::NotFound, format!("there is no program {program}"))
-            .hint("homing mcp expose -- PROGRAM ARGS, as you would start it here")
+        ApiError::new(Code::NotFound, format!("cannot find an executable named {program}"))
+            .hint("check that the program is executable and on PATH, or pass its full path")
     })?;
     let mut argv = vec![found.display().to_string()];
     argv.extend_from_slice(arguments);
@@ -85,12 +97,12 @@ fn command(argv: &[String]) -> Result<Target, ApiError> {
 
 fn find(program: &str, cwd: &Path) -> Option<PathBuf> {
     if program.contains('/') {
-        return Some(cwd.join(program)).filter(|p| runs(p));
+        return Some(cwd.join(program)).filter(|p| is_executable(p));
     }
     let path = std::env::var_os("PATH")?;
-    std::env::split_paths(&path).map(|dir| cwd.join(dir).join(program)).find(|p| runs(p))
+    std::env::split_paths(&path).map(|dir| cwd.join(dir).join(program)).find(|p| is_executable(p))
 }
 
-fn runs(file: &Path) -> bool {
+fn is_executable(file: &Path) -> bool {
     file.metadata().is_ok_and(|m| m.is_file() && m.permissions().mode() & 0o111 != 0)
 }

@@ -15,12 +15,18 @@ use hyper::header::{HeaderName, HeaderValue};
 use serde_json::Value;
 
 use super::wire::Message;
+use crate::output;
 
 const VERSION_KEY: &str = "io.modelcontextprotocol/protocolVersion";
 /// Tools whose annotated parameters are remembered.
 const TOOLS_MAX: usize = 4_096;
-/// Depth of nested properties that is looked into.
-const DEPTH_MAX: usize = 16;
+/// JSON Schema keywords that hold a schema or a list of schemas.
+const SUBSCHEMAS: &str = "items prefixItems additionalItems unevaluatedItems contains \
+    additionalProperties unevaluatedProperties propertyNames contentSchema \
+    oneOf anyOf allOf not if then else";
+/// Keywords that hold a map of schemas.
+const SCHEMA_MAPS: [&str; 5] =
+    ["properties", "patternProperties", "dependentSchemas", "$defs", "definitions"];
 
 /// A header and the path of the argument that it repeats.
 type Annotation = (HeaderName, Vec<String>);
@@ -30,18 +36,25 @@ type Annotation = (HeaderName, Vec<String>);
 pub(super) struct ToolHeaders(BTreeMap<String, Vec<Annotation>>);
 
 impl ToolHeaders {
-    /// Learns from an answer to `tools/list`.
-    pub(super) fn learn(&mut self, result: &Value) {
-        for tool in result["tools"].as_array().into_iter().flatten() {
-            let Some(name) = tool["name"].as_str() else { continue };
-            let mut found = Vec::new();
-            collect(&tool["inputSchema"], &mut Vec::new(), &mut found);
-            if found.is_empty() {
-                self.0.remove(name);
-            } else if self.0.len() < TOOLS_MAX {
+    /// Records the annotations in a `tools/list` response and removes tools with invalid ones.
+    pub(super) fn learn(&mut self, mut response: Message) -> Message {
+        let Some(Value::Array(tools)) = response.value.pointer_mut("/result/tools") else {
+            return response;
+        };
+        let count = tools.len();
+        tools.retain(|tool| {
+            let (name, mut found) = (tool["name"].as_str().unwrap_or_default(), Vec::new());
+            self.0.remove(name);
+            if let Err(why) = collect(&tool["inputSchema"], Some(&[]), &mut found) {
+                output::say(&format!("warning: skipped the tool {name:?}: x-mcp-header {why}"));
+                return false;
+            }
+            if !found.is_empty() && self.0.len() < TOOLS_MAX {
                 self.0.insert(name.to_owned(), found);
             }
-        }
+            true
+        });
+        if tools.len() == count { response } else { Message::new(response.value) }
     }
 
     fn of_call(&self, params: &Value) -> Vec<(HeaderName, HeaderValue)> {
@@ -54,20 +67,41 @@ impl ToolHeaders {
     }
 }
 
-fn collect(schema: &Value, path: &mut Vec<String>, into: &mut Vec<Annotation>) {
-    let Some(properties) = schema["properties"].as_object().filter(|_| path.len() < DEPTH_MAX)
-    else {
-        return;
-    };
-    for (name, property) in properties {
-        path.push(name.clone());
-        let header = property["x-mcp-header"].as_str().map(|h| format!("mcp-param-{h}"));
-        if let Some(Ok(header)) = header.map(|h| h.to_ascii_lowercase().parse()) {
-            into.push((header, path.clone()));
+/// Collects and validates annotations. `path` is `None` below any keyword other than `properties`.
+///
+/// The JSON parser's nesting limit bounds the recursion.
+fn collect(
+    schema: &Value,
+    path: Option<&[String]>,
+    found: &mut Vec<Annotation>,
+) -> Result<(), &'static str> {
+    if let Some(name) = schema.get("x-mcp-header") {
+        let path = path.filter(|path| !path.is_empty()).ok_or("is not on a plain property")?;
+        let name = name.as_str().filter(|name| !name.is_empty());
+        let header = name.and_then(|name| format!("mcp-param-{name}").parse::<HeaderName>().ok());
+        let header = header.ok_or("is not a valid header name")?;
+        let mut types = one_or_many(&schema["type"]).iter().filter(|kind| *kind != "null");
+        if !types.all(|kind| matches!(kind.as_str(), Some("string" | "integer" | "boolean"))) {
+            return Err("requires a string, integer or boolean");
         }
-        collect(property, path, into);
-        path.pop();
+        if found.iter().any(|(other, _)| *other == header) {
+            return Err("uses the same name twice");
+        }
+        found.push((header, path.to_vec()));
     }
+    for keyword in SCHEMA_MAPS {
+        for (name, inner) in schema[keyword].as_object().into_iter().flatten() {
+            let path = path.filter(|_| keyword == "properties");
+            let path = path.map(|path| [path, std::slice::from_ref(name)].concat());
+            collect(inner, path.as_deref(), found)?;
+        }
+    }
+    let nested = SUBSCHEMAS.split(' ').filter_map(|keyword| schema.get(keyword));
+    nested.flat_map(one_or_many).try_for_each(|inner| collect(inner, None, found))
+}
+
+fn one_or_many(value: &Value) -> &[Value] {
+    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
 /// The revision that a stateless message names; `None`: it belongs to a session.
@@ -132,7 +166,7 @@ mod tests {
     use serde_json::json;
 
     fn message(value: &Value) -> Message {
-        Message::parse(value.to_string().into_bytes()).unwrap()
+        Message::new(value.clone())
     }
 
     fn text(headers: &[(HeaderName, HeaderValue)]) -> Vec<(&str, &str)> {
@@ -142,10 +176,12 @@ mod tests {
     #[test]
     fn a_stateless_call_repeats_method_name_and_annotated_arguments() {
         let mut tools = ToolHeaders::default();
-        tools.learn(&json!({ "tools": [{ "name": "run", "inputSchema": { "properties": {
+        tools.learn(Message::new(
+            json!({ "result": { "tools": [{ "name": "run", "inputSchema": { "properties": {
             "region": { "type": "string", "x-mcp-header": "Region" },
             "deep": { "properties": { "n": { "type": "integer", "x-mcp-header": "N" } } },
-            "plain": { "type": "string" } } } }] }));
+            "plain": { "type": "string" } } } }] } }),
+        ));
         let call = message(&json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {
             "name": "run", "arguments": { "region": "süd", "deep": { "n": 7 }, "plain": "x" },
             "_meta": { VERSION_KEY: "2026-07-28" } } }));
@@ -164,13 +200,30 @@ mod tests {
     }
 
     #[test]
-    fn a_message_of_a_session_names_no_version() {
+    fn tools_with_invalid_annotations_are_removed_from_the_list() {
+        let header = |name: &str, kind: &str| json!({ "type": kind, "x-mcp-header": name });
+        let schemas = [
+            json!({ "a": header("A", "string"), "x-mcp-header": { "default": header("", "") } }),
+            json!({ "a": header("", "string") }),
+            json!({ "a": header("A B", "string") }),
+            json!({ "a": header("A", "number") }),
+            json!({ "a": header("A", "string"), "b": header("a", "string") }),
+            json!({ "a": { "items": header("A", "string") } }),
+            json!({ "a": { "anyOf": [{ "properties": { "b": header("B", "string") } }] } }),
+        ];
+        let tools = schemas.map(|s| json!({ "name": "t", "inputSchema": { "properties": s } }));
+        let list = ToolHeaders::default().learn(message(&json!({ "result": { "tools": tools } })));
+        assert_eq!(list.line, json!({ "result": { "tools": [tools[0]] } }).to_string());
+    }
+
+    #[test]
+    fn a_session_message_carries_no_version() {
         let call = json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/list", "params": {} });
         assert_eq!(stateless_version(&message(&call)), None);
     }
 
     #[test]
-    fn values_that_are_no_field_values_are_wrapped() {
+    fn values_that_are_unsafe_in_a_header_are_base64_encoded() {
         for (text, wrapped) in
             [("a b", false), (" a", true), ("a\r\nHost: x", true), ("=?base64?eA==?=", true)]
         {

@@ -15,27 +15,48 @@ use rmcp::model::{
 use rmcp::service::RequestContext;
 use rmcp::{ErrorData, RoleServer, ServerHandler, ServiceExt};
 use serde::Serialize;
+use tokio::io::{AsyncWriteExt, BufReader};
 
+use super::local::LocalClient;
+use super::wire;
 use crate::commands::{OK, Outcome};
 use crate::session::Session;
 
-/// This agent's own operations as an MCP server on standard input and output
 #[derive(Debug, Args)]
 pub(super) struct ServeArgs {
-    /// Only what changes nothing: no handshake, no decision about trust, no exposure
+    /// Offer only read-only tools, so that a model cannot change trust or expose services
     #[arg(long)]
     read_only: bool,
 }
 
 pub(super) async fn run(session: &Session, args: &ServeArgs) -> Outcome {
     let agent = Agent::new(session.client()?.clone(), args.read_only);
-    let failed = |e: &dyn std::fmt::Display| {
-        ApiError::new(Code::StreamBroken, "the MCP client went away before it began")
-            .why(e.to_string())
-    };
-    let running = agent.serve(rmcp::transport::stdio()).await.map_err(|e| failed(&e))?;
-    running.waiting().await.map_err(|e| ApiError::new(Code::Internal, e.to_string()))?;
-    Ok(OK)
+    // `LocalClient` adds batches and the size limit, as it does for `mcp connect`.
+    let client = LocalClient::start();
+    let (ours, theirs) = tokio::io::duplex(64 * 1_024);
+    let (reader, mut writer) = tokio::io::split(ours);
+    let server = tokio::spawn(async move {
+        let running = agent.serve(tokio::io::split(theirs)).await.map_err(|e| {
+            ApiError::new(Code::StreamBroken, "the MCP client did not complete the handshake")
+                .why(e.to_string())
+        })?;
+        running.waiting().await.map_err(|e| ApiError::new(Code::Internal, e.to_string()))?;
+        Ok::<_, ApiError>(OK)
+    });
+    let input = client.clone();
+    tokio::spawn(async move {
+        while let Some(message) = input.next().await {
+            // The parsed value is free of lone surrogates, which `rmcp` cannot read.
+            wire::write_line(&mut writer, message.value.to_string()).await.ok();
+        }
+        writer.shutdown().await.ok();
+    });
+    let mut reader = BufReader::new(reader);
+    while let Some(frame) = wire::read_frame(&mut reader).await? {
+        client.receive(frame, None).await;
+    }
+    client.finish().await;
+    server.await.map_err(|e| ApiError::new(Code::Internal, e.to_string()))?
 }
 
 /// The server: tools over one daemon.
@@ -85,9 +106,9 @@ impl ServerHandler for Agent {
     ) -> Result<CallToolResponse, ErrorData> {
         let writes = self.writing.has_route(&request.name);
         if writes && self.read_only {
-            let message = format!("{} changes something, and this server only reads", request.name);
+            let message = format!("{} is unavailable on a read-only server", request.name);
             let error = ApiError::new(Code::PermissionDenied, message).hint(
-                "a person can do it on the command line, or start the server without --read-only",
+                "ask the user to run the command, or to start the server without --read-only",
             );
             return Ok(refusal(&error).into());
         }
@@ -100,9 +121,9 @@ impl ServerHandler for Agent {
     }
 }
 
-const INSTRUCTIONS: &str = "This is one agent of a mesh that is private by default: every agent has \
-a permanent address derived from its key, and only peers that both sides approved can talk. A peer is named by its name, \
-address or node ID. Approving lets a stranger in: ask the user first.";
+const INSTRUCTIONS: &str = "This server controls one agent in a mesh that is private by default: every agent has \
+a permanent address derived from its key, and peers can communicate only after both approve. Identify a peer by its name, \
+address or node ID. Approving grants a peer access, so ask the user first.";
 
 /// What the API answered, as structured content.
 pub(super) fn answer<T: Serialize>(result: Result<T, ApiError>) -> CallToolResult {

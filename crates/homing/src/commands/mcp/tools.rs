@@ -31,22 +31,22 @@ pub(super) struct Peer {
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct MaybePeer {
-    /// Only this peer: name, address or node ID
+    /// Limit the result to this peer: name, address or node ID
     peer: Option<String>,
 }
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Find {
-    /// What the agent does, in words
+    /// Free-text description of the agent to find
     query: String,
-    /// It has all of these tags
+    /// Require all of these tags
     tags: Vec<String>,
-    /// It has all of these skills
+    /// Require all of these skills
     skills: Vec<String>,
-    /// It speaks one of these, such as mcp or a2a
+    /// Require one of these protocols, such as mcp or a2a
     protocols: Vec<String>,
-    /// Hits at most, 1 to 100 [default: 20]
+    /// Maximum number of results, 1 to 100 [default: 20]
     limit: Option<u32>,
 }
 
@@ -55,11 +55,11 @@ pub(super) struct Find {
 pub(super) struct Handshake {
     /// Name, address or node ID of the peer
     peer: String,
-    /// Why, for its owner to read
+    /// The reason for the request, shown to the peer's owner
     reason: Option<String>,
-    /// What the peer may use here: services and ports; left out: all
+    /// Local services and ports that the peer may use [default: all]
     services: Option<Vec<String>>,
-    /// For how many seconds; left out: until revoked
+    /// Lifetime of the grant in seconds [default: until revoked]
     lifetime_s: Option<u64>,
 }
 
@@ -68,9 +68,9 @@ pub(super) struct Handshake {
 pub(super) struct Approve {
     /// Name, address or node ID of the peer that asked
     peer: String,
-    /// What it may use here: services and ports; left out: what it asked for
+    /// Local services and ports that the peer may use [default: as requested]
     services: Option<Vec<String>>,
-    /// For how many seconds; left out: as asked for
+    /// Lifetime of the grant in seconds [default: as requested]
     lifetime_s: Option<u64>,
 }
 
@@ -79,7 +79,7 @@ pub(super) struct Approve {
 pub(super) struct Expose {
     /// A port, HOST:PORT, a URL, unix:/PATH or the absolute path of a directory
     target: String,
-    /// What peers call it; left out: the port, or what the path is called
+    /// The service name that peers use [default: the port or file name]
     name: Option<String>,
 }
 
@@ -93,7 +93,7 @@ pub(super) struct Unexpose {
 #[tool_router(router = reading, vis = "pub(super)")]
 impl Agent {
     #[tool(
-        description = "Who and where this agent is: address, name, node ID, relays, services, health",
+        description = "Show this agent's address, name, node ID, relays, services and health",
         annotations(title = "This agent", read_only_hint = true, open_world_hint = false)
     )]
     async fn info(&self) -> CallToolResult {
@@ -101,7 +101,7 @@ impl Agent {
     }
 
     #[tool(
-        description = "The peers of this agent: path, round trip, trust, traffic, and why a path is relayed",
+        description = "List peers with their path, round-trip time, trust, traffic, and why a path is relayed",
         annotations(title = "Peers", read_only_hint = true, open_world_hint = false)
     )]
     async fn status(&self, Parameters(of): Parameters<MaybePeer>) -> CallToolResult {
@@ -109,7 +109,7 @@ impl Agent {
     }
 
     #[tool(
-        description = "The current, signed record of a peer and how it was found",
+        description = "Look up a peer's current signed record and report how it was found",
         annotations(title = "Resolve a peer", read_only_hint = true, open_world_hint = true)
     )]
     async fn resolve(&self, Parameters(of): Parameters<Peer>) -> CallToolResult {
@@ -117,7 +117,7 @@ impl Agent {
     }
 
     #[tool(
-        description = "Agents by what they do, from registries and neighbours; every record was verified",
+        description = "Search registries and neighbours for agents by capability; every record is verified",
         annotations(title = "Find agents", read_only_hint = true, open_world_hint = true)
     )]
     async fn find(&self, Parameters(what): Parameters<Find>) -> CallToolResult {
@@ -133,7 +133,7 @@ impl Agent {
     }
 
     #[tool(
-        description = "One round trip to a trusted peer",
+        description = "Measure the round-trip time to a trusted peer",
         annotations(title = "Ping a peer", read_only_hint = true, open_world_hint = true)
     )]
     async fn ping(&self, Parameters(of): Parameters<Peer>) -> CallToolResult {
@@ -141,7 +141,7 @@ impl Agent {
     }
 
     #[tool(
-        description = "Requests for trust that wait for a decision",
+        description = "List trust requests awaiting a decision",
         annotations(title = "Pending requests", read_only_hint = true, open_world_hint = false)
     )]
     async fn pending(&self) -> CallToolResult {
@@ -149,7 +149,7 @@ impl Agent {
     }
 
     #[tool(
-        description = "Whom this agent trusts and who trusts it, and for which services",
+        description = "List trust in both directions and the services it covers",
         annotations(title = "Trust", read_only_hint = true, open_world_hint = false)
     )]
     async fn trust(&self) -> CallToolResult {
@@ -157,7 +157,7 @@ impl Agent {
     }
 
     #[tool(
-        description = "What the network does to this agent: NAT, relays, and the path with one peer",
+        description = "Check NAT behaviour, relays and optionally the path to one peer",
         annotations(title = "Network check", read_only_hint = true, open_world_hint = true)
     )]
     async fn netcheck(&self, Parameters(of): Parameters<MaybePeer>) -> CallToolResult {
@@ -165,7 +165,7 @@ impl Agent {
     }
 
     #[tool(
-        description = "What this agent exposes to trusted peers",
+        description = "List the services exposed to trusted peers",
         annotations(title = "Services", read_only_hint = true, open_world_hint = false)
     )]
     async fn services(&self) -> CallToolResult {
@@ -173,7 +173,7 @@ impl Agent {
     }
 
     #[tool(
-        description = "What is wrong with this agent, if anything, and what to try",
+        description = "Diagnose problems with this agent and suggest fixes",
         annotations(title = "Doctor", read_only_hint = true, open_world_hint = false)
     )]
     async fn doctor(&self) -> CallToolResult {
@@ -184,7 +184,7 @@ impl Agent {
 #[tool_router(router = writing, vis = "pub(super)")]
 impl Agent {
     #[tool(
-        description = "Ask a peer for trust and give it ours; its owner decides. The peer may then use the services given here",
+        description = "Request mutual trust with a peer. Once its owner approves, the peer can use the listed services",
         annotations(
             title = "Ask for trust",
             read_only_hint = false,
@@ -208,7 +208,7 @@ impl Agent {
     }
 
     #[tool(
-        description = "Let a peer in that asked for trust. Ask the user before: it may then use this agent's services",
+        description = "Approve a trust request. Ask the user first: the peer can then use this agent's services",
         annotations(
             title = "Approve a request",
             read_only_hint = false,
@@ -227,7 +227,7 @@ impl Agent {
     }
 
     #[tool(
-        description = "Turn down a request for trust",
+        description = "Reject a trust request",
         annotations(
             title = "Reject a request",
             read_only_hint = false,
@@ -241,7 +241,7 @@ impl Agent {
     }
 
     #[tool(
-        description = "Take trust back from a peer; its live streams close at once",
+        description = "Revoke a peer's trust and close its open streams",
         annotations(
             title = "Revoke trust",
             read_only_hint = false,
@@ -255,7 +255,7 @@ impl Agent {
     }
 
     #[tool(
-        description = "Offer a program of this machine to trusted peers, across restarts. Ask the user before",
+        description = "Expose a local service to trusted peers until it is removed. Ask the user first",
         annotations(
             title = "Expose a service",
             read_only_hint = false,
@@ -269,7 +269,7 @@ impl Agent {
     }
 
     #[tool(
-        description = "Offer a service no longer; its streams end",
+        description = "Stop exposing a service and close its streams",
         annotations(
             title = "Stop exposing",
             read_only_hint = false,
@@ -293,7 +293,7 @@ async fn expose(client: &Client, what: Expose) -> Result<Exposed, ApiError> {
     if matches!(target, Target::Unix { .. } | Target::Directory { .. }) {
         let path = what.target.strip_prefix("unix:").unwrap_or(&what.target);
         if !path.starts_with('/') {
-            return Err(ApiError::new(Code::Usage, format!("{path} is not absolute")));
+            return Err(ApiError::new(Code::Usage, format!("{path} is not an absolute path")));
         }
     }
     target.check()?;
@@ -307,7 +307,8 @@ async fn expose(client: &Client, what: Expose) -> Result<Exposed, ApiError> {
 
 fn service(text: &str) -> Result<Service, ApiError> {
     text.parse().map_err(|e: homing_base::name::LabelError| {
-        ApiError::new(Code::Usage, format!("{text:?} is no service")).why(e.to_string())
+        ApiError::new(Code::Usage, format!("{text:?} is not a valid service name"))
+            .why(e.to_string())
     })
 }
 

@@ -1,198 +1,202 @@
-//! JSON-RPC lines: what this program must know of a message to carry it.
+//! JSON-RPC messages and their framing on stdio: one message or batch per line.
 //!
-//! The stdio transport of MCP is one JSON-RPC message per line, UTF-8, without line feeds inside. Lines
-//! are passed on as they came; they are parsed only to see whose answer is whose.
+//! Messages are forwarded byte for byte. They are parsed only to match responses to requests.
+
+use std::collections::BTreeMap;
 
 use homing_api::{ApiError, Code};
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
-use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::sync::{Mutex, mpsc};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// The longest message: what the local API accepts as a body.
-pub(super) const LINE_BYTES_MAX: usize = 16 * 1_024 * 1_024;
-/// Requests of the client that wait for an answer; more are answered with an error.
-pub(super) const IN_FLIGHT_MAX: usize = 256;
+use super::limits::MESSAGE_BYTES_MAX;
+use crate::json::{Outline, replace_lone_surrogates};
 
-/// JSON-RPC 2.0 §5.1.
+// JSON-RPC 2.0 §5.1.
 pub(super) const PARSE_ERROR: i64 = -32_700;
 pub(super) const INVALID_REQUEST: i64 = -32_600;
-/// First of the codes that are left to servers; MCP's SDKs use it for a closed connection.
-pub(super) const CONNECTION_CLOSED: i64 = -32_000;
+/// The first implementation-defined code; MCP's SDKs use it for a closed connection.
+const CONNECTION_CLOSED: i64 = -32_000;
 
-/// One message.
+pub(super) const INITIALIZE: &str = "initialize";
+pub(super) const INITIALIZED: &str = "notifications/initialized";
+pub(super) const CANCELLED: &str = "notifications/cancelled";
+
+/// A request, response or notification.
 #[derive(Clone, Debug)]
 pub(super) struct Message {
-    /// As it came, without the line feed.
-    pub(super) line: Vec<u8>,
-    value: Value,
+    /// The original text, on one line.
+    pub(super) line: String,
+    pub(super) value: Value,
 }
 
 impl Message {
-    /// Reads a line.
-    ///
-    /// # Errors
-    /// The answer to a line that is no message.
-    pub(super) fn parse(line: Vec<u8>) -> Result<Self, Vec<u8>> {
-        match serde_json::from_slice(&line) {
-            Ok(value @ Value::Object(_)) => Ok(Self { line, value }),
-            Ok(_) => {
-                Err(error_line(&Value::Null, INVALID_REQUEST, "one JSON object per line", None))
-            }
-            Err(error) => {
-                Err(error_line(&Value::Null, PARSE_ERROR, &format!("no JSON: {error}"), None))
-            }
-        }
+    pub(super) fn new(value: Value) -> Self {
+        Self { line: value.to_string(), value }
     }
 
-    /// Of a request or a notification.
+    pub(super) fn error_response(id: &Value, error: &Value) -> Self {
+        Self::new(json!({ "jsonrpc": "2.0", "id": id, "error": error }))
+    }
+
+    /// Builds the response to a request that failed in transit; `data` holds Homing's own error.
+    pub(super) fn failure(id: &Value, error: &ApiError) -> Self {
+        let why = error.why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+        let message = format!("{}{why}", error.message);
+        let code =
+            if error.code == Code::AgentFailed { INVALID_REQUEST } else { CONNECTION_CLOSED };
+        Self::error_response(id, &json!({ "code": code, "message": message, "data": error }))
+    }
+
+    fn from_raw(raw: &RawValue) -> Self {
+        // Valid JSON has line breaks only between tokens.
+        let line = raw.get().replace(['\n', '\r'], " ");
+        Self { value: lenient_value(&replace_lone_surrogates(&line), 2), line }
+    }
+
     pub(super) fn method(&self) -> Option<&str> {
-        self.value.get("method")?.as_str()
+        self.value["method"].as_str()
     }
 
-    /// Of a request: its text is the key of everything that waits for an answer, so `1` is not `"1"`.
     pub(super) fn request_id(&self) -> Option<&Value> {
         self.method().and(self.value.get("id"))
     }
 
-    /// Of an answer.
-    pub(super) fn answer_id(&self) -> Option<&Value> {
-        if self.value.get("method").is_some() { None } else { self.value.get("id") }
+    pub(super) fn response_id(&self) -> Option<&Value> {
+        self.value.get("id").filter(|_| self.method().is_none())
     }
 
     pub(super) fn params(&self) -> &Value {
-        self.value.get("params").unwrap_or(&Value::Null)
-    }
-
-    pub(super) fn result(&self) -> &Value {
-        self.value.get("result").unwrap_or(&Value::Null)
-    }
-
-    pub(super) fn error(&self) -> Option<&Value> {
-        self.value.get("error")
+        &self.value["params"]
     }
 }
 
-/// An error answer as a line; `data` is Homing's own error.
-pub(super) fn error_line(id: &Value, code: i64, message: &str, data: Option<&ApiError>) -> Vec<u8> {
-    let mut error = json!({ "code": code, "message": message });
-    if let Some(data) = data {
-        error["data"] = serde_json::to_value(data).expect("errors serialise");
-    }
-    answer_line(id, &error)
-}
-
-/// An error answer as a line.
-pub(super) fn answer_line(id: &Value, error: &Value) -> Vec<u8> {
-    let answer = json!({ "jsonrpc": "2.0", "id": id, "error": error });
-    serde_json::to_vec(&answer).expect("JSON serialises")
-}
-
-/// What the client reads when its request cannot be answered.
-pub(super) fn failed_line(id: &Value, error: &ApiError) -> Vec<u8> {
-    let why = error.why.as_ref().map(|w| format!(": {w}")).unwrap_or_default();
-    error_line(id, CONNECTION_CLOSED, &format!("{}{why}", error.message), Some(error))
-}
-
-/// JSON has line breaks only between its tokens: they become blanks.
-pub(super) fn one_line(mut json: Vec<u8>) -> Vec<u8> {
-    for byte in &mut json {
-        if matches!(byte, b'\n' | b'\r') {
-            *byte = b' ';
+/// Parses valid JSON, with `null` for members that are nested too deeply or hold too large a number.
+fn lenient_value(json: &str, levels: usize) -> Value {
+    serde_json::from_str(json).unwrap_or_else(|_| {
+        match serde_json::from_str::<BTreeMap<String, &RawValue>>(json) {
+            Ok(members) if levels > 0 => members
+                .into_iter()
+                .map(|(key, raw)| (key, lenient_value(raw.get(), levels - 1)))
+                .collect(),
+            _ => Value::Null,
         }
-    }
-    json
+    })
 }
 
-/// Standard output: whole lines, nothing else.
+/// The content of one line, event or HTTP body.
 #[derive(Debug)]
-pub(super) struct Out(Mutex<tokio::io::Stdout>);
+pub(super) struct Frame {
+    pub(super) messages: Vec<Message>,
+    pub(super) is_batch: bool,
+    /// Why the frame cannot be forwarded. `messages` then holds only the envelopes that were recovered.
+    pub(super) defect: Option<ApiError>,
+}
 
-impl Out {
-    pub(super) fn new() -> Self {
-        Self(Mutex::new(tokio::io::stdout()))
+impl Frame {
+    pub(super) fn parse(bytes: &[u8]) -> Self {
+        let text = String::from_utf8_lossy(bytes);
+        let text = text.trim_start_matches('\u{feff}').trim();
+        Self::from_json(text).unwrap_or_else(|error| {
+            let mut outline = Outline::default();
+            outline.push(text.as_bytes());
+            let start: String = text.chars().take(60).collect();
+            let defect = ApiError::new(Code::AgentFailed, "the message is not valid JSON");
+            Self::defective(outline, defect.why(format!("{error} of {start:?}")))
+        })
     }
 
-    /// Writes one message. A client that went away is noticed at the end of its input.
-    pub(super) async fn line(&self, line: &[u8]) {
-        let mut stdout = self.0.lock().await;
-        let whole = [line, b"\n"].concat();
-        let _ = stdout.write_all(&whole).await;
-        let _ = stdout.flush().await;
+    pub(super) fn oversized(outline: Outline) -> Self {
+        Self::defective(outline, too_large())
+    }
+
+    fn defective(outline: Outline, defect: ApiError) -> Self {
+        let empty = Self { messages: Vec::new(), is_batch: false, defect: None };
+        let envelopes = Self::from_json(&String::from_utf8_lossy(&outline.finish()));
+        Self { defect: Some(defect), ..envelopes.unwrap_or(empty) }
+    }
+
+    fn from_json(text: &str) -> serde_json::Result<Self> {
+        let is_batch = text.starts_with('[');
+        let raw: Vec<&RawValue> =
+            if is_batch { serde_json::from_str(text)? } else { vec![serde_json::from_str(text)?] };
+        let messages = raw.into_iter().map(Message::from_raw).collect();
+        Ok(Self { messages, is_batch, defect: None })
     }
 }
 
-/// Standard input as lines; they outlive a broken stream.
-pub(super) fn standard_input() -> mpsc::Receiver<Vec<u8>> {
-    let (sender, receiver) = mpsc::channel(4);
-    tokio::spawn(async move {
-        let mut stdin = BufReader::new(tokio::io::stdin());
-        while let Ok(Some(line)) = read_line(&mut stdin).await {
-            if sender.send(line).await.is_err() {
-                return;
-            }
-        }
-    });
-    receiver
+pub(super) fn too_large() -> ApiError {
+    let message = format!("the message exceeds the limit of {} MiB", MESSAGE_BYTES_MAX >> 20);
+    ApiError::new(Code::LimitReached, message).hint("transfer the data in smaller parts")
 }
 
-/// The next line that is not empty; `None`: the end.
-///
-/// # Errors
-/// `limit_reached` when it is too long, else what reading says.
-pub(super) async fn read_line(
-    from: &mut (impl AsyncBufRead + Unpin),
-) -> Result<Option<Vec<u8>>, ApiError> {
+/// Reads the next non-blank line, or `None` at the end of input. An oversized line is consumed whole.
+pub(super) async fn read_frame(
+    reader: &mut (impl AsyncBufRead + Unpin),
+) -> Result<Option<Frame>, ApiError> {
+    let mut oversized: Option<Outline> = None;
     loop {
         let mut line = Vec::new();
-        let mut limited = from.take(LINE_BYTES_MAX as u64 + 1);
-        let read = limited.read_until(b'\n', &mut line).await;
-        if read.map_err(|e| ApiError::new(Code::StreamBroken, e.to_string()))? == 0 {
+        let mut limited = reader.take(MESSAGE_BYTES_MAX as u64 + 1);
+        limited.read_until(b'\n', &mut line).await.map_err(broken)?;
+        if line.len() > MESSAGE_BYTES_MAX && !line.ends_with(b"\n") {
+            oversized.get_or_insert_default().push(&line);
+        } else if let Some(mut outline) = oversized.take() {
+            outline.push(&line);
+            return Ok(Some(Frame::oversized(outline)));
+        } else if line.is_empty() {
             return Ok(None);
-        }
-        if line.len() > LINE_BYTES_MAX {
-            let message = format!("a message has more than {LINE_BYTES_MAX} bytes");
-            return Err(ApiError::new(Code::LimitReached, message));
-        }
-        while line.last().is_some_and(u8::is_ascii_whitespace) {
-            line.pop();
-        }
-        if !line.is_empty() {
-            return Ok(Some(line));
+        } else if !line.trim_ascii().is_empty() {
+            return Ok(Some(Frame::parse(&line)));
         }
     }
+}
+
+pub(super) async fn write_line(
+    writer: &mut (impl AsyncWrite + Unpin),
+    mut line: String,
+) -> Result<(), ApiError> {
+    line.push('\n');
+    writer.write_all(line.as_bytes()).await.map_err(broken)?;
+    writer.flush().await.map_err(broken)
+}
+
+fn broken(error: std::io::Error) -> ApiError {
+    ApiError::new(Code::StreamBroken, "the stream was interrupted").why(error.to_string())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn message(text: &str) -> Message {
-        Message::parse(text.as_bytes().to_vec()).unwrap()
+    #[test]
+    fn requests_responses_and_notifications_are_distinguished() {
+        let frame =
+            Frame::parse(br#"[{"id":"1","method":"a"},{"id":1,"result":{}},{"method":"b"}]"#);
+        let ids: Vec<_> =
+            frame.messages.iter().map(|m| (m.request_id(), m.response_id())).collect();
+        assert_eq!(ids, [(Some(&json!("1")), None), (None, Some(&json!(1))), (None, None)]);
     }
 
     #[test]
-    fn requests_answers_and_notifications_are_told_apart() {
-        let request = message(r#"{"jsonrpc":"2.0","id":"1","method":"ping"}"#);
-        assert_eq!((request.request_id(), request.answer_id()), (Some(&json!("1")), None));
-        let answer = message(r#"{"jsonrpc":"2.0","id":1,"result":{}}"#);
-        assert_eq!((answer.request_id(), answer.answer_id()), (None, Some(&json!(1))));
-        let notice = message(r#"{"jsonrpc":"2.0","method":"notifications/initialized"}"#);
-        assert_eq!((notice.request_id(), notice.answer_id()), (None, None));
-        assert!(Message::parse(b"[1]".to_vec()).is_err());
-        assert!(
-            String::from_utf8(Message::parse(b"hello".to_vec()).unwrap_err())
-                .unwrap()
-                .contains("-32700")
-        );
+    fn valid_json_that_rust_cannot_represent_is_forwarded_unchanged() {
+        let deep = "[".repeat(500) + &"]".repeat(500);
+        for value in [r#""\ud83d""#, r#"{"\udc00":1}"#, "1e999", &deep] {
+            let line =
+                format!(r#"{{"params":{{"arguments":{value},"name":"n"}},"method":"m","id":7}}"#);
+            let message = &Frame::parse(line.as_bytes()).messages[0];
+            assert_eq!((&message.line, message.request_id()), (&line, Some(&json!(7))));
+            assert_eq!(message.params()["name"], "n");
+        }
     }
 
     #[tokio::test]
-    async fn lines_lose_their_ends_and_blank_ones_are_skipped() {
-        let mut from = &b"{}\r\n\n  \n{\"a\":1}"[..];
-        assert_eq!(read_line(&mut from).await.unwrap().unwrap(), b"{}");
-        assert_eq!(read_line(&mut from).await.unwrap().unwrap(), b"{\"a\":1}");
-        assert_eq!(read_line(&mut from).await.unwrap(), None);
-        let long = vec![b'x'; LINE_BYTES_MAX + 1];
-        assert_eq!(read_line(&mut &long[..]).await.unwrap_err().code, Code::LimitReached);
+    async fn blank_lines_are_skipped_and_an_invalid_line_keeps_its_id() {
+        let mut input = "\u{feff}{}\r\n\n  \n{\"result\":{\"x\":NaN},\"id\":3}".as_bytes();
+        assert_eq!(read_frame(&mut input).await.unwrap().unwrap().messages[0].line, "{}");
+        let invalid = read_frame(&mut input).await.unwrap().unwrap();
+        assert!(invalid.defect.is_some());
+        assert_eq!(invalid.messages[0].response_id(), Some(&json!(3)));
+        assert!(read_frame(&mut input).await.unwrap().is_none());
     }
 }

@@ -1,0 +1,37 @@
+//! Limits and timeouts of the MCP commands.
+
+use std::time::Duration;
+
+/// The largest message, equal to the body limit of the local API. A larger one fails its request.
+pub(super) const MESSAGE_BYTES_MAX: usize = 16 * 1_024 * 1_024;
+/// Requests awaiting a response; further ones get an error.
+pub(super) const IN_FLIGHT_MAX: usize = 256;
+/// Messages queued in each direction; a full queue blocks its sender.
+pub(super) const QUEUE_MAX: usize = 16;
+/// Redirects followed for one request.
+pub(super) const REDIRECTS_MAX: usize = 3;
+/// Pages of `tools/list` searched for the header annotations of one tool.
+pub(super) const TOOL_PAGES_MAX: usize = 100;
+/// Consecutive failed attempts to resume a response stream before its request fails.
+pub(super) const RESUME_FAILURES_MAX: u32 = 10;
+/// Consecutive server processes that exit without output before `--retry` gives up.
+pub(super) const SILENT_EXITS_MAX: u32 = 5;
+
+/// The first delay of `--retry`; it doubles with each attempt.
+pub(super) const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// The longest delay of `--retry`, and how long it continues once the client has closed its input.
+pub(super) const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
+/// The delay before an event stream is reopened, unless the server sets one with `retry:`.
+pub(super) const RESUME_DELAY: Duration = Duration::from_secs(1);
+/// Prevents a busy loop when a server sends `retry: 0`.
+pub(super) const RESUME_DELAY_MIN: Duration = Duration::from_millis(20);
+/// The longest delay before an event stream is reopened.
+pub(super) const RESUME_DELAY_MAX: Duration = Duration::from_secs(60);
+/// How long to wait for a step of a handshake.
+pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long each step of shutting down may take; MCP's SDKs give a local server as long.
+pub(super) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long `mcp expose` waits to learn whether the server is listening.
+pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a new stdio server may stay silent before the user gets a hint.
+pub(super) const SILENCE_NOTICE_DELAY: Duration = Duration::from_secs(5);

@@ -1,0 +1,75 @@
+//! Opens streams to the peer's MCP service, applying the policy of `--retry`.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use homing_api::client::RawStream;
+use homing_api::{ApiError, Code};
+use tokio::time::Instant;
+
+use super::limits::{RETRY_DELAY, RETRY_DELAY_MAX};
+use super::local::LocalClient;
+use crate::commands::tunnel::Tunnel;
+use crate::output;
+
+/// The peer's service, and the client on whose behalf it is used.
+#[derive(Debug)]
+pub(super) struct Remote {
+    pub(super) tunnel: Tunnel,
+    pub(super) client: Arc<LocalClient>,
+    retry: bool,
+    timeout: Option<Duration>,
+    has_connected: AtomicBool,
+}
+
+impl Remote {
+    pub(super) fn new(
+        tunnel: Tunnel,
+        client: Arc<LocalClient>,
+        retry: bool,
+        timeout: Option<Duration>,
+    ) -> Self {
+        Self { tunnel, client, retry, timeout, has_connected: AtomicBool::new(false) }
+    }
+
+    /// Opens a stream; with `--retry`, waits for the peer to become reachable.
+    pub(super) async fn open(&self) -> Result<RawStream, ApiError> {
+        let (started, mut delay) = (Instant::now(), RETRY_DELAY);
+        loop {
+            let error = match self.tunnel.open().await {
+                Ok(stream) => {
+                    self.has_connected.store(true, Ordering::Relaxed);
+                    return Ok(stream);
+                }
+                Err(error) => error,
+            };
+            // Without this limit the process would outlive a client that has exited.
+            let timeout = self.timeout.or(self.client.input_ended().then_some(RETRY_DELAY_MAX));
+            if !self.retries(&error) || timeout.is_some_and(|t| started.elapsed() >= t) {
+                return Err(error);
+            }
+            output::say(&format!("{error}; retrying"));
+            tokio::time::sleep(delay).await;
+            delay = (delay * 2).min(RETRY_DELAY_MAX);
+        }
+    }
+
+    /// Returns whether `--retry` was given and covers this error.
+    pub(super) fn retries(&self, error: &ApiError) -> bool {
+        let transient = match error.code {
+            Code::PeerOffline | Code::NoRoute | Code::RelayUnavailable => true,
+            Code::StreamBroken | Code::Timeout => true,
+            // A daemon that was running earlier is probably restarting.
+            Code::DaemonNotRunning => self.has_connected.load(Ordering::Relaxed),
+            _ => false,
+        };
+        self.retry && transient
+    }
+}
+
+/// Returns whether every later message would fail in the same way, so that the command should exit.
+pub(super) fn is_fatal(error: &ApiError) -> bool {
+    [Code::PeerNotTrusted, Code::TrustExpired, Code::ScopeDenied, Code::DaemonNotRunning]
+        .contains(&error.code)
+}

@@ -1,0 +1,364 @@
+//! Edge cases of the MCP transports. The test plays the client and, over HTTP, the server too.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::process::Stdio;
+use std::sync::mpsc::{Receiver, channel};
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::{Value, json};
+
+use crate::mcp::pair;
+use crate::python::{self, Program};
+use crate::support::{Home, PATIENCE, Running};
+
+/// The body with which the Python SDK 1.12 rejects an unknown session.
+const PYTHON_SESSION_LOST: &str = "Bad Request: No valid session ID provided";
+const OVERSIZED_BYTES: usize = 17_000_000;
+
+struct Client {
+    process: Running,
+    lines: Receiver<String>,
+}
+
+impl Client {
+    fn start(home: &Home, args: &[&str]) -> Self {
+        let mut command = home.command(&[&["mcp", "--timeout", "30s"], args].concat());
+        let mut process =
+            Running(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
+        let (stdout, (sender, lines)) =
+            (BufReader::new(process.0.stdout.take().unwrap()), channel());
+        std::thread::spawn(move || stdout.lines().try_for_each(|line| sender.send(line.unwrap())));
+        Self { process, lines }
+    }
+
+    fn send(&mut self, message: impl ToString) {
+        let line = message.to_string() + "\n";
+        self.process.0.stdin.as_mut().unwrap().write_all(line.as_bytes()).unwrap();
+    }
+
+    /// Sends both opening messages without waiting in between, as a script would.
+    fn send_handshake(&mut self) {
+        let mut initialize = request(0, "initialize");
+        initialize["params"] = json!({ "protocolVersion": "2025-03-26", "capabilities": {}, "clientInfo": { "name": "test", "version": "1" } });
+        self.send(initialize);
+        self.send(json!({ "jsonrpc": "2.0", "method": "notifications/initialized" }));
+    }
+
+    fn line(&self) -> String {
+        self.lines.recv_timeout(PATIENCE).unwrap()
+    }
+
+    fn receive(&self) -> Value {
+        serde_json::from_str(&self.line()).unwrap()
+    }
+
+    #[track_caller]
+    fn expect_error(&self, id: u32, code: &str) {
+        let response = self.receive();
+        assert_eq!(
+            (&response["id"], &response["error"]["data"]["code"]),
+            (&json!(id), &json!(code))
+        );
+    }
+
+    fn close_input(&mut self) {
+        self.process.0.stdin = None;
+    }
+
+    fn terminate(&self) {
+        kill(Pid::from_raw(self.process.0.id().try_into().unwrap()), Signal::SIGTERM).unwrap();
+    }
+
+    fn exit_code(mut self) -> i32 {
+        eventually(|| self.process.0.try_wait().unwrap()).code().unwrap()
+    }
+}
+
+/// An exposed HTTP server whose every response is written by the test.
+struct Server {
+    listener: TcpListener,
+    backlog: Vec<Exchange>,
+}
+
+struct Exchange {
+    /// The request's head and body.
+    text: String,
+    stream: TcpStream,
+}
+
+impl Server {
+    fn expose(home: &Home, path: &str) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        listener.set_nonblocking(true).unwrap();
+        home.json(&[
+            "mcp",
+            "expose",
+            "--url",
+            &format!("http://{}{path}", listener.local_addr().unwrap()),
+        ]);
+        Self { listener, backlog: Vec::new() }
+    }
+
+    /// Returns the next request that contains all of `parts`.
+    #[track_caller]
+    fn expect(&mut self, parts: &[&str]) -> Exchange {
+        eventually(|| {
+            self.backlog.extend(self.listener.accept().ok().and_then(|(s, _)| Exchange::read(s)));
+            let matches =
+                |exchange: &Exchange| parts.iter().all(|part| exchange.text.contains(part));
+            Some(self.backlog.remove(self.backlog.iter().position(matches)?))
+        })
+    }
+
+    fn open_session(&mut self, id: &str) {
+        let head = format!("200 OK\r\ncontent-type: application/json\r\nmcp-session-id: {id}");
+        self.expect(&["\"initialize\""]).respond(&head, result(0));
+        self.expect(&["initialized", id]).respond("202 Accepted", "");
+    }
+}
+
+impl Exchange {
+    fn read(stream: TcpStream) -> Option<Self> {
+        stream.set_nonblocking(false).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        let (mut reader, mut text) = (BufReader::new(&stream), String::new());
+        while !text.ends_with("\r\n\r\n") {
+            reader.read_line(&mut text).ok().filter(|count| *count > 0)?;
+        }
+        let length =
+            text.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+        reader.take(length.unwrap_or(0)).read_to_string(&mut text).unwrap();
+        Some(Self { text, stream })
+    }
+
+    /// Starts a response, which ends when the returned stream is dropped.
+    fn respond(mut self, head: &str, body: impl std::fmt::Display) -> TcpStream {
+        let response = format!("HTTP/1.1 {head}\r\nconnection: close\r\n\r\n{body}");
+        self.stream.write_all(response.as_bytes()).unwrap();
+        self.stream
+    }
+
+    fn events(self, body: impl std::fmt::Display) -> TcpStream {
+        self.respond("200 OK\r\ncontent-type: text/event-stream", body)
+    }
+}
+
+fn request(id: u32, method: &str) -> Value {
+    json!({ "jsonrpc": "2.0", "id": id, "method": method })
+}
+
+fn result(id: u32) -> Value {
+    json!({ "jsonrpc": "2.0", "id": id, "result": {} })
+}
+
+fn cancel(id: u32) -> Value {
+    json!({ "jsonrpc": "2.0", "method": "notifications/cancelled", "params": { "requestId": id } })
+}
+
+fn event(message: &Value) -> String {
+    format!("event: message\r\ndata: {message}\r\n\r\n")
+}
+
+#[track_caller]
+fn eventually<T>(mut poll: impl FnMut() -> Option<T>) -> T {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        if let Some(value) = poll() {
+            return value;
+        }
+        assert!(Instant::now() < deadline, "timed out");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+fn connect(home: &Home, server: &mut Server) -> Client {
+    let mut client = Client::start(home, &["connect", "agent-b"]);
+    client.send_handshake();
+    server.open_session("first");
+    assert_eq!(client.receive(), result(0));
+    client
+}
+
+#[test]
+fn a_lost_session_is_renewed_once_for_all_requests_and_for_the_server_stream() {
+    let (_relay, a, b, _) = pair();
+    let mut server = Server::expose(&b, "/mcp");
+    let mut client = connect(&a, &mut server);
+    let _old_stream = server.expect(&["GET /mcp "]).events("id: 9\n\n");
+    let as_json = json!({ "jsonrpc": "2.0", "error": { "code": -32_000, "message": PYTHON_SESSION_LOST }, "id": null }).to_string();
+    let rejections = [
+        ("400 Bad Request", PYTHON_SESSION_LOST),
+        ("400 Bad Request", &as_json),
+        ("404 Not Found", ""),
+    ];
+    for (id, (status, body)) in (1..).zip(rejections) {
+        client.send(request(id, "ping"));
+        server.expect(&["ping", "first"]).respond(status, body);
+    }
+    server.open_session("second");
+    for id in 1..=3 {
+        server.expect(&[&format!("\"id\":{id}"), "second"]).events(event(&result(id)));
+        assert_eq!(client.receive(), result(id));
+    }
+    client.send(request(4, "ping"));
+    server.expect(&["ping"]).respond("400 Bad Request", "an unrelated error");
+    client.expect_error(4, "agent_failed");
+
+    server.expect(&["GET", "second"]).respond("502 Bad Gateway", "");
+    let changed = json!({ "jsonrpc": "2.0", "method": "notifications/tools/list_changed" });
+    let listening = server.expect(&["GET", "second"]);
+    assert!(!listening.text.contains("last-event-id"), "event IDs belong to their session");
+    listening.events(format!("retry: 1\n{}", event(&changed)));
+    assert_eq!(client.receive(), changed);
+    server.expect(&["GET", "second"]).respond("404 Not Found", "");
+    server.open_session("third");
+    server.expect(&["GET", "third"]).respond("405 Method Not Allowed", "");
+    client.terminate();
+    server.expect(&["DELETE", "third"]);
+    assert_eq!((client.exit_code(), server.backlog.len()), (143, 0));
+}
+
+#[test]
+fn a_response_stream_is_polled_from_its_last_complete_event_until_answered_or_cancelled() {
+    let (_relay, a, b, _) = pair();
+    let mut server = Server::expose(&b, "/mcp");
+    let mut client = connect(&a, &mut server);
+    client.send(request(1, "slow"));
+    server.expect(&["slow"]).events("id: 4\nretry: 1\ndata:\n\nid: 5\ndata: {\"resu");
+    for _ in 0..12 {
+        server.expect(&["last-event-id: 4"]).events("");
+    }
+    let response = r#"{"result":{"text":"\ud83d"},"jsonrpc":"2.0","id":1}"#;
+    server.expect(&["last-event-id: 4"]).events(format!("id: 5\ndata: {response}\n\n"));
+    assert_eq!(client.line(), response);
+
+    client.send(request(2, "slow"));
+    let _unanswered = server.expect(&["slow"]).events("");
+    client.send(cancel(2));
+    client.close_input();
+    server.expect(&["cancelled"]).respond("202 Accepted", "");
+    server.expect(&["DELETE", "first"]);
+    assert_eq!(client.exit_code(), 0);
+}
+
+#[test]
+fn a_redirect_that_adds_a_trailing_slash_is_followed() {
+    let (_relay, a, b, _) = pair();
+    let mut server = Server::expose(&b, "/mcp");
+    let mut client = Client::start(&a, &["connect", "agent-b"]);
+    client.send(request(1, "ping"));
+    let address = server.listener.local_addr().unwrap();
+    let redirect = format!("307 Temporary Redirect\r\nlocation: http://{address}/mcp/");
+    server.expect(&["POST /mcp "]).respond(&redirect, "");
+    server.expect(&["POST /mcp/ "]).events(event(&result(1)));
+    assert_eq!(client.receive(), result(1));
+}
+
+#[test]
+fn http_sse_opens_only_the_announced_url_and_survives_an_oversized_response() {
+    let (_relay, a, b, _) = pair();
+    let mut server = Server::expose(&b, "/v1/sse");
+    let mut client = Client::start(&a, &["connect", "agent-b", "--path", "/"]);
+    client.send(request(0, "initialize"));
+    server.expect(&["POST /v1/sse "]).respond("405 Method Not Allowed", "");
+    let mut stream = server.expect(&["GET /v1/sse "]).events("event: endpoint\ndata: post?s=1\n\n");
+    for (id, bytes) in [(0, 0), (1, OVERSIZED_BYTES), (2, 0)] {
+        server.expect(&["POST /v1/post?s=1 "]).respond("202 Accepted", "");
+        write!(
+            stream,
+            "data: {{\"result\":{{\"text\":\"{}\"}},\"id\":{id}}}\n\n",
+            "x".repeat(bytes)
+        )
+        .unwrap();
+        match bytes {
+            0 => assert_eq!(client.receive()["result"]["text"], ""),
+            _ => client.expect_error(id, "limit_reached"),
+        }
+        client.send(request(id + 1, "ping"));
+    }
+    server.expect(&["POST /v1/post?s=1 "]).respond("202 Accepted", "");
+    let mut stays_inside = |path: &str| {
+        let mut other = Client::start(&a, &["connect", "agent-b", "--path", path]);
+        other.send(request(9, "ping"));
+        server.expect(&[&format!("POST /v1/sse{path} ")]);
+    };
+    stays_inside("/post?s=2");
+    drop(stream);
+    client.expect_error(3, "stream_broken");
+    stays_inside("/post?s=1");
+}
+
+#[test]
+fn a_stdio_session_survives_oversized_messages_and_cancellations_and_stops_its_server() {
+    let (_relay, a, b, _) = pair();
+    // As in the TypeScript SDK, the ID follows the result. The server ignores the end of its input.
+    let script = format!(
+        r#"while read -r line; do case $line in
+        *large*) printf '{{"result":["'; head -c {OVERSIZED_BYTES} /dev/zero | tr '\0' x; echo '"],"id":1}}';;
+        *ping*) echo '[{}]';;
+        esac; done; exec sleep 300"#,
+        result(2)
+    );
+    assert_eq!(b.run(&["mcp", "expose", "--", "sh", "-c", &script]).code, 0);
+    let stopped = || (b.json(&["expose", "list"])["services"][0]["streams"] == 0).then_some(());
+    let mut client = Client::start(&a, &["connect", "agent-b"]);
+    client.send(request(1, "large"));
+    client.expect_error(1, "limit_reached");
+    client.send(format!(r#"{{"method":"m","params":["{}"],"id":3}}"#, "x".repeat(OVERSIZED_BYTES)));
+    client.expect_error(3, "limit_reached");
+    for id in 10..310 {
+        client.send(request(id, "ignored"));
+        client.send(cancel(id));
+    }
+    client.send(request(2, "ping"));
+    client.close_input();
+    assert_eq!(client.receive(), result(2));
+    assert_eq!(client.exit_code(), 0);
+    eventually(stopped);
+
+    let mut client = Client::start(&a, &["connect", "agent-b"]);
+    client.send(request(2, "ping"));
+    assert_eq!(client.receive(), result(2));
+    client.terminate();
+    assert_eq!(client.exit_code(), 143);
+    eventually(stopped);
+}
+
+#[test]
+fn an_sdk_server_on_a_bare_port_gets_its_headers_and_batches_work() {
+    if python::python().is_none() {
+        return python::skip("MCP on a bare port");
+    }
+    let (_relay, a, b, _) = pair();
+    let server = Program::with_port("mcp_server.py", &b.path("port"), &["http"], None);
+    b.json(&["expose", &server.port.to_string(), "--name", "mcp"]);
+    let mut command = a.command(&["mcp", "connect", "agent-b"]);
+    let log = std::fs::File::create(a.path("stderr")).unwrap();
+    let mut without_flag = Running(command.stdin(Stdio::piped()).stderr(log).spawn().unwrap());
+    writeln!(without_flag.0.stdin.as_mut().unwrap(), "{}", request(1, "ping")).unwrap();
+    eventually(|| std::fs::read_to_string(a.path("stderr")).unwrap().find("add --http"));
+
+    // `add` requires a header, and this client never lists the tools.
+    let mut client = Client::start(&a, &["connect", "agent-b", "--http"]);
+    let mut call = request(1, "tools/call");
+    call["params"] = json!({ "name": "add", "arguments": { "a": 1, "b": 2 }, "_meta": {
+        "io.modelcontextprotocol/protocolVersion": "2026-07-28", "io.modelcontextprotocol/clientCapabilities": {} } });
+    client.send(call);
+    let response = client.receive();
+    assert_eq!(response["result"]["structuredContent"]["result"], 3, "{response}");
+
+    for args in [["connect", "agent-b", "--path", "/mcp"].as_slice(), &["serve"]] {
+        let mut client = Client::start(&a, args);
+        client.send_handshake();
+        client.send(json!([request(1, "ping"), request(2, "ping")]));
+        assert_eq!(client.receive()["id"], 0);
+        let mut batch = client.receive().as_array().unwrap().clone();
+        batch.sort_by_key(|response| response["id"].as_u64());
+        assert_eq!(batch, [result(1), result(2)], "{args:?}");
+        client.close_input();
+        assert_eq!(client.exit_code(), 0);
+    }
+}
