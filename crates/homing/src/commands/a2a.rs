@@ -7,10 +7,11 @@
 //! A2A specification 1.0 (§9 JSON-RPC, §11 HTTP+JSON); agents of 0.3 are spoken to in JSON-RPC. Not here:
 //! gRPC, push notifications, making and signing cards ([`super::card`]).
 
-mod answer;
 mod call;
 mod dialect;
 mod expose;
+mod reply;
+mod transcript;
 
 use clap::{Args, Subcommand};
 
@@ -20,7 +21,7 @@ use crate::session::Session;
 /// The service under which an agent is exposed unless told otherwise.
 const SERVICE: &str = "a2a";
 
-/// A2A agents: offer one to trusted peers, or ask a peer's
+/// Share an A2A agent with trusted peers, or call theirs
 #[derive(Debug, Args)]
 #[command(
     arg_required_else_help = true,
@@ -33,12 +34,12 @@ pub(crate) struct A2aArgs {
 
 #[derive(Debug, Subcommand)]
 enum A2aCommand {
-    /// Offer an A2A agent to trusted peers, across restarts, and publish its card
+    /// Expose an A2A agent and publish its card; persists across restarts
     #[command(
         after_help = "Examples:\n  homing a2a expose http://127.0.0.1:9999\n  homing a2a expose http://127.0.0.1:9999 --name planner --no-card"
     )]
     Expose(expose::ExposeArgs),
-    /// Ask a peer's agent and print its answer
+    /// Send a message to a peer's agent and print the reply
     #[command(
         after_help = "Examples:\n  homing a2a call agent-b 'What is the weather in Bergen?'\n  homing a2a call agent-b --stream - < question.txt\n  homing a2a call agent-b 'And tomorrow?' --context 0b5e… --json"
     )]

@@ -34,9 +34,9 @@ fn an_agent_is_asked_in_the_dialect_of_its_card() {
     let (a, b) = (agent("my-agent", &url), agent("agent-b", &url));
     let kinds =
         [("jsonrpc", "JSONRPC", "1.0"), ("rest", "HTTP+JSON", "1.0"), ("old", "JSONRPC", "0.3")];
-    let (first, place) = start(&b, kinds[0].0);
-    assert_eq!(b.json(&["a2a", "expose", &place])["changed"], true);
-    assert_eq!(b.json(&["a2a", "expose", &place])["changed"], false);
+    let (first, origin) = start(&b, kinds[0].0);
+    assert_eq!(b.json(&["a2a", "expose", &origin])["changed"], true);
+    assert_eq!(b.json(&["a2a", "expose", &origin])["changed"], false);
     a.until_ok(&["resolve", &b.node_id()]);
     let refused = a.failure(&["a2a", "call", &b.node_id(), "hello"]);
     assert_eq!((&refused["code"], &refused["exit"]), (&json!("peer_not_trusted"), &json!(5)));
@@ -45,28 +45,35 @@ fn an_agent_is_asked_in_the_dialect_of_its_card() {
     assert_eq!(a.run(&["card", "get", "agent-b"]).stdout, card_at(first.port), "byte for byte");
     drop(first);
     for (kind, binding, protocol) in kinds {
-        let (_agent, place) = start(&b, kind);
+        let (_agent, origin) = start(&b, kind);
         b.json(&["expose", "rm", "a2a"]);
-        let offered = b.json(&["a2a", "expose", &place]);
+        let offered = b.json(&["a2a", "expose", &origin]);
         let sha256 = offered["card_sha256"].as_str().unwrap().to_owned();
         while a.json(&["resolve", "agent-b"])["card"]["sha256"] != sha256 {}
-        converses(&a, binding, protocol);
+        check_calls(&a, binding, protocol);
     }
     let error = a.failure(&["a2a", "call", "agent-b", "hello"]);
-    assert_eq!(error["code"], "agent_failed", "nobody is there any more: {error}");
+    assert_eq!(error["code"], "agent_failed", "the agent has stopped: {error}");
     let error = b.failure(&["a2a", "expose", "http://127.0.0.1:1/some/path"]);
     assert_eq!(error["code"], "usage");
     let error = b.failure(&["a2a", "expose", "http://127.0.0.1:1"]);
     assert_eq!(error["code"], "not_found");
 }
 
-fn converses(home: &Home, binding: &str, protocol: &str) {
+fn check_calls(home: &Home, binding: &str, protocol: &str) {
     let answer = home.json(&["a2a", "call", "agent-b", "hello"]);
     let found = [&answer["binding"], &answer["protocol"], &answer["state"]];
     assert_eq!(found, [&json!(binding), &json!(protocol), &json!("completed")], "{answer}");
     let both = "you said hello\nand that is all\n";
     assert_eq!(home.run(&["a2a", "call", "agent-b", "hello"]).stdout, both);
     assert_eq!(home.run(&["a2a", "call", "agent-b", "hello", "--stream"]).stdout, both);
+    let task = answer["task_id"].as_str().unwrap();
+    assert_eq!(home.run(&["a2a", "call", "agent-b", "--task", task]).stdout, both);
+    let unknown = home.failure(&["a2a", "call", "agent-b", "--task", "t-404"]);
+    assert!(unknown["message"].as_str().unwrap().contains("task t-404"), "{unknown}");
+    let cut = home.run(&["a2a", "call", "agent-b", "cut", "--stream"]);
+    assert_eq!((cut.code, cut.stdout.as_str()), (0, "you said cut\nand that is all\n"), "{cut:?}");
+    assert!(cut.stderr.contains("polling task"), "{cut:?}");
     let mut piped = home.command(&["a2a", "call", "agent-b", "-"]);
     let mut piped = piped.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     piped.stdin.take().unwrap().write_all(b"hello").unwrap();
@@ -92,8 +99,8 @@ fn a_client_of_the_sdk_reaches_the_agent_by_the_name_in_its_card() {
     a.start(&["--hostname", "my-agent", "--listen", "127.0.0.1:0", "--relay", &url]);
     let b = agent("agent-b", &url);
     befriend(&a, &b, "agent-b");
-    let (_agent, place) = start(&b, "jsonrpc");
-    b.json(&["a2a", "expose", &place]);
+    let (_agent, origin) = start(&b, "jsonrpc");
+    b.json(&["a2a", "expose", &origin]);
     let mut client: Command = a.command(&["run", "--mesh-only", "--"]);
     client
         .arg(python)
@@ -101,4 +108,18 @@ fn a_client_of_the_sdk_reaches_the_agent_by_the_name_in_its_card() {
         .args(["http://a2a.agent-b.agent.internal", "hello"]);
     let done = finished(client.output().unwrap());
     assert_eq!(done.stdout, "you said hello\nand that is all\n", "{done:?}");
+}
+
+#[test]
+fn exposing_a_card_with_a_local_url_proposes_one_that_peers_can_reach() {
+    if python().is_none() {
+        return skip("A2A cards with local URLs");
+    }
+    let (_relay, a, b, _) = crate::mcp::pair();
+    let arguments = ["jsonrpc", "http://0.0.0.0:9999/agent/"];
+    let server = Program::with_port("a2a_agent.py", &b.path("port"), &[], arguments);
+    let done =
+        b.run(&["a2a", "expose", &format!("http://127.0.0.1:{}", server.port), "--name", "echo"]);
+    assert!(done.stderr.contains("http://echo.agent-b.agent.internal/agent/"), "{done:?}");
+    assert_eq!(a.json(&["a2a", "call", "agent-b", "--service", "echo", "now"])["text"], "at once");
 }

@@ -1,4 +1,4 @@
-"""A client of the official SDK: `a2a_client.py URL TEXT` asks the agent whose card is at URL. Proxies come from the environment."""
+"""An A2A client built on the official SDK: `a2a_client.py URL TEXT` asks the agent whose card is at URL. Proxies come from the environment."""
 
 import asyncio
 import sys
@@ -11,8 +11,8 @@ from a2a.types.a2a_pb2 import Role, SendMessageRequest
 async def main(url: str, text: str) -> None:
     client = await create_client(url, ClientConfig(streaming=True))
     request = SendMessageRequest(message=new_text_message(text, role=Role.ROLE_USER))
-    async for said in client.send_message(request):
-        if part := get_stream_response_text(said):
+    async for event in client.send_message(request):
+        if part := get_stream_response_text(event):
             print(part)
 
 

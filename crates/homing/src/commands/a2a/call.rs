@@ -1,6 +1,6 @@
 //! `a2a call`: one question to a peer's agent.
 //!
-//! The card decides how to ask. An agent that works on is looked after until its task rests, within
+//! The card decides how to ask. An agent that works on is looked after until its task is_settled, within
 //! `--timeout`. What it says is printed as it is; a task that failed is printed too, with exit code 1.
 
 use std::io::Read;
@@ -10,16 +10,17 @@ use clap::Args;
 use homing_api::sse::SseDecoder;
 use homing_api::{ApiError, Code};
 use homing_base::Service;
-use homing_registry::cards::{Card, Dialect, WELL_KNOWN_PATH};
+use homing_registry::cards::{Card, Dialect, WELL_KNOWN_PATH, WELL_KNOWN_PATH_OLD};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper::{Request, Response};
 use serde::Serialize;
 use serde_json::Value;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
-use super::answer::{Kind, Said, rests, went_wrong};
 use super::dialect::{Interface, Question};
+use super::reply::{Kind, Reply, is_failure, is_settled};
+use super::transcript::Transcript;
 use crate::commands::tunnel::{BODY_BYTES_MAX, Tunnel, media_type};
 use crate::commands::{OK, Outcome, card};
 use crate::output;
@@ -28,27 +29,29 @@ use crate::session::Session;
 /// How long an answer may take unless `--timeout` says otherwise: models think.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(300);
 /// Between two looks at a task that is worked on.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How long polling continues while the agent is unreachable.
+const OUTAGE_MAX: Duration = Duration::from_secs(15);
 /// The longest question.
 const TEXT_BYTES_MAX: u64 = 1_024 * 1_024;
 
-/// Ask a peer's agent and print its answer
 #[derive(Debug, Args)]
 pub(super) struct CallArgs {
-    /// Name, address or node ID
+    /// The peer's name, address or node ID
     peer: String,
-    /// What to ask; - reads standard input
-    text: String,
+    /// The message to send, or - to read it from standard input
+    #[arg(required_unless_present = "task")]
+    text: Option<String>,
     /// The service under which the agent is exposed
     #[arg(long, default_value = super::SERVICE)]
     service: Service,
-    /// Print what it says as it says it; with --json one event per line
+    /// Print the reply as it arrives; with --json, one event per line
     #[arg(long)]
     stream: bool,
-    /// Go on in the context of an earlier answer
+    /// Continue the conversation with this context ID
     #[arg(long, value_name = "ID")]
     context: Option<String>,
-    /// Go on with a task that asked for something
+    /// Continue this task; without TEXT, wait for it and print its result
     #[arg(long, value_name = "ID")]
     task: Option<String>,
 }
@@ -78,28 +81,13 @@ struct Event<'a> {
     event: &'a Value,
 }
 
-/// What of a streamed answer stands on standard output.
-#[derive(Debug, Default)]
-struct Shown {
-    any: bool,
-    line_open: bool,
-}
-
-impl Shown {
-    /// A part begins a line unless it goes on with the one before.
-    fn part(&mut self, text: &str, goes_on: bool) {
-        let new_line = if self.line_open && !goes_on { "\n" } else { "" };
-        output::print(&format!("{new_line}{text}"));
-        (self.any, self.line_open) = (true, !text.ends_with('\n'));
-    }
-}
-
-/// A conversation with one agent.
-struct Talk<'s> {
+/// One call to an agent.
+struct Call<'s> {
     session: &'s Session,
     tunnel: Tunnel,
     interface: Interface,
-    deadline: Instant,
+    /// The task's ID, as soon as it is known.
+    task: Option<String>,
 }
 
 pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
@@ -109,130 +97,175 @@ pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
         service: args.service.to_string(),
         timeout: session.answer_timeout(),
     };
-    let question = Question {
+    let question = args.text.as_deref().map(text).transpose()?.map(|text| Question {
         id: message_id(),
-        text: text(&args.text)?,
+        text,
         context: args.context.clone(),
         task: args.task.clone(),
-    };
+    });
     let card = find_card(session, &tunnel).await?;
-    let interface = Interface::choose(&card)?;
-    let deadline = Instant::now() + session.timeout.unwrap_or(ANSWER_TIMEOUT);
-    let talk = Talk { session, tunnel, interface, deadline };
     let streams = card.fields().get("capabilities").is_some_and(|c| c["streaming"] == true);
-    if args.stream && streams {
-        return talk.stream(&question).await;
+    if args.stream && !streams {
+        output::say("note: the agent does not support streaming; waiting for the full reply");
     }
-    if args.stream {
-        output::say("note: its card offers no streaming; waiting for the whole answer");
-    }
-    talk.whole(&question).await
+    let interface = Interface::choose(&card)?;
+    let mut call = Call { session, tunnel, interface, task: args.task.clone() };
+    let mut transcript = Transcript::default();
+    let outcome = tokio::select! {
+        outcome = call.run(question, args.stream && streams, &mut transcript) => outcome,
+        () = sleep(session.timeout.unwrap_or(ANSWER_TIMEOUT)) => {
+            let message = format!("{} did not finish in time", args.peer);
+            Err(ApiError::new(Code::Timeout, message).hint("add --timeout 30m to wait longer"))
+        }
+        _ = tokio::signal::ctrl_c() => Err(ApiError::new(Code::Interrupted, "interrupted")),
+    };
+    transcript.finish();
+    outcome.map_err(|error| call.with_task(error))
 }
 
-/// The card that the peer's record names, else the one that the service itself has.
+/// Returns the card in the peer's record or, failing that, the one that the service itself serves.
+///
+/// A record holds only one card, so for a service other than the default its own card comes first.
 async fn find_card(session: &Session, tunnel: &Tunnel) -> Result<Card, ApiError> {
+    if tunnel.service != super::SERVICE
+        && let Some(Ok(card)) = served_card(tunnel).await?.as_deref().map(Card::parse)
+    {
+        return Ok(card);
+    }
     let bytes = match card::of_trusted_peer(session, &tunnel.peer).await {
         Err(error) if error.code == Code::NotFound => {
-            let request = Request::builder().uri(WELL_KNOWN_PATH).body(Full::default());
-            let response = tunnel.send(request.expect("a fixed path")).await?;
-            if !response.status().is_success() {
-                return Err(error.hint("on the other side: homing a2a expose URL"));
-            }
-            tunnel.whole(response).await?.to_vec()
+            let hint = format!("on {}: homing a2a expose URL", tunnel.peer);
+            served_card(tunnel).await?.ok_or(error.hint(hint))?
         }
         found => found?,
     };
     Card::parse(&bytes).map_err(|e| {
-        ApiError::new(Code::AgentFailed, format!("the card of {} is no card", tunnel.peer))
+        ApiError::new(Code::AgentFailed, format!("{} returned an invalid agent card", tunnel.peer))
             .why(e.to_string())
     })
 }
 
-impl Talk<'_> {
-    async fn whole(&self, question: &Question) -> Outcome {
-        let mut said = self.ask(self.interface.ask(question, false)).await?;
-        while let Some(state) = said.state().filter(|s| !rests(s)) {
-            let Some(task) = said.task_id().map(str::to_owned) else { break };
-            if Instant::now() + LOOK_EVERY >= self.deadline {
-                return Err(self.late(&state, &task));
-            }
-            tokio::time::sleep(LOOK_EVERY).await;
-            said = self.ask(self.interface.look(&task)).await?;
+async fn served_card(tunnel: &Tunnel) -> Result<Option<Vec<u8>>, ApiError> {
+    for path in [WELL_KNOWN_PATH, WELL_KNOWN_PATH_OLD] {
+        let request = Request::builder().uri(path).body(Full::default());
+        let response = tunnel.send(request.expect("a valid path")).await?;
+        if response.status().is_success() {
+            return Ok(Some(tunnel.whole(response).await?.to_vec()));
         }
-        self.print(&said);
-        Ok(exit(said.state().as_deref()))
     }
+    Ok(None)
+}
 
-    async fn ask(&self, request: Request<Full<hyper::body::Bytes>>) -> Result<Said, ApiError> {
-        let exchange = async {
-            let response = self.tunnel.send(request).await?;
-            let status = response.status();
-            let body = self.tunnel.whole(response).await?;
-            Said::read(self.interface.binding, &body)
-                .map_err(|e| if status.is_success() { e } else { no_answer(e, status) })
+impl Call<'_> {
+    /// Sends the question, if any, and follows the task until it settles.
+    async fn run(
+        &mut self,
+        question: Option<Question>,
+        stream: bool,
+        transcript: &mut Transcript,
+    ) -> Outcome {
+        let request = match &question {
+            Some(question) => self.interface.message_request(question, stream),
+            None => self.interface.task_request(self.task.as_deref().unwrap_or_default()),
         };
-        self.in_time(exchange).await
-    }
-
-    async fn stream(&self, question: &Question) -> Outcome {
-        let response = self.in_time(self.tunnel.send(self.interface.ask(question, true))).await?;
+        let response = self.tunnel.send(request).await?;
         if media_type(&response) != "text/event-stream" {
-            let status = response.status();
-            let body = self.tunnel.whole(response).await?;
-            let said = Said::read(self.interface.binding, &body);
-            let said =
-                said.map_err(|e| if status.is_success() { e } else { no_answer(e, status) })?;
-            self.print(&said);
-            return Ok(exit(said.state().as_deref()));
+            let mut reply = self.read(response).await?;
+            self.task = reply.task_id().map(str::to_owned);
+            if let Some(task) = self.task.as_ref().filter(|_| is_running(&reply)) {
+                reply = self.poll(task).await?;
+            }
+            self.print(&reply);
+            return Ok(exit(reply.state().as_deref()));
         }
-        self.in_time(self.follow(response)).await
+        let mut seen = false;
+        match (self.follow(response, transcript, &mut seen).await, &self.task) {
+            // A task outlives its stream (A2A 1.0 §3.5).
+            (Err(error), Some(task)) if seen && error.code == Code::StreamBroken => {
+                output::say(&format!(
+                    "note: the stream ended early; polling task {}",
+                    task.escape_debug()
+                ));
+                let reply = self.poll(task).await?;
+                self.print_event(&reply, transcript);
+                Ok(exit(reply.state().as_deref()))
+            }
+            (outcome, _) => outcome,
+        }
     }
 
-    async fn follow(&self, response: Response<Incoming>) -> Outcome {
+    /// Polls a task until it settles, tolerating brief outages.
+    async fn poll(&self, task: &str) -> Result<Reply, ApiError> {
+        let mut last_reply = Instant::now();
+        loop {
+            sleep(POLL_INTERVAL).await;
+            let response = self.tunnel.send(self.interface.task_request(task)).await;
+            let unavailable =
+                response.as_ref().is_ok_and(|r| matches!(r.status().as_u16(), 429 | 502..=504));
+            match async { self.read(response?).await }.await {
+                Ok(reply) if is_running(&reply) => last_reply = Instant::now(),
+                Err(error)
+                    if (unavailable || error.retryable) && last_reply.elapsed() < OUTAGE_MAX => {}
+                result => return result,
+            }
+        }
+    }
+
+    async fn read(&self, response: Response<Incoming>) -> Result<Reply, ApiError> {
+        let status = response.status();
+        let body = self.tunnel.whole(response).await?;
+        Reply::read(self.interface.binding, &body).map_err(|error| {
+            if status.is_success() {
+                return error;
+            }
+            // The peer's daemon describes an unreachable agent in a problem document.
+            let problem: Value = serde_json::from_slice(&body).unwrap_or_default();
+            let why = problem["detail"].as_str().map(str::to_owned).or(error.why);
+            ApiError::new(Code::AgentFailed, format!("the request failed with HTTP {status}"))
+                .why(why.unwrap_or_default())
+        })
+    }
+
+    /// Prints events until the stream ends; sets `seen` once the agent has sent one.
+    async fn follow(
+        &mut self,
+        response: Response<Incoming>,
+        transcript: &mut Transcript,
+        seen: &mut bool,
+    ) -> Outcome {
         let (mut body, mut events) = (response.into_body(), SseDecoder::with_limit(BODY_BYTES_MAX));
-        let (mut state, mut shown) = (None, Shown::default());
+        let mut state: Option<String> = None;
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|e| self.tunnel.broken(&e))?;
             let Some(bytes) = frame.data_ref() else { continue };
             events.push(bytes).map_err(|e| self.tunnel.broken(&e))?;
             while let Some(event) = events.poll_event() {
-                let said = Said::read(self.interface.binding, event.data.as_bytes())?;
-                state = said.state().or(state);
-                self.print_event(&said, &mut shown);
+                let reply = Reply::read(self.interface.binding, event.data.as_bytes())?;
+                (state, *seen) = (reply.state().or(state), true);
+                self.task = reply.task_id().map(str::to_owned).or(self.task.take());
+                self.print_event(&reply, transcript);
+                if state.as_deref().is_some_and(|state| state == "completed" || is_failure(state)) {
+                    return Ok(exit(state.as_deref()));
+                }
             }
         }
-        if shown.line_open {
-            output::print("\n");
+        if *seen && state.as_deref().is_none_or(is_settled) {
+            return Ok(OK);
         }
-        match state {
-            Some(state) if !rests(&state) => {
-                Err(self.tunnel.broken(&format!("the stream ended while the task was {state}")))
-            }
-            state => Ok(exit(state.as_deref())),
-        }
+        Err(self.tunnel.broken(&"the stream ended before the reply was complete"))
     }
 
-    fn print_event(&self, said: &Said, shown: &mut Shown) {
-        let text = said.text();
+    fn print_event(&self, reply: &Reply, transcript: &mut Transcript) {
         if self.session.out.format.is_json() {
+            let (kind, state, text) = (reply.kind, reply.state(), reply.text());
             let schema = "homing.a2a_event/v1";
-            let (kind, state) = (said.kind, said.state());
-            return self.session.out.line(&Event { schema, kind, state, text, event: &said.body });
+            return self.session.out.line(&Event { schema, kind, state, text, event: &reply.body });
         }
-        let rests = said.state().is_some_and(|s| rests(&s));
-        match said.kind {
-            _ if text.is_empty() => {}
-            Kind::Message | Kind::ArtifactUpdate => {
-                shown.part(&text, said.body["append"] == true);
-            }
-            // What a task says at its end is the answer unless there was one.
-            Kind::Task | Kind::StatusUpdate if rests && !shown.any => shown.part(&text, false),
-            Kind::Task => {}
-            Kind::StatusUpdate => output::say(&text),
-        }
+        transcript.print(reply);
+        self.explain_state(reply);
     }
 
-    fn print(&self, said: &Said) {
+    fn print(&self, reply: &Reply) {
         let answer = Answer {
             schema: "homing.a2a_answer/v1",
             peer: &self.tunnel.peer,
@@ -241,64 +274,70 @@ impl Talk<'_> {
                 Dialect::V1 => "1.0",
                 Dialect::V03 => "0.3",
             },
-            kind: said.kind,
-            state: said.state(),
-            task_id: said.task_id(),
-            context_id: said.context_id(),
-            text: said.text(),
-            result: &said.body,
+            kind: reply.kind,
+            state: reply.state(),
+            task_id: reply.task_id(),
+            context_id: reply.context_id(),
+            text: reply.text(),
+            result: &reply.body,
         };
-        let names = || said.task_id().map(str::to_owned).into_iter().collect();
+        let names = || reply.task_id().map(str::to_owned).into_iter().collect();
         self.session.out.result(&answer, names, || format!("{}\n", answer.text));
-        if let (Some(state), false) = (&answer.state, self.session.out.format.is_json()) {
-            let task = said.task_id().unwrap_or_default();
-            match state.as_str() {
-                "completed" => {}
-                "input_required" => {
-                    output::say(&format!("it asks for more: homing a2a call … --task {task}"));
-                }
-                other => output::say(&format!("the task is {other}")),
-            }
+        if !self.session.out.format.is_json() {
+            self.explain_state(reply);
         }
     }
 
-    async fn in_time<T>(
-        &self,
-        work: impl Future<Output = Result<T, ApiError>>,
-    ) -> Result<T, ApiError> {
-        let late =
-            || ApiError::new(Code::Timeout, format!("{} has not answered", self.tunnel.peer));
-        let done = tokio::time::timeout_at(self.deadline, work).await;
-        done.unwrap_or_else(|_| Err(late().hint("--timeout 30m waits longer")))
+    fn explain_state(&self, reply: &Reply) {
+        match reply.state().filter(|state| is_settled(state)).as_deref() {
+            None | Some("completed") => {}
+            Some("input_required") => {
+                output::say(&format!("the agent needs more input: {} TEXT", self.resume_command()));
+            }
+            Some(state) => output::say(&format!("task state: {state}")),
+        }
     }
 
-    fn late(&self, state: &str, task: &str) -> ApiError {
-        ApiError::new(Code::Timeout, format!("{} has not finished", self.tunnel.peer))
-            .why(format!("task {task} is {state}"))
-            .hint("--timeout 30m waits longer")
+    /// Adds the task's ID to an error, so that the task is not lost.
+    fn with_task(&self, mut error: ApiError) -> ApiError {
+        let Some(task) = &self.task else { return error };
+        error.message += &format!(" (task {})", task.escape_debug());
+        if error.retryable || error.code == Code::Interrupted {
+            return error.hint(self.resume_command());
+        }
+        error
+    }
+
+    fn resume_command(&self) -> String {
+        // The ID comes from the peer, and the user will paste it into a shell.
+        let is_safe = |c: char| c.is_ascii_alphanumeric() || "-_.:/=+".contains(c);
+        let task = self.task.as_deref().filter(|task| task.chars().all(is_safe)).unwrap_or("ID");
+        let Tunnel { peer, service, .. } = &self.tunnel;
+        let flag =
+            if service == super::SERVICE { String::new() } else { format!(" --service {service}") };
+        format!("homing a2a call {peer}{flag} --task {task}")
     }
 }
 
-fn no_answer(error: ApiError, status: hyper::StatusCode) -> ApiError {
-    let why = error.why.clone().unwrap_or_default();
-    error.why(format!("HTTP {status}: {why}"))
+fn is_running(reply: &Reply) -> bool {
+    reply.state().is_some_and(|state| !is_settled(&state))
 }
 
 fn exit(state: Option<&str>) -> u8 {
-    if state.is_some_and(went_wrong) { Code::AgentFailed.exit() } else { OK }
+    if state.is_some_and(is_failure) { Code::AgentFailed.exit() } else { OK }
 }
 
 fn text(given: &str) -> Result<String, ApiError> {
     if given != "-" {
         return Ok(given.to_owned());
     }
-    let mut text = String::new();
-    let read = std::io::stdin().take(TEXT_BYTES_MAX + 1).read_to_string(&mut text);
-    read.map_err(|e| ApiError::new(Code::Usage, "standard input is no text").why(e.to_string()))?;
-    if text.len() as u64 > TEXT_BYTES_MAX {
-        return Err(ApiError::new(Code::LimitReached, "a question has at most 1 MiB"));
+    let mut bytes = Vec::new();
+    let read = std::io::stdin().take(TEXT_BYTES_MAX + 1).read_to_end(&mut bytes);
+    read.map_err(|e| ApiError::new(Code::Usage, "cannot read standard input").why(e.to_string()))?;
+    if bytes.len() as u64 > TEXT_BYTES_MAX {
+        return Err(ApiError::new(Code::LimitReached, "the message is larger than 1 MiB"));
     }
-    Ok(text)
+    crate::json::decode("standard input", &bytes)
 }
 
 /// Unlike every other of this agent's, which is all that A2A asks for.

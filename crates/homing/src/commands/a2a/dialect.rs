@@ -14,9 +14,10 @@ use homing_registry::cards::{Card, Dialect};
 use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{ACCEPT, CONTENT_TYPE};
+use hyper::http::uri::PathAndQuery;
 use hyper::{Method, Request};
 use serde_json::{Map, Value, json};
-use url::Url;
+use url::{Position, Url};
 
 /// How messages travel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,8 +40,8 @@ impl Binding {
 pub(super) struct Interface {
     pub(super) binding: Binding,
     pub(super) dialect: Dialect,
-    /// Without a slash at its end; empty for the root.
-    path: String,
+    /// The path and query, exactly as the card has them (§8.3.2).
+    target: PathAndQuery,
     tenant: Option<String>,
 }
 
@@ -71,11 +72,9 @@ impl Interface {
         known.sort_by_key(|i| i.dialect == Dialect::V03);
         known.into_iter().next().ok_or_else(|| {
             let offers: Vec<_> = card.interfaces().iter().map(|i| i.binding.to_owned()).collect();
-            ApiError::new(
-                Code::VersionIncompatible,
-                "the card offers no interface that is spoken here",
+            ApiError::new(Code::VersionIncompatible, "the card offers no supported interface").why(
+                format!("it offers [{}]; JSONRPC and HTTP+JSON are supported", offers.join(", ")),
             )
-            .why(format!("it offers {}; spoken are JSONRPC and HTTP+JSON", offers.join(", ")))
         })
     }
 
@@ -87,39 +86,42 @@ impl Interface {
 
     fn of(binding: &str, version: &str, url: &str, tenant: Option<String>) -> Option<Self> {
         let dialect = if version.starts_with("0.") { Dialect::V03 } else { Dialect::V1 };
-        let binding = match (binding, dialect) {
+        let binding = match (binding.trim().to_ascii_uppercase().as_str(), dialect) {
             ("JSONRPC", _) => Binding::JsonRpc,
             ("HTTP+JSON", Dialect::V1) => Binding::HttpJson,
             _ => return None,
         };
         let url = Url::parse(url).ok()?;
-        let path = url[url::Position::BeforePath..url::Position::AfterPath].to_owned();
-        let path = path.trim_end_matches('/').to_owned();
-        Some(Self { binding, dialect, path, tenant })
+        let target: PathAndQuery = url[Position::BeforePath..Position::AfterQuery].parse().ok()?;
+        target.path().starts_with('/').then_some(Self { binding, dialect, target, tenant })
     }
 
     /// The request that puts a question.
-    pub(super) fn ask(&self, question: &Question, stream: bool) -> Request<Full<Bytes>> {
+    pub(super) fn message_request(
+        &self,
+        question: &Question,
+        stream: bool,
+    ) -> Request<Full<Bytes>> {
         let params = self.params(question);
-        let (old, new, place) = if stream {
+        let (old, new, route) = if stream {
             ("message/stream", "SendStreamingMessage", "/message:stream")
         } else {
             ("message/send", "SendMessage", "/message:send")
         };
         match (self.binding, self.dialect) {
-            (Binding::HttpJson, _) => self.request(Method::POST, &self.place(place), Some(params)),
+            (Binding::HttpJson, _) => self.request(Method::POST, &self.route(route), Some(params)),
             (Binding::JsonRpc, Dialect::V1) => self.rpc(new, params),
             (Binding::JsonRpc, Dialect::V03) => self.rpc(old, params),
         }
     }
 
     /// The request that asks how a task stands.
-    pub(super) fn look(&self, task: &str) -> Request<Full<Bytes>> {
+    pub(super) fn task_request(&self, task: &str) -> Request<Full<Bytes>> {
         let params = self.with_tenant(json!({ "id": task }));
         match (self.binding, self.dialect) {
             (Binding::HttpJson, _) => {
-                let place = self.place(&format!("/tasks/{}", percent_encode(task)));
-                self.request(Method::GET, &place, None)
+                let route = self.route(&format!("/tasks/{}", percent_encode(task)));
+                self.request(Method::GET, &route, None)
             }
             (Binding::JsonRpc, Dialect::V1) => self.rpc("GetTask", params),
             (Binding::JsonRpc, Dialect::V03) => self.rpc("tasks/get", params),
@@ -154,15 +156,16 @@ impl Interface {
     }
 
     /// §11.3: the tenant is the first segment.
-    fn place(&self, place: &str) -> String {
+    fn route(&self, route: &str) -> String {
         let tenant = self.tenant.as_ref().map(|t| format!("/{}", percent_encode(t)));
-        format!("{}{}{place}", self.path, tenant.unwrap_or_default())
+        let query = self.target.query().map(|query| format!("?{query}")).unwrap_or_default();
+        let base = self.target.path().trim_end_matches('/');
+        format!("{base}{}{route}{query}", tenant.unwrap_or_default())
     }
 
     fn rpc(&self, method: &str, params: Value) -> Request<Full<Bytes>> {
-        let path = if self.path.is_empty() { "/" } else { &self.path };
         let body = json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params });
-        self.request(Method::POST, path, Some(body))
+        self.request(Method::POST, self.target.as_str(), Some(body))
     }
 
     fn request(&self, method: Method, path: &str, body: Option<Value>) -> Request<Full<Bytes>> {
@@ -177,7 +180,7 @@ impl Interface {
             request = request.header(CONTENT_TYPE, "application/json");
         }
         let body = body.map(|b| b.to_string()).unwrap_or_default();
-        request.body(Full::new(body.into())).expect("a URL's path is one of HTTP")
+        request.body(Full::new(body.into())).expect("the path was validated")
     }
 }
 
@@ -197,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn the_preferred_interface_that_is_spoken_here_is_chosen() {
+    fn the_first_supported_interface_is_chosen() {
         let offer = |binding: &str, version: &str, url: &str| json!({ "url": url, "protocolBinding": binding, "protocolVersion": version });
         let all = card(&json!([
             offer("GRPC", "1.0", "https://a.example/grpc"),
@@ -212,9 +215,19 @@ mod tests {
     }
 
     #[test]
-    fn questions_are_put_as_the_interface_wants_them() {
+    fn the_trailing_slash_and_query_of_the_url_are_kept() {
+        for (binding, uri) in
+            [("jsonrpc ", "/agent/?k=1"), ("HTTP+JSON", "/agent/message:send?k=1")]
+        {
+            let interface = Interface::of(binding, "1.0", "http://h/agent/?k=1#x", None).unwrap();
+            assert_eq!(interface.message_request(&question(), false).uri(), uri);
+        }
+    }
+
+    #[test]
+    fn requests_follow_the_binding_and_version_of_the_interface() {
         let new = Interface::of("JSONRPC", "1.0", "http://127.0.0.1:9999/", None).unwrap();
-        let asked = new.ask(&question(), false);
+        let asked = new.message_request(&question(), false);
         assert_eq!(
             (asked.uri().path(), &asked.headers()["a2a-version"]),
             ("/", &"1.0".parse().unwrap())
@@ -222,10 +235,10 @@ mod tests {
         let message = &new.params(&question())["message"];
         assert_eq!((&message["role"], &message["contextId"]), (&json!("ROLE_USER"), &json!("c1")));
         let rest = Interface::of("HTTP+JSON", "1.0", "http://h/api/", Some("t".into())).unwrap();
-        assert_eq!(rest.ask(&question(), true).uri().path(), "/api/t/message:stream");
-        assert_eq!(rest.look("a/b").uri().path(), "/api/t/tasks/a%2Fb");
+        assert_eq!(rest.message_request(&question(), true).uri().path(), "/api/t/message:stream");
+        assert_eq!(rest.task_request("a/b").uri().path(), "/api/t/tasks/a%2Fb");
         let old = Interface::of("JSONRPC", "0.3.0", "http://h/a2a", None).unwrap();
-        assert!(!old.ask(&question(), false).headers().contains_key("a2a-version"));
+        assert!(!old.message_request(&question(), false).headers().contains_key("a2a-version"));
         assert_eq!(old.params(&question())["message"]["parts"][0]["kind"], "text");
         assert_eq!(Interface::of("HTTP+JSON", "0.3", "http://h/", None), None);
     }

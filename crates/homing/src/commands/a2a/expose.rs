@@ -1,6 +1,6 @@
 //! `a2a expose`: a local A2A agent behind this agent's address.
 //!
-//! Its card is fetched from its well-known place (A2A 1.0 §8.2) and published with every byte as it is, so
+//! Its card is fetched from its well-known card_url (A2A 1.0 §8.2) and published with every byte as it is, so
 //! that its signatures stay what they are; the record names its SHA-256. Then the agent's origin becomes a
 //! service: interfaces are found by the paths that the card has.
 
@@ -10,10 +10,11 @@ use homing_api::exposures::{ExposeRequest, Exposed, Mode, Target};
 use homing_api::{ApiError, Code};
 use homing_base::Service;
 use homing_registry::cards::lint::lint;
-use homing_registry::cards::{Card, Fetcher, FetcherConfig, WELL_KNOWN_PATH};
+use homing_registry::cards::{Card, Fetcher, FetcherConfig, WELL_KNOWN_PATH, WELL_KNOWN_PATH_OLD};
 use serde::Serialize;
 use url::Url;
 
+use crate::commands::card::{hex, warn_about_local_urls};
 use crate::commands::{OK, Outcome};
 use crate::output;
 use crate::session::Session;
@@ -21,23 +22,22 @@ use crate::session::Session;
 /// What a user names on the command line may be anywhere.
 const ANYWHERE: [&str; 2] = ["0.0.0.0/0", "::/0"];
 
-/// Offer an A2A agent to trusted peers, across restarts, and publish its card
 #[derive(Debug, Args)]
 pub(super) struct ExposeArgs {
-    /// Where the agent is served: its origin
+    /// The agent's origin, or the well-known URL of its card
     #[arg(value_name = "URL")]
     url: Url,
-    /// What peers call it
+    /// The service name that peers use
     #[arg(long, value_name = "SERVICE", default_value = super::SERVICE)]
     name: Service,
-    /// Leave the published card of this agent as it is
+    /// Do not fetch or publish the agent's card
     #[arg(long)]
     no_card: bool,
 }
 
 /// `homing.a2a_exposed/v1`.
 #[derive(Debug, Serialize)]
-struct Offered {
+struct ExposedAgent {
     schema: &'static str,
     changed: bool,
     card_changed: Option<bool>,
@@ -47,7 +47,7 @@ struct Offered {
 
 pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
     let origin = origin(&args.url)?;
-    let card = if args.no_card { None } else { Some(fetch(&origin).await?) };
+    let card = if args.no_card { None } else { Some(fetch(&args.url).await?) };
     let client = session.client()?;
     let target = Target::Url { url: origin.to_string() };
     let request = ExposeRequest { mode: Mode::Http, ..ExposeRequest::new(target) };
@@ -57,17 +57,18 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
         let text = String::from_utf8(card.bytes().to_vec()).expect("JSON is UTF-8");
         let request = PublishCardRequest { text: Some(text), url: None };
         published = Some(client.publish_card(&request).await?.changed);
+        warn_about_local_urls(session, card, args.name.as_str()).await;
     }
     report(session, exposed, published, card.as_ref());
     Ok(OK)
 }
 
 fn report(session: &Session, exposed: Exposed, published: Option<bool>, card: Option<&Card>) {
-    let offered = Offered {
+    let offered = ExposedAgent {
         schema: "homing.a2a_exposed/v1",
         changed: exposed.changed || published == Some(true),
         card_changed: published,
-        card_sha256: card.map(|c| c.sha256().iter().map(|b| format!("{b:02x}")).collect()),
+        card_sha256: card.map(|c| hex(&c.sha256())),
         service: exposed.service,
     };
     let service = &offered.service;
@@ -77,24 +78,30 @@ fn report(session: &Session, exposed: Exposed, published: Option<bool>, card: Op
         if offered.changed {
             format!("{} {}: {}{name}\n", session.out.good("✓"), service.name, service.target)
         } else {
-            format!("unchanged: {} is {} already{name}\n", service.name, service.target)
+            format!("unchanged: {} already points to {}{name}\n", service.name, service.target)
         }
     };
     session.out.result(&offered, || vec![service.name.to_string()], text);
     if !session.out.format.is_json() {
-        output::say("trusted peers ask it with: homing a2a call THIS-AGENT 'a question'");
+        let flag = match service.name.as_str() {
+            super::SERVICE => String::new(),
+            name => format!(" --service {name}"),
+        };
+        output::say(&format!(
+            "trusted peers can run: homing a2a call THIS-AGENT{flag} 'a question'"
+        ));
     }
 }
 
 /// An agent is its origin: a path would hide the interfaces that its card names.
 fn origin(url: &Url) -> Result<Url, ApiError> {
     let web = ["http", "https"].contains(&url.scheme()) && url.host().is_some();
-    let bare = ["", "/", WELL_KNOWN_PATH].contains(&url.path())
+    let bare = (url.path() == "/" || is_card_url(url))
         && url.query().is_none()
         && url.fragment().is_none();
     if !web || !bare {
-        return Err(ApiError::new(Code::Usage, format!("{url} is no agent's origin"))
-            .why("the paths of its interfaces are those of its card")
+        return Err(ApiError::new(Code::Usage, format!("{url} is neither an origin nor a card URL"))
+            .why("paths come from the card; pass the origin, or a URL ending in /.well-known/agent-card.json")
             .hint("homing a2a expose http://127.0.0.1:9999"));
     }
     let mut origin = url.clone();
@@ -102,20 +109,29 @@ fn origin(url: &Url) -> Result<Url, ApiError> {
     Ok(origin)
 }
 
-async fn fetch(origin: &Url) -> Result<Card, ApiError> {
+fn is_card_url(url: &Url) -> bool {
+    [WELL_KNOWN_PATH, WELL_KNOWN_PATH_OLD].iter().any(|path| url.path().ends_with(path))
+}
+
+async fn fetch(url: &Url) -> Result<Card, ApiError> {
     let allow_private = ANYWHERE.iter().map(|n| n.parse().expect("a network")).collect();
     let fetcher =
         Fetcher::new(FetcherConfig { allow_private, allow_http: true, ..FetcherConfig::default() });
-    let place = origin.join(WELL_KNOWN_PATH).expect("a path joins an origin").to_string();
+    let at = |path| url.join(path).expect("a valid path").to_string();
+    let card_url = if is_card_url(url) { url.to_string() } else { at(WELL_KNOWN_PATH) };
     let missing = |why: String| {
-        ApiError::new(Code::NotFound, format!("there is no card at {place}"))
+        ApiError::new(Code::NotFound, format!("no valid agent card at {card_url}"))
             .why(why)
-            .hint("start the agent first; --no-card exposes it without")
+            .hint("start the agent first, or pass --no-card")
     };
-    let got = fetcher.get(&place).await.map_err(|e| missing(e.to_string()))?;
+    let mut got = fetcher.get(&card_url).await;
+    if got.is_err() && !is_card_url(url) {
+        got = fetcher.get(&at(WELL_KNOWN_PATH_OLD)).await.or(got);
+    }
+    let got = got.map_err(|e| missing(e.to_string()))?;
     if let Some(problem) = lint(&got.bytes).errors.first() {
         output::say(&format!(
-            "note: strict readers object to {}: {}",
+            "note: strict clients may reject the card: {}: {}",
             problem.pointer, problem.message
         ));
     }

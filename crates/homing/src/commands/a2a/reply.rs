@@ -8,8 +8,12 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::dialect::Binding;
+use crate::json::replace_lone_surrogates;
 
-/// What kind of thing was said.
+/// Longer task IDs are ignored, because they have to fit in a URL.
+const ID_BYTES_MAX: usize = 4_096;
+
+/// What kind of thing was reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Kind {
@@ -19,21 +23,22 @@ pub(super) enum Kind {
     ArtifactUpdate,
 }
 
-/// One thing that an agent said.
+/// One thing that an agent reply.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Said {
+pub(super) struct Reply {
     pub(super) kind: Kind,
     pub(super) body: Value,
 }
 
-impl Said {
+impl Reply {
     /// Reads the body of an answer or the data of an event.
     ///
     /// # Errors
     /// `agent_failed` with what the agent gave as its reason, or when it is none of the four.
     pub(super) fn read(binding: Binding, bytes: &[u8]) -> Result<Self, ApiError> {
-        let value: Value = serde_json::from_slice(bytes)
-            .map_err(|e| odd("it is no JSON").hint(format!("the reader says: {e}")))?;
+        let text = replace_lone_surrogates(&String::from_utf8_lossy(bytes));
+        let value: Value = serde_json::from_str(text.trim_start_matches('\u{feff}'))
+            .map_err(|e| invalid(&format!("it is not JSON: {e}")))?;
         if let Some(error) = value.get("error").filter(|e| !e.is_null()) {
             return Err(refused(error));
         }
@@ -43,7 +48,7 @@ impl Said {
             }
             (_, value) => value,
         };
-        Self::of(value).ok_or_else(|| odd("it is neither task nor message"))
+        Self::of(value).ok_or_else(|| invalid("it is neither a task nor a message"))
     }
 
     fn of(mut value: Value) -> Option<Self> {
@@ -82,42 +87,48 @@ impl Said {
 
     pub(super) fn task_id(&self) -> Option<&str> {
         let key = if self.kind == Kind::Task { "id" } else { "taskId" };
-        self.body[key].as_str().filter(|id| !id.is_empty())
+        self.body[key].as_str().filter(|id| (1..=ID_BYTES_MAX).contains(&id.len()))
     }
 
     pub(super) fn context_id(&self) -> Option<&str> {
         self.body["contextId"].as_str().filter(|id| !id.is_empty())
     }
 
+    pub(super) fn status_text(&self) -> String {
+        parts(&self.body["status"]["message"]["parts"])
+    }
+
     /// What people read of it: a message's text; a task's artifacts, else what its status says.
     pub(super) fn text(&self) -> String {
-        let status = || parts(&self.body["status"]["message"]["parts"]);
         match self.kind {
             Kind::Message => parts(&self.body["parts"]),
             Kind::ArtifactUpdate => parts(&self.body["artifact"]["parts"]),
-            Kind::StatusUpdate => status(),
+            Kind::StatusUpdate => self.status_text(),
             Kind::Task => {
                 let artifacts = self.body["artifacts"].as_array().into_iter().flatten();
                 let texts: Vec<_> = artifacts.map(|a| parts(&a["parts"])).collect();
-                if texts.is_empty() { status() } else { texts.join("\n") }
+                if texts.is_empty() { self.status_text() } else { texts.join("\n") }
             }
         }
     }
 }
 
 /// Whether nothing more comes of a task in this state unless somebody says something.
-pub(super) fn rests(state: &str) -> bool {
-    went_wrong(state) || matches!(state, "completed" | "input_required" | "auth_required")
+pub(super) fn is_settled(state: &str) -> bool {
+    is_failure(state) || matches!(state, "completed" | "input_required" | "auth_required")
 }
 
 /// Whether the agent did not do what it was asked.
-pub(super) fn went_wrong(state: &str) -> bool {
-    matches!(state, "failed" | "canceled" | "rejected")
+pub(super) fn is_failure(state: &str) -> bool {
+    matches!(state, "failed" | "canceled" | "cancelled" | "rejected")
 }
 
 fn parts(list: &Value) -> String {
-    let texts: Vec<_> = list.as_array().into_iter().flatten().filter_map(part).collect();
-    texts.join("\n")
+    part_texts(list).join("\n")
+}
+
+pub(super) fn part_texts(list: &Value) -> Vec<String> {
+    list.as_array().into_iter().flatten().filter_map(part).collect()
 }
 
 fn part(part: &Value) -> Option<String> {
@@ -138,13 +149,13 @@ fn part(part: &Value) -> Option<String> {
 
 /// JSON-RPC: `code`, `message`; HTTP+JSON: `google.rpc.Status`, the same two.
 fn refused(error: &Value) -> ApiError {
-    let message = error["message"].as_str().unwrap_or("it does not say why");
-    ApiError::new(Code::AgentFailed, "the agent refused the question")
-        .why(format!("{message} (its code: {})", error["code"]))
+    let message = error["message"].as_str().unwrap_or("no reason given");
+    ApiError::new(Code::AgentFailed, "the agent rejected the request")
+        .why(format!("{message} (code {})", error["code"]))
 }
 
-fn odd(why: &str) -> ApiError {
-    ApiError::new(Code::AgentFailed, "the agent's answer is none of A2A").why(why)
+fn invalid(why: &str) -> ApiError {
+    ApiError::new(Code::AgentFailed, "the agent's reply is not valid A2A").why(why)
 }
 
 #[cfg(test)]
@@ -152,12 +163,12 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn read(binding: Binding, value: &Value) -> Result<Said, ApiError> {
-        Said::read(binding, value.to_string().as_bytes())
+    fn read(binding: Binding, value: &Value) -> Result<Reply, ApiError> {
+        Reply::read(binding, value.to_string().as_bytes())
     }
 
     #[test]
-    fn both_dialects_read_alike() {
+    fn both_protocol_versions_parse_to_the_same_reply() {
         let new = json!({ "jsonrpc": "2.0", "id": 1, "result": { "task": { "id": "t", "contextId": "c",
             "status": { "state": "TASK_STATE_INPUT_REQUIRED" },
             "artifacts": [{ "parts": [{ "text": "a" }, { "data": { "n": 1 } }] }, { "parts": [{ "url": "https://x/" }] }] } } });
@@ -166,10 +177,13 @@ mod tests {
             "artifacts": [{ "parts": [{ "kind": "text", "text": "a" }, { "kind": "data", "data": { "n": 1 } }] },
                           { "parts": [{ "kind": "file", "file": { "uri": "https://x/" } }] }] } });
         for value in [new, old] {
-            let said = read(Binding::JsonRpc, &value).unwrap();
-            assert_eq!((said.kind, said.state().unwrap().as_str()), (Kind::Task, "input_required"));
-            assert_eq!((said.task_id(), said.context_id()), (Some("t"), Some("c")));
-            assert_eq!(said.text(), "a\n{\"n\":1}\nhttps://x/");
+            let reply = read(Binding::JsonRpc, &value).unwrap();
+            assert_eq!(
+                (reply.kind, reply.state().unwrap().as_str()),
+                (Kind::Task, "input_required")
+            );
+            assert_eq!((reply.task_id(), reply.context_id()), (Some("t"), Some("c")));
+            assert_eq!(reply.text(), "a\n{\"n\":1}\nhttps://x/");
         }
     }
 
@@ -177,17 +191,19 @@ mod tests {
     fn a_message_over_http_and_an_event_are_read() {
         let message = json!({ "message": { "messageId": "m", "parts": [{ "text": "hello" }] } });
         assert_eq!(read(Binding::HttpJson, &message).unwrap().text(), "hello");
+        let cut = br#"{"message":{"parts":[{"text":"a\ud83d"}]}}"#;
+        assert_eq!(Reply::read(Binding::HttpJson, cut).unwrap().text(), "a\u{fffd}");
         let update = json!({ "artifactUpdate": { "taskId": "t", "artifact": { "parts": [{ "text": "x" }] } } });
         let update = read(Binding::HttpJson, &update).unwrap();
         assert_eq!((update.kind, update.task_id()), (Kind::ArtifactUpdate, Some("t")));
     }
 
     #[test]
-    fn refusals_and_nonsense_are_errors_that_say_why() {
+    fn error_responses_and_invalid_replies_report_their_cause() {
         let refused = json!({ "jsonrpc": "2.0", "id": 1, "error": { "code": -32_001, "message": "no such task" } });
         let error = read(Binding::JsonRpc, &refused).unwrap_err();
         assert_eq!(error.code, Code::AgentFailed);
-        assert!(error.why.unwrap().contains("no such task (its code: -32001)"));
+        assert!(error.why.unwrap().contains("no such task (code -32001)"));
         for nonsense in
             [json!([]), json!({ "result": 7 }), json!("text"), json!({ "result": { "task": 1 } })]
         {

@@ -1,0 +1,86 @@
+//! Prints a streamed reply, and remembers enough to continue it without gaps or repeats.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::reply::{Kind, Reply, is_settled, part_texts};
+use crate::output;
+
+/// Artifacts that are tracked; the text of further ones may be printed twice.
+const ARTIFACTS_MAX: usize = 4_096;
+
+#[derive(Debug, Default)]
+pub(super) struct Transcript {
+    /// The bytes of text printed so far, by artifact ID.
+    printed: BTreeMap<String, usize>,
+    has_text: bool,
+    line_open: bool,
+}
+
+impl Transcript {
+    pub(super) fn print(&mut self, reply: &Reply) {
+        let settled = reply.state().is_some_and(|state| is_settled(&state));
+        match reply.kind {
+            Kind::Message => self.write(&reply.text(), false),
+            Kind::ArtifactUpdate => {
+                let (artifact, append) = (&reply.body["artifact"], reply.body["append"] == true);
+                self.record(artifact, if append { self.printed_of(artifact) } else { 0 });
+                self.write(&reply.text(), append);
+            }
+            Kind::Task if settled => {
+                for artifact in reply.body["artifacts"].as_array().into_iter().flatten() {
+                    self.print_rest(artifact);
+                }
+            }
+            Kind::Task | Kind::StatusUpdate => {}
+        }
+        // The final status is the answer, unless there already was one.
+        let status = reply.status_text();
+        if settled && !self.has_text {
+            self.write(&status, false);
+        } else if !status.is_empty() && (settled || reply.kind == Kind::StatusUpdate) {
+            output::say(&status);
+        }
+    }
+
+    pub(super) fn finish(self) {
+        if self.line_open {
+            output::print("\n");
+        }
+    }
+
+    /// Prints the part of a complete artifact that the stream did not deliver.
+    fn print_rest(&mut self, artifact: &Value) {
+        let parts = part_texts(&artifact["parts"]);
+        match (self.printed_of(artifact), parts.concat()) {
+            (printed @ 1.., text) if text.is_char_boundary(printed) => {
+                self.write(&text[printed..], true)
+            }
+            _ => self.write(&parts.join("\n"), false),
+        }
+        self.record(artifact, 0);
+    }
+
+    fn printed_of(&self, artifact: &Value) -> usize {
+        artifact["artifactId"].as_str().and_then(|id| self.printed.get(id)).map_or(0, |n| *n)
+    }
+
+    fn record(&mut self, artifact: &Value, earlier: usize) {
+        if let Some(id) =
+            artifact["artifactId"].as_str().filter(|_| self.printed.len() < ARTIFACTS_MAX)
+        {
+            self.printed
+                .insert(id.to_owned(), earlier + part_texts(&artifact["parts"]).concat().len());
+        }
+    }
+
+    /// Writes text on a new line, unless it continues the previous text.
+    fn write(&mut self, text: &str, append: bool) {
+        if !text.is_empty() {
+            let separator = if self.line_open && !append { "\n" } else { "" };
+            output::print(&format!("{separator}{text}"));
+            (self.has_text, self.line_open) = (true, !text.ends_with('\n'));
+        }
+    }
+}
