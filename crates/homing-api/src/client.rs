@@ -113,8 +113,9 @@ impl Client {
         path: &str,
         body: Option<Vec<u8>>,
     ) -> Result<RawResponse, ApiError> {
-        let method = Method::from_bytes(method.as_bytes())
-            .map_err(|_| ApiError::new(Code::Usage, format!("{method:?} is no HTTP method")))?;
+        let method = Method::from_bytes(method.as_bytes()).map_err(|_| {
+            ApiError::new(Code::Usage, format!("{method:?} is not a valid HTTP method"))
+        })?;
         let response = self.send(method, path, body).await?;
         let content_type = header(&response, CONTENT_TYPE.as_str()).unwrap_or_default();
         let status = response.status().as_u16();
@@ -195,10 +196,13 @@ impl Client {
 
     fn is_stuck(&self) -> ApiError {
         let home = self.socket.parent().unwrap_or(Path::new("."));
-        ApiError::new(Code::Timeout, "the daemon does not answer")
-            .why(format!("it took the connection at {} and says nothing", self.socket.display()))
+        ApiError::new(Code::Timeout, "the daemon is not responding")
+            .why(format!(
+                "it accepted the connection at {} but did not reply",
+                self.socket.display()
+            ))
             .hint(format!(
-                "homing daemon logs; or end it: kill -9 $(cat {}), nothing that was acknowledged is lost; then homing up",
+                "homing daemon logs; if it stays stuck: kill -9 $(cat {}), then homing up",
                 home.join("daemon.pid").display()
             ))
     }
@@ -211,29 +215,28 @@ impl Client {
             Some(Ok(API_MAJOR)) => Ok(()),
             other => Err(ApiError::new(
                 Code::VersionIncompatible,
-                "this program and the daemon speak different versions of the local API",
+                "this program and the daemon use different versions of the local API",
             )
             .why(format!("here: {API_MAJOR}, daemon: {}", describe_major(other)))
-            .hint("restart the daemon with this version: homing down, then homing up with the flags you started it with")),
+            .hint("restart the daemon with this version: homing down, then homing up")),
         }
     }
 
     fn not_running(&self, error: &std::io::Error) -> ApiError {
         let socket = self.socket.display();
         match error.kind() {
-            ErrorKind::PermissionDenied => ApiError::new(
-                Code::PermissionDenied,
-                "the daemon's socket belongs to somebody else",
-            )
-            .why(format!("{socket}: {error}"))
-            .hint("run as the user who started the daemon, or set HOMING_HOME"),
+            ErrorKind::PermissionDenied => {
+                ApiError::new(Code::PermissionDenied, "the daemon's socket belongs to another user")
+                    .why(format!("{socket}: {error}"))
+                    .hint("run as the user who started the daemon, or set HOMING_HOME")
+            }
             ErrorKind::InvalidInput => {
-                ApiError::new(Code::ConfigInvalid, "the path of the socket is too long")
-                    .why(format!("{socket}: a Unix socket path has at most 107 bytes"))
+                ApiError::new(Code::ConfigInvalid, "the socket path is too long")
+                    .why(format!("{socket}: a Unix socket path is limited to 107 bytes"))
                     .hint("set HOMING_HOME to a shorter path")
             }
             _ => ApiError::new(Code::DaemonNotRunning, "the daemon is not running")
-                .why(format!("nothing answers at {socket}"))
+                .why(format!("nothing is listening at {socket}"))
                 .hint("homing up"),
         }
     }
@@ -294,14 +297,14 @@ async fn read_json<T: DeserializeOwned>(response: Response<Incoming>) -> Result<
         return Err(read_error(response).await);
     }
     let body = read_body(response).await?;
-    serde_json::from_slice(&body).map_err(|e| internal("the daemon's answer", &e))
+    serde_json::from_slice(&body).map_err(|e| internal("the daemon's response", &e))
 }
 
 async fn read_error(response: Response<Incoming>) -> ApiError {
     let status = response.status();
     match read_body(response).await {
         Ok(body) => serde_json::from_slice(&body).unwrap_or_else(|_| {
-            ApiError::new(Code::Internal, format!("the daemon answered HTTP {status}"))
+            ApiError::new(Code::Internal, format!("the daemon returned HTTP {status}"))
         }),
         Err(error) => error,
     }
@@ -309,8 +312,9 @@ async fn read_error(response: Response<Incoming>) -> ApiError {
 
 async fn read_body(response: Response<Incoming>) -> Result<Vec<u8>, ApiError> {
     let body = Limited::new(response.into_body(), BODY_BYTES_MAX).collect().await;
-    body.map(|b| b.to_bytes().to_vec())
-        .map_err(|e| ApiError::new(Code::Internal, format!("the daemon's answer broke off: {e}")))
+    body.map(|b| b.to_bytes().to_vec()).map_err(|e| {
+        ApiError::new(Code::Internal, format!("the daemon's response was interrupted: {e}"))
+    })
 }
 
 fn header(response: &Response<Incoming>, name: &str) -> Option<String> {
@@ -320,7 +324,7 @@ fn header(response: &Response<Incoming>, name: &str) -> Option<String> {
 fn describe_major(major: Option<Result<u32, std::num::ParseIntError>>) -> String {
     match major {
         Some(Ok(number)) => number.to_string(),
-        _ => "does not say".to_owned(),
+        _ => "unknown".to_owned(),
     }
 }
 
@@ -329,7 +333,7 @@ fn internal(what: &str, error: &dyn std::fmt::Display) -> ApiError {
 }
 
 fn hung_up(error: &hyper::Error) -> ApiError {
-    ApiError::new(Code::DaemonNotRunning, "the daemon hung up")
+    ApiError::new(Code::DaemonNotRunning, "the daemon closed the connection")
         .why(error.to_string())
         .hint("homing daemon status, then homing daemon logs")
 }
@@ -339,14 +343,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn queries_carry_what_was_given_and_nothing_else() {
+    fn queries_contain_only_the_given_parameters() {
         assert_eq!(with_query("/v1/status", &[("peer", None)]), "/v1/status");
         let query = [("peer", Some("fd3a::1")), ("service", Some("a b"))];
         assert_eq!(with_query("/v1/connect", &query), "/v1/connect?peer=fd3a%3A%3A1&service=a%20b");
     }
 
     #[tokio::test]
-    async fn without_a_daemon_the_error_says_so() {
+    async fn a_missing_daemon_is_reported_as_not_running() {
         let error = Client::new("/nonexistent/homing.sock").info().await.unwrap_err();
         assert_eq!((error.code, error.exit), (Code::DaemonNotRunning, 4));
         assert!(error.retryable && error.hint.is_some());

@@ -65,42 +65,42 @@ macro_rules! table {
 
 table! {
     // variant          text                    exit http retry  meaning
-    Internal            "internal"              1 500 false "A defect or an unexpected failure of the system.";
-    DiskFull            "disk_full"             1 507 true  "There is no space left to keep state.";
+    Internal            "internal"              1 500 false "A bug or an unexpected system failure occurred.";
+    DiskFull            "disk_full"             1 507 true  "There is not enough disk space to save state.";
     RateLimited         "rate_limited"          1 429 true  "Too many requests; see retry_after_ms.";
-    AgentFailed         "agent_failed"          1 502 false "The agent at the other end refused, or did not make sense.";
-    LimitReached        "limit_reached"         1 429 false "A bound of the node was reached.";
-    Usage               "usage"                 2 400 false "The request makes no sense as written.";
-    NotFound            "not_found"             3 404 false "Nothing of that name or number exists or was found.";
-    Withdrawn           "withdrawn"             3 410 false "Its agent has withdrawn it.";
+    AgentFailed         "agent_failed"          1 502 false "The remote agent rejected the request or sent an invalid reply.";
+    LimitReached        "limit_reached"         1 429 false "A size or resource limit was reached.";
+    Usage               "usage"                 2 400 false "The command or request is invalid.";
+    NotFound            "not_found"             3 404 false "The requested item was not found.";
+    Withdrawn           "withdrawn"             3 410 false "The item was withdrawn by its owner.";
     AmbiguousName       "ambiguous_name"        3 409 false "Several identities claim the name.";
-    NoSuchService       "no_such_service"       3 404 false "The peer exposes nothing of that name or port.";
-    DaemonNotRunning    "daemon_not_running"    4 503 true  "No daemon answers at this home's socket.";
-    PermissionDenied    "permission_denied"     5 403 false "The operating system or the node does not permit it.";
+    NoSuchService       "no_such_service"       3 404 false "The peer does not expose that service or port.";
+    DaemonNotRunning    "daemon_not_running"    4 503 true  "No daemon is listening on this home's socket.";
+    PermissionDenied    "permission_denied"     5 403 false "The operating system or the node denied access.";
     PeerNotTrusted      "peer_not_trusted"      5 403 false "There is no mutual trust with the peer.";
-    TrustExpired        "trust_expired"         5 403 false "There was trust; it has expired.";
-    ScopeDenied         "scope_denied"          5 403 false "The trust does not cover this service.";
-    Timeout             "timeout"               6 504 true  "It did not happen in time.";
-    PeerOffline         "peer_offline"          7 502 true  "The peer is known but does not answer.";
-    NoRoute             "no_route"              7 502 true  "There is no way to even try: no relay, no address.";
-    RelayUnavailable    "relay_unavailable"     7 502 true  "None of the relays answers.";
-    StreamBroken        "stream_broken"         7 502 true  "The stream ended before its end.";
-    AlreadyExists       "already_exists"        8 409 false "Something of that name exists or runs already.";
-    NameTaken           "name_taken"            8 409 false "The name means another identity.";
-    IdentityInUse       "identity_in_use"       8 409 false "A newer instance of this identity runs elsewhere.";
-    StaleSequence       "stale_sequence"        8 409 false "Something newer is known.";
-    SignatureInvalid    "signature_invalid"     9 422 false "A signature does not verify.";
+    TrustExpired        "trust_expired"         5 403 false "Trust with the peer has expired.";
+    ScopeDenied         "scope_denied"          5 403 false "The peer's grant does not cover this service.";
+    Timeout             "timeout"               6 504 true  "The operation timed out.";
+    PeerOffline         "peer_offline"          7 502 true  "The peer is known but is not responding.";
+    NoRoute             "no_route"              7 502 true  "No relay or address is available to reach the peer.";
+    RelayUnavailable    "relay_unavailable"     7 502 true  "No relay is reachable.";
+    StreamBroken        "stream_broken"         7 502 true  "The stream was interrupted.";
+    AlreadyExists       "already_exists"        8 409 false "The item already exists or is already running.";
+    NameTaken           "name_taken"            8 409 false "The name belongs to another identity.";
+    IdentityInUse       "identity_in_use"       8 409 false "A newer instance of this identity is running elsewhere.";
+    StaleSequence       "stale_sequence"        8 409 false "A version with a higher sequence number already exists.";
+    SignatureInvalid    "signature_invalid"     9 422 false "A signature is invalid.";
     RecordExpired       "record_expired"        9 422 false "A signed object has expired.";
-    IdentityInvalid     "identity_invalid"      9 422 false "The identity file is damaged or not what it says.";
-    AuditChainBroken    "audit_chain_broken"    9 422 false "The audit log does not verify.";
-    AttestationRejected "attestation_rejected"  9 422 false "The evidence does not verify.";
-    ContentInvalid      "content_invalid"       9 422 false "The bytes are not those that the CID names.";
-    KeyPermissions      "key_permissions"      10 500 false "Others may read the identity file.";
-    ConfigInvalid       "config_invalid"       10 422 false "The configuration is wrong.";
-    DhtDisabled         "dht_disabled"         10 409 false "The configuration of this node leaves the DHT out.";
-    PortInUse           "port_in_use"          10 500 false "Another program has the port.";
-    VersionIncompatible "version_incompatible" 11 426 false "Client and daemon speak different major versions.";
-    Interrupted         "interrupted"         130 499 false "The user stopped it.";
+    IdentityInvalid     "identity_invalid"      9 422 false "The identity file is damaged or inconsistent.";
+    AuditChainBroken    "audit_chain_broken"    9 422 false "The audit log failed verification.";
+    AttestationRejected "attestation_rejected"  9 422 false "The evidence failed verification.";
+    ContentInvalid      "content_invalid"       9 422 false "The content does not match its CID.";
+    KeyPermissions      "key_permissions"      10 500 false "The identity file is accessible to other users.";
+    ConfigInvalid       "config_invalid"       10 422 false "The configuration is invalid.";
+    DhtDisabled         "dht_disabled"         10 409 false "The DHT is disabled in this node's configuration.";
+    PortInUse           "port_in_use"          10 500 false "The port is in use by another program.";
+    VersionIncompatible "version_incompatible" 11 426 false "The two sides use incompatible protocol versions.";
+    Interrupted         "interrupted"         130 499 false "The user interrupted the command.";
 }
 
 impl fmt::Display for Code {
@@ -191,21 +191,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_code_reads_back_and_has_its_own_text() {
+    fn every_code_round_trips_through_its_text() {
         for code in Code::ALL {
             assert_eq!(Code::from_text(code.as_str()), Some(*code));
         }
     }
 
     #[test]
-    fn exit_codes_are_those_of_the_contract() {
+    fn exit_codes_match_the_documented_set() {
         let contract = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 130];
         assert!(Code::ALL.iter().all(|c| contract.contains(&c.exit())));
         assert!(contract.iter().all(|e| Code::ALL.iter().any(|c| c.exit() == *e)));
     }
 
     #[test]
-    fn schema_comes_first_and_a_foreign_code_keeps_its_exit_code() {
+    fn schema_comes_first_and_an_unknown_code_keeps_its_exit_code() {
         let text = serde_json::to_string(&ApiError::new(Code::PeerOffline, "x")).unwrap();
         assert!(text.starts_with(r#"{"schema":"homing.error/v1","code":"peer_offline""#), "{text}");
         let foreign =

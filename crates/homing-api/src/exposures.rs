@@ -194,10 +194,10 @@ impl Target {
             }
             _ => Err(ApiError::new(
                 Code::Usage,
-                format!("{text:?} is nothing that can be exposed"),
+                format!("{text:?} is not a valid target"),
             )
             .hint(
-                "PORT, HOST:PORT, http://HOST:PORT/PATH, unix:/PATH, a directory, or -- CMD ARGS",
+                "use PORT, HOST:PORT, http://HOST:PORT/PATH, unix:/PATH, a directory, or -- CMD ARGS",
             )),
         }
     }
@@ -224,26 +224,27 @@ impl Target {
     pub fn check(&self) -> Result<(), ApiError> {
         let wrong = |what: String| Err(ApiError::new(Code::Usage, what));
         match self {
-            Self::Tcp { port: 0, .. } => wrong("port 0 is none".into()),
+            Self::Tcp { port: 0, .. } => wrong("the port must be between 1 and 65535".into()),
             Self::Tcp { host, .. } if host.is_empty() || host.len() > 253 => {
-                wrong("a host name has 1 to 253 characters".into())
+                wrong("the host name must have 1 to 253 characters".into())
             }
             Self::Url { url } => check_url(url),
             Self::Unix { path } | Self::Directory { path } if !path.is_absolute() => {
-                wrong(format!("{} is not absolute", path.display()))
+                wrong(format!("{} is not an absolute path", path.display()))
             }
             Self::Command { cwd: Some(cwd), .. } if !cwd.is_absolute() => {
-                wrong(format!("{} is not absolute", cwd.display()))
+                wrong(format!("{} is not an absolute path", cwd.display()))
             }
             Self::Command { argv, .. } => {
                 let bytes: usize = argv.iter().map(String::len).sum();
                 let fits = argv.len() <= ARGUMENTS_MAX && bytes <= ARGUMENT_BYTES_MAX;
                 match argv.first() {
                     Some(program) if fits && !program.is_empty() => Ok(()),
-                    Some(_) => {
-                        wrong("a command has a program, and 32 KiB of arguments at most".into())
-                    }
-                    None => wrong("a command is not empty".into()),
+                    Some(_) => wrong(
+                        "the command needs a program and is limited to 256 arguments and 32 KiB"
+                            .into(),
+                    ),
+                    None => wrong("the command must not be empty".into()),
                 }
             }
             _ => Ok(()),
@@ -267,7 +268,8 @@ impl std::fmt::Display for Target {
 
 fn port(text: &str) -> Result<u16, ApiError> {
     text.parse().ok().filter(|port| *port != 0).ok_or_else(|| {
-        ApiError::new(Code::Usage, format!("{text:?} is no port")).why("ports are 1 to 65535")
+        ApiError::new(Code::Usage, format!("{text:?} is not a valid port"))
+            .why("ports range from 1 to 65535")
     })
 }
 
@@ -275,20 +277,20 @@ fn check_url(text: &str) -> Result<(), ApiError> {
     let wrong = |why: &str| {
         Err(ApiError::new(Code::Usage, format!("{text:?} cannot be exposed"))
             .why(why)
-            .hint("http://HOST:PORT or https://HOST:PORT, with a path if you like"))
+            .hint("use http://HOST:PORT or https://HOST:PORT, optionally with a path"))
     };
     let url = match Url::parse(text) {
         Ok(url) => url,
         Err(error) => return wrong(&error.to_string()),
     };
     if !["http", "https"].contains(&url.scheme()) {
-        return wrong("it is neither http nor https");
+        return wrong("the scheme must be http or https");
     }
     if !url.username().is_empty() || url.password().is_some() {
-        return wrong("it names a user");
+        return wrong("the URL must not contain credentials");
     }
     if url.query().is_some() || url.fragment().is_some() {
-        return wrong("it has a query or a fragment");
+        return wrong("the URL must not contain a query or a fragment");
     }
     Ok(())
 }
@@ -312,7 +314,7 @@ mod tests {
     }
 
     #[test]
-    fn targets_read_as_people_write_them() {
+    fn targets_parse_from_their_command_line_forms() {
         let local = Target::Tcp { host: "localhost".into(), port: 8080 };
         assert_eq!(parse("8080"), local);
         assert_eq!(parse("[::1]:80"), Target::Tcp { host: "::1".into(), port: 80 });
@@ -337,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_asked_is_refused() {
+    fn invalid_targets_are_rejected() {
         for url in ["http://", "http://a?b", "http://u@a", "http://a#b", "http://:p@a"] {
             assert!(Target::Url { url: url.into() }.check().is_err(), "{url}");
         }

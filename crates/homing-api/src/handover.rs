@@ -59,7 +59,7 @@ pub async fn give(daemon: &UnixStream, socket: BorrowedFd<'_>) -> io::Result<()>
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let (mut beside, sockets) = (SendAncillaryBuffer::new(&mut space), [socket]);
         let fits = beside.push(SendAncillaryMessage::ScmRights(&sockets));
-        debug_assert!(fits, "there is space for one");
+        debug_assert!(fits, "the buffer holds one descriptor");
         sendmsg(daemon, &[IoSlice::new(&[BYTE])], &mut beside, SendFlags::NOSIGNAL)?;
         Ok(())
     };
@@ -80,7 +80,7 @@ pub async fn take(program: &UnixStream) -> io::Result<OwnedFd> {
             RecvAncillaryMessage::ScmRights(mut sockets) => sockets.next(),
             _ => None,
         });
-        sent.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "no socket came"))
+        sent.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "no socket was received"))
     };
     program.async_io(Interest::READABLE, receive).await
 }
@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_socket_goes_from_one_end_to_the_other_and_stays_open_at_the_first() {
+    async fn a_passed_socket_stays_open_for_the_sender() {
         let (mut daemon, mut program) = UnixStream::pair().unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut mine = TcpStream::connect(listener.local_addr().unwrap()).unwrap();

@@ -49,7 +49,7 @@ fn people_get_lines_with_cause_and_next_step() {
     let lines: Vec<_> = done.stderr.lines().collect();
     assert_eq!((done.code, done.stdout.as_str()), (4, ""));
     assert_eq!(lines[0], "error: the daemon is not running");
-    assert!(lines[1].starts_with("  why: nothing answers at "), "{lines:?}");
+    assert!(lines[1].starts_with("  why: nothing is listening at "), "{lines:?}");
     assert_eq!(lines[2..], ["  try: homing up", "  code: daemon_not_running (exit 4)"]);
 }
 

@@ -66,7 +66,7 @@ impl Client {
     pub async fn upgrade_socket(&self, path: &str) -> Result<SocketStream, ApiError> {
         let RawStream { io, id, protocol, .. } = self.switch(path, UPGRADE_SOCKET).await?;
         let parts = io.into_inner().downcast::<TokioIo<UnixStream>>();
-        let parts = parts.map_err(|_| internal("the upgrade", &"another kind of connection"))?;
+        let parts = parts.map_err(|_| internal("the upgrade", &"unexpected connection type"))?;
         let mut daemon = parts.io.into_inner();
         let invited = handover::invited(&mut daemon, &parts.read_buf).await;
         invited.map_err(|e| internal("the upgrade", &e))?;

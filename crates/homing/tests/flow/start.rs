@@ -55,7 +55,7 @@ fn an_unresponsive_daemon_is_detected() {
     let error = home.failure(&["status"]);
     signal("-CONT");
     assert_eq!((&error["code"], &error["exit"]), (&"timeout".into(), &6.into()), "{error}");
-    assert_eq!(error["message"], "the daemon does not answer");
+    assert_eq!(error["message"], "the daemon is not responding");
     assert!(error["hint"].as_str().unwrap().contains("daemon.pid"), "{error}");
     assert_eq!(home.run(&["status"]).code, 0, "what was only held up goes on");
 }
