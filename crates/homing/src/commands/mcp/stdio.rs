@@ -78,7 +78,12 @@ impl Stdio {
         match outcome.filter(|o| o.state == StreamState::Broken).and_then(|o| o.error) {
             _ if received.as_ref().is_err_and(|error| error.code == Code::Usage) => received,
             Some(error) => Err(error),
-            None if input_ended && received.is_ok() => Ok(()),
+            None if input_ended && received.is_ok() => {
+                if !client.is_idle() {
+                    output::say("warning: the server exited without answering every request");
+                }
+                Ok(())
+            }
             None => {
                 self.silent_exits += 1;
                 received.and(Err(self.server_ended()))
