@@ -1,4 +1,4 @@
-//! This agent: `info`, `version`, `config`, `stop`, and the health items that every face shows.
+//! Types that describe this agent: its identity, version, configuration and health.
 
 use std::net::SocketAddr;
 
@@ -10,14 +10,14 @@ use crate::network::NetworkFacts;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 
-/// `GET /v1/info`: who and where this agent is.
+/// The response to `GET /v1/info`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Info {
-    /// `homing.info/v1`.
+    /// The schema tag, `homing.info/v1`.
     pub schema: Schema<Info>,
     /// The permanent address.
     pub address: Address,
-    /// The name it claims.
+    /// The name that the agent claims.
     pub name: Option<Name>,
     /// The node ID.
     pub node_id: NodeId,
@@ -25,27 +25,28 @@ pub struct Info {
     pub public_key: PublicKey,
     /// The published endpoint key of this run.
     pub instance: InstanceId,
-    /// The endpoint key that trusted peers connect to; equal to `instance` with one door.
+    /// The endpoint key that trusted peers connect to; equals `instance` if there is only one
+    /// endpoint.
     pub main_instance: InstanceId,
-    /// Reachable: a relay connection is up, or there is no relay to wait for.
+    /// Whether the agent is reachable: a relay is connected, or none is configured.
     pub online: bool,
-    /// A newer instance of this identity runs elsewhere; this one no longer publishes.
+    /// Whether a newer instance of this identity has taken over publishing.
     pub superseded: bool,
     /// Relays configured, home relay first.
     pub relays: Vec<RelayLink>,
     /// UDP addresses of this node: local, reflexive, mapped.
     pub direct: Vec<SocketAddr>,
-    /// Whether the record tells strangers `direct`.
+    /// Whether the public record includes the `direct` addresses.
     pub publishes_addresses: bool,
     /// Services that the record advertises.
     pub services: Vec<Service>,
     /// The published record; `None` until the first one is made.
     pub record: Option<RecordFacts>,
-    /// What another node needs to reach this one at once; `None` until there is a record.
+    /// A ticket for connecting to this node without a lookup; `None` until there is a record.
     pub ticket: Option<String>,
     /// Measured facts about the network.
     pub network: NetworkFacts,
-    /// The DHT in brief; `None`: this node takes no part.
+    /// A summary of the DHT's state; `None` if the DHT is disabled.
     #[serde(default)]
     pub dht: Option<DhtBrief>,
     /// The relay role, when this node has it.
@@ -55,39 +56,39 @@ pub struct Info {
     /// The gateway for programs on this machine, when there is one.
     #[serde(default)]
     pub gateway: Option<ServedGateway>,
-    /// Where DNS is answered for names of agents, when it is.
+    /// The address of the DNS server for agent names, if it is enabled.
     #[serde(default)]
     pub dns: Option<SocketAddr>,
-    /// Conditions that last.
+    /// The current health conditions.
     pub health: Vec<HealthItem>,
-    /// Of the daemon.
+    /// The daemon's process ID.
     pub pid: u32,
     /// Program version of the daemon.
     pub version: String,
-    /// When this run began.
+    /// When the daemon started.
     pub started: Stamp,
-    /// How long this run has lasted.
+    /// The time since the daemon started.
     pub uptime_s: u64,
-    /// `$HOMING_HOME`.
+    /// The home directory, `$HOMING_HOME`.
     pub home: String,
     /// The identity file.
     pub identity_file: String,
-    /// The UDP port of the main door.
+    /// The UDP port of the main endpoint.
     pub udp_port: Option<u16>,
 }
 
-/// A relay as this node uses it.
+/// The state of this node's connection to a relay.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RelayLink {
-    /// The relay.
+    /// The relay's URL and certificate pin.
     pub relay: RelayRef,
     /// Short form for tables: host and port.
     pub label: String,
-    /// A connection stands.
+    /// Whether the relay is connected.
     pub connected: bool,
-    /// The one that the record names first.
+    /// Whether this is the home relay, which the record lists first.
     pub home: bool,
-    /// Measured round trip.
+    /// The measured round-trip time.
     pub latency_ms: Option<f64>,
     /// Why it is not connected.
     pub error: Option<String>,
@@ -96,101 +97,101 @@ pub struct RelayLink {
 /// The published agent record.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RecordFacts {
-    /// Highest wins everywhere.
+    /// The sequence number; the highest one takes precedence.
     pub sequence: u64,
     /// When it was signed.
     pub issued: Stamp,
-    /// When it ends unless renewed.
+    /// When the record expires.
     pub expires: Stamp,
 }
 
 /// The relay that this node serves.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ServedRelay {
-    /// What others pass to `--relay`, pin included.
+    /// The value that clients pass to `--relay`, including the pin.
     pub relay: RelayRef,
-    /// Where it listens.
+    /// The listening address.
     pub listen: SocketAddr,
     /// Where QUIC address discovery listens.
     pub quic_listen: Option<SocketAddr>,
     /// Connected clients.
     pub clients: u64,
-    /// Node IDs that may use it; empty: everybody.
+    /// The node IDs that may use the relay; empty allows all.
     pub allowed: Vec<NodeId>,
 }
 
 /// The registry that this node serves.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ServedRegistry {
-    /// Where programs reach it.
+    /// The registry's base URL.
     pub url: String,
-    /// Where it listens.
+    /// The listening address.
     pub listen: SocketAddr,
-    /// Where entities are kept; a password is left out.
+    /// The database location, without its password.
     pub database: String,
 }
 
 /// The port through which programs on this machine reach peers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ServedGateway {
-    /// Its base, and the proxy URL: `http://127.0.0.1:7420`.
+    /// The base URL, which is also the proxy URL, such as `http://127.0.0.1:7420`.
     pub url: String,
-    /// Where it listens.
+    /// The listening address.
     pub listen: SocketAddr,
-    /// Whether its proxies reach agents only.
+    /// Whether the proxies refuse hosts outside the mesh.
     pub mesh_only: bool,
 }
 
-/// The network interface of this node, and what it carried in this run.
+/// This node's TUN interface and its traffic since the daemon started.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TunFacts {
     /// Its name, such as `homing0`.
     pub name: String,
-    /// Its largest packet, in bytes.
+    /// The largest packet size, in bytes.
     pub mtu: u16,
-    /// Packets to peers.
+    /// Packets sent to peers.
     pub sent_packets: u64,
-    /// Their bytes.
+    /// Bytes sent to peers.
     pub sent_bytes: u64,
-    /// Packets of peers.
+    /// Packets received from peers.
     pub received_packets: u64,
-    /// Their bytes.
+    /// Bytes received from peers.
     pub received_bytes: u64,
     /// Packets dropped, by reason.
     pub dropped: std::collections::BTreeMap<String, u64>,
 }
 
-/// How bad a condition is.
+/// The severity of a health condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
-    /// Worth knowing.
+    /// No action is needed.
     Info,
-    /// Works, with a limitation.
+    /// The feature works, with a limitation.
     Warning,
     /// Something does not work.
     Error,
 }
 
-/// A condition that lasts.
+/// An ongoing condition that affects the agent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct HealthItem {
-    /// Stable, e.g. `identity_in_use`.
+    /// A stable identifier, such as `identity_in_use`.
     pub code: String,
-    /// How bad.
+    /// The severity of a health condition.
     pub severity: Severity,
-    /// One line.
+    /// A one-line summary.
     pub title: String,
-    /// More, with what to try.
+    /// The details and a suggested fix.
     pub text: String,
-    /// Since when.
+    /// When the condition began.
     pub since: Stamp,
 }
 
-/// `GET /v1/version`.
+/// The response to `GET /v1/version`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Version {
-    /// `homing.version/v1`.
+    /// The schema tag, `homing.version/v1`.
     pub schema: Schema<Version>,
     /// Program version.
     pub version: String,
@@ -198,34 +199,34 @@ pub struct Version {
     pub api_major: u32,
 }
 
-/// `POST /v1/stop` and other requests whose answer is only "done".
+/// The response to operations that return no data, such as `POST /v1/stop`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Done {
-    /// `homing.done/v1`.
+    /// The schema tag, `homing.done/v1`.
     pub schema: Schema<Done>,
     /// Whether anything changed.
     pub changed: bool,
 }
 
-/// `GET /v1/config`: the effective configuration of this run.
+/// The response to `GET /v1/config`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ConfigView {
-    /// `homing.config/v1`.
+    /// The schema tag, `homing.config/v1`.
     pub schema: Schema<ConfigView>,
     /// The file that was or would be read.
     pub file: String,
-    /// Every key.
+    /// The value of every configuration key.
     pub values: Vec<ConfigValue>,
 }
 
 /// One configuration value and where it came from.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ConfigValue {
-    /// Dotted, e.g. `relay.enabled`.
+    /// The dotted key, such as `relay.enabled`.
     pub key: String,
     /// The value; secrets are redacted.
     pub value: serde_json::Value,
-    /// Who set it.
+    /// The source of the value.
     pub origin: Origin,
 }
 
@@ -233,9 +234,9 @@ pub struct ConfigValue {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Origin {
-    /// Built in.
+    /// The built-in default.
     Default,
-    /// `config.toml`.
+    /// The file `config.toml`.
     File,
     /// A `HOMING_*` variable.
     Env,

@@ -1,40 +1,39 @@
-//! The agent card of this agent: `card publish`, `card show`.
+//! Types for publishing and reading this agent's card.
 //!
-//! The card travels as text, byte for byte: whoever signed it signed these bytes' meaning, and the agent
-//! record names their SHA-256.
+//! The card is passed as text, byte for byte, because the agent record contains its SHA-256.
 
 use serde::{Deserialize, Serialize};
 
 use crate::schema::{Schema, described};
 
-/// Bytes of a card; those of the registry.
+/// The largest card, equal to the registry's limit.
 pub const CARD_BYTES_MAX: usize = 256 * 1_024;
 
-/// `POST /v1/card`: publish a card, or withdraw it.
+/// The request body of `POST /v1/card`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PublishCardRequest {
-    /// The card's text; `None`: the agent has no card any more.
+    /// The card's text; `None` withdraws the card.
     pub text: Option<String>,
-    /// Where it can be fetched without a daemon; `None`: through this agent's tunnel only.
+    /// The card's public URL; `None` serves it only through this agent's tunnel.
     #[serde(default)]
     pub url: Option<String>,
 }
 
-/// `GET /v1/card`: the published card.
+/// The response to `GET /v1/card`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PublishedCard {
-    /// `homing.card/v1`.
+    /// The schema tag, `homing.card/v1`.
     pub schema: Schema<PublishedCard>,
-    /// What the record says: a URL, or the path through the tunnel.
+    /// The location in the record: a URL, or a path in the tunnel.
     pub url: String,
     /// SHA-256 of `text`, 64 hexadecimal digits.
     pub sha256: String,
-    /// Every byte.
+    /// The card exactly as published.
     pub text: String,
 }
 
-/// A card as the record of an agent names it.
+/// The location and digest of a card, as listed in an agent's record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CardFacts {
     /// A URL, or the path through the agent's tunnel.

@@ -1,7 +1,7 @@
 //! The typed client: HTTP/1.1 over the daemon's Unix socket, one connection per request.
 //!
-//! Every failure is an [`ApiError`]: what the daemon said, or `daemon_not_running`,
-//! `version_incompatible`, `timeout` and `internal` for what happened on the way.
+//! Every method fails with an [`ApiError`]: either the daemon's own, or `daemon_not_running`,
+//! `version_incompatible`, `timeout` or `internal` for a transport failure.
 
 mod calls;
 mod content;
@@ -33,7 +33,7 @@ use crate::operations as op;
 use crate::sse::{SseDecoder, SseEvent};
 use crate::{API_MAJOR, BODY_BYTES_MAX, HEADER_API, HEADER_VERSION};
 
-/// A way to one daemon. Cheap to clone.
+/// A client of one daemon; cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Client {
     socket: PathBuf,
@@ -45,7 +45,7 @@ pub struct Client {
 pub struct RawResponse {
     /// HTTP status.
     pub status: u16,
-    /// `Content-Type`.
+    /// The value of the `Content-Type` header.
     pub content_type: String,
     /// The body, at most [`BODY_BYTES_MAX`].
     pub body: Vec<u8>,
@@ -58,42 +58,36 @@ pub struct EventStream {
     decoder: SseDecoder,
 }
 
-/// How long an answer may take before the daemon is asked whether it is there at all.
+/// How long to wait for a response before checking that the daemon is alive.
 const ANSWER_LOOK: Duration = Duration::from_secs(5);
-/// How long it may take to say that: a loaded machine is slow, a stopped process is silent.
+/// The timeout of that check; generous, so that a loaded machine is not mistaken for a hung daemon.
 const ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Client {
-    /// A client of the daemon that listens at `socket`. Does not connect yet.
+    /// Creates a client for the daemon at `socket`, without connecting.
     #[must_use]
     pub fn new(socket: impl Into<PathBuf>) -> Self {
         Self { socket: socket.into(), daemon_version: std::sync::Arc::default() }
     }
 
-    /// Where the daemon listens.
+    /// Returns the path of the daemon's socket.
     #[must_use]
     pub fn socket(&self) -> &Path {
         &self.socket
     }
 
-    /// The daemon's program version, once it has answered anything.
+    /// Returns the daemon's program version, which is known after its first response.
     #[must_use]
     pub fn daemon_version(&self) -> Option<&str> {
         self.daemon_version.get().map(String::as_str)
     }
 
-    /// A JSON response to a `GET`.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Sends a `GET` request and parses the JSON response.
     pub async fn fetch<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {
         read_json(self.send(Method::GET, path, None).await?).await
     }
 
-    /// A JSON response to a `POST` with a JSON body.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Sends a `POST` request with a JSON body and parses the JSON response.
     pub async fn post<B: Serialize, T: DeserializeOwned>(
         &self,
         path: &str,
@@ -103,10 +97,10 @@ impl Client {
         read_json(self.send(Method::POST, path, Some(body)).await?).await
     }
 
-    /// Any request, uninterpreted.
+    /// Sends any request and returns the response unparsed.
     ///
     /// # Errors
-    /// Only for what happened on the way; statuses of 400 and above are answers here.
+    /// Fails only on transport errors; an HTTP error status is returned as a response.
     pub async fn raw(
         &self,
         method: &str,
@@ -122,10 +116,7 @@ impl Client {
         Ok(RawResponse { status, content_type, body: read_body(response).await? })
     }
 
-    /// Server-Sent Events of a `GET` (no body) or `POST` (JSON body).
-    ///
-    /// # Errors
-    /// See the module.
+    /// Opens a Server-Sent Events stream with `GET`, or with `POST` if there is a body.
     pub async fn stream_events(
         &self,
         path: &str,
@@ -166,7 +157,7 @@ impl Client {
         let response = loop {
             match timeout(ANSWER_LOOK, &mut answer).await {
                 Ok(response) => break response.map_err(|e| hung_up(&e))?,
-                // Some answers take long; that there is somebody who will give them must show sooner.
+                // Some operations are slow, so keep waiting as long as the daemon is alive.
                 Err(_) if self.is_alive().await => {}
                 Err(_) => return Err(self.is_stuck()),
             }
@@ -184,7 +175,7 @@ impl Client {
         Ok(sender)
     }
 
-    /// Whether the daemon answers the smallest question.
+    /// Returns whether the daemon responds to a trivial request.
     async fn is_alive(&self) -> bool {
         let asked = async {
             let mut sender = self.connect_daemon().await.ok()?;
@@ -270,7 +261,7 @@ impl EventStream {
     }
 }
 
-/// A path with those parameters that have a value.
+/// Appends the query parameters that have a value to `path`.
 #[must_use]
 pub fn with_query(path: &str, query: &[(&str, Option<&str>)]) -> String {
     let given = query.iter().filter_map(|(key, value)| value.map(|v| (key, v)));
@@ -278,7 +269,7 @@ pub fn with_query(path: &str, query: &[(&str, Option<&str>)]) -> String {
     if pairs.is_empty() { path.to_owned() } else { format!("{path}?{}", pairs.join("&")) }
 }
 
-/// RFC 3986 §2.1: everything but unreserved characters is escaped.
+/// Escapes everything except unreserved characters (RFC 3986 §2.1).
 #[must_use]
 pub fn percent_encode(text: &str) -> String {
     let mut out = String::with_capacity(text.len());

@@ -7,112 +7,113 @@ use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 
-/// `POST /v1/content`: keep a copy of a file and serve it.
+/// The request body of `POST /v1/content`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AddContentRequest {
-    /// Absolute.
+    /// The absolute path.
     pub path: String,
 }
 
-/// The file is kept.
+/// The result of storing a file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddedContent {
-    /// `homing.content_added/v1`.
+    /// The schema tag, `homing.content_added/v1`.
     pub schema: Schema<AddedContent>,
-    /// What it is called everywhere.
+    /// The content identifier.
     pub cid: ContentId,
-    /// Its size.
+    /// The size of the file.
     pub size_bytes: u64,
-    /// Whether it was not here before.
+    /// Whether the content was new to this agent.
     pub changed: bool,
 }
 
-/// One file.
+/// A stored file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContentItem {
-    /// Its CID.
+    /// The content identifier.
     pub cid: ContentId,
-    /// Its size; it counts in full from the first byte on.
+    /// The full size, which counts against the limit even while the file is incomplete.
     pub size_bytes: u64,
-    /// Whether all of it is here. What is not is fetched by `homing fetch`, and is not served.
+    /// Whether the file is complete. Incomplete files are not served; `homing fetch` resumes them.
     pub whole: bool,
     /// When it was last written.
     pub since: Stamp,
 }
 
-/// `GET /v1/content`.
+/// The response to `GET /v1/content`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContentList {
-    /// `homing.content/v1`.
+    /// The schema tag, `homing.content/v1`.
     pub schema: Schema<ContentList>,
-    /// By CID, at most 10,000.
+    /// Up to 10,000 files, sorted by CID.
     pub items: Vec<ContentItem>,
     /// Bytes that count against the limit.
     pub used_bytes: u64,
-    /// `content.max_bytes`.
+    /// The limit set by `content.max_bytes`.
     pub max_bytes: u64,
 }
 
-/// `POST /v1/content/rm`.
+/// The request body of `POST /v1/content/rm`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct RemoveContentRequest {
-    /// Which.
+    /// The content identifier.
     pub cid: ContentId,
 }
 
-/// `POST /v1/content/fetch`: one event per change of progress, the last one says how it ended.
+/// The request body of `POST /v1/content/fetch`, which responds with progress events and a final
+/// result.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct FetchRequest {
     /// A CID of content, or a reference that points to one.
     pub what: String,
-    /// Peers to ask before all others: names, addresses or node IDs. 32 peers are asked in all.
+    /// The peers to try first, by name, address or node ID; at most 32 peers are tried in total.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub from: Vec<String>,
-    /// Refuse what is larger, in bytes.
+    /// The largest size to accept.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub max_size_bytes: Option<u64>,
 }
 
-/// How far a fetch is: the event `progress`.
+/// The `progress` event of a fetch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchProgress {
-    /// `homing.fetch_progress/v1`.
+    /// The schema tag, `homing.fetch_progress/v1`.
     pub schema: Schema<FetchProgress>,
-    /// What is fetched.
+    /// The content identifier.
     pub cid: ContentId,
-    /// Verified bytes that are here.
+    /// The bytes received and verified so far.
     pub received_bytes: u64,
-    /// All bytes; 0 while nobody has proven the size.
+    /// The total size; 0 until it has been verified.
     pub size_bytes: u64,
-    /// Who gives them now.
+    /// The peer that is currently sending.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub from: Option<PeerSummary>,
 }
 
-/// All of it is here and was verified just now: the event `done`.
+/// The `done` event of a fetch: the content is complete and verified.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fetched {
-    /// `homing.fetched/v1`.
+    /// The schema tag, `homing.fetched/v1`.
     pub schema: Schema<Fetched>,
-    /// What was fetched.
+    /// The content identifier.
     pub cid: ContentId,
-    /// Its size.
+    /// The size of the file.
     pub size_bytes: u64,
-    /// Where it is on this machine. Read it, do not change it: it is served to others.
+    /// The local path of the file, which must not be modified because it is served to peers.
     pub path: String,
-    /// Bytes that came from peers this time; the rest was here.
+    /// The bytes downloaded by this fetch, excluding those already stored.
     pub fetched_bytes: u64,
-    /// Who gave them, in order.
+    /// The peers that supplied data, in order.
     pub from: Vec<PeerSummary>,
-    /// Who sent something else under this CID and was left out.
+    /// The peers that were skipped because their data did not match the CID.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub blamed: Vec<PeerSummary>,
     /// How long it took, in milliseconds.
     pub elapsed_ms: u64,
-    /// Whether it was not here before.
+    /// Whether the content was new to this agent.
     pub changed: bool,
 }
 

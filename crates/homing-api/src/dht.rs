@@ -9,61 +9,61 @@ use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 
-/// `GET /v1/dht/peers`: the routing table.
+/// The response to `GET /v1/dht/peers`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DhtPeers {
-    /// `homing.dht_peers/v1`.
+    /// The schema tag, `homing.dht_peers/v1`.
     pub schema: Schema<DhtPeers>,
-    /// Nearest to this node's own ID first.
+    /// The contacts, closest to this node's ID first.
     pub peers: Vec<DhtPeer>,
 }
 
 /// One contact of the routing table.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DhtPeer {
-    /// Who.
+    /// The identity of the peer.
     #[serde(flatten)]
     pub peer: PeerSummary,
-    /// `ip:port`, or `host:port` of its relay; `None`: only reachable through links it makes.
+    /// The contact's `ip:port` or its relay's `host:port`; `None` if it cannot be dialled.
     pub place: Option<String>,
-    /// `place` is a relay.
+    /// Whether `place` is a relay.
     pub relayed: bool,
     /// Leading bits that its node ID shares with ours.
     pub bucket: u16,
-    /// It is one of the k nodes closest to us.
+    /// Whether the contact is among the k nodes closest to this one.
     pub leafset: bool,
     /// Measured round trip; `None`: not measured yet.
     pub rtt_ms: Option<f64>,
     /// When it last answered.
     pub heard: Stamp,
-    /// Requests in a row that it did not answer.
+    /// The number of consecutive unanswered requests.
     pub failures: u32,
-    /// Whether it is believed to be there.
+    /// The liveness of a contact.
     pub state: DhtPeerState,
-    /// A control link with it stands now.
+    /// Whether a control link to the contact is open.
     pub linked: bool,
 }
 
-/// What is believed about a contact.
+/// The liveness of a contact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DhtPeerState {
     /// It answered the last request.
     Good,
-    /// It did not; it is probed and replaced if it stays silent.
+    /// The contact missed a request; it is probed, and replaced if it stays silent.
     Suspect,
 }
 
-/// `POST /v1/dht/lookup`.
+/// The request body of `POST /v1/dht/lookup`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DhtLookupRequest {
     /// Name, address, node ID or any other key of 64 hexadecimal digits.
     pub key: String,
-    /// Give up after this long; at most 60 000.
+    /// The timeout, at most 60,000 ms.
     pub timeout_ms: u64,
 }
 
-/// What a key was taken for.
+/// How the key was interpreted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DhtKeyKind {
@@ -75,119 +75,120 @@ pub enum DhtKeyKind {
     Name,
 }
 
-/// One lookup, step by step.
+/// The trace of a DHT lookup.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DhtLookup {
-    /// `homing.dht_lookup/v1`.
+    /// The schema tag, `homing.dht_lookup/v1`.
     pub schema: Schema<DhtLookup>,
-    /// As asked.
+    /// The key as given in the request.
     pub key: String,
-    /// What it was taken for.
+    /// How the key was interpreted.
     pub kind: DhtKeyKind,
     /// Its position in the ID space.
     pub target: NodeId,
-    /// Verified records found; empty: none.
+    /// The verified records that were found.
     pub values: Vec<DhtValue>,
-    /// Nodes that had shown a value when the lookup ended; it does not wait for all of them.
+    /// The number of nodes that had returned a value when the lookup ended; it does not wait for
+    /// all of them.
     pub replicas: u32,
     /// Nodes that answered, closest to the target first.
     pub nodes: Vec<PeerSummary>,
-    /// Steps from the own table to the answer.
+    /// The number of hops from the local routing table.
     pub hops: u32,
     /// Requests sent.
     pub requests: u32,
     /// Requests not answered in time.
     pub timeouts: u32,
-    /// From question to answer.
+    /// The duration of the lookup.
     pub elapsed_ms: f64,
-    /// Each request, in the order of their ends.
+    /// The requests, in order of completion.
     pub steps: Vec<DhtStep>,
 }
 
 /// A verified record found under a key.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DhtValue {
-    /// Whose.
+    /// The record's owner.
     #[serde(flatten)]
     pub peer: PeerSummary,
-    /// Its sequence.
+    /// The record's sequence number.
     pub sequence: u64,
     /// When it was signed.
     pub issued: Stamp,
-    /// When it ends.
+    /// When the record expires.
     pub expires: Stamp,
-    /// It is a tombstone: its owner has withdrawn.
+    /// Whether the record is a tombstone left by its owner.
     pub withdrawn: bool,
 }
 
 /// One request of a lookup.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DhtStep {
-    /// Whom.
+    /// The node that was queried.
     pub peer: PeerSummary,
-    /// Steps from the own table.
+    /// The number of hops from the local routing table.
     pub hop: u32,
-    /// When it ended, after the start.
+    /// The time from the start of the lookup to the end of this request.
     pub at_ms: f64,
-    /// An answer came in time.
+    /// Whether the node responded in time.
     pub answered: bool,
 }
 
-/// `GET /v1/dht/stats`.
+/// The response to `GET /v1/dht/stats`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DhtStats {
-    /// `homing.dht_stats/v1`.
+    /// The schema tag, `homing.dht_stats/v1`.
     pub schema: Schema<DhtStats>,
-    /// In brief.
+    /// The summary that `homing info` shows.
     #[serde(flatten)]
     pub brief: DhtBrief,
     /// `kademlia` or `cluster`.
     pub mode: String,
-    /// Whose choice the mode follows: `dht.mode = auto`.
+    /// The node whose choice of mode is followed when `dht.mode = auto`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chosen_by: Option<NodeId>,
-    /// The cluster this node lives in; `None`: in none, or not known yet.
+    /// This node's cluster, if it has a known one.
     pub cluster: Option<DhtCluster>,
-    /// What is configured: `auto`, `always` or `never` serve others.
+    /// When this node is configured to serve others: `auto`, `always` or `never`.
     pub server: String,
     /// Replicas and bucket size.
     pub k: u32,
     /// Requests in flight per lookup.
     pub alpha: u32,
-    /// Contacts in doubt.
+    /// The number of contacts that missed their last request.
     pub suspects: u64,
     /// Control links that only the DHT uses.
     pub links: u64,
-    /// Nodes believed to be in the network; `None`: not known yet.
+    /// The estimated number of nodes in the network, once known.
     pub size_estimate: Option<u64>,
-    /// Mean time that nodes stay, as measured here and by the nearest nodes.
+    /// The mean session length of nodes, as measured by this node and its closest neighbours.
     pub session_estimate_s: u64,
-    /// Intervals in force.
+    /// The current maintenance intervals, derived from the measured churn.
     pub intervals: DhtIntervals,
     /// Records held for others.
     pub values: u64,
-    /// Their bytes.
+    /// The total size of the stored records.
     pub values_bytes: u64,
-    /// Counts since the start.
+    /// Traffic counters since the daemon started.
     pub traffic: DhtTraffic,
     /// How fast the nodes closest to this one settle after a change.
     pub convergence: DhtConvergence,
 }
 
-/// A neighbourhood in which everybody knows everybody.
+/// A region of the DHT whose members all know each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DhtCluster {
     /// Leading bits of the node ID that its members share.
     pub depth: u32,
     /// Members known here, this node included.
     pub members: u32,
-    /// It splits above so many.
+    /// The member count above which the cluster splits.
     pub split_above: u32,
     /// Splits since the start, decided by this node's own count.
     pub splits: u64,
     /// Merges since the start, decided by this node's own count.
     pub merges: u64,
-    /// Changes since the start in which it followed the others.
+    /// Splits and merges adopted from other members since the daemon started.
     pub follows: u64,
 }
 
@@ -198,22 +199,22 @@ pub struct DhtBrief {
     pub role: DhtRole,
     /// Contacts in the routing table.
     pub contacts: u64,
-    /// It has entered the network: somebody answered.
+    /// Whether the node has joined the network, that is, received a response.
     pub joined: bool,
 }
 
-/// What a node does for others.
+/// A node's role in the DHT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DhtRole {
-    /// It answers questions and keeps records.
+    /// The node answers queries and stores records.
     Server,
-    /// It asks, and stores its own record at others.
+    /// The node only queries and publishes its own record.
     Client,
 }
 
 impl DhtRole {
-    /// The word.
+    /// Returns the name used in JSON and tables.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -223,26 +224,26 @@ impl DhtRole {
     }
 }
 
-/// Intervals in force, as they follow from the measured churn.
+/// The current maintenance intervals, derived from the measured churn.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DhtIntervals {
-    /// Leafset exchange.
+    /// The interval between leafset exchanges.
     pub exchange_s: f64,
-    /// One probe.
+    /// The interval between probes.
     pub probe_s: f64,
-    /// A contact not heard for so long is probed.
+    /// The idle time after which a contact is probed.
     pub stale_s: f64,
-    /// Refresh of one bucket.
+    /// The interval between bucket refreshes.
     pub refresh_s: f64,
-    /// Comparing values with a sibling.
+    /// The interval between synchronisations with a sibling.
     pub sync_s: f64,
-    /// Storing the own record anew.
+    /// The interval at which this node republishes its record.
     pub republish_s: f64,
     /// The longest that a record is kept.
     pub expiry_s: f64,
 }
 
-/// Counts since the start.
+/// Traffic counters since the daemon started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DhtTraffic {
     /// Messages received.
@@ -257,28 +258,28 @@ pub struct DhtTraffic {
     pub requests: u64,
     /// Requests not answered in time.
     pub timeouts: u64,
-    /// Answers that nobody had asked for.
+    /// Responses that matched no request.
     pub unsolicited: u64,
     /// Values that did not verify.
     pub unverified: u64,
-    /// Requests of others refused because of rate or quota.
+    /// Incoming requests rejected by a rate limit or quota.
     pub shed: u64,
     /// Contacts that stayed silent and were dropped.
     pub evicted: u64,
 }
 
-/// How long the leafset (the k nodes closest to this one) takes to settle after somebody came or went.
+/// How long the leafset (the k closest nodes) takes to converge after a node joins or leaves.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct DhtConvergence {
-    /// Exchange rounds that it took the last time; `None`: nothing changed yet.
+    /// The exchange rounds that the last convergence took; `None` before the first change.
     pub last_rounds: Option<f64>,
-    /// The same as time.
+    /// The duration of the last convergence.
     pub last_s: Option<f64>,
     /// Rounds so far, while it is settling.
     pub ongoing_rounds: Option<f64>,
-    /// More rounds than this are out of O(log N).
+    /// The most rounds that still count as O(log N).
     pub rounds_max: f64,
-    /// It takes, or took, longer than that.
+    /// Whether the current or last convergence exceeded `rounds_max`.
     pub slow: bool,
 }
 

@@ -1,11 +1,12 @@
-//! `homing.error/v1` and the one table of codes: code ↔ exit code ↔ HTTP status ↔ retryable.
+//! The error type `homing.error/v1`, and the table that maps each code to an exit code, HTTP status
+//! and retry advice.
 //!
 //! ```json
 //! {"schema":"homing.error/v1","code":"peer_offline","message":"gpu-7 is not answering",
 //!  "why":"last seen 4 minutes ago","hint":"homing wait online gpu-7","retryable":true,"exit":7}
 //! ```
-//! Codes are stable: scripts match on them. A code that a client does not know reads as
-//! [`Code::Internal`], with the exit code that the sender gave.
+//! Codes are stable, because scripts match on them. An unknown code is read as [`Code::Internal`]
+//! and keeps the sender's exit code.
 
 use std::fmt;
 
@@ -15,7 +16,7 @@ use crate::schema::{Schema, described};
 
 macro_rules! table {
     ($($variant:ident $text:literal $exit:literal $http:literal $retry:literal $meaning:literal;)+) => {
-        /// What went wrong, for programs.
+        /// A machine-readable error code.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
         #[non_exhaustive]
         pub enum Code { $(#[doc = $meaning] $variant,)+ }
@@ -24,37 +25,37 @@ macro_rules! table {
             /// Every code, in the order of the table.
             pub const ALL: &'static [Code] = &[$(Code::$variant,)+];
 
-            /// The stable text.
+            /// Returns the stable name of the code.
             #[must_use]
             pub fn as_str(self) -> &'static str {
                 match self { $(Code::$variant => $text,)+ }
             }
 
-            /// The exit code of the command line.
+            /// Returns the exit code for the command line.
             #[must_use]
             pub fn exit(self) -> u8 {
                 match self { $(Code::$variant => $exit,)+ }
             }
 
-            /// The HTTP status.
+            /// Returns the HTTP status.
             #[must_use]
             pub fn http_status(self) -> u16 {
                 match self { $(Code::$variant => $http,)+ }
             }
 
-            /// Whether the same request may succeed later without anybody changing anything.
+            /// Returns whether the same request may succeed later without intervention.
             #[must_use]
             pub fn retryable(self) -> bool {
                 match self { $(Code::$variant => $retry,)+ }
             }
 
-            /// What it means, in one line.
+            /// Returns a one-line description.
             #[must_use]
             pub fn meaning(self) -> &'static str {
                 match self { $(Code::$variant => $meaning,)+ }
             }
 
-            /// The code of a text; `None` when this version does not know it.
+            /// Parses a code; returns `None` if this version does not know it.
             #[must_use]
             pub fn from_text(text: &str) -> Option<Code> {
                 match text { $($text => Some(Code::$variant),)+ _ => None }
@@ -121,20 +122,20 @@ impl<'de> Deserialize<'de> for Code {
     }
 }
 
-/// Every failure of every operation, over HTTP and on the command line.
+/// The error of any operation, over HTTP and on the command line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{message}")]
 pub struct ApiError {
-    /// `homing.error/v1`.
+    /// The schema tag, `homing.error/v1`.
     pub schema: Schema<ApiError>,
-    /// For programs.
+    /// A machine-readable error code.
     pub code: Code,
-    /// One sentence, for people.
+    /// A one-line, human-readable description.
     pub message: String,
-    /// What is known about the cause.
+    /// The cause, if known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
-    /// What to try.
+    /// A suggested next step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
     /// See [`Code::retryable`].
@@ -149,7 +150,7 @@ pub struct ApiError {
 described!(ApiError => "homing.error/v1");
 
 impl ApiError {
-    /// An error with nothing but code and message.
+    /// Creates an error without a cause or hint.
     #[must_use]
     pub fn new(code: Code, message: impl Into<String>) -> Self {
         Self {
@@ -164,21 +165,21 @@ impl ApiError {
         }
     }
 
-    /// With what is known about the cause.
+    /// Adds the cause.
     #[must_use]
     pub fn why(mut self, why: impl Into<String>) -> Self {
         self.why = Some(why.into());
         self
     }
 
-    /// With what to try.
+    /// Adds a suggested next step.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
         self
     }
 
-    /// With when to try again.
+    /// Adds the delay after which to retry.
     #[must_use]
     pub fn retry_after_ms(mut self, after: u64) -> Self {
         self.retry_after_ms = Some(after);

@@ -1,5 +1,5 @@
-//! `GET /v1/events`: what a user or operator would notice, as it happens (Server-Sent Events, one
-//! [`Event`] per `data:` line, `event:` repeats its kind).
+//! The Server-Sent Events of `GET /v1/events`: each `data:` line holds one [`Event`], and `event:`
+//! repeats its kind.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -8,22 +8,22 @@ use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 
-/// Something happened.
+/// A change that a user or operator would notice.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Event {
-    /// `homing.event/v1`.
+    /// The schema tag, `homing.event/v1`.
     pub schema: Schema<Event>,
-    /// When.
+    /// When the event occurred.
     pub at: Stamp,
     /// Stable name, e.g. `peer_connected`, `peer_disconnected`, `peer_moved`, `path_changed`,
     /// `trust_changed`, `published`, `superseded`, `lagged`.
     pub kind: String,
-    /// About whom.
+    /// The peer concerned, if any.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer: Option<PeerSummary>,
-    /// One line for people.
+    /// A one-line, human-readable description.
     pub message: String,
-    /// Values of this kind of event.
+    /// Fields specific to this kind of event.
     #[serde(default, skip_serializing_if = "Map::is_empty")]
     pub detail: Map<String, Value>,
 }

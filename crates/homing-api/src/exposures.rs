@@ -1,13 +1,14 @@
-//! Exposed services: what of this machine trusted peers reach under a name.
+//! Exposed services: local programs and files that trusted peers reach by name.
 //!
 //! ```text
-//! POST /v1/services       ExposeRequest → Exposed     kept across restarts; the same again changes nothing
+//! POST /v1/services       ExposeRequest → Exposed     persistent and idempotent
 //! GET  /v1/services       → Services
 //! POST /v1/services/rm    UnexposeRequest → homing.done/v1
-//! POST /v1/services/held  ExposeRequest → SSE, `event: exposed` with Exposed: not kept, ends with the response
+//! POST /v1/services/held  ExposeRequest → SSE `event: exposed`; lasts as long as the response
 //! ```
-//! Targets are written as people do (`8080`, `https://127.0.0.1:3000/app`, `unix:/run/db.sock`, `./site`) by
-//! [`Target::parse`]; over HTTP they are objects with a `kind`.
+//! [`Target::parse`] reads the command-line forms of a target (`8080`,
+//! `https://127.0.0.1:3000/app`, `unix:/run/db.sock`, `./site`); over HTTP a target is an object
+//! with a `kind`.
 
 use std::path::{Path, PathBuf};
 
@@ -20,12 +21,12 @@ use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 use crate::streams::Protocol;
 
-/// Arguments of a command at most, the program among them.
+/// The maximum number of arguments of a command, including the program.
 pub const ARGUMENTS_MAX: usize = 256;
-/// Bytes of all arguments of a command at most.
+/// The maximum total size of a command's arguments.
 pub const ARGUMENT_BYTES_MAX: usize = 32 * 1_024;
 
-/// What is exposed.
+/// The local resource behind a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Target {
@@ -33,75 +34,76 @@ pub enum Target {
     Tcp {
         /// A host name or an IP address, IPv6 without brackets.
         host: String,
-        /// 1–65,535.
+        /// The port, from 1 to 65,535.
         port: u16,
     },
     /// A web server, below the path of the URL: `http://127.0.0.1:3000/app`.
     Url {
-        /// `http` or `https`, without user, query and fragment.
+        /// An `http` or `https` URL without credentials, query or fragment.
         url: String,
     },
     /// A Unix socket: `unix:/run/db.sock`.
     Unix {
-        /// Absolute.
+        /// The absolute path.
         path: PathBuf,
     },
-    /// Files, read-only, over HTTP.
+    /// A directory, served read-only over HTTP.
     Directory {
-        /// Absolute.
+        /// The absolute path.
         path: PathBuf,
     },
     /// One process per stream, with the stream as its standard input and output.
     Command {
-        /// Program and arguments; no shell reads them.
+        /// The program and its arguments, executed without a shell.
         argv: Vec<String>,
-        /// Where it runs, absolute; without it the daemon's own directory.
+        /// The absolute working directory; defaults to the daemon's.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         cwd: Option<PathBuf>,
     },
 }
 
-/// How a target's bytes are treated.
+/// How traffic to the target is handled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
-    /// HTTP for URLs and directories, bytes for commands; ports and sockets by the first bytes of each stream.
+    /// Uses HTTP for URLs and directories and raw bytes for commands; for ports and sockets,
+    /// detects the protocol per stream.
     #[default]
     Auto,
-    /// HTTP: headers are rewritten, and say who asks. Anything else is refused.
+    /// Accepts only HTTP, rewriting headers and adding the peer's identity.
     Http,
-    /// Bytes as they are.
+    /// Forwards bytes unchanged.
     Tcp,
 }
 
-/// `POST /v1/services`.
+/// The request body of `POST /v1/services`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ExposeRequest {
-    /// What.
+    /// The local resource behind a service.
     pub target: Target,
-    /// Under which name; without it the one of [`Target::default_name`].
+    /// The service name; defaults to [`Target::default_name`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<Service>,
-    /// How.
+    /// How traffic to the target is handled.
     #[serde(default)]
     pub mode: Mode,
-    /// Leave `Host` and `Origin` as the peer sent them.
+    /// Whether `Host` and `Origin` are forwarded unchanged.
     #[serde(default)]
     pub keep_host: bool,
-    /// Do not name it in the agent record.
+    /// Whether to omit the service from the agent record.
     #[serde(default)]
     pub unlisted: bool,
 }
 
 impl ExposeRequest {
-    /// `target` under its own name, everything else as usual.
+    /// Creates a request with the default name and options.
     #[must_use]
     pub fn new(target: Target) -> Self {
         Self { target, name: None, mode: Mode::Auto, keep_host: false, unlisted: false }
     }
 
-    /// Under this name.
+    /// Sets the service name.
     #[must_use]
     pub fn named(self, name: Service) -> Self {
         Self { name: Some(name), ..self }
@@ -111,35 +113,35 @@ impl ExposeRequest {
 /// One exposed service.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ServiceView {
-    /// What peers call it, and what `--allow` names.
+    /// The name that peers and `--allow` use.
     pub name: Service,
-    /// What it is.
+    /// The local resource behind a service.
     pub target: Target,
-    /// How its bytes are treated.
+    /// How traffic to the target is handled.
     pub mode: Mode,
-    /// What openers of a stream are told that it speaks.
+    /// The protocol announced to connecting peers.
     pub protocol: Protocol,
-    /// `Host` and `Origin` stay as the peer sent them.
+    /// Whether `Host` and `Origin` are forwarded unchanged.
     pub keep_host: bool,
-    /// Whether the agent record names it; a record names 16 services at most.
+    /// Whether the agent record lists the service; it lists at most 16.
     pub listed: bool,
-    /// Whether it outlives the daemon.
+    /// Whether the service persists across restarts.
     pub kept: bool,
-    /// Since when.
+    /// When the service was exposed.
     pub since: Stamp,
     /// Streams open now.
     pub streams: usize,
-    /// Why peers do not reach it at the moment.
+    /// Why the service is currently unavailable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub error: Option<ApiError>,
 }
 
-/// `homing.exposed/v1`: what exposing did.
+/// The result of exposing a service.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Exposed {
-    /// `homing.exposed/v1`.
+    /// The schema tag, `homing.exposed/v1`.
     pub schema: Schema<Exposed>,
-    /// Whether anything is different now.
+    /// Whether anything changed.
     pub changed: bool,
     /// The service.
     pub service: ServiceView,
@@ -148,17 +150,17 @@ pub struct Exposed {
 /// `homing.services/v1`: everything that is exposed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Services {
-    /// `homing.services/v1`.
+    /// The schema tag, `homing.services/v1`.
     pub schema: Schema<Services>,
-    /// By name.
+    /// The services, sorted by name.
     pub services: Vec<ServiceView>,
 }
 
-/// `POST /v1/services/rm`.
+/// The request body of `POST /v1/services/rm`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct UnexposeRequest {
-    /// Which.
+    /// The service to remove.
     pub name: Service,
 }
 
@@ -168,10 +170,10 @@ described! {
 }
 
 impl Target {
-    /// Reads a target as people write it; relative paths are below `base`.
+    /// Parses the command-line form of a target, resolving relative paths against `base`.
     ///
     /// # Errors
-    /// `usage` when it is none.
+    /// `usage` if the text is not a valid target.
     pub fn parse(text: &str, base: &Path) -> Result<Self, ApiError> {
         if text.bytes().all(|b| b.is_ascii_digit()) && !text.is_empty() {
             return Ok(Self::Tcp { host: "localhost".into(), port: port(text)? });
@@ -202,7 +204,7 @@ impl Target {
         }
     }
 
-    /// The name it gets when none is given: the port, or what the path or program is called.
+    /// Returns the default service name: the port, or the name of the file or program.
     #[must_use]
     pub fn default_name(&self) -> Option<Service> {
         let text = match self {
@@ -217,10 +219,10 @@ impl Target {
         label(&text).parse().ok()
     }
 
-    /// Whether it is what it says: bounds, absolute paths, a URL that can be asked.
+    /// Checks limits, that paths are absolute, and that a URL is usable.
     ///
     /// # Errors
-    /// `usage`, with what is wrong.
+    /// `usage`, with the reason.
     pub fn check(&self) -> Result<(), ApiError> {
         let wrong = |what: String| Err(ApiError::new(Code::Usage, what));
         match self {
@@ -252,7 +254,7 @@ impl Target {
     }
 }
 
-/// As [`Target::parse`] reads it, for people.
+/// Formats the target in its command-line form.
 impl std::fmt::Display for Target {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
@@ -295,7 +297,7 @@ fn check_url(text: &str) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// What is left of a text as a DNS label of at most 32 characters.
+/// Converts text to a DNS label of at most 32 characters.
 fn label(text: &str) -> String {
     let plain = |c: char| match c.to_ascii_lowercase() {
         c if c.is_ascii_alphanumeric() => c,

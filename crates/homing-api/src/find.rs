@@ -1,4 +1,4 @@
-//! `find`: agents by what they do, wherever they are listed.
+//! Types for searching agents by capability.
 
 use homing_base::{Address, Name, NodeId};
 use serde::{Deserialize, Serialize};
@@ -6,65 +6,66 @@ use serde::{Deserialize, Serialize};
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 
-/// `POST /v1/find`: what to look for. Everything is optional; without words the filters decide.
+/// The request body of `POST /v1/find`. All fields are optional; without a query, only the filters
+/// apply.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct FindRequest {
-    /// Words, at most 512 bytes.
+    /// The search terms, at most 512 bytes.
     pub query: String,
-    /// All of these tags.
+    /// Tags that must all be present.
     pub tags: Vec<String>,
-    /// All of these skills.
+    /// Skills that must all be present.
     pub skills: Vec<String>,
-    /// One of these protocols, such as `mcp` or `a2a`.
+    /// Protocols of which at least one must be supported, such as `mcp` or `a2a`.
     pub protocols: Vec<String>,
-    /// Hits at most, 1–100; 20 if not said.
+    /// The maximum number of results, from 1 to 100; defaults to 20.
     pub limit: Option<u32>,
-    /// How long registries may take, 1–10,000 ms; 2,000 if not said.
+    /// The timeout for registries, from 1 to 10,000 ms; defaults to 2,000.
     pub timeout_ms: Option<u64>,
 }
 
-/// `homing.found/v1`: agents, best first.
+/// The result of a search.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Found {
-    /// `homing.found/v1`.
+    /// The schema tag, `homing.found/v1`.
     pub schema: Schema<Found>,
-    /// Best first; the record of each was verified here.
+    /// The matches, best first; each record was verified locally.
     pub hits: Vec<FoundAgent>,
-    /// Whether somebody who was asked did not answer in time.
+    /// Whether a registry failed to respond in time.
     pub partial: bool,
-    /// Who was asked.
+    /// The registries that were queried.
     pub asked: Vec<Asked>,
 }
 
 described!(Found => "homing.found/v1");
 
-/// One agent.
+/// An agent that matched a search.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FoundAgent {
     /// Its node ID.
     pub node_id: NodeId,
-    /// Its address: what to pass to `handshake`, `connect` or `ping`.
+    /// The address to pass to `handshake`, `connect` or `ping`.
     pub address: Address,
-    /// The name it claims.
+    /// The name that the agent claims.
     pub name: Option<Name>,
-    /// What its card calls it.
+    /// The display name from the agent's card.
     pub title: String,
     /// The beginning of its card's description.
     pub summary: String,
-    /// Words for discovery.
+    /// The agent's search tags.
     pub tags: Vec<String>,
     /// Names of its skills.
     pub skills: Vec<String>,
-    /// Protocols it speaks.
+    /// The protocols that the agent supports.
     pub protocols: Vec<String>,
-    /// 0–1.
+    /// The relevance, from 0 to 1.
     pub score: f64,
-    /// Words that were found, and where: `word in field`.
+    /// The matching terms, each as `word in field`.
     pub matched: Vec<String>,
-    /// Who had it: `local`, a node ID or a URL.
+    /// The source of the result: `local`, a node ID or a URL.
     pub origin: String,
-    /// Until when its record is valid.
+    /// When the record expires.
     pub expires: Stamp,
 }
 

@@ -1,30 +1,30 @@
-//! Gossip as one node sees it: `gossip stats`.
+//! Gossip statistics of one node.
 //!
-//! With `gossip.enabled = false` the answer says so, and every number is zero.
+//! With `gossip.enabled = false`, `enabled` is false and every counter is zero.
 
 use serde::{Deserialize, Serialize};
 
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 
-/// `GET /v1/gossip/stats`.
+/// The response to `GET /v1/gossip/stats`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GossipStats {
-    /// `homing.gossip_stats/v1`.
+    /// The schema tag, `homing.gossip_stats/v1`.
     pub schema: Schema<GossipStats>,
-    /// This node takes part.
+    /// Whether gossip is enabled.
     pub enabled: bool,
     /// Peers that gossip with this node now.
     pub peers: u64,
-    /// … to which fresh records are pushed; the others are told of them.
+    /// Peers to which new records are pushed; the others only get announcements.
     pub peers_eager: u64,
     /// Records held.
     pub entries: u64,
-    /// Their signed bytes.
+    /// The total size of the stored records.
     pub entries_bytes: u64,
-    /// A full table keeps IDs that share so many first bits with this node's own; 0: everything.
+    /// The prefix length that IDs must share with this node's to stay in a full table; 0 keeps all.
     pub depth_bits: u32,
-    /// When a record last came, or was published here; `None`: not in this run.
+    /// When a record was last received or published since the daemon started.
     pub changed: Option<Stamp>,
     /// Records since the start of this run.
     pub records: GossipRecords,
@@ -34,39 +34,39 @@ pub struct GossipStats {
     pub traffic: GossipTraffic,
 }
 
-/// Records that came and went.
+/// Counters of records sent and received.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GossipRecords {
-    /// Pushed to peers, each peer counted.
+    /// Records pushed, counted once per peer.
     pub pushed: u64,
-    /// … sent once more because a peer did not say that it has them.
+    /// Records resent because a peer did not acknowledge them.
     pub resent: u64,
-    /// Heard, new and verified.
+    /// New records that were received and verified.
     pub heard: u64,
-    /// Heard again.
+    /// Records received more than once.
     pub duplicates: u64,
-    /// Older than what is known.
+    /// Records older than the stored version.
     pub stale: u64,
-    /// Signed by nobody.
+    /// Records with an invalid signature.
     pub forged: u64,
-    /// Expired, or from the future.
+    /// Records that were expired or dated in the future.
     pub untimely: u64,
     /// Dropped because the table was full.
     pub dropped: u64,
 }
 
-/// Comparisons of what two nodes hold.
+/// Counters of set reconciliations with peers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GossipReconciliations {
-    /// Begun by this node.
+    /// Reconciliations started by this node.
     pub begun: u64,
-    /// … because it was time, not because of a new link.
+    /// Reconciliations started by the timer rather than by a new link.
     pub timed: u64,
-    /// … that found a difference.
+    /// Reconciliations that found a difference.
     pub differences: u64,
 }
 
-/// What it cost.
+/// Counters of gossip traffic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GossipTraffic {
     /// Messages received.
@@ -77,9 +77,9 @@ pub struct GossipTraffic {
     pub received_bytes: u64,
     /// Bytes sent, as encoded.
     pub sent_bytes: u64,
-    /// Messages and records dropped because a peer was too fast, or unreadable.
+    /// Messages and records dropped because they were malformed or exceeded a rate limit.
     pub shed: u64,
-    /// Messages of peers that do not gossip with this node, or that forged.
+    /// Messages from peers that are not gossip partners or have sent forged records.
     pub ignored: u64,
 }
 

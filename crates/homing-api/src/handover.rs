@@ -1,19 +1,16 @@
-//! How a program hands its connected socket to the daemon, so that a stream's bytes take no detour through it.
+//! Passes a program's connected socket to the daemon, so that stream data bypasses the program.
 //!
 //! ```text
-//! program                               daemon
-//!    │   POST … Upgrade: homing-socket     │
-//!    │ ───────────────────────────────────►│
-//!    │               101, then one byte: 0 │   what is read from here on is read with its descriptors
-//!    │ ◄───────────────────────────────────│
-//!    │   one byte: 0, beside it the socket │
-//!    │ ───────────────────────────────────►│   carries the stream over it
-//!    │            one byte: 0, then close  │   the stream has ended in order; without the byte it broke, and
-//!    │ ◄───────────────────────────────────│   GET /v1/streams/{id} says why
+//! program → daemon   POST … Upgrade: homing-socket
+//! program ← daemon   101, then a zero byte: ready to receive a descriptor
+//! program → daemon   a zero byte with the socket attached
+//! program ← daemon   a zero byte if the stream ended cleanly, then close;
+//!                    otherwise GET /v1/streams/{id} has the reason
 //! ```
-//! `SCM_RIGHTS` of unix(7). Both share one open file, whose flags and options are the daemon's from then on. The program sets
-//! it to be reset by its close (`SO_LINGER` of zero) before it goes, and the daemon takes that back once all was said: so
-//! whoever dies, the program at the socket's other end sees a failure. When the program dies the daemon breaks the stream.
+//! The socket is sent with `SCM_RIGHTS` (unix(7)). Both processes share one open file, whose flags
+//! and options then belong to the daemon. The program first sets `SO_LINGER` to zero, and the
+//! daemon clears it after the last byte, so the other end sees a reset if either process dies. If
+//! the program dies, the daemon aborts the stream.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
@@ -26,21 +23,21 @@ use rustix::net::{
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::UnixStream;
 
-/// What goes with a socket, and before it: a message wants a byte.
+/// The payload of every message; ancillary data needs at least one byte.
 const BYTE: u8 = 0;
 
-/// Says that the socket may come.
+/// Signals that the daemon is ready for the socket.
 ///
 /// # Errors
-/// When the program has gone.
+/// Fails if the program has disconnected.
 pub async fn invite(program: &mut UnixStream) -> io::Result<()> {
     program.write_all(&[BYTE]).await
 }
 
-/// Waits until the socket may go; `read` is what was read from the daemon already.
+/// Waits until the daemon is ready for the socket; `read` holds bytes already read from it.
 ///
 /// # Errors
-/// When the daemon has gone, or said something else.
+/// Fails if the daemon has disconnected or sent something else.
 pub async fn invited(daemon: &mut UnixStream, read: &[u8]) -> io::Result<()> {
     let said = match read {
         [] => daemon.read_u8().await?,
@@ -50,10 +47,10 @@ pub async fn invited(daemon: &mut UnixStream, read: &[u8]) -> io::Result<()> {
     if said == BYTE { Ok(()) } else { Err(io::ErrorKind::InvalidData.into()) }
 }
 
-/// Sends the socket. It stays open here.
+/// Sends the socket, leaving the caller's descriptor open.
 ///
 /// # Errors
-/// When the daemon has gone.
+/// Fails if the daemon has disconnected.
 pub async fn give(daemon: &UnixStream, socket: BorrowedFd<'_>) -> io::Result<()> {
     let send = || {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
@@ -66,10 +63,10 @@ pub async fn give(daemon: &UnixStream, socket: BorrowedFd<'_>) -> io::Result<()>
     daemon.async_io(Interest::WRITABLE, send).await
 }
 
-/// Waits for the socket.
+/// Receives the socket.
 ///
 /// # Errors
-/// When the program has gone, or sent no socket.
+/// Fails if the program has disconnected or sent no socket.
 pub async fn take(program: &UnixStream) -> io::Result<OwnedFd> {
     let receive = || {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
@@ -85,15 +82,15 @@ pub async fn take(program: &UnixStream) -> io::Result<OwnedFd> {
     program.async_io(Interest::READABLE, receive).await
 }
 
-/// Says that the stream has ended in order.
+/// Signals that the stream ended cleanly.
 ///
 /// # Errors
-/// When the program has gone.
+/// Fails if the program has disconnected.
 pub async fn end(program: &mut UnixStream) -> io::Result<()> {
     program.write_all(&[BYTE]).await
 }
 
-/// Resolves when the other side has closed, or has spoken; whether it said that the stream has ended in order.
+/// Waits until the other side closes or writes, and returns whether it signalled a clean end.
 pub async fn ended(other: &mut UnixStream) -> bool {
     other.read_u8().await.is_ok_and(|said| said == BYTE)
 }

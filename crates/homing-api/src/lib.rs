@@ -1,16 +1,16 @@
-//! What is promised over HTTP: the types of the local API, its error table and a typed client. No
-//! server.
+//! The types, error codes and typed client of the daemon's local API. The server is in
+//! `homing-node`.
 //!
 //! ```text
 //! CLI · SDKs · console ──► Client ──HTTP/1.1 + JSON──► $HOMING_HOME/homing.sock ──► the node
 //!                            ├─ SSE:      GET /v1/events · POST /v1/listen
 //!                            └─ Upgrade:  POST /v1/connect · POST /v1/streams/{id}   (raw bytes)
 //! ```
-//! Every JSON object begins with `"schema":"homing.<what>/v<major>"`; within a major version fields
-//! are only added. Times are RFC 3339 in UTC, durations end in `_ms` or `_s`, sizes in `_bytes`.
+//! Every JSON object begins with `"schema":"homing.<what>/v<major>"`; within a major version,
+//! fields are only added. Times are RFC 3339 in UTC, durations end in `_ms` or `_s`, and sizes in
+//! `_bytes`.
 //!
-//! Reading order: [`operations`], [`error`], [`agent`], [`cards`], [`peers`], [`trust`], [`streams`],
-//! [`network`], [`dht`], [`gossip`], [`client`].
+//! Start with [`operations`], [`error`] and [`client`].
 
 pub mod agent;
 pub mod cards;
@@ -40,7 +40,7 @@ pub use operations::{OPERATIONS, Operation};
 pub use schema::{Described, Schema};
 pub use stamp::Stamp;
 
-/// The major version of the local API; a client and a daemon of different majors do not talk.
+/// The major version of the local API, which client and daemon must share.
 pub const API_MAJOR: u32 = 1;
 /// Response header with the daemon's [`API_MAJOR`].
 pub const HEADER_API: &str = "homing-api";
@@ -48,12 +48,11 @@ pub const HEADER_API: &str = "homing-api";
 pub const HEADER_VERSION: &str = "homing-version";
 /// The protocol named in `Upgrade:` for raw byte streams.
 pub const UPGRADE_PROTOCOL: &str = "homing-stream";
-/// The same for streams that the daemon carries over a socket of the caller's; see [`handover`].
+/// The `Upgrade:` protocol for streams that use a socket of the caller; see [`handover`].
 pub const UPGRADE_SOCKET: &str = "homing-socket";
-/// Response header of an upgraded stream: the number under which [`operations::STREAM`] knows it.
+/// Response header with an upgraded stream's ID, for [`operations::STREAM`].
 pub const HEADER_STREAM: &str = "homing-stream-id";
-/// Response header of an upgraded stream: what the peer says its service speaks; see
-/// [`streams::Protocol`].
+/// Response header with the [`streams::Protocol`] that the peer announced for an upgraded stream.
 pub const HEADER_PROTOCOL: &str = "homing-protocol";
 /// Response header of an upgraded stream: the peer's node ID.
 pub const HEADER_PEER: &str = "homing-peer";

@@ -1,13 +1,13 @@
-//! Messages between agents: `send`, `outbox`, `recv`, `topic`.
+//! Types for messages and topics.
 //!
 //! ```text
-//! POST /v1/messages            SendRequest → Sent          durable when it is answered
-//! GET  /v1/outbox/{id}         OutboxMessage               poll it to learn what became of it
-//! GET  /v1/inbox               Inbox                       stays until POST /v1/inbox/ack
-//! GET  /v1/inbox/events        SSE: event: ready, then event: message  data: InboxMessage
-//! GET  /v1/topics/events       the same for one topic; it is subscribed as long as the response is read
+//! POST /v1/messages        SendRequest → Sent   durable once the response is sent
+//! GET  /v1/outbox/{id}     OutboxMessage        poll for the delivery state
+//! GET  /v1/inbox           InboxList            messages stay until POST /v1/inbox/ack
+//! GET  /v1/inbox/events    SSE: `ready`, then a `message` event per InboxMessage
+//! GET  /v1/topics/events   the same for one topic, subscribed while the response is open
 //! ```
-//! At least once: whoever reads a message acknowledges it afterwards; until then it is shown again.
+//! Delivery is at least once: a message is returned again until its reader acknowledges it.
 
 use homing_base::{MessageId, NodeId, Topic};
 use serde::{Deserialize, Serialize};
@@ -17,11 +17,11 @@ use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 
-/// `POST /v1/messages`: exactly one of `text`, `json` and `file`.
+/// The request body of `POST /v1/messages`; exactly one of `text`, `json` and `file` must be set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct SendRequest {
-    /// To whom: name, address or node ID.
+    /// The recipient's name, address or node ID.
     pub peer: String,
     /// A text, at most 32 KiB.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -29,26 +29,26 @@ pub struct SendRequest {
     /// A JSON value, at most 32 KiB as text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub json: Option<Value>,
-    /// Absolute path of a file that stays where it is until it was fetched.
+    /// The absolute path of a file, which must stay in place until the recipient has fetched it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub file: Option<String>,
-    /// Given up after this long, at most 30 days; 7 days if not said.
+    /// How long delivery is attempted, at most 30 days; defaults to 7 days.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lifetime_ms: Option<u64>,
 }
 
-/// The message is in the outbox, durable.
+/// Confirms that a message is stored durably in the outbox.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Sent {
-    /// `homing.sent/v1`.
+    /// The schema tag, `homing.sent/v1`.
     pub schema: Schema<Sent>,
-    /// For `GET /v1/outbox/{id}`.
+    /// The message's ID.
     pub id: MessageId,
-    /// For whom.
+    /// The message's recipient.
     pub to: PeerSummary,
 }
 
-/// What a body is.
+/// The type of a message body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum BodyKind {
@@ -63,7 +63,7 @@ pub enum BodyKind {
 }
 
 impl BodyKind {
-    /// As JSON writes it.
+    /// Returns the name used in JSON and tables.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -75,26 +75,26 @@ impl BodyKind {
     }
 }
 
-/// How far a message is.
+/// The delivery state of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DeliveryState {
-    /// The peer is away.
+    /// The recipient is offline.
     Waiting,
-    /// On its way, not answered yet.
+    /// The message was sent but is not yet acknowledged.
     Sending,
-    /// The receiver does not take it now; `why` says why. It is tried again.
+    /// The recipient refused the message for the reason in `why`; it will be retried.
     Refused,
-    /// The receiver fetches the file.
+    /// The recipient is fetching the file.
     Fetching,
-    /// The receiver has it.
+    /// The recipient has stored the message.
     Delivered,
-    /// It will not be delivered; `why` says why.
+    /// Delivery failed permanently for the reason in `why`.
     Failed,
 }
 
 impl DeliveryState {
-    /// As JSON writes it.
+    /// Returns the name used in JSON and tables.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -107,38 +107,38 @@ impl DeliveryState {
         }
     }
 
-    /// Nothing changes any more.
+    /// Returns whether the state can no longer change.
     #[must_use]
     pub fn is_final(self) -> bool {
         matches!(self, Self::Delivered | Self::Failed)
     }
 }
 
-/// One message of this agent's.
+/// An outgoing message.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct OutboxMessage {
-    /// `homing.outbox_message/v1`.
+    /// The schema tag, `homing.outbox_message/v1`.
     pub schema: Schema<OutboxMessage>,
-    /// Its ID.
+    /// The message's ID.
     pub id: MessageId,
-    /// For whom.
+    /// The message's recipient.
     pub to: PeerSummary,
-    /// How far it is.
+    /// The delivery state of a message.
     pub state: DeliveryState,
     /// `inbox_full`, `not_trusted`, `scope_denied`, `too_large`, `file_changed`, `file_corrupt`, `gave_up`,
     /// `expired` or `cancelled`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
-    /// What it is; unknown once it has left the outbox.
+    /// The type of the body; unknown once the message has left the outbox.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<BodyKind>,
-    /// Of an event.
+    /// The topic, if the message is an event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic: Option<Topic>,
-    /// When it was made.
+    /// When the message was created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub created: Option<Stamp>,
-    /// When it is given up.
+    /// When delivery attempts stop.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<Stamp>,
     /// Bytes of the body, or of the file.
@@ -147,10 +147,10 @@ pub struct OutboxMessage {
     pub fetched_bytes: u64,
 }
 
-/// `GET /v1/outbox`: what is not delivered yet, oldest first per peer.
+/// The response to `GET /v1/outbox`: undelivered messages, oldest first for each peer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct OutboxList {
-    /// `homing.outbox/v1`.
+    /// The schema tag, `homing.outbox/v1`.
     pub schema: Schema<OutboxList>,
     /// The messages.
     pub messages: Vec<OutboxMessage>,
@@ -159,131 +159,132 @@ pub struct OutboxList {
 /// A file that was fetched.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ReceivedFile {
-    /// What the sender calls it. Not a path.
+    /// The file name given by the sender; it must not be used as a path.
     pub name: String,
-    /// Bytes.
+    /// The size of the file.
     pub size_bytes: u64,
     /// SHA-256 of its content, verified; 64 hexadecimal digits.
     pub sha256: String,
-    /// Where it is on this machine.
+    /// The local path of the file.
     pub path: String,
 }
 
-/// One message that arrived.
+/// A received message.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct InboxMessage {
-    /// `homing.message/v1`.
+    /// The schema tag, `homing.message/v1`.
     pub schema: Schema<InboxMessage>,
-    /// Its ID, drawn by the sender.
+    /// The ID chosen by the sender.
     pub id: MessageId,
-    /// Who sent it, proven.
+    /// The authenticated sender.
     pub from: PeerSummary,
-    /// What it is.
+    /// The type of a message body.
     pub kind: BodyKind,
-    /// Of an event.
+    /// The topic, if the message is an event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic: Option<Topic>,
-    /// By the sender's clock.
+    /// When the message was created, by the sender's clock.
     pub created: Stamp,
-    /// By this machine's clock.
+    /// When the message arrived, by the local clock.
     pub received: Stamp,
-    /// Of a text or event; of a JSON body that is none.
+    /// The body of a text or event, or of a JSON message that failed to parse.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
-    /// Of a JSON body.
+    /// The body of a JSON message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub json: Option<Value>,
-    /// Of a file.
+    /// The attachment of a file message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub file: Option<ReceivedFile>,
 }
 
-/// `GET /v1/inbox[?from=][&topic=]`: what nobody has acknowledged, oldest first.
+/// The response to `GET /v1/inbox`: unacknowledged messages, oldest first.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct InboxList {
-    /// `homing.inbox/v1`.
+    /// The schema tag, `homing.inbox/v1`.
     pub schema: Schema<InboxList>,
     /// The messages.
     pub messages: Vec<InboxMessage>,
-    /// Files that are offered and not here yet; they are fetched from now on, however large.
+    /// The number of offered files still to arrive; reading the inbox starts fetching them
+    /// regardless of size.
     #[serde(default)]
     pub fetching: u64,
 }
 
-/// First event of a stream of messages: from now on nothing is missed.
+/// The first event of a message stream; no later message is missed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FollowReady {
-    /// `homing.follow_ready/v1`.
+    /// The schema tag, `homing.follow_ready/v1`.
     pub schema: Schema<FollowReady>,
 }
 
-/// A message as its receiver names it.
+/// Identifies a message in the inbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MessageRef {
-    /// Who sent it.
+    /// The authenticated sender.
     pub from: NodeId,
-    /// Its ID.
+    /// The message's ID.
     pub id: MessageId,
 }
 
-/// `POST /v1/inbox/ack`: these were read and leave the inbox.
+/// The request body of `POST /v1/inbox/ack`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AckRequest {
-    /// At most 1,024.
+    /// The messages to acknowledge, at most 1,024.
     pub messages: Vec<MessageRef>,
 }
 
-/// `POST /v1/topics/publish`.
+/// The request body of `POST /v1/topics/publish`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PublishRequest {
-    /// About what.
+    /// The topic's name.
     pub topic: Topic,
-    /// What happened, at most 32 KiB.
+    /// The event's text, at most 32 KiB.
     pub text: String,
 }
 
-/// The event is on its way.
+/// Confirms that an event was queued.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Published {
-    /// `homing.published/v1`.
+    /// The schema tag, `homing.published/v1`.
     pub schema: Schema<Published>,
-    /// To so many subscribers.
+    /// The number of subscribers that it was queued for.
     pub peers: u64,
 }
 
-/// `POST /v1/topics/keep`.
+/// The request body of `POST /v1/topics/keep`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeepRequest {
-    /// Which.
+    /// The topic's name.
     pub topic: Topic,
-    /// Hear of it also while this agent is away, or no more.
+    /// Whether events published while the subscriber is offline are delivered later.
     pub keep: bool,
 }
 
-/// Somebody's subscription.
+/// A subscription to a topic.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TopicSubscription {
-    /// Which.
+    /// The topic's name.
     pub topic: Topic,
-    /// Also what is published while the subscriber is away.
+    /// Whether events published while the subscriber is offline are delivered later.
     pub keep: bool,
-    /// Who; absent for this agent's own.
+    /// The subscriber; absent for this agent's own subscriptions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer: Option<PeerSummary>,
 }
 
-/// `GET /v1/topics`.
+/// The response to `GET /v1/topics`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TopicList {
-    /// `homing.topics/v1`.
+    /// The schema tag, `homing.topics/v1`.
     pub schema: Schema<TopicList>,
-    /// What this agent hears of.
+    /// This agent's subscriptions.
     pub subscriptions: Vec<TopicSubscription>,
-    /// Who hears of what this agent publishes.
+    /// Peers' subscriptions to this agent's topics.
     pub subscribers: Vec<TopicSubscription>,
 }
 

@@ -1,4 +1,4 @@
-//! What the network does to this agent: `netcheck` and `doctor`.
+//! Types for the diagnostics of `netcheck` and `doctor`.
 
 use std::net::SocketAddr;
 
@@ -8,21 +8,21 @@ use crate::agent::RelayLink;
 use crate::peers::{Path, PeerSummary};
 use crate::schema::{Schema, described};
 
-/// Measured facts about a node's network; `null`: not known.
+/// Measured properties of a node's network; `null` means unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkFacts {
-    /// UDP over IPv4 reaches the outside.
+    /// Whether outbound UDP works over IPv4.
     pub udp_v4: Option<bool>,
-    /// UDP over IPv6 reaches the outside.
+    /// Whether outbound UDP works over IPv6.
     pub udp_v6: Option<bool>,
-    /// The NAT gives another public port for each destination ("symmetric").
+    /// Whether the NAT is symmetric, using a different public port for each destination.
     pub mapping_varies: Option<bool>,
 }
 
-/// `GET /v1/netcheck[?peer=]`.
+/// The response to `GET /v1/netcheck[?peer=]`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Netcheck {
-    /// `homing.netcheck/v1`.
+    /// The schema tag, `homing.netcheck/v1`.
     pub schema: Schema<Netcheck>,
     /// This node's network.
     pub network: NetworkFacts,
@@ -30,70 +30,70 @@ pub struct Netcheck {
     pub global_v4: Option<SocketAddr>,
     /// Public IPv6 address and port as seen from outside.
     pub global_v6: Option<SocketAddr>,
-    /// The NAT in words: `none`, `cone`, `symmetric`, `udp blocked`, `unknown`.
+    /// The NAT type: `none`, `cone`, `symmetric`, `udp blocked` or `unknown`.
     pub nat: String,
     /// Local and learnt UDP addresses.
     pub direct: Vec<SocketAddr>,
     /// Relays, nearest first.
     pub relays: Vec<RelayLink>,
-    /// The path with the peer asked about.
+    /// The diagnosis of the path to one peer.
     pub peer: Option<PeerDiagnosis>,
 }
 
-/// Why the path with one peer is what it is.
+/// The diagnosis of the path to one peer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PeerDiagnosis {
-    /// Who.
+    /// The identity of the peer.
     pub peer: PeerSummary,
     /// The path in use.
     pub path: Path,
-    /// Why, when it is not direct.
+    /// Why the path is not direct.
     pub why: Option<String>,
-    /// The same for programs, see [`crate::peers::PeerStatus::why_code`].
+    /// The machine-readable reason; see [`crate::peers::PeerStatus::why_code`].
     #[serde(default)]
     pub why_code: Option<String>,
-    /// What to try.
+    /// A suggested next step.
     pub hint: Option<String>,
-    /// What the peer says about its own network.
+    /// The network properties that the peer reported.
     pub their_network: Option<NetworkFacts>,
-    /// Its direct candidates as it told us; only known for trusted peers.
+    /// The direct addresses that the peer reported; only trusted peers do so.
     pub candidates: Vec<SocketAddr>,
 }
 
-/// How a check came out.
+/// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// As it should be.
+    /// The check passed.
     Ok,
-    /// Works, with a limitation.
+    /// The feature works, with a limitation.
     Warn,
-    /// Does not work.
+    /// The check failed.
     Fail,
 }
 
-/// One thing that was looked at.
+/// A diagnostic check and its result.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Check {
-    /// Stable, e.g. `identity`, `clock`, `relay`.
+    /// A stable identifier, such as `identity`, `clock` or `relay`.
     pub name: String,
-    /// How it came out.
+    /// The result of a check.
     pub outcome: Outcome,
-    /// What was found.
+    /// A description of the finding.
     pub detail: String,
-    /// What to try.
+    /// A suggested next step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
 }
 
 impl Check {
-    /// A check that came out as `outcome`.
+    /// Creates a check result without a hint.
     #[must_use]
     pub fn new(name: &str, outcome: Outcome, detail: impl Into<String>) -> Self {
         Self { name: name.to_owned(), outcome, detail: detail.into(), hint: None }
     }
 
-    /// With what to try.
+    /// Adds a suggested next step.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hint = Some(hint.into());
@@ -101,12 +101,12 @@ impl Check {
     }
 }
 
-/// `GET /v1/doctor`: what the daemon can see from inside; the command line adds what it sees.
+/// The response to `GET /v1/doctor`: the daemon's checks, to which the command line adds its own.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Doctor {
-    /// `homing.doctor/v1`.
+    /// The schema tag, `homing.doctor/v1`.
     pub schema: Schema<Doctor>,
-    /// In the order in which they depend on each other.
+    /// The checks, in dependency order.
     pub checks: Vec<Check>,
 }
 

@@ -3,26 +3,26 @@
 
 use serde::Serialize;
 
-/// One operation.
+/// An operation of the local API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Operation {
     /// `GET` or `POST`.
     pub method: &'static str,
-    /// With `{parameters}` in braces.
+    /// The path, with `{parameters}` in braces.
     pub path: &'static str,
     /// Query parameters; those in brackets may be left out.
     pub query: &'static [&'static str],
-    /// What it does.
+    /// A one-line description.
     pub summary: &'static str,
     /// The type of the request body; `None`: no body.
     pub request: Option<&'static str>,
-    /// The schema or media of the response.
+    /// The schema or media type of the response.
     pub response: &'static str,
-    /// How the response comes.
+    /// The form of a response.
     pub kind: Kind,
 }
 
-/// How a response comes.
+/// The form of a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {

@@ -11,10 +11,10 @@ use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 use crate::trust::TrustFacts;
 
-/// Who a peer is.
+/// The identity of a peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerSummary {
-    /// The alias if there is one, else the name it claims.
+    /// The peer's alias or, without one, the name it claims.
     pub name: Option<Name>,
     /// Its address.
     pub address: Address,
@@ -29,7 +29,8 @@ impl PeerSummary {
         self.name.as_ref().map_or_else(|| self.node_id.fmt_short(), Name::to_string)
     }
 
-    /// What the environment of a process says that serves a stream of this peer; no name is an empty one.
+    /// Returns the environment variables that identify this peer to a service's process; a missing
+    /// name is empty.
     #[must_use]
     pub fn environment(&self, service: &Service) -> [(&'static str, String); 4] {
         let name = self.name.as_ref().map(Name::to_string).unwrap_or_default();
@@ -46,52 +47,52 @@ impl PeerSummary {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum PathKind {
-    /// Over UDP, address to address.
+    /// A direct UDP path.
     Direct,
-    /// Through a relay.
+    /// A path through a relay.
     Relay,
-    /// A link is being made.
+    /// A link is being established.
     Connecting,
-    /// No link.
+    /// There is no link.
     Offline,
 }
 
 /// The path in use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Path {
-    /// Which kind.
+    /// The type of path.
     pub kind: PathKind,
     /// `ip:port` of a direct path, `host:port` of the relay of a relayed one.
     pub remote: Option<String>,
-    /// Why it is what it is, for programs: one code of the table in `docs/paths.md`, such as
-    /// `direct`, `punching` or `symmetric_nat_remote`; absent where nobody asks for a direct path.
+    /// The reason for this path, as a code from `docs/paths.md` such as `punching`; absent if no
+    /// direct path is attempted.
     #[serde(default)]
     pub reason: Option<String>,
-    /// The same for people.
+    /// The human-readable form of `reason`.
     #[serde(default)]
     pub reason_text: Option<String>,
 }
 
 impl Path {
-    /// A path that nobody gave a reason for yet.
+    /// Creates a path without a reason.
     #[must_use]
     pub fn new(kind: PathKind, remote: Option<String>) -> Self {
         Self { kind, remote, reason: None, reason_text: None }
     }
 }
 
-/// `GET /v1/status[?peer=]`: the peers of this agent.
+/// The response to `GET /v1/status[?peer=]`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Status {
-    /// `homing.status/v1`.
+    /// The schema tag, `homing.status/v1`.
     pub schema: Schema<Status>,
     /// This agent.
     pub agent: PeerSummary,
     /// Whether this agent is reachable.
     pub online: bool,
-    /// Known peers: trusted, asked, pending, or with a link. One when `peer` was given.
+    /// Peers with a link or a trust relationship; only the requested one if `peer` was given.
     pub peers: Vec<PeerStatus>,
-    /// Conditions that last.
+    /// The current health conditions.
     pub health: Vec<HealthItem>,
     /// The network interface, when there is one.
     #[serde(default)]
@@ -101,16 +102,16 @@ pub struct Status {
 /// One peer, from this agent's view.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PeerStatus {
-    /// Who.
+    /// The identity of the peer.
     #[serde(flatten)]
     pub peer: PeerSummary,
     /// How packets reach it.
     pub path: Path,
-    /// Round trip of the path.
+    /// The measured round-trip time.
     pub rtt_ms: Option<f64>,
-    /// When it was last heard; `None`: never.
+    /// When the peer was last heard from, if ever.
     pub last_seen: Option<Stamp>,
-    /// Where trust stands.
+    /// The state of trust between this agent and a peer.
     pub trust: TrustFacts,
     /// Bytes received from it in this run.
     pub received_bytes: u64,
@@ -118,68 +119,68 @@ pub struct PeerStatus {
     pub sent_bytes: u64,
     /// Application streams open now.
     pub streams: u32,
-    /// Why the path is what it is, when it is not direct.
+    /// Why the path is not direct.
     pub why: Option<String>,
-    /// The same for programs: [`Path::reason`], except that a direct path has none here.
+    /// The same as [`Path::reason`], but absent for a direct path.
     #[serde(default)]
     pub why_code: Option<String>,
-    /// What to try about it.
+    /// A suggested next step.
     pub hint: Option<String>,
     /// The endpoint key of its current run.
     pub instance: Option<InstanceId>,
     /// The sequence of its newest known record.
     pub sequence: Option<u64>,
-    /// When that record ends.
+    /// When the record expires.
     pub record_expires: Option<Stamp>,
-    /// The relays its record names.
+    /// The relays listed in the peer's record.
     pub relays: Vec<RelayRef>,
-    /// Program version it told; `None` while there is no link.
+    /// The program version that the peer reported; `None` without a link.
     pub software: Option<String>,
-    /// It is in the routing table of the DHT.
+    /// Whether the peer is in the DHT routing table.
     #[serde(default)]
     pub dht: bool,
 }
 
-/// `POST /v1/ping`: one round trip.
+/// The request body of `POST /v1/ping`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PingRequest {
-    /// Name, address or node ID.
+    /// The name, address or node ID of the peer.
     pub peer: String,
-    /// Give up after this long; at most 60 000.
+    /// The timeout, at most 60,000 ms.
     pub timeout_ms: u64,
 }
 
-/// The peer answered.
+/// The result of a successful ping.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Pong {
-    /// `homing.pong/v1`.
+    /// The schema tag, `homing.pong/v1`.
     pub schema: Schema<Pong>,
-    /// Who.
+    /// The identity of the peer.
     pub peer: PeerSummary,
-    /// Round trip.
+    /// The measured round-trip time.
     pub rtt_ms: f64,
     /// The path that the answer took.
     pub path: Path,
 }
 
-/// `POST /v1/resolve`.
+/// The request body of `POST /v1/resolve`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResolveRequest {
-    /// Name, address or node ID.
+    /// The name, address or node ID of the peer.
     pub what: String,
-    /// Give up after this long.
+    /// The timeout, at most 60,000 ms.
     pub timeout_ms: u64,
 }
 
-/// The current, proven record of an agent and how it was found.
+/// An agent's current verified record, and how it was found.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Resolution {
-    /// `homing.resolution/v1`.
+    /// The schema tag, `homing.resolution/v1`.
     pub schema: Schema<Resolution>,
-    /// Who.
+    /// The identity of the peer.
     #[serde(flatten)]
     pub peer: PeerSummary,
-    /// The key that signed.
+    /// The key that signed the record.
     pub public_key: PublicKey,
     /// The endpoint key of its current run.
     pub instance: InstanceId,
@@ -187,15 +188,15 @@ pub struct Resolution {
     pub sequence: u64,
     /// When the record was signed.
     pub issued: Stamp,
-    /// When it ends.
+    /// When the record expires.
     pub expires: Stamp,
-    /// Where relays carry it.
+    /// The relays listed in the peer's record.
     pub relays: Vec<RelayRef>,
     /// Direct addresses that it publishes; usually none.
     pub direct: Vec<SocketAddr>,
     /// Services it advertises.
     pub services: Vec<Service>,
-    /// The layer that gave it: `local`, `neighbours`, `gossip` or `dht`.
+    /// The source of the record: `local`, `neighbours`, `gossip` or `dht`.
     pub layer: String,
     /// The neighbour that answered.
     pub answered_by: Option<PeerSummary>,
@@ -206,7 +207,7 @@ pub struct Resolution {
     /// Its agent card.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub card: Option<CardFacts>,
-    /// Nodes of the DHT that had shown the record by then; only with `layer` `dht`.
+    /// The number of DHT nodes that had returned the record; set only if `layer` is `dht`.
     #[serde(default)]
     pub replicas: Option<u32>,
 }
@@ -214,52 +215,52 @@ pub struct Resolution {
 /// Time spent in one layer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LayerTime {
-    /// The layer.
+    /// The name of the lookup layer.
     pub layer: String,
-    /// The time.
+    /// The time spent in the layer.
     pub elapsed_ms: f64,
 }
 
-/// `POST /v1/peers`: join through one more peer.
+/// The request body of `POST /v1/peers`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddPeerRequest {
     /// A ticket, `ADDR@HOST:PORT`, `NODEID@HOST:PORT` or `HOST:PORT`.
     pub peer: String,
 }
 
-/// `GET /v1/aliases`.
+/// The response to `GET /v1/aliases`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Aliases {
-    /// `homing.aliases/v1`.
+    /// The schema tag, `homing.aliases/v1`.
     pub schema: Schema<Aliases>,
-    /// Names that mean somebody here: own aliases and pins.
+    /// The locally known aliases and pinned names.
     pub names: Vec<AliasEntry>,
 }
 
-/// What a name means here.
+/// A local mapping from a name to a peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AliasEntry {
     /// The name.
     pub name: Name,
-    /// Whom it means.
+    /// The peer that the name refers to.
     pub peer: PeerSummary,
-    /// Set by the user, or fixed at first use of a claim.
+    /// The origin of a name's mapping.
     pub kind: AliasKind,
 }
 
-/// Where a name's meaning comes from.
+/// The origin of a name's mapping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum AliasKind {
     /// Set by the user.
     Alias,
-    /// First use of a claimed name.
+    /// Pinned when the name was first used.
     Pin,
     /// Claimed by a trusted peer.
     Claim,
 }
 
-/// `POST /v1/aliases`.
+/// The request body of `POST /v1/aliases`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AliasRequest {
     /// The local name.

@@ -9,7 +9,7 @@ use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 
-/// `POST /v1/references`: point a reference of this agent somewhere.
+/// The request body of `POST /v1/references`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PublishReference {
@@ -17,18 +17,19 @@ pub struct PublishReference {
     pub name: String,
     /// A CID, an IPNS name or a content path.
     pub value: String,
-    /// How long the record is valid without a renewal; `None`: as before, or the default.
+    /// How long the record is valid without renewal; `None` keeps the previous value or the
+    /// default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lifetime_s: Option<u64>,
-    /// How long readers may keep it without asking; `None`: as before, or five minutes.
+    /// How long readers may cache the record; `None` keeps the previous value or five minutes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ttl_s: Option<u64>,
-    /// Trusted peers that are asked to keep it alive; `None`: as before.
+    /// The trusted peers asked to keep announcing the reference; `None` keeps the previous list.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keepers: Option<Vec<String>>,
 }
 
-/// `POST /v1/references/renew` and `…/withdraw`.
+/// The request body of `POST /v1/references/renew` and `…/withdraw`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ReferenceRequest {
@@ -36,56 +37,57 @@ pub struct ReferenceRequest {
     pub name: String,
 }
 
-/// `POST /v1/references/resolve`.
+/// The request body of `POST /v1/references/resolve`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ResolveReference {
-    /// Which reference.
+    /// The reference, as `NAME`, `AGENT/NAME` or an IPNS name.
     pub reference: String,
-    /// Give up after this long; at most 60,000.
+    /// The timeout, at most 60,000 ms.
     pub timeout_ms: u64,
 }
 
-/// `POST /v1/references/keep`.
+/// The request body of `POST /v1/references/keep`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeepReference {
-    /// Whose and which.
+    /// The reference, as `NAME`, `AGENT/NAME` or an IPNS name.
     pub reference: String,
-    /// Keep it alive; `false`: no longer.
+    /// Whether to keep announcing the reference.
     pub keep: bool,
 }
 
-/// `POST /v1/references/take`.
+/// The request body of `POST /v1/references/take`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TakeReference {
-    /// A reference with the owner's word about its name, as it travels (`spec/17-references.md`), in base64.
+    /// The reference and its owner's binding in wire format (`spec/17-references.md`),
+    /// base64-encoded.
     pub signed: String,
 }
 
-/// How a reference stands.
+/// The availability of a reference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ReferenceState {
-    /// Others hold it, and more than half of its life is left.
+    /// Other nodes hold the record, and more than half of its lifetime remains.
     Ok,
-    /// It is being told: for the first minute nobody can be expected to hold it yet.
+    /// The record is being announced; replicas are not expected during the first minute.
     Announcing,
-    /// Nobody else is known to hold it: it is dark while this agent is away.
+    /// No replica is known, so the reference cannot be resolved while this agent is offline.
     Alone,
-    /// Less than half of its life is left where others look.
+    /// The replicas have less than half of their lifetime left.
     Expiring,
-    /// Nobody can resolve it any more.
+    /// The reference can no longer be resolved.
     Expired,
-    /// Its owner took it back.
+    /// The owner has withdrawn the reference.
     Withdrawn,
-    /// It is to be kept, and was not found yet.
+    /// The reference is kept for another agent but has not been found yet.
     Unknown,
 }
 
 impl ReferenceState {
-    /// The word in JSON and tables.
+    /// Returns the name used in JSON and tables.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -103,120 +105,120 @@ impl ReferenceState {
 /// A reference of this agent, or one that it keeps for another.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Reference {
-    /// `homing.reference/v1`.
+    /// The schema tag, `homing.reference/v1`.
     pub schema: Schema<Reference>,
-    /// As it is written: `NAME`, `AGENT/NAME` or an IPNS name.
+    /// The reference, as `NAME`, `AGENT/NAME` or an IPNS name.
     pub reference: String,
-    /// It is this agent's.
+    /// Whether this agent owns the reference.
     pub own: bool,
-    /// How it stands.
+    /// The availability of a reference.
     pub state: ReferenceState,
-    /// Whose it is; `None`: only the IPNS name is known.
+    /// The owner; `None` if only the IPNS name is known.
     pub owner: Option<PeerSummary>,
-    /// Its name at its owner.
+    /// The name that the owner gave the reference.
     pub name: Option<String>,
     /// Its IPNS name.
     pub ipns: Option<String>,
-    /// What it points to.
+    /// The value that the reference points to.
     pub value: Option<String>,
-    /// Counts its values.
+    /// The sequence number, which increases with each value.
     pub sequence: Option<u64>,
-    /// End of the newest signed record.
+    /// When the latest signed record expires.
     pub expires: Option<Stamp>,
-    /// How long others can resolve it if nothing more happens.
+    /// How long the reference stays resolvable without a renewal.
     pub remaining_s: u64,
     /// How long one record is valid.
     pub lifetime_s: u64,
-    /// How long readers may keep it without asking.
+    /// How long readers may cache the record.
     pub ttl_s: Option<u64>,
-    /// Who is asked to keep it alive.
+    /// The peers asked to keep announcing the reference.
     pub keepers: Vec<Keeper>,
-    /// Nodes of the DHT that took the last copy.
+    /// The number of DHT nodes that accepted the latest announcement.
     pub replicas: Option<u64>,
-    /// … of so many that were asked.
+    /// The number of DHT nodes that it was sent to.
     pub replicas_asked: Option<u64>,
-    /// When it is signed anew, or announced again.
+    /// When the reference is next re-signed or announced.
     pub next: Option<Stamp>,
 }
 
-/// Somebody who is asked to keep a reference alive.
+/// A peer that was asked to keep announcing a reference.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Keeper {
-    /// Who.
+    /// The identity of the peer.
     pub peer: PeerSummary,
-    /// What it holds is valid until then; `None`: it has not said that it keeps it.
+    /// When the keeper's copy expires; `None` until the keeper confirms.
     pub holds_until: Option<Stamp>,
-    /// Trust is mutual: only then is it asked, and only then does it keep anything.
+    /// Whether trust is mutual, which keeping a reference requires.
     pub trusted: bool,
 }
 
-/// `GET /v1/references`.
+/// The response to `GET /v1/references`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ReferenceList {
-    /// `homing.references/v1`.
+    /// The schema tag, `homing.references/v1`.
     pub schema: Schema<ReferenceList>,
-    /// Own ones by name, then those kept for others.
+    /// This agent's references sorted by name, followed by those kept for others.
     pub references: Vec<Reference>,
 }
 
-/// `GET /v1/references/history`.
+/// The response to `GET /v1/references/history`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ReferenceHistory {
-    /// `homing.reference_history/v1`.
+    /// The schema tag, `homing.reference_history/v1`.
     pub schema: Schema<ReferenceHistory>,
-    /// Which.
+    /// The name that the owner gave the reference.
     pub name: String,
     /// Oldest first, at most 256; the audit log keeps all.
     pub versions: Vec<ReferenceVersion>,
 }
 
-/// What a reference pointed to, once.
+/// One version in the history of a reference.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReferenceVersion {
-    /// Its sequence.
+    /// The record's sequence number.
     pub sequence: u64,
-    /// What it pointed to.
+    /// The value that the reference points to.
     pub value: String,
-    /// What it pointed to before.
+    /// The previous value.
     pub previous: Option<String>,
     /// When it was published.
     pub published: Stamp,
     /// The IPNS name at the time.
     pub ipns: String,
-    /// It is the end: the reference was withdrawn.
+    /// Whether this version withdrew the reference.
     pub withdrawn: bool,
 }
 
 /// A resolved reference with its proof.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ReferenceResolution {
-    /// `homing.reference_resolution/v1`.
+    /// The schema tag, `homing.reference_resolution/v1`.
     pub schema: Schema<ReferenceResolution>,
-    /// As it was asked for.
+    /// The reference as given in the request.
     pub reference: String,
-    /// What it points to.
+    /// The value that the reference points to.
     pub value: String,
-    /// Counts its values.
+    /// The sequence number, which increases with each value.
     pub sequence: u64,
     /// Its IPNS name.
     pub ipns: String,
-    /// Whose it is, by a statement that the owner signed.
+    /// The owner, as proven by a signed binding.
     pub owner: Option<PeerSummary>,
-    /// Its name at its owner.
+    /// The name that the owner gave the reference.
     pub name: Option<String>,
-    /// End of the record.
+    /// When the record expires.
     pub expires: Stamp,
-    /// How long it may be kept without asking.
+    /// How long readers may cache the record.
     pub ttl_s: u64,
-    /// What gave it: `local`, `neighbours` or `dht`.
+    /// The source of the record: `local`, `neighbours` or `dht`.
     pub layer: String,
-    /// Nodes of the DHT that were asked and had one.
+    /// The number of DHT nodes that returned any version.
     pub replicas: u64,
-    /// Of these, the ones that had this one, the newest.
+    /// The number of DHT nodes that returned this version.
     pub agreed: u64,
-    /// Peers that were asked directly and had this one.
+    /// The directly queried peers that returned this version.
     pub peers: Vec<PeerSummary>,
-    /// From question to answer.
+    /// The duration of the lookup.
     pub elapsed_ms: f64,
     /// The signed IPNS record, base64: any IPNS library verifies it against `ipns`.
     pub record: String,
@@ -224,12 +226,12 @@ pub struct ReferenceResolution {
     pub binding: Option<String>,
 }
 
-/// `GET /v1/references/export`.
+/// The response to `GET /v1/references/export`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ReferenceRecord {
-    /// `homing.reference_record/v1`.
+    /// The schema tag, `homing.reference_record/v1`.
     pub schema: Schema<ReferenceRecord>,
-    /// As it was asked for.
+    /// The reference as given in the request.
     pub reference: String,
     /// Its IPNS name.
     pub ipns: String,

@@ -1,13 +1,14 @@
-//! The first key of every JSON object: `"schema":"homing.status/v1"`.
+//! The first key of every JSON object, such as `"schema":"homing.status/v1"`.
 //!
-//! [`Schema<T>`] is a field without content: it writes the name of `T` and refuses to read another.
+//! [`Schema<T>`] is a zero-sized field that serialises as the name of `T` and rejects any other
+//! name.
 
 use std::fmt;
 use std::marker::PhantomData;
 
 /// A JSON object with a versioned name.
 pub trait Described {
-    /// For example `homing.status/v1`.
+    /// The schema's name, such as `homing.status/v1`.
     const SCHEMA: &'static str;
 }
 
@@ -15,7 +16,7 @@ pub trait Described {
 pub struct Schema<T>(PhantomData<fn() -> T>);
 
 impl<T> Schema<T> {
-    /// The field.
+    /// Creates the schema tag.
     #[must_use]
     pub fn new() -> Self {
         Self(PhantomData)

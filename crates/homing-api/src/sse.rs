@@ -1,6 +1,6 @@
-//! Server-Sent Events, reading side (WHATWG HTML §9.2): lines to events, bounded.
+//! A decoder for Server-Sent Events (WHATWG HTML §9.2) with bounded memory.
 
-/// One event.
+/// A decoded event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SseEvent {
     /// The `event:` field; empty when there was none.
@@ -9,7 +9,7 @@ pub struct SseEvent {
     pub data: String,
 }
 
-/// Longest line and largest event unless said otherwise: JSON of our events is some 500 bytes.
+/// The default size limit of an event; the daemon's own events are about 500 bytes.
 const EVENT_BYTES_MAX: usize = 1_024 * 1_024;
 
 /// Splits a byte stream into events. Feed with [`SseDecoder::push`], drain with [`SseDecoder::poll_event`].
@@ -41,16 +41,16 @@ impl Default for SseDecoder {
     }
 }
 
-/// An event is larger than the decoder takes.
+/// The error for an event that exceeds the decoder's limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("an event is larger than {bytes_max} bytes")]
 pub struct SseTooLong {
-    /// What was taken at most.
+    /// The limit that was exceeded.
     pub bytes_max: usize,
 }
 
 impl SseDecoder {
-    /// A decoder of events and lines of at most `bytes_max` bytes.
+    /// Creates a decoder for events of up to `bytes_max` bytes.
     #[must_use]
     pub fn with_limit(bytes_max: usize) -> Self {
         Self {
@@ -63,27 +63,27 @@ impl SseDecoder {
         }
     }
 
-    /// The `id:` field read last: where to go on after a break (`Last-Event-ID`).
+    /// Returns the ID of the last complete event, to be sent as `Last-Event-ID`.
     #[must_use]
     pub fn last_id(&self) -> Option<&str> {
         self.last_id.as_deref()
     }
 
-    /// The `retry:` field read last: how long to wait before that.
+    /// Returns the reconnection delay from the last `retry:` field.
     #[must_use]
     pub fn retry_ms(&self) -> Option<u64> {
         self.retry_ms
     }
 
-    /// Forgets what was half read: the next bytes are of another connection.
+    /// Discards any partial event before decoding a new connection.
     pub fn restart(&mut self) {
         (self.current, self.after_cr) = (PartialEvent::default(), false);
     }
 
-    /// Takes more bytes.
+    /// Decodes more bytes.
     ///
     /// # Errors
-    /// [`SseTooLong`] when an event exceeds the bound.
+    /// [`SseTooLong`] if an event exceeds the limit; that event is skipped.
     pub fn push(&mut self, bytes: &[u8]) -> Result<(), SseTooLong> {
         let mut fits = true;
         self.push_with_overflow(bytes, |_| fits = false);

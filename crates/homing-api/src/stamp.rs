@@ -1,4 +1,4 @@
-//! Points in time as JSON writes them: RFC 3339 in UTC with milliseconds.
+//! Timestamps in JSON: RFC 3339 in UTC with milliseconds.
 
 use std::fmt;
 use std::str::FromStr;
@@ -41,7 +41,7 @@ impl<'de> serde::Deserialize<'de> for Stamp {
     }
 }
 
-/// Text that is no time of this form.
+/// The error for an invalid timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a time is written 2026-11-21T03:00:00.000Z (RFC 3339, UTC)")]
 pub struct StampError;

@@ -1,17 +1,16 @@
-//! Application streams: `connect` and `listen`.
+//! Types for application streams.
 //!
 //! ```text
-//! connect:  POST /v1/connect?peer=P&service=S&timeout_ms=T   Connection: Upgrade
-//!           101 + headers homing-stream-id, homing-peer, homing-protocol; then raw bytes, half-close is passed on
-//! listen:   POST /v1/listen {"service":S}    SSE, open as long as the service is exposed:
-//!             event: ready   data: ListenReady
-//!             event: stream  data: IncomingStream      within 10 s take it with
-//!           POST /v1/streams/{id}  Connection: Upgrade → 101, then raw bytes
-//! either:   with Upgrade: homing-socket the daemon carries over a socket of the caller's ([`crate::handover`])
-//! ends:     GET /v1/streams/{id} → StreamOutcome: a socket cannot tell "ended" from "broken", this can
-//!           POST /v1/streams/{id}/abort: nor can closing one
+//! connect   POST /v1/connect?peer=P&service=S&timeout_ms=T with Connection: Upgrade
+//!           101 with homing-stream-id, homing-peer, homing-protocol; then raw bytes with half-close
+//! listen    POST /v1/listen {"service":S}; the service exists while the SSE response is open
+//!           event: ready (ListenReady), then event: stream (IncomingStream)
+//! accept    POST /v1/streams/{id} with Connection: Upgrade, within 10 s
+//! outcome   GET /v1/streams/{id} distinguishes a clean end from a failure, which a socket cannot
+//! abort     POST /v1/streams/{id}/abort signals a failure to the peer
 //! ```
-//! The last 8,192 outcomes are remembered. A number is not used again by a later run of the daemon.
+//! With `Upgrade: homing-socket` the daemon uses a socket of the caller ([`crate::handover`]). The
+//! last 8,192 outcomes are remembered, and IDs are not reused after a restart.
 
 use homing_base::Service;
 use serde::{Deserialize, Serialize};
@@ -20,14 +19,14 @@ use crate::error::ApiError;
 use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 
-/// What a service speaks, as its host says when it lets a stream in.
+/// The protocol of a service, which its host announces when it accepts a stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Protocol {
-    /// Not said: bytes.
+    /// Raw bytes, or an unspecified protocol.
     #[default]
     Bytes,
-    /// HTTP/1.1, the opener being the client.
+    /// HTTP/1.1, with the connecting side as the client.
     Http,
     /// Sessions that outlive their streams (`spec/11-sessions.md`).
     Sessions,
@@ -47,7 +46,7 @@ impl Protocol {
         }
     }
 
-    /// The protocol of that name; unknown: bytes.
+    /// Parses a protocol name; an unknown name means raw bytes.
     #[must_use]
     pub fn named(text: &str) -> Self {
         let known = [Protocol::Http, Protocol::Sessions, Protocol::Datagrams];
@@ -59,62 +58,62 @@ impl Protocol {
     }
 }
 
-/// `POST /v1/listen`.
+/// The request body of `POST /v1/listen`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListenRequest {
     /// The service or port under which peers reach it.
     pub service: Service,
-    /// What it speaks, for openers to know; absent: bytes.
+    /// The protocol to announce to connecting peers; defaults to raw bytes.
     #[serde(default, skip_serializing_if = "Protocol::is_bytes")]
     pub protocol: Protocol,
 }
 
-/// First event of a listen: peers can connect now.
+/// The first event of a listener, sent once peers can connect.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ListenReady {
-    /// `homing.listen_ready/v1`.
+    /// The schema tag, `homing.listen_ready/v1`.
     pub schema: Schema<ListenReady>,
     /// The service.
     pub service: Service,
 }
 
-/// A peer opened a stream.
+/// A stream that a peer has opened.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct IncomingStream {
-    /// `homing.incoming_stream/v1`.
+    /// The schema tag, `homing.incoming_stream/v1`.
     pub schema: Schema<IncomingStream>,
-    /// For `POST /v1/streams/{id}`.
+    /// The stream's ID.
     pub id: u64,
     /// The service it was opened for.
     pub service: Service,
-    /// Who opened it, proven.
+    /// The authenticated peer that opened the stream.
     pub peer: PeerSummary,
 }
 
-/// What became of a stream.
+/// The state of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StreamState {
     /// Bytes may still flow.
     Open,
-    /// Both directions ended in order.
+    /// Both directions ended cleanly.
     Closed,
-    /// It broke; `error` says why.
+    /// The stream failed for the reason in `error`.
     Broken,
 }
 
-/// `GET /v1/streams/{id}`.
+/// The response to `GET /v1/streams/{id}`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StreamOutcome {
-    /// `homing.stream/v1`.
+    /// The schema tag, `homing.stream/v1`.
     pub schema: Schema<StreamOutcome>,
-    /// The stream.
+    /// The stream's ID.
     pub id: u64,
-    /// With whom.
+    /// The identity of the peer.
     pub peer: PeerSummary,
-    /// For which service.
+    /// The service that the stream was opened for.
     pub service: Service,
-    /// What became of it.
+    /// The state of a stream.
     pub state: StreamState,
     /// Why it broke.
     pub error: Option<ApiError>,

@@ -7,103 +7,103 @@ use crate::peers::PeerSummary;
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 
-/// Where trust between this agent and a peer stands.
+/// The state of trust between this agent and a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TrustState {
-    /// Nobody said anything.
+    /// Neither side has made a request.
     None,
-    /// We asked; no answer yet.
+    /// Our request is awaiting the peer's decision.
     Requested,
-    /// The peer asked; the user decides.
+    /// The peer's request is awaiting the user's decision.
     Pending,
-    /// Both said yes.
+    /// Both sides have granted trust.
     Mutual,
-    /// Both said yes; one of the two has run out.
+    /// One of the two grants has expired.
     Expired,
-    /// We said no to a request.
+    /// We rejected the peer's request.
     RejectedByUs,
-    /// The peer said no.
+    /// The peer rejected our request.
     RejectedByPeer,
-    /// We took it back.
+    /// We revoked our grant.
     RevokedByUs,
-    /// The peer took it back.
+    /// The peer revoked its grant.
     RevokedByPeer,
 }
 
-/// Trust with one peer, in brief.
+/// A summary of trust with one peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TrustFacts {
-    /// Where it stands.
+    /// The state of trust between this agent and a peer.
     pub state: TrustState,
-    /// Services that the peer may use here; `null`: all.
+    /// The local services that the peer may use; `null` means all.
     pub allowed: Option<Vec<Service>>,
-    /// Services that the peer allows us; `null`: all.
+    /// The peer's services that we may use; `null` means all.
     pub allowed_by_peer: Option<Vec<Service>>,
-    /// When it ends: the earlier of both sides; `null`: it does not by itself.
+    /// When the earlier of the two grants expires; `null` if neither does.
     pub expires: Option<Stamp>,
 }
 
-/// `POST /v1/handshake`.
+/// The request body of `POST /v1/handshake`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HandshakeRequest {
-    /// Name, address or node ID.
+    /// The name, address or node ID of the peer.
     pub peer: String,
-    /// For its owner to read.
+    /// The reason for the request, shown to the peer's owner.
     #[serde(default)]
     pub reason: Option<String>,
-    /// For which services; `null`: all.
+    /// The services covered; `null` means all.
     #[serde(default)]
     pub services: Option<Vec<Service>>,
-    /// For how long; `null`: until revoked.
+    /// The lifetime of the grant; `null` means until revoked.
     #[serde(default)]
     pub lifetime_s: Option<u64>,
 }
 
 impl HandshakeRequest {
-    /// For all services, until revoked, without a reason.
+    /// Creates a request for all services, with no expiry and no reason.
     #[must_use]
     pub fn to(peer: impl Into<String>) -> Self {
         Self { peer: peer.into(), reason: None, services: None, lifetime_s: None }
     }
 }
 
-/// `POST /v1/approve`.
+/// The request body of `POST /v1/approve`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ApproveRequest {
-    /// Name, address or node ID.
+    /// The name, address or node ID of the peer.
     pub peer: String,
-    /// For which services; `null`: those asked for.
+    /// The services to allow; `null` means those requested.
     #[serde(default)]
     pub services: Option<Vec<Service>>,
-    /// For how long; `null`: as asked for.
+    /// The lifetime of the grant; `null` means as requested.
     #[serde(default)]
     pub lifetime_s: Option<u64>,
 }
 
 impl ApproveRequest {
-    /// As it was asked for.
+    /// Creates an approval with the requested services and lifetime.
     #[must_use]
     pub fn of(peer: impl Into<String>) -> Self {
         Self { peer: peer.into(), services: None, lifetime_s: None }
     }
 }
 
-/// `POST /v1/reject` and `POST /v1/trust/revoke`.
+/// The request body of `POST /v1/reject` and `POST /v1/trust/revoke`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerRequest {
-    /// Name, address or node ID.
+    /// The name, address or node ID of the peer.
     pub peer: String,
 }
 
-/// What a trust operation led to.
+/// The result of a trust operation.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TrustChange {
-    /// `homing.trust_change/v1`.
+    /// The schema tag, `homing.trust_change/v1`.
     pub schema: Schema<TrustChange>,
-    /// With whom.
+    /// The identity of the peer.
     pub peer: PeerSummary,
-    /// Where trust stands now.
+    /// The resulting trust state.
     pub state: TrustState,
     /// Whether this request changed anything.
     pub changed: bool,
@@ -111,48 +111,48 @@ pub struct TrustChange {
     pub delivered: bool,
 }
 
-/// `GET /v1/pending`.
+/// The response to `GET /v1/pending`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Pending {
-    /// `homing.pending/v1`.
+    /// The schema tag, `homing.pending/v1`.
     pub schema: Schema<Pending>,
-    /// Newest last.
+    /// The requests, oldest first.
     pub requests: Vec<PendingRequest>,
 }
 
-/// A peer asks for trust.
+/// A peer's request for trust.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PendingRequest {
-    /// Who asks.
+    /// The requesting peer.
     #[serde(flatten)]
     pub peer: PeerSummary,
-    /// For which services; `null`: all.
+    /// The services covered; `null` means all.
     pub services: Option<Vec<Service>>,
-    /// Until when; `null`: until revoked.
+    /// The requested expiry; `null` means until revoked.
     pub expires: Option<Stamp>,
-    /// Why, in its words.
+    /// The reason that the requester gave.
     pub reason: Option<String>,
-    /// When it asked, by its clock.
+    /// When the request was made, by the peer's clock.
     pub asked: Stamp,
     /// Whether there was trust or a request before.
     pub seen_before: bool,
 }
 
-/// `GET /v1/trust`.
+/// The response to `GET /v1/trust`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TrustList {
-    /// `homing.trust/v1`.
+    /// The schema tag, `homing.trust/v1`.
     pub schema: Schema<TrustList>,
-    /// Every peer about whom somebody said something.
+    /// Every peer for which either side has issued a statement.
     pub entries: Vec<TrustEntry>,
 }
 
-/// `GET /v1/trust/{peer}`.
+/// The response to `GET /v1/trust/{peer}`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TrustShow {
-    /// `homing.trust_entry/v1`.
+    /// The schema tag, `homing.trust_entry/v1`.
     pub schema: Schema<TrustShow>,
-    /// The one asked for.
+    /// The entry of the requested peer.
     #[serde(flatten)]
     pub entry: TrustEntry,
 }
@@ -160,10 +160,10 @@ pub struct TrustShow {
 /// Everything known about trust with one peer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct TrustEntry {
-    /// Who.
+    /// The identity of the peer.
     #[serde(flatten)]
     pub peer: PeerSummary,
-    /// In brief.
+    /// The state of trust between this agent and a peer.
     pub trust: TrustFacts,
     /// Our newest statement.
     pub ours: Option<StatementFacts>,
@@ -171,20 +171,20 @@ pub struct TrustEntry {
     pub theirs: Option<StatementFacts>,
 }
 
-/// A signed statement, as far as people care.
+/// The user-visible fields of a signed statement.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StatementFacts {
     /// `request`, `grant`, `reject` or `revoke`.
     pub kind: String,
-    /// Highest wins.
+    /// The sequence number; the highest one takes precedence.
     pub sequence: u64,
     /// When it was signed, by the signer's clock.
     pub issued: Stamp,
-    /// When it ends.
+    /// When the statement expires.
     pub expires: Option<Stamp>,
-    /// Services covered; `null`: all.
+    /// The services covered; `null` means all.
     pub services: Option<Vec<Service>>,
-    /// The asker's words.
+    /// The reason that the requester gave.
     pub reason: Option<String>,
 }
 

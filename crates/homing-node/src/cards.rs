@@ -1,11 +1,12 @@
-//! This agent's card: kept as `card.json`, named by the record, served to trusted peers.
+//! Stores this agent's card in `card.json`, lists it in the record and serves it to trusted peers.
 //!
 //! ```text
-//! publish ─► card.json (written beside, synced, renamed) ─► the record names URL and SHA-256
-//! a trusted peer ─► stream to the service "card" ─► HTTP/1.1 GET, any path ─► the bytes as they are
+//! publish ─► write card.json atomically ─► put its URL and SHA-256 in the record
+//! trusted peer ─► stream to the service "card" ─► HTTP/1.1 GET, any path ─► the stored bytes
 //! ```
-//! At a start the file decides: the record names what is in it, at the URL of the previous record if that
-//! named these very bytes, else at the path through the tunnel. Not here: what a card says, signatures.
+//! At startup the file is authoritative. The record keeps its previous URL if the digest still
+//! matches, and otherwise uses the tunnel path. The card's content and signatures are not examined
+//! here.
 
 use std::convert::Infallible;
 use std::io::{self, Write};
@@ -32,27 +33,27 @@ use tracing::{debug, warn};
 use crate::node::{Node, unexpected};
 use crate::streams::Stream;
 
-/// Where a card is that has no URL: the path that A2A 1.0 §8.2 names.
+/// The path of a card without a public URL (A2A 1.0 §8.2).
 const TUNNEL_PATH: &str = "/.well-known/agent-card.json";
-/// Requests of one stream must come within this.
+/// The time allowed for the request headers.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// One stream, all in all.
+/// The maximum lifetime of a stream.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(60);
 /// Streams served at once; further ones wait in the listener's backlog.
 const STREAMS_MAX: usize = 16;
 
 impl Node {
-    /// Publishes a card, or withdraws it: durable, then in the next record.
+    /// Publishes or withdraws a card, and waits for the record to reflect the change.
     ///
     /// # Errors
-    /// `usage` when it is no JSON object, too long, or the URL is none that a record can name.
+    /// `usage` if the card is too large or not a JSON object, or if the URL is invalid.
     pub async fn publish_card(&self, request: PublishCardRequest) -> Result<Done, ApiError> {
         let card = match &request.text {
             None => None,
             Some(text) => Some(card_ref(text, request.url)?),
         };
         let before = self.query(|agent| agent.own_card().cloned()).await?;
-        // The record must never name a card that is not here, nor miss one for long.
+        // This order ensures that the file exists while the record refers to it.
         if card.is_some() {
             self.write_card(request.text).await?;
             self.name_card(card.clone()).await?;
@@ -65,10 +66,10 @@ impl Node {
         Ok(Done { schema: Schema::new(), changed })
     }
 
-    /// The published card.
+    /// Returns the published card.
     ///
     /// # Errors
-    /// `not_found` when there is none.
+    /// `not_found` if there is none.
     pub async fn published_card(&self) -> Result<PublishedCard, ApiError> {
         let named = self.query(|agent| agent.own_card().cloned()).await?;
         let (Some(card), Some(text)) = (named, self.read_card().await) else {
@@ -79,7 +80,7 @@ impl Node {
         Ok(PublishedCard { schema: Schema::new(), url: card.url, sha256, text })
     }
 
-    /// Names the card on disk in the record and serves it, until the node stops.
+    /// Adds the stored card to the record and serves it until the node stops.
     pub(crate) async fn serve_cards(self) {
         self.recall_card().await;
         let service = Service::CARD.parse().expect("a service name");
@@ -151,7 +152,7 @@ impl Node {
     }
 }
 
-/// Whole or not at all.
+/// Writes a file atomically.
 fn write(path: PathBuf, bytes: &[u8]) -> io::Result<()> {
     let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?.to_owned();
     let mut file = tempfile::Builder::new().prefix(".card.").suffix(".tmp").tempfile_in(&dir)?;
@@ -189,7 +190,7 @@ async fn serve(node: Node, stream: Stream) {
     });
     let mut server = hyper::server::conn::http1::Builder::new();
     server.timer(TokioTimer::new()).header_read_timeout(REQUEST_TIMEOUT).keep_alive(false);
-    // A peer that says no more after its request still wants the answer.
+    // A peer may half-close after its request.
     server.half_close(true);
     let serving = server.serve_connection(TokioIo::new(http), answer);
     let (served, carried) = tokio::join!(serving, stream.carry(from_http, to_http));

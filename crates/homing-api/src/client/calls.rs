@@ -1,4 +1,4 @@
-//! One method per operation. Every error is as [`super`] says.
+//! Client methods for the general operations; see [`super`] for their errors.
 
 use std::time::Duration;
 
@@ -27,131 +27,83 @@ use crate::trust::{
 
 /// One method per operation; the paths are those of [`crate::operations`].
 impl Client {
-    /// Program and API version.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Returns the program and API versions.
     pub async fn version(&self) -> Result<Version, ApiError> {
         self.fetch(op::VERSION).await
     }
 
-    /// Who and where this agent is.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Returns this agent's identity and addresses.
     pub async fn info(&self) -> Result<Info, ApiError> {
         self.fetch(op::INFO).await
     }
 
-    /// The peers, or one of them.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Returns the status of all peers, or of one.
     pub async fn status(&self, peer: Option<&str>) -> Result<Status, ApiError> {
         self.fetch(&with_query(op::STATUS, &[("peer", peer)])).await
     }
 
-    /// One round trip.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Measures the round-trip time to a peer.
     pub async fn ping(&self, peer: &str, timeout: Duration) -> Result<Pong, ApiError> {
         self.post(op::PING, &PingRequest { peer: peer.into(), timeout_ms: millis(timeout) }).await
     }
 
-    /// Ask for trust.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Requests mutual trust with a peer.
     pub async fn handshake(&self, request: &HandshakeRequest) -> Result<TrustChange, ApiError> {
         self.post(op::HANDSHAKE, request).await
     }
 
-    /// Requests that wait for a decision.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Lists trust requests awaiting a decision.
     pub async fn pending(&self) -> Result<Pending, ApiError> {
         self.fetch(op::PENDING).await
     }
 
-    /// Say yes.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Approves a trust request.
     pub async fn approve(&self, request: &ApproveRequest) -> Result<TrustChange, ApiError> {
         self.post(op::APPROVE, request).await
     }
 
-    /// Say no.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Rejects a trust request.
     pub async fn reject(&self, peer: &str) -> Result<TrustChange, ApiError> {
         self.post(op::REJECT, &PeerRequest { peer: peer.into() }).await
     }
 
-    /// Where trust stands with everybody.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Lists the trust state of all peers.
     pub async fn trust_list(&self) -> Result<TrustList, ApiError> {
         self.fetch(op::TRUST).await
     }
 
-    /// Where trust stands with one peer.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Returns the trust state of one peer.
     pub async fn trust_show(&self, peer: &str) -> Result<TrustShow, ApiError> {
         self.fetch(&op::TRUST_ONE.replace("{peer}", &percent_encode(peer))).await
     }
 
-    /// Take trust back.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Revokes a peer's trust.
     pub async fn revoke(&self, peer: &str) -> Result<TrustChange, ApiError> {
         self.post(op::REVOKE, &PeerRequest { peer: peer.into() }).await
     }
 
-    /// The current, proven record of an agent.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Looks up an agent's current verified record.
     pub async fn resolve(&self, what: &str, timeout: Duration) -> Result<Resolution, ApiError> {
         let timeout_ms = millis(timeout);
         self.post(op::RESOLVE, &ResolveRequest { what: what.into(), timeout_ms }).await
     }
 
-    /// Agents by what they do.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Searches for agents by capability.
     pub async fn find(&self, request: &FindRequest) -> Result<Found, ApiError> {
         self.post(op::FIND, request).await
     }
 
-    /// The published card.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Returns the published card.
     pub async fn card(&self) -> Result<PublishedCard, ApiError> {
         self.fetch(op::CARD).await
     }
 
-    /// Publish a card, or withdraw it.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Publishes or withdraws a card.
     pub async fn publish_card(&self, request: &PublishCardRequest) -> Result<Done, ApiError> {
         self.post(op::CARD_SET, request).await
     }
 
-    /// A stream to a service of a trusted peer.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Opens a stream to a trusted peer's service.
     pub async fn connect(
         &self,
         peer: &str,
@@ -161,10 +113,7 @@ impl Client {
         self.upgrade(&connect_path(peer, service, timeout)).await
     }
 
-    /// The same for a socket that is to be handed over.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Opens a stream that the daemon will connect to a socket of the caller.
     pub async fn connect_socket(
         &self,
         peer: &str,
@@ -174,165 +123,118 @@ impl Client {
         self.upgrade_socket(&connect_path(peer, service, timeout)).await
     }
 
-    /// Expose a service; its streams arrive as events until the answer is dropped.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Listens on a service; incoming streams arrive as events until the result is dropped.
     pub async fn listen(&self, request: &ListenRequest) -> Result<EventStream, ApiError> {
         let body = serde_json::to_vec(request).map_err(|e| internal("the request", &e))?;
         self.stream_events(op::LISTEN, Some(body)).await
     }
 
-    /// Carry one accepted stream.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Accepts an incoming stream.
     pub async fn take_stream(&self, id: u64) -> Result<RawStream, ApiError> {
         self.upgrade(&op::STREAM_TAKE.replace("{id}", &id.to_string())).await
     }
 
-    /// The same for a socket that is to be handed over.
+    /// Accepts an incoming stream that the daemon will connect to a socket of the caller.
     ///
     /// # Errors
-    /// See the module; `not_found` when it waits no longer.
+    /// `not_found` if the stream is no longer waiting.
     pub async fn take_stream_socket(&self, id: u64) -> Result<SocketStream, ApiError> {
         self.upgrade_socket(&op::STREAM_TAKE.replace("{id}", &id.to_string())).await
     }
 
-    /// What became of a stream.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Returns the state of a stream, including why it broke.
     pub async fn stream_outcome(&self, id: u64) -> Result<StreamOutcome, ApiError> {
         self.fetch(&op::STREAM.replace("{id}", &id.to_string())).await
     }
 
-    /// Put a program behind this agent's address.
+    /// Exposes a local service to trusted peers.
     ///
     /// # Errors
-    /// See the module; `already_exists` when the name means something else.
+    /// `already_exists` if the name is used for another target.
     pub async fn expose(&self, request: &ExposeRequest) -> Result<Exposed, ApiError> {
         self.post(op::EXPOSE, request).await
     }
 
-    /// The same as long as the events are read; the first one, `exposed`, says that it holds.
+    /// Exposes a service until the result is dropped; the first event, `exposed`, confirms it.
     ///
     /// # Errors
-    /// See the module; `already_exists` when the name means something else.
+    /// `already_exists` if the name is in use.
     pub async fn expose_held(&self, request: &ExposeRequest) -> Result<EventStream, ApiError> {
         let body = serde_json::to_vec(request).map_err(|e| internal("the request", &e))?;
         self.stream_events(op::EXPOSE_HELD, Some(body)).await
     }
 
-    /// What is exposed.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Lists the exposed services.
     pub async fn services(&self) -> Result<Services, ApiError> {
         self.fetch(op::SERVICES).await
     }
 
-    /// Expose a service no longer.
+    /// Stops exposing a service.
     ///
     /// # Errors
-    /// See the module; `not_found`.
+    /// `not_found` if it is not exposed.
     pub async fn unexpose(&self, request: &UnexposeRequest) -> Result<Done, ApiError> {
         self.post(op::UNEXPOSE, request).await
     }
 
-    /// End a stream so that the peer sees a break, not an end: what closing the socket cannot say.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Aborts a stream so that the peer sees an error; closing the socket would look like a normal
+    /// end.
     pub async fn abort_stream(&self, id: u64) -> Result<Done, ApiError> {
         self.post(&op::STREAM_ABORT.replace("{id}", &id.to_string()), &()).await
     }
 
-    /// Join through one more peer.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Adds a bootstrap peer.
     pub async fn add_peer(&self, peer: &str) -> Result<Done, ApiError> {
         self.post(op::PEERS, &AddPeerRequest { peer: peer.into() }).await
     }
 
-    /// The routing table of the DHT.
-    ///
-    /// # Errors
-    /// See the module; `dht_disabled`.
+    /// Returns the DHT routing table, or fails with `dht_disabled`.
     pub async fn dht_peers(&self) -> Result<DhtPeers, ApiError> {
         self.fetch(op::DHT_PEERS).await
     }
 
-    /// A lookup in the DHT, step by step.
-    ///
-    /// # Errors
-    /// See the module; `dht_disabled`.
+    /// Traces a DHT lookup, or fails with `dht_disabled`.
     pub async fn dht_lookup(&self, key: &str, timeout: Duration) -> Result<DhtLookup, ApiError> {
         let timeout_ms = millis(timeout);
         self.post(op::DHT_LOOKUP, &DhtLookupRequest { key: key.into(), timeout_ms }).await
     }
 
-    /// Role, estimates, intervals and counts of the DHT.
-    ///
-    /// # Errors
-    /// See the module; `dht_disabled`.
+    /// Returns DHT statistics, or fails with `dht_disabled`.
     pub async fn dht_stats(&self) -> Result<DhtStats, ApiError> {
         self.fetch(op::DHT_STATS).await
     }
 
-    /// Peers, records, comparisons and traffic of gossip.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Returns gossip statistics.
     pub async fn gossip_stats(&self) -> Result<GossipStats, ApiError> {
         self.fetch(op::GOSSIP_STATS).await
     }
 
-    /// What names mean here.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Lists aliases and pinned names.
     pub async fn aliases(&self) -> Result<Aliases, ApiError> {
         self.fetch(op::ALIASES).await
     }
 
-    /// Set or remove an alias.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Sets or removes an alias.
     pub async fn set_alias(&self, request: &AliasRequest) -> Result<Done, ApiError> {
         self.post(op::ALIAS_SET, request).await
     }
 
-    /// The effective configuration.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Returns the effective configuration.
     pub async fn config(&self) -> Result<ConfigView, ApiError> {
         self.fetch(op::CONFIG).await
     }
 
-    /// What the network does to this agent.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Checks NAT behaviour and connectivity.
     pub async fn netcheck(&self, peer: Option<&str>) -> Result<Netcheck, ApiError> {
         self.fetch(&with_query(op::NETCHECK, &[("peer", peer)])).await
     }
 
-    /// What the daemon finds wrong with itself.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Runs the daemon's self-checks.
     pub async fn doctor(&self) -> Result<Doctor, ApiError> {
         self.fetch(op::DOCTOR).await
     }
 
-    /// Counters in the Prometheus text format.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Returns metrics in the Prometheus text format.
     pub async fn metrics(&self) -> Result<String, ApiError> {
         let response = self.send(Method::GET, op::METRICS, None).await?;
         if !response.status().is_success() {
@@ -341,18 +243,12 @@ impl Client {
         String::from_utf8(read_body(response).await?).map_err(|e| internal("the metrics", &e))
     }
 
-    /// What happens, as it happens.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Subscribes to the daemon's events.
     pub async fn events(&self) -> Result<EventStream, ApiError> {
         self.stream_events(op::EVENTS, None).await
     }
 
-    /// Stop the daemon.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Stops the daemon.
     pub async fn stop(&self) -> Result<Done, ApiError> {
         self.post(op::STOP, &serde_json::json!({})).await
     }

@@ -1,4 +1,4 @@
-//! The calls about content. Every error is as [`super`] says.
+//! Client methods for content; see [`super`] for their errors.
 
 use homing_base::ContentId;
 
@@ -11,48 +11,36 @@ use crate::content::{
 use crate::error::{ApiError, Code};
 use crate::operations as op;
 
-/// A fetch under way; it ends when this is dropped.
+/// A fetch in progress; dropping it cancels the fetch.
 #[derive(Debug)]
 pub struct Fetching(EventStream);
 
-/// What a fetch says.
+/// An update from a fetch.
 #[derive(Clone, Debug, PartialEq)]
 pub enum FetchEvent {
-    /// It goes on.
+    /// The fetch has made progress.
     Progress(FetchProgress),
-    /// It is here.
+    /// The fetch is complete.
     Done(Box<Fetched>),
 }
 
 impl Client {
-    /// Keep a copy of a file and serve it to trusted peers.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Stores a copy of a file and serves it to trusted peers.
     pub async fn add_content(&self, path: String) -> Result<AddedContent, ApiError> {
         self.post(op::CONTENT_ADD, &AddContentRequest { path }).await
     }
 
-    /// What is kept.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Lists stored content.
     pub async fn content(&self) -> Result<ContentList, ApiError> {
         self.fetch(op::CONTENT).await
     }
 
-    /// Keep and serve it no longer.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Removes stored content.
     pub async fn remove_content(&self, cid: ContentId) -> Result<Done, ApiError> {
         self.post(op::CONTENT_RM, &RemoveContentRequest { cid }).await
     }
 
-    /// Get content from whoever has it.
-    ///
-    /// # Errors
-    /// See the module; and what [`Fetching::recv`] says later.
+    /// Starts fetching content from peers; [`Fetching::recv`] reports later errors.
     pub async fn fetch_content(&self, request: &FetchRequest) -> Result<Fetching, ApiError> {
         let body = serde_json::to_vec(request).map_err(|e| super::internal("the request", &e))?;
         self.stream_events(op::CONTENT_FETCH, Some(body)).await.map(Fetching)
@@ -60,10 +48,10 @@ impl Client {
 }
 
 impl Fetching {
-    /// What comes next; nothing after [`FetchEvent::Done`].
+    /// Returns the next update; [`FetchEvent::Done`] is the last.
     ///
     /// # Errors
-    /// Why it failed.
+    /// Returns the error that ended the fetch.
     pub async fn recv(&mut self) -> Result<FetchEvent, ApiError> {
         let stopped = || ApiError::new(Code::DaemonNotRunning, "the daemon stopped");
         let event = self.0.recv().await?.ok_or_else(stopped)?;

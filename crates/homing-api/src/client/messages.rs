@@ -1,4 +1,4 @@
-//! The calls about messages. Every error is as [`super`] says.
+//! Client methods for messages and topics; see [`super`] for their errors.
 
 use homing_base::{MessageId, Topic};
 
@@ -12,67 +12,44 @@ use crate::messages::{
 use crate::operations as op;
 
 impl Client {
-    /// Send a message to a trusted peer.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Sends a message to a trusted peer.
     pub async fn send_message(&self, request: &SendRequest) -> Result<Sent, ApiError> {
         self.post(op::MESSAGES, request).await
     }
 
-    /// What is not delivered yet.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Lists undelivered messages.
     pub async fn outbox(&self) -> Result<OutboxList, ApiError> {
         self.fetch(op::OUTBOX).await
     }
 
-    /// What became of one message; the last 256 that left the outbox are remembered.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Returns a message's delivery state; the last 256 messages that left the outbox are
+    /// remembered.
     pub async fn outbox_message(&self, id: MessageId) -> Result<OutboxMessage, ApiError> {
         self.fetch(&op::OUTBOX_ONE.replace("{id}", &id.to_string())).await
     }
 
-    /// Take a message back that was not delivered.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Cancels an undelivered message.
     pub async fn cancel_message(&self, id: MessageId) -> Result<Done, ApiError> {
         let path = op::OUTBOX_CANCEL.replace("{id}", &id.to_string());
         self.post(&path, &serde_json::json!({})).await
     }
 
-    /// What nobody has acknowledged.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Lists unacknowledged messages.
     pub async fn inbox(&self, from: Option<&str>) -> Result<InboxList, ApiError> {
         self.fetch(&with_query(op::INBOX, &[("from", from)])).await
     }
 
-    /// What is in the inbox, and what arrives.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Streams the messages in the inbox, followed by new ones.
     pub async fn follow_inbox(&self, from: Option<&str>) -> Result<EventStream, ApiError> {
         self.stream_events(&with_query(op::INBOX_EVENTS, &[("from", from)]), None).await
     }
 
-    /// These were read.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Acknowledges messages, which removes them from the inbox.
     pub async fn acknowledge(&self, messages: Vec<MessageRef>) -> Result<Done, ApiError> {
         self.post(op::INBOX_ACK, &AckRequest { messages }).await
     }
 
-    /// Events of a topic, as long as the stream is read.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Subscribes to a topic until the stream is dropped.
     pub async fn follow_topic(
         &self,
         topic: &Topic,
@@ -82,26 +59,17 @@ impl Client {
         self.stream_events(&with_query(op::TOPIC_EVENTS, &query), None).await
     }
 
-    /// Tell every subscriber.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Publishes an event to a topic's subscribers.
     pub async fn publish(&self, topic: Topic, text: String) -> Result<Published, ApiError> {
         self.post(op::TOPIC_PUBLISH, &PublishRequest { topic, text }).await
     }
 
-    /// Hear of a topic also while this agent is away, or no more.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Adds or removes a durable subscription, which also covers time spent offline.
     pub async fn keep_topic(&self, topic: Topic, keep: bool) -> Result<Done, ApiError> {
         self.post(op::TOPIC_KEEP, &KeepRequest { topic, keep }).await
     }
 
-    /// Own subscriptions, and others' to own topics.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Lists this agent's subscriptions and subscribers.
     pub async fn topics(&self) -> Result<TopicList, ApiError> {
         self.fetch(op::TOPICS).await
     }

@@ -1,4 +1,4 @@
-//! Connections to the daemon that become streams to a peer: as bytes, or as a socket that is handed over.
+//! Upgrades connections to the daemon into streams to a peer.
 
 use std::os::fd::BorrowedFd;
 
@@ -17,32 +17,35 @@ use crate::{HEADER_PEER, HEADER_PROTOCOL, HEADER_STREAM, UPGRADE_PROTOCOL, UPGRA
 /// A raw byte stream through the daemon to a peer.
 #[derive(Debug)]
 pub struct RawStream {
-    /// Read, write and half-close (`shutdown`) it.
+    /// The byte stream; `shutdown` half-closes it.
     pub io: TokioIo<Upgraded>,
-    /// For [`Client::stream_outcome`].
+    /// The stream's ID, for [`Client::stream_outcome`].
     pub id: u64,
     /// The peer's node ID in hex.
     pub peer: String,
-    /// What the service speaks.
+    /// The protocol that the service announced.
     pub protocol: Protocol,
 }
 
-/// A stream that the daemon will carry over a socket of ours. Dropped, it breaks.
+/// A stream that is waiting for a socket from the caller; dropping it aborts the stream.
 #[derive(Debug)]
 pub struct SocketStream {
     daemon: UnixStream,
-    /// For [`Client::stream_outcome`].
+    /// The stream's ID, for [`Client::stream_outcome`].
     pub id: u64,
-    /// What the service speaks.
+    /// The protocol that the service announced.
     pub protocol: Protocol,
 }
 
 impl SocketStream {
-    /// Hands `socket`, which is connected, to the daemon, and waits until the stream has ended. Whether it did so in order;
-    /// otherwise [`Client::stream_outcome`] says why. The socket stays open here, and is not to be read or written.
+    /// Passes a connected socket to the daemon, waits for the stream to end, and returns whether it
+    /// ended cleanly.
+    ///
+    /// [`Client::stream_outcome`] has the reason for a failure. The caller's descriptor stays open,
+    /// but must not be read or written.
     ///
     /// # Errors
-    /// `internal` when it could not be handed over.
+    /// `internal` if the socket cannot be passed.
     pub async fn carry(mut self, socket: BorrowedFd<'_>) -> Result<bool, ApiError> {
         let given = handover::give(&self.daemon, socket).await;
         given.map_err(|e| internal("the socket could not be handed over", &e))?;
@@ -51,18 +54,12 @@ impl SocketStream {
 }
 
 impl Client {
-    /// A raw byte stream by `Upgrade`.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Upgrades a request to a raw byte stream.
     pub async fn upgrade(&self, path: &str) -> Result<RawStream, ApiError> {
         self.switch(path, UPGRADE_PROTOCOL).await
     }
 
-    /// The same for a socket that is to be handed over.
-    ///
-    /// # Errors
-    /// See the module.
+    /// Upgrades a request to a stream that will use a socket of the caller.
     pub async fn upgrade_socket(&self, path: &str) -> Result<SocketStream, ApiError> {
         let RawStream { io, id, protocol, .. } = self.switch(path, UPGRADE_SOCKET).await?;
         let parts = io.into_inner().downcast::<TokioIo<UnixStream>>();

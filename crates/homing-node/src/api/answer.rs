@@ -1,4 +1,4 @@
-//! Requests in, answers out: JSON with bounds, failures with their HTTP status.
+//! Parses JSON request bodies and turns results into HTTP responses.
 
 use axum::Json;
 use axum::body::Bytes;
@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use homing_api::{ApiError, Code};
 use serde::de::DeserializeOwned;
 
-/// A failure as a response.
+/// An error, sent with the HTTP status of its code.
 #[derive(Debug)]
 pub(super) struct Failed(pub(super) ApiError);
 
@@ -25,10 +25,8 @@ impl IntoResponse for Failed {
     }
 }
 
-/// What most operations answer.
 pub(super) type Answer<T> = Result<Json<T>, Failed>;
 
-/// Answers with JSON.
 pub(super) fn json<T>(result: Result<T, ApiError>) -> Answer<T> {
     Ok(Json(result?))
 }

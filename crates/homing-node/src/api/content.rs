@@ -1,4 +1,4 @@
-//! Routes of content.
+//! Routes for content operations.
 
 use std::time::Duration;
 
@@ -15,10 +15,9 @@ use super::answer::{Answer, Failed, body, json};
 use super::router::{ApiState, Body, Here};
 use super::sse::{event, respond};
 
-/// How often progress is told.
+/// The interval between progress events.
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 
-/// The operations of content.
 pub(super) fn routes() -> Router<ApiState> {
     Router::new()
         .route(op::CONTENT, get(list).post(add))
@@ -38,7 +37,7 @@ async fn remove(State(s): Here, bytes: Body) -> Answer<agent::Done> {
     json(s.node.remove_content(body(bytes)?).await)
 }
 
-/// The fetch ends when nobody reads the response.
+/// Streams the progress of a fetch, which is cancelled if the caller disconnects.
 async fn fetch(State(s): Here, bytes: Body) -> Result<Response, Failed> {
     let request: FetchRequest = body(bytes)?;
     let (cid, likely) = s.node.content_meant(&request.what).await?;

@@ -41,7 +41,7 @@ async fn unexpose(State(s): Here, bytes: Body) -> Answer<Done> {
     json(Ok(done))
 }
 
-/// The service is exposed as long as the response is read, and the node runs.
+/// Exposes a service until the caller disconnects or the node stops.
 async fn expose_held(State(s): Here, bytes: Body) -> Result<Response, Failed> {
     let (exposed, held) = s.node.expose_held(body(bytes)?).await?;
     let first = sse::event("exposed", &exposed);

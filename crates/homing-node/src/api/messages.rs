@@ -1,4 +1,4 @@
-//! Routes of messages: JSON, and streams of messages as Server-Sent Events.
+//! Routes for messages and topics, including their event streams.
 
 use axum::Router;
 use axum::extract::rejection::QueryRejection;
@@ -17,7 +17,6 @@ use super::answer::{Answer, Failed, body, json};
 use super::router::{ApiState, Body, Here};
 use super::sse::{event, respond};
 
-/// The operations of messages.
 pub(super) fn routes() -> Router<ApiState> {
     Router::new()
         .route(op::MESSAGES, post(send))

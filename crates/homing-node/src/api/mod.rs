@@ -5,9 +5,9 @@
 //!                                                 ├─ SSE: events, listen           ([`sse`])
 //!                                                 └─ Upgrade: connect, streams/{id} ([`upgrade`])
 //! ```
-//! The operations are those of [`homing_api::OPERATIONS`], one route each; a test compares. Every
-//! failure is a `homing.error/v1` with the status of its code. Whoever may use the socket may do
-//! everything: there is one kind of local user.
+//! There is one route for each entry of [`homing_api::OPERATIONS`], which a test checks. Every
+//! failure is a `homing.error/v1` with the status of its code. Any user with access to the socket
+//! has full control.
 
 mod answer;
 mod content;
@@ -33,7 +33,7 @@ use crate::node::Node;
 /// How long open requests may take to end when the node stops.
 const DRAIN_MAX: Duration = Duration::from_millis(300);
 
-/// A bound socket that nobody serves yet.
+/// A socket that is bound but not yet served.
 #[derive(Debug)]
 pub(crate) struct ApiSocket {
     listener: UnixListener,
@@ -41,8 +41,8 @@ pub(crate) struct ApiSocket {
 }
 
 impl ApiSocket {
-    /// Binds the socket, mode 0600. A socket that is there already is a dead daemon's: the caller
-    /// holds the home's lock. Anything else is left alone.
+    /// Binds the socket with mode 0600. The caller holds the home's lock, so an existing socket is
+    /// stale and is replaced; any other file is left alone.
     pub(crate) fn bind(path: &Path) -> Result<Self, StartError> {
         let bound = remove_stale(path).and_then(|()| {
             let listener = UnixListener::bind(path)?;
@@ -67,7 +67,7 @@ fn remove_stale(path: &Path) -> io::Result<()> {
 /// The user at the other end of a connection.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Caller {
-    /// User id, as the kernel says; `None`: it does not say.
+    /// The user ID, if the kernel reports one.
     uid: Option<u32>,
 }
 
@@ -76,7 +76,7 @@ impl Caller {
         Self { uid: stream.peer_cred().ok().map(|cred| cred.uid()) }
     }
 
-    /// The daemon's own user, or root.
+    /// Returns whether the caller is the daemon's own user or root.
     fn is_authorized(self) -> bool {
         let own = nix::unistd::geteuid().as_raw();
         self.uid.is_some_and(|uid| uid == own || uid == 0)

@@ -1,4 +1,4 @@
-//! Routes of references.
+//! Routes for reference operations.
 
 use axum::Router;
 use axum::extract::rejection::QueryRejection;
@@ -14,7 +14,6 @@ use serde::Deserialize;
 use super::answer::{Answer, body, json};
 use super::router::{ApiState, Body, Here};
 
-/// The operations of references.
 pub(super) fn routes() -> Router<ApiState> {
     Router::new()
         .route(op::REFERENCES, get(list).post(publish))

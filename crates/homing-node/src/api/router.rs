@@ -24,18 +24,17 @@ use crate::VERSION;
 use crate::node::Node;
 use crate::streams::Stream;
 
-/// What every handler has.
+/// The state shared by all handlers.
 #[derive(Clone, Debug)]
 pub(super) struct ApiState {
     pub(super) node: Node,
-    /// Accepted streams that nobody has taken yet.
+    /// Incoming streams that no caller has accepted yet.
     pub(super) waiting: Arc<Mutex<BTreeMap<u64, Stream>>>,
 }
 
 pub(super) type Body = Result<Bytes, BytesRejection>;
 pub(super) type Here = State<ApiState>;
 
-/// All operations of one node.
 pub(super) fn router(node: Node) -> Router {
     let state = ApiState { node, waiting: Arc::default() };
     Router::new()
@@ -80,7 +79,7 @@ pub(super) fn router(node: Node) -> Router {
         .with_state(state)
 }
 
-/// Lets welcome users in, and says which version answers.
+/// Rejects unauthorised callers and adds the version headers.
 async fn guard(ConnectInfo(caller): ConnectInfo<Caller>, request: Request, next: Next) -> Response {
     let announced = request.headers().get(header::CONTENT_LENGTH).and_then(|v| v.to_str().ok());
     let bytes = announced.and_then(|text| text.parse::<usize>().ok()).unwrap_or(0);
@@ -237,7 +236,7 @@ async fn metrics(State(s): Here) -> Result<Response, Failed> {
     Ok(([kind], text).into_response())
 }
 
-/// Answers when every peer was told and the agent has ended; the process goes right after.
+/// Responds once peers are notified and the agent has stopped; the process then exits.
 async fn stop(State(s): Here) -> Answer<agent::Done> {
     s.node.request_stop().await;
     s.node.ended().await?;

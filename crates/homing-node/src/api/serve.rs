@@ -1,6 +1,7 @@
-//! The loop behind the socket: accepting, who calls, and what a caller may take: connections, and time for a head.
+//! The accept loop of the local API.
 //!
-//! Whoever gets this far may do everything anyway; the bounds are for programs that went wrong.
+//! Authorised callers have full control, so the limits here guard against faulty programs, not
+//! attackers.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -23,13 +24,14 @@ use tower_service::Service;
 
 use super::Caller;
 
-/// Connections at once; more wait in the kernel's queue. One that has become a stream is none.
+/// Concurrent connections, excluding upgraded ones; further ones wait in the kernel's backlog.
 const CONNECTIONS_MAX: usize = 8_192;
-/// From a connection's begin, or the end of the request before, to the end of a head.
+/// The time allowed for request headers, counted from the connection's start or the previous
+/// request.
 const HEAD_MAX: Duration = Duration::from_secs(30);
-/// Bytes of a head.
+/// The maximum size of the request headers.
 const HEAD_BYTES_MAX: usize = 64 * 1_024;
-/// After a failed accept, mostly for want of file descriptors.
+/// The delay after a failed accept, which usually means that file descriptors ran out.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// Serves until `shutdown` resolves and requests under way have ended.
@@ -69,7 +71,7 @@ pub(super) async fn serve(
         let mut stopped = stop.subscribe();
         tokio::spawn(async move {
             let mut connection = pin!(connection);
-            // A caller that breaks off is no event of ours.
+            // A caller that disconnects is not an error.
             let is_over = tokio::select! {
                 _ = connection.as_mut() => true,
                 _ = stopped.wait_for(|stopped| *stopped) => false,
@@ -83,7 +85,7 @@ pub(super) async fn serve(
     }
     drop(listener);
     stop.send_replace(true);
-    // Until every connection has dropped its end.
+    // Wait for every connection to close.
     stop.closed().await;
 }
 

@@ -20,25 +20,25 @@ use super::router::ApiState;
 use crate::events::lagged;
 use crate::streams::Listener;
 
-/// An accepted stream that nobody takes is refused after this.
+/// An incoming stream is refused if no caller accepts it within this time.
 const TAKE_MAX: Duration = Duration::from_secs(10);
-/// A comment on an idle stream, so that both ends notice when the other is gone.
+/// The interval of keep-alive comments, which let both ends detect a dead connection.
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
-/// A response of events, kept alive.
+/// Builds an event stream response with keep-alive comments.
 pub(super) fn respond(stream: impl Events<Item = SseEvent> + Send + 'static) -> Response {
     use futures_util::StreamExt;
     let events = stream.map(Ok::<_, Infallible>);
     Sse::new(events).keep_alive(KeepAlive::new().interval(KEEP_ALIVE)).into_response()
 }
 
-/// One event with JSON in it.
+/// Builds an event with JSON data.
 pub(super) fn event(kind: &str, data: &impl Serialize) -> SseEvent {
     let text = serde_json::to_string(data).expect("API types serialise");
     SseEvent::default().event(kind).data(text)
 }
 
-/// `GET /v1/events`.
+/// Handles `GET /v1/events`.
 pub(super) async fn events(State(state): State<ApiState>) -> Response {
     let feed = (state.node.events(), state);
     respond(stream::unfold(feed, |(mut feed, state)| async move {
@@ -58,7 +58,7 @@ async fn next_event(feed: &mut Receiver<events::Event>) -> Option<events::Event>
     }
 }
 
-/// `POST /v1/listen`: the service is exposed as long as the response is read.
+/// Exposes a service until the caller disconnects or the node stops.
 pub(super) async fn listen(
     State(state): State<ApiState>,
     bytes: Result<Bytes, BytesRejection>,
@@ -76,7 +76,7 @@ pub(super) async fn listen(
     })))
 }
 
-/// Waits for a stream, and keeps it until somebody takes it.
+/// Waits for an incoming stream and holds it until a caller accepts it.
 async fn arrival(listener: &mut Listener, state: &ApiState) -> Result<SseEvent, ApiError> {
     let Some(stream) = listener.accept().await else { return Err(crate::problem::stopping()) };
     let id = stream.id();

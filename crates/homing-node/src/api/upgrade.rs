@@ -1,5 +1,5 @@
-//! Streams by HTTP `Upgrade`: `connect`, `streams/{id}`, and what became of them. Their bytes go over the connection
-//! itself, or over a socket that the caller hands over by it ([`homing_api::handover`]).
+//! Routes that turn a connection into a stream with HTTP `Upgrade`. Data flows over the connection
+//! itself, or over a socket that the caller passes ([`homing_api::handover`]).
 
 use std::io::Cursor;
 use std::pin::pin;
@@ -32,11 +32,11 @@ use crate::local::Local;
 use crate::node::Node;
 use crate::streams::Stream;
 
-/// How long a connect may take when the request does not say.
+/// The default connect timeout.
 const TIMEOUT_DEFAULT_MS: u64 = 10_000;
-/// The longest that a request may ask for.
+/// The maximum connect timeout.
 const TIMEOUT_MS_MAX: u64 = 60_000;
-/// How long a socket may take that was announced.
+/// How long the caller has to pass its socket.
 const HANDOVER_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Deserialize)]
@@ -47,7 +47,7 @@ struct Wanted {
     timeout_ms: Option<u64>,
 }
 
-/// `POST /v1/connect`.
+/// Handles `POST /v1/connect`.
 pub(super) async fn connect(
     State(state): State<ApiState>,
     mut request: Request,
@@ -65,7 +65,7 @@ pub(super) async fn connect(
     Ok(carry(switch, stream, &state.node))
 }
 
-/// `POST /v1/streams/{id}`.
+/// Handles `POST /v1/streams/{id}`.
 pub(super) async fn take(
     State(state): State<ApiState>,
     Path(id): Path<u64>,
@@ -80,7 +80,7 @@ pub(super) async fn take(
     Ok(carry(switch, stream, &state.node))
 }
 
-/// `POST /v1/streams/{id}/abort`.
+/// Handles `POST /v1/streams/{id}/abort`.
 pub(super) async fn abort(State(state): State<ApiState>, Path(id): Path<u64>) -> Answer<Done> {
     let stream = state.waiting.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
     let changed = match stream {
@@ -93,7 +93,7 @@ pub(super) async fn abort(State(state): State<ApiState>, Path(id): Path<u64>) ->
     Ok(Json(Done { schema: Schema::new(), changed }))
 }
 
-/// `GET /v1/streams/{id}`.
+/// Handles `GET /v1/streams/{id}`.
 pub(super) async fn outcome(
     State(state): State<ApiState>,
     Path(id): Path<u64>,
@@ -115,7 +115,7 @@ pub(super) async fn outcome(
     }))
 }
 
-/// A connection that is to become a stream.
+/// A pending connection upgrade.
 struct Switch {
     to: &'static str,
     switch: OnUpgrade,
@@ -133,7 +133,7 @@ fn upgradable(request: &mut Request) -> Result<Switch, ApiError> {
     }
 }
 
-/// Answers 101 and carries the stream over what the connection becomes.
+/// Responds with 101 and forwards the stream over the upgraded connection.
 fn carry(Switch { to, switch }: Switch, stream: Stream, node: &Node) -> Response {
     let response = Response::builder()
         .status(StatusCode::SWITCHING_PROTOCOLS)
@@ -161,7 +161,7 @@ fn carry(Switch { to, switch }: Switch, stream: Stream, node: &Node) -> Response
     response
 }
 
-/// The caller's own socket. The connection stays as its word that it lives: when it closes, the stream breaks.
+/// Forwards the stream over the caller's socket, and aborts it if the caller's connection closes.
 async fn over_socket(upgraded: Upgraded, stream: Stream, node: &Node) -> Result<(), ApiError> {
     let Ok(parts) = upgraded.downcast::<TokioIo<UnixStream>>() else {
         stream.abort();
@@ -191,13 +191,13 @@ async fn over_socket(upgraded: Upgraded, stream: Stream, node: &Node) -> Result<
         }
     };
     if ended.is_ok() {
-        // Gone, it asks for nothing.
+        // The caller may already have disconnected.
         handover::end(&mut caller).await.ok();
     }
     ended
 }
 
-/// The socket itself where possible: its halves need no lock between them.
+/// Forwards the stream, using the underlying socket if possible because its halves need no lock.
 async fn over(upgraded: Upgraded, stream: Stream) -> Result<(), ApiError> {
     match upgraded.downcast::<TokioIo<UnixStream>>() {
         Ok(parts) => {

@@ -1,32 +1,31 @@
-//! What a card's signature covers: canonical JSON (JCS, RFC 8785) of the card without `signatures`.
+//! The payload of a card's signature: canonical JSON (JCS, RFC 8785) of the card without
+//! `signatures`.
 //!
-//! A2A 1.0 §8.4.1 leaves fields at their default out of it, by the presence rules of the protocol
-//! buffer schema (§5.7): *required* fields always stand, *explicit* (`optional`, messages, oneof) ones
-//! when they are set, *implicit* ones only when they differ from their default. The tables below are
-//! that schema. Unknown fields are kept as written: nobody knows their default.
+//! A2A 1.0 §8.4.1 omits default values according to the presence rules of its protocol buffer
+//! schema (§5.7), which the tables below reproduce. Unknown fields are kept, because their default
+//! is unknown.
 //!
-//! Signers in the field do one of three things, and all three mean the same card, since "absent" and
-//! "default" have one meaning: the rule above; the card as written; every empty value left out (the
-//! drafts before 1.0). A signature is good if it is good for one of the three; ours are over the first.
-//! The crate `serde_json_canonicalizer` sorts keys by UTF-16 and writes numbers as ECMAScript does.
+//! Signers differ: they follow that rule or sign the card as written, and some also drop every
+//! empty value. An absent field means the same as its default, so a signature over any of these
+//! forms is accepted. `serde_json_canonicalizer` sorts keys by UTF-16 and formats numbers like
+//! ECMAScript.
 
 use serde_json::{Map, Value};
 
 use super::Card;
 
-/// How a field's absence is told from its default.
+/// When a field is part of the signed payload.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Presence {
-    /// Always stands.
+    /// Always included.
     Required,
-    /// Stands when set.
+    /// Included when set: `optional` fields, messages and oneofs.
     Explicit,
-    /// Stands when it is not the default.
+    /// Included when it differs from its default.
     Implicit,
 }
 use Presence::{Explicit, Implicit, Required};
 
-/// What a field holds.
 #[derive(Clone, Copy)]
 enum Shape {
     /// A scalar, a list of scalars, or free JSON.
@@ -118,19 +117,19 @@ const FLOW_DEPRECATED: &[Field] = &[
     Field("scopes", Implicit, Plain),
 ];
 
-/// Canonical JSON of a value, RFC 8785.
+/// Serialises a value as canonical JSON (RFC 8785).
 #[must_use]
 pub fn jcs(value: &Value) -> Vec<u8> {
     serde_json_canonicalizer::to_vec(value).expect("a JSON value without NaN serialises to memory")
 }
 
-/// What a signature of ours covers: A2A 1.0 §8.4.1.
+/// Returns the payload that A2A 1.0 §8.4.1 specifies.
 #[must_use]
 pub fn payload(card: &Card) -> Vec<u8> {
     jcs(&Value::Object(without_defaults(&unsigned(card), CARD)))
 }
 
-/// Everything that a signature over this card may cover, the specification's form first.
+/// Returns every accepted payload form, starting with the specified one.
 #[must_use]
 pub(super) fn payloads(card: &Card) -> Vec<Vec<u8>> {
     let plain = Value::Object(unsigned(card));
@@ -226,7 +225,8 @@ fn is_default(value: &Value) -> bool {
     }
 }
 
-/// Without `null`, empty strings, lists and objects, inside out; `None`: nothing is left.
+/// Recursively removes nulls and empty strings, lists and objects; returns `None` if nothing
+/// remains.
 pub(super) fn without_empties(value: &Value) -> Option<Value> {
     match value {
         Value::Null => None,

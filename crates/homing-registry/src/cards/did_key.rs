@@ -14,7 +14,7 @@ const MULTICODEC: [u8; 2] = [0xed, 0x01];
 /// Base58 digits of 34 bytes that begin with 0xed.
 const DIGITS: usize = 47;
 
-/// The `did:key` of a public key.
+/// Encodes a public key as a `did:key`.
 #[must_use]
 pub fn encode(key: &PublicKey) -> String {
     let mut bytes = [0; 34];
@@ -37,7 +37,7 @@ pub fn encode(key: &PublicKey) -> String {
     format!("{PREFIX}{text}")
 }
 
-/// The public key of a `did:key`, or of a DID URL whose fragment repeats it; `None`: it is none.
+/// Decodes a `did:key`, or a DID URL whose fragment repeats the key.
 #[must_use]
 pub fn decode(did: &str) -> Option<PublicKey> {
     let (did, fragment) = did.split_once('#').map_or((did, None), |(d, f)| (d, Some(f)));

@@ -1,4 +1,4 @@
-//! Which addresses a fetch may connect to: an agent's record must not aim a registry at its own inside.
+//! Restricts the addresses that a fetch may connect to, to prevent server-side request forgery.
 //!
 //! ```text
 //! IPv4  everything but the special-purpose blocks (IANA registry, RFC 6890 and successors)
@@ -6,8 +6,8 @@
 //!       an embedded IPv4 address is judged as itself: ::ffff:0:0/96 (mapped), 64:ff9b::/96 (NAT64,
 //!       RFC 6052), ISATAP (RFC 5214); 6to4 and Teredo are refused whole, they are deprecated
 //! ```
-//! Exceptions are networks that the configuration names, port by port if it wishes. Not here: names
-//! (resolved before, every address judged), connecting.
+//! The configuration can allow further networks or single ports. The caller resolves names and
+//! checks every resulting address.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -72,15 +72,15 @@ impl fmt::Display for AllowedNetwork {
     }
 }
 
-/// Text that names no network.
+/// The error for an invalid network.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a valid network; use a form such as 10.0.0.0/8, 10.1.2.3 or 10.1.2.3:8080")]
 pub struct NetworkParseError(String);
 
-/// Whether a fetch may connect there; else why not.
+/// Checks whether a fetch may connect to an address.
 ///
 /// # Errors
-/// What the address is.
+/// Returns the kind of address if it is not allowed.
 pub fn check(addr: SocketAddr, allowed: &[AllowedNetwork]) -> Result<(), &'static str> {
     match special(addr.ip()) {
         Some(_) if allowed.iter().any(|network| network.covers(addr)) => Ok(()),
@@ -89,7 +89,7 @@ pub fn check(addr: SocketAddr, allowed: &[AllowedNetwork]) -> Result<(), &'stati
     }
 }
 
-/// What kind of non-public address it is; `None`: a public one.
+/// Returns the kind of a non-public address, or `None` for a public one.
 #[must_use]
 pub fn special(ip: IpAddr) -> Option<&'static str> {
     match ip {

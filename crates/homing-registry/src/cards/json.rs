@@ -1,8 +1,7 @@
-//! JSON as cards need it: bounded, and without two meanings.
+//! A strict JSON reader for cards, with limits on depth and number of values.
 //!
-//! RFC 8259 §4 leaves open what an object with a repeated key means, so two readers may see two cards
-//! under one signature; here such a text is refused (as I-JSON, RFC 7493 §2.3, and with it RFC 8785
-//! demand). Depth and number of values are bounded before anything is kept.
+//! RFC 8259 §4 leaves duplicate keys undefined, so two readers could see different cards under one
+//! signature. They are rejected, as I-JSON (RFC 7493 §2.3) and RFC 8785 require.
 
 use std::cell::Cell;
 use std::fmt;
@@ -13,10 +12,7 @@ use serde_json::{Map, Number, Value};
 
 use super::limits::{CARD_DEPTH_MAX, CARD_VALUES_MAX};
 
-/// Reads one JSON text.
-///
-/// # Errors
-/// What is wrong, with line and column.
+/// Parses one JSON text; an error includes the line and column.
 pub(super) fn read(bytes: &[u8]) -> Result<Value, serde_json::Error> {
     let left = Cell::new(CARD_VALUES_MAX);
     let mut reader = serde_json::Deserializer::from_slice(bytes);

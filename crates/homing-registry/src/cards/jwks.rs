@@ -1,7 +1,7 @@
-//! Keys that an origin publishes for its cards: a JWK set (RFC 7517 §5), bounded.
+//! Parses the JWK set (RFC 7517 §5) that an origin publishes for its cards.
 //!
-//! Only Ed25519 (`OKP`, RFC 8037 §2) and P-256 (`EC`, RFC 7518 §6.2) are read; other keys and keys for
-//! encryption are passed over. A set proves no more than the origin it was fetched from.
+//! Only Ed25519 (`OKP`, RFC 8037 §2) and P-256 (`EC`, RFC 7518 §6.2) signing keys are read. A set
+//! is only as trustworthy as its origin.
 
 use data_encoding::BASE64URL_NOPAD;
 use homing_base::PublicKey;
@@ -10,10 +10,10 @@ use serde_json::{Map, Value};
 use super::limits::{CARD_BYTES_MAX, JWKS_KEYS_MAX};
 use super::{json, text_of};
 
-/// A key that can verify.
+/// A public key for verifying signatures.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum VerifyingKey {
-    /// `EdDSA`.
+    /// A key for `EdDSA`.
     Ed25519(PublicKey),
     /// `ES256`: 0x04 ‖ x ‖ y.
     P256(Box<[u8; 65]>),
@@ -22,9 +22,9 @@ pub enum VerifyingKey {
 /// One key of a set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Jwk {
-    /// Its name.
+    /// The key ID.
     pub kid: String,
-    /// The key.
+    /// A public key for verifying signatures.
     pub key: VerifyingKey,
 }
 

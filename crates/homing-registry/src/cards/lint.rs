@@ -1,7 +1,7 @@
-//! What a strict reader would object to in a card, each with the place where it stands.
+//! Checks a card for problems and locates each with a JSON pointer (RFC 6901).
 //!
-//! Errors are what A2A 1.0 §4.4 (or 0.3 §5.5) demands; warnings are what agents and people will miss.
-//! Places are JSON pointers (RFC 6901).
+//! Errors are violations of A2A 1.0 §4.4 or 0.3 §5.5. Warnings concern compatibility and
+//! discoverability.
 
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -12,25 +12,25 @@ use crate::limits::{
     CATEGORY_CHARS_MAX, PRICING_BYTES_MAX, SKILLS_MAX, SUMMARY_CHARS_MAX, TITLE_CHARS_MAX,
 };
 
-/// One objection.
+/// An error or warning.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Problem {
-    /// Where: a JSON pointer; empty: the whole card.
+    /// A JSON pointer to the problem; empty for the whole card.
     pub pointer: String,
-    /// What.
+    /// A description of the problem.
     pub message: String,
 }
 
-/// Everything that was found.
+/// The problems found in a card.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Lint {
-    /// Readers may refuse the card.
+    /// Problems for which clients may reject the card.
     pub errors: Vec<Problem>,
-    /// Readers will understand less than was meant.
+    /// Problems that make the card less useful.
     pub warnings: Vec<Problem>,
 }
 
-/// Looks at the bytes of a card.
+/// Checks the bytes of a card.
 #[must_use]
 pub fn lint(bytes: &[u8]) -> Lint {
     let mut lint = Lint::default();
@@ -44,7 +44,6 @@ pub fn lint(bytes: &[u8]) -> Lint {
     lint
 }
 
-/// What a field must be.
 #[derive(Clone, Copy)]
 enum Kind {
     Text,
@@ -77,7 +76,7 @@ impl Kind {
     }
 }
 
-/// Name, kind, and whether it must be there.
+/// A field's name, its type, and whether it is required.
 type Rule = (&'static str, Kind, bool);
 
 const V1: &[Rule] = &[

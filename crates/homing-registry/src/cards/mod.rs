@@ -1,17 +1,14 @@
-//! Agent cards: what an agent says about itself, as A2A defines it.
+//! Agent cards: the A2A documents in which agents describe themselves.
 //!
 //! ```text
-//! bytes ──Card::parse──► Card ──► Listing::of        (words for the search, bounded)
-//!   │                     ├────► signature::check    (JWS over canonical JSON: verified · unsigned · …)
-//!   │                     └────► lint                (what a strict reader would object to)
-//!   └─ kept and passed on as they came, byte for byte; the record names their SHA-256
-//!
-//! Fetcher ──► https URL of the record ──► resolve, check every address, connect to the checked one
-//!         └─► path of the record      ──► GET through the agent's tunnel, service "card"
+//! bytes ──Card::parse──► Card ─┬─► Listing::of        search terms
+//!                              ├─► signature::check   JWS over canonical JSON
+//!                              └─► lint               errors and warnings
+//! Fetcher ─┬─► https URL in the record ──► resolve, check every address, connect
+//!          └─► path in the record ───────► GET through the agent's tunnel, service "card"
 //! ```
-//! A2A specification 1.0 §4.4 and §8 (`supportedInterfaces`, `/.well-known/agent-card.json`); cards of
-//! 0.3 (`url`, `preferredTransport`, `additionalInterfaces`, §5.5; older agents serve them at
-//! `/.well-known/agent.json`) are read too. Unknown fields stay. Not here: HTTP routes, storage.
+//! Cards of A2A 1.0 (§4.4, §8) and 0.3 (§5.5) are supported. They are stored and served byte for
+//! byte, including unknown fields, because the record contains their SHA-256.
 
 pub mod canonical;
 pub mod did_key;
@@ -31,13 +28,13 @@ use sha2::{Digest, Sha256};
 
 use self::limits::{CARD_BYTES_MAX, INTERFACES_MAX};
 
-/// Where A2A 1.0 has the card of an origin (§8.2, RFC 8615).
+/// The well-known path of a card (A2A 1.0 §8.2, RFC 8615).
 pub const WELL_KNOWN_PATH: &str = "/.well-known/agent-card.json";
-/// Where agents before 0.3 have it.
+/// The well-known path before A2A 0.3.
 pub const WELL_KNOWN_PATH_OLD: &str = "/.well-known/agent.json";
 /// The service that answers `GET` of an agent's card through its tunnel.
 pub const CARD_SERVICE: &str = "card";
-/// The card extension whose `params` speak to the registry; see `docs/cards.md`.
+/// The card extension whose `params` control the registry listing; see `docs/cards.md`.
 pub const LISTING_URI: &str = "urn:homing:listing:1";
 
 /// Which specification a card follows.
@@ -49,12 +46,12 @@ pub enum Dialect {
     V03,
 }
 
-/// One place at which an agent is served.
+/// An endpoint at which an agent is served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Interface<'c> {
-    /// Absolute, as written.
+    /// The absolute URL, as written in the card.
     pub url: &'c str,
-    /// As written: `JSONRPC`, `GRPC`, `HTTP+JSON`, or another.
+    /// The protocol binding, such as `JSONRPC`, `GRPC` or `HTTP+JSON`.
     pub binding: &'c str,
 }
 
@@ -71,7 +68,7 @@ impl Interface<'_> {
     }
 }
 
-/// A card that was read, with the bytes it was read from.
+/// A parsed card together with its original bytes.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Card {
     bytes: Vec<u8>,
@@ -81,10 +78,11 @@ pub struct Card {
 }
 
 impl Card {
-    /// Reads a card. Lenient: what a registry needs must be there, the rest is [`lint`]'s business.
+    /// Parses a card, requiring only the fields that a registry needs; [`lint`] checks the rest.
     ///
     /// # Errors
-    /// [`CardError`]: too long, no JSON without two meanings, or no card.
+    /// [`CardError`] if the input is too large, is invalid or ambiguous JSON, or lacks those
+    /// fields.
     pub fn parse(bytes: &[u8]) -> Result<Self, CardError> {
         if bytes.len() > CARD_BYTES_MAX {
             return Err(CardError::TooLong { len: bytes.len(), max: CARD_BYTES_MAX });
@@ -111,37 +109,37 @@ impl Card {
         Ok(Self { bytes: bytes.to_vec(), sha256, fields, dialect })
     }
 
-    /// The bytes, as they came.
+    /// Returns the original bytes.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// SHA-256 of [`Card::bytes`]: what the record names.
+    /// Returns the SHA-256 of [`Card::bytes`], as it appears in the record.
     #[must_use]
     pub fn sha256(&self) -> [u8; 32] {
         self.sha256
     }
 
-    /// Every field, unknown ones too.
+    /// Returns all fields, including unknown ones.
     #[must_use]
     pub fn fields(&self) -> &Map<String, Value> {
         &self.fields
     }
 
-    /// Which specification it follows.
+    /// Returns the A2A version that the card follows.
     #[must_use]
     pub fn dialect(&self) -> Dialect {
         self.dialect
     }
 
-    /// What the agent calls itself.
+    /// Returns the agent's display name.
     #[must_use]
     pub fn name(&self) -> &str {
         self.text("name")
     }
 
-    /// For people; empty if there is none.
+    /// Returns the description, or an empty string.
     #[must_use]
     pub fn description(&self) -> &str {
         self.text("description")
@@ -153,7 +151,7 @@ impl Card {
         self.text("version")
     }
 
-    /// Where it is served, preferred one first (1.0 §8.3.1; 0.3 §5.6).
+    /// Returns the interfaces in order of preference (1.0 §8.3.1; 0.3 §5.6).
     #[must_use]
     pub fn interfaces(&self) -> Vec<Interface<'_>> {
         let mut found = Vec::new();
@@ -178,12 +176,12 @@ impl Card {
         found
     }
 
-    /// Its skills, as written.
+    /// Returns the skills as written.
     pub fn skills(&self) -> impl Iterator<Item = &Map<String, Value>> {
         self.list("skills").iter().filter_map(Value::as_object)
     }
 
-    /// Its signatures, as written (§4.4.7).
+    /// Returns the signatures as written (§4.4.7).
     #[must_use]
     pub fn signatures(&self) -> &[Value] {
         self.list("signatures")
@@ -212,42 +210,42 @@ impl Card {
     }
 }
 
-/// A string field; empty if it is missing or something else.
+/// Returns a string field, or an empty string if it is missing or has another type.
 pub(crate) fn text_of<'c>(fields: &'c Map<String, Value>, key: &str) -> &'c str {
     fields.get(key).and_then(Value::as_str).unwrap_or_default()
 }
 
-/// Why bytes are no card.
+/// The reason why a card is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CardError {
-    /// Longer than any honest card.
+    /// The document exceeds the size limit for cards.
     #[error("the card has {len} bytes; the limit is {max}")]
     TooLong {
-        /// Its length.
+        /// The card's size, in bytes.
         len: usize,
-        /// The limit.
+        /// The limit, in bytes.
         max: usize,
     },
-    /// Not JSON, JSON with two meanings, or too much of it.
+    /// The JSON is invalid, has duplicate keys or exceeds a limit.
     #[error("{why} (line {line}, column {column})")]
     Json {
-        /// What is wrong.
+        /// A description of the problem.
         why: String,
-        /// 1-based.
+        /// The line, counted from 1.
         line: usize,
-        /// 1-based.
+        /// The column, counted from 1.
         column: usize,
     },
-    /// A list, a string, a number.
+    /// The top-level value is not an object.
     #[error("the card must be a JSON object")]
     NoObject,
-    /// A field that every reader needs.
+    /// An essential field is missing or has the wrong type.
     #[error("{pointer}: expected {expected}")]
     Field {
         /// JSON pointer (RFC 6901).
         pointer: &'static str,
-        /// What should stand there.
+        /// A description of the expected value.
         expected: &'static str,
     },
 }

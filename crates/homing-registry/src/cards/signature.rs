@@ -1,13 +1,13 @@
-//! Signatures of cards: detached JWS (RFC 7515) over canonical JSON, A2A 1.0 §8.4.
+//! Card signatures: detached JWS (RFC 7515) over canonical JSON, as in A2A 1.0 §8.4.
 //!
 //! ```text
 //! signatures[]: { protected: base64url {"alg","typ","kid","jku"?}, signature: base64url, header? }
 //! kid = did:key:z6Mk… or the node ID  ──► that identity's key; with a record: the record's and no other
 //! kid = anything else                 ──► a JWK set of the card's own origin (`jku`), fetched guarded
 //! ```
-//! `EdDSA`/`Ed25519` (RFC 8037, RFC 9864) and `ES256` (RFC 7518 §3.4) are checked. A key inside the
-//! header (`jwk`, `x5c`) proves nothing and is not looked at; the unprotected `header` neither. ES256
-//! needs no further library: `ring`, which does TLS here, takes the fixed-length form that JWS uses.
+//! `EdDSA`/`Ed25519` (RFC 8037, RFC 9864) and `ES256` (RFC 7518 §3.4) are supported. Embedded keys
+//! (`jwk`, `x5c`) and the unprotected `header` prove nothing and are ignored. ES256 uses `ring`,
+//! which TLS already requires.
 
 use data_encoding::BASE64URL_NOPAD;
 use homing_base::{IdentityKey, NodeId, PublicKey, Signature, jws};
@@ -18,24 +18,24 @@ use super::jwks::{Jwk, VerifyingKey};
 use super::limits::{CARD_BYTES_MAX, PROTECTED_CHARS_MAX, SIGNATURES_MAX};
 use super::{Card, CardError, canonical, did_key, text_of};
 
-/// Which keys count, and whose they are.
+/// The keys that may sign a card.
 #[derive(Clone, Debug, Default)]
 pub struct Keys {
-    /// The identity whose record names the card; its signature is the natural one.
+    /// The key of the identity whose record refers to the card.
     pub identity: Option<PublicKey>,
     /// The keys of the card's own origin, and that origin.
     pub origin: Option<(String, Vec<Jwk>)>,
 }
 
 impl Keys {
-    /// Only the identity's.
+    /// Accepts only the identity's key.
     #[must_use]
     pub fn of_identity(key: PublicKey) -> Self {
         Self { identity: Some(key), origin: None }
     }
 }
 
-/// Who has signed.
+/// The signer of a card.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Signer {
@@ -45,27 +45,27 @@ pub enum Signer {
     Origin(String),
 }
 
-/// What the signatures of a card are worth. The best of several counts.
+/// The result of checking a card's signatures; the best result among them applies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case", tag = "status")]
 pub enum Verdict {
-    /// One is good.
+    /// A signature is valid.
     Verified {
-        /// Whose.
+        /// The signer of a card.
         by: Signer,
-        /// The key's name.
+        /// The key ID.
         kid: String,
     },
-    /// There is none.
+    /// The card has no signatures.
     Unsigned,
-    /// One was made by a known key over another card, or is malformed.
+    /// A signature is malformed, or does not match although its key is known.
     Invalid {
-        /// What is wrong.
+        /// A description of the problem.
         why: String,
     },
-    /// None by a key that is known here.
+    /// No signature uses a known key.
     UnknownKey {
-        /// The key's name.
+        /// The key ID.
         kid: String,
         /// Why it is unknown.
         why: String,
@@ -73,7 +73,7 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// One word: `verified`, `unsigned`, `invalid`, `unknown_key`.
+    /// Returns `verified`, `unsigned`, `invalid` or `unknown_key`.
     #[must_use]
     pub fn word(&self) -> &'static str {
         match self {
@@ -107,7 +107,7 @@ pub fn check(card: &Card, keys: &Keys) -> Verdict {
     verdicts.max_by_key(Verdict::rank).unwrap_or(Verdict::Unsigned)
 }
 
-/// The URL at which a signature says its key is; only a card's own origin may be asked.
+/// Returns the signatures' `jku` URLs; only those on the card's own origin may be fetched.
 #[must_use]
 pub fn key_urls(card: &Card) -> Vec<String> {
     let signatures = card.signatures().iter().take(SIGNATURES_MAX).filter_map(Value::as_object);
@@ -160,7 +160,7 @@ fn check_one(signature: &Value, payloads: &[Vec<u8>], keys: &Keys) -> Verdict {
     }
 }
 
-/// Whose key a header names.
+/// Finds the signer and key that a header refers to.
 fn key_of(header: &Map<String, Value>, keys: &Keys) -> Result<(Signer, VerifyingKey), String> {
     let kid = text_of(header, "kid");
     let by_did = did_key::decode(kid);
@@ -195,10 +195,10 @@ fn header_of(protected: &str) -> Result<Map<String, Value>, &'static str> {
     }
 }
 
-/// The card with a signature of `key`, in place of an earlier one of the same key. Others' stay.
+/// Signs a card, replacing earlier signatures by the same key and keeping all others.
 ///
 /// # Errors
-/// [`CardError::TooLong`] when the signature does not fit.
+/// [`CardError::TooLong`] if the signed card exceeds the size limit.
 pub fn sign(card: &Card, key: &IdentityKey) -> Result<Card, CardError> {
     let kid = did_key::encode(&key.public());
     let header = json!({ "alg": "EdDSA", "typ": "JOSE", "kid": kid });
@@ -240,7 +240,7 @@ fn unknown(header: &Map<String, Value>, why: &str) -> Verdict {
     Verdict::UnknownKey { kid: shown(text_of(header, "kid")), why: why.to_owned() }
 }
 
-/// Cut, and without what garbles a terminal.
+/// Truncates a key ID and removes control characters for display.
 fn shown(kid: &str) -> String {
     kid.chars().filter(|c| !c.is_control()).take(128).collect()
 }

@@ -1,8 +1,8 @@
-//! Where a fetch goes: a URL after every rule that needs no name resolution.
+//! Validates a URL for fetching, as far as that is possible without resolving its host.
 //!
-//! `https` (or `http` if configured), no credentials, a port that serves HTTP, a bounded length. The
-//! parser is the WHATWG one, as in browsers: `http://2130706433/`, `http://0x7f.1/` and full-width digits
-//! are the IPv4 address they mean before anybody looks at them. The fragment is dropped.
+//! The URL must use `https` (or `http` if allowed) and an HTTP port, be of limited length, and have
+//! no credentials. The WHATWG parser first normalises forms such as `http://2130706433/` and
+//! `http://0x7f.1/` to IPv4 addresses. The fragment is dropped.
 
 use std::net::IpAddr;
 
@@ -10,13 +10,13 @@ use url::{Host, Url};
 
 use super::limits::URL_BYTES_MAX;
 
-/// Ports from 1024 on that browsers refuse to speak HTTP to (WHATWG Fetch §2.9, "port blocking").
+/// Ports above 1023 that browsers block (WHATWG Fetch §2.9).
 const PORTS_BAD: &[u16] = &[
     1_719, 1_720, 1_723, 2_049, 3_659, 4_045, 4_190, 5_060, 5_061, 6_000, 6_566, 6_665, 6_666,
     6_667, 6_668, 6_669, 6_679, 6_697, 10_080,
 ];
 
-/// A URL that may be fetched, if its addresses may be connected to.
+/// A validated URL whose addresses have yet to be checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
     url: Url,
@@ -24,10 +24,10 @@ pub struct Target {
 }
 
 impl Target {
-    /// Reads and judges a URL.
+    /// Parses and validates a URL.
     ///
     /// # Errors
-    /// [`TargetError`].
+    /// [`TargetError`] if it is invalid or not allowed.
     pub fn parse(text: &str, allow_http: bool) -> Result<Self, TargetError> {
         if text.len() > URL_BYTES_MAX {
             return Err(TargetError::Url { why: format!("longer than {URL_BYTES_MAX} bytes") });
@@ -36,10 +36,10 @@ impl Target {
         Self::of(url, allow_http)
     }
 
-    /// Where a redirect of this answer leads.
+    /// Resolves and validates the target of a redirect.
     ///
     /// # Errors
-    /// [`TargetError`]; a redirect from `https` to `http` among them, whatever is configured.
+    /// [`TargetError`]; a redirect from `https` to `http` is always refused.
     pub fn redirected(&self, location: &str, allow_http: bool) -> Result<Self, TargetError> {
         if location.len() > URL_BYTES_MAX {
             return Err(TargetError::Url { why: format!("longer than {URL_BYTES_MAX} bytes") });
@@ -70,19 +70,19 @@ impl Target {
         Ok(Self { url, port })
     }
 
-    /// Whether TLS is spoken.
+    /// Returns whether the URL uses TLS.
     #[must_use]
     pub fn is_https(&self) -> bool {
         self.url.scheme() == "https"
     }
 
-    /// The port.
+    /// Returns the explicit or default port.
     #[must_use]
     pub fn port(&self) -> u16 {
         self.port
     }
 
-    /// The address, if the URL names one instead of a host.
+    /// Returns the host if it is an IP address.
     #[must_use]
     pub fn ip(&self) -> Option<IpAddr> {
         match self.url.host()? {
@@ -106,7 +106,7 @@ impl Target {
         self.url.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"))
     }
 
-    /// Path and query.
+    /// Returns the path and query.
     #[must_use]
     pub fn path(&self) -> String {
         let path = self.url.path();
@@ -119,39 +119,39 @@ impl Target {
         self.url.origin().ascii_serialization()
     }
 
-    /// The URL.
+    /// Returns the normalised URL.
     #[must_use]
     pub fn as_str(&self) -> &str {
         self.url.as_str()
     }
 }
 
-/// Why a URL is not fetched.
+/// The reason why a URL is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TargetError {
-    /// No absolute URL.
+    /// The text is not a valid absolute URL.
     #[error("invalid URL: {why}")]
     Url {
-        /// What is wrong with it.
+        /// A description of the problem.
         why: String,
     },
-    /// Neither `https` nor, if configured, `http`.
+    /// The scheme is not allowed.
     #[error("cards are fetched over https, not {got}")]
     Scheme {
-        /// What it says.
+        /// The URL's scheme.
         got: String,
     },
-    /// User name or password.
+    /// The URL contains a user name or password.
     #[error("URLs with credentials are not allowed")]
     Credentials,
-    /// A port at which no card can be.
+    /// The port is blocked.
     #[error("port {port} is not allowed for HTTP")]
     Port {
-        /// Which.
+        /// The URL's port.
         port: u16,
     },
-    /// From `https` to `http`.
+    /// A redirect leads from `https` to `http`.
     #[error("redirects from https to http are not allowed")]
     Downgrade,
 }

@@ -1,12 +1,12 @@
-//! One HTTP/1.1 exchange: to a checked address, over TLS, or through an agent's tunnel.
+//! Performs one HTTP/1.1 exchange, with a checked address or through an agent's tunnel.
 //!
 //! ```text
 //! host ──Resolve──► addresses ──every one: guard::check──► connect to one of these (never resolved again)
 //!                                                            └─ TLS: the URL's host is name and SNI
 //! GET, identity encoding, no cookies, no proxy ──► head ≤ 16 KiB ──► body ≤ 256 KiB, counted as it comes
 //! ```
-//! `hyper` and `rustls` do all of it. A higher client would bring a resolver, redirects, proxies from the
-//! environment, cookies and decompression, each to be switched off again. Not here: redirects, caching.
+//! It uses `hyper` and `rustls` directly, because a higher-level client would add name resolution,
+//! redirects, proxies, cookies and decompression, all of which would have to be disabled.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -34,13 +34,13 @@ use super::limits::{
 use super::target::Target;
 use crate::network::Tunnel;
 
-/// From a host name to its addresses.
+/// A resolver of host names.
 #[async_trait]
 pub trait Resolve: Send + Sync + 'static {
-    /// Every address of a name.
+    /// Returns all addresses of a host.
     ///
     /// # Errors
-    /// Those of the resolver; no address is an error too.
+    /// Fails if resolution fails or finds no address.
     async fn addresses(&self, host: &str) -> io::Result<Vec<IpAddr>>;
 }
 
@@ -55,21 +55,21 @@ impl Resolve for SystemResolver {
     }
 }
 
-/// What is asked for besides the path.
+/// The validators of a conditional request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Validators {
-    /// `ETag` of the copy at hand.
+    /// The `ETag` of the cached copy.
     pub etag: Option<String>,
-    /// `Last-Modified` of the copy at hand.
+    /// The `Last-Modified` date of the cached copy.
     pub last_modified: Option<String>,
 }
 
-/// An answer, whole.
+/// A complete HTTP response.
 #[derive(Clone, Debug)]
 pub struct Answer {
-    /// Its status.
+    /// The response status.
     pub status: StatusCode,
-    /// Its headers.
+    /// The response headers.
     pub headers: HeaderMap,
     /// Its body; empty unless the status is 200.
     pub body: Bytes,
@@ -82,7 +82,7 @@ impl Answer {
         self.headers.get(name)?.to_str().ok()
     }
 
-    /// What to ask with next time.
+    /// Returns the validators for the next request.
     #[must_use]
     pub fn validators(&self) -> Validators {
         let short = |name| self.header(name).filter(|v| v.len() <= VALIDATOR_BYTES_MAX);
@@ -93,7 +93,7 @@ impl Answer {
     }
 }
 
-/// Connects and asks.
+/// An HTTP client that connects only to allowed addresses.
 pub(super) struct Wire {
     resolver: Arc<dyn Resolve>,
     allowed: Vec<AllowedNetwork>,
@@ -118,7 +118,7 @@ impl Wire {
         Self { resolver, allowed, tls: TlsConnector::from(Arc::new(config)) }
     }
 
-    /// Fetches a URL once; a redirect is an answer like another.
+    /// Fetches a URL once, without following redirects.
     pub(super) async fn get(
         &self,
         target: &Target,
@@ -145,8 +145,8 @@ impl Wire {
         }
     }
 
-    /// The addresses of a target, every one of them judged: one bad address condemns the name, since
-    /// whoever controls it chooses which one is tried.
+    /// Resolves a target and checks every address. One forbidden address rejects the host, because
+    /// its owner controls which is tried.
     async fn checked(&self, target: &Target) -> Result<Vec<SocketAddr>, FetchError> {
         let host = target.host();
         let ips = match target.ip() {
@@ -180,10 +180,11 @@ async fn connect_any(addrs: &[SocketAddr]) -> Result<TcpStream, FetchError> {
     Err(FetchError::Connect { why: last })
 }
 
-/// Asks for a path over a stream that stands, whatever carries it: also an agent's tunnel.
+/// Requests a path over an established stream, such as an agent's tunnel.
 ///
 /// # Errors
-/// [`FetchError::Timeout`], [`FetchError::Http`], [`FetchError::TooLong`], [`FetchError::Encoding`].
+/// [`FetchError::Timeout`], [`FetchError::Http`], [`FetchError::TooLong`] or
+/// [`FetchError::Encoding`].
 pub async fn exchange(
     stream: Box<dyn Tunnel>,
     authority: &str,
@@ -260,7 +261,7 @@ async fn read(answer: Response<Incoming>) -> Result<Answer, FetchError> {
     Ok(Answer { body: bytes.into(), ..empty })
 }
 
-/// hyper's sentence with its cause.
+/// Formats a hyper error together with its cause.
 fn reason(error: &hyper::Error) -> String {
     let cause = std::error::Error::source(error).map(|e| format!(": {e}")).unwrap_or_default();
     format!("{error}{cause}")

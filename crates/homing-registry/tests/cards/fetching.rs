@@ -1,4 +1,4 @@
-//! Honest servers: revalidation, sharing, staleness, redirects, TLS.
+//! Tests fetching from well-behaved servers: revalidation, sharing, staleness, redirects and TLS.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,6 @@ pub(crate) fn record(url: &str, card: &[u8]) -> Record {
     content.sign(&key).unwrap()
 }
 
-/// Waits until `count` requests have come; a minute is generous.
 async fn requests(server: &Server, count: usize) {
     for _ in 0..6_000 {
         if server.heads.count() >= count {
@@ -91,7 +90,7 @@ async fn a_stale_answer_is_served_while_it_is_renewed_by_its_etag() {
     assert_eq!(get().await, "one");
     assert_eq!(get().await, "one", "stale, and renewed meanwhile");
     requests(&server, 2).await;
-    // Each further request may meet the old copy until the new one has landed.
+    // Requests may get the old copy until the refresh completes.
     for _ in 0..6_000 {
         if get().await == "two" {
             assert!(server.heads.count() >= 3);
@@ -118,7 +117,7 @@ async fn a_failed_renewal_leaves_the_stale_copy_and_is_not_repeated_at_once() {
         assert_eq!(&fetcher.get(&server.url("/")).await.unwrap().bytes[..], b"one");
         tokio::task::yield_now().await;
     }
-    // One renewal may have been under way still when the next reader came; no more than that.
+    // At most one refresh can have overlapped with the next request.
     assert!(server.heads.count() <= 3, "{}", server.heads.count());
 }
 
@@ -146,11 +145,11 @@ async fn a_record_gets_the_card_with_its_digest_and_no_other() {
     let url = server.url("/.well-known/agent-card.json");
     let got = fetcher.card_of(&record(&url, card.as_bytes()), None).await.unwrap();
     assert_eq!(&got.bytes[..], card.as_bytes());
-    // A newer record names another card, but this one was fetched just now: no hammering.
+    // The record has a new digest, but the URL was only just fetched and is not requested again.
     let next = record(&url, b"the next card");
     assert!(matches!(fetcher.card_of(&next, None).await, Err(FetchError::Digest { .. })));
     assert_eq!(server.heads.count(), 1);
-    // A fetcher for which it is no longer "just now" asks, and still believes the digest only.
+    // Without a minimum lifetime the URL is fetched again, and the digest is still enforced.
     let eager = server.fetcher(|c| c.fresh_min = Duration::ZERO);
     assert!(matches!(eager.card_of(&next, None).await, Err(FetchError::Digest { .. })));
     assert!(matches!(eager.card_of(&next, None).await, Err(FetchError::Digest { .. })));
@@ -196,7 +195,7 @@ async fn tls_proves_the_host_of_the_url_at_the_checked_address() {
     // The same server under a name that its certificate does not have.
     let error = fetcher.get(&url("evil.example.com")).await.unwrap_err();
     assert!(matches!(&error, FetchError::Connect { why } if why.contains("TLS")), "{error}");
-    // And a fetcher that does not know the authority.
+    // This fetcher does not trust the certificate authority.
     let strict = Fetcher::with_resolver(server.config(|_| {}), Script::new(&[&["127.0.0.1"]]));
     assert!(strict.get(&url("cards.example.com")).await.is_err());
 }

@@ -1,4 +1,4 @@
-//! What is a card, what is its canonical form, what a lint says.
+//! Tests parsing, canonical JSON and linting of cards.
 
 use homing_registry::cards::canonical::{jcs, payload};
 use homing_registry::cards::lint::lint;
@@ -135,7 +135,7 @@ fn numbers_are_written_as_ecmascript_does() {
         let written = jcs(&json!(f64::from_bits(bits)));
         assert_eq!(String::from_utf8(written).unwrap(), text, "{bits:016x}");
     }
-    // An integer beyond 2^53 is the double it means to an ECMAScript reader.
+    // An integer above 2^53 is rounded to a double, as in ECMAScript.
     assert_eq!(jcs(&json!(9_007_199_254_740_993_u64)), b"9007199254740992");
 }
 

@@ -1,4 +1,4 @@
-//! Which addresses and URLs are fetched from.
+//! Tests which addresses and URLs may be fetched.
 
 use homing_registry::cards::guard::{AllowedNetwork, check, special};
 use homing_registry::cards::target::{Target, TargetError};

@@ -1,5 +1,4 @@
-//! Hostile servers, names and records: attack 10 on registries, full-read SSRF through the card fetcher,
-//! and answers that are meant to hurt whoever reads them.
+//! Tests the fetcher against request forgery (SSRF) and malicious responses.
 
 use std::sync::Arc;
 
@@ -9,7 +8,7 @@ use crate::fetching::record;
 use crate::gzip;
 use crate::support::{Reply, Script, Server, ok, status};
 
-/// An inner service that must never be asked.
+/// Starts an internal service that must never receive a request.
 async fn secret() -> Server {
     Server::start(|_, _| ok("", "the secret")).await
 }
@@ -186,7 +185,7 @@ async fn a_compressed_answer_is_not_unpacked() {
         let error = server.fetcher(|_| {}).get(&server.url("/")).await.unwrap_err();
         assert!(matches!(error, FetchError::Encoding { .. }), "{error}");
     }
-    // Unsaid, they are bytes that are no card.
+    // Without the header, the compressed bytes are simply an invalid card.
     let server = Server::start(move |_, _| ok("", &bomb)).await;
     let fetched = server.fetcher(|_| {}).get(&server.url("/")).await.unwrap();
     assert!(homing_registry::cards::Card::parse(&fetched.bytes).is_err());
@@ -194,7 +193,7 @@ async fn a_compressed_answer_is_not_unpacked() {
 
 #[tokio::test(start_paused = true)]
 async fn slow_servers_time_out() {
-    // Time is virtual and runs as soon as everybody waits.
+    // Virtual time advances whenever all tasks are idle.
     for first in
         [&b""[..], b"HTTP/1.1 200 OK\r\n", b"HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nxx"]
     {
@@ -223,7 +222,7 @@ async fn a_registry_does_not_flood_one_host() {
         let (fetcher, url) = (fetcher.clone(), server.url(&format!("/{i}")));
         flights.spawn(async move { fetcher.get(&url).await });
     }
-    // Eight hang until their time is over; all others are told at once.
+    // Eight fetches hang until they time out; the rest fail immediately.
     for _ in 0..56 {
         let got = flights.join_next().await.unwrap().unwrap();
         assert_eq!(got.unwrap_err(), FetchError::Busy);

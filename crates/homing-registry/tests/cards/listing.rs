@@ -1,4 +1,4 @@
-//! From record and card to listing: everything cut to its limit, nothing garbles a terminal.
+//! Tests how listings are derived from records and cards, including limits and sanitising.
 
 use homing_base::{AgentRecord, IdentityKey, InstanceId, Record, Seq, Wall};
 use homing_registry::cards::Card;

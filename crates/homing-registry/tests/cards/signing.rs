@@ -1,4 +1,4 @@
-//! Signatures: by the identity, by the origin's keys, by nobody, by the wrong one.
+//! Tests signing and verifying cards.
 
 use data_encoding::BASE64URL_NOPAD;
 use homing_base::{IdentityKey, jws};
@@ -60,7 +60,7 @@ fn another_identity_does_not_sign_for_this_one() {
     let other = IdentityKey::from_seed([1; 32]);
     let keys = Keys::of_identity(other.public());
     assert_eq!(word(&signed(), &keys), "unknown_key");
-    // Without a record it only says who has signed.
+    // Without a record, the check only identifies the signer.
     let Verdict::Verified { by, .. } = check(&signed(), &Keys::default()) else { panic!() };
     assert_eq!(by, Signer::Identity(identity().node_id()));
 }
@@ -81,7 +81,7 @@ fn every_change_of_meaning_breaks_the_signature_and_no_other_does() {
         changed("https://routes.example.com/a2a/v1", "https://evil.example.com/"),
         "invalid"
     );
-    // Layout, key order and escapes are not meaning.
+    // Layout, key order and escapes do not affect the signature.
     let value: Value = serde_json::from_str(&text).unwrap();
     let compact = value.to_string();
     assert_eq!(word(&Card::parse(compact.as_bytes()).unwrap(), &keys), "verified");
@@ -134,7 +134,7 @@ fn embedded_keys_and_unknown_extensions_are_not_trusted() {
     let jwk = json!({ "kty": "OKP", "crv": "Ed25519", "x": x, "kid": "k" });
     let embedded = json!({ "alg": "EdDSA", "kid": "k", "jwk": jwk });
     assert_eq!(word(&with_signature(&full_card(), &embedded, by_attacker), &keys), "unknown_key");
-    // Another's key under our name.
+    // A foreign key that claims our key ID.
     let stolen = json!({ "alg": "EdDSA", "kid": identity().node_id().to_string(), "jwk": jwk });
     assert_eq!(word(&with_signature(&full_card(), &stolen, by_attacker), &keys), "invalid");
     let critical = json!({ "alg": "EdDSA", "kid": identity().node_id().to_string(), "crit": ["b64"], "b64": false });

@@ -1,4 +1,4 @@
-//! Cards, servers on loopback that do as they are told, and a resolver with a script.
+//! Sample cards, scripted loopback servers and a scripted resolver.
 
 use std::collections::VecDeque;
 use std::io;
@@ -16,7 +16,7 @@ use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-/// A card with something of everything.
+/// Returns a card that uses most features.
 pub(crate) fn full_card() -> Value {
     json!({
         "name": "Route Planner",
@@ -42,7 +42,7 @@ pub(crate) fn full_card() -> Value {
     })
 }
 
-/// A card as A2A 0.3 has it.
+/// An A2A 0.3 card.
 pub(crate) const V03: &str = r#"{
   "protocolVersion": "0.3.0", "name": "Old", "description": "Of the old days", "version": "0.9",
   "url": "https://old.example.com/grpc", "preferredTransport": "GRPC",
@@ -54,11 +54,11 @@ pub(crate) const V03: &str = r#"{
   "skills": [{ "id": "x", "name": "X", "description": "x", "tags": ["x"] }]
 }"#;
 
-/// What a server does with one request.
+/// A test server's response to one request.
 pub(crate) enum Reply {
     /// Sends this and closes.
     Whole(Vec<u8>),
-    /// Sends the first, then the second until nobody listens.
+    /// Sends the first part, then repeats the second until the client disconnects.
     Endless(Vec<u8>, Vec<u8>),
     /// Sends this and holds the connection open, silent.
     Silent(Vec<u8>),
@@ -66,14 +66,14 @@ pub(crate) enum Reply {
     Gated(Vec<u8>, watch::Receiver<bool>),
 }
 
-/// A whole answer with a body.
+/// Builds a 200 response with a body.
 pub(crate) fn ok(headers: &str, body: impl AsRef<[u8]>) -> Reply {
     let body = body.as_ref();
     let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n{headers}\r\n", body.len());
     Reply::Whole([head.as_bytes(), body].concat())
 }
 
-/// An answer without a body.
+/// Builds a response without a body.
 pub(crate) fn status(line: &str, headers: &str) -> Reply {
     Reply::Whole(format!("HTTP/1.1 {line}\r\nContent-Length: 0\r\n{headers}\r\n").into_bytes())
 }
@@ -100,7 +100,7 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Answers what the handler says to the head of the n-th request.
+    /// Starts a server that passes each request's head and index to the handler.
     pub(crate) async fn start(
         handler: impl Fn(&str, usize) -> Reply + Send + Sync + 'static,
     ) -> Self {
@@ -137,7 +137,7 @@ impl Server {
         format!("http://{}{path}", self.addr)
     }
 
-    /// A fetcher that may connect to this server and to nothing else that is not public.
+    /// Creates a fetcher for which this server is the only allowed private address.
     pub(crate) fn fetcher(&self, change: impl FnOnce(&mut FetcherConfig)) -> Fetcher {
         Fetcher::new(self.config(change))
     }
@@ -178,7 +178,7 @@ async fn serve(mut stream: impl AsyncRead + AsyncWrite + Unpin, seen: &Heads, ha
         }
         Reply::Silent(bytes) => {
             stream.write_all(&bytes).await.ok();
-            // Until the other side closes.
+            // Wait for the client to close.
             stream.read_u8().await.ok();
         }
         Reply::Gated(bytes, mut gate) => {
@@ -189,7 +189,7 @@ async fn serve(mut stream: impl AsyncRead + AsyncWrite + Unpin, seen: &Heads, ha
     }
 }
 
-/// Answers from a list, one entry per question; the last one again and again.
+/// A resolver that returns one list entry per query and then repeats the last.
 pub(crate) struct Script {
     answers: Mutex<VecDeque<Vec<IpAddr>>>,
     pub(crate) asked: Mutex<Vec<String>>,
@@ -213,7 +213,7 @@ impl Resolve for Script {
     }
 }
 
-/// A certificate for `host` and an acceptor that shows it.
+/// Creates a certificate for `host` and a TLS acceptor that presents it.
 pub(crate) fn tls(host: &str) -> (TlsAcceptor, CertificateDer<'static>) {
     let made = rcgen::generate_simple_self_signed(vec![host.to_owned()]).unwrap();
     let certificate = made.cert.der().clone();

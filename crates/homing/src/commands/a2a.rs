@@ -1,11 +1,11 @@
-//! `homing a2a`: agents that speak A2A, through the mesh.
+//! `homing a2a`: exposes and calls A2A agents through the mesh.
 //!
 //! ```text
 //! a2a expose URL   card of URL ──byte for byte──► this agent's record    its origin ──► service "a2a"
 //! a2a call PEER    card ◄── tunnel, checked against the record           SendMessage ──► tunnel ──► agent
 //! ```
-//! A2A specification 1.0 (§9 JSON-RPC, §11 HTTP+JSON); agents of 0.3 are spoken to in JSON-RPC. Not here:
-//! gRPC, push notifications, making and signing cards ([`super::card`]).
+//! It supports A2A 1.0 (§9 JSON-RPC, §11 HTTP+JSON) and JSON-RPC of 0.3, but not gRPC or push
+//! notifications. Cards are created and signed in [`super::card`].
 
 mod call;
 mod dialect;
@@ -18,7 +18,7 @@ use clap::{Args, Subcommand};
 use super::Outcome;
 use crate::session::Session;
 
-/// The service under which an agent is exposed unless told otherwise.
+/// The default service name.
 const SERVICE: &str = "a2a";
 
 /// Share an A2A agent with trusted peers, or call theirs

@@ -1,7 +1,6 @@
-//! `homing card`: what this agent says about itself, and what others say.
+//! The arguments of `homing card`.
 //!
-//! The arguments; what each command does stands in [`mod@write`] (init, lint, publish), [`view`] (show, get) and
-//! [`files`].
+//! The commands are implemented in [`mod@write`] (init, lint, publish) and [`view`] (show, get).
 
 mod files;
 mod view;

@@ -36,7 +36,7 @@ use homing_base::Service;
 use super::Outcome;
 use crate::session::Session;
 
-/// The service that is meant when none is named.
+/// The default service name.
 pub(crate) const SERVICE: &str = "mcp";
 
 /// Share MCP servers with trusted peers, or use theirs

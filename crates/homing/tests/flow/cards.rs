@@ -1,4 +1,4 @@
-//! Agent cards and offline records, as a user meets them.
+//! End-to-end tests of agent cards and offline records.
 
 use std::io::Write;
 
@@ -59,7 +59,7 @@ fn private_addresses_are_fetched_only_when_allowed() {
         assert!(error["hint"].as_str().unwrap().contains("--allow-private"), "{error}");
     }
     assert_eq!(home.failure(&["card", "show", "http://example.com/"])["code"], "usage");
-    // Nobody listens there any more.
+    // The listener is dropped, so the port is closed.
     let free =
         std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
     let told = ["card", "show", &format!("https://{free}/"), "--allow-private", &free];
@@ -113,7 +113,7 @@ fn a_published_card_reaches_a_trusted_peer_byte_for_byte_and_outlives_a_restart(
     b.json(&["card", "init", &file]);
     assert_eq!(b.json(&["card", "publish", &file])["changed"], true);
     let published = b.json(&["api", "/v1/card"]);
-    // The signature of Ed25519 is a function of card and key: publishing again changes nothing.
+    // Ed25519 signatures are deterministic, so publishing again changes nothing.
     assert_eq!(b.json(&["card", "publish", &file])["changed"], false);
 
     let got = path(&a, "got.json");
@@ -151,7 +151,7 @@ fn a_published_card_reaches_a_trusted_peer_byte_for_byte_and_outlives_a_restart(
     a.until_ok(&["card", "get", "agent-b", "--to", &got]);
     assert_eq!(text(&a, "got.json"), text(&b, "card.json"));
 
-    // Its record may still be on the way: that is no reason to accuse anybody.
+    // A record that is still in transit must not cause a digest mismatch.
     let newer = path(&b, "newer.json");
     b.json(&["card", "init", &newer, "--title", "Newer"]);
     b.json(&["card", "publish", &newer]);

@@ -1,5 +1,4 @@
-//! MCP through the mesh, with the official Python SDK at both ends: on stdio and over Streamable HTTP, across breaks,
-//! and this agent's own operations as tools.
+//! Tests MCP through the mesh with the official Python SDK at both ends.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -30,7 +29,7 @@ fn client(home: &Home, mode: &str, steps: &Value, args: &[&str]) -> Command {
     command
 }
 
-/// The answers to `steps`.
+/// Runs `steps` and returns their results.
 fn ask(home: &Home, mode: &str, steps: &Value, args: &[&str]) -> Vec<Value> {
     answers(finished(client(home, mode, steps, args).output().unwrap()))
 }
@@ -40,7 +39,7 @@ fn answers(done: Finished) -> Vec<Value> {
     serde_json::from_str(&done.stdout).unwrap_or_else(|e| panic!("{e}: {done:?}"))
 }
 
-/// A client that waits at its step `wait` for the test.
+/// A client that is paused at its `wait` step.
 struct PausedClient {
     child: Child,
     input: ChildStdin,
@@ -55,7 +54,7 @@ impl PausedClient {
             line.clear();
             assert!(stderr.read_line(&mut line).unwrap() > 0, "the client ended early");
         }
-        // Nobody may be stopped by a full pipe.
+        // Drain the pipe, so that the client cannot block on it.
         std::thread::spawn(move || std::io::copy(&mut stderr, &mut std::io::sink()));
         let input = child.stdin.take().unwrap();
         Self { child, input }
@@ -72,7 +71,7 @@ fn call(tool: &str, arguments: Value) -> Value {
     json!({ "do": "call", "tool": tool, "arguments": arguments })
 }
 
-/// Tools are listed and called, and what a tool says on its way arrives.
+/// Lists and calls tools, and checks that progress notifications arrive.
 fn check_sample_tools(home: &Home, target: &str) {
     for (mode, version) in REVISIONS {
         let steps = json!([{ "do": "version" }, { "do": "tools" }, call("add", json!({ "a": 2, "b": 3 })), call("steps", json!({ "count": 3 }))]);
@@ -98,7 +97,7 @@ fn expose_sample_server(home: &Home) {
     assert_eq!(done.code, 0, "{done:?}");
 }
 
-/// What follows `--` is the server's.
+/// Exposes `command` as a stdio server.
 fn expose(home: &Home, command: &[&str]) -> Finished {
     home.run(&[&["mcp", "expose", "--json", "--"], command].concat())
 }
@@ -114,7 +113,7 @@ fn a_stdio_server_is_used_from_the_other_side_and_outlives_every_restart() {
 
     let retry = ["mcp", "connect", "agent-b", "--retry"];
     let who = || call("who", json!({}));
-    // The first request after it may meet the dead connection: then it is answered with an error.
+    // The first request after the restart may hit the dead connection and fail.
     let steps = json!([who(), { "do": "wait", "for": "a restart" }, who(), who()]);
     for (mode, _) in REVISIONS {
         let waiting = PausedClient::start(client(&a, mode, &steps, &retry));
@@ -131,7 +130,7 @@ fn a_stdio_server_is_used_from_the_other_side_and_outlives_every_restart() {
         assert!(before.ends_with(&a.node_id()), "{before}");
     }
 
-    // Whether it was done nobody knows: the client is told, and the next request is answered.
+    // The interrupted request fails instead of being resent, and the next one succeeds.
     let steps = json!([call("leave", json!({})), call("add", json!({ "a": 1, "b": 1 }))]);
     let answers = ask(&a, "auto", &steps, &retry);
     assert!(answers[0]["error"]["message"].as_str().unwrap().contains("ended"), "{answers:?}");
@@ -143,7 +142,7 @@ fn a_stdio_server_is_used_from_the_other_side_and_outlives_every_restart() {
     assert_eq!((&told["id"], &told["error"]["data"]["code"]), (&json!(1), &json!("stream_broken")));
 }
 
-/// One line into a program whose input then stays open until it ends.
+/// Writes one line and keeps the input open until the program exits.
 fn send_until_exit(mut command: Command, line: &[u8]) -> Finished {
     let mut child = converse_with(&mut command);
     let mut input = child.stdin.take().unwrap();
@@ -169,7 +168,7 @@ fn streamable_http_servers_pass_with_sessions_and_without() {
         assert_eq!(b.json(&["mcp", "expose", "--name", name, "--url", &url])["changed"], false);
         check_sample_tools(&a, &format!("agent-b/{name}"));
 
-        // The process that knew the session is gone; another one has its port.
+        // Restart the server on the same port, which loses the session.
         let target = format!("agent-b/{name}");
         let args = ["mcp", "connect", &target];
         let steps = json!([call("who", json!({})), { "do": "wait", "for": "a restart" }, call("who", json!({}))]);
@@ -185,7 +184,7 @@ fn streamable_http_servers_pass_with_sessions_and_without() {
             });
             assert_ne!(before, after, "{mode}: another process");
         }
-        // An answer that does not come in time, and the next one.
+        // A request that times out does not affect the next one.
         let late = json!({ "do": "call", "tool": "sleep", "timeout": 1 });
         let answers =
             ask(&a, "auto", &json!([late, call("add", json!({ "a": 1, "b": 1 }))]), &args);
@@ -213,7 +212,7 @@ fn an_sdk_client_reaches_an_http_sse_server_across_a_restart() {
     assert_eq!(answers[2]["structuredContent"]["result"], 3, "{answers:?}");
 }
 
-/// Without the server behind it a request is answered with an error.
+/// Sends one `ping` and returns the response.
 fn ping_once(home: &Home, args: &[&str]) -> Value {
     let mut child =
         home.command(args).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();

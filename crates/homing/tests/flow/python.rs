@@ -1,4 +1,5 @@
-//! Programs of the official SDKs of MCP and A2A, in the Python environment that `cargo xtask test` makes.
+//! Runs scripts that use the official MCP and A2A SDKs, in the environment that `cargo xtask test`
+//! creates.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -14,7 +15,7 @@ pub(crate) fn python() -> Option<PathBuf> {
     Some(folder.join("bin/python")).filter(|_| whole)
 }
 
-/// Not through `println!`, whose output a passing test keeps for itself.
+/// Reports a skipped test, bypassing the output capture of `println!`.
 pub(crate) fn skip(what: &str) {
     let line = format!("SKIPPED: {what}: HOMING_AGENT_TOOLS names no environment with the SDKs\n");
     std::io::stdout().write_all(line.as_bytes()).unwrap();
@@ -33,7 +34,7 @@ pub(crate) struct Program {
 }
 
 impl Program {
-    /// `SCRIPT before… FILE after…`.
+    /// Starts `SCRIPT before… FILE after…` and waits for its port.
     pub(crate) fn with_port<'a>(
         name: &str,
         file: &Path,
@@ -63,7 +64,7 @@ impl Program {
         Self { child, port, file, arguments }
     }
 
-    /// Another process in its place, at its port.
+    /// Restarts the server on the same port.
     pub(crate) fn again(mut self) -> Self {
         self.end();
         Self::start(std::mem::take(&mut self.arguments), std::mem::take(&mut self.file), self.port)

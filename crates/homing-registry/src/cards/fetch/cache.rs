@@ -1,4 +1,4 @@
-//! What was fetched lately, failures too: bounded in entries and bytes, the least recently used goes.
+//! An LRU cache of fetched documents and failures, limited in entries and bytes.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -8,17 +8,16 @@ use super::{FetchError, Fetched, Outcome};
 use crate::cards::limits::{CACHE_ENTRIES_MAX, FAILURE_LIFE};
 use crate::cards::wire::Validators;
 
-/// One document.
 #[derive(Debug)]
 pub(super) struct Entry {
-    /// The URL that finally gave it.
+    /// The URL after redirects.
     pub(super) url: String,
     pub(super) bytes: Arc<[u8]>,
     pub(super) sha256: [u8; 32],
     pub(super) validators: Validators,
-    /// Fetched, or found unchanged.
+    /// When the document was fetched or last revalidated.
     pub(super) fetched: Instant,
-    /// Fresh for this long after.
+    /// How long it stays fresh after `fetched`.
     pub(super) life: Duration,
 }
 
@@ -28,7 +27,7 @@ impl Entry {
         Fetched { bytes: self.bytes.clone(), sha256: self.sha256, age }
     }
 
-    /// Found unchanged.
+    /// Returns the entry after a successful revalidation.
     pub(super) fn renewed(&self, life: Duration, now: Instant) -> Self {
         Self {
             url: self.url.clone(),
@@ -40,18 +39,17 @@ impl Entry {
         }
     }
 
-    /// Stale for less than this.
+    /// Returns whether the entry has been stale for less than `stale_max`.
     pub(super) fn is_within(&self, stale_max: Duration) -> bool {
         self.fetched.elapsed() < self.life + stale_max
     }
 }
 
-/// What the cache says.
 pub(super) enum Found {
     Fresh(Arc<Entry>),
     Stale {
         entry: Arc<Entry>,
-        /// What became of the newest attempt to renew it.
+        /// The error of the latest refresh, if it failed.
         failure: Option<FetchError>,
     },
     Failed(FetchError),
@@ -69,7 +67,7 @@ impl Slot {
     }
 }
 
-/// By URL.
+/// Cache entries keyed by URL.
 pub(super) struct Cache {
     slots: HashMap<String, Slot>,
     by_use: BTreeMap<u64, String>,
@@ -83,7 +81,7 @@ impl Cache {
         Self { slots: HashMap::new(), by_use: BTreeMap::new(), uses: 0, bytes: 0, bytes_max }
     }
 
-    /// What is known about a URL. A failure hides no copy that is still fresh.
+    /// Looks up a URL; a fresh copy takes precedence over a failure.
     pub(super) fn find(&mut self, key: &str, now: Instant) -> Option<Found> {
         self.touch(key);
         let slot = self.slots.get(key)?;
@@ -106,7 +104,7 @@ impl Cache {
         self.slots.get(key)?.copy.clone()
     }
 
-    /// Keeps an outcome. A failure leaves an older copy in place: better stale than nothing.
+    /// Stores an outcome; a failure does not evict an older copy.
     pub(super) fn keep(&mut self, key: &str, outcome: &Outcome, now: Instant) {
         let mut slot = self.remove(key).unwrap_or(Slot { used: 0, copy: None, failure: None });
         match outcome {

@@ -1,4 +1,4 @@
-//! Why there is no card.
+//! Errors of the card fetcher.
 
 use std::net::IpAddr;
 
@@ -9,94 +9,94 @@ use homing_base::record::CardRef;
 use crate::cards::limits::REDIRECTS_MAX;
 use crate::cards::target::TargetError;
 
-/// Why a card was not fetched. Cloned to everybody who waited for it.
+/// The reason why a fetch failed, shared by all callers waiting for it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FetchError {
-    /// The record names none.
+    /// The record has no card.
     #[error("the record has no card")]
     NoCard,
     /// The record's card is in the agent's tunnel, and there is no node to open it.
     #[error("{peer} serves its card through its tunnel only")]
     NoTunnel {
-        /// Whose.
+        /// The agent that serves the card.
         peer: NodeId,
     },
-    /// The URL itself is not fetched.
+    /// The URL is invalid or not allowed.
     #[error(transparent)]
     Target(#[from] TargetError),
     /// The host has no address.
     #[error("{host} does not resolve: {why}")]
     Resolve {
-        /// Which host.
+        /// The host in the URL.
         host: String,
-        /// What the resolver says.
+        /// The resolver's error.
         why: String,
     },
     /// The host is not public.
     #[error("{host} resolves to {ip}, which is {what}; only public addresses are allowed")]
     Address {
-        /// Which host.
+        /// The host in the URL.
         host: String,
         /// The offending address.
         ip: IpAddr,
-        /// Its kind.
+        /// The kind of address, such as loopback.
         what: &'static str,
     },
-    /// Nobody answers there, or not as the URL's host.
+    /// The connection or TLS handshake failed.
     #[error("cannot connect: {why}")]
     Connect {
-        /// What happened.
+        /// A description of the problem.
         why: String,
     },
-    /// The agent's tunnel does not open.
+    /// A stream to the agent could not be opened.
     #[error("cannot open a stream to the agent: {why}")]
     Tunnel {
-        /// What happened.
+        /// A description of the problem.
         why: String,
     },
-    /// Too slow.
+    /// A step of the fetch timed out.
     #[error("{what} took too long")]
     Timeout {
-        /// Which part.
+        /// The step that timed out.
         what: &'static str,
     },
-    /// An answer, but not the document.
+    /// The server returned an unexpected status.
     #[error("the server returned status {status}")]
     Status {
         /// The HTTP status.
         status: u16,
     },
-    /// Not HTTP/1.1, or more of it than is read.
+    /// The response is malformed or its headers are too large.
     #[error("invalid HTTP response: {why}")]
     Http {
-        /// What is wrong.
+        /// A description of the problem.
         why: String,
     },
-    /// Compressed, although that was not asked for.
+    /// The response is compressed, although compression was not requested.
     #[error("the response uses the unsupported encoding {encoding:?}")]
     Encoding {
-        /// What it says.
+        /// The encoding that the server used.
         encoding: String,
     },
-    /// Longer than any card.
+    /// The document exceeds the size limit for cards.
     #[error("the response is larger than {max} bytes")]
     TooLong {
-        /// The limit.
+        /// The limit, in bytes.
         max: usize,
     },
-    /// Redirected again and again.
+    /// There were too many redirects.
     #[error("more than {REDIRECTS_MAX} redirects")]
     Redirects,
-    /// Another document than the record names.
+    /// The document does not match the record's digest.
     #[error("the card's SHA-256 is {got}, but its record has {expected}")]
     Digest {
-        /// What the record says, in hexadecimal digits.
+        /// The digest in the record, in hexadecimal.
         expected: String,
-        /// What was fetched.
+        /// The digest of the fetched document.
         got: String,
     },
-    /// Too many fetches under way, here or to this host.
+    /// Too many fetches are in progress, in total or to this host.
     #[error("too many fetches in progress; try again")]
     Busy,
 }

@@ -1,7 +1,7 @@
-//! How long an answer may be used without asking again: `Cache-Control` and `Age` (RFC 9111 §5).
+//! Computes how long a response stays fresh from `Cache-Control` and `Age` (RFC 9111 §5).
 //!
-//! A registry is a shared cache: `s-maxage` comes before `max-age`, and `private` means what `no-store`
-//! does. `Expires` and `Pragma` are not read: a card served with one of these alone gets the default.
+//! A registry is a shared cache, so `s-maxage` overrides `max-age` and `private` is treated like
+//! `no-store`. `Expires` and `Pragma` are ignored.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use hyper::header::{AGE, CACHE_CONTROL, HeaderMap};
 
 use crate::cards::limits::FRESH_MAX;
 
-/// For how long; at most [`FRESH_MAX`].
+/// Returns the freshness lifetime, at most [`FRESH_MAX`].
 pub(super) fn life(headers: &HeaderMap, default: Duration) -> Duration {
     let lines = headers.get_all(CACHE_CONTROL).iter().filter_map(|v| v.to_str().ok());
     let (mut own, mut shared) = (None, None);

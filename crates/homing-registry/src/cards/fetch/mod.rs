@@ -1,16 +1,14 @@
-//! Cards from where they are: the web, or an agent's own tunnel. Cached, shared, bounded.
+//! Fetches and caches cards from the web or through an agent's tunnel.
 //!
 //! ```text
-//! get(url) ─► cache: fresh ──────────────► answer
-//!             stale, less than an hour ──► answer, and one refresh in the background (RFC 5861)
-//!             failed lately ─────────────► the failure again
-//!             else ─► one flight per URL ─► ≤ 3 redirects, each resolved and judged anew
-//!                                          If-None-Match / If-Modified-Since ─► 304: renewed
-//! card_of(record) ─► the bytes with the record's SHA-256, wherever they come from, or an error
+//! get(url) ─► fresh ───────────────────► cached copy
+//!             stale for under an hour ─► cached copy, refreshed in the background (RFC 5861)
+//!             failed recently ─────────► the same error
+//!             otherwise ───────────────► one conditional fetch per URL; each redirect is checked
+//! card_of(record) ─► the bytes that match the record's SHA-256, or an error
 //! ```
-//! A record names its card by digest, so a copy with that digest is the card however old it is, and one
-//! with another digest is not, however fresh. Freshness follows RFC 9111 within bounds of ours, as
-//! A2A 1.0 §8.6.2 asks. Not here: what a card means ([`super::Card`]), who may ask.
+//! A record identifies its card by digest, so a matching copy is valid at any age and no other copy
+//! is. Freshness follows RFC 9111 within our own limits, as A2A 1.0 §8.6.2 recommends.
 
 mod cache;
 mod error;
@@ -43,18 +41,18 @@ use super::wire::{self, Answer, Resolve, SystemResolver, Validators, Wire};
 use super::{CARD_SERVICE, Card, WELL_KNOWN_PATH, jwks, signature};
 use crate::network::Network;
 
-/// What a fetcher may do.
+/// The settings of a [`Fetcher`].
 #[derive(Clone, Debug)]
 pub struct FetcherConfig {
-    /// Networks that are not public and may be connected to all the same. Default: none.
+    /// Private networks that may be fetched from. Default: none.
     pub allow_private: Vec<AllowedNetwork>,
-    /// Whether `http` is fetched too. Default: no.
+    /// Whether plain `http` is allowed. Default: no.
     pub allow_http: bool,
-    /// Certificates to trust besides the public roots, for authorities of one's own. Default: none.
+    /// Private certificate authorities to trust in addition to the public roots. Default: none.
     pub more_roots: Vec<CertificateDer<'static>>,
-    /// An answer is fresh at least this long. Default: [`FRESH_MIN`].
+    /// The minimum freshness lifetime. Default: [`FRESH_MIN`].
     pub fresh_min: Duration,
-    /// An answer that does not say is fresh this long. Default: [`FRESH_DEFAULT`].
+    /// The freshness lifetime of a response that specifies none. Default: [`FRESH_DEFAULT`].
     pub fresh_default: Duration,
     /// Bytes of cards kept. Default: [`CACHE_BYTES_MAX`].
     pub cache_bytes_max: usize,
@@ -73,10 +71,10 @@ impl Default for FetcherConfig {
     }
 }
 
-/// What was fetched.
+/// A fetched document.
 #[derive(Clone, Debug)]
 pub struct Fetched {
-    /// Every byte.
+    /// The document exactly as received.
     pub bytes: Arc<[u8]>,
     /// SHA-256 of `bytes`.
     pub sha256: [u8; 32],
@@ -106,7 +104,6 @@ struct Flight {
     outcome: Shared<BoxFuture<'static, Outcome>>,
 }
 
-/// Where a card is.
 #[derive(Clone)]
 enum Source {
     Web(Target),
@@ -136,13 +133,13 @@ impl std::fmt::Debug for Fetcher {
 }
 
 impl Fetcher {
-    /// A fetcher that asks the operating system for addresses.
+    /// Creates a fetcher that uses the system resolver.
     #[must_use]
     pub fn new(config: FetcherConfig) -> Self {
         Self::with_resolver(config, Arc::new(SystemResolver))
     }
 
-    /// A fetcher with a resolver of its own.
+    /// Creates a fetcher with a custom resolver.
     #[must_use]
     pub fn with_resolver(config: FetcherConfig, resolver: Arc<dyn Resolve>) -> Self {
         let wire = Wire::new(resolver, config.allow_private.clone(), config.more_roots.clone());
@@ -151,10 +148,10 @@ impl Fetcher {
         Self(Arc::new(Inner { wire, config, state }))
     }
 
-    /// The document at a URL, from the cache if it may.
+    /// Returns the document at a URL, from the cache if possible.
     ///
     /// # Errors
-    /// [`FetchError`]; a failure is remembered for [`super::limits::FAILURE_LIFE`].
+    /// [`FetchError`]; a failure is cached for [`super::limits::FAILURE_LIFE`].
     pub async fn get(&self, url: &str) -> Result<Fetched, FetchError> {
         let target = Target::parse(url, self.0.config.allow_http)?;
         let source = Source::Web(target);
@@ -163,7 +160,8 @@ impl Fetcher {
             Some(Found::Fresh(entry)) => Ok(entry.fetched()),
             Some(Found::Failed(error)) => Err(error),
             Some(Found::Stale { entry, failure }) if entry.is_within(STALE_MAX) => {
-                // Nobody waits for it; a failure leaves the stale copy where it is, for a while.
+                // Refresh in the background; if that fails, the stale copy stays usable for a
+                // while.
                 if failure.is_none() {
                     drop(self.flight(&source));
                 }
@@ -174,12 +172,11 @@ impl Fetcher {
         }
     }
 
-    /// The card that a record names: its bytes have the record's digest.
-    ///
-    /// A path in the record is fetched through the agent's tunnel, which needs `network`.
+    /// Returns the card that matches a record's digest. A path is fetched through the agent's
+    /// tunnel, which requires `network`.
     ///
     /// # Errors
-    /// [`FetchError::NoCard`], [`FetchError::Digest`], and those of fetching.
+    /// [`FetchError::NoCard`], [`FetchError::Digest`], or the error of the fetch.
     pub async fn card_of(
         &self,
         record: &Record,
@@ -194,7 +191,7 @@ impl Fetcher {
             {
                 return Ok(entry.fetched());
             }
-            // Just fetched, and something else: asking again at once would find the same.
+            // The mismatching copy was only just fetched, so another fetch would return the same.
             Some(Found::Fresh(entry)) if entry.fetched.elapsed() < self.0.config.fresh_min => {
                 return Err(FetchError::digest(wanted, entry.sha256));
             }
@@ -210,7 +207,8 @@ impl Fetcher {
         }
     }
 
-    /// The keys that count for a card: the identity's, and those at a `jku` on the card's own origin.
+    /// Collects the keys that may sign a card: the identity's, and those at a `jku` on the card's
+    /// origin.
     pub async fn keys_of(&self, card: &Card, url: Option<&str>, identity: Keys) -> Keys {
         let Some(home) = url.and_then(|u| Target::parse(u, self.0.config.allow_http).ok()) else {
             return identity;
@@ -251,7 +249,7 @@ impl Fetcher {
         Ok(Source::Tunnel { network, peer, path: path.to_owned() })
     }
 
-    /// Joins the flight to a source, or starts it. It goes on when nobody waits any more.
+    /// Joins or starts the fetch of a source; it continues even if all callers stop waiting.
     fn flight(&self, source: &Source) -> Result<Shared<BoxFuture<'static, Outcome>>, FetchError> {
         let (key, host) = (source.key(), source.host());
         let mut state = self.state();
@@ -305,7 +303,7 @@ impl Fetcher {
 
     async fn fetch_web(&self, mut target: Target, stale: Option<Arc<Entry>>) -> Outcome {
         for _ in 0..=REDIRECTS_MAX {
-            // Validators belong to the URL that gave them, not to the one that led there.
+            // Validators apply to the final URL, not to one that redirected to it.
             let known = stale.as_ref().filter(|entry| entry.url == target.as_str());
             let validators = known.map(|entry| entry.validators.clone()).unwrap_or_default();
             let answer = self.0.wire.get(&target, &validators).await?;

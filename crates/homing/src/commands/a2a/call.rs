@@ -1,7 +1,7 @@
-//! `a2a call`: one question to a peer's agent.
+//! `a2a call`: sends one message to a peer's agent and prints the reply.
 //!
-//! The card decides how to ask. An agent that works on is looked after until its task is_settled, within
-//! `--timeout`. What it says is printed as it is; a task that failed is printed too, with exit code 1.
+//! The card determines the protocol. A running task is polled until it settles or `--timeout`
+//! expires. A failed task is printed too, with exit code 1.
 
 use std::io::Read;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -26,13 +26,13 @@ use crate::commands::{OK, Outcome, card};
 use crate::output;
 use crate::session::Session;
 
-/// How long an answer may take unless `--timeout` says otherwise: models think.
+/// The default timeout; long, because models can take minutes.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(300);
-/// Between two looks at a task that is worked on.
+/// The interval at which a running task is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long polling continues while the agent is unreachable.
 const OUTAGE_MAX: Duration = Duration::from_secs(15);
-/// The longest question.
+/// The largest message read from standard input.
 const TEXT_BYTES_MAX: u64 = 1_024 * 1_024;
 
 #[derive(Debug, Args)]
@@ -56,7 +56,7 @@ pub(super) struct CallArgs {
     task: Option<String>,
 }
 
-/// `homing.a2a_answer/v1`.
+/// The output `homing.a2a_answer/v1`.
 #[derive(Debug, Serialize)]
 struct Answer<'a> {
     schema: &'static str,
@@ -340,7 +340,7 @@ fn text(given: &str) -> Result<String, ApiError> {
     crate::json::decode("standard input", &bytes)
 }
 
-/// Unlike every other of this agent's, which is all that A2A asks for.
+/// Returns an ID that is unique for this sender, as A2A requires.
 fn message_id() -> String {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     format!("homing-{:x}-{:x}", now.as_nanos(), std::process::id())

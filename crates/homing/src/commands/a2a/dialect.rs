@@ -1,4 +1,4 @@
-//! Which interface of a card is spoken to, and how a question is put to it.
+//! Selects an interface from a card and builds requests for it.
 //!
 //! | | A2A 1.0 | A2A 0.3 |
 //! |---|---|---|
@@ -6,7 +6,7 @@
 //! | HTTP+JSON | `POST …/message:send`, `…/message:stream`, `GET …/tasks/{id}` | – |
 //! | header | `A2A-Version: 1.0` | – |
 //!
-//! Of an interface's URL only the path counts: the tunnel leads to the agent's host by itself.
+//! Only the path and query of an interface's URL are used, because the tunnel determines the host.
 
 use homing_api::client::percent_encode;
 use homing_api::{ApiError, Code};
@@ -19,7 +19,6 @@ use hyper::{Method, Request};
 use serde_json::{Map, Value, json};
 use url::{Position, Url};
 
-/// How messages travel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Binding {
     JsonRpc,
@@ -35,7 +34,7 @@ impl Binding {
     }
 }
 
-/// The interface that is spoken to.
+/// The selected interface of an agent.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Interface {
     pub(super) binding: Binding,
@@ -45,7 +44,7 @@ pub(super) struct Interface {
     tenant: Option<String>,
 }
 
-/// What is said.
+/// The user's message.
 #[derive(Clone, Debug)]
 pub(super) struct Question {
     pub(super) id: String,
@@ -55,10 +54,7 @@ pub(super) struct Question {
 }
 
 impl Interface {
-    /// The agent's preferred interface of those that this program speaks.
-    ///
-    /// # Errors
-    /// `version_incompatible` when there is none.
+    /// Selects the first supported interface, or fails with `version_incompatible`.
     pub(super) fn choose(card: &Card) -> Result<Self, ApiError> {
         let offered = match card.dialect() {
             Dialect::V1 => card.fields().get("supportedInterfaces").and_then(Value::as_array),
@@ -67,7 +63,7 @@ impl Interface {
         let new = offered.into_iter().flatten().filter_map(Self::read);
         let old = card.interfaces().into_iter().filter(|_| card.dialect() == Dialect::V03);
         let old = old.filter_map(|i| Self::of(i.binding, "0.3", i.url, None));
-        // A card of 1.0 may offer interfaces of 0.3 too: those last.
+        // A 1.0 card may also list 0.3 interfaces, which are the last choice.
         let mut known: Vec<_> = new.chain(old).collect();
         known.sort_by_key(|i| i.dialect == Dialect::V03);
         known.into_iter().next().ok_or_else(|| {
@@ -96,7 +92,7 @@ impl Interface {
         target.path().starts_with('/').then_some(Self { binding, dialect, target, tenant })
     }
 
-    /// The request that puts a question.
+    /// Builds the request that sends a message.
     pub(super) fn message_request(
         &self,
         question: &Question,
@@ -115,7 +111,7 @@ impl Interface {
         }
     }
 
-    /// The request that asks how a task stands.
+    /// Builds the request for a task's current state.
     pub(super) fn task_request(&self, task: &str) -> Request<Full<Bytes>> {
         let params = self.with_tenant(json!({ "id": task }));
         match (self.binding, self.dialect) {
@@ -155,7 +151,7 @@ impl Interface {
         params
     }
 
-    /// §11.3: the tenant is the first segment.
+    /// Builds an HTTP+JSON path, with the tenant as its first segment (§11.3).
     fn route(&self, route: &str) -> String {
         let tenant = self.tenant.as_ref().map(|t| format!("/{}", percent_encode(t)));
         let query = self.target.query().map(|query| format!("?{query}")).unwrap_or_default();

@@ -1,8 +1,7 @@
-//! `a2a expose`: a local A2A agent behind this agent's address.
+//! `a2a expose`: exposes a local A2A agent and publishes its card.
 //!
-//! Its card is fetched from its well-known card_url (A2A 1.0 §8.2) and published with every byte as it is, so
-//! that its signatures stay what they are; the record names its SHA-256. Then the agent's origin becomes a
-//! service: interfaces are found by the paths that the card has.
+//! The card is fetched from its well-known URL (A2A 1.0 §8.2) and published unchanged, so its
+//! signatures stay valid.
 
 use clap::Args;
 use homing_api::cards::PublishCardRequest;
@@ -19,7 +18,7 @@ use crate::commands::{OK, Outcome};
 use crate::output;
 use crate::session::Session;
 
-/// What a user names on the command line may be anywhere.
+/// The URL comes from the user, so private addresses are allowed.
 const ANYWHERE: [&str; 2] = ["0.0.0.0/0", "::/0"];
 
 #[derive(Debug, Args)]
@@ -35,7 +34,7 @@ pub(super) struct ExposeArgs {
     no_card: bool,
 }
 
-/// `homing.a2a_exposed/v1`.
+/// The output `homing.a2a_exposed/v1`.
 #[derive(Debug, Serialize)]
 struct ExposedAgent {
     schema: &'static str,
@@ -93,7 +92,7 @@ fn report(session: &Session, exposed: Exposed, published: Option<bool>, card: Op
     }
 }
 
-/// An agent is its origin: a path would hide the interfaces that its card names.
+/// Returns the origin to expose; exposing only a path would hide the interfaces in the card.
 fn origin(url: &Url) -> Result<Url, ApiError> {
     let web = ["http", "https"].contains(&url.scheme()) && url.host().is_some();
     let bare = (url.path() == "/" || is_card_url(url))

@@ -1,7 +1,7 @@
-//! What an agent says, read alike for A2A 1.0 and 0.3.
+//! Parses replies of A2A 1.0 and 0.3 into one form.
 //!
-//! An event is exactly one of task, message, status update and artifact update. Everything else of it stays as
-//! it came; only text, state and the two IDs are looked at.
+//! A reply is a task, message, status update or artifact update. Only its text, state and IDs are
+//! interpreted.
 
 use homing_api::{ApiError, Code};
 use serde::Serialize;
@@ -13,7 +13,7 @@ use crate::json::replace_lone_surrogates;
 /// Longer task IDs are ignored, because they have to fit in a URL.
 const ID_BYTES_MAX: usize = 4_096;
 
-/// What kind of thing was reply.
+/// The type of a reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Kind {
@@ -23,7 +23,7 @@ pub(super) enum Kind {
     ArtifactUpdate,
 }
 
-/// One thing that an agent reply.
+/// A response or stream event from an agent.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Reply {
     pub(super) kind: Kind,
@@ -31,10 +31,7 @@ pub(super) struct Reply {
 }
 
 impl Reply {
-    /// Reads the body of an answer or the data of an event.
-    ///
-    /// # Errors
-    /// `agent_failed` with what the agent gave as its reason, or when it is none of the four.
+    /// Parses a response body or event; an error response or invalid reply becomes `agent_failed`.
     pub(super) fn read(binding: Binding, bytes: &[u8]) -> Result<Self, ApiError> {
         let text = replace_lone_surrogates(&String::from_utf8_lossy(bytes));
         let value: Value = serde_json::from_str(text.trim_start_matches('\u{feff}'))
@@ -78,7 +75,7 @@ impl Reply {
         is_task.then_some(Self { kind: Kind::Task, body: value })
     }
 
-    /// `completed`, `input_required` …; `None` for messages and artifacts.
+    /// Returns the task state, such as `input_required`; messages and artifacts have none.
     pub(super) fn state(&self) -> Option<String> {
         let state = self.body["status"]["state"].as_str()?;
         let state = state.strip_prefix("TASK_STATE_").unwrap_or(state);
@@ -98,7 +95,7 @@ impl Reply {
         parts(&self.body["status"]["message"]["parts"])
     }
 
-    /// What people read of it: a message's text; a task's artifacts, else what its status says.
+    /// Returns the text to display; for a task, its artifacts or else its status message.
     pub(super) fn text(&self) -> String {
         match self.kind {
             Kind::Message => parts(&self.body["parts"]),
@@ -113,12 +110,12 @@ impl Reply {
     }
 }
 
-/// Whether nothing more comes of a task in this state unless somebody says something.
+/// Returns whether a task in this state has ended or is waiting for the user.
 pub(super) fn is_settled(state: &str) -> bool {
     is_failure(state) || matches!(state, "completed" | "input_required" | "auth_required")
 }
 
-/// Whether the agent did not do what it was asked.
+/// Returns whether a task in this state has ended without success.
 pub(super) fn is_failure(state: &str) -> bool {
     matches!(state, "failed" | "canceled" | "cancelled" | "rejected")
 }
@@ -147,7 +144,7 @@ fn part(part: &Value) -> Option<String> {
     Some(format!("[{name}: {} bytes, see --json]", bytes.len() / 4 * 3))
 }
 
-/// JSON-RPC: `code`, `message`; HTTP+JSON: `google.rpc.Status`, the same two.
+/// Converts a JSON-RPC error or a `google.rpc.Status`; both have `code` and `message`.
 fn refused(error: &Value) -> ApiError {
     let message = error["message"].as_str().unwrap_or("no reason given");
     ApiError::new(Code::AgentFailed, "the agent rejected the request")

@@ -1,4 +1,4 @@
-//! Files of cards and records, and what a user is failure when there is none.
+//! Reads and writes card and record files, and describes the resulting errors.
 
 use std::io::{self, Read, Write};
 use std::path::Path;
@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use crate::commands::{OK, Outcome};
 use crate::{json, output};
 
-/// `homing.card_file/v1`.
+/// The output `homing.card_file/v1`.
 #[derive(Debug, Serialize)]
 pub(super) struct CardFile {
     schema: &'static str,
@@ -28,7 +28,7 @@ impl CardFile {
     }
 }
 
-/// A file, or standard input for `-`; no more than a card may have.
+/// Reads a file, or standard input for `-`, up to one byte past the size limit for cards.
 pub(crate) fn read(file: &Path) -> Result<Vec<u8>, ApiError> {
     let failed = |e: io::Error| {
         let code = if e.kind() == io::ErrorKind::NotFound { Code::NotFound } else { Code::Usage };
@@ -73,7 +73,7 @@ fn normalize(file: &Path, bytes: &[u8]) -> Result<Vec<u8>, ApiError> {
     Ok(json::strip_comments(&text).unwrap_or(text).into_bytes())
 }
 
-/// Whole or not at all.
+/// Writes a file atomically.
 pub(crate) fn save(file: &Path, bytes: &[u8]) -> Result<(), ApiError> {
     let temporary = file.with_extension(format!("{}.tmp", std::process::id()));
     let write = || {

@@ -1,4 +1,4 @@
-//! `card show`, `get`: a card that somebody published, and what its signature is worth.
+//! `card show` and `card get`: fetch a card and verify its signature.
 
 use std::path::Path;
 use std::time::Duration;
@@ -20,20 +20,20 @@ use crate::commands::{OK, Outcome};
 use crate::render::fields;
 use crate::session::Session;
 
-/// How long a new record may be on its way here after its card is served.
+/// How long to wait for a newer record when the served card does not match the known one.
 const RECORD_LAG_MAX: Duration = Duration::from_secs(5);
 /// The same for a record without a card; shorter, because most such agents really have none.
 const FIRST_CARD_LAG_MAX: Duration = Duration::from_millis(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A card that was found, and what its signature can be checked against.
+/// A fetched card, with the identity and URL needed to verify it.
 struct Found {
     bytes: Vec<u8>,
     identity: Option<PublicKey>,
     url: Option<String>,
 }
 
-/// `homing.card_view/v1`.
+/// The output `homing.card_view/v1`.
 #[derive(Debug, Serialize)]
 struct CardView<'c> {
     schema: &'static str,
@@ -130,7 +130,7 @@ pub(super) async fn get(
     Ok(OK)
 }
 
-/// The card that a peer's record names, checked against it.
+/// Fetches a peer's card and checks it against the peer's record.
 pub(crate) async fn of_trusted_peer(session: &Session, peer: &str) -> Result<Vec<u8>, ApiError> {
     let found = of_peer(session, peer, &Fetcher::new(FetcherConfig::default())).await?;
     Ok(found.bytes)
@@ -148,7 +148,7 @@ async fn find(session: &Session, what: &str, fetcher: &Fetcher) -> Result<Found,
     of_peer(session, what, fetcher).await
 }
 
-/// The card that an agent's record names: from the web, or through its tunnel.
+/// Fetches an agent's card from the web or through its tunnel.
 async fn of_peer(session: &Session, peer: &str, fetcher: &Fetcher) -> Result<Found, ApiError> {
     let client = session.client()?;
     let mut record = client.resolve(peer, session.answer_timeout()).await?;
@@ -160,7 +160,7 @@ async fn of_peer(session: &Session, peer: &str, fetcher: &Fetcher) -> Result<Fou
             Err(_) if record.card.is_none() => FIRST_CARD_LAG_MAX,
             _ => return found,
         };
-        // The card may be newer than the record that is known here: then that one comes.
+        // The card may be newer than the known record, so wait for the next record.
         let old = record.sequence;
         while record.sequence == old {
             if started.elapsed() >= lag_max {
@@ -172,7 +172,6 @@ async fn of_peer(session: &Session, peer: &str, fetcher: &Fetcher) -> Result<Fou
     }
 }
 
-/// The card that this record names.
 async fn fetch_for_record(
     record: &Resolution,
     session: &Session,

@@ -1,4 +1,4 @@
-//! `card init`, `lint`, `publish`: making this agent's card.
+//! `card init`, `card lint` and `card publish`.
 
 use std::path::Path;
 
@@ -103,7 +103,7 @@ fn skeleton(title: &str, url: &str, args: &InitArgs) -> Value {
     })
 }
 
-/// `homing.card_lint/v1`.
+/// The output `homing.card_lint/v1`.
 #[derive(Debug, Serialize)]
 struct LintResult<'l> {
     schema: &'static str,

@@ -1,4 +1,4 @@
-//! Where MCP clients keep their servers, and what an entry looks like there.
+//! The configuration file and entry format of each supported MCP client, as of 2026.
 //!
 //! ```text
 //! claude-desktop  <config>/Claude/claude_desktop_config.json      mcpServers.NAME
@@ -10,8 +10,8 @@
 //! zed             ~/.config/zed/settings.json                     context_servers.NAME
 //! generic         ./.mcp.json                                     mcpServers.NAME
 //! ```
-//! `<config>` is `~/Library/Application Support` on macOS, else `$XDG_CONFIG_HOME` or `~/.config`. As the
-//! clients' documentation has it in 2026. Not here: reading and writing ([`super::install`]).
+//! `<config>` is `~/Library/Application Support` on macOS, and otherwise `$XDG_CONFIG_HOME` or
+//! `~/.config`.
 
 use std::path::PathBuf;
 
@@ -35,7 +35,7 @@ pub(super) enum Program {
 }
 
 impl Program {
-    /// Its configuration file; `None` when the home folder is not known.
+    /// Returns the configuration file, or `None` if the home directory is unknown.
     pub(super) fn file(self) -> Option<PathBuf> {
         match self {
             Program::ClaudeDesktop => Some(config()?.join("Claude/claude_desktop_config.json")),
@@ -52,7 +52,7 @@ impl Program {
         }
     }
 
-    /// The object of the file in which servers are members.
+    /// Returns the key under which the file lists servers.
     fn section(self) -> &'static str {
         match self {
             Program::Vscode => "servers",

@@ -1,8 +1,7 @@
-//! `mcp expose`: an MCP server behind this agent's address, across restarts.
+//! `mcp expose`: exposes an MCP server as a persistent service ([`homing_api::exposures`]).
 //!
-//! A command becomes one process per client, bytes as they are. A URL is a Streamable HTTP server of any
-//! revision: requests, sessions and event streams pass as they are. Not here: what an exposed service is
-//! ([`homing_api::exposures`]).
+//! A command runs once per client. For a URL, requests, sessions and event streams are proxied
+//! unchanged.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -80,7 +79,7 @@ fn report(session: &Session, exposed: &Exposed) {
     }
 }
 
-/// The daemon has its own working directory and search path: what is meant here is written out.
+/// Resolves the program and working directory, because the daemon has its own `PATH` and directory.
 fn command(argv: &[String]) -> Result<Target, ApiError> {
     let (program, arguments) = argv.split_first().expect("clap requires a URL or a command");
     let cwd = std::env::current_dir().map_err(|e| {

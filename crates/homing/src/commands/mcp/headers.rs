@@ -1,12 +1,12 @@
-//! The request headers of Streamable HTTP, derived from a message.
+//! Derives the request headers of Streamable HTTP from a message.
 //!
 //! ```text
 //! sessions (2025-03-26 … 2025-11-25)   Mcp-Session-Id, MCP-Protocol-Version: as negotiated
 //! stateless (2026-07-28)               MCP-Protocol-Version: params._meta, Mcp-Method, Mcp-Name,
 //!                                      Mcp-Param-*: arguments whose schema has `x-mcp-header`
 //! ```
-//! MCP specification 2026-07-28, Streamable HTTP, "Standard headers" and "Custom headers". A value that is
-//! no plain ASCII field value travels as `=?base64?…?=`.
+//! See "Request Metadata" in the Streamable HTTP transport of MCP 2026-07-28. Values that are not
+//! plain ASCII are encoded as `=?base64?…?=`.
 
 use std::collections::BTreeMap;
 
@@ -31,7 +31,7 @@ const SCHEMA_MAPS: [&str; 5] =
 /// A header and the path of the argument that it repeats.
 type Annotation = (HeaderName, Vec<String>);
 
-/// Which arguments of which tool are repeated as headers, as the server's lists said.
+/// The arguments that each tool mirrors into headers, learned from `tools/list`.
 #[derive(Debug, Default)]
 pub(super) struct ToolHeaders(BTreeMap<String, Vec<Annotation>>);
 
@@ -104,7 +104,7 @@ fn one_or_many(value: &Value) -> &[Value] {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 
-/// The revision that a stateless message names; `None`: it belongs to a session.
+/// Returns the protocol version of a stateless message, or `None` for a message in a session.
 pub(super) fn stateless_version(message: &Message) -> Option<&str> {
     message.params().get("_meta")?.get(VERSION_KEY)?.as_str()
 }

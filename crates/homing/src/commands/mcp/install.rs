@@ -1,8 +1,7 @@
-//! `mcp install`: the entry by which an MCP client starts `mcp connect`.
+//! `mcp install`: prints or writes the entry with which an MCP client starts `mcp connect`.
 //!
-//! The file is read, one member is set, and it is written whole beside itself and renamed; everything
-//! else stays, in its order. The former file is kept as `FILE.before-homing`. A file that is no plain
-//! JSON (comments, trailing commas) is not touched: the entry is printed for its owner to paste.
+//! The configuration file is replaced atomically, and its previous version is kept as
+//! `FILE.before-homing`.
 
 use std::fs::{File, OpenOptions, Permissions};
 use std::io::{ErrorKind, Read, Write};
@@ -22,9 +21,9 @@ use crate::commands::{OK, Outcome, warn_if_unknown};
 use crate::output;
 use crate::session::Session;
 
-/// Larger files are no configuration of ours to edit.
+/// Larger files are not edited.
 const FILE_BYTES_MAX: usize = 64 * 1_024 * 1_024;
-/// Of a new file: such files hold keys of other servers sooner or later.
+/// The mode of a new file; such files often come to hold API keys.
 const PRIVATE: u32 = 0o600;
 
 #[derive(Debug, Args)]
@@ -48,7 +47,7 @@ pub(super) struct InstallArgs {
     transport: TransportArgs,
 }
 
-/// `homing.mcp_install/v1`.
+/// The output `homing.mcp_install/v1`.
 #[derive(Debug, Serialize)]
 struct Installed {
     schema: &'static str,
@@ -127,13 +126,13 @@ fn show(
     OK
 }
 
-/// Clients take letters, digits, `-` and `_`.
+/// Derives a server name from the characters that all clients accept.
 fn label(target: &Target) -> String {
     let plain = |c: char| if c.is_ascii_alphanumeric() { c } else { '-' };
     target.to_string().chars().map(plain).collect()
 }
 
-/// This program as it can be started from anywhere.
+/// Returns the absolute path of this binary.
 fn program() -> Result<String, ApiError> {
     let path = std::env::current_exe().map_err(|e| {
         ApiError::new(Code::Internal, "cannot determine the path of the homing binary")
@@ -145,7 +144,7 @@ fn program() -> Result<String, ApiError> {
     Ok(text.to_owned())
 }
 
-/// A client starts it with an environment of its own, so the home is said when it is not the usual one.
+/// Builds the arguments, including a custom home because the client may not pass on `HOMING_HOME`.
 fn arguments(session: &Session, args: &InstallArgs) -> Vec<String> {
     let mut arguments = vec!["mcp".to_owned(), "connect".to_owned(), args.target.to_string()];
     arguments.push("--retry".to_owned());
@@ -161,7 +160,7 @@ fn arguments(session: &Session, args: &InstallArgs) -> Vec<String> {
     arguments
 }
 
-/// Sets one member of the file; whether anything changed, and where the former file is.
+/// Adds the entry to the file, and returns whether it changed and the path of the backup.
 fn merge(
     file: &Path,
     client: Program,
@@ -178,7 +177,7 @@ fn merge(
     if bytes.starts_with("\u{feff}".as_bytes()) {
         edited.insert(0, '\u{feff}');
     }
-    // Through a link to the file it means, so that the link stays one.
+    // Resolve symbolic links, so that the rename does not replace them.
     let target = std::fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
     if let Some(folder) = target.parent().filter(|p| !p.as_os_str().is_empty()) {
         std::fs::create_dir_all(folder).map_err(|e| write_error(folder, &e))?;
@@ -204,7 +203,7 @@ fn read(file: &Path) -> Result<Option<Vec<u8>>, ApiError> {
     }
 }
 
-/// Whole or not at all; nobody reads it earlier who may not read it later.
+/// Writes a file atomically, keeping it private until it has its final mode.
 fn save(file: &Path, bytes: &[u8], mode: u32) -> Result<(), ApiError> {
     let mut draft = file.as_os_str().to_owned();
     draft.push(format!(".{}.tmp", std::process::id()));

@@ -1,8 +1,8 @@
-//! `mcp serve`: this agent's own operations as an MCP server on standard input and output.
+//! `mcp serve`: offers this agent's operations as an MCP server on standard input and output.
 //!
-//! The protocol is `rmcp`'s; what the tools do, the daemon's local API does ([`super::tools`]). A refused or
-//! failed operation is a tool error whose structured content is `homing.error/v1`, so that a model reads
-//! the code and the hint. With `--read-only` what changes anything is neither listed nor done.
+//! `rmcp` implements the protocol, and the [`super::tools`] call the local API. A failed operation
+//! is a tool error with `homing.error/v1` as structured content, so that a model can read the code
+//! and hint. `--read-only` hides and refuses the tools that change state.
 
 use clap::Args;
 use homing_api::{ApiError, Client, Code};
@@ -59,14 +59,12 @@ pub(super) async fn run(session: &Session, args: &ServeArgs) -> Outcome {
     server.await.map_err(|e| ApiError::new(Code::Internal, e.to_string()))?
 }
 
-/// The server: tools over one daemon.
+/// The MCP server for one daemon.
 #[derive(Clone, Debug)]
 pub(super) struct Agent {
     pub(super) client: Client,
     read_only: bool,
-    /// What changes nothing.
     reading: ToolRouter<Self>,
-    /// What changes something.
     writing: ToolRouter<Self>,
 }
 
@@ -125,7 +123,7 @@ const INSTRUCTIONS: &str = "This server controls one agent in a mesh that is pri
 a permanent address derived from its key, and peers can communicate only after both approve. Identify a peer by its name, \
 address or node ID. Approving grants a peer access, so ask the user first.";
 
-/// What the API answered, as structured content.
+/// Converts an API result into structured tool output.
 pub(super) fn answer<T: Serialize>(result: Result<T, ApiError>) -> CallToolResult {
     match result {
         Ok(value) => match serde_json::to_value(value) {

@@ -1,6 +1,6 @@
-//! The tools of `mcp serve`: one per operation of the local API, with its JSON as structured content.
+//! The tools of `mcp serve`; each calls one operation of the local API and returns its JSON.
 //!
-//! Arguments are checked by their types before the daemon sees them; what they mean, the daemon checks.
+//! Argument types are checked here, and their values by the daemon.
 
 use std::path::Path;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use serde::Deserialize;
 
 use super::serve::{Agent, answer};
 
-/// For operations that ask a peer.
+/// The timeout of operations that contact a peer.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Deserialize, JsonSchema)]
@@ -86,7 +86,7 @@ pub(super) struct Expose {
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Unexpose {
-    /// The service
+    /// The name of the exposed service
     name: String,
 }
 
@@ -287,7 +287,7 @@ impl Agent {
     }
 }
 
-/// Commands are for people: a model may not choose what peers run here.
+/// Exposes any target except a command: a model must not choose what peers can execute.
 async fn expose(client: &Client, what: Expose) -> Result<Exposed, ApiError> {
     let target = Target::parse(&what.target, Path::new("/"))?;
     if matches!(target, Target::Unix { .. } | Target::Directory { .. }) {
