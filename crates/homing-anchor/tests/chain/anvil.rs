@@ -49,7 +49,7 @@ impl Anvil {
     pub(crate) async fn start_on(binary: &std::path::Path, port: u16, more: &[&str]) -> Self {
         let process = Command::new(binary)
             .args(["--host", "127.0.0.1", "--port", &port.to_string(), "--silent"])
-            .args(["--hardfork", if more.contains(&"--optimism") { "canyon" } else { "osaka" }])
+            .args(["--hardfork", if more.contains(&"--optimism") { "isthmus" } else { "osaka" }])
             .args(more)
             .stdin(Stdio::null())
             .stdout(Stdio::null())

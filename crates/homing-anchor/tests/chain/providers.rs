@@ -106,3 +106,25 @@ async fn moving_to_another_chain_keeps_the_evidence_and_continues() {
     let waiting = worker.journal.waiting(false).unwrap();
     assert_eq!((waiting.sent, waiting.removed), (3, 0));
 }
+
+#[tokio::test]
+async fn a_block_with_an_op_stack_deposit_yields_evidence() {
+    let Some(fixture) = Fixture::start(&["--optimism"]).await else { return };
+    let chain = &fixture.chain;
+    chain.ask("evm_setAutomine", json!([false])).await;
+    let from = chain.ask("eth_accounts", json!([])).await[1].clone();
+    let deposit = json!([{
+        "type": "0x7e", "from": from, "to": from, "gas": "0x5208", "value": "0x0", "mint": "0x0",
+        "sourceHash": format!("0x{}", "11".repeat(32)), "isSystemTx": false,
+    }]);
+    chain.ask("eth_sendTransaction", deposit).await;
+    let worker = fixture.anchor("a.db", 1, honest()).await;
+    let receipts = chain.ask("eth_getBlockReceipts", json!(["0x2"])).await;
+    let receipts = receipts.as_array().unwrap();
+    assert!(
+        receipts.len() == 2 && receipts.iter().any(|r| r["depositReceiptVersion"] == "0x1"),
+        "{receipts:?}"
+    );
+    let evidence = worker.journal.evidence_of_update(0).unwrap().unwrap();
+    evidence.confirm_update(crate::worker::ORIGIN, 0, &updates(0, 1)[0]).unwrap();
+}

@@ -476,3 +476,27 @@ fn messages_in_a_full_mesh_grow_linearly_per_node() {
         assert!(messages_sent(&node) <= (6 + FANOUT) * 19, "{}", messages_sent(&node));
     }
 }
+
+#[test]
+fn a_split_view_is_detected_among_hubs() {
+    let full_mesh = |_, _| true;
+    let two_hubs_with_own_peers = |a, b| b <= 2 || a == 1 + b % 2;
+    let leaf_of_two_hubs = |a, b| a == 0 || a == 2 || b == 2;
+    let topologies: [fn(usize, usize) -> bool; 3] =
+        [full_mesh, two_hubs_with_own_peers, leaf_of_two_hubs];
+    for linked in topologies {
+        let mut nodes = network(16, linked);
+        // A copy of the owner shows node 1 a different second entry.
+        let (mut copy, victim) = (Node::new(0), nodes[1].id());
+        copy.leaves = vec![Hash::leaf(b"first"), Hash::leaf(b"forged")];
+        copy.open(later(60));
+        copy.machine.peer_up(victim, LINK);
+        nodes[0].machine.peer_down(victim);
+        std::mem::swap(&mut nodes[0], &mut copy);
+        run_for_a_minute(60, &mut nodes);
+        nodes[0] = copy;
+        nodes[0].append(later(120), "second");
+        run_for_a_minute(120, &mut nodes);
+        assert!(nodes[1..=2].iter().all(|node| node.machine.forks().len() == 1));
+    }
+}
