@@ -60,8 +60,8 @@ items! {
     "relay_degraded" Info after 10, Some("relay_unreachable"),
         "one of the relays is unreachable", "check the connection: homing netcheck";
     "udp_blocked" Warning after 5, None,
-        "UDP is blocked on this network",
-        "all traffic is relayed; allow outbound UDP for direct connections";
+        "UDP is blocked between this agent and its relay",
+        "for direct connections, allow outbound UDP and open the relay's UDP ports (default: 7842, 7843)";
     "no_relay" Info after 0, None,
         "no relay is configured",
         "peers may be unreachable across NATs; run `homing relay serve` on a public host and pass its URL to --relay";
