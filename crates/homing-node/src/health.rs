@@ -137,7 +137,7 @@ items! {
         "see homing audit anchor status; check audit.anchor.url, the account's balance and the fee ceiling";
     "name_moved" Warning after 0, None,
         "a pinned name is now claimed by a different agent",
-        "it still refers to the original agent; to change that, use homing name alias";
+        "it still refers to the original agent; to change that: homing name alias NAME NODE_ID";
     "key_permissions" Error after 0, None,
         "other users can access the key",
         "run chmod 600 on the key file, and treat the key as compromised";

@@ -88,7 +88,7 @@ impl Node {
         let outcome = self.shared.mailroom.outcome(id).ok_or_else(|| {
             ApiError::new(Code::NotFound, format!("message {id} is not in the outbox"))
                 .why("its outcome is no longer recorded, or this agent never sent it")
-                .hint("homing outbox lists undelivered messages")
+                .hint("list undelivered messages: homing outbox")
         })?;
         let state = match outcome.failed {
             None => DeliveryState::Delivered,
@@ -147,7 +147,7 @@ impl Node {
         match self.command("the message", command).await? {
             Answer::Done { changed: true } => Ok(Done { schema: Schema::new(), changed: true }),
             _ => Err(ApiError::new(Code::NotFound, format!("message {id} is not in the outbox"))
-                .hint("homing outbox lists undelivered messages")),
+                .hint("list undelivered messages: homing outbox")),
         }
     }
 

@@ -222,7 +222,7 @@ fn stale(record: &Record, current: u64) -> Box<Problem> {
     Problem::new(Code::StaleSequence, "a newer record already exists")
         .why(format!("the stored sequence is {current}, but this record has {sequence}"))
         .hint(format!(
-            "sign with a sequence above {current}: add --after {current} to `homing record`"
+            "sign with a sequence above {current}: add --after {current} to the command that signs the record"
         ))
         .into()
 }

@@ -174,7 +174,7 @@ async fn new(session: &Session, args: NewArgs) -> Outcome {
     if let Some(file) = &args.card {
         let card = Card::parse(&read_text(file)?).map_err(|e| {
             let message = format!("{} is not a valid agent card", file.display());
-            ApiError::new(Code::Usage, message).why(e.to_string()).hint("homing card lint")
+            ApiError::new(Code::Usage, message).why(e.to_string()).hint("homing card lint FILE")
         })?;
         let url = args.url.unwrap_or_else(|| WELL_KNOWN_PATH.to_owned());
         content.card = Some(CardRef { url, sha256: card.sha256() });

@@ -58,10 +58,11 @@ fn check(parser: &mut clap::Command, line: &str, is_hint: bool) -> Result<(), St
     // A placeholder value stops the parser, so the flags are checked separately.
     let leaf = words[1..].iter().fold(&*parser, |at, word| at.find_subcommand(word).unwrap_or(at));
     let is_command = leaf.get_name() != "homing";
+    let is_variable = leaf.is_subcommand_required_set() && words.iter().any(|word| word == "X");
     for flag in words.iter().take_while(|word| *word != "--").filter_map(|w| w.strip_prefix("--")) {
         let mut known = leaf.get_arguments().chain(parser.get_arguments());
         if flag != "help"
-            && !words[1..].starts_with(&["X".into()])
+            && !is_variable
             && !is_placeholder(flag)
             && !known.any(|arg| arg.get_long() == flag.split('=').next())
         {
@@ -96,7 +97,9 @@ fn commands(text: &str) -> Vec<String> {
         let end = ends.iter().filter_map(|end| text[at..].find(end)).min();
         text[at..end.map_or(text.len(), |end| at + end)].trim_end_matches(['.', ':']).to_owned()
     };
-    starts.map(command).collect()
+    // Signature domains end in a version, and completion scripts pass the program's name to a shell.
+    let is_other = |line: &str| line.ends_with(" v1") || line.contains("__fish");
+    starts.map(command).filter(|line| !is_other(line)).collect()
 }
 
 /// Lists the string literals outside tests and examples, and whether each is passed to `hint`.
@@ -106,7 +109,11 @@ fn literals(source: &str) -> Vec<(String, bool)> {
     let code =
         code.replace("\\\\", "").replace("\\\n", "").replace("\\\"", "'").replace("'\"'", "");
     let parts: Vec<_> = code.split('"').collect();
-    let pairs = parts.as_chunks::<2>().0.iter().filter(|[_, text]| !text.contains("Examples:"));
+    let pairs = parts
+        .as_chunks::<2>()
+        .0
+        .iter()
+        .filter(|[before, text]| !before.ends_with('b') && !text.contains("Examples:"));
     let is_hint =
         |before: &str| before.rsplit(';').next().is_some_and(|code| code.contains("hint"));
     pairs.map(|[before, text]| (text.replace("\\n", "\n"), is_hint(before))).collect()

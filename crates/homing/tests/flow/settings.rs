@@ -20,7 +20,7 @@ fn an_agent_keeps_its_settings_through_a_crash_and_a_move() {
     let (a, b) = (agent("planner", &url), Home::new());
     let pid = up(&b, &["--hostname", "Worker.Example.COM", "--relay", &url])["pid"].to_string();
     befriend(&a, &b, "worker");
-    b.json(&["expose", "--name", "greet", "--", "echo", "hello"]);
+    assert_eq!(b.run(&["expose", "--name", "greet", "--", "echo", "hello"]).code, 0);
     assert!(Command::new("kill").args(["-9", &pid]).status().unwrap().success());
     b.follow_hint(&b.until_error(&["status"], "daemon_not_running"));
     let info = b.json(&["info"]);
