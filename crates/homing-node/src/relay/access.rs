@@ -26,37 +26,36 @@ pub enum RelayAccess {
 }
 
 /// The gate that iroh's relay asks.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(super) struct Gate(Arc<GateState>);
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct GateState {
     access: RwLock<RelayAccess>,
-    inside: Mutex<HashMap<ConnectionId, Guest>>,
+    clients: Mutex<HashMap<ConnectionId, Client>>,
+    clients_max: usize,
 }
 
-/// A client inside: its endpoint, and whose it said it was.
-type Guest = (EndpointId, Option<NodeId>);
+/// A client clients: its endpoint, and whose it said it was.
+type Client = (EndpointId, Option<NodeId>);
 
 impl Gate {
-    pub(super) fn new(access: RelayAccess) -> Self {
-        let gate = Self::default();
-        gate.set(access);
-        gate
+    pub(super) fn new(access: RelayAccess, clients_max: usize) -> Self {
+        Self(Arc::new(GateState { access: access.into(), clients: Mutex::default(), clients_max }))
     }
 
-    /// Replaces the rule; answers the endpoints inside that it no longer lets in.
+    /// Replaces the rule; answers the endpoints clients that it no longer lets in.
     pub(super) fn set(&self, access: RelayAccess) -> Vec<EndpointId> {
-        let inside = self.inside();
-        let out = inside.values().filter(|(_, holder)| !allows(&access, *holder));
+        let clients = self.clients();
+        let out = clients.values().filter(|(_, holder)| !allows(&access, *holder));
         let out = out.map(|(endpoint, _)| *endpoint).collect();
         *self.0.access.write().unwrap_or_else(PoisonError::into_inner) = access;
         out
     }
 
-    /// Connections inside now.
+    /// Connections clients now.
     pub(super) fn count(&self) -> usize {
-        self.inside().len()
+        self.clients().len()
     }
 
     fn decide(&self, request: &ClientRequest) -> Result<Option<NodeId>, String> {
@@ -78,8 +77,8 @@ impl Gate {
         }
     }
 
-    fn inside(&self) -> std::sync::MutexGuard<'_, HashMap<ConnectionId, Guest>> {
-        self.0.inside.lock().unwrap_or_else(PoisonError::into_inner)
+    fn clients(&self) -> std::sync::MutexGuard<'_, HashMap<ConnectionId, Client>> {
+        self.0.clients.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -94,8 +93,13 @@ impl AccessControl for Gate {
     async fn on_connect(&self, request: &ClientRequest) -> Access {
         match self.decide(request) {
             Ok(holder) => {
-                let guest = (request.endpoint_id(), holder);
-                self.inside().insert(request.connection_id(), guest);
+                let mut clients = self.clients();
+                if clients.len() >= self.0.clients_max {
+                    return Access::Deny {
+                        reason: Some("the relay has too many clients".to_owned()),
+                    };
+                }
+                clients.insert(request.connection_id(), (request.endpoint_id(), holder));
                 Access::Allow
             }
             Err(reason) => {
@@ -106,6 +110,6 @@ impl AccessControl for Gate {
     }
 
     fn on_disconnect(&self, _endpoint: EndpointId, connection: ConnectionId) {
-        self.inside().remove(&connection);
+        self.clients().remove(&connection);
     }
 }

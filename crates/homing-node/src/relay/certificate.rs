@@ -8,18 +8,25 @@ use std::fs;
 use std::io::Write;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
+use homing_base::Wall;
+use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use sha2::{Digest, Sha256};
 
 use super::RelayError;
+use crate::clock::wall;
 
 /// The file of a self-made certificate and its key.
 pub const CERTIFICATE_FILE: &str = "relay-certificate.pem";
 /// An honest file has some 800 bytes; chains of public authorities some 10 000.
 const CERTIFICATE_FILE_BYTES_MAX: u64 = 64 * 1_024;
+/// The minimum time between reloads. They are triggered by TLS handshakes.
+const RELOAD_PERIOD_MS: u64 = 1_000;
 
 /// Where the relay's certificate comes from.
 #[derive(Clone, Debug)]
@@ -53,9 +60,10 @@ impl Certificate {
         match tls {
             RelayTls::None => Ok(None),
             RelayTls::Given { certificate, key } => {
-                let (chain, _) = read(certificate)?;
-                let key = parse_key(key)?;
-                Ok(Some(Self { config: server_config(chain, key, certificate)?, pin: None }))
+                let current = Mutex::new((wall(), certified_key(certificate, key)?));
+                let files =
+                    CertificateFiles { chain: certificate.clone(), key: key.clone(), current };
+                Ok(Some(Self { config: server_config(files), pin: None }))
             }
             RelayTls::SelfMade { dir } => {
                 let path = dir.join(CERTIFICATE_FILE);
@@ -63,50 +71,68 @@ impl Certificate {
                     make(&path)?;
                 }
                 check_private(&path)?;
-                let (chain, first) = read(&path)?;
-                let key = parse_key(&path)?;
-                let pin = Some(Sha256::digest(&first).into());
-                Ok(Some(Self { config: server_config(chain, key, &path)?, pin }))
+                let certified = certified_key(&path, &path)?;
+                let pin = Some(Sha256::digest(&certified.cert[0]).into());
+                Ok(Some(Self { config: server_config(SingleCertAndKey::from(certified)), pin }))
             }
         }
     }
 }
 
-type Chain = Vec<CertificateDer<'static>>;
+/// Serves the operator's certificate and reloads it, so that a renewal needs no restart.
+#[derive(Debug)]
+struct CertificateFiles {
+    chain: PathBuf,
+    key: PathBuf,
+    /// The time of the last reload attempt, and the last valid certificate.
+    current: Mutex<(Wall, Arc<CertifiedKey>)>,
+}
+
+impl ResolvesServerCert for CertificateFiles {
+    fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        let mut current = self.current.lock().unwrap_or_else(PoisonError::into_inner);
+        let (checked, certified) = &mut *current;
+        if wall().0.abs_diff(checked.0) >= RELOAD_PERIOD_MS {
+            *checked = wall();
+            match certified_key(&self.chain, &self.key) {
+                Ok(renewed) => *certified = renewed,
+                // A renewal may have replaced only one of the two files so far.
+                Err(error) => tracing::warn!(%error, "keeping the previous relay certificate"),
+            }
+        }
+        Some(certified.clone())
+    }
+}
 
 fn refused(path: &Path, reason: impl ToString) -> RelayError {
     RelayError::Certificate { path: path.to_owned(), reason: reason.to_string() }
 }
 
-fn read(path: &Path) -> Result<(Chain, CertificateDer<'static>), RelayError> {
-    let size = fs::metadata(path).map_err(|e| refused(path, e))?.len();
+/// Reads a certificate chain and its key, and checks that they match.
+fn certified_key(chain: &Path, key: &Path) -> Result<Arc<CertifiedKey>, RelayError> {
+    let size = fs::metadata(chain).map_err(|e| refused(chain, e))?.len();
     if size > CERTIFICATE_FILE_BYTES_MAX {
-        return Err(refused(path, format!("{size} bytes are too many for a certificate")));
+        return Err(refused(chain, format!("the file is too large ({size} bytes)")));
     }
-    let chain: Chain = CertificateDer::pem_file_iter(path)
+    let certificates: Vec<_> = CertificateDer::pem_file_iter(chain)
         .and_then(Iterator::collect)
-        .map_err(|e| refused(path, e))?;
-    let first = chain.first().cloned().ok_or_else(|| refused(path, "no certificate in it"))?;
-    Ok((chain, first))
+        .map_err(|e| refused(chain, e))?;
+    if certificates.is_empty() {
+        return Err(refused(chain, "the file contains no certificate"));
+    }
+    let key = PrivateKeyDer::from_pem_file(key)
+        .map_err(|e| refused(key, format!("no private key: {e}")))?;
+    let certified = CertifiedKey::from_der(certificates, key, &default_provider());
+    certified.map(Arc::new).map_err(|e| refused(chain, e))
 }
 
-fn parse_key(path: &Path) -> Result<PrivateKeyDer<'static>, RelayError> {
-    PrivateKeyDer::from_pem_file(path).map_err(|e| refused(path, format!("no private key: {e}")))
-}
-
-fn server_config(
-    chain: Chain,
-    key: PrivateKeyDer<'static>,
-    path: &Path,
-) -> Result<Arc<rustls::ServerConfig>, RelayError> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let config = rustls::ServerConfig::builder_with_provider(provider)
+fn server_config(resolver: impl ResolvesServerCert + 'static) -> Arc<rustls::ServerConfig> {
+    let config = rustls::ServerConfig::builder_with_provider(Arc::new(default_provider()))
         .with_safe_default_protocol_versions()
-        .map_err(|e| refused(path, e))?
+        .expect("ring supports the default protocol versions")
         .with_no_client_auth()
-        .with_single_cert(chain, key)
-        .map_err(|e| refused(path, e))?;
-    Ok(Arc::new(config))
+        .with_cert_resolver(Arc::new(resolver));
+    Arc::new(config)
 }
 
 /// Writes a new certificate whole or not at all.
@@ -136,7 +162,10 @@ fn make(path: &Path) -> Result<(), RelayError> {
 fn check_private(path: &Path) -> Result<(), RelayError> {
     let mode = fs::metadata(path).map_err(|e| refused(path, e))?.permissions().mode() & 0o777;
     if mode & 0o077 != 0 {
-        return Err(refused(path, format!("others may read it (mode {mode:o}); chmod 600 it")));
+        return Err(refused(
+            path,
+            format!("other users can read it (mode {mode:o}); chmod 600 it"),
+        ));
     }
     Ok(())
 }

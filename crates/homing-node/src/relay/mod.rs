@@ -10,39 +10,38 @@
 //! `{1 signed agent record, 2 direct addresses}` of the node that runs the relay, 404 while there is none.
 //! Not here: the client side ([`crate::transport`]).
 
+mod accept;
 pub mod access;
 pub mod certificate;
 pub mod pass;
+#[cfg(test)]
+mod tests;
 
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use homing_base::RelayRef;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::{HeaderMap, Method, Request, Response, StatusCode};
 use iroh_relay::KeyCache;
-use iroh_relay::server::http_server::{BytesBody, TlsConfig};
+use iroh_relay::server::http_server::BytesBody;
 use iroh_relay::server::{
     ClientRateLimit, Handlers, Metrics, QuicConfig, RelayService, Server, ServerConfig,
 };
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 pub use access::RelayAccess;
 pub use certificate::RelayTls;
 
+use accept::Limits;
 use access::Gate;
 use certificate::Certificate;
 
-/// TCP connections at once; more wait in the system's queue.
-const CONNECTIONS_MAX: usize = 16_384;
-/// From TCP connect to an established relay connection; kept-alive probes are cut off after it.
-const ESTABLISH_TIMEOUT: Duration = Duration::from_secs(30);
 /// Public keys whose decoding is remembered.
 const KEY_CACHE: usize = 16_384;
 /// Attempts to find two neighbouring free UDP ports when any will do.
@@ -129,6 +128,10 @@ impl RelayServer {
     /// # Errors
     /// See [`RelayError`]; nothing is left bound.
     pub async fn start(config: RelayConfig) -> Result<Self, RelayError> {
+        Self::start_with(config, Limits::DEFAULT).await
+    }
+
+    async fn start_with(config: RelayConfig, limits: Limits) -> Result<Self, RelayError> {
         let certificate = Certificate::load(&config.tls)?;
         let listener = TcpListener::bind(config.listen)
             .await
@@ -140,7 +143,7 @@ impl RelayServer {
             Some(c) => discover(addr.ip(), config.quic_port, &c.config).await?,
             None => Vec::new(),
         };
-        let gate = Gate::new(config.access);
+        let gate = Gate::new(config.access, limits.clients);
         let metrics = Arc::new(Metrics::default());
         let service = RelayService::new(
             handlers(config.well_known),
@@ -150,13 +153,13 @@ impl RelayServer {
             Arc::new(gate.clone()),
             metrics.clone(),
         );
-        let tls = certificate.as_ref().map(|c| TlsConfig::new(c.config.clone()));
+        let tls = certificate.as_ref().map(|c| c.config.clone().into());
         Ok(Self {
             addr,
             quic_port: discovery.first().and_then(Server::quic_addr).map(|a| a.port()),
             pin: certificate.as_ref().and_then(|c| c.pin),
             secure: certificate.is_some(),
-            accepting: tokio::spawn(accept(listener, service.clone(), tls)),
+            accepting: tokio::spawn(accept::run(listener, service.clone(), tls, limits)),
             service,
             metrics,
             gate,
@@ -219,29 +222,6 @@ impl Drop for RelayServer {
     }
 }
 
-async fn accept(listener: TcpListener, service: RelayService, tls: Option<TlsConfig>) {
-    let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    let mut guests = tokio::task::JoinSet::new();
-    loop {
-        let permit = room.clone().acquire_owned().await.expect("never closed");
-        match listener.accept().await {
-            Ok((stream, _)) => {
-                let (service, tls) = (service.clone(), tls.clone());
-                guests.spawn(async move {
-                    service.handle_connection(stream, tls, ESTABLISH_TIMEOUT).await;
-                    drop(permit);
-                });
-            }
-            Err(error) => {
-                // Out of file descriptors, mostly: wait for some to be closed.
-                tracing::warn!(%error, "the relay could not accept a connection");
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-        }
-        while guests.try_join_next().is_some() {}
-    }
-}
-
 /// Two address discovery servers on neighbouring ports.
 async fn discover(
     ip: IpAddr,
@@ -266,7 +246,10 @@ async fn discover(
         if port != 0 && check_free(SocketAddr::new(ip, next)).is_err() {
             // Two relays on neighbouring ports of one host: each still tells clients their address,
             // only whether a NAT varies by destination stays unknown through this one alone.
-            tracing::warn!(port = next, "address discovery has one port only, the next is taken");
+            tracing::warn!(
+                port = next,
+                "address discovery uses one port because the next is in use"
+            );
             return Ok(vec![first]);
         }
         match serve(next).await {
