@@ -86,6 +86,7 @@ table! {
     NoRoute             "no_route"              7 502 true  "No relay or address is available to reach the peer.";
     RelayUnavailable    "relay_unavailable"     7 502 true  "No relay is reachable.";
     StreamBroken        "stream_broken"         7 502 true  "The stream was interrupted.";
+    TargetDown          "target_down"           7 502 true  "The program behind the peer's service is not running.";
     AlreadyExists       "already_exists"        8 409 false "The item already exists or is already running.";
     NameTaken           "name_taken"            8 409 false "The name belongs to another identity.";
     IdentityInUse       "identity_in_use"       8 409 false "A newer instance of this identity is running elsewhere.";

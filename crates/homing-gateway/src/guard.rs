@@ -72,11 +72,11 @@ pub(crate) fn own(
 ) -> Result<(), ApiError> {
     let host = match absolute {
         Some(authority) => authority.as_str(),
-        None => text(headers, HOST)?.ok_or_else(|| malformed("it names no host"))?,
+        None => text(headers, HOST)?.ok_or_else(|| malformed("it has no Host header"))?,
     };
     if !names.contain(host) {
         return Err(refused(format!("it is addressed to {host}, which is not this gateway"))
-            .hint("as a proxy the gateway takes whole URLs (curl -x), as a server paths: /@PEER/SERVICE/…"));
+            .hint("use the gateway as a proxy (curl -x), or request /@PEER/SERVICE/…"));
     }
     if let Some(origin) = text(headers, ORIGIN)?.filter(|origin| !names.is_origin(origin)) {
         return Err(page(format!("its origin is {origin}")));
@@ -135,7 +135,7 @@ fn text(headers: &HeaderMap, name: HeaderName) -> Result<Option<&str>, ApiError>
     match (values.next().map(HeaderValue::to_str), values.next()) {
         (None, _) => Ok(None),
         (Some(Ok(text)), None) => Ok(Some(text)),
-        _ => Err(malformed(&format!("its {name} is not one plain text"))),
+        _ => Err(malformed(&format!("its {name} header is repeated or not ASCII"))),
     }
 }
 
@@ -145,13 +145,12 @@ fn malformed(why: &str) -> ApiError {
 
 fn refused(why: String) -> ApiError {
     let why: String = why.chars().take(200).collect();
-    ApiError::new(Code::PermissionDenied, "the gateway does not take this request").why(why)
+    ApiError::new(Code::PermissionDenied, "the gateway refused this request").why(why)
 }
 
 fn page(why: String) -> ApiError {
-    refused(why).hint(
-        "pages in a browser may not call agents; for a web app: homing forward LOCAL PEER:PORT",
-    )
+    refused(why)
+        .hint("web pages may not call agents; for a web app: homing forward LOCAL PEER:PORT")
 }
 
 #[cfg(test)]
@@ -229,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_that_says_where_it_stands_sends_nothing_to_another_agent() {
+    fn a_foreign_referer_is_refused() {
         let check = |referer: &str| {
             let headers = headers(&[("referer", referer)]);
             proxied_to_peer(&headers, "app.agent-b.agent.internal", 80).map_err(|e| e.code)
@@ -249,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_doubtful_head_is_refused() {
+    fn ambiguous_headers_are_refused() {
         let check = |list: &[_]| well_formed(&headers(list)).is_ok();
         assert!(check(&[("host", "a"), ("transfer-encoding", "Chunked")]));
         assert!(!check(&[("host", "a"), ("host", "b")]));

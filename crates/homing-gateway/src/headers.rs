@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn what_belongs_to_one_connection_and_claimed_identity_end_here() {
+    fn identity_and_hop_by_hop_headers_are_dropped() {
         let mut head = headers(&[
             ("accept", "*/*"),
             ("authorization", "for the agent"),

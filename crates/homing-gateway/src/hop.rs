@@ -5,7 +5,7 @@
 
 use hyper::HeaderMap;
 use hyper::header::{
-    CONNECTION, HOST, HeaderName, HeaderValue, ORIGIN, TE, TRANSFER_ENCODING, UPGRADE,
+    CONNECTION, COOKIE, HOST, HeaderName, HeaderValue, ORIGIN, TE, TRANSFER_ENCODING, UPGRADE,
 };
 
 const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
@@ -25,6 +25,7 @@ pub fn of_request(
     let trailers = headers.get_all(TE).iter().any(|te| lists(te, "trailers"));
     end_connection(headers);
     headers.remove(HTTP2_SETTINGS);
+    join_cookies(headers);
     drop_named(headers, dropped);
     if trailers {
         headers.insert(TE, HeaderValue::from_static("trailers"));
@@ -49,6 +50,16 @@ pub fn drop_named(headers: &mut HeaderMap, dropped: impl Fn(&HeaderName) -> bool
     let names: Vec<_> = headers.keys().filter(|name| dropped(name)).cloned().collect();
     for name in names {
         headers.remove(name);
+    }
+}
+
+/// Joins the `Cookie` fields of HTTP/2 into the single one that HTTP/1.1 allows (RFC 9113 §8.2.3).
+fn join_cookies(headers: &mut HeaderMap) {
+    let cookies: Vec<_> = headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect();
+    if cookies.len() > 1
+        && let Ok(joined) = HeaderValue::from_bytes(&cookies.join(&b"; "[..]))
+    {
+        headers.insert(COOKIE, joined);
     }
 }
 

@@ -21,7 +21,7 @@ use hyper::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
 use hyper_util::rt::TokioIo;
 
 use crate::problem::{self, Body};
-use crate::serve::Front;
+use crate::serve::Gateway;
 use crate::target::{Destination, Route, Target};
 use crate::{guard, headers, tunnel};
 
@@ -31,18 +31,18 @@ pub const MESH_ONLY_USER: &str = "mesh-only";
 
 /// Answers one request; failures are answers too.
 pub(crate) async fn answer(
-    front: Front,
+    gateway: Gateway,
     request: Request<Incoming>,
 ) -> Result<Response<Body>, Infallible> {
     let version = request.version();
     let answered = guard::well_formed(request.headers());
     let answered = match answered {
-        Ok(()) if request.method() == Method::CONNECT => connect(&front, request).await,
+        Ok(()) if request.method() == Method::CONNECT => connect(&gateway, request).await,
         Ok(()) => match request.uri().authority().cloned() {
-            Some(authority) if !front.names.contain(authority.as_str()) => {
-                proxy(&front, request, &authority).await
+            Some(authority) if !gateway.names.contain(authority.as_str()) => {
+                proxy(&gateway, request, &authority).await
             }
-            own => route(&front, request, own.as_ref()).await,
+            own => route(&gateway, request, own.as_ref()).await,
         },
         Err(error) => Err(error),
     };
@@ -53,16 +53,20 @@ pub(crate) async fn answer(
 
 /// `CONNECT`: a raw connection.
 async fn connect(
-    front: &Front,
+    gateway: &Gateway,
     mut request: Request<Incoming>,
 ) -> Result<Response<Body>, ApiError> {
     let authority = request.uri().authority().ok_or_else(no_port)?;
     let port = authority.port_u16().ok_or_else(no_port)?;
-    guard::proxied(request.headers(), authority.host(), port)?;
     let destination = Destination::of(authority.host(), port)?;
-    let far = tunnel::open(front, &destination, mesh_only(front, request.headers())).await?;
+    if matches!(destination, Destination::Mesh(_)) {
+        guard::proxied(request.headers(), authority.host(), port)?;
+    }
+    let far = tunnel::open(gateway, &destination, mesh_only(gateway, request.headers())).await?;
     let upgrade = hyper::upgrade::on(&mut request);
+    let permit = gateway.permit.clone();
     tokio::spawn(async move {
+        let _permit = permit;
         if let Ok(near) = upgrade.await {
             tunnel::carry_connect(near, far).await;
         }
@@ -72,56 +76,56 @@ async fn connect(
 
 /// A whole URL: to a peer, or on to another host.
 async fn proxy(
-    front: &Front,
+    gateway: &Gateway,
     mut request: Request<Incoming>,
     authority: &Authority,
 ) -> Result<Response<Body>, ApiError> {
     if request.uri().scheme() != Some(&Scheme::HTTP) {
-        return Err(ApiError::new(Code::Usage, "the proxy takes http:// URLs")
-            .hint("for anything else, https included: CONNECT"));
+        return Err(ApiError::new(Code::Usage, "the proxy only accepts http:// URLs")
+            .hint("use CONNECT for HTTPS and other protocols"));
     }
     let port = authority.port_u16().unwrap_or(80);
-    guard::proxied(request.headers(), authority.host(), port)?;
     let destination = Destination::of(authority.host(), port)?;
-    let mesh_only = mesh_only(front, request.headers());
+    let mesh_only = mesh_only(gateway, request.headers());
     let host = without_user(authority);
     match destination {
         Destination::Mesh(target) => {
             guard::proxied_to_peer(request.headers(), authority.host(), port)?;
             let path = request.uri().path_and_query().cloned();
-            forward(front, request, &target, path, &host).await
+            forward(gateway, request, &target, path, &host).await
         }
-        Destination::Elsewhere { host, .. } if mesh_only => Err(tunnel::not_passed_on(&host)),
+        Destination::Elsewhere { host, .. } if mesh_only => Err(tunnel::blocked_host(&host)),
         Destination::Elsewhere { .. } => {
-            headers::of_request(request.headers_mut());
+            let upgrade = headers::of_request(request.headers_mut());
+            let near = upgrade.map(|_| hyper::upgrade::on(&mut request));
             request.headers_mut().insert(HOST, header(&host)?);
             *request.version_mut() = Version::HTTP_11;
-            let response = front.upstream.elsewhere(&host, request).await?;
-            Ok(passed_back(response, None))
+            let response = gateway.upstream.elsewhere(&host, request).await?;
+            Ok(relay_response(gateway, response, near))
         }
     }
 }
 
 /// A path of the gateway's own.
 async fn route(
-    front: &Front,
+    gateway: &Gateway,
     request: Request<Incoming>,
     authority: Option<&Authority>,
 ) -> Result<Response<Body>, ApiError> {
-    guard::own(&front.names, authority, request.headers())?;
+    guard::own(&gateway.names, authority, request.headers())?;
     let asked = request.uri().path_and_query().cloned();
     let route = Route::of(asked.as_ref().map_or("", PathAndQuery::as_str))?;
     let rest = if route.rest.starts_with('/') { route.rest } else { &format!("/{}", route.rest) };
     let path = rest.parse().map_err(|_| ApiError::new(Code::Usage, "the path is malformed"))?;
     let host = route.target.authority();
-    let mut response = forward(front, request, &route.target, Some(path), &host).await?;
+    let mut response = forward(gateway, request, &route.target, Some(path), &host).await?;
     headers::localise(response.headers_mut(), route.prefix, &route.target);
     Ok(response)
 }
 
 /// Sends a request to a peer's service and passes the answer back, switched protocols included.
 async fn forward(
-    front: &Front,
+    gateway: &Gateway,
     mut request: Request<Incoming>,
     target: &Target,
     path: Option<PathAndQuery>,
@@ -140,12 +144,13 @@ async fn forward(
         request.headers_mut().insert(HOST, header(host)?);
         *request.version_mut() = Version::HTTP_11;
     }
-    let response = front.upstream.to_peer(target, request).await?;
-    Ok(passed_back(response, near))
+    let response = gateway.upstream.to_peer(target, request).await?;
+    Ok(relay_response(gateway, response, near))
 }
 
 /// An answer for the program; with `near`, the connection may switch protocols.
-fn passed_back(
+fn relay_response(
+    gateway: &Gateway,
     mut response: Response<Incoming>,
     near: Option<hyper::upgrade::OnUpgrade>,
 ) -> Response<Body> {
@@ -153,7 +158,9 @@ fn passed_back(
     headers::of_response(response.headers_mut(), switches);
     if let (true, Some(near)) = (switches, near) {
         let far = hyper::upgrade::on(&mut response);
+        let permit = gateway.permit.clone();
         tokio::spawn(async move {
+            let _permit = permit;
             if let (Ok(near), Ok(far)) = tokio::join!(near, far) {
                 tunnel::carry(TokioIo::new(near), TokioIo::new(far)).await;
             }
@@ -163,13 +170,14 @@ fn passed_back(
 }
 
 /// Whether only peers may be reached: always, or as this program's proxy URL says.
-fn mesh_only(front: &Front, headers: &HeaderMap) -> bool {
+fn mesh_only(gateway: &Gateway, headers: &HeaderMap) -> bool {
     let user = headers.get(PROXY_AUTHORIZATION).and_then(|value| {
-        let credentials = value.to_str().ok()?.strip_prefix("Basic ")?;
+        let (scheme, credentials) = value.to_str().ok()?.split_once(' ')?;
+        let credentials = scheme.eq_ignore_ascii_case("basic").then_some(credentials)?;
         let credentials = BASE64.decode(credentials.trim().as_bytes()).ok()?;
         Some(credentials.split(|byte| *byte == b':').next()? == MESH_ONLY_USER.as_bytes())
     });
-    front.settings.mesh_only || user == Some(true)
+    gateway.settings.mesh_only || user == Some(true)
 }
 
 fn without_user(authority: &Authority) -> String {
@@ -182,7 +190,7 @@ fn header(text: &str) -> Result<HeaderValue, ApiError> {
 }
 
 fn no_port() -> ApiError {
-    ApiError::new(Code::Usage, "CONNECT names no host and port")
+    ApiError::new(Code::Usage, "CONNECT requires a host and a port")
 }
 
 fn empty() -> Body {

@@ -18,13 +18,16 @@ pub const REQUESTS_PER_CONNECTION_MAX: u32 = 256;
 pub const IDLE_STREAMS_MAX: usize = 32;
 /// How long an idle stream is kept.
 pub const IDLE_MAX: Duration = Duration::from_secs(30);
+/// How long a stream may have been idle and still carry a request that cannot be retried. This is
+/// shorter than a daemon restart, but long enough for back-to-back requests to share a stream.
+pub const FRESH_IDLE_MAX: Duration = Duration::from_millis(50);
 /// Bytes moved at once through a tunnel, each way.
 pub const CHUNK_BYTES_MAX: usize = 64 * 1_024;
 /// How long a refused connection is read, so that its sender sees the answer.
-pub const FAREWELL_MAX: Duration = Duration::from_secs(1);
+pub const DRAIN_MAX: Duration = Duration::from_secs(1);
 /// Bytes read of a refused connection.
-pub const FAREWELL_BYTES_MAX: u64 = 64 * 1_024;
+pub const DRAIN_BYTES_MAX: u64 = 64 * 1_024;
 /// Times the socket table is read for the owner of a connection: a read may miss a row while others change.
-pub const OWNER_LOOKS_MAX: usize = 3;
+pub const OWNER_LOOKUPS_MAX: usize = 3;
 
-const _: () = assert!(HEAD_BYTES_MAX >= 8 * 1_024, "hyper takes no smaller buffer");
+const _: () = assert!(HEAD_BYTES_MAX >= 8 * 1_024, "hyper's minimum buffer size");

@@ -22,7 +22,7 @@ pub(crate) async fn check(client: SocketAddr, server: SocketAddr) -> Result<(), 
     match looked.ok().flatten() {
         Some(uid) if uid == 0 || uid == nix::unistd::geteuid().as_raw() => Ok(()),
         Some(uid) => Err(refused().why(format!("the connection comes from user {uid}"))),
-        None => Err(refused().why("the owner of the connection cannot be seen in /proc/net/tcp")),
+        None => Err(refused().why("the connection's owner was not found in /proc/net/tcp")),
     }
 }
 
@@ -35,19 +35,19 @@ pub(crate) async fn check(_: SocketAddr, _: SocketAddr) -> Result<(), ApiError> 
 #[cfg(target_os = "linux")]
 fn refused() -> ApiError {
     ApiError::new(Code::PermissionDenied, "this gateway serves another user of this machine")
-        .hint("run a daemon of your own: homing up")
+        .hint("start your own daemon: homing up")
 }
 
 #[cfg(target_os = "linux")]
 mod linux {
     use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-    use crate::limits::OWNER_LOOKS_MAX;
+    use crate::limits::OWNER_LOOKUPS_MAX;
 
     /// The user whose process holds the socket that is `client` here and `server` there.
     pub(super) fn owner(client: SocketAddr, server: SocketAddr) -> Option<u32> {
         let read = |table| std::fs::read_to_string(table).unwrap_or_default();
-        (0..OWNER_LOOKS_MAX).find_map(|_| {
+        (0..OWNER_LOOKUPS_MAX).find_map(|_| {
             // A socket of the family IPv6 may speak IPv4: it stands in the other table.
             row(&read("/proc/net/tcp"), &key(client), &key(server))
                 .or_else(|| row(&read("/proc/net/tcp6"), &mapped(client), &mapped(server)))

@@ -13,13 +13,13 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::Semaphore;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::guard::OwnNames;
 use crate::limits::{
-    CONNECTIONS_MAX, FAREWELL_BYTES_MAX, FAREWELL_MAX, GREETING_MAX, HEAD_BYTES_MAX, HEAD_MAX,
+    CONNECTIONS_MAX, DRAIN_BYTES_MAX, DRAIN_MAX, GREETING_MAX, HEAD_BYTES_MAX, HEAD_MAX,
     REQUESTS_PER_CONNECTION_MAX,
 };
 use crate::mesh::Mesh;
@@ -29,7 +29,7 @@ use crate::{http, owner, problem, socks};
 /// How an HTTP/2 connection begins (RFC 9113 §3.4).
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// After a failed accept, mostly for want of file descriptors.
-const BREATH: Duration = Duration::from_millis(50);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// How a gateway behaves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -41,11 +41,13 @@ pub struct Settings {
 
 /// What all connections share.
 #[derive(Clone)]
-pub(crate) struct Front {
+pub(crate) struct Gateway {
     pub(crate) mesh: Arc<dyn Mesh>,
     pub(crate) upstream: Upstream,
     pub(crate) names: Arc<OwnNames>,
     pub(crate) settings: Settings,
+    /// Counts the connection towards the limit. Tunnels hold it after an upgrade.
+    pub(crate) permit: Option<Arc<OwnedSemaphorePermit>>,
 }
 
 /// Serves until `shutdown` resolves; what is open then ends.
@@ -59,77 +61,75 @@ pub async fn serve(
     shutdown: impl Future<Output = ()>,
 ) -> io::Result<()> {
     let names = Arc::new(OwnNames::of(listener.local_addr()?));
-    let front = Front { upstream: Upstream::new(mesh.clone()), mesh, names, settings };
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let gateway =
+        Gateway { upstream: Upstream::new(mesh.clone()), mesh, names, settings, permit: None };
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut open = JoinSet::new();
     let mut shutdown = pin!(shutdown);
     loop {
         let next = async {
-            let place = places.clone().acquire_owned().await;
-            let place = place.expect("the semaphore is never closed");
-            listener.accept().await.map(|(stream, from)| (stream, from, place))
+            let permit = permits.clone().acquire_owned().await;
+            let permit = permit.expect("the semaphore is never closed");
+            listener.accept().await.map(|(stream, from)| (stream, from, permit))
         };
         tokio::select! {
-            accepted = next => match accepted {
-                Ok((stream, from, place)) => {
-                    let front = front.clone();
-                    open.spawn(async move {
-                        connection(front, stream, from).await;
-                        drop(place);
-                    });
+                    accepted = next => match accepted {
+                        Ok((stream, from, permit)) => {
+        let gateway = Gateway { permit: Some(Arc::new(permit)), ..gateway.clone() };
+        open.spawn(connection(gateway, stream, from));
+                        }
+                        Err(error) => {
+                            tracing::warn!(%error, "a connection could not be accepted");
+                            tokio::time::sleep(ACCEPT_BACKOFF).await;
+                        }
+                    },
+                    Some(_) = open.join_next() => {}
+                    () = &mut shutdown => return Ok(()),
                 }
-                Err(error) => {
-                    tracing::warn!(%error, "a connection could not be accepted");
-                    tokio::time::sleep(BREATH).await;
-                }
-            },
-            Some(_) = open.join_next() => {}
-            () = &mut shutdown => return Ok(()),
-        }
     }
 }
 
-async fn connection(front: Front, stream: TcpStream, from: SocketAddr) {
+async fn connection(gateway: Gateway, stream: TcpStream, from: SocketAddr) {
     let Ok(here) = stream.local_addr() else { return };
     if let Err(error) = owner::check(from, here).await {
         tracing::warn!(%error, why = error.why.as_deref(), "a connection to the gateway was refused");
-        return turn_away(stream, &error).await;
+        return reject(stream, &error).await;
     }
     let _ = stream.set_nodelay(true);
-    match timeout(GREETING_MAX, spoken(&stream)).await {
-        Ok(Ok(Spoken::Socks)) => socks::serve(&front, stream).await,
-        Ok(Ok(Spoken::Http1)) => http1(front, stream).await,
-        Ok(Ok(Spoken::Http2)) => http2(front, stream).await,
+    match timeout(GREETING_MAX, detect_protocol(&stream)).await {
+        Ok(Ok(WireProtocol::Socks)) => socks::serve(&gateway, stream).await,
+        Ok(Ok(WireProtocol::Http1)) => http1(gateway, stream).await,
+        Ok(Ok(WireProtocol::Http2)) => http2(gateway, stream).await,
         // It said nothing in time, or is gone.
         Ok(Err(_)) | Err(_) => {}
     }
 }
 
-enum Spoken {
+enum WireProtocol {
     Socks,
     Http1,
     Http2,
 }
 
 /// Which protocol a connection speaks, from its first bytes, which stay unread.
-async fn spoken(stream: &TcpStream) -> io::Result<Spoken> {
+async fn detect_protocol(stream: &TcpStream) -> io::Result<WireProtocol> {
     let mut first = [0; PREFACE.len()];
     loop {
         let length = stream.peek(&mut first).await?;
         match &first[..length] {
             [] => return Err(io::ErrorKind::UnexpectedEof.into()),
-            [socks::VERSION, ..] => return Ok(Spoken::Socks),
-            all if all == PREFACE => return Ok(Spoken::Http2),
+            [socks::VERSION, ..] => return Ok(WireProtocol::Socks),
+            all if all == PREFACE => return Ok(WireProtocol::Http2),
             // Readiness says nothing about further bytes while some are unread.
             part if PREFACE.starts_with(part) => tokio::time::sleep(Duration::from_millis(2)).await,
-            _ => return Ok(Spoken::Http1),
+            _ => return Ok(WireProtocol::Http1),
         }
     }
 }
 
 /// A client that breaks off is no event of ours: errors of connections are not reported.
-async fn http1(front: Front, stream: TcpStream) {
-    let service = service_fn(move |request| http::answer(front.clone(), request));
+async fn http1(gateway: Gateway, stream: TcpStream) {
+    let service = service_fn(move |request| http::answer(gateway.clone(), request));
     let _ = http1::Builder::new()
         .timer(TokioTimer::new())
         .header_read_timeout(HEAD_MAX)
@@ -139,8 +139,8 @@ async fn http1(front: Front, stream: TcpStream) {
         .await;
 }
 
-async fn http2(front: Front, stream: TcpStream) {
-    let service = service_fn(move |request| http::answer(front.clone(), request));
+async fn http2(gateway: Gateway, stream: TcpStream) {
+    let service = service_fn(move |request| http::answer(gateway.clone(), request));
     let _ = http2::Builder::new(TokioExecutor::new())
         .timer(TokioTimer::new())
         .max_header_list_size(HEAD_BYTES_MAX as u32)
@@ -150,11 +150,11 @@ async fn http2(front: Front, stream: TcpStream) {
 }
 
 /// Tells a stranger that it is one. What it sends is read for a moment: a reset would overtake the answer.
-async fn turn_away(mut stream: TcpStream, error: &ApiError) {
+async fn reject(mut stream: TcpStream, error: &ApiError) {
     let farewell = async {
         stream.write_all(&problem::raw(error)).await?;
         stream.shutdown().await?;
-        tokio::io::copy(&mut stream.take(FAREWELL_BYTES_MAX), &mut tokio::io::sink()).await
+        tokio::io::copy(&mut stream.take(DRAIN_BYTES_MAX), &mut tokio::io::sink()).await
     };
-    let _ = timeout(FAREWELL_MAX, farewell).await;
+    let _ = timeout(DRAIN_MAX, farewell).await;
 }

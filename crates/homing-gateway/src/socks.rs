@@ -14,8 +14,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use crate::http::MESH_ONLY_USER;
 use crate::limits::GREETING_MAX;
-use crate::serve::Front;
+use crate::serve::Gateway;
 use crate::target::Destination;
 use crate::tunnel;
 
@@ -23,6 +24,10 @@ use crate::tunnel;
 pub(crate) const VERSION: u8 = 5;
 /// `NO AUTHENTICATION REQUIRED` (§3).
 const NO_AUTHENTICATION: u8 = 0;
+/// `USERNAME/PASSWORD` (§3).
+const USER_PASSWORD: u8 = 2;
+/// The version of the user name exchange (RFC 1929 §2).
+const AUTH_VERSION: u8 = 1;
 /// `NO ACCEPTABLE METHODS` (§3).
 const NO_METHOD: u8 = 0xff;
 
@@ -41,11 +46,14 @@ enum Reply {
 }
 
 /// Serves one connection to its end.
-pub(crate) async fn serve(front: &Front, mut stream: TcpStream) {
-    let Ok(Ok(asked)) = timeout(GREETING_MAX, request(&mut stream)).await else { return };
+pub(crate) async fn serve(gateway: &Gateway, mut stream: TcpStream) {
+    let handshake =
+        async { io::Result::Ok((negotiate(&mut stream).await?, request(&mut stream).await?)) };
+    let Ok(Ok((user, asked))) = timeout(GREETING_MAX, handshake).await else { return };
+    let mesh_only = gateway.settings.mesh_only || user == MESH_ONLY_USER.as_bytes();
     let opened = match asked {
         Ok(destination) => {
-            let opened = tunnel::open(front, &destination, front.settings.mesh_only).await;
+            let opened = tunnel::open(gateway, &destination, mesh_only).await;
             opened.map_err(|error| {
                 tracing::debug!(%error, "a SOCKS request failed");
                 reply_of(&error)
@@ -62,17 +70,33 @@ pub(crate) async fn serve(front: &Front, mut stream: TcpStream) {
     }
 }
 
-/// Reads greeting and request. The inner error is answered, the outer one ends the connection.
-async fn request(stream: &mut TcpStream) -> io::Result<Result<Destination, Reply>> {
-    let mut greeting = [0; 2];
-    stream.read_exact(&mut greeting).await?;
-    let mut methods = vec![0; greeting[1].into()];
-    stream.read_exact(&mut methods).await?;
-    if greeting[0] != VERSION || !methods.contains(&NO_AUTHENTICATION) {
-        stream.write_all(&[VERSION, NO_METHOD]).await?;
-        return Err(io::ErrorKind::Unsupported.into());
+/// Selects an authentication method and returns the user name, which is empty if there is none.
+/// The name only selects a policy, so any password is accepted.
+async fn negotiate(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+    let (version, offered) = (stream.read_u8().await?, length_prefixed(stream).await?);
+    let method = [USER_PASSWORD, NO_AUTHENTICATION]
+        .into_iter()
+        .find(|method| version == VERSION && offered.contains(method));
+    stream.write_all(&[VERSION, method.unwrap_or(NO_METHOD)]).await?;
+    if method.ok_or(io::ErrorKind::Unsupported)? == NO_AUTHENTICATION {
+        return Ok(Vec::new());
     }
-    stream.write_all(&[VERSION, NO_AUTHENTICATION]).await?;
+    if stream.read_u8().await? != AUTH_VERSION {
+        return Err(io::ErrorKind::InvalidData.into());
+    }
+    let (user, _password) = (length_prefixed(stream).await?, length_prefixed(stream).await?);
+    stream.write_all(&[AUTH_VERSION, 0]).await?;
+    Ok(user)
+}
+
+async fn length_prefixed(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; stream.read_u8().await?.into()];
+    stream.read_exact(&mut bytes).await?;
+    Ok(bytes)
+}
+
+/// Reads the request. The inner error is sent as a reply; the outer one closes the connection.
+async fn request(stream: &mut TcpStream) -> io::Result<Result<Destination, Reply>> {
     let mut head = [0; 4];
     stream.read_exact(&mut head).await?;
     let [version, command, _, kind] = head;
@@ -91,8 +115,7 @@ async fn address(stream: &mut TcpStream, kind: u8) -> io::Result<Option<String>>
     Ok(match kind {
         1 => Some(Ipv4Addr::from(stream.read_u32().await?).to_string()),
         3 => {
-            let mut name = vec![0; stream.read_u8().await?.into()];
-            stream.read_exact(&mut name).await?;
+            let name = length_prefixed(stream).await?;
             Some(String::from_utf8(name).map_err(|_| io::ErrorKind::InvalidData)?)
         }
         4 => Some(Ipv6Addr::from(stream.read_u128().await?).to_string()),
@@ -111,7 +134,7 @@ fn reply_of(error: &ApiError) -> Reply {
         | Code::NameTaken
         | Code::PeerOffline
         | Code::Usage => Reply::HostUnreachable,
-        Code::NoSuchService => Reply::Refused,
+        Code::NoSuchService | Code::TargetDown => Reply::Refused,
         Code::Timeout => Reply::Expired,
         _ => Reply::Failure,
     }

@@ -53,9 +53,12 @@ impl FromStr for Peer {
             return Ok(Peer::Address(address));
         }
         bare.to_ascii_lowercase().parse().map(Peer::Name).map_err(|why| {
-            ApiError::new(Code::Usage, format!("{:?} is no name, address or node ID", cut(text)))
-                .why(format!("{why}"))
-                .hint("a name such as my-agent, an address beginning with fd, or 64 hex digits")
+            ApiError::new(
+                Code::Usage,
+                format!("{:?} is not a valid name, address or node ID", cut(text)),
+            )
+            .why(format!("{why}"))
+            .hint("use a name such as my-agent, an address beginning with fd, or 64 hex digits")
         })
     }
 }
@@ -102,7 +105,10 @@ impl Target {
             _ => {
                 return Err(ApiError::new(
                     Code::Usage,
-                    format!("{:?} names no agent", cut(&format!("{labels}.{ZONE}"))),
+                    format!(
+                        "{:?} is not a valid agent host name",
+                        cut(&format!("{labels}.{ZONE}"))
+                    ),
                 )
                 .hint(format!("NAME.{ZONE} or SERVICE.NAME.{ZONE}")));
             }
@@ -139,7 +145,7 @@ impl Destination {
         }
         match host.strip_suffix(ZONE).and_then(|rest| rest.strip_suffix('.')) {
             Some(labels) => Target::of_labels(labels, port).map(Destination::Mesh),
-            None if host.is_empty() => Err(ApiError::new(Code::Usage, "no host is named")),
+            None if host.is_empty() => Err(ApiError::new(Code::Usage, "the host is missing")),
             None => Ok(Destination::Elsewhere { host, port }),
         }
     }
@@ -193,9 +199,9 @@ fn plain(segment: &str) -> String {
 
 fn service(text: &str) -> Result<Service, ApiError> {
     text.to_ascii_lowercase().parse().map_err(|why| {
-        ApiError::new(Code::Usage, format!("{:?} is no service", cut(text)))
+        ApiError::new(Code::Usage, format!("{:?} is not a valid service name", cut(text)))
             .why(format!("{why}"))
-            .hint("a name such as mcp, or a port number")
+            .hint("use a name such as mcp, or a port number")
     })
 }
 
@@ -210,13 +216,12 @@ fn service_of_port(port: u16) -> Service {
 }
 
 fn no_route() -> ApiError {
-    ApiError::new(Code::NotFound, "this gateway serves no such path").hint(
-        "/@PEER/SERVICE/…; or use it as HTTP proxy or SOCKS5 proxy: homing url PEER SERVICE --json",
-    )
+    ApiError::new(Code::NotFound, "unknown gateway path")
+        .hint("use /@PEER/SERVICE/…, or get the proxy URLs: homing url PEER SERVICE --json")
 }
 
 fn no_service() -> ApiError {
-    ApiError::new(Code::NotFound, "the path names no service").hint("/@PEER/SERVICE/…")
+    ApiError::new(Code::NotFound, "the path has no service name").hint("/@PEER/SERVICE/…")
 }
 
 fn cut(text: &str) -> String {
@@ -250,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_malformed_below_the_zone_is_not_passed_on() {
+    fn malformed_agent_hosts_are_not_forwarded() {
         for host in
             ["agent.internal", "a.b.c.agent.internal", "_x.agent.internal", ".agent.internal", ""]
         {

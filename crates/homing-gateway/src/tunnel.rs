@@ -10,29 +10,29 @@ use tokio::net::TcpStream;
 
 use crate::limits::{CHUNK_BYTES_MAX, CONNECT_MAX};
 use crate::mesh::MeshStream;
-use crate::serve::Front;
+use crate::serve::Gateway;
 use crate::target::Destination;
 
 /// Opens what a `CONNECT` or SOCKS request names. `mesh_only`: nothing but peers.
 pub(crate) async fn open(
-    front: &Front,
+    gateway: &Gateway,
     destination: &Destination,
     mesh_only: bool,
 ) -> Result<Box<dyn MeshStream>, ApiError> {
     match destination {
-        Destination::Mesh(target) => front.mesh.open(target).await,
-        Destination::Elsewhere { host, .. } if mesh_only => Err(not_passed_on(host)),
+        Destination::Mesh(target) => gateway.mesh.open(target).await,
+        Destination::Elsewhere { host, .. } if mesh_only => Err(blocked_host(host)),
         Destination::Elsewhere { host, port } => dial(host, *port, CONNECT_MAX).await,
     }
 }
 
 /// The user wants nothing but peers to be reached.
-pub(crate) fn not_passed_on(host: &str) -> ApiError {
+pub(crate) fn blocked_host(host: &str) -> ApiError {
     ApiError::new(
         Code::PermissionDenied,
-        format!("{host} is no agent, and only agents are reached here"),
+        format!("{host} is not an agent, and this proxy only connects to agents"),
     )
-    .hint("leave out --mesh-only, or: homing config set gateway.mesh_only false")
+    .hint("omit --mesh-only, or: homing config set gateway.mesh_only false")
 }
 
 async fn dial(host: &str, port: u16, within: Duration) -> Result<Box<dyn MeshStream>, ApiError> {
@@ -45,7 +45,7 @@ async fn dial(host: &str, port: u16, within: Duration) -> Result<Box<dyn MeshStr
             Ok(Box::new(stream))
         }
         Ok(Err(error)) => Err(silent(error.to_string())),
-        Err(_) => Err(ApiError::new(Code::Timeout, format!("{host} port {port} did not answer"))),
+        Err(_) => Err(ApiError::new(Code::Timeout, format!("{host} port {port} did not respond"))),
     }
 }
 

@@ -12,22 +12,26 @@ use std::task::{Context, Poll};
 
 use homing_api::{ApiError, Code};
 use homing_base::with_causes;
-use hyper::body::Incoming;
+use http_body_util::{Either, Full};
+use hyper::body::{Body as _, Incoming};
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper::{Request, Response, Uri, Version};
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::client::legacy::{Builder, Client};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 
-use crate::limits::{CONNECT_MAX, IDLE_MAX, IDLE_STREAMS_MAX};
+use crate::limits::{CONNECT_MAX, FRESH_IDLE_MAX, IDLE_MAX, IDLE_STREAMS_MAX};
 use crate::mesh::{Mesh, MeshStream};
+use crate::problem::Body;
 use crate::target::{Destination, Target};
 
 /// The pools.
 #[derive(Clone)]
 pub(crate) struct Upstream {
-    mesh: Client<Dial, Incoming>,
-    mesh_http2: Client<Dial, Incoming>,
+    /// For requests that can be retried if their stream turns out to be dead.
+    pooled: Pool,
+    /// For all other requests, and for retries.
+    fresh: Pool,
     direct: Client<HttpConnector, Incoming>,
 }
 
@@ -39,13 +43,12 @@ impl Upstream {
             .pool_idle_timeout(IDLE_MAX)
             .pool_max_idle_per_host(IDLE_STREAMS_MAX)
             .timer(TokioTimer::new());
-        let http2: &mut Builder = &mut builder.clone();
         let mut tcp = HttpConnector::new();
         tcp.set_connect_timeout(Some(CONNECT_MAX));
         tcp.set_nodelay(true);
         Self {
-            mesh: builder.build(Dial(mesh.clone())),
-            mesh_http2: http2.http2_only(true).build(Dial(mesh)),
+            pooled: Pool::new(&builder, mesh.clone()),
+            fresh: Pool::new(builder.clone().pool_idle_timeout(FRESH_IDLE_MAX), mesh),
             direct: builder.build(tcp),
         }
     }
@@ -56,17 +59,15 @@ impl Upstream {
         target: &Target,
         request: Request<Incoming>,
     ) -> Result<Response<Incoming>, ApiError> {
-        let client = match request.version() {
-            Version::HTTP_2 => &self.mesh_http2,
-            _ => &self.mesh,
-        };
-        client.request(request).await.map_err(|error| {
-            opening(&error).unwrap_or_else(|| {
-                ApiError::new(Code::StreamBroken, format!("{} did not answer", target.path()))
-                    .why(with_causes(&error))
-                    .hint("does the service speak HTTP, and this version of it?")
-            })
-        })
+        let (head, body) = request.into_parts();
+        if head.method.is_safe() && body.is_end_stream() {
+            let copy = Request::from_parts(head.clone(), Either::Right(Full::default()));
+            match self.pooled.send(target, copy).await {
+                Err(error) if error.code == Code::StreamBroken => {}
+                result => return result,
+            }
+        }
+        self.fresh.send(target, Request::from_parts(head, Either::Left(body))).await
     }
 
     /// Sends a request to a host outside the mesh.
@@ -76,7 +77,38 @@ impl Upstream {
         request: Request<Incoming>,
     ) -> Result<Response<Incoming>, ApiError> {
         self.direct.request(request).await.map_err(|error| {
-            ApiError::new(Code::NoRoute, format!("{host} did not answer")).why(with_causes(&error))
+            ApiError::new(Code::NoRoute, format!("{host} did not respond")).why(with_causes(&error))
+        })
+    }
+}
+
+/// Reusable streams to peers, for both HTTP versions.
+#[derive(Clone)]
+struct Pool {
+    http1: Client<Dial, Body>,
+    http2: Client<Dial, Body>,
+}
+
+impl Pool {
+    fn new(builder: &Builder, mesh: Arc<dyn Mesh>) -> Self {
+        Self {
+            http1: builder.build(Dial(mesh.clone())),
+            http2: builder.clone().http2_only(true).build(Dial(mesh)),
+        }
+    }
+
+    async fn send(
+        &self,
+        target: &Target,
+        request: Request<Body>,
+    ) -> Result<Response<Incoming>, ApiError> {
+        let client = if request.version() == Version::HTTP_2 { &self.http2 } else { &self.http1 };
+        client.request(request).await.map_err(|error| {
+            mesh_error(&error).unwrap_or_else(|| {
+                ApiError::new(Code::StreamBroken, format!("{} did not respond", target.path()))
+                    .why(with_causes(&error))
+                    .hint("check that the service supports this version of HTTP")
+            })
         })
     }
 }
@@ -87,10 +119,10 @@ struct Dial(Arc<dyn Mesh>);
 
 impl tower_service::Service<Uri> for Dial {
     type Response = Opened;
-    type Error = OpenError;
-    type Future = Pin<Box<dyn Future<Output = Result<Opened, OpenError>> + Send>>;
+    type Error = ApiError;
+    type Future = Pin<Box<dyn Future<Output = Result<Opened, ApiError>> + Send>>;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), OpenError>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), ApiError>> {
         Poll::Ready(Ok(()))
     }
 
@@ -99,29 +131,23 @@ impl tower_service::Service<Uri> for Dial {
         Box::pin(async move {
             let target = match Destination::of(uri.host().unwrap_or_default(), 80) {
                 Ok(Destination::Mesh(target)) => target,
-                Ok(_) => return Err(OpenError(ApiError::new(Code::Internal, "no target"))),
-                Err(error) => return Err(OpenError(error)),
+                Ok(_) => return Err(ApiError::new(Code::Internal, "no target")),
+                Err(error) => return Err(error),
             };
-            let stream = mesh.open(&target).await.map_err(OpenError)?;
+            let stream = mesh.open(&target).await?;
             Ok(Opened(TokioIo::new(stream)))
         })
     }
 }
 
-/// A stream did not open: what the program is told, carried through the pool.
-#[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-struct OpenError(ApiError);
-
-fn opening(error: &(dyn Error + 'static)) -> Option<ApiError> {
-    let mut next = Some(error);
-    while let Some(error) = next {
-        if let Some(OpenError(told)) = error.downcast_ref() {
-            return Some(told.clone());
-        }
-        next = error.source();
-    }
-    None
+/// Finds the mesh's own error among the causes of a failed request.
+fn mesh_error(error: &(dyn Error + 'static)) -> Option<ApiError> {
+    let wrapped = || error.downcast_ref::<std::io::Error>()?.get_ref()?.downcast_ref();
+    error
+        .downcast_ref::<ApiError>()
+        .or_else(wrapped)
+        .cloned()
+        .or_else(|| mesh_error(error.source()?))
 }
 
 /// A stream to a peer, as the pool wants it.

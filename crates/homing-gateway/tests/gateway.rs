@@ -98,7 +98,7 @@ async fn connect_and_socks_are_raw_and_close_each_half_by_itself() {
 }
 
 #[tokio::test]
-async fn what_one_side_breaks_off_does_not_end_for_the_other() {
+async fn a_reset_is_passed_through_a_tunnel() {
     let world = world().await;
     let service = TcpListener::bind("127.0.0.1:0").await.unwrap();
     world.mesh.place("agent-b", "7", service.local_addr().unwrap());
@@ -142,7 +142,7 @@ async fn talk(mut stream: TcpStream) -> String {
 /// Asks for a connection; the reply's code.
 async fn socks(world: &World, to: &[u8], port: u16) -> (u8, TcpStream) {
     let mut stream = TcpStream::connect(world.gateway).await.unwrap();
-    stream.write_all(&[5, 2, 2, 0]).await.unwrap();
+    stream.write_all(&[5, 2, 1, 0]).await.unwrap();
     assert_eq!(stream.read_u16().await.unwrap(), 0x0500);
     stream.write_all(&[&[5, 1, 0], to, &port.to_be_bytes()].concat()).await.unwrap();
     let mut reply = [0; 10];
@@ -282,4 +282,52 @@ async fn with_mesh_only_nothing_else_is_reached() {
     refused(open.raw(&proxied("Proxy-Authorization: Basic bWVzaC1vbmx5Og==\r\n")).await);
     let answer = open.raw(&proxied("Proxy-Authorization: Basic c29tZWJvZHk6eA==\r\n")).await;
     assert!(answer.starts_with("HTTP/1.1 200 ") && !answer.contains("proxy-auth"), "{answer}");
+}
+
+#[tokio::test]
+async fn the_socks_user_name_selects_the_policy() {
+    let world = world().await;
+    // With credentials, curl offers methods 0, 1 and 2. Some libraries offer only 2.
+    for greeting in [&[5, 3, 0, 1, 2][..], &[5, 1, 2]] {
+        for (user, reply) in [("mesh-only", 2), ("other", 0), ("", 0)] {
+            let mut stream = TcpStream::connect(world.gateway).await.unwrap();
+            let request = [5, 1, 0, 1, 127, 0, 0, 1];
+            let port = world.app.port().to_be_bytes();
+            let all = [greeting, &[1, user.len() as u8], user.as_bytes(), &[0], &request, &port];
+            stream.write_all(&all.concat()).await.unwrap();
+            let mut replies = [0; 6];
+            stream.read_exact(&mut replies).await.unwrap();
+            assert_eq!(replies, [5, 2, 1, 0, 5, reply], "{user}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_cross_origin_upgrade_to_an_ordinary_host_is_proxied() {
+    let world = world().await;
+    let mut stream = TcpStream::connect(world.gateway).await.unwrap();
+    let headers = "Host: x\r\nOrigin: http://page.example\r\nConnection: Upgrade\r\nUpgrade: echo";
+    let request = format!("GET http://{}/upgrade HTTP/1.1\r\n{headers}\r\n\r\n", world.app);
+    stream.write_all(request.as_bytes()).await.unwrap();
+    assert!(head(&mut stream).await.starts_with("HTTP/1.1 101 "));
+    assert_eq!(talk(stream).await, "hello and good bye");
+}
+
+#[tokio::test]
+async fn only_safe_requests_are_retried() {
+    let world = world().await;
+    let service = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    world.mesh.place("agent-b", "broken", service.local_addr().unwrap());
+    tokio::spawn(async move {
+        while let Ok((mut stream, _)) = service.accept().await {
+            head(&mut stream).await;
+        }
+    });
+    for (method, attempts) in [("GET", 2), ("POST", 1)] {
+        let headers = format!("Host: {}\r\nConnection: close\r\n\r\n", world.gateway);
+        let response =
+            world.raw(&format!("{method} /@agent-b/broken/ HTTP/1.1\r\n{headers}")).await;
+        assert!(response.starts_with("HTTP/1.1 502 "), "{response}");
+        assert_eq!(world.mesh.opened.swap(0, Ordering::SeqCst), attempts, "{method}");
+    }
 }

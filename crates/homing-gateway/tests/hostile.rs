@@ -139,7 +139,7 @@ async fn one_request_never_hides_another() {
 }
 
 #[tokio::test]
-async fn heads_have_an_end_and_other_protocols_are_not_served() {
+async fn oversized_headers_and_other_protocols_are_refused() {
     let world = world().await;
     let mut long = format!("GET /@agent-b/app/ HTTP/1.1\r\nHost: {}\r\nX: ", world.gateway);
     long.push_str(&"a".repeat(HEAD_BYTES_MAX - long.len()));
@@ -149,7 +149,7 @@ async fn heads_have_an_end_and_other_protocols_are_not_served() {
         let answer = world.raw(bytes).await;
         assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 400 "), "{answer}");
     }
-    assert_eq!(world.raw("\u{5}\u{1}\u{2}").await.as_bytes(), "\u{5}\u{fffd}".as_bytes());
+    assert_eq!(world.raw("\u{5}\u{1}\u{1}").await.as_bytes(), "\u{5}\u{fffd}".as_bytes());
     assert_eq!(world.mesh.opened.load(Ordering::SeqCst), 0);
 }
 
