@@ -52,11 +52,16 @@ pub async fn invited(daemon: &mut UnixStream, read: &[u8]) -> io::Result<()> {
 /// # Errors
 /// Fails if the daemon has disconnected.
 pub async fn give(daemon: &UnixStream, socket: BorrowedFd<'_>) -> io::Result<()> {
+    give_all(daemon, &[socket]).await
+}
+
+/// Sends a socket and, for a socket pair, its other end.
+pub(crate) async fn give_all(daemon: &UnixStream, sockets: &[BorrowedFd<'_>]) -> io::Result<()> {
     let send = || {
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
-        let (mut beside, sockets) = (SendAncillaryBuffer::new(&mut space), [socket]);
-        let fits = beside.push(SendAncillaryMessage::ScmRights(&sockets));
-        debug_assert!(fits, "the buffer holds one descriptor");
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
+        let mut beside = SendAncillaryBuffer::new(&mut space);
+        let fits = beside.push(SendAncillaryMessage::ScmRights(sockets));
+        debug_assert!(fits, "the buffer holds two descriptors");
         sendmsg(daemon, &[IoSlice::new(&[BYTE])], &mut beside, SendFlags::NOSIGNAL)?;
         Ok(())
     };
@@ -68,13 +73,21 @@ pub async fn give(daemon: &UnixStream, socket: BorrowedFd<'_>) -> io::Result<()>
 /// # Errors
 /// Fails if the program has disconnected or sent no socket.
 pub async fn take(program: &UnixStream) -> io::Result<OwnedFd> {
+    take_pair(program).await.map(|(socket, _)| socket)
+}
+
+/// Waits for the socket and, if the program sent a socket pair, its other end.
+///
+/// # Errors
+/// If the program has exited or sent no socket.
+pub async fn take_pair(program: &UnixStream) -> io::Result<(OwnedFd, Option<OwnedFd>)> {
     let receive = || {
-        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+        let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
         let (mut beside, mut byte) = (RecvAncillaryBuffer::new(&mut space), [0]);
         let mut bytes = [IoSliceMut::new(&mut byte)];
         recvmsg(program, &mut bytes, &mut beside, RecvFlags::CMSG_CLOEXEC)?;
         let sent = beside.drain().find_map(|message| match message {
-            RecvAncillaryMessage::ScmRights(mut sockets) => sockets.next(),
+            RecvAncillaryMessage::ScmRights(mut sockets) => Some((sockets.next()?, sockets.next())),
             _ => None,
         });
         sent.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "no socket was received"))

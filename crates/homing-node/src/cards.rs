@@ -184,9 +184,14 @@ async fn serve(node: Node, stream: Stream) {
     let peer = stream.peer();
     let (http, ours) = tokio::io::duplex(16 * 1_024);
     let (from_http, to_http) = tokio::io::split(ours);
-    let answer = service_fn(move |request| {
+    let answer = service_fn(move |request: Request<Incoming>| {
         let node = node.clone();
-        async move { Ok::<_, Infallible>(answer(&node, &request).await) }
+        async move {
+            if let Some(wanted) = crate::service_list::requested(request.uri().path()) {
+                return Ok(Response::new(node.service_list(peer, &wanted).await.into()));
+            }
+            Ok::<_, Infallible>(answer(&node, &request).await)
+        }
     });
     let mut server = hyper::server::conn::http1::Builder::new();
     server.timer(TokioTimer::new()).header_read_timeout(REQUEST_TIMEOUT).keep_alive(false);

@@ -8,21 +8,120 @@
 
 use std::io;
 use std::pin::Pin;
-use std::process::ExitStatus;
+use std::process::{ExitStatus, Stdio};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
-use tokio::io::{AsyncRead, ReadBuf};
-use tokio::process::{Child, ChildStdout};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
 use tokio::time::timeout;
 
 /// How often it is looked whether a leader has ended.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_PERIOD: Duration = Duration::from_millis(10);
 /// How long a process that has closed its output may take to end before it is believed to work on: one that was killed
 /// ends in the moment in which its pipes close.
 const KILLED_MAX: Duration = Duration::from_millis(300);
+/// How long a process may keep running after its client has closed the stream.
+const EXIT_GRACE: Duration = Duration::from_secs(1);
+/// The time between `SIGTERM` and `SIGKILL`.
+const TERM_GRACE: Duration = Duration::from_secs(2);
+/// The input that a process may ignore without an error: as much as a Linux pipe would buffer.
+pub const UNREAD_BYTES_MAX: usize = 64 * 1_024;
+
+/// A process that serves one stream over stdin and stdout. Dropping it kills its process group.
+#[derive(Debug)]
+pub struct Program {
+    child: Child,
+    group: Group,
+    stdin: Option<ChildStdin>,
+    stdout: Output,
+}
+
+impl Program {
+    /// Starts `command` in a new process group.
+    ///
+    /// # Errors
+    /// If the command cannot be started.
+    pub fn spawn(command: &mut Command) -> io::Result<Self> {
+        let mut child =
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0).spawn()?;
+        let group = Group::of(&child).expect("the child has not been reaped");
+        let stdout = Output::of(&mut child).expect("stdout is piped");
+        Ok(Self { stdin: child.stdin.take(), child, group, stdout })
+    }
+
+    /// Returns the process group.
+    #[must_use]
+    pub fn group(&self) -> Group {
+        self.group
+    }
+
+    pub(crate) fn take_stderr(&mut self) -> Option<ChildStderr> {
+        self.child.stderr.take()
+    }
+
+    /// Waits for the process after its stream ended cleanly, terminates it if necessary, and
+    /// returns its exit code. It gets `limit` if it had closed its output, and one second if the
+    /// client left first.
+    pub async fn finish(self, limit: Duration) -> Option<i32> {
+        let limit = if self.stdout.ending.is_some() { limit } else { EXIT_GRACE };
+        timeout(limit, self.group.leader_ended()).await.ok();
+        self.terminate().await
+    }
+
+    /// Sends `SIGTERM`, then `SIGKILL`, and returns the exit code. Stdin is not closed first, so
+    /// the process cannot mistake partial input for complete input.
+    pub async fn terminate(mut self) -> Option<i32> {
+        killpg(self.group.0, Signal::SIGTERM).ok();
+        timeout(TERM_GRACE, self.group.leader_ended()).await.ok();
+        self.group.kill();
+        self.child.wait().await.ok()?.code()
+    }
+}
+
+impl Drop for Program {
+    fn drop(&mut self) {
+        if let Some(group) = Group::of(&self.child) {
+            group.kill();
+        }
+    }
+}
+
+impl AsyncRead for Program {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stdout).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for Program {
+    /// Writes to stdin. As with a socket, even an empty write fails once the reader has exited.
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let exited = bytes.is_empty() && ended(self.group.0).is_some();
+        match &mut self.stdin {
+            Some(stdin) if !exited => Pin::new(stdin).poll_write(cx, bytes),
+            _ => Poll::Ready(Err(io::ErrorKind::BrokenPipe.into())),
+        }
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.stdin = None;
+        Poll::Ready(Ok(()))
+    }
+}
 
 /// The group of a child that was started with `process_group(0)` and has not been waited for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,13 +143,13 @@ impl Group {
     /// Resolves when the leader has ended, with the signal that killed it; it is not waited for. Never where that cannot be
     /// seen (not on Linux).
     pub async fn leader_ended(self) -> Option<Signal> {
-        let mut pause = LOOK / 16;
+        let mut pause = POLL_PERIOD / 16;
         loop {
             if let Some(Ended(signal)) = ended(self.0) {
                 return signal;
             }
             tokio::time::sleep(pause).await;
-            pause = LOOK.min(2 * pause);
+            pause = POLL_PERIOD.min(2 * pause);
         }
     }
 
@@ -150,7 +249,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_a_process_has_started_ends_with_it() {
+    async fn children_exit_with_their_parent() {
         let mut child = parent();
         let group = Group::of(&child).unwrap();
         let mut said = String::new();
@@ -161,7 +260,7 @@ mod tests {
         let deadline = std::time::Instant::now() + Duration::from_secs(60);
         while is_running(grandchild) {
             assert!(std::time::Instant::now() < deadline, "{grandchild} still runs");
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_PERIOD).await;
         }
     }
 

@@ -58,7 +58,7 @@ impl GatewayRole {
             }
             Err(error) => {
                 let addr = wanted.listen.unwrap_or(LISTEN);
-                health.raise("gateway_off", format!("it cannot listen on {addr}: {error}"));
+                health.raise("gateway_off", format!("cannot listen on {addr}: {error}"));
                 None
             }
         }
@@ -72,7 +72,7 @@ impl GatewayRole {
         tokio::spawn(async move {
             let until_end = async move { drop(ended.wait_for(Option::is_some).await) };
             if let Err(error) = homing_gateway::serve(listener, mesh, settings, until_end).await {
-                tracing::warn!(%error, "the gateway has ended");
+                tracing::warn!(%error, "the gateway stopped");
             }
         });
     }
@@ -96,7 +96,8 @@ struct NodeMesh(Weak<Shared>);
 impl Mesh for NodeMesh {
     async fn open(&self, target: &Target) -> Result<Box<dyn MeshStream>, ApiError> {
         let node = self.0.upgrade().map(|shared| Node { shared }).ok_or_else(problem::stopping)?;
-        let stream = node.connect(&target.peer.to_string(), &target.service, OPEN_MAX).await?;
+        let stream =
+            node.connect_for_user(&target.peer.to_string(), &target.service, OPEN_MAX).await?;
         Ok(Box::new(Trusted { severed: Some(Box::pin(stream.severed())), stream }))
     }
 }

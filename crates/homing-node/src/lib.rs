@@ -51,6 +51,8 @@ mod reference_watch;
 mod registry_role;
 pub mod relay;
 mod relay_role;
+pub mod reset;
+pub mod service_list;
 pub mod shares;
 pub mod spelling;
 pub mod store;

@@ -13,13 +13,21 @@ use rustix::net::{AddressFamily, SocketType, sockopt};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 
-use crate::streams::Stream;
+use crate::streams::{LocalKind, Stream};
+
+/// The TCP keepalive period. Only a probe can tell a closed TCP client from a half-closed one.
+const KEEPALIVE: Duration = Duration::from_secs(15);
 
 /// A connected socket.
 #[derive(Debug)]
 pub(crate) enum Local {
     Tcp(TcpStream),
     Unix(UnixStream),
+    /// A socket pair. The client's end is held open so that its death is not an end of file.
+    Pair {
+        socket: UnixStream,
+        _client_end: OwnedFd,
+    },
 }
 
 type Reader<'a> = Box<dyn AsyncRead + Send + Unpin + 'a>;
@@ -30,14 +38,17 @@ impl Local {
     ///
     /// # Errors
     /// When it is none, or carries no bytes in order.
-    pub(crate) fn of(socket: OwnedFd) -> io::Result<Self> {
+    pub(crate) fn of(socket: OwnedFd, client_end: Option<OwnedFd>) -> io::Result<Self> {
         if sockopt::socket_type(&socket)? != SocketType::STREAM {
-            return Err(io::Error::new(io::ErrorKind::InvalidInput, "it is no stream socket"));
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a stream socket"));
         }
         if sockopt::socket_domain(&socket)? == AddressFamily::UNIX {
             let stream = std::os::unix::net::UnixStream::from(socket);
             stream.set_nonblocking(true)?;
-            return UnixStream::from_std(stream).map(Local::Unix);
+            return UnixStream::from_std(stream).map(|socket| match client_end {
+                Some(end) => Local::Pair { socket, _client_end: end },
+                None => Local::Unix(socket),
+            });
         }
         let stream = std::net::TcpStream::from(socket);
         stream.set_nonblocking(true)?;
@@ -59,7 +70,7 @@ impl Local {
                 let (from, to) = stream.split();
                 (Box::new(from), Box::new(to))
             }
-            Local::Unix(stream) => {
+            Local::Unix(stream) | Local::Pair { socket: stream, .. } => {
                 let (from, to) = stream.split();
                 (Box::new(from), Box::new(to))
             }
@@ -67,7 +78,7 @@ impl Local {
     }
 
     /// Whether its close resets it (RST instead of FIN, RFC 9293 §3.10.4).
-    fn resets(&self, resets: bool) {
+    fn reset_on_close(&self, resets: bool) {
         if let Local::Tcp(stream) = self {
             sockopt::set_socket_linger(stream, resets.then_some(Duration::ZERO)).ok();
         }
@@ -79,12 +90,25 @@ impl Stream {
     ///
     /// # Errors
     /// As [`Stream::carry`].
-    pub(crate) async fn carry_over(self, mut local: Local, said: Vec<u8>) -> Result<(), ApiError> {
-        local.resets(true);
+    pub(crate) async fn carry_over(
+        self,
+        mut local: Local,
+        prefix: Vec<u8>,
+    ) -> Result<(), ApiError> {
+        local.reset_on_close(true);
+        let kind = match &local {
+            Local::Tcp(socket) => {
+                sockopt::set_socket_keepalive(socket, true).ok();
+                sockopt::set_tcp_keepidle(socket, KEEPALIVE).ok();
+                LocalKind::Tcp
+            }
+            Local::Unix(_) => LocalKind::Pipe,
+            Local::Pair { .. } => LocalKind::Process,
+        };
         let (from, to) = local.halves();
-        let ended = self.carry(Cursor::new(said).chain(from), to).await;
+        let ended = self.carry_as(kind, Cursor::new(prefix).chain(from), to).await;
         if ended.is_ok() {
-            local.resets(false);
+            local.reset_on_close(false);
         }
         ended
     }

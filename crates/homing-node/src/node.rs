@@ -141,6 +141,7 @@ impl Node {
     ) -> Result<Stream, ApiError> {
         let first = match self.connect_once(peer, service, timeout).await? {
             Err(StreamError::Refused(refusal)) => return Err(problem::of_refusal(peer, refusal)),
+            Err(StreamError::Reset(cause)) => return Err(cause.error()),
             Err(_) => self.connect_once(peer, service, timeout).await?,
             opened => opened,
         };

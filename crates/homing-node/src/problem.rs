@@ -258,6 +258,7 @@ pub(crate) fn silent(what: &str, within: std::time::Duration) -> ApiError {
 pub(crate) fn of_stream(what: &str, error: &StreamError) -> ApiError {
     match error {
         StreamError::Refused(refusal) => of_refusal(what, *refusal),
+        StreamError::Reset(cause) => cause.error(),
         StreamError::NoAddress | StreamError::Unreachable(_) => {
             ApiError::new(Code::PeerOffline, format!("{what} is not answering"))
                 .why(error.to_string())

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_peer_never_holds_what_others_may_have() {
+    fn one_peer_cannot_take_every_slot() {
         let (greedy, other) = (NodeId([1; 32]), NodeId([2; 32]));
         let shares = Shares::of(2);
         let held: Vec<_> = (0..5).filter_map(|_| shares.take(greedy)).collect();

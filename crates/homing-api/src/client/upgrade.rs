@@ -46,8 +46,26 @@ impl SocketStream {
     ///
     /// # Errors
     /// `internal` if the socket cannot be passed.
-    pub async fn carry(mut self, socket: BorrowedFd<'_>) -> Result<bool, ApiError> {
-        let given = handover::give(&self.daemon, socket).await;
+    pub async fn carry(self, socket: BorrowedFd<'_>) -> Result<bool, ApiError> {
+        self.hand_over(&[socket]).await
+    }
+
+    /// Works like [`SocketStream::carry`] for a socket pair whose end `ours` the caller reads and
+    /// writes. Both processes hold both ends open, so only `shutdown` produces an end of file and
+    /// a crash is never mistaken for one.
+    ///
+    /// # Errors
+    /// `internal` if the sockets could not be handed over.
+    pub async fn carry_pair(
+        self,
+        theirs: BorrowedFd<'_>,
+        ours: BorrowedFd<'_>,
+    ) -> Result<bool, ApiError> {
+        self.hand_over(&[theirs, ours]).await
+    }
+
+    async fn hand_over(mut self, sockets: &[BorrowedFd<'_>]) -> Result<bool, ApiError> {
+        let given = handover::give_all(&self.daemon, sockets).await;
         given.map_err(|e| internal("the socket could not be handed over", &e))?;
         Ok(handover::ended(&mut self.daemon).await)
     }

@@ -53,6 +53,10 @@ pub enum Reason {
     Gone,
     /// The other side was told something impossible.
     Protocol,
+    /// The host's program exited after sending all its output.
+    Finished,
+    /// The host could not reach or start its program.
+    TargetDown,
     /// A number that this version does not know.
     Other(u8),
 }
@@ -64,6 +68,8 @@ impl Reason {
             Reason::Busy => 2,
             Reason::Gone => 3,
             Reason::Protocol => 4,
+            Reason::Finished => 5,
+            Reason::TargetDown => 6,
             Reason::Other(number) => number,
         }
     }
@@ -74,6 +80,8 @@ impl Reason {
             2 => Reason::Busy,
             3 => Reason::Gone,
             4 => Reason::Protocol,
+            5 => Reason::Finished,
+            6 => Reason::TargetDown,
             other => Reason::Other(other),
         }
     }
@@ -82,9 +90,11 @@ impl Reason {
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Reason::Unknown => f.write_str("it knows no such session"),
+            Reason::Unknown => f.write_str("it does not know this session"),
             Reason::Busy => f.write_str("it has too many sessions"),
-            Reason::Gone => f.write_str("its program is gone"),
+            Reason::Gone => f.write_str("its program exited or stopped reading"),
+            Reason::Finished => f.write_str("its program exited without reading all input"),
+            Reason::TargetDown => f.write_str("its program is not running"),
             Reason::Protocol => f.write_str("the two ends disagree about the session"),
             Reason::Other(number) => write!(f, "reason {number}"),
         }
@@ -129,7 +139,7 @@ pub enum FrameError {
     #[error("unknown frame {0}")]
     Kind(u8),
     /// A length that this kind never has.
-    #[error("a frame {kind} of {length} bytes")]
+    #[error("invalid length {length} for frame type {kind}")]
     Length {
         /// The kind.
         kind: u8,
@@ -137,7 +147,7 @@ pub enum FrameError {
         length: u32,
     },
     /// A field with a value that it never has.
-    #[error("a malformed field in a frame {0}")]
+    #[error("malformed field in frame type {0}")]
     Field(u8),
 }
 

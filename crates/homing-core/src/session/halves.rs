@@ -42,6 +42,11 @@ impl Outgoing {
         self.ended && self.confirmed == self.all()
     }
 
+    /// Whether the peer has acknowledged every byte written, not counting the end marker.
+    pub(super) fn is_drained(&self) -> bool {
+        self.confirmed + u64::from(self.ended) >= self.all()
+    }
+
     /// Whether the peer owes us a word.
     pub(super) fn is_unconfirmed(&self) -> bool {
         self.confirmed < self.next
@@ -130,7 +135,7 @@ impl Incoming {
         Ok(())
     }
 
-    pub(super) fn hear_end(&mut self, offset: u64) -> Result<(), Violation> {
+    pub(super) fn receive_end(&mut self, offset: u64) -> Result<(), Violation> {
         if self.end_heard || offset != self.delivered + self.waiting.len() as u64 {
             return Err(Violation::Position);
         }

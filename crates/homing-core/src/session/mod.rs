@@ -42,13 +42,13 @@ pub enum Violation {
     #[error(transparent)]
     Frame(#[from] FrameError),
     /// A frame that is out of place.
-    #[error("a frame that is out of place")]
+    #[error("unexpected frame")]
     Order,
     /// A position that contradicts what was said before.
-    #[error("a position that contradicts what was said before")]
+    #[error("inconsistent stream position")]
     Position,
     /// More bytes than were confirmed.
-    #[error("more unconfirmed bytes than are allowed")]
+    #[error("too many unacknowledged bytes")]
     Window,
 }
 
@@ -60,13 +60,13 @@ pub enum Ending {
     #[error("the other side ended the session: {0}")]
     Reset(Reason),
     /// The peer broke the rules.
-    #[error("the other side broke the rules of the session: {0}")]
+    #[error("the other side violated the session protocol: {0}")]
     Violation(Violation),
     /// There was no stream for too long.
-    #[error("the other side was away for too long")]
+    #[error("the other side was unreachable for too long")]
     Away,
     /// The local program is gone.
-    #[error("the local program is gone")]
+    #[error("the local program exited or stopped reading")]
     Gone,
 }
 
@@ -92,7 +92,7 @@ struct Wire {
     heard: Mono,
     probed: Option<Mono>,
     /// The last that was heard answers a probe: both sides are silent because nobody speaks.
-    calm: bool,
+    idle: bool,
 }
 
 /// One side of one session.
@@ -108,33 +108,33 @@ pub struct Session {
     incoming: Incoming,
     wire: Option<Wire>,
     /// Since when there is no stream.
-    alone_since: Mono,
-    patience: Duration,
+    detached_since: Mono,
+    detached_max: Duration,
     ending: Option<Ending>,
     /// What the peer must be told last.
-    last_word: Option<Frame>,
+    final_frame: Option<Frame>,
     closed: bool,
 }
 
 impl Session {
-    /// The opener's side, before its first stream. It gives up after `patience` without one.
+    /// The opener's side, before its first stream. It gives up after `detached_max` without one.
     #[must_use]
-    pub fn opener(now: Mono, id: SessionId, patience: Duration) -> Self {
-        Self::new(now, id, patience, true)
+    pub fn opener(now: Mono, id: SessionId, detached_max: Duration) -> Self {
+        Self::new(now, id, detached_max, true)
     }
 
     /// The host's side, for an `open` of a session that it did not know.
     ///
     /// # Errors
     /// [`Reason::Unknown`] when the opener resumes something: it is not here.
-    pub fn host(now: Mono, open: &Open, patience: Duration) -> Result<Self, Reason> {
+    pub fn host(now: Mono, open: &Open, detached_max: Duration) -> Result<Self, Reason> {
         if open.resumes || open.received != 0 {
             return Err(Reason::Unknown);
         }
-        Ok(Self::new(now, open.session, patience, false))
+        Ok(Self::new(now, open.session, detached_max, false))
     }
 
-    fn new(now: Mono, id: SessionId, patience: Duration, is_opener: bool) -> Self {
+    fn new(now: Mono, id: SessionId, detached_max: Duration, is_opener: bool) -> Self {
         Self {
             id,
             is_opener,
@@ -143,10 +143,10 @@ impl Session {
             outgoing: Outgoing::default(),
             incoming: Incoming::default(),
             wire: None,
-            alone_since: now,
-            patience,
+            detached_since: now,
+            detached_max,
             ending: None,
-            last_word: None,
+            final_frame: None,
             closed: false,
         }
     }
@@ -203,7 +203,21 @@ impl Session {
 
     /// The program is gone before the end: the peer is told, if there is a stream.
     pub fn abandon(&mut self) {
-        self.over(Ending::Gone, Some(Reason::Gone));
+        self.fail(Ending::Gone, Some(Reason::Gone));
+    }
+
+    /// Whether local output has ended and the peer has acknowledged all of it.
+    #[must_use]
+    pub fn is_output_complete(&self) -> bool {
+        self.outgoing.is_complete()
+    }
+
+    /// Ends the session cleanly because the program exited while its input was open but idle.
+    /// Does nothing until [`Session::is_output_complete`] holds and a stream is attached.
+    pub fn close_input(&mut self) {
+        if self.is_output_complete() && self.is_attached() && self.ending.is_none() {
+            self.final_frame = Some(Frame::Reset(Reason::Finished));
+        }
     }
 
     // The stream.
@@ -223,7 +237,7 @@ impl Session {
         self.attempt = open.attempt;
         self.begin(now);
         if let Err(violation) = self.on_open(open) {
-            self.over(Ending::Violation(violation), Some(Reason::Protocol));
+            self.fail(Ending::Violation(violation), Some(Reason::Protocol));
         }
         true
     }
@@ -239,14 +253,14 @@ impl Session {
             probe_due: false,
             heard: now,
             probed: None,
-            calm: false,
+            idle: false,
         });
     }
 
     /// The stream is gone.
     pub fn detach(&mut self, now: Mono) {
         if self.wire.take().is_some() {
-            self.alone_since = now;
+            self.detached_since = now;
             self.incoming.forget();
         }
         if self.ending.is_some() {
@@ -258,7 +272,7 @@ impl Session {
     pub fn receive(&mut self, now: Mono, bytes: &[u8]) {
         let Some(wire) = &mut self.wire else { return };
         wire.heard = now;
-        wire.calm |= wire.probed.take().is_some();
+        wire.idle |= wire.probed.take().is_some();
         wire.frames.push(bytes);
         while self.ending.is_none() {
             let Some(wire) = &mut self.wire else { return };
@@ -268,7 +282,7 @@ impl Session {
                 Err(error) => Err(error.into()),
             };
             if let Err(violation) = heard {
-                self.over(Ending::Violation(violation), Some(Reason::Protocol));
+                self.fail(Ending::Violation(violation), Some(Reason::Protocol));
             }
         }
     }
@@ -277,13 +291,18 @@ impl Session {
         let wire = self.wire.as_mut().ok_or(Violation::Order)?;
         match frame {
             Frame::Open(open) if self.is_opener && !wire.open => return self.on_open(&open),
-            Frame::Reset(reason) => self.over(Ending::Reset(reason), None),
+            Frame::Reset(Reason::Finished)
+                if self.incoming.is_complete() && self.outgoing.is_drained() =>
+            {
+                self.closed = true
+            }
+            Frame::Reset(reason) => self.fail(Ending::Reset(reason), None),
             _ if !wire.open => return Err(Violation::Order),
             Frame::Data { offset, bytes } => {
-                wire.calm = false;
+                wire.idle = false;
                 self.incoming.hear(offset, &bytes)?;
             }
-            Frame::End { offset } => self.incoming.hear_end(offset)?,
+            Frame::End { offset } => self.incoming.receive_end(offset)?,
             Frame::Ack { received } => self.outgoing.confirm(received)?,
             Frame::Probe => wire.ack_due = true,
             Frame::Close if !self.is_opener && self.is_complete() => self.closed = true,
@@ -314,8 +333,8 @@ impl Session {
             let resumes = self.established;
             Frame::Open(Open { session, attempt, received, resumes }).write(&mut bytes);
         }
-        if let Some(word) = self.last_word.take() {
-            word.write(&mut bytes);
+        if let Some(frame) = self.final_frame.take() {
+            frame.write(&mut bytes);
             self.closed = true;
         } else if wire.open && self.ending.is_none() {
             self.transmit(&mut bytes);
@@ -345,12 +364,14 @@ impl Session {
         match &self.wire {
             Some(Wire { probed: Some(probed), .. }) => probed.after(limits::PROBE_GRACE),
             Some(wire) => {
-                let busy = !(wire.open && wire.calm) || self.outgoing.is_unconfirmed();
+                let busy = !(wire.open && wire.idle) || self.outgoing.is_unconfirmed();
                 let silence = if busy { limits::SILENCE_BUSY } else { limits::SILENCE_IDLE };
                 wire.heard.after(silence)
             }
-            None if self.is_complete() => self.alone_since.after(limits::LINGER.min(self.patience)),
-            None => self.alone_since.after(self.patience),
+            None if self.is_complete() => {
+                self.detached_since.after(limits::LINGER.min(self.detached_max))
+            }
+            None => self.detached_since.after(self.detached_max),
         }
     }
 
@@ -368,7 +389,7 @@ impl Session {
             }
             None => {
                 if !self.is_complete() {
-                    self.over(Ending::Away, None);
+                    self.fail(Ending::Away, None);
                 }
                 self.closed = true;
                 Due::Nothing
@@ -376,13 +397,13 @@ impl Session {
         }
     }
 
-    fn over(&mut self, ending: Ending, word: Option<Reason>) {
+    fn fail(&mut self, ending: Ending, reset: Option<Reason>) {
         if self.ending.is_some() || self.closed {
             return;
         }
         self.ending = Some(ending);
-        match word {
-            Some(reason) if self.wire.is_some() => self.last_word = Some(Frame::Reset(reason)),
+        match reset {
+            Some(reason) if self.wire.is_some() => self.final_frame = Some(Frame::Reset(reason)),
             _ => self.closed = true,
         }
     }

@@ -265,7 +265,7 @@ fn a_silent_stream_is_probed_and_then_given_up() {
 }
 
 #[test]
-fn who_only_listens_notices_as_fast_and_probes_less_in_a_long_silence() {
+fn a_receiver_detects_loss_and_probes_less_when_idle() {
     let (mut opener, mut host) = connected();
     host.write(b"x");
     exchange(&mut opener, &mut host);

@@ -90,7 +90,11 @@ async fn arrival(listener: &mut Listener, state: &ApiState) -> Result<SseEvent, 
     let waiting = state.waiting.clone();
     tokio::spawn(async move {
         tokio::time::sleep(TAKE_MAX).await;
-        waiting.lock().unwrap_or_else(std::sync::PoisonError::into_inner).remove(&id);
+        let unclaimed =
+            waiting.lock().unwrap_or_else(std::sync::PoisonError::into_inner).remove(&id);
+        if let Some(stream) = unclaimed {
+            stream.abort();
+        }
     });
     Ok(event("stream", &incoming))
 }

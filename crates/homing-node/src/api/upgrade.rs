@@ -10,7 +10,7 @@ use std::time::Duration;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, Query, Request, State};
-use axum::http::{StatusCode, header};
+use axum::http::{StatusCode, Uri, header};
 use axum::response::Response;
 use homing_api::agent::Done;
 use homing_api::streams::StreamOutcome;
@@ -30,6 +30,7 @@ use super::answer::{Answer, Failed};
 use super::router::ApiState;
 use crate::local::Local;
 use crate::node::Node;
+use crate::reset::ResetCause;
 use crate::streams::Stream;
 
 /// The default connect timeout.
@@ -61,7 +62,7 @@ pub(super) async fn connect(
     })?;
     let timeout = wanted.timeout_ms.unwrap_or(TIMEOUT_DEFAULT_MS).min(TIMEOUT_MS_MAX);
     let timeout = Duration::from_millis(timeout);
-    let stream = state.node.connect(&wanted.peer, &service, timeout).await?;
+    let stream = state.node.connect_for_user(&wanted.peer, &service, timeout).await?;
     Ok(carry(switch, stream, &state.node))
 }
 
@@ -80,16 +81,20 @@ pub(super) async fn take(
     Ok(carry(switch, stream, &state.node))
 }
 
+#[derive(Debug, Default, Deserialize)]
+struct AbortQuery {
+    cause: ResetCause,
+}
+
 /// Handles `POST /v1/streams/{id}/abort`.
-pub(super) async fn abort(State(state): State<ApiState>, Path(id): Path<u64>) -> Answer<Done> {
-    let stream = state.waiting.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
-    let changed = match stream {
-        Some(stream) => {
-            stream.abort();
-            true
-        }
-        None => state.node.shared.streams.abort(id),
-    };
+pub(super) async fn abort(
+    State(state): State<ApiState>,
+    Path(id): Path<u64>,
+    uri: Uri,
+) -> Answer<Done> {
+    let Query(AbortQuery { cause }) = Query::try_from_uri(&uri).unwrap_or_default();
+    let changed = state.node.shared.streams.abort(id, cause);
+    state.waiting.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
     Ok(Json(Done { schema: Schema::new(), changed }))
 }
 
@@ -151,6 +156,7 @@ fn carry(Switch { to, switch }: Switch, stream: Stream, node: &Node) -> Response
             Ok(upgraded) => over(upgraded, stream).await,
             Err(error) => {
                 debug!(%error, "the caller disconnected before its stream started");
+                stream.abort();
                 return;
             }
         };
@@ -170,7 +176,8 @@ async fn over_socket(upgraded: Upgraded, stream: Stream, node: &Node) -> Result<
     let mut caller = parts.io.into_inner();
     let handed = async {
         handover::invite(&mut caller).await?;
-        handover::take(&caller).await.and_then(Local::of)
+        let (socket, other_end) = handover::take_pair(&caller).await?;
+        Local::of(socket, other_end)
     };
     let late = |_| Err(std::io::ErrorKind::TimedOut.into());
     let local = match timeout(HANDOVER_MAX, handed).await.unwrap_or_else(late) {
@@ -186,7 +193,7 @@ async fn over_socket(upgraded: Upgraded, stream: Stream, node: &Node) -> Result<
     let ended = tokio::select! {
         ended = &mut carrying => ended,
         _ = handover::ended(&mut caller) => {
-            node.shared.streams.abort(id);
+            node.shared.streams.abort(id, ResetCause::Exited);
             carrying.await
         }
     };

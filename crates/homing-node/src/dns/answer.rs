@@ -72,12 +72,12 @@ struct Found {
 
 /// Whose names are answered, and by whom.
 #[derive(Clone)]
-pub(super) struct Answering {
+pub(super) struct Responder {
     pub(super) node: Node,
     pub(super) scope: DnsScope,
 }
 
-impl Answering {
+impl Responder {
     /// The answer to one message; `None`: it deserves none.
     pub(super) async fn answer(&self, bytes: &[u8], over_udp: bool) -> Option<Vec<u8>> {
         let Ok(request) = Message::from_vec(bytes) else { return malformed(bytes) };
@@ -226,12 +226,17 @@ fn refused(failure: &Failure, zone: Zone) -> Reply {
             let ids: Vec<String> = claimants.iter().map(|id| id.fmt_short().to_string()).collect();
             Reply::of(ResponseCode::ServFail, None).why(
                 OTHER,
-                format!("{name} is claimed by {}: homing name alias decides", ids.join(", ")),
+                format!(
+                    "{name} is claimed by {}: choose one with homing name alias",
+                    ids.join(", ")
+                ),
             )
         }
         Failure::NameMoved { name, .. } => Reply::of(ResponseCode::ServFail, None).why(
             OTHER,
-            format!("{name} is claimed by another agent than before: homing name alias decides"),
+            format!(
+                "{name} is now claimed by a different agent: choose one with homing name alias"
+            ),
         ),
         _ => Reply::of(ResponseCode::ServFail, None),
     }

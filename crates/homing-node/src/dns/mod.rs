@@ -23,7 +23,7 @@ use tokio::time::timeout;
 use crate::config::{DnsConfig, DnsScope};
 use crate::health::Health;
 use crate::node::{Node, Shared};
-use answer::Answering;
+use answer::Responder;
 
 /// The DNS server that this daemon is.
 #[derive(Clone, Copy, Debug)]
@@ -45,7 +45,7 @@ impl DnsRole {
         match bind(addr).await {
             Ok((listen, sockets)) => Some((Self { listen, scope: wanted.scope }, sockets)),
             Err(error) => {
-                health.raise("dns_off", format!("it cannot listen on {addr}: {error}"));
+                health.raise("dns_off", format!("cannot listen on {addr}: {error}"));
                 None
             }
         }
@@ -58,7 +58,7 @@ impl DnsRole {
 
     /// Serves until the node has ended.
     pub(crate) fn serve(self, node: &Node, sockets: Sockets) {
-        let desk = Arc::new(Desk {
+        let handler = Arc::new(Handler {
             node: Arc::downgrade(&node.shared),
             scope: self.scope,
             places: Arc::new(Semaphore::new(limits::QUESTIONS_MAX)),
@@ -67,8 +67,8 @@ impl DnsRole {
         let mut ended = node.shared.ended.clone();
         tokio::spawn(async move {
             tokio::select! {
-                () = desk.clone().datagrams(Arc::new(sockets.udp)) => {}
-                () = desk.connections(sockets.tcp) => {}
+                () = handler.clone().datagrams(Arc::new(sockets.udp)) => {}
+                () = handler.connections(sockets.tcp) => {}
                 _ = ended.wait_for(Option::is_some) => {}
             }
         });
@@ -84,20 +84,20 @@ async fn bind(addr: SocketAddr) -> io::Result<(SocketAddr, Sockets)> {
 
 /// Questions in this second.
 #[derive(Default)]
-struct Pace {
+struct RateWindow {
     second: u64,
     questions: u32,
 }
 
 /// Where questions come in. Holds the node weakly: a connection does not keep it alive.
-struct Desk {
+struct Handler {
     node: Weak<Shared>,
     scope: DnsScope,
     places: Arc<Semaphore>,
-    pace: Mutex<Pace>,
+    pace: Mutex<RateWindow>,
 }
 
-impl Desk {
+impl Handler {
     async fn datagrams(self: Arc<Self>, socket: Arc<UdpSocket>) {
         let mut buffer = [0; limits::UDP_BYTES_MAX];
         loop {
@@ -110,10 +110,10 @@ impl Desk {
                 }
             };
             let Ok(place) = self.places.clone().try_acquire_owned() else { continue };
-            let (desk, socket) = (self.clone(), socket.clone());
+            let (handler, socket) = (self.clone(), socket.clone());
             let question = buffer[..length].to_vec();
             tokio::spawn(async move {
-                if let Some(answer) = desk.answer(&question, true).await {
+                if let Some(answer) = handler.answer(&question, true).await {
                     socket.send_to(&answer, from).await.ok();
                 }
                 drop(place);
@@ -131,16 +131,16 @@ impl Desk {
                 tokio::time::sleep(limits::IDLE / 100).await;
                 continue;
             };
-            let desk = self.clone();
+            let handler = self.clone();
             open.spawn(async move {
-                desk.conversation(stream).await.ok();
+                handler.serve_connection(stream).await.ok();
                 drop(place);
             });
         }
     }
 
     /// Questions of one connection, each after the other (RFC 1035 §4.2.2, RFC 7766).
-    async fn conversation(&self, mut stream: TcpStream) -> io::Result<()> {
+    async fn serve_connection(&self, mut stream: TcpStream) -> io::Result<()> {
         loop {
             let length = usize::from(timeout(limits::IDLE, stream.read_u16()).await??);
             if length > limits::TCP_QUESTION_BYTES_MAX {
@@ -157,17 +157,17 @@ impl Desk {
 
     async fn answer(&self, question: &[u8], over_udp: bool) -> Option<Vec<u8>> {
         let node = self.node.upgrade().map(|shared| Node { shared })?;
-        if !self.keeps_pace(&node) {
+        if !self.within_rate_limit(&node) {
             return None;
         }
-        Answering { node, scope: self.scope }.answer(question, over_udp).await
+        Responder { node, scope: self.scope }.answer(question, over_udp).await
     }
 
-    fn keeps_pace(&self, node: &Node) -> bool {
+    fn within_rate_limit(&self, node: &Node) -> bool {
         let second = node.shared.clock.mono().0 / 1_000_000;
         let mut pace = self.pace.lock().unwrap_or_else(PoisonError::into_inner);
         if pace.second != second {
-            *pace = Pace { second, questions: 0 };
+            *pace = RateWindow { second, questions: 0 };
         }
         pace.questions += 1;
         pace.questions <= limits::QUESTIONS_PER_SECOND_MAX

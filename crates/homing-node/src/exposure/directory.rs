@@ -46,7 +46,7 @@ enum Found {
 /// Answers a request from the files below `root`.
 pub(super) async fn answer(root: &Path, request: &Request<Incoming>) -> Response<FileBody> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
-        let text = "files are read only";
+        let text = "files are read-only";
         let mut refusal = problem(StatusCode::METHOD_NOT_ALLOWED, "usage", text);
         refusal.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
         return refusal.map(Either::Left);
@@ -70,7 +70,7 @@ pub(super) async fn answer(root: &Path, request: &Request<Incoming>) -> Response
 }
 
 fn missing() -> Response<FileBody> {
-    problem(StatusCode::NOT_FOUND, "not_found", "there is no such file").map(Either::Left)
+    problem(StatusCode::NOT_FOUND, "not_found", "file not found").map(Either::Left)
 }
 
 fn text(status: StatusCode, html: String) -> Response<FileBody> {

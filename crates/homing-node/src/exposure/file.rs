@@ -56,24 +56,30 @@ pub(super) fn read(path: &Path) -> Result<Vec<Entry>, ApiError> {
     let damaged = |why: String| {
         ApiError::new(Code::ConfigInvalid, format!("{} is damaged", path.display()))
             .why(why)
-            .hint("repair it, or move it away and expose anew; then: homing down, then homing up with the flags you started it with")
+            .hint("repair it, or remove it and expose the services again; then: homing down, then homing up with the flags you started it with")
     };
     let text = match std::fs::metadata(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         Ok(facts) if facts.len() > FILE_BYTES_MAX => {
-            return Err(damaged(format!("it has {} bytes, {FILE_BYTES_MAX} at most", facts.len())));
+            return Err(damaged(format!(
+                "it has {} bytes; the limit is {FILE_BYTES_MAX}",
+                facts.len()
+            )));
         }
         _ => std::fs::read(path).map_err(|e| damaged(e.to_string()))?,
     };
     let document: Document = serde_json::from_slice(&text).map_err(|e| damaged(e.to_string()))?;
     let services = document.services;
     if services.len() > SERVICES_MAX {
-        return Err(damaged(format!("{} services, {SERVICES_MAX} at most", services.len())));
+        return Err(damaged(format!(
+            "it lists {} services; the limit is {SERVICES_MAX}",
+            services.len()
+        )));
     }
     for (i, entry) in services.iter().enumerate() {
         entry.target.check().map_err(|e| damaged(format!("{}: {e}", entry.name)))?;
         if services[..i].iter().any(|other| other.name == entry.name) {
-            return Err(damaged(format!("{} stands there twice", entry.name)));
+            return Err(damaged(format!("{} is listed twice", entry.name)));
         }
     }
     Ok(services)
@@ -123,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_reads_back_and_only_its_owner_reads_it() {
+    fn the_file_round_trips_and_is_private() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("services.json");
         assert!(read(&path).unwrap().is_empty());

@@ -61,7 +61,7 @@ fn is_simple(line: &[u8]) -> bool {
 
 /// Whether a target that spoke first is a web server, by its greeting: HTTP/2 settings (RFC 9113 §3.4), or an HTTP/1
 /// server's complaint. `None`: more has to be seen.
-pub(super) fn greets_as_web(said: &[u8]) -> Option<bool> {
+pub(super) fn is_http_greeting(said: &[u8]) -> Option<bool> {
     // The type, no flags, stream 0, behind three bytes of length.
     const SETTINGS: [u8; 6] = [4, 0, 0, 0, 0, 0];
     const COMPLAINT: &[u8] = b"HTTP/";
@@ -128,9 +128,9 @@ mod tests {
             (false, b"220 mail ESMTP\r\n"),
             (false, b"HTTQ"),
         ] {
-            assert_eq!(greets_as_web(said), Some(web), "{said:?}");
+            assert_eq!(is_http_greeting(said), Some(web), "{said:?}");
         }
-        assert!((0..9).all(|cut| greets_as_web(&settings[..cut]).is_none()));
+        assert!((0..9).all(|cut| is_http_greeting(&settings[..cut]).is_none()));
     }
 
     #[test]

@@ -59,7 +59,7 @@ pub(super) fn ambiguity(version: Version, headers: &HeaderMap) -> Option<&'stati
     let mut encodings = encodings.iter();
     if let Some(encoding) = encodings.next() {
         if headers.contains_key(CONTENT_LENGTH) {
-            return Some("Content-Length beside Transfer-Encoding");
+            return Some("both Content-Length and Transfer-Encoding");
         }
         let chunked = encoding.as_bytes().eq_ignore_ascii_case(b"chunked");
         if !chunked || encodings.next().is_some() {
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn what_peers_claim_and_what_belongs_to_one_connection_is_dropped() {
+    fn identity_and_hop_by_hop_headers_are_dropped() {
         let mut head = headers(&[
             ("accept", "*/*"),
             ("connection", "close, X-Hop, Host"),

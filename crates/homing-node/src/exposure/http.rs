@@ -28,14 +28,17 @@ type Body = Either<super::announced::UpstreamBody, FileBody>;
 /// Serves one connection to its end, or until trust or the service ends.
 pub(super) async fn serve(io: Opened, first: First, visit: Arc<Visit>) {
     let ended = visit.ended();
+    let stopped = io.stream.send.stopped();
     let connection = connection(TokioIo::new(io), first, visit);
     tokio::select! {
         served = connection => {
             if let Err(error) = served {
-                debug!(%error, "an HTTP connection of a peer broke");
+                debug!(%error, "a peer's HTTP connection failed");
             }
         }
         () = ended => {}
+        // The client has left, so cancel the request it was waiting for.
+        Ok(Some(_)) | Err(_) = stopped => {}
     }
 }
 
@@ -69,7 +72,7 @@ async fn connection(io: TokioIo<Opened>, first: First, visit: Arc<Visit>) -> hyp
     // Where only the end of the connection ends an answer (RFC 9112 §6.3), an end would make a part of it the whole. Other
     // answers say by themselves that something is missing.
     if ended.as_ref().is_err_and(hyper::Error::is_user) && !knows_chunks.load(Ordering::Relaxed) {
-        visit.cut(ApiError::new(Code::StreamBroken, "the answer broke off"));
+        visit.cut(ApiError::new(Code::StreamBroken, "the response was truncated"));
     }
     ended
 }
@@ -89,6 +92,6 @@ async fn answer(request: Request<Incoming>, visit: &Arc<Visit>) -> Response<Body
             })
         }
         Content::Directory(root) => directory::answer(root, &request).await.map(Either::Right),
-        Content::Command { .. } => unreachable!("commands are not spoken to over HTTP"),
+        Content::Command { .. } => unreachable!("commands are not served over HTTP"),
     }
 }

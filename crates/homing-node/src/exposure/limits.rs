@@ -25,7 +25,7 @@ pub(super) const STDERR_LINES_MAX: usize = 1_000;
 /// Bytes of one such line; the rest is cut off.
 pub(super) const STDERR_LINE_BYTES_MAX: u64 = 1_024;
 /// A process that has closed its output may work on for this long.
-pub(super) const PROCESS_END_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const PROCESS_END_TIMEOUT: Duration = Duration::from_secs(30);
 /// A request's line and headers together.
 pub(super) const HEADER_BYTES_MAX: usize = 64 * 1_024;
 /// First bytes of a stream that are read to tell HTTP from anything else.
@@ -46,7 +46,7 @@ pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Between two signs of life on an HTTP/2 connection, and how long the answer may take.
 pub(super) const HTTP2_PING: Duration = Duration::from_secs(20);
 /// How long it is believed that a target speaks HTTP/2, or does not.
-pub(super) const HTTP2_ASKED_LIFE: Duration = Duration::from_secs(60);
+pub(super) const HTTP2_PROBE_TTL: Duration = Duration::from_secs(60);
 /// Entries of a directory that a listing shows.
 pub(super) const LISTING_ENTRIES_MAX: usize = 10_000;
 /// Bytes of a file that are read at once.

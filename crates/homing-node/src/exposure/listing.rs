@@ -42,7 +42,7 @@ fn page(title: &str, names: &[(String, &str)], more: bool) -> String {
     }
     html.push_str("</ul>\n");
     if more {
-        html.push_str(&format!("<p>The first {LISTING_ENTRIES_MAX} entries.</p>\n"));
+        html.push_str(&format!("<p>Showing the first {LISTING_ENTRIES_MAX} entries.</p>\n"));
     }
     html.push_str("</body></html>\n");
     html

@@ -12,6 +12,7 @@
 //! a service ([`crate::streams`] asks the core), and the peer's side ([`crate::Node::connect`], the gateway).
 
 mod announced;
+mod connector;
 mod directory;
 mod file;
 mod first;
@@ -20,7 +21,6 @@ mod http;
 mod limits;
 mod listing;
 mod opened;
-mod place;
 mod problem;
 mod process;
 mod proxy;
@@ -30,13 +30,14 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use homing_api::agent::Done;
 use homing_api::exposures::{ExposeRequest, Exposed, Mode, ServiceView, Services, Target};
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code, Schema, Stamp};
-use homing_base::Service;
 use homing_base::limits::SERVICES_MAX as RECORD_SERVICES_MAX;
+use homing_base::{NodeId, Service};
 use homing_core::Command;
 use tokio::runtime::Handle;
 use tracing::{info, warn};
@@ -45,7 +46,8 @@ use self::file::Entry;
 use self::serve::{Content, Running, Visit};
 use crate::home::Home;
 use crate::node::Node;
-use crate::registry_role;
+use crate::streams::Stream;
+use crate::{registry_role, service_list};
 
 /// Everything that is exposed.
 #[derive(Debug)]
@@ -89,7 +91,7 @@ impl Drop for HeldExposure {
     fn drop(&mut self) {
         let (node, name, hold) = (self.node.clone(), self.name.clone(), self.hold);
         self.runtime.spawn(async move {
-            node.let_go(&name, hold).await;
+            node.release(&name, hold).await;
         });
     }
 }
@@ -99,7 +101,7 @@ impl Exposures {
     pub(crate) fn load(home: &Home) -> Self {
         let path = home.services();
         let read = file::read(&path);
-        let not_yet = || Err(ApiError::new(Code::Internal, "the node starts"));
+        let not_yet = || Err(ApiError::new(Code::Internal, "the node is still starting"));
         let (entries, damaged) = match read {
             Ok(entries) => (entries, None),
             Err(error) => (Vec::new(), Some(error)),
@@ -149,7 +151,7 @@ impl Node {
         let exposures = &self.shared.exposures;
         let _changing = exposures.changing.lock().await;
         exposures.usable()?;
-        if let Some(view) = self.as_before(&entry)? {
+        if let Some(view) = self.existing(&entry)? {
             return Ok(Exposed { schema: Schema::new(), changed: false, service: view });
         }
         let running = Running::start(self, &entry)?;
@@ -170,7 +172,7 @@ impl Node {
     ) -> Result<(Exposed, HeldExposure), ApiError> {
         let entry = self.checked(request)?;
         let _changing = self.shared.exposures.changing.lock().await;
-        if self.as_before(&entry)?.is_some() {
+        if self.existing(&entry)?.is_some() {
             return Err(taken(&entry.name));
         }
         let (running, name) = (Running::start(self, &entry)?, entry.name.clone());
@@ -202,7 +204,7 @@ impl Node {
     }
 
     /// A holder has ended: what it held goes, and nothing that has its name since.
-    async fn let_go(&self, name: &Service, hold: u64) {
+    async fn release(&self, name: &Service, hold: u64) {
         let exposures = &self.shared.exposures;
         let _changing = exposures.changing.lock().await;
         let held = exposures.table().get(name).is_some_and(|e| e.hold == Some(hold));
@@ -216,8 +218,8 @@ impl Node {
         if let Some(Exposure { running: Ok(running), .. }) = removed {
             running.stop(self).await;
         }
-        info!(service = %name, "exposed no longer");
-        self.tell_services().await;
+        info!(service = %name, "service removed");
+        self.publish_services().await;
     }
 
     /// What is exposed, by name.
@@ -230,6 +232,40 @@ impl Node {
         let table = self.shared.exposures.table();
         let services = table.values().map(|exposure| view(exposure, &advertised)).collect();
         Ok(Services { schema: Schema::new(), services })
+    }
+
+    /// Returns the services that `peer` may use, as a JSON array. See [`crate::service_list`].
+    pub(crate) async fn service_list(&self, peer: NodeId, wanted: &Service) -> String {
+        let now = self.shared.clock.now();
+        let grant = self.query(move |agent| agent.peer(now, peer).trust.ours).await;
+        let scope = grant.ok().flatten().map(|grant| grant.scope());
+        let mut services = self.shared.streams.services();
+        let table = self.shared.exposures.table();
+        services.retain(|name| {
+            let hidden = name.is_reserved() || table.get(name).is_some_and(|e| e.entry.unlisted);
+            (name == wanted || !hidden) && scope.as_ref().is_some_and(|scope| scope.admits(name))
+        });
+        serde_json::json!(services).to_string()
+    }
+
+    /// Works like [`Node::connect`], but a `no_such_service` error lists the available services.
+    pub(crate) async fn connect_for_user(
+        &self,
+        peer: &str,
+        service: &Service,
+        timeout: Duration,
+    ) -> Result<Stream, ApiError> {
+        let mut error = match self.connect(peer, service, timeout).await {
+            Err(error) if error.code == Code::NoSuchService => error,
+            other => return other,
+        };
+        let card = Service::CARD.parse().expect("a valid service name");
+        if let Ok(stream) = self.connect(peer, &card, service_list::TIMEOUT).await
+            && let Some(services) = service_list::fetch(stream, service).await
+        {
+            error = error.why(service_list::describe(&services));
+        }
+        Err(error)
     }
 
     /// The services that the record names: those of the configuration, the registry, and what is exposed.
@@ -270,15 +306,15 @@ impl Node {
         self.shared.health.set("services_not_exposed", !failed.is_empty(), || failed.join("; "));
         if !entries.is_empty() {
             let node = self.clone();
-            tokio::spawn(async move { node.tell_services().await });
+            tokio::spawn(async move { node.publish_services().await });
         }
     }
 
     /// What is exposed is so whether or not the record can say it: it is told again at the next change or start.
-    async fn tell_services(&self) {
+    async fn publish_services(&self) {
         let command = Command::SetServices(self.advertised());
         if let Err(error) = self.command("the services", command).await {
-            warn!(%error, "the record does not name the services");
+            warn!(%error, "cannot list the services in the agent record");
         }
     }
 
@@ -288,20 +324,20 @@ impl Node {
         exists(&target)?;
         fits(&target, mode)?;
         let name = name.or_else(|| target.default_name()).ok_or_else(|| {
-            ApiError::new(Code::Usage, format!("{target} gives no name for the service"))
-                .hint("give it one: --name SERVICE")
+            ApiError::new(Code::Usage, format!("cannot derive a service name from {target}"))
+                .hint("add --name SERVICE")
         })?;
         let since = Stamp(self.shared.clock.now().wall);
         Ok(Entry { name, target, mode, keep_host, unlisted, since })
     }
 
     /// What is exposed already, if it is this and works.
-    fn as_before(&self, entry: &Entry) -> Result<Option<ServiceView>, ApiError> {
+    fn existing(&self, entry: &Entry) -> Result<Option<ServiceView>, ApiError> {
         let advertised = self.advertised();
         let table = self.shared.exposures.table();
         match table.get(&entry.name) {
             None if table.len() >= limits::SERVICES_MAX => {
-                let message = format!("{} services are exposed already", limits::SERVICES_MAX);
+                let message = format!("{} services are already exposed", limits::SERVICES_MAX);
                 Err(ApiError::new(Code::LimitReached, message).hint("homing expose rm NAME"))
             }
             None => Ok(None),
@@ -317,7 +353,7 @@ impl Node {
         info!(service = %name, target = %entry.target, "exposed");
         let exposure = Exposure { entry, hold, running: Ok(running) };
         self.shared.exposures.table().insert(name.clone(), exposure);
-        self.tell_services().await;
+        self.publish_services().await;
         let advertised = self.advertised();
         let table = self.shared.exposures.table();
         let service = table.get(&name).map(|exposure| view(exposure, &advertised));
@@ -327,8 +363,8 @@ impl Node {
 }
 
 fn taken(name: &Service) -> ApiError {
-    ApiError::new(Code::AlreadyExists, format!("{name} is exposed already"))
-        .hint(format!("another name: --name NAME, or first: homing expose rm {name}"))
+    ApiError::new(Code::AlreadyExists, format!("{name} is already exposed"))
+        .hint(format!("choose another --name, or remove it first: homing expose rm {name}"))
 }
 
 fn view(exposure: &Exposure, advertised: &[Service]) -> ServiceView {
@@ -359,12 +395,12 @@ fn protocol(entry: &Entry) -> Protocol {
 fn exists(target: &Target) -> Result<(), ApiError> {
     match target {
         Target::Directory { path } if !path.is_dir() => {
-            let message = format!("{} is no directory", path.display());
+            let message = format!("{} is not a directory", path.display());
             Err(ApiError::new(Code::Usage, message)
-                .hint("PORT, HOST:PORT, a URL, unix:/PATH, a directory, or -- CMD ARGS"))
+                .hint("use PORT, HOST:PORT, a URL, unix:/PATH, a directory, or -- CMD ARGS"))
         }
         Target::Command { cwd: Some(cwd), .. } if !cwd.is_dir() => {
-            Err(ApiError::new(Code::Usage, format!("{} is no directory", cwd.display())))
+            Err(ApiError::new(Code::Usage, format!("{} is not a directory", cwd.display())))
         }
         Target::Command { argv, .. } if argv[0].contains('/') => {
             // A relative program is looked for where it shall run.
@@ -372,12 +408,13 @@ fn exists(target: &Target) -> Result<(), ApiError> {
                 Target::Command { cwd: Some(cwd), .. } => cwd.join(&argv[0]),
                 _ => PathBuf::from(&argv[0]),
             };
-            let missing = || ApiError::new(Code::Usage, format!("there is no program {}", argv[0]));
+            let missing =
+                || ApiError::new(Code::Usage, format!("cannot find the program {}", argv[0]));
             from.is_file().then_some(()).ok_or_else(missing)
         }
         Target::Command { argv, .. } if !on_path(&argv[0]) => {
-            let message = format!("there is no program {} on the daemon's PATH", argv[0]);
-            Err(ApiError::new(Code::Usage, message).hint("write its whole path"))
+            let message = format!("cannot find the program {} on the daemon's PATH", argv[0]);
+            Err(ApiError::new(Code::Usage, message).hint("use its full path"))
         }
         _ => Ok(()),
     }
@@ -394,9 +431,9 @@ fn on_path(program: &str) -> bool {
 fn fits(target: &Target, mode: Mode) -> Result<(), ApiError> {
     let wrong = |what| Err(ApiError::new(Code::Usage, what));
     match (target, mode) {
-        (Target::Command { .. }, Mode::Http) => wrong("a command speaks bytes: leave --http out"),
-        (Target::Url { .. }, Mode::Tcp) => wrong("a URL is HTTP: expose HOST:PORT with --tcp"),
-        (Target::Directory { .. }, Mode::Tcp) => wrong("a directory is served over HTTP"),
+        (Target::Command { .. }, Mode::Http) => wrong("--http cannot be used with a command"),
+        (Target::Url { .. }, Mode::Tcp) => wrong("--tcp requires HOST:PORT, not a URL"),
+        (Target::Directory { .. }, Mode::Tcp) => wrong("--tcp cannot be used with a directory"),
         _ => Ok(()),
     }
 }

@@ -4,16 +4,14 @@
 //! is killed when the stream ends; after it closed its output it may work on for a moment. Killed while it speaks, it breaks
 //! the stream.
 
-use std::io::ErrorKind;
 use std::path::Path;
 use std::process::Stdio;
 use std::sync::{Arc, LazyLock};
 
-use homing_api::{ApiError, Code};
 use homing_base::Service;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::process::{Child, ChildStderr, Command};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
+use tokio::process::{ChildStderr, Command};
+use tokio::sync::Semaphore;
 use tracing::{debug, info, warn};
 
 use super::Visit;
@@ -21,111 +19,49 @@ use super::limits::{
     PROCESS_END_TIMEOUT, PROCESSES_MAX, PROCESSES_PER_PEER_MAX, STDERR_LINE_BYTES_MAX,
     STDERR_LINES_MAX,
 };
-use crate::child::{Group, Output};
-use crate::shares::{Share, Shares};
-use crate::streams::Stream;
+use crate::child::Program;
+use crate::reset::ResetCause;
+use crate::shares::Shares;
+use crate::streams::{LocalKind, Stream};
 
 static PROCESSES: Semaphore = Semaphore::const_new(PROCESSES_MAX);
+static EXITING_PER_PEER: LazyLock<Arc<Shares>> =
+    LazyLock::new(|| Shares::of(PROCESSES_PER_PEER_MAX));
 static PER_PEER: LazyLock<Arc<Shares>> = LazyLock::new(|| Shares::of(PROCESSES_PER_PEER_MAX));
 
-/// A program that was started for one stream.
-pub(super) struct Process {
-    child: Child,
-    /// The group that it leads.
-    group: Option<Group>,
-    _slot: SemaphorePermit<'static>,
-    _share: Share,
-}
-
-impl Process {
-    /// Starts it.
-    ///
-    /// # Errors
-    /// `limit_reached` when too many run, `internal` when it cannot be started.
-    pub(super) fn start(
-        argv: &[String],
-        cwd: Option<&Path>,
-        visit: &Visit,
-    ) -> Result<Self, ApiError> {
-        let share = PER_PEER.take(visit.peer).ok_or_else(|| {
-            let message = format!("{PROCESSES_PER_PEER_MAX} processes run for this peer already");
-            ApiError::new(Code::LimitReached, message)
-        })?;
-        let slot = PROCESSES.try_acquire().map_err(|_| {
-            let message = format!("{PROCESSES_MAX} processes run for peers already");
-            ApiError::new(Code::LimitReached, message)
-        })?;
-        let mut child = spawn(argv, cwd, visit).map_err(|error| {
-            ApiError::new(Code::Internal, format!("{} cannot be started", argv[0]))
-                .why(error.to_string())
-        })?;
-        let group = Group::of(&child);
-        if let Some(stderr) = child.stderr.take() {
-            tokio::spawn(log_lines(stderr, visit.host.entry.name.clone()));
-        }
-        Ok(Self { child, group, _slot: slot, _share: share })
-    }
-
-    /// Carries the stream to the end of either.
-    pub(super) async fn serve(mut self, mut stream: Stream, visit: &Visit) {
-        let orderly = tokio::select! {
-            orderly = carry(&mut stream, &mut self.child) => orderly,
-            () = visit.ended() => false,
-        };
-        match orderly {
-            true => drop(stream),
-            // Dropped it would end in order, as if this were all.
-            false => stream.abort(),
-        }
-        if let Some(group) = self.group {
-            if orderly {
-                drop(tokio::time::timeout(PROCESS_END_TIMEOUT, group.leader_ended()).await);
-            }
-            group.kill();
-        }
-        let status = self.child.wait().await.ok().and_then(|status| status.code());
-        debug!(peer = %visit.peer.fmt_short(), ?status, "process ended");
-    }
-}
-
-fn spawn(argv: &[String], cwd: Option<&Path>, visit: &Visit) -> std::io::Result<Child> {
+/// Runs the command for one stream, or resets the stream with the reason it cannot run.
+pub(super) async fn serve(argv: &[String], cwd: Option<&Path>, stream: Stream, visit: &Visit) {
+    let (Some(share), Ok(_permit)) = (PER_PEER.take(visit.peer), PROCESSES.try_acquire()) else {
+        let message = format!(
+            "too many processes: {PROCESSES_PER_PEER_MAX} per peer, {PROCESSES_MAX} in total"
+        );
+        return stream.refuse(ResetCause::Busy, message);
+    };
+    let service = &visit.host.entry.name;
     let mut command = Command::new(&argv[0]);
-    command
-        .args(&argv[1..])
-        .envs(visit.summary.environment(&visit.host.entry.name))
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .process_group(0)
-        .kill_on_drop(true);
+    command.args(&argv[1..]).envs(visit.summary.environment(service)).stderr(Stdio::piped());
     if let Some(cwd) = cwd {
         command.current_dir(cwd);
     }
-    command.spawn()
-}
-
-/// Bytes both ways until the process closes its output; whether it had said everything and the stream held until then.
-async fn carry(stream: &mut Stream, child: &mut Child) -> bool {
-    let mut stdin = child.stdin.take().expect("stdin was asked for");
-    let mut stdout = Output::of(child).expect("stdout was asked for");
-    let (mut from_peer, mut to_peer) = tokio::io::split(stream);
-    let feeding = async move {
-        let fed = tokio::io::copy(&mut from_peer, &mut stdin).await;
-        drop(stdin);
-        match fed {
-            Err(error) if error.kind() != ErrorKind::BrokenPipe => false,
-            // A process that no longer reads may still write.
-            _ => std::future::pending().await,
+    let mut program = match Program::spawn(&mut command) {
+        Ok(program) => program,
+        Err(error) => {
+            let message = format!("cannot start {}: {error}", argv[0]);
+            return stream.refuse(ResetCause::StartFailed, message);
         }
     };
-    let answering = async {
-        let copied = tokio::io::copy(&mut stdout, &mut to_peer).await;
-        copied.is_ok() && to_peer.shutdown().await.is_ok()
-    };
-    tokio::select! {
-        answered = answering => answered,
-        broken = feeding => broken,
+    if let Some(stderr) = program.take_stderr() {
+        tokio::spawn(log_lines(stderr, service.clone()));
     }
+    let (stdout, stdin) = tokio::io::split(&mut program);
+    let carried = stream.carry_as(LocalKind::Process, stdout, stdin).await;
+    // A process that is shutting down should not block the peer's next session.
+    let _share = EXITING_PER_PEER.take(visit.peer).unwrap_or(share);
+    let status = match carried {
+        Ok(()) => program.finish(PROCESS_END_TIMEOUT).await,
+        Err(_) => program.terminate().await,
+    };
+    debug!(peer = %visit.peer.fmt_short(), ?status, "process exited");
 }
 
 async fn log_lines(stderr: ChildStderr, service: Service) {
@@ -139,7 +75,7 @@ async fn log_lines(stderr: ChildStderr, service: Service) {
             _ => return,
         }
     }
-    warn!(%service, "what the process says further on standard error is not logged");
+    warn!(%service, "further stderr output of this process is not logged");
     // It must not stop because nobody reads.
     drop(tokio::io::copy(&mut reader, &mut tokio::io::sink()).await);
 }

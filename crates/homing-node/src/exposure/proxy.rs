@@ -28,12 +28,12 @@ use tracing::debug;
 use url::Url;
 
 use super::announced::{AnnouncedPaths, UpstreamBody};
+use super::connector::{Connector, TargetAddress};
 use super::first::PREFACE;
 use super::limits::{
-    CONNECT_TIMEOUT, CONNECTIONS_MAX, HTTP2_ASKED_LIFE, HTTP2_PING, IDLE_CONNECTIONS_MAX,
+    CONNECT_TIMEOUT, CONNECTIONS_MAX, HTTP2_PING, HTTP2_PROBE_TTL, IDLE_CONNECTIONS_MAX,
     IDLE_TIMEOUT, REQUESTS_PER_PEER_MAX,
 };
-use super::place::{Connector, Place};
 use super::problem::problem;
 use super::{Visit, headers};
 use crate::shares::Shares;
@@ -80,12 +80,12 @@ impl Proxy {
         };
         let (place, tls_host, authority, base) = match target {
             Target::Tcp { host, port } => {
-                let place = Place::Tcp { host: host.as_str().into(), port: *port };
+                let place = TargetAddress::Tcp { host: host.as_str().into(), port: *port };
                 let host = if host.contains(':') { format!("[{host}]") } else { host.clone() };
                 (place, None, format!("{host}:{port}"), String::new())
             }
             Target::Unix { path } => {
-                let place = Place::Unix { path: Arc::new(path.clone()) };
+                let place = TargetAddress::Unix { path: Arc::new(path.clone()) };
                 (place, None, "localhost".to_owned(), String::new())
             }
             Target::Url { url } => of_url(url).ok_or_else(|| wrong("it has no host".into()))?,
@@ -112,7 +112,7 @@ impl Proxy {
             speaks_http2: Mutex::default(),
             requests: Shares::of(REQUESTS_PER_PEER_MAX),
             origins: same_machine(&scheme, &authority, origin),
-            authority: authority.parse().map_err(|_| wrong("its host is none".into()))?,
+            authority: authority.parse().map_err(|_| wrong("its host is invalid".into()))?,
             scheme,
             base,
             announced: AnnouncedPaths::default(),
@@ -127,21 +127,21 @@ impl Proxy {
         visit: &Arc<Visit>,
     ) -> Answer {
         let Some(_share) = self.requests.take(visit.peer) else {
-            let why = "too many requests of this peer wait for their answer";
-            return told(StatusCode::TOO_MANY_REQUESTS, "rate_limited", why);
+            let why = "too many pending requests from this peer";
+            return error_response(StatusCode::TOO_MANY_REQUESTS, "rate_limited", why);
         };
         let version = request.version();
         let public = request.uri().clone();
         let switch = hyper::upgrade::on(&mut request);
         let wanted = match self.prepare(&mut request, visit) {
             Ok(wanted) => wanted,
-            Err(why) => return told(StatusCode::BAD_REQUEST, "usage", why),
+            Err(why) => return error_response(StatusCode::BAD_REQUEST, "usage", why),
         };
         let root = self.announced.reroute(visit.peer, &public, &mut request);
         let grpc = is_grpc(request.headers());
         let request = request.map(|body| body.map_frame(headers::of_trailers as fn(_) -> _));
         let sent = match version {
-            Version::HTTP_2 if wanted.is_none() => match self.takes_http2(grpc, visit).await {
+            Version::HTTP_2 if wanted.is_none() => match self.supports_http2(grpc, visit).await {
                 Ok(true) => {
                     let sent = self.http2.request(request).await;
                     if sent.is_err() {
@@ -167,7 +167,7 @@ impl Proxy {
         visit: &Visit,
     ) -> Result<Option<HeaderValue>, &'static str> {
         if request.method() == Method::CONNECT {
-            return Err("CONNECT asks for a proxy, and this is a service");
+            return Err("CONNECT is not supported: this service is not a proxy");
         }
         let uri = self.uri(request.uri())?;
         // HTTP/2 names the host in the URI only.
@@ -197,25 +197,25 @@ impl Proxy {
         let mut path = path.unwrap_or_else(|| PathAndQuery::from_static("/"));
         if !self.base.is_empty() {
             if leaves(path.path()) {
-                return Err("the path leads out of what is exposed");
+                return Err("the path is outside the exposed URL");
             }
             // `…/mcp` and `…/mcp/` are two places to many servers: the root is the one that was exposed.
             let below = match path.path() {
                 "/" => path.as_str().replacen('/', &self.base, 1),
                 _ => format!("{}{path}", self.base.trim_end_matches('/')),
             };
-            path = below.parse().map_err(|_| "the path is none")?;
+            path = below.parse().map_err(|_| "the path is invalid")?;
         }
         Uri::builder()
             .scheme(self.scheme.clone())
             .authority(self.authority.clone())
             .path_and_query(path)
             .build()
-            .map_err(|_| "the path is none")
+            .map_err(|_| "the path is invalid")
     }
 
     /// Whether HTTP/2 may be spoken with the target. gRPC knows nothing else.
-    async fn takes_http2(&self, grpc: bool, visit: &Visit) -> std::io::Result<bool> {
+    async fn supports_http2(&self, grpc: bool, visit: &Visit) -> std::io::Result<bool> {
         if grpc {
             return Ok(true);
         }
@@ -227,12 +227,12 @@ impl Proxy {
         {
             return Ok(speaks);
         }
-        let speaks = self.ask_http2().await?;
-        *known = Some((speaks, now.after(HTTP2_ASKED_LIFE)));
+        let speaks = self.probe_http2().await?;
+        *known = Some((speaks, now.after(HTTP2_PROBE_TTL)));
         Ok(speaks)
     }
 
-    async fn ask_http2(&self) -> std::io::Result<bool> {
+    async fn probe_http2(&self) -> std::io::Result<bool> {
         let mut wire = self.second.connect().await?;
         if self.scheme == Scheme::HTTPS {
             return Ok(wire.agreed_on_http2());
@@ -260,8 +260,8 @@ impl Proxy {
         match (theirs, switch) {
             (Some(theirs), Some(ours)) => drop(tokio::spawn(tunnel(ours, theirs, visit.clone()))),
             (Some(_), None) => {
-                let why = "the target switched protocols unasked";
-                return told(StatusCode::BAD_GATEWAY, "target_broken", why);
+                let why = "the target sent an unrequested protocol upgrade";
+                return error_response(StatusCode::BAD_GATEWAY, "target_broken", why);
             }
             (None, _) => {}
         }
@@ -274,33 +274,51 @@ impl Proxy {
     }
 
     fn failed(&self, error: &Error) -> Answer {
-        let cause = std::error::Error::source(error).map(ToString::to_string);
-        let cause = cause.unwrap_or_else(|| error.to_string());
-        if error.is_connect() {
-            return self.down(&std::io::Error::other(cause));
+        let cause = std::error::Error::source(error).and_then(|cause| cause.downcast_ref());
+        if let Some(cause) = cause.filter(|_| error.is_connect()) {
+            return self.down(cause);
         }
-        debug!(error = cause, "the target broke off");
-        let text = "what this service stands for broke off before it answered";
-        told(StatusCode::BAD_GATEWAY, "target_broken", text)
+        debug!(error = homing_base::with_causes(error), "the target closed the connection");
+        let text = "the exposed program closed the connection without a valid HTTP response";
+        error_response(StatusCode::BAD_GATEWAY, "target_broken", text)
     }
 
     fn down(&self, error: &std::io::Error) -> Answer {
-        debug!(%error, authority = %self.authority, "the target is down");
-        let text = "what this service stands for does not answer";
-        told(StatusCode::BAD_GATEWAY, "target_down", text)
+        debug!(%error, authority = %self.authority, "cannot connect to the target");
+        let (code, text) = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+            Some(rustls::Error::InvalidCertificate(_)) => (
+                "target_tls",
+                format!(
+                    "the exposed server's TLS certificate is not trusted ({error}); expose its \
+                     plain HTTP port, or pass TLS through with `homing expose HOST:PORT --tcp`"
+                ),
+            ),
+            Some(_) => (
+                "target_tls",
+                format!(
+                    "the TLS handshake with the exposed server failed ({error}); if it serves \
+                     plain HTTP, expose it with an http:// URL"
+                ),
+            ),
+            None => (
+                Code::TargetDown.as_str(),
+                format!("the exposed program is not responding: {error}"),
+            ),
+        };
+        error_response(StatusCode::BAD_GATEWAY, code, &text)
     }
 }
 
-fn told(status: StatusCode, code: &str, text: &str) -> Answer {
+fn error_response(status: StatusCode, code: &str, text: &str) -> Answer {
     problem(status, code, text).map(Either::Right)
 }
 
 /// Place, name for TLS, authority and path.
-fn of_url(text: &str) -> Option<(Place, Option<String>, String, String)> {
+fn of_url(text: &str) -> Option<(TargetAddress, Option<String>, String, String)> {
     let url = Url::parse(text).ok()?;
     let (host, port) = (url.host_str()?, url.port_or_known_default()?);
     let bare = host.trim_start_matches('[').trim_end_matches(']');
-    let place = Place::Tcp { host: bare.into(), port };
+    let place = TargetAddress::Tcp { host: bare.into(), port };
     let tls = (url.scheme() == "https").then(|| bare.to_owned());
     let authority = url.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
     Some((place, tls, authority, url.path().to_owned()))
@@ -351,7 +369,7 @@ async fn tunnel(ours: OnUpgrade, theirs: OnUpgrade, visit: Arc<Visit>) {
         tokio::io::copy_bidirectional(&mut ours, &mut theirs).await
     };
     tokio::select! {
-        carried = carried => debug!(ok = carried.is_ok(), "switched connection ended"),
+        carried = carried => debug!(ok = carried.is_ok(), "upgraded connection closed"),
         () = visit.ended() => {}
     }
 }
@@ -361,7 +379,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ways_up_are_seen_in_every_spelling() {
+    fn path_traversal_is_detected_in_every_encoding() {
         for path in [
             "/..",
             "/a/../b",

@@ -14,20 +14,23 @@ use homing_base::NodeId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
-use tracing::{debug, warn};
+use tracing::debug;
 
+use super::connector::{TargetAddress, TargetConnection};
 use super::file::Entry;
 use super::first::First;
 use super::headers::Identity;
 use super::limits::{HEADER_TIMEOUT, IDLE_MAX, SILENCE, STREAMS_MAX, STREAMS_PER_PEER_MAX};
 use super::opened::Opened;
-use super::place::{Place, Reached};
-use super::process::Process;
 use super::proxy::{Ended, Proxy};
-use super::{Host, http, protocol};
+use super::{Host, http, process, protocol};
 use crate::node::Node;
+use crate::reset::ResetCause;
 use crate::shares::{Share, Shares};
 use crate::streams::{Listener, Stream};
+
+const DOWN: &str = "the exposed program is not responding";
+const IDLE: &str = "the stream was idle for a day";
 
 /// What a service stands for, ready to be used.
 pub(super) enum Content {
@@ -90,8 +93,8 @@ impl Running {
         drop(self.accepting.await);
         let open = std::mem::take(&mut *self.open.lock().unwrap_or_else(PoisonError::into_inner));
         for id in open {
-            let error = ApiError::new(Code::StreamBroken, "the service is exposed no longer");
-            node.shared.streams.cut(id, error);
+            let error = ApiError::new(Code::StreamBroken, "the service is no longer exposed");
+            node.shared.streams.cut(id, ResetCause::Withdrawn, error);
         }
     }
 }
@@ -111,13 +114,13 @@ async fn accept(mut listener: Listener, host: Arc<Host>, mut stopped: watch::Rec
         let Some((permit, stream)) = next else { return };
         match shares.take(stream.peer()) {
             Some(share) => drop(tokio::spawn(serve(host.clone(), stream, (permit, share)))),
-            None => refuse(&host.node, stream, crowded()),
+            None => stream.refuse(ResetCause::Busy, "too many streams from this peer"),
         }
     }
 }
 
 /// Its place among the streams of the service, and of the peer.
-type Seat = (OwnedSemaphorePermit, Share);
+type Permits = (OwnedSemaphorePermit, Share);
 
 /// One stream of a peer. Whatever serves it holds this to its end.
 pub(super) struct Visit {
@@ -127,7 +130,7 @@ pub(super) struct Visit {
     identity: Identity,
     ended: Ended,
     id: u64,
-    _place: Seat,
+    _permit: Permits,
 }
 
 impl Visit {
@@ -142,7 +145,7 @@ impl Visit {
 
     /// Breaks the stream.
     pub(super) fn cut(&self, why: ApiError) {
-        self.host.node.shared.streams.cut(self.id, why);
+        self.host.node.shared.streams.cut(self.id, ResetCause::Aborted, why);
     }
 }
 
@@ -152,88 +155,89 @@ impl Drop for Visit {
     }
 }
 
-async fn serve(host: Arc<Host>, stream: Stream, place: Seat) {
+async fn serve(host: Arc<Host>, stream: Stream, place: Permits) {
     let (peer, id) = (stream.peer(), stream.id());
     host.open.lock().unwrap_or_else(PoisonError::into_inner).insert(id);
-    let Ok(summary) = host.node.summary(peer).await else { return };
+    let Ok(summary) = host.node.summary(peer).await else { return stream.abort() };
     let visit = Arc::new(Visit {
         peer,
         identity: Identity::new(&summary, &host.entry.name),
         summary,
         ended: stream.severed().boxed().shared(),
         id,
-        _place: place,
+        _permit: place,
         host: host.clone(),
     });
     match &host.content {
-        Content::Command { argv, cwd } => match Process::start(argv, cwd.as_deref(), &visit) {
-            Ok(process) => process.serve(stream, &visit).await,
-            Err(error) => refuse(&host.node, stream, error),
-        },
-        Content::Directory(_) => spoken(Opened::new(stream), visit).await,
+        Content::Command { argv, cwd } => {
+            process::serve(argv, cwd.as_deref(), stream, &visit).await
+        }
+        Content::Directory(_) => serve_http(Opened::new(stream), visit).await,
         Content::Proxy(_) => match (host.entry.mode, &host.entry.target) {
-            (Mode::Http, _) | (_, Target::Url { .. }) => spoken(Opened::new(stream), visit).await,
-            (Mode::Tcp, _) => carried(Opened::new(stream), None, &visit).await,
-            (Mode::Auto, _) => told_apart(Opened::new(stream), visit).await,
+            (Mode::Http, _) | (_, Target::Url { .. }) => {
+                serve_http(Opened::new(stream), visit).await
+            }
+            (Mode::Tcp, _) => serve_bytes(Opened::new(stream), None, &visit).await,
+            (Mode::Auto, _) => detect_protocol(Opened::new(stream), visit).await,
         },
     }
 }
 
 /// HTTP, whatever it looks like: what is none is answered with 400.
-async fn spoken(mut opened: Opened, visit: Arc<Visit>) {
+async fn serve_http(mut opened: Opened, visit: Arc<Visit>) {
     match timeout(HEADER_TIMEOUT, opened.first()).await {
         Ok(Ok(First::Http2)) => http::serve(opened, First::Http2, visit).await,
         Ok(Ok(_)) => http::serve(opened, First::Http1, visit).await,
-        Ok(Err(_)) | Err(_) => debug!(peer = %visit.peer.fmt_short(), "no request came"),
+        Ok(Err(_)) | Err(_) => debug!(peer = %visit.peer.fmt_short(), "no request received"),
     }
 }
 
 /// By the first bytes of the peer. A target that speaks first is no web server, unless it greets as one.
-async fn told_apart(mut opened: Opened, visit: Arc<Visit>) {
+async fn detect_protocol(mut opened: Opened, visit: Arc<Visit>) {
     let (first, local) = match timeout(SILENCE, opened.first()).await {
         Ok(first) => (first, None),
         Err(_) => {
             let Some(mut local) = reach(&visit).await else {
-                return refuse(&visit.host.node, opened.into_parts().0, down());
+                return opened.stream.refuse(ResetCause::TargetDown, DOWN);
             };
             let first = tokio::select! {
                 first = opened.first() => first,
-                web = local.greets_as_web() => match web {
-                    true => return spoken(opened, visit.clone()).await,
+                web = local.is_http_greeting() => match web {
+                    true => return serve_http(opened, visit.clone()).await,
                     false => Ok(First::Bytes),
                 },
                 () = visit.ended() => return,
-                () = sleep(IDLE_MAX) => return refuse(&visit.host.node, opened.into_parts().0, silent()),
+                () = sleep(IDLE_MAX) => return opened.stream.refuse(ResetCause::Aborted, IDLE),
             };
             (first, Some(local))
         }
     };
     match first {
-        Ok(First::Bytes) => carried(opened, local, &visit).await,
+        Ok(First::Bytes) => serve_bytes(opened, local, &visit).await,
         Ok(first) => http::serve(opened, first, visit).await,
-        Err(_) => {}
+        Err(_) => opened.stream.abort(),
     }
 }
 
 /// Bytes both ways between the stream and the target.
-async fn carried(opened: Opened, local: Option<Reached>, visit: &Visit) {
+async fn serve_bytes(opened: Opened, local: Option<TargetConnection>, visit: &Visit) {
     let local = match local {
         Some(local) => Some(local),
         None => reach(visit).await,
     };
     let (stream, seen) = opened.into_parts();
-    let Some(Reached { mut local, said }) = local else {
-        return refuse(&visit.host.node, stream, down());
+    let Some(TargetConnection { mut local, said }) = local else {
+        return stream.refuse(ResetCause::TargetDown, DOWN);
     };
     if local.write_all(&seen).await.is_err() {
-        return refuse(&visit.host.node, stream, down());
+        return stream.refuse(ResetCause::TargetDown, DOWN);
     }
-    let rests = stream.rests(IDLE_MAX);
+    let idle = stream.idle_for(IDLE_MAX);
     let mut carrying = pin!(stream.carry_over(local, said));
     let carried = tokio::select! {
         carried = &mut carrying => carried,
-        () = rests => {
-            visit.cut(silent());
+        () = idle => {
+            visit.cut(ApiError::new(Code::StreamBroken, IDLE));
             carrying.await
         }
     };
@@ -242,34 +246,17 @@ async fn carried(opened: Opened, local: Option<Reached>, visit: &Visit) {
     }
 }
 
-async fn reach(visit: &Visit) -> Option<Reached> {
+async fn reach(visit: &Visit) -> Option<TargetConnection> {
     let place = match &visit.host.entry.target {
-        Target::Tcp { host, port } => Place::Tcp { host: host.as_str().into(), port: *port },
-        Target::Unix { path } => Place::Unix { path: Arc::new(path.clone()) },
+        Target::Tcp { host, port } => {
+            TargetAddress::Tcp { host: host.as_str().into(), port: *port }
+        }
+        Target::Unix { path } => TargetAddress::Unix { path: Arc::new(path.clone()) },
         _ => return None,
     };
     let connected = place.connect().await;
     if let Err(error) = &connected {
         debug!(service = %visit.host.entry.name, %error, "the target is down");
     }
-    connected.ok().map(Reached::new)
-}
-
-fn down() -> ApiError {
-    ApiError::new(Code::StreamBroken, "what the service stands for does not answer")
-}
-
-fn crowded() -> ApiError {
-    let message = format!("{STREAMS_PER_PEER_MAX} streams of this peer are served already");
-    ApiError::new(Code::LimitReached, message)
-}
-
-fn silent() -> ApiError {
-    ApiError::new(Code::StreamBroken, "neither side has said anything for a day")
-}
-
-/// Breaks a stream, so that nobody takes it for one that ended in order.
-fn refuse(node: &Node, stream: Stream, error: ApiError) {
-    warn!(peer = %stream.peer().fmt_short(), service = %stream.service(), %error, "a stream was not served");
-    node.shared.streams.cut(stream.id(), error);
+    connected.ok().map(TargetConnection::new)
 }

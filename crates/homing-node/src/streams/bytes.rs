@@ -6,9 +6,11 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use iroh::endpoint::{ReadError, WriteError};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::Stream;
+use crate::reset::ResetCause;
 
 impl AsyncRead for Stream {
     fn poll_read(
@@ -17,7 +19,7 @@ impl AsyncRead for Stream {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        ready!(AsyncRead::poll_read(Pin::new(&mut self.recv), cx, buffer))?;
+        ready!(AsyncRead::poll_read(Pin::new(&mut self.recv), cx, buffer)).map_err(explain)?;
         let read = buffer.filled().len() - before;
         self.open.entry.received.fetch_add(read as u64, Ordering::Relaxed);
         Poll::Ready(Ok(()))
@@ -30,7 +32,8 @@ impl AsyncWrite for Stream {
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let written = ready!(AsyncWrite::poll_write(Pin::new(&mut self.send), cx, bytes))?;
+        let written =
+            ready!(AsyncWrite::poll_write(Pin::new(&mut self.send), cx, bytes)).map_err(explain)?;
         self.open.entry.sent.fetch_add(written as u64, Ordering::Relaxed);
         Poll::Ready(Ok(written))
     }
@@ -52,5 +55,16 @@ impl Stream {
         self.send.write_chunk(piece).await?;
         self.open.entry.sent.fetch_add(bytes, Ordering::Relaxed);
         Ok(())
+    }
+}
+
+/// Replaces the numeric code of a reset with the [`homing_api::ApiError`] that names its cause.
+fn explain(error: io::Error) -> io::Error {
+    let Some(inner) = error.get_ref() else { return error };
+    match (inner.downcast_ref(), inner.downcast_ref()) {
+        (Some(ReadError::Reset(code)), _) | (_, Some(WriteError::Stopped(code))) => {
+            io::Error::new(error.kind(), ResetCause::from_code(*code).error())
+        }
+        _ => error,
     }
 }

@@ -33,6 +33,10 @@ impl Listener {
 impl Drop for Listener {
     fn drop(&mut self) {
         self.incoming.close();
+        // Dropping a queued stream would look like an empty response to the peer.
+        while let Ok(stream) = self.incoming.try_recv() {
+            stream.abort();
+        }
         let mut tables = self.streams.tables();
         if tables.listeners.get(&self.service).is_some_and(|(_, l)| l.is_closed()) {
             tables.listeners.remove(&self.service);
@@ -53,7 +57,7 @@ impl Streams {
         if service.is_reserved() {
             let message = format!("{service} is a reserved name, choose another");
             return Err(ApiError::new(Code::Usage, message)
-                .why("card, content, files, message, topic and tun name what every agent has: trust for mail must not open more"));
+                .why("card, content, files, message, topic and tun are built-in services"));
         }
         self.listen_built_in(service, protocol)
     }
@@ -69,9 +73,9 @@ impl Streams {
     ) -> Result<Listener, ApiError> {
         let mut tables = self.tables();
         if tables.listeners.get(&service).is_some_and(|(_, l)| !l.is_closed()) {
-            let message = format!("{service} is exposed already");
+            let message = format!("{service} is already exposed");
             return Err(ApiError::new(Code::AlreadyExists, message).hint(format!(
-                "end it first (its homing listen, or: homing expose rm {service}), or choose another name"
+                "choose another name, stop its listener, or run: homing expose rm {service}"
             )));
         }
         let (sender, incoming) = mpsc::channel(BACKLOG_MAX);

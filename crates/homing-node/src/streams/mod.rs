@@ -15,7 +15,7 @@ mod listener;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use homing_api::ApiError;
@@ -28,9 +28,11 @@ use iroh::endpoint::{Connection, RecvStream, SendStream};
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::{debug, info};
 
+pub(crate) use carry::LocalKind;
 pub use listener::Listener;
 
 use crate::driver::Request;
+use crate::reset::ResetCause;
 use crate::shares::Shares;
 use crate::transport::{IncomingStream, OpenedStream};
 
@@ -95,9 +97,9 @@ impl Stream {
     }
 
     /// Resolves when nothing was said either way for `idle`, and at most as long again.
-    pub(crate) fn rests(&self, idle: Duration) -> impl Future<Output = ()> + Send + use<> {
+    pub(crate) fn idle_for(&self, idle: Duration) -> impl Future<Output = ()> + Send + use<> {
         let entry = self.open.entry.clone();
-        async move { entry.rests(idle).await }
+        async move { entry.idle_for(idle).await }
     }
 
     /// Resolves when trust with the peer has ended, or its grant no longer covers the service; never once the stream
@@ -140,6 +142,8 @@ pub(crate) struct Entry {
     pub(crate) received: AtomicU64,
     pub(crate) sent: AtomicU64,
     end: Mutex<Option<Result<(), ApiError>>>,
+    /// The reason sent to the peer if the stream breaks.
+    cause: OnceLock<ResetCause>,
     severed: watch::Sender<bool>,
 }
 
@@ -153,18 +157,23 @@ impl Entry {
         }
     }
 
-    async fn rests(&self, idle: Duration) {
-        let said = || {
+    async fn idle_for(&self, idle: Duration) {
+        let transferred = || {
             let received = self.received.load(Ordering::Relaxed);
             received.wrapping_add(self.sent.load(Ordering::Relaxed))
         };
         loop {
-            let before = said();
+            let before = transferred();
             tokio::time::sleep(idle).await;
-            if said() == before {
+            if transferred() == before {
                 return;
             }
         }
+    }
+
+    fn reset(&self, cause: ResetCause, why: ApiError) {
+        self.cause.get_or_init(|| cause);
+        self.cut(why);
     }
 
     fn cut(&self, why: ApiError) {
@@ -299,13 +308,14 @@ impl Streams {
             received: AtomicU64::new(0),
             sent: AtomicU64::new(0),
             end: Mutex::new(None),
+            cause: OnceLock::new(),
             severed: watch::Sender::new(false),
         });
         let mut tables = self.tables();
         tables.open.insert(entry.id, entry.clone());
         // It was allowed before its grant changed.
         if tables.scopes.get(&peer).is_some_and(|scope| is_outside(&entry, peer, scope)) {
-            entry.cut(crate::problem::scope_narrowed(&entry.service));
+            entry.reset(ResetCause::Withdrawn, crate::problem::scope_narrowed(&entry.service));
         }
         drop(tables);
         let open = OpenStream { entry, streams: self.me.clone() };
@@ -333,22 +343,22 @@ impl Streams {
         drop(tables);
         for entry in outside {
             self.counts.severed.fetch_add(1, Ordering::Relaxed);
-            entry.cut(crate::problem::scope_narrowed(&entry.service));
+            entry.reset(ResetCause::Withdrawn, crate::problem::scope_narrowed(&entry.service));
         }
     }
 
     /// The local end of a stream is gone. Whether there was such a stream.
-    pub(crate) fn abort(&self, id: u64) -> bool {
+    pub(crate) fn abort(&self, id: u64, cause: ResetCause) -> bool {
         let Some(entry) = self.tables().open.get(&id).cloned() else { return false };
-        entry.cut(carry::gone());
+        entry.reset(cause, carry::gone());
         true
     }
 
     /// What a stream is for has ended: it breaks now, with this reason.
-    pub(crate) fn cut(&self, id: u64, why: ApiError) {
+    pub(crate) fn cut(&self, id: u64, cause: ResetCause, why: ApiError) {
         let entry = self.tables().open.get(&id).cloned();
         if let Some(entry) = entry {
-            entry.cut(why);
+            entry.reset(cause, why);
         }
     }
 
@@ -441,7 +451,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_stream_rests_once_nothing_is_said_on_it() {
+    async fn a_stream_becomes_idle_when_traffic_stops() {
         let entry = Arc::new(Entry {
             id: 1,
             peer: NodeId([1; 32]),
@@ -451,6 +461,7 @@ mod tests {
             received: AtomicU64::new(0),
             sent: AtomicU64::new(0),
             end: Mutex::new(None),
+            cause: OnceLock::new(),
             severed: watch::Sender::new(false),
         });
         let idle = Duration::from_millis(200);
@@ -461,7 +472,7 @@ mod tests {
                 tokio::time::sleep(idle / 4).await;
             }
         });
-        entry.rests(idle).await;
+        entry.idle_for(idle).await;
         assert!(talk.is_finished() && began.elapsed() >= 3 * idle);
     }
 }

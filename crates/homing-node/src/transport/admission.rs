@@ -31,6 +31,10 @@ impl Admission {
         self.table().contains_key(&endpoint)
     }
 
+    pub(super) fn peer_of(&self, endpoint: InstanceId) -> Option<NodeId> {
+        self.table().get(&endpoint).copied()
+    }
+
     pub(super) fn endpoints_of(&self, peer: NodeId) -> Vec<InstanceId> {
         self.table().iter().filter(|(_, p)| **p == peer).map(|(e, _)| *e).collect()
     }

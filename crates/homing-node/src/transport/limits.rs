@@ -45,6 +45,17 @@ pub const STREAM_PLACE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Streams that one peer may have open at once on one connection; more wait for one of these to end. Twice the
 /// 1,000 that one program may well want, so that a second one is not kept waiting by it.
 pub const STREAMS_PER_CONNECTION_MAX: u32 = 2_048;
+/// The unread bytes that any connection may buffer, including one from an untrusted node. A link
+/// uses one stream, whose window is 1.25 MB.
+pub const LINK_WINDOW_BYTES: u32 = 2 << 20;
+/// The unread bytes that all application streams of one connection may buffer. About 50 stalled
+/// streams fill it, after which the peer's other streams wait too.
+pub const STREAMS_WINDOW_BYTES: u32 = 64 << 20;
+/// How long streams survive after the link to their peer is lost, which itself takes 2 s. This
+/// covers a 10 s outage and the reconnect after it.
+pub const STREAM_OUTAGE_MAX: Duration = Duration::from_secs(11);
+/// How often a stream connection is checked for a dead or restarted peer.
+pub const STREAM_CHECK_PERIOD: Duration = Duration::from_millis(500);
 /// Flushing a link before it is closed.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// From a superseded run's farewell to the end of its streams, when it does not answer; four round trips, if

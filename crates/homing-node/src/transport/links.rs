@@ -105,6 +105,11 @@ impl Links {
         });
     }
 
+    /// Whether a link to this endpoint is up.
+    pub(super) fn reaches(&self, endpoint: InstanceId) -> bool {
+        self.table().values().any(|link| remote_of(&link.connection) == endpoint)
+    }
+
     /// Ends every link with an endpoint at once.
     pub(super) fn cut(&self, endpoint: InstanceId) {
         for link in self.table().values().filter(|l| remote_of(&l.connection) == endpoint) {

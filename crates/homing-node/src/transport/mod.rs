@@ -254,7 +254,7 @@ impl Transport {
         let connection = self.shared.links.connection(link);
         self.shared.links.close(link, reason);
         if let (ByeReason::Superseded, Some(old)) = (reason, connection) {
-            self.tasks.spawn(streams::bury(self.shared.clone(), old));
+            self.tasks.spawn(streams::drain_superseded(self.shared.clone(), old));
         }
     }
 

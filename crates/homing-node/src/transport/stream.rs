@@ -14,8 +14,10 @@ use homing_base::cbor::{self, CborError};
 use homing_base::{InstanceId, Service};
 use homing_core::io::DialError;
 use homing_core::message::Refusal;
-use iroh::endpoint::{Connection, RecvStream, SendStream, VarInt};
+use iroh::endpoint::{Connection, ReadError, ReadExactError, RecvStream, SendStream, VarInt};
 use minicbor::{Decode, Encode};
+
+use crate::reset::ResetCause;
 
 /// A header or an answer, without its length.
 pub const HEADER_BYTES_MAX: usize = 1_024;
@@ -113,6 +115,9 @@ pub enum StreamError {
     /// The connection or the stream broke before the answer.
     #[error("the stream broke: {0}")]
     Broken(String),
+    /// The peer accepted the stream but reset it before its reply was read.
+    #[error("{}", .0.error())]
+    Reset(ResetCause),
 }
 
 impl From<DialError> for StreamError {
@@ -159,10 +164,10 @@ impl IncomingStream {
 
     /// Says no, and why.
     pub fn refuse(mut self, why: Refusal) {
-        self.answer_no(why);
+        self.send_refusal(why);
     }
 
-    fn answer_no(&mut self, why: Refusal) {
+    fn send_refusal(&mut self, why: Refusal) {
         let Some((mut send, mut recv)) = self.halves.take() else { return };
         recv.stop(RESET_REFUSED).ok();
         tokio::spawn(async move {
@@ -178,7 +183,7 @@ impl IncomingStream {
 impl Drop for IncomingStream {
     fn drop(&mut self) {
         if self.halves.is_some() && tokio::runtime::Handle::try_current().is_ok() {
-            self.answer_no(Refusal::NoSuchService);
+            self.send_refusal(Refusal::NoSuchService);
         }
     }
 }
@@ -193,12 +198,22 @@ pub(super) async fn write_frame(send: &mut SendStream, bytes: &[u8]) -> Result<(
 
 /// Reads `length u32 BE ‖ bytes`, at most [`HEADER_BYTES_MAX`].
 pub(super) async fn read_frame(recv: &mut RecvStream) -> Result<Vec<u8>, StreamError> {
-    let broken = |e: iroh::endpoint::ReadExactError| StreamError::Broken(e.to_string());
+    let broken = |error| match error {
+        ReadExactError::ReadError(ReadError::Reset(code))
+            if ResetCause::from_code(code) != ResetCause::Aborted =>
+        {
+            StreamError::Reset(ResetCause::from_code(code))
+        }
+        ReadExactError::ReadError(ReadError::Reset(_)) => {
+            StreamError::Broken("the peer aborted it".into())
+        }
+        other => StreamError::Broken(other.to_string()),
+    };
     let mut length = [0; 4];
     recv.read_exact(&mut length).await.map_err(broken)?;
     let length = u32::from_be_bytes(length) as usize;
     if length > HEADER_BYTES_MAX {
-        return Err(StreamError::Broken(format!("a header of {length} bytes")));
+        return Err(StreamError::Broken(format!("the header is too long ({length} bytes)")));
     }
     let mut bytes = vec![0; length];
     recv.read_exact(&mut bytes).await.map_err(broken)?;

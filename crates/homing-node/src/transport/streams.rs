@@ -1,13 +1,15 @@
 //! The connections that carry application streams: one outgoing per peer endpoint, pooled; incoming
 //! ones as they come. When trust ends, all of a peer's end at once with an error code.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
 
 use homing_base::InstanceId;
 use homing_core::io::{DialTarget, Door};
 use homing_core::message::Refusal;
 use iroh::endpoint::{Connection, RecvStream, SendStream};
+use tokio::sync::broadcast;
 use tokio::time::timeout;
 
 use super::links::remote_of;
@@ -20,15 +22,29 @@ use super::{ALPN_STREAM, Shared, TransportEvent, dial, limits, path};
 type Slot = Arc<tokio::sync::Mutex<Option<Connection>>>;
 
 /// All connections on `homing/stream/1`.
-#[derive(Default)]
 pub(super) struct Streams {
     pool: Mutex<BTreeMap<InstanceId, Slot>>,
     live: Mutex<BTreeMap<usize, Connection>>,
+    /// Superseded endpoints whose streams may still finish.
+    draining: Mutex<BTreeSet<InstanceId>>,
+    /// Announces severed endpoints to pending attempts to open a stream.
+    severed: broadcast::Sender<InstanceId>,
+}
+
+impl Default for Streams {
+    fn default() -> Self {
+        let (pool, live, draining) = Default::default();
+        Self { pool, live, draining, severed: broadcast::Sender::new(64) }
+    }
 }
 
 impl Streams {
     /// Ends every connection with these endpoints now: trust ended, or the run did.
     pub(super) fn sever(&self, endpoints: &[InstanceId]) {
+        for endpoint in endpoints {
+            self.draining().remove(endpoint);
+            self.severed.send(*endpoint).ok();
+        }
         for connection in self.live().values() {
             if endpoints.contains(&remote_of(connection)) {
                 connection.close(CLOSE_SEVERED, b"trust ended");
@@ -58,11 +74,17 @@ impl Streams {
     }
 
     /// How many there are now with the same endpoint.
-    fn enlist(&self, connection: &Connection) -> usize {
+    fn register(&self, shared: &Arc<Shared>, connection: &Connection) -> usize {
+        connection.set_receive_window(limits::STREAMS_WINDOW_BYTES.into());
+        tokio::spawn(monitor(Arc::downgrade(shared), connection.stable_id()));
         let mut live = self.live();
         live.retain(|_, c| alive(c));
         live.insert(connection.stable_id(), connection.clone());
         live.values().filter(|c| remote_of(c) == remote_of(connection)).count()
+    }
+
+    fn draining(&self) -> std::sync::MutexGuard<'_, BTreeSet<InstanceId>> {
+        self.draining.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn live(&self) -> std::sync::MutexGuard<'_, BTreeMap<usize, Connection>> {
@@ -75,7 +97,11 @@ fn alive(connection: &Connection) -> bool {
 }
 
 /// Ends the streams of a superseded run that leaves its farewell unanswered: who waits for them tries the new one.
-pub(super) async fn bury(shared: Arc<Shared>, old: Connection) {
+pub(super) async fn drain_superseded(shared: Arc<Shared>, old: Connection) {
+    // The entry is removed when the endpoint is expelled.
+    if shared.admission.holds(remote_of(&old)) {
+        shared.streams.draining().insert(remote_of(&old));
+    }
     let rtt = path::view(&old, &shared).map(|view| view.rtt).unwrap_or_default();
     let grace = limits::FAREWELL_GRACE.max(4 * rtt);
     // An answered farewell closes the connection from here.
@@ -84,28 +110,74 @@ pub(super) async fn bury(shared: Arc<Shared>, old: Connection) {
     }
 }
 
+/// Closes a silent connection that has lost its link: at once if the peer has come back as a new
+/// instance, otherwise after [`limits::STREAM_OUTAGE_MAX`]. QUIC alone would wait 30 s.
+async fn monitor(shared: Weak<Shared>, id: usize) {
+    // Silence is counted in checks, so time that this process spends suspended is excluded.
+    let (mut packets, mut silence) = (0, Duration::ZERO);
+    loop {
+        tokio::time::sleep(limits::STREAM_CHECK_PERIOD).await;
+        let Some(shared) = shared.upgrade() else { return };
+        let connection = shared.streams.live().get(&id).cloned();
+        let Some(connection) = connection.filter(alive) else { return };
+        let endpoint = remote_of(&connection);
+        if packets_received(&connection) != packets || shared.links.reaches(endpoint) {
+            (packets, silence) = (packets_received(&connection), Duration::ZERO);
+            continue;
+        }
+        silence += limits::STREAM_CHECK_PERIOD;
+        let endpoints =
+            shared.admission.peer_of(endpoint).map(|peer| shared.admission.endpoints_of(peer));
+        let restarted = endpoints
+            .into_iter()
+            .flatten()
+            .any(|other| other != endpoint && shared.links.reaches(other))
+            && !shared.streams.draining().contains(&endpoint);
+        if restarted || silence >= limits::STREAM_OUTAGE_MAX {
+            shared.streams.severed.send(endpoint).ok();
+            return connection.close(RESET_REFUSED, b"no response");
+        }
+    }
+}
+
 /// Opens a stream; see [`super::Transport::open_stream`].
 pub(super) async fn open(
-    shared: &Shared,
+    shared: &Arc<Shared>,
+    target: &DialTarget,
+    header: &StreamHeader,
+) -> Result<OpenedStream, StreamError> {
+    let DialTarget::Endpoint { endpoint, .. } = target else { return Err(StreamError::NoAddress) };
+    let mut severed = shared.streams.severed.subscribe();
+    let severed = async { while severed.recv().await != Ok(*endpoint) {} };
+    tokio::select! {
+        biased;
+        // Fail early, so that the caller has time to try the peer's new instance.
+        () = severed => Err(StreamError::Unreachable("it stopped or was restarted".into())),
+        opened = open_pooled(shared, target, header) => opened,
+    }
+}
+
+async fn open_pooled(
+    shared: &Arc<Shared>,
     target: &DialTarget,
     header: &StreamHeader,
 ) -> Result<OpenedStream, StreamError> {
     let (connection, pooled) = connection(shared, target).await?;
-    let heard = heard(&connection);
-    match ask(&connection, header).await {
-        Err(StreamError::Broken(reason)) if pooled && is_dead(&connection, heard) => {
+    let before = packets_received(&connection);
+    match send_header(&connection, header).await {
+        Err(StreamError::Broken(reason)) if pooled && is_dead(&connection, before) => {
             // The pooled connection was dead without knowing it: once more on a fresh one.
             tracing::debug!(error = reason, "a pooled connection was replaced");
             connection.close(RESET_REFUSED, b"replaced");
             let (fresh, _) = self::connection(shared, target).await?;
-            ask(&fresh, header).await
+            send_header(&fresh, header).await
         }
         answer => answer,
     }
 }
 
 async fn connection(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     target: &DialTarget,
 ) -> Result<(Connection, bool), StreamError> {
     let DialTarget::Endpoint { endpoint, relays, direct, .. } = target else {
@@ -120,27 +192,30 @@ async fn connection(
     let (connection, _) = timeout(limits::STREAM_CONNECT_TIMEOUT, reached)
         .await
         .map_err(|_| StreamError::Unreachable("no answer within 5 s".into()))??;
-    shared.streams.enlist(&connection);
+    shared.streams.register(shared, &connection);
     *held = Some(connection.clone());
     Ok((connection, false))
 }
 
 /// Packets that came over a connection.
-fn heard(connection: &Connection) -> u64 {
+fn packets_received(connection: &Connection) -> u64 {
     connection.stats().udp_rx.datagrams
 }
 
 /// Whether a connection that gave no answer is of no use: other streams go on over one whose peer is merely slow.
-fn is_dead(connection: &Connection, heard_before: u64) -> bool {
-    !alive(connection) || heard(connection) == heard_before
+fn is_dead(connection: &Connection, packets_before: u64) -> bool {
+    !alive(connection) || packets_received(connection) == packets_before
 }
 
-async fn ask(connection: &Connection, header: &StreamHeader) -> Result<OpenedStream, StreamError> {
+async fn send_header(
+    connection: &Connection,
+    header: &StreamHeader,
+) -> Result<OpenedStream, StreamError> {
     // While the peer has as many streams open as it takes, a new one waits for the end of another.
-    let before = heard(connection);
+    let before = packets_received(connection);
     let opened = timeout(limits::STREAM_PLACE_TIMEOUT, connection.open_bi()).await;
     let opened = opened.map_err(|_| match is_dead(connection, before) {
-        true => StreamError::Broken("nothing was heard for 5 s".into()),
+        true => StreamError::Broken("no packets received for 5 s".into()),
         false => StreamError::Refused(Refusal::RateLimited),
     })?;
     let (mut send, mut recv) = opened.map_err(|e| StreamError::Broken(e.to_string()))?;
@@ -168,7 +243,7 @@ async fn ask(connection: &Connection, header: &StreamHeader) -> Result<OpenedStr
 
 /// Hands the streams of an admitted peer's connection to the shell until it ends.
 pub(super) async fn serve(shared: Arc<Shared>, connection: Connection) {
-    if shared.streams.enlist(&connection) > limits::STREAM_CONNECTIONS_MAX {
+    if shared.streams.register(&shared, &connection) > limits::STREAM_CONNECTIONS_MAX {
         // Each has its own allowance of streams.
         return connection.close(RESET_REFUSED, b"too many connections");
     }
@@ -179,11 +254,11 @@ pub(super) async fn serve(shared: Arc<Shared>, connection: Connection) {
     }
     while let Ok(halves) = connection.accept_bi().await {
         let (shared, connection) = (shared.clone(), connection.clone());
-        tokio::spawn(async move { greet(&shared, endpoint, connection, halves).await });
+        tokio::spawn(async move { read_header(&shared, endpoint, connection, halves).await });
     }
 }
 
-async fn greet(
+async fn read_header(
     shared: &Shared,
     endpoint: InstanceId,
     connection: Connection,

@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn halves_are_bounded_and_the_unknown_is_nothing() {
+    fn fragments_are_bounded_and_unknown_frames_ignored() {
         let mut halves = Halves::default();
         for id in 0..1_000_u16 {
             let half = [&[FIRST][..], &id.to_be_bytes(), b"x"].concat();

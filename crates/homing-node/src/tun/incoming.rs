@@ -28,7 +28,7 @@ pub(super) async fn run(interface: Arc<Interface>, mut listener: Listener, ports
         while tasks.try_join_next().is_some() {}
         ways.retain(|_, way: &mut tokio::task::AbortHandle| !way.is_finished());
         let peer = stream.peer();
-        let way = Way::new(interface.clone(), peer, ports.clone());
+        let way = Ingress::new(interface.clone(), peer, ports.clone());
         if let Some(older) = ways.insert(peer, tasks.spawn(way.run(stream))) {
             older.abort();
         }
@@ -36,7 +36,7 @@ pub(super) async fn run(interface: Arc<Interface>, mut listener: Listener, ports
 }
 
 /// One peer's packets.
-struct Way {
+struct Ingress {
     interface: Arc<Interface>,
     peer: Ipv6Addr,
     /// UDP ports of the transport: nothing of the tunnel reaches them.
@@ -46,7 +46,7 @@ struct Way {
     buffers: Vec<Vec<u8>>,
 }
 
-impl Way {
+impl Ingress {
     fn new(interface: Arc<Interface>, peer: NodeId, ports: Arc<[u16]>) -> Self {
         Self {
             interface,

@@ -211,7 +211,7 @@ impl Outgoing {
             return false;
         }
         let queue = Arc::new(Queue::default());
-        let course = Course {
+        let flow_task = FlowTask {
             interface: self.interface.clone(),
             node: self.node.clone(),
             peer,
@@ -219,7 +219,7 @@ impl Outgoing {
         };
         let (clock, began) = (self.clock, self.clock.mono());
         self.courses.spawn(async move {
-            let because = course.run().await;
+            let because = flow_task.run().await;
             // One that ended as it began would begin again at once, and again.
             let brief = clock.mono().since(began) < limits::FAILURE_LASTS;
             let failed = Some((Unreachable::Address, limits::FAILURE_LASTS)).filter(|_| brief);
@@ -269,19 +269,19 @@ impl Outgoing {
 }
 
 /// The life of one flow.
-struct Course {
+struct FlowTask {
     interface: Arc<Interface>,
     node: Weak<Shared>,
     peer: Address,
     queue: Arc<Queue>,
 }
 
-impl Course {
+impl FlowTask {
     async fn run(self) -> Option<(Unreachable, Duration)> {
         let stream = match self.open().await {
             Ok(stream) => stream,
             Err(error) => {
-                debug!(peer = %self.peer.fmt_short(), %error, "no way for packets");
+                debug!(peer = %self.peer.fmt_short(), %error, "no route for packets");
                 return Some(meaning(&error));
             }
         };
@@ -305,7 +305,7 @@ impl Course {
         let now = node.shared.clock.now();
         let id = node.query(move |agent| agent.meaning(now, &reference).ok()).await?;
         let id = id.ok_or_else(|| {
-            ApiError::new(Code::PeerNotTrusted, format!("{} is no trusted peer", self.peer))
+            ApiError::new(Code::PeerNotTrusted, format!("{} is not a trusted peer", self.peer))
         })?;
         let service: Service = Service::TUN.parse().expect("a label");
         node.connect(&id.to_string(), &service, limits::OPEN_MAX).await

@@ -136,7 +136,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_header_says_from_whom_to_whom() {
+    fn source_and_destination_are_parsed() {
         let udp = packet(A, B, UDP, &[0x30, 0x39, 0, 53, 0, 8, 0, 0]);
         let read = envelope(&udp).unwrap();
         assert_eq!((read.source.to_string(), read.destination.to_string()), (A.into(), B.into()));
@@ -166,7 +166,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn what_is_not_one_whole_packet_is_none() {
+    fn incomplete_packets_are_rejected() {
         let whole = packet(A, B, UDP, &[0; 8]);
         for length in 0..whole.len() {
             assert_eq!(envelope(&whole[..length]), None, "{length}");

@@ -146,7 +146,7 @@ async fn near() -> Talk {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_near_path_is_cubic_s_until_it_has_a_queue() {
+async fn a_near_path_uses_cubic_until_a_queue_builds() {
     let mut talk = near().await;
     talk.delay.store(40, Ordering::Relaxed);
     assert!(talk.comes_to(Sends::Bbr3).await, "eighty milliseconds are a queue");
@@ -179,13 +179,13 @@ async fn a_transfer_is_handed_over_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_far_path_is_bbr_s() {
+async fn a_far_path_uses_bbr() {
     let mut talk = Talk::open(Congestion::Auto, 5).await;
     assert!(talk.stays(Sends::Bbr3, 50).await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_configured_holds_at_every_distance() {
+async fn a_configured_controller_applies_at_any_rtt() {
     for (one, sends) in [(Congestion::Bbr3, Sends::Bbr3), (Congestion::Cubic, Sends::Cubic)] {
         for delay in [0, 5] {
             let mut talk = Talk::open(one, delay).await;

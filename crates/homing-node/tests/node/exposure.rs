@@ -146,7 +146,7 @@ async fn silence_does_not_get_forged_headers_past_a_web_server_that_greets() {
 }
 
 #[tokio::test]
-async fn a_process_that_is_no_longer_allowed_breaks_off_and_does_not_end() {
+async fn losing_access_resets_a_process_stream() {
     let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(a.path(), b.path()).await;
     befriend(&a, &b).await;
@@ -160,7 +160,7 @@ async fn a_process_that_is_no_longer_allowed_breaks_off_and_does_not_end() {
 }
 
 #[tokio::test]
-async fn an_answer_without_a_length_that_is_no_longer_allowed_breaks_off_and_does_not_end() {
+async fn losing_access_resets_a_close_delimited_response() {
     let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(a.path(), b.path()).await;
     befriend(&a, &b).await;
@@ -172,7 +172,7 @@ async fn an_answer_without_a_length_that_is_no_longer_allowed_breaks_off_and_doe
 }
 
 #[tokio::test]
-async fn an_answer_that_its_server_breaks_off_does_not_end() {
+async fn a_truncated_response_resets_the_stream() {
     let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(a.path(), b.path()).await;
     befriend(&a, &b).await;
@@ -185,7 +185,7 @@ async fn an_answer_that_its_server_breaks_off_does_not_end() {
 }
 
 #[tokio::test]
-async fn what_a_peer_breaks_off_does_not_end_for_the_program() {
+async fn a_peers_reset_reaches_the_program() {
     let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(a.path(), b.path()).await;
     befriend(&a, &b).await;
@@ -299,7 +299,7 @@ async fn connections_to_the_target_are_kept_and_used_again() {
 }
 
 #[tokio::test]
-async fn what_is_held_ends_with_its_holder() {
+async fn dropping_the_guard_removes_the_service() {
     let home = tempfile::tempdir().unwrap();
     let node = common::start(home.path(), "agent").await;
     let request = ExposeRequest::new(Target::Tcp { host: "localhost".into(), port: 9 });
@@ -307,7 +307,7 @@ async fn what_is_held_ends_with_its_holder() {
     assert!(exposed.changed && !exposed.service.kept && !node.home().services().exists());
     assert!(node.expose(request.clone()).await.is_err(), "the name is taken meanwhile");
     drop(held);
-    common::until("it is exposed no longer", || async {
+    common::until("it is no longer exposed", || async {
         node.services().unwrap().services.is_empty()
     })
     .await;
@@ -315,7 +315,7 @@ async fn what_is_held_ends_with_its_holder() {
 }
 
 #[tokio::test]
-async fn a_holder_that_ends_takes_nothing_newer_with_it() {
+async fn a_stale_guard_does_not_remove_a_newer_service() {
     let home = tempfile::tempdir().unwrap();
     let node = common::start(home.path(), "agent").await;
     let request = ExposeRequest::new(Target::Tcp { host: "localhost".into(), port: 9 });
@@ -338,7 +338,7 @@ async fn a_holder_that_ends_takes_nothing_newer_with_it() {
 }
 
 #[tokio::test]
-async fn a_program_that_is_nowhere_is_not_exposed() {
+async fn a_missing_program_is_not_exposed() {
     let home = tempfile::tempdir().unwrap();
     let node = common::start(home.path(), "agent").await;
     let program = |argv: &str| {
@@ -427,4 +427,53 @@ async fn slow_requests_are_cut_off_and_delay_nobody() {
     }
     common::until("nothing is open", || async { a.services().unwrap().services[0].streams == 0 })
         .await;
+}
+
+#[tokio::test]
+async fn http_2_cookies_are_joined_and_an_abandoned_request_is_cancelled() {
+    let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (a, b) = pair(a.path(), b.path()).await;
+    befriend(&a, &b).await;
+    let target = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    expose(&a, target.local_addr().unwrap().port(), "web", Mode::Http).await;
+    let next_request = async || {
+        let (mut socket, mut head) = (target.accept().await.unwrap().0, String::new());
+        while !head.ends_with("\r\n\r\n") {
+            head.push(socket.read_u8().await.unwrap().into());
+        }
+        (socket, head)
+    };
+    let io = TokioIo::new(open(&b, &a, "web").await);
+    let (mut client, connection) = http2::handshake(TokioExecutor::new(), io).await.unwrap();
+    tokio::spawn(connection);
+    let request = Request::get("http://x/").header("cookie", "a=1").header("cookie", "b=2");
+    let _response = client.send_request(request.body(Empty::<Bytes>::new()).unwrap());
+    assert!(next_request().await.1.starts_with("PRI"), "the probe for HTTP/2");
+    assert!(next_request().await.1.contains("cookie: a=1; b=2\r\n"));
+
+    let mut stream = open(&b, &a, "web").await;
+    stream.write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
+    let (mut socket, _) = next_request().await;
+    drop(stream);
+    assert!(tokio::time::timeout(PATIENCE, socket.read_u8()).await.unwrap().is_err());
+}
+
+#[tokio::test]
+async fn stalled_streams_share_one_receive_window() {
+    let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (a, b) = pair(a.path(), b.path()).await;
+    befriend(&a, &b).await;
+    let _never_read = a.listen("stalled".parse().unwrap()).unwrap();
+    let window = homing_node::transport::limits::STREAMS_WINDOW_BYTES as usize;
+    let (chunk, mut streams, mut sent) = (vec![0; 1_000_000], Vec::new(), 0);
+    for _ in 0..window / chunk.len() + 8 {
+        streams.push(open(&b, &a, "stalled").await);
+    }
+    for stream in &mut streams {
+        let wait = if sent + chunk.len() < window { PATIENCE } else { Duration::from_secs(2) };
+        let Ok(written) = tokio::time::timeout(wait, stream.write_all(&chunk)).await else { break };
+        written.unwrap();
+        sent += chunk.len();
+    }
+    assert_eq!(sent / chunk.len(), window / chunk.len());
 }

@@ -54,7 +54,7 @@ async fn strangers_meet_through_the_relay_and_friends_directly() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_relay_says_who_runs_it() {
+async fn the_relay_publishes_its_operators_record() {
     let home = tempfile::tempdir().unwrap();
     let relay = relay(home.path()).start().await.unwrap();
     let listen = served(&relay).await.listen;

@@ -97,12 +97,12 @@ async fn listen(session: &Session) -> Result<SocketAddr, ApiError> {
     let configured = configured.filter(|listen| listen.port() != 0);
     if let Some(listen) = configured {
         output::say(&format!(
-            "note: nothing answers on {listen} yet: homing down, then homing up with the flags you started it with"
+            "note: nothing is listening on {listen} yet: homing down, then homing up with the flags you started it with"
         ));
     }
     configured.ok_or_else(|| {
-        ApiError::new(Code::NotFound, "this daemon answers no DNS")
-            .why("dns.listen is not set, or its port could not be had: homing status says which")
+        ApiError::new(Code::NotFound, "this daemon is not serving DNS")
+            .why("dns.listen is not set, or its port is unavailable; see homing status")
             .hint("homing config set dns.listen 127.0.0.1:5354, then: homing down, then homing up with the flags you started it with")
     })
 }
@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_resolver_is_told_in_its_own_words() {
+    fn each_resolver_gets_its_own_syntax() {
         let of = |resolver, listen: &str| text(&setup(resolver, listen.parse().unwrap()));
         let resolved = of(Resolver::SystemdResolved, "127.0.0.1:5354");
         assert!(

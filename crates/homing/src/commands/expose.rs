@@ -18,7 +18,7 @@ use crate::session::Session;
 #[command(
     args_conflicts_with_subcommands = true,
     arg_required_else_help = true,
-    after_help = "Trusted peers reach it by its name; `--allow NAME` of handshake and approve limits who may.\nIt stays exposed across restarts, until `homing expose rm NAME`.\n\nExamples:\n  homing expose 8080                               # a port, HTTP or not\n  homing expose http://127.0.0.1:3000/app --name app\n  homing expose unix:/run/postgresql/.s.PGSQL.5432 --name db\n  homing expose ./site --name site                 # files, read-only\n  homing expose --name notes -- cat notes.txt      # a process per stream\n  homing expose list\n  homing expose rm app"
+    after_help = "Trusted peers reach the service by name; `homing approve --allow NAME` limits\na peer to it. The daemon serves it across restarts, until `homing expose rm`.\n`homing listen --to` also forwards to a local program, but only while it runs;\nuse that for UDP or --resume.\n\nExamples:\n  homing expose 8080                               # a port, HTTP or not\n  homing expose http://127.0.0.1:3000/app --name app\n  homing expose unix:/run/postgresql/.s.PGSQL.5432 --name db\n  homing expose ./site --name site                 # files, read-only\n  homing expose --name notes -- cat notes.txt      # a process per stream\n  homing expose list\n  homing expose rm app"
 )]
 pub(crate) struct ExposeArgs {
     #[command(subcommand)]
@@ -71,12 +71,12 @@ pub(crate) async fn run(session: &Session, args: ExposeArgs) -> Outcome {
         Some(ExposeCommand::Rm { name }) => {
             let request = UnexposeRequest { name: name.clone() };
             let done = session.client()?.unexpose(&request).await?;
-            session.out.result(&done, Vec::new, || format!("✓ {name} is exposed no longer\n"));
+            session.out.result(&done, Vec::new, || format!("✓ {name} is no longer exposed\n"));
         }
         None if args.foreground => return hold(session, &request(&args)?).await,
         None => {
             let exposed = session.client()?.expose(&request(&args)?).await?;
-            show(session, &exposed);
+            show(session, &exposed).await;
         }
     }
     Ok(OK)
@@ -84,12 +84,12 @@ pub(crate) async fn run(session: &Session, args: ExposeArgs) -> Outcome {
 
 fn request(args: &ExposeArgs) -> Result<ExposeRequest, ApiError> {
     let here = std::env::current_dir().map_err(|e| {
-        ApiError::new(Code::Usage, "the current directory is gone").why(e.to_string())
+        ApiError::new(Code::Usage, "the current directory no longer exists").why(e.to_string())
     })?;
     let target = match &args.target {
         Some(text) => Target::parse(text, &here)?,
         None if args.process.is_empty() => {
-            return Err(ApiError::new(Code::Usage, "nothing to expose was named")
+            return Err(ApiError::new(Code::Usage, "no target was given")
                 .hint("homing expose PORT, or: homing expose -- CMD ARGS"));
         }
         None => Target::Command { argv: args.process.clone(), cwd: Some(here) },
@@ -127,30 +127,49 @@ async fn hold(session: &Session, request: &ExposeRequest) -> Outcome {
             );
         };
         if event.event == "exposed" {
-            let exposed: Exposed = serde_json::from_str(&event.data)
-                .map_err(|e| ApiError::new(Code::Internal, format!("an event: {e}")))?;
-            show(session, &exposed);
-            output::say("until this command ends");
+            let exposed: Exposed = serde_json::from_str(&event.data).map_err(|e| {
+                ApiError::new(Code::Internal, format!("invalid event from the daemon: {e}"))
+            })?;
+            show(session, &exposed).await;
+            output::say("exposed until this command exits");
         }
     }
 }
 
-fn show(session: &Session, exposed: &Exposed) {
+async fn show(session: &Session, exposed: &Exposed) {
     let service = &exposed.service;
     let mark = if exposed.changed { session.out.good("✓") } else { "unchanged:".to_owned() };
     let names = || vec![service.name.to_string()];
     session.out.result(exposed, names, || {
-        format!("{mark} {} is {} for trusted peers\n", service.name, service.target)
+        format!("{mark} {} exposes {} to trusted peers\n", service.name, service.target)
     });
+    if matches!(session.out.format, output::Format::Auto | output::Format::Table)
+        && let Ok(client) = session.client()
+        && let Ok(info) = client.info().await
+    {
+        let me = info.name.map_or_else(|| info.address.to_string(), |name| name.to_string());
+        output::print(&usage(&me, service));
+    }
+}
+
+/// Returns the commands and the URL with which a peer reaches the service.
+fn usage(me: &str, service: &ServiceView) -> String {
+    let name = &service.name;
+    let mut text = format!("  on a peer:  homing connect {me} {name}\n");
+    if protocol(service) != "bytes" {
+        text += &format!("  over HTTP:  homing url {me} {name}\n");
+        text += &format!("              (by default http://127.0.0.1:7420/@{me}/{name}/)\n");
+    }
+    text
 }
 
 fn table(services: &Services) -> String {
-    let mut table = Table::new(&["NAME", "TARGET", "SPEAKS", "LISTED", "STREAMS", "SINCE"]);
+    let mut table = Table::new(&["NAME", "TARGET", "PROTOCOL", "LISTED", "STREAMS", "SINCE"]);
     for service in &services.services {
         table.row(vec![
             service.name.to_string(),
             service.target.to_string(),
-            speaks(service).to_owned(),
+            protocol(service).to_owned(),
             if service.listed { "yes" } else { "no" }.to_owned(),
             service.streams.to_string(),
             time::ago(service.since),
@@ -159,13 +178,13 @@ fn table(services: &Services) -> String {
             table.note(format!("not exposed: {error}"));
         }
         if !service.kept {
-            table.note("as long as the command that exposed it runs".to_owned());
+            table.note("temporary: exposed with --foreground".to_owned());
         }
     }
     if table.is_empty() { "nothing is exposed\n".to_owned() } else { table.render() }
 }
 
-fn speaks(service: &ServiceView) -> &'static str {
+fn protocol(service: &ServiceView) -> &'static str {
     match (service.protocol, service.mode, &service.target) {
         (Protocol::Http, _, _) => "http",
         (_, Mode::Auto, Target::Tcp { .. } | Target::Unix { .. }) => "auto",

@@ -24,10 +24,10 @@ use tokio::time::Instant;
 use super::Outcome;
 use super::streams::SESSIONS;
 use crate::output::{self, Format, Output};
+use crate::pipes::address::{LocalAddress, LocalListener, PeerService};
 use crate::pipes::carry::hand_over;
-use crate::pipes::dial::{Dialler, is_passing};
+use crate::pipes::dial::{Dialler, is_transient};
 use crate::pipes::end::End;
-use crate::pipes::place::{Door, PeerService, Place};
 use crate::pipes::socket::Socket;
 use crate::pipes::{Carried, packets, resume};
 use crate::session::Session;
@@ -37,17 +37,17 @@ const CONNECTIONS_MAX: usize = 2_048;
 /// How long a new connection waits for its stream unless `--timeout` says otherwise.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// After a failed accept: out of file descriptors, most likely.
-const BREATHER: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Make a service of a peer a local port or socket
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  homing forward 5432 db-agent:postgres          # psql -h 127.0.0.1\n  homing forward 0 agent-b:8080 -o name          # any free port; prints which\n  homing forward unix:/run/user/1000/mcp.sock agent-b:mcp\n  homing forward udp:5353 agent-b:dns            # the other side: homing listen dns --to udp:53\n  homing forward 9000 agent-b:backup --resume    # the other side: homing listen backup --resume --to 9000"
+    after_help = "Examples:\n  homing forward 5432 db-agent:postgres          # psql -h 127.0.0.1\n  homing forward 0 agent-b:8080 -o name          # pick a free port\n  homing forward unix:/run/user/1000/mcp.sock agent-b:mcp\n  homing forward udp:5353 agent-b:dns            # peer: listen --to udp:53\n  homing forward 9000 agent-b:backup --resume    # peer: listen --resume"
 )]
 pub(crate) struct ForwardArgs {
     /// PORT, HOST:PORT, unix:/path or udp:PORT; loopback unless a host is written out
     #[arg(value_name = "LOCAL")]
-    local: Place,
+    local: LocalAddress,
     /// PEER:PORT or PEER:SERVICE; an address in brackets
     #[arg(value_name = "PEER:SERVICE")]
     to: PeerService,
@@ -86,7 +86,7 @@ struct ConnectionEnd {
 }
 
 /// What every connection is made with.
-struct Forwarding {
+struct Forwarder {
     dialler: Dialler,
     resumes: bool,
     patience: Duration,
@@ -96,7 +96,7 @@ struct Forwarding {
 
 pub(crate) async fn run(session: &Session, args: &ForwardArgs) -> Outcome {
     let mut terminate = signal(SignalKind::terminate())
-        .map_err(|e| ApiError::new(Code::Internal, format!("signals: {e}")))?;
+        .map_err(|e| ApiError::new(Code::Internal, format!("cannot handle signals: {e}")))?;
     tokio::select! {
         ended = forward(session, args) => ended.map(|never| match never {}),
         // Both end it in order: a Unix socket is removed.
@@ -114,10 +114,10 @@ async fn forward(
     let patience = session.timeout.unwrap_or(PATIENCE);
     let dialler =
         Dialler { client, to: args.to.clone(), greeting: args.resume.then_some(SESSIONS) };
-    if let Place::Udp(host) = &args.local {
+    if let LocalAddress::Udp(host) = &args.local {
         if args.resume {
-            return Err(ApiError::new(Code::Usage, "datagrams have no session to resume")
-                .hint("leave --resume out: a UDP program repeats what it misses"));
+            return Err(ApiError::new(Code::Usage, "--resume cannot be used with UDP")
+                .hint("omit --resume; UDP programs handle packet loss themselves"));
         }
         let socket = host.bind_udp().await?;
         let at = socket.local_addr().map(|a| format!("udp:{a}")).unwrap_or_default();
@@ -125,31 +125,31 @@ async fn forward(
         let dialler = Dialler { greeting: Some(packets::GREETING), ..dialler };
         packets::forward(socket, dialler, patience).await
     }
-    let door = args.local.bind().await?;
+    let listener = args.local.bind().await?;
     raise_open_files();
-    announce(session.out, &door.place(), &args.to);
-    let forwarding = Arc::new(Forwarding {
+    announce(session.out, &listener.place(), &args.to);
+    let forwarding = Arc::new(Forwarder {
         dialler,
         resumes: args.resume,
         patience,
         out: session.out,
         next_id: AtomicU64::new(1),
     });
-    accept(door, forwarding).await
+    accept(listener, forwarding).await
 }
 
 async fn accept(
-    door: Door,
-    forwarding: Arc<Forwarding>,
+    listener: LocalListener,
+    forwarding: Arc<Forwarder>,
 ) -> Result<std::convert::Infallible, ApiError> {
     let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let place = room.clone().acquire_owned().await.expect("never closed");
-        let (socket, from) = match door.accept().await {
+        let (socket, from) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                output::say(&format!("a connection was not taken: {error}"));
-                tokio::time::sleep(BREATHER).await;
+                output::say(&format!("cannot accept a connection: {error}"));
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
                 continue;
             }
         };
@@ -161,7 +161,7 @@ async fn accept(
     }
 }
 
-impl Forwarding {
+impl Forwarder {
     async fn one(&self, socket: Socket, from: String) {
         let id = self.next_id.fetch_add(1, Ordering::Relaxed);
         let json = self.out.format.is_json();
@@ -181,7 +181,7 @@ impl Forwarding {
     async fn carry(&self, socket: Socket) -> (Carried, Result<(), ApiError>) {
         let deadline = Instant::now() + self.patience;
         let failed = if self.resumes {
-            match self.dialler.until(deadline, is_passing).await {
+            match self.dialler.until(deadline, is_transient).await {
                 Ok(stream) => {
                     let (dialler, end) = (self.dialler.clone(), End::Socket(socket));
                     let (carried, ended) =
@@ -196,7 +196,6 @@ impl Forwarding {
                 Err(error) => error,
             }
         };
-        socket.abort();
         (Carried::default(), Err(failed))
     }
 }

@@ -17,6 +17,7 @@ use homing_api::{ApiError, Client, Code};
 use homing_base::Service;
 use homing_core::session::Reason;
 use homing_node::daemon::raise_open_files;
+use homing_node::reset::ResetCause;
 use homing_node::shares::Shares;
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
@@ -24,10 +25,10 @@ use tokio::sync::{Semaphore, mpsc};
 
 use super::{OK, Outcome};
 use crate::output::{self, Output};
-use crate::pipes::carry::{carry, hand_over};
+use crate::pipes::address::LocalAddress;
+use crate::pipes::carry::{abort, carry, hand_over};
 use crate::pipes::end::End;
-use crate::pipes::host::{Seat, Sessions};
-use crate::pipes::place::Place;
+use crate::pipes::host::{NewSession, Sessions};
 use crate::pipes::{Carried, packets, resume};
 use crate::session::Session;
 
@@ -38,12 +39,12 @@ const STREAMS_PER_PEER_MAX: usize = STREAMS_MAX / 2;
 /// The same where each is a process.
 const PROCESSES_PER_PEER_MAX: usize = STREAMS_MAX / 8;
 /// Between two looks for a daemon that went away.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const RECONNECT_PERIOD: Duration = Duration::from_millis(200);
 
 /// Accept streams of trusted peers
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  homing listen 8080                        # one stream, over stdin and stdout\n  homing listen echo --exec cat             # one process per stream\n  homing listen who --exec 'echo you are $HOMING_PEER_ADDRESS'\n  homing listen db --to 5432 --resume       # streams that outlive both daemons\n  homing listen dns --to udp:53"
+    after_help = "The service exists only while this command runs, and bytes pass unchanged.\nUse `homing expose` for a service that survives restarts, or for HTTP with\nidentity headers. Use `listen --to` for UDP or --resume.\n\nExamples:\n  homing listen 8080                        # one stream, over stdin and stdout\n  homing listen echo --exec cat             # one process per stream\n  homing listen who --exec 'echo you are $HOMING_PEER_ADDRESS'\n  homing listen db --to 5432 --resume       # survives daemon restarts\n  homing listen dns --to udp:53"
 )]
 pub(crate) struct ListenArgs {
     /// A port or the name of a service
@@ -54,8 +55,8 @@ pub(crate) struct ListenArgs {
     #[arg(long, value_name = "CMD", conflicts_with = "to")]
     exec: Option<String>,
     /// Connect every stream to a local program: PORT, HOST:PORT, unix:/path, udp:PORT
-    #[arg(long, value_name = "PLACE")]
-    to: Option<Place>,
+    #[arg(long, value_name = "ADDRESS")]
+    to: Option<LocalAddress>,
     /// Sessions that go on where they were after either daemon restarted. The other side: --resume too
     #[arg(long)]
     resume: bool,
@@ -82,7 +83,7 @@ struct StreamEnd {
 }
 
 /// What every stream is served with.
-struct Serving {
+struct Server {
     client: Client,
     service: Service,
     target: Target,
@@ -96,38 +97,42 @@ struct Serving {
 
 enum Target {
     /// The first stream or session only.
-    Terminal(Semaphore),
+    Stdio(Arc<Semaphore>),
     Exec(String),
-    To(Place),
+    To(LocalAddress),
 }
 
 pub(crate) async fn listen(session: &Session, args: &ListenArgs) -> Outcome {
     let mut terminate = signal(SignalKind::terminate())
-        .map_err(|e| ApiError::new(Code::Internal, format!("signals: {e}")))?;
+        .map_err(|e| ApiError::new(Code::Internal, format!("cannot handle signals: {e}")))?;
+    let stdio = Arc::new(Semaphore::new(1));
     tokio::select! {
-        ended = serve(session, args) => ended,
+        ended = serve(session, args, stdio.clone()) => ended,
         // Both end it in order: the processes that it has started end with it.
         _ = tokio::signal::ctrl_c() => Ok(Code::Interrupted.exit()),
-        _ = terminate.recv() => Ok(OK),
+        _ = terminate.recv() => match stdio.available_permits() {
+            0 => Err(ApiError::new(Code::StreamBroken, "terminated in mid-transfer")),
+            _ => Ok(OK),
+        },
     }
 }
 
-async fn serve(session: &Session, args: &ListenArgs) -> Outcome {
-    if args.resume && matches!(args.to, Some(Place::Udp(_))) {
-        return Err(ApiError::new(Code::Usage, "datagrams have no session to resume")
-            .hint("leave --resume out: a UDP program repeats what it misses"));
+async fn serve(session: &Session, args: &ListenArgs, stdio: Arc<Semaphore>) -> Outcome {
+    if args.resume && matches!(args.to, Some(LocalAddress::Udp(_))) {
+        return Err(ApiError::new(Code::Usage, "--resume cannot be used with UDP")
+            .hint("omit --resume; UDP programs handle packet loss themselves"));
     }
     let target = match (&args.exec, &args.to) {
         (Some(command), _) => Target::Exec(command.clone()),
         (None, Some(place)) => Target::To(place.clone()),
-        (None, None) => Target::Terminal(Semaphore::new(1)),
+        (None, None) => Target::Stdio(stdio),
     };
     let share = match target {
         Target::Exec(_) => PROCESSES_PER_PEER_MAX,
         _ => STREAMS_PER_PEER_MAX,
     };
     let (done, mut served) = mpsc::channel(1);
-    let serving = Arc::new(Serving {
+    let server = Arc::new(Server {
         client: session.client()?.clone(),
         service: args.service.clone(),
         target,
@@ -141,19 +146,19 @@ async fn serve(session: &Session, args: &ListenArgs) -> Outcome {
     let mut announced = false;
     loop {
         let error = tokio::select! {
-            error = serving.until_gone(&mut announced) => error,
+            error = server.serve_until_disconnect(&mut announced) => error,
             Some(ended) = served.recv() => return ended.map(|()| OK),
         };
         if !(args.resume && announced) {
             return Err(error);
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(RECONNECT_PERIOD).await;
     }
 }
 
-impl Serving {
+impl Server {
     /// Serves what comes until the daemon is gone.
-    async fn until_gone(self: &Arc<Self>, announced: &mut bool) -> ApiError {
+    async fn serve_until_disconnect(self: &Arc<Self>, announced: &mut bool) -> ApiError {
         match self.serve(announced).await {
             Ok(()) => ApiError::new(Code::DaemonNotRunning, "the daemon stopped").hint("homing up"),
             Err(error) => error,
@@ -170,8 +175,13 @@ impl Serving {
                     *announced = true;
                 }
                 "stream" => {
-                    let stream: IncomingStream = serde_json::from_str(&event.data)
-                        .map_err(|e| ApiError::new(Code::Internal, format!("an event: {e}")))?;
+                    let stream: IncomingStream =
+                        serde_json::from_str(&event.data).map_err(|e| {
+                            ApiError::new(
+                                Code::Internal,
+                                format!("invalid event from the daemon: {e}"),
+                            )
+                        })?;
                     self.admit(stream).await;
                 }
                 _ => {}
@@ -183,21 +193,21 @@ impl Serving {
     fn announce(&self) {
         output::say(&format!("listening on {}", self.service));
         // The output of a terminal is its peer's.
-        if self.out.format.is_json() && !matches!(self.target, Target::Terminal(_)) {
+        if self.out.format.is_json() && !matches!(self.target, Target::Stdio(_)) {
             self.out.line(&Ready { schema: "homing.listen_ready/v1", service: &self.service });
         }
     }
 
     /// Serves a stream beside the others, when there is room for it.
     async fn admit(self: &Arc<Self>, stream: IncomingStream) {
-        let serving = self.clone();
+        let server = self.clone();
         let Some(share) = self.shares.take(stream.peer.node_id) else {
-            tokio::spawn(async move { serving.client.abort_stream(stream.id).await });
+            tokio::spawn(async move { abort(&server.client, stream.id, ResetCause::Busy).await });
             return;
         };
         let room = self.room.clone().acquire_owned().await.expect("never closed");
         tokio::spawn(async move {
-            serving.one(stream).await;
+            server.one(stream).await;
             drop((room, share));
         });
     }
@@ -206,7 +216,7 @@ impl Serving {
     fn protocol(&self) -> Protocol {
         match (&self.sessions, &self.target) {
             (Some(_), _) => Protocol::Sessions,
-            (None, Target::To(Place::Udp(_))) => Protocol::Datagrams,
+            (None, Target::To(LocalAddress::Udp(_))) => Protocol::Datagrams,
             (None, _) => Protocol::Bytes,
         }
     }
@@ -217,7 +227,7 @@ impl Serving {
             None => self.plain(&stream).await,
         };
         let Some((carried, ended)) = ended else { return };
-        if matches!(self.target, Target::Terminal(_)) {
+        if matches!(self.target, Target::Stdio(_)) {
             let _ = self.done.send(ended.map(|_| ())).await;
             return;
         }
@@ -235,7 +245,7 @@ impl Serving {
     }
 
     async fn plain(&self, stream: &IncomingStream) -> Option<Ended> {
-        if let Target::To(Place::Udp(to)) = &self.target {
+        if let Target::To(LocalAddress::Udp(to)) = &self.target {
             let served =
                 async { packets::serve(self.client.take_stream(stream.id).await?, to).await };
             return Some((Carried::default(), served.await.map(|()| None)));
@@ -243,7 +253,12 @@ impl Serving {
         let end = match self.end(stream).await {
             Some(Ok(end)) => end,
             none => {
-                let _ = self.client.abort_stream(stream.id).await;
+                let cause = match self.target {
+                    Target::Stdio(_) => ResetCause::Busy,
+                    Target::Exec(_) => ResetCause::StartFailed,
+                    Target::To(_) => ResetCause::TargetDown,
+                };
+                abort(&self.client, stream.id, cause).await;
                 return none.map(|failed| (Carried::default(), failed.map(|_| None)));
             }
         };
@@ -251,19 +266,21 @@ impl Serving {
         Some(carried.unwrap_or_else(|error| (Carried::default(), Err(error))))
     }
 
-    async fn carry(&self, id: u64, end: End) -> Result<Ended, ApiError> {
-        let End::Socket(socket) = end else {
-            return Ok(carry(&self.client, self.client.take_stream(id).await?, end).await);
-        };
+    async fn carry(&self, id: u64, mut end: End) -> Result<Ended, ApiError> {
         let stream = self.client.take_stream_socket(id).await?;
+        let End::Socket(socket) = end else {
+            let (local, process) = end.parts();
+            let (carried, result) = carry(&self.client, stream, local, process).await;
+            return Ok((carried, end.close(result).await));
+        };
         let (carried, ended) = hand_over(&self.client, stream, socket).await;
         Ok((carried, ended.map(|()| None)))
     }
 
     /// A stream of a session. `None` when the session was there before, or the peer was refused.
     async fn session(&self, sessions: &Sessions, stream: &IncomingStream) -> Option<Ended> {
-        let seat = match sessions.welcome(&self.client, stream).await {
-            Ok(seat) => seat?,
+        let accepted = match sessions.accept(&self.client, stream).await {
+            Ok(accepted) => accepted?,
             Err(error) => {
                 output::say(&format!("stream from {}: {error}", stream.peer.label()));
                 return None;
@@ -272,17 +289,17 @@ impl Serving {
         let end = match self.end(stream).await {
             Some(Ok(end)) => end,
             Some(Err(error)) => {
-                seat.refuse(Reason::Gone).await;
+                accepted.refuse(Reason::TargetDown).await;
                 return Some((Carried::default(), Err(error)));
             }
             None => {
-                seat.refuse(Reason::Busy).await;
+                accepted.refuse(Reason::Busy).await;
                 return None;
             }
         };
-        let Seat { session, arrivals, place } = seat;
+        let NewSession { session, arrivals, registration } = accepted;
         let ended = resume::serve(session, self.client.clone(), arrivals, end).await;
-        drop(place);
+        drop(registration);
         Some(ended)
     }
 
@@ -291,10 +308,10 @@ impl Serving {
         match &self.target {
             Target::Exec(command) => Some(End::program(command, stream)),
             Target::To(place) => Some(place.connect().await.map(End::Socket)),
-            Target::Terminal(free) => {
+            Target::Stdio(free) => {
                 free.try_acquire().ok()?.forget();
                 output::say(&format!("stream from {}", stream.peer.label()));
-                Some(Ok(End::terminal()))
+                Some(Ok(End::stdio()))
             }
         }
     }

@@ -105,7 +105,8 @@ fn settings(args: &ServeArgs) -> Settings {
 
 fn print(out: Output, info: &Info) -> Result<(), ApiError> {
     let served = info.serving_relay.as_ref().ok_or_else(|| {
-        ApiError::new(Code::Internal, "the node runs, but not as a relay").hint("homing doctor")
+        ApiError::new(Code::Internal, "the node is running, but not as a relay")
+            .hint("homing doctor")
     })?;
     let ready = ready(info, served);
     if out.format.is_json() {

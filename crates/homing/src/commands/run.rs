@@ -24,7 +24,7 @@ const PROXIES: [&str; 3] = ["http_proxy", "https_proxy", "all_proxy"];
 /// Run a program that reaches agents by name, as NAME.agent.internal
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  homing run -- curl http://mcp.agent-b.agent.internal/\n  homing run -- python3 client.py\n  homing run --mesh-only -- npm start      # agents, and no other host"
+    after_help = "Examples:\n  homing run -- curl http://mcp.agent-b.agent.internal/\n  homing run -- python3 client.py\n  homing run --mesh-only -- npm start      # block all other hosts"
 )]
 pub(crate) struct RunArgs {
     /// Refuse every other host
@@ -52,7 +52,7 @@ pub(crate) async fn run(session: &Session, args: &RunArgs) -> Outcome {
         _ => Code::Internal,
     };
     let program = program.display();
-    Err(ApiError::new(code, format!("{program} does not run")).why(error.to_string()))
+    Err(ApiError::new(code, format!("cannot run {program}")).why(error.to_string()))
 }
 
 /// What the program is told.

@@ -74,7 +74,8 @@ impl Tunnel {
 
     /// The service ended without a whole answer.
     pub(crate) fn broken(&self, error: &dyn std::fmt::Display) -> ApiError {
-        let message = format!("{} of {} broke off", self.service, self.peer);
+        let message =
+            format!("service {} on {} closed the connection early", self.service, self.peer);
         ApiError::new(Code::StreamBroken, message)
             .why(error.to_string())
             .hint("is the program behind the service running, and does it speak HTTP?")

@@ -5,9 +5,11 @@ use homing_api::agent::ServedGateway;
 use homing_api::{ApiError, Code};
 use homing_base::Service;
 use homing_gateway::{Peer, Target};
+use homing_node::service_list;
 use serde::Serialize;
 
 use super::{OK, Outcome};
+use crate::output;
 use crate::session::Session;
 
 /// The service of URLs that name none.
@@ -16,7 +18,7 @@ const HTTP: &str = "http";
 /// The URL of a peer's service, for any program on this machine
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  homing url agent-b mcp\n  curl \"$(homing url agent-b api)v1/items\"\n  homing url agent-b 8080 --json          # also for HTTP and SOCKS5 proxies"
+    after_help = "Examples:\n  homing url agent-b mcp\n  curl \"$(homing url agent-b api)v1/items\"\n  homing url agent-b 8080 --json          # include proxy URLs"
 )]
 pub(crate) struct UrlArgs {
     /// Name, address or node ID
@@ -45,6 +47,14 @@ pub(crate) async fn run(session: &Session, args: &UrlArgs) -> Outcome {
     let target = Target { peer, service: args.service.clone() };
     let gateway = gateway(session).await?;
     super::warn_if_unknown(session, &args.peer).await;
+    // Not an error: scripts ask for a URL before the service has started.
+    if let Some(services) = services(session, args).await
+        && !services.contains(&args.service)
+    {
+        let UrlArgs { peer, service } = args;
+        output::say(&format!("note: {peer} offers no service named {service} to this agent"));
+        output::say(&format!("  {}", service_list::describe(&services)));
+    }
     let urls = Urls {
         schema: "homing.url/v1",
         url: format!("{}{}/", gateway.url, target.path()),
@@ -57,11 +67,17 @@ pub(crate) async fn run(session: &Session, args: &UrlArgs) -> Outcome {
     Ok(OK)
 }
 
+/// Asks the peer which services this agent may use. Returns `None` if it cannot be reached.
+async fn services(session: &Session, args: &UrlArgs) -> Option<Vec<Service>> {
+    let stream = session.client().ok()?.connect(&args.peer, Service::CARD, service_list::TIMEOUT);
+    service_list::fetch(stream.await.ok()?.io, &args.service).await
+}
+
 /// The gateway of this home's daemon.
 pub(crate) async fn gateway(session: &Session) -> Result<ServedGateway, ApiError> {
     session.client()?.info().await?.gateway.ok_or_else(|| {
-        ApiError::new(Code::NotFound, "this daemon serves no gateway")
-            .why("gateway.enabled is false, or its port could not be had: homing info says which")
+        ApiError::new(Code::NotFound, "this daemon's gateway is not running")
+            .why("gateway.enabled is false, or its port is unavailable; see homing info")
             .hint("homing config set gateway.enabled true, then: homing down, then homing up with the flags you started it with")
     })
 }

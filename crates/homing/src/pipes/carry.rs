@@ -1,170 +1,165 @@
-//! One stream and one local end: bytes both ways, half-close passed on. A socket is handed to the daemon, which carries
-//! by itself; everything else is carried here.
+//! Connects one stream to one local end until both directions have ended.
 //!
-//! A socket cannot tell "ended" from "broken". So the end of the peer's bytes is passed on only after
-//! the daemon has said that it was one; otherwise the local end is aborted.
+//! A socket is handed to the daemon. Any other local end is copied to and from a socket pair that
+//! is handed over instead. Either way, the daemon reports whether the stream ended cleanly.
 
+use std::future::pending;
+use std::io;
+use std::net::Shutdown;
 use std::os::fd::AsFd;
+use std::os::unix::net::UnixStream;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use homing_api::client::{RawStream, SocketStream};
-use homing_api::streams::{StreamOutcome, StreamState};
+use homing_api::agent::Done;
+use homing_api::client::SocketStream;
+use homing_api::operations::STREAM_ABORT;
+use homing_api::streams::StreamOutcome;
 use homing_api::{ApiError, Client, Code};
+use homing_node::child::Group;
+use homing_node::reset::ResetCause;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::Carried;
-use super::end::End;
+use super::end::Duplex;
 use super::socket::Socket;
 
 const CHUNK_BYTES: usize = 64 * 1_024;
 
-/// Has the daemon carry until both directions have ended or one broke.
+/// Hands a socket to the daemon and waits for the stream to end.
 pub(crate) async fn hand_over(
     client: &Client,
     stream: SocketStream,
     socket: Socket,
 ) -> (Carried, Result<(), ApiError>) {
     let id = stream.id;
-    // Where the daemon dies, its copy of the socket closes with it: then this one is the last.
-    let socket = match socket.into_idle() {
-        Ok(socket) => socket,
-        Err(error) => return (Carried::default(), Err(local_end(&error.to_string()))),
-    };
-    let orderly = match stream.carry(socket.as_fd()).await {
-        Ok(orderly) => orderly,
-        Err(error) => return (Carried::default(), Err(error)),
-    };
-    let (carried, told) = told(client, id).await;
-    match orderly {
-        true => (carried, Ok(())),
-        false => (carried, told.and_then(|()| Err(broken("the peer went away")))),
-    }
+    let ended = async { stream.carry(socket.into_idle().map_err(local_error)?.as_fd()).await };
+    conclude(client, id, ended.await).await
 }
 
-/// Carries until it is over for the local end; then says how a process ended.
+/// Copies bytes between a stream and `local`. If `local` is a process, `process` is its group.
 pub(crate) async fn carry(
     client: &Client,
-    stream: RawStream,
-    end: End,
-) -> (Carried, Result<Option<i32>, ApiError>) {
-    let id = stream.id;
-    let (mut from_peer, mut to_peer) = tokio::io::split(stream.io);
-    let (output_decides, input_decides) = (end.is_over_after_output(), end.is_over_after_input());
-    let (mut from_local, mut to_local) = tokio::io::split(end);
-    let mut carried = Carried::default();
-    let Carried { sent_bytes, received_bytes } = &mut carried;
-    let ended = {
-        let how = How { client, id };
-        let sending = outward(how, &mut from_local, &mut to_peer, sent_bytes);
-        let receiving = async {
-            match inward(how, &mut from_peer, &mut to_local, received_bytes).await {
-                // A process need not read what it is sent.
-                Ok(false) if !output_decides => Err(local_end("it took no more")),
-                Ok(_) => Ok(()),
-                Err(error) => Err(error),
-            }
-        };
-        tokio::pin!(sending, receiving);
-        tokio::select! {
-            sent = &mut sending => match sent {
-                Ok(()) if output_decides => Ok(()),
-                Ok(()) => receiving.await,
-                Err(error) => Err(error),
-            },
-            received = &mut receiving => match received {
-                Ok(()) if input_decides => Ok(()),
-                Ok(()) => sending.await,
-                Err(error) => Err(error),
-            },
+    stream: SocketStream,
+    local: &mut (dyn Duplex + 'static),
+    process: Option<Group>,
+) -> (Carried, Result<(), ApiError>) {
+    let (id, mut carried) = (stream.id, Carried::default());
+    let ended = copy_both(stream, local, process, &mut carried).await;
+    match conclude(client, id, ended).await {
+        // The peer closed while input was on its way to the daemon.
+        (daemon, Ok(())) if daemon.sent_bytes < carried.sent_bytes => {
+            (carried, Err(ResetCause::Unread.error()))
         }
-    };
-    let end = from_local.unsplit(to_local);
-    match ended {
-        Ok(()) => (carried, Ok(end.exit_code().await)),
-        Err(error) => {
-            // Before the socket closes, which would be an orderly end for the peer.
-            let _ = client.abort_stream(id).await;
-            end.abort();
-            (carried, Err(error))
-        }
+        (_, result) => (carried, result),
     }
 }
 
-/// Where to ask how a stream ended.
-#[derive(Clone, Copy)]
-struct How<'a> {
-    client: &'a Client,
-    id: u64,
-}
-
-/// Local bytes to the peer.
-async fn outward(
-    how: How<'_>,
-    from: &mut (impl AsyncRead + Unpin),
-    to: &mut (impl AsyncWrite + Unpin),
-    count: &mut u64,
-) -> Result<(), ApiError> {
-    let mut buffer = vec![0; CHUNK_BYTES];
-    loop {
-        let read = from.read(&mut buffer).await.map_err(|e| local_end(&e.to_string()))?;
-        if read == 0 {
-            let _ = to.shutdown().await;
-            return Ok(());
-        }
-        if to.write_all(&buffer[..read]).await.is_err() {
-            return outcome(how.client, how.id).await;
-        }
-        *count += read as u64;
-    }
-}
-
-/// The peer's bytes to the local end. Whether it took them all.
-async fn inward(
-    how: How<'_>,
-    from: &mut (impl AsyncRead + Unpin),
-    to: &mut (impl AsyncWrite + Unpin),
-    count: &mut u64,
+/// Returns whether the daemon reported a clean end.
+async fn copy_both(
+    stream: SocketStream,
+    local: &mut (dyn Duplex + 'static),
+    process: Option<Group>,
+    carried: &mut Carried,
 ) -> Result<bool, ApiError> {
+    let (ours, theirs) = UnixStream::pair().map_err(local_error)?;
+    ours.set_nonblocking(true).map_err(local_error)?;
+    let socket = ours.try_clone().and_then(tokio::net::UnixStream::from_std);
+    let mut socket = socket.map_err(local_error)?;
+    let (mut from_peer, to_peer) = socket.split();
+    let (from_local, mut to_local) = tokio::io::split(local);
+    let broken = AtomicBool::new(false);
+    let sending = async {
+        copy(from_local, to_peer, &mut carried.sent_bytes).await?;
+        ours.shutdown(Shutdown::Write)?;
+        if let Some(process) = process {
+            process.leader_ended().await;
+            ours.shutdown(Shutdown::Read)?;
+        }
+        pending::<io::Result<bool>>().await
+    };
+    let mut receiving = pin!(async {
+        match copy(&mut from_peer, &mut to_local, &mut carried.received_bytes).await {
+            Ok(()) if broken.load(Ordering::Relaxed) => {}
+            Ok(()) => drop(to_local.shutdown().await),
+            // The output of a process that stops reading is still delivered.
+            Err(_) if process.is_some() => {
+                ours.shutdown(Shutdown::Read)?;
+                tokio::io::copy(&mut from_peer, &mut tokio::io::sink()).await?;
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    });
+    let mut received = false;
+    let receive_error = async {
+        receiving.as_mut().await?;
+        received = true;
+        pending::<io::Result<bool>>().await
+    };
+    let clean = tokio::select! {
+        biased;
+        clean = stream.carry_pair(theirs.as_fd(), ours.as_fd()) => clean?,
+        failed = receive_error => failed.map_err(local_error)?,
+        failed = sending => failed.map_err(local_error)?,
+    };
+    // Deliver what the daemon has already written, unless it is for a process about to be killed.
+    if !received && (clean || process.is_none()) {
+        broken.store(!clean, Ordering::Relaxed);
+        theirs.shutdown(Shutdown::Write).map_err(local_error)?;
+        receiving.await.map_err(local_error)?;
+    }
+    Ok(clean)
+}
+
+async fn copy(
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+    count: &mut u64,
+) -> io::Result<()> {
     let mut buffer = vec![0; CHUNK_BYTES];
-    loop {
-        let read = from.read(&mut buffer).await.map_err(|e| broken(&e.to_string()))?;
-        if read == 0 {
-            outcome(how.client, how.id).await?;
-            let _ = to.shutdown().await;
-            return Ok(true);
-        }
-        if to.write_all(&buffer[..read]).await.and(to.flush().await).is_err() {
-            return Ok(false);
-        }
+    while let read @ 1.. = from.read(&mut buffer).await? {
         *count += read as u64;
+        to.write_all(&buffer[..read]).await?;
+        to.flush().await?;
     }
+    Ok(())
 }
 
-/// Whether the peer's bytes ended in order.
-pub(crate) async fn outcome(client: &Client, id: u64) -> Result<(), ApiError> {
-    told(client, id).await.1
+/// Resets a stream and sends the cause to the peer.
+pub(crate) async fn abort(client: &Client, id: u64, cause: ResetCause) {
+    let path = STREAM_ABORT.replace("{id}", &id.to_string());
+    let path = format!("{path}?cause={}", serde_json::json!(cause).as_str().unwrap_or_default());
+    let _: Result<Done, _> = client.post(&path, &()).await;
 }
 
-/// What the daemon knows: bytes, and whether the peer's ended in order. Nothing, when it is another one than before.
-async fn told(client: &Client, id: u64) -> (Carried, Result<(), ApiError>) {
+/// Asks the daemon for a stream's byte counts and whether it is broken.
+pub(crate) async fn outcome(client: &Client, id: u64) -> (Carried, Result<(), ApiError>) {
     match client.stream_outcome(id).await {
-        Ok(outcome) => {
-            let StreamOutcome { state, error, received_bytes, sent_bytes, .. } = outcome;
-            let ended = match state {
-                StreamState::Broken => Err(error.unwrap_or_else(|| broken("the peer went away"))),
-                StreamState::Open | StreamState::Closed => Ok(()),
-            };
-            (Carried { sent_bytes, received_bytes }, ended)
+        Ok(StreamOutcome { error, received_bytes, sent_bytes, .. }) => {
+            (Carried { sent_bytes, received_bytes }, error.map_or(Ok(()), Err))
         }
-        Err(error) => (Carried::default(), Err(broken(&error.message))),
+        Err(_) => (Carried::default(), Err(daemon_stopped())),
     }
 }
 
-fn broken(why: &str) -> ApiError {
-    ApiError::new(Code::StreamBroken, "the stream broke")
-        .why(why)
-        .hint("homing connect --retry connects again; --resume loses nothing")
+async fn conclude(
+    client: &Client,
+    id: u64,
+    clean: Result<bool, ApiError>,
+) -> (Carried, Result<(), ApiError>) {
+    let (carried, outcome) = outcome(client, id).await;
+    let result =
+        clean.and_then(|clean| if clean { Ok(()) } else { outcome.and(Err(daemon_stopped())) });
+    (carried, result)
 }
 
-fn local_end(why: &str) -> ApiError {
-    ApiError::new(Code::StreamBroken, "the local end is gone").why(why)
+fn daemon_stopped() -> ApiError {
+    ApiError::new(Code::StreamBroken, "the stream broke")
+        .why("the local daemon stopped")
+        .hint("use --resume on both sides to survive a restart")
+}
+
+pub(super) fn local_error(error: io::Error) -> ApiError {
+    ApiError::new(Code::StreamBroken, "local input or output failed").why(error.to_string())
 }

@@ -9,10 +9,10 @@ use homing_api::{ApiError, Client, Code};
 use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, timeout};
 
-use super::place::PeerService;
+use super::address::PeerService;
 
 /// Between two attempts.
-const AGAIN_AFTER: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// One attempt, when it may be repeated. More than the 5 s after which the daemon takes a connection for dead.
 const ATTEMPT_MAX: Duration = Duration::from_secs(8);
 /// How long a host may take to say its greeting.
@@ -52,9 +52,9 @@ impl Dialler {
     pub(crate) async fn until(
         &self,
         deadline: Instant,
-        may_help: fn(&ApiError) -> bool,
+        should_retry: fn(&ApiError) -> bool,
     ) -> Result<RawStream, ApiError> {
-        attempts(deadline, may_help, |within| self.once(within)).await
+        attempts(deadline, should_retry, |within| self.once(within)).await
     }
 
     /// A stream for a socket that is to be handed over, where no greeting is expected; tried again while that may help.
@@ -64,7 +64,7 @@ impl Dialler {
             let stream = self.client.connect_socket(peer, service.as_str(), within).await?;
             expect_bytes(stream.protocol).map(|()| stream)
         };
-        attempts(deadline, is_passing, once).await
+        attempts(deadline, is_transient, once).await
     }
 
     /// Attempts at a service that was there before. A daemon that came back without its store knows neither the peer nor the
@@ -73,29 +73,29 @@ impl Dialler {
         let mut before = None;
         loop {
             let began = Instant::now();
-            let error = match self.until(deadline, is_passing_for_known).await {
+            let error = match self.until(deadline, is_transient_on_reconnect).await {
                 Ok(stream) => return Ok(stream),
                 Err(error) => error,
             };
-            let late = Instant::now() + AGAIN_AFTER >= deadline;
+            let late = Instant::now() + RETRY_DELAY >= deadline;
             if late || error.code != Code::PeerNotTrusted {
                 return Err(error);
             }
             let shown = self.client.trust_show(&self.to.peer).await;
             let now = shown.ok().map(|shown| shown.entry.trust.state);
             let before_this = before.filter(|_| began.elapsed() < ATTEMPT_MAX);
-            if is_no(before_this, now) {
+            if is_refusal(before_this, now) {
                 return Err(error);
             }
             before = now;
-            tokio::time::sleep(AGAIN_AFTER).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         }
     }
 }
 
 /// Whether somebody said no, judged by the state of trust after the last two attempts that failed for the lack of it;
 /// `None`: nobody could be asked. Trust that is there after *one* such attempt may have come a moment too late for it.
-fn is_no(before: Option<TrustState>, now: Option<TrustState>) -> bool {
+fn is_refusal(before: Option<TrustState>, now: Option<TrustState>) -> bool {
     use TrustState::{Mutual, None as Nothing, Pending, Requested};
     match now {
         None | Some(Nothing | Requested) => false,
@@ -108,7 +108,7 @@ fn is_no(before: Option<TrustState>, now: Option<TrustState>) -> bool {
 /// `once`, given the time for one attempt, until `deadline` and as long as `may_help` says that another may help.
 async fn attempts<T, F: Future<Output = Result<T, ApiError>>>(
     deadline: Instant,
-    may_help: fn(&ApiError) -> bool,
+    should_retry: fn(&ApiError) -> bool,
     once: impl Fn(Duration) -> F,
 ) -> Result<T, ApiError> {
     loop {
@@ -117,21 +117,21 @@ async fn attempts<T, F: Future<Output = Result<T, ApiError>>>(
             Ok(stream) => return Ok(stream),
             Err(error) => error,
         };
-        if !may_help(&error) || Instant::now() + AGAIN_AFTER >= deadline {
+        if !should_retry(&error) || Instant::now() + RETRY_DELAY >= deadline {
             return Err(error);
         }
-        tokio::time::sleep(AGAIN_AFTER).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
 /// Bytes are to be carried as they are: a host that wants more than that is told apart before one is sent.
 pub(crate) fn expect_bytes(protocol: Protocol) -> Result<(), ApiError> {
     let (takes, hint) = match protocol {
-        Protocol::Sessions => ("sessions", "add --resume, or start it without: homing listen"),
+        Protocol::Sessions => ("sessions", "add --resume here, or remove it on the other side"),
         Protocol::Datagrams => ("datagrams", "homing forward udp:PORT PEER:SERVICE"),
         Protocol::Bytes | Protocol::Http => return Ok(()),
     };
-    Err(ApiError::new(Code::Usage, format!("the other side takes only {takes}"))
+    Err(ApiError::new(Code::Usage, format!("the other side only accepts {takes}"))
         .why("nothing was sent")
         .hint(hint))
 }
@@ -142,21 +142,23 @@ impl Greeting {
         match timeout(GREETING_MAX, stream.io.read_exact(&mut said)).await {
             Ok(Ok(_)) if said == self.bytes => Ok(()),
             // The stream broke: the host may well be what we want.
-            Ok(Err(error)) => Err(ApiError::new(Code::StreamBroken, "the stream broke at once")
-                .why(error.to_string())
-                .hint("look at what the other side says: homing listen")),
+            Ok(Err(error)) => {
+                Err(ApiError::new(Code::StreamBroken, "the stream broke right after opening")
+                    .why(error.to_string())
+                    .hint("check the listener's output on the other side"))
+            }
             _ => Err(ApiError::new(Code::Usage, self.missing).hint(self.hint)),
         }
     }
 }
 
 /// Whether the same may succeed in a moment: the peer or our daemon is away, or is busy.
-pub(crate) fn is_passing(error: &ApiError) -> bool {
-    error.retryable
+pub(crate) fn is_transient(error: &ApiError) -> bool {
+    error.retryable && error.code != Code::TargetDown
 }
 
 /// The same for a service that was there before: its listener may be on its way back, our daemon without its store.
-fn is_passing_for_known(error: &ApiError) -> bool {
+fn is_transient_on_reconnect(error: &ApiError) -> bool {
     error.retryable || matches!(error.code, Code::NoSuchService | Code::NotFound)
 }
 
@@ -165,17 +167,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_no_ends_the_attempts_of_a_session() {
+    fn only_a_refusal_stops_reconnect_attempts() {
         use TrustState::{Expired, Mutual, None as Nothing, Pending, RevokedByPeer, RevokedByUs};
         // The daemon knew nothing when it was dialled, and was told before it was asked.
-        assert!(!is_no(None, Some(Mutual)) && !is_no(Some(Nothing), Some(Mutual)));
-        assert!(!is_no(None, Some(Nothing)) && !is_no(Some(Nothing), Some(Pending)));
+        assert!(!is_refusal(None, Some(Mutual)) && !is_refusal(Some(Nothing), Some(Mutual)));
+        assert!(!is_refusal(None, Some(Nothing)) && !is_refusal(Some(Nothing), Some(Pending)));
         // It died meanwhile.
-        assert!(!is_no(Some(Mutual), None));
+        assert!(!is_refusal(Some(Mutual), None));
         // It trusts the peer, which refuses; or the peer asks, and nobody has answered.
-        assert!(is_no(Some(Mutual), Some(Mutual)) && is_no(Some(Pending), Some(Pending)));
+        assert!(is_refusal(Some(Mutual), Some(Mutual)) && is_refusal(Some(Pending), Some(Pending)));
         for no in [RevokedByPeer, RevokedByUs, Expired] {
-            assert!(is_no(None, Some(no)) && is_no(Some(Mutual), Some(no)));
+            assert!(is_refusal(None, Some(no)) && is_refusal(Some(Mutual), Some(no)));
         }
     }
 }

@@ -34,20 +34,20 @@ pub(crate) struct Sessions(Arc<Mutex<BTreeMap<Key, mpsc::Sender<Arrival>>>>);
 
 /// A session that begins; its place is free again when this is dropped.
 #[derive(Debug)]
-pub(crate) struct Seat {
+pub(crate) struct NewSession {
     pub(crate) session: Session,
     pub(crate) arrivals: mpsc::Receiver<Arrival>,
-    pub(crate) place: Place,
+    pub(crate) registration: Registration,
 }
 
 /// An entry in the table.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct Registration {
     key: Key,
     sessions: Sessions,
 }
 
-impl Drop for Place {
+impl Drop for Registration {
     fn drop(&mut self) {
         self.sessions.table().remove(&self.key);
     }
@@ -55,11 +55,11 @@ impl Drop for Place {
 
 impl Sessions {
     /// Greets a stream and hands it to its session. A seat, when that is a new one.
-    pub(crate) async fn welcome(
+    pub(crate) async fn accept(
         &self,
         client: &Client,
         incoming: &IncomingStream,
-    ) -> Result<Option<Seat>, ApiError> {
+    ) -> Result<Option<NewSession>, ApiError> {
         let mut stream = client.take_stream(incoming.id).await?;
         let mut first = [0; OPEN_BYTES];
         let greeted = async {
@@ -69,10 +69,10 @@ impl Sessions {
         let open = match timeout(OPEN_MAX, greeted).await {
             Ok(Ok(_)) => read_open(&first).map_err(|e| e.to_string()),
             Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err("it said nothing within 5 s".to_owned()),
+            Err(_) => Err("it sent nothing within 5 s".to_owned()),
         };
         let open = open.map_err(|why| {
-            ApiError::new(Code::StreamBroken, "the peer opened no session")
+            ApiError::new(Code::StreamBroken, "the peer did not open a session")
                 .why(why)
                 .hint("it must use homing connect --resume or homing forward --resume")
         })?;
@@ -90,16 +90,16 @@ impl Sessions {
         };
         let (sender, arrivals) = mpsc::channel(4);
         match self.enter(key, sender.clone()) {
-            Some(place) => {
+            Some(registration) => {
                 // The channel is empty and has room.
                 let _ = sender.send(Arrival { open, stream }).await;
-                Ok(Some(Seat { session, arrivals, place }))
+                Ok(Some(NewSession { session, arrivals, registration }))
             }
             None => refuse(stream, Reason::Busy).await.map(|()| None),
         }
     }
 
-    fn enter(&self, key: Key, sender: mpsc::Sender<Arrival>) -> Option<Place> {
+    fn enter(&self, key: Key, sender: mpsc::Sender<Arrival>) -> Option<Registration> {
         let mut table = self.table();
         let of_peer = table.keys().filter(|(peer, _)| *peer == key.0).count();
         let full = table.len() >= SESSIONS_MAX || of_peer >= SESSIONS_PER_PEER_MAX;
@@ -107,7 +107,7 @@ impl Sessions {
             return None;
         }
         table.insert(key, sender);
-        Some(Place { key, sessions: self.clone() })
+        Some(Registration { key, sessions: self.clone() })
     }
 
     fn table(&self) -> MutexGuard<'_, BTreeMap<Key, mpsc::Sender<Arrival>>> {
@@ -115,7 +115,7 @@ impl Sessions {
     }
 }
 
-impl Seat {
+impl NewSession {
     /// There is no program for it.
     pub(crate) async fn refuse(mut self, reason: Reason) {
         if let Some(arrival) = self.arrivals.recv().await {
@@ -125,9 +125,9 @@ impl Seat {
 }
 
 async fn refuse(mut stream: RawStream, reason: Reason) -> Result<(), ApiError> {
-    let mut word = Vec::new();
-    Frame::Reset(reason).write(&mut word);
-    let _ = stream.io.write_all(&word).await;
+    let mut frame = Vec::new();
+    Frame::Reset(reason).write(&mut frame);
+    let _ = stream.io.write_all(&frame).await;
     let _ = stream.io.shutdown().await;
     // Closing before the peer has read it all would look like a break.
     let mut rest = tokio::io::sink();

@@ -12,14 +12,15 @@
 //! ```
 //! `connect`, `listen` and `forward` are made of these.
 
+pub(crate) mod address;
 pub(crate) mod carry;
 pub(crate) mod dial;
 pub(crate) mod end;
 pub(crate) mod host;
 pub(crate) mod packets;
-pub(crate) mod place;
 pub(crate) mod resume;
 pub(crate) mod socket;
+pub(crate) mod stdio;
 
 use serde::Serialize;
 

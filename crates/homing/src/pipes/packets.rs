@@ -19,14 +19,14 @@ use tokio::net::UdpSocket;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::dial::{Dialler, Greeting, is_passing};
-use super::place::Host;
+use super::address::Host;
+use super::dial::{Dialler, Greeting, is_transient};
 use crate::output;
 
 /// What a host of datagrams says first.
 pub(crate) const GREETING: Greeting = Greeting {
     bytes: *b"HDGM\x01",
-    missing: "the other side takes no datagrams",
+    missing: "the other side does not accept datagrams",
     hint: "start it with homing listen SERVICE --to udp:PORT",
 };
 /// Datagrams that wait for a stream; then the oldest is dropped.
@@ -92,7 +92,7 @@ pub(crate) async fn forward(socket: UdpSocket, dialler: Dialler, patience: Durat
             table.insert(from, queue.clone());
             let (dialler, socket, flows) = (dialler.clone(), socket.clone(), flows.clone());
             tokio::spawn(async move {
-                let opened = dialler.until(Instant::now() + patience, is_passing).await;
+                let opened = dialler.until(Instant::now() + patience, is_transient).await;
                 match opened {
                     Ok(stream) => {
                         pump(stream, &queue, Program { socket: &socket, at: Some(from) }).await;
@@ -108,7 +108,7 @@ pub(crate) async fn forward(socket: UdpSocket, dialler: Dialler, patience: Durat
 /// The other side: one stream's datagrams to and from a UDP program.
 pub(crate) async fn serve(mut stream: RawStream, to: &Host) -> Result<(), ApiError> {
     let socket = to.connect_udp().await.map_err(|e| {
-        ApiError::new(Code::StreamBroken, format!("no way to udp:{to}")).why(e.to_string())
+        ApiError::new(Code::StreamBroken, format!("cannot reach udp:{to}")).why(e.to_string())
     })?;
     let greeted = stream.io.write_all(&GREETING.bytes).await;
     greeted

@@ -11,35 +11,44 @@ use std::time::Duration;
 use homing_api::client::RawStream;
 use homing_api::{ApiError, Client, Code};
 use homing_base::Mono;
-use homing_core::session::{Delivery, Due, Ending, Open, Session, SessionId, limits};
+use homing_core::session::{Delivery, Due, Ending, Open, Reason, Session, SessionId, limits};
+use homing_node::child::{Group, UNREAD_BYTES_MAX};
 use homing_node::identity_file::random_seed;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadHalf, WriteHalf};
+use homing_node::reset::ResetCause;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 use super::Carried;
-use super::carry::outcome;
+use super::carry::{abort, local_error, outcome};
 use super::dial::Dialler;
 use super::end::End;
 
 const CHUNK_BYTES: usize = 64 * 1_024;
 /// How long the host may take to close its half after both sides are satisfied.
-const GOODBYE_MAX: Duration = Duration::from_secs(2);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long to wait for the end of input after the process has exited.
+const EXIT_LINGER: Duration = Duration::from_millis(250);
+/// How long to wait for a new stream after the peer's process closed one in mid-session. It has
+/// normally been killed, but older versions also close a stream that they are about to replace.
+const RECONNECT_MAX: Duration = Duration::from_secs(3);
 
-/// The opener's side, from its first stream on. Gives up after `patience` without a stream.
+/// The opener's side, from its first stream on. Gives up after `detached_max` without a stream.
 pub(crate) async fn open(
     dialler: Dialler,
     first: RawStream,
-    end: End,
-    patience: Duration,
+    mut end: End,
+    detached_max: Duration,
 ) -> (Carried, Result<Option<i32>, ApiError>) {
     let mut id = [0; 16];
     id.copy_from_slice(&random_seed()[..16]);
-    let session = Session::opener(Mono(0), SessionId(id), patience);
+    let session = Session::opener(Mono(0), SessionId(id), detached_max);
     let client = dialler.client.clone();
-    let mut pipe = Pipe::new(session, client, Streams::Dialled { dialler, pending: None }, end);
-    pipe.take(Supplied::Dialled(first));
-    pipe.run().await
+    let mut pipe =
+        Pipe::new(session, client, Streams::Dialled { dialler, pending: None }, &mut end);
+    pipe.take(NewStream::Dialled(first));
+    let (carried, result) = pipe.run().await;
+    (carried, end.close(result).await)
 }
 
 /// The host's side; `arrivals` brings its streams, the first among them.
@@ -47,9 +56,11 @@ pub(crate) async fn serve(
     session: Session,
     client: Client,
     arrivals: mpsc::Receiver<Arrival>,
-    end: End,
+    mut end: End,
 ) -> (Carried, Result<Option<i32>, ApiError>) {
-    Pipe::new(session, client, Streams::Given(arrivals), end).run().await
+    let (carried, result) =
+        Pipe::new(session, client, Streams::Accepted(arrivals), &mut end).run().await;
+    (carried, end.close(result).await)
 }
 
 /// A stream of a known session, behind its first frame.
@@ -64,17 +75,17 @@ type Dial = Pin<Box<dyn Future<Output = Result<RawStream, ApiError>> + Send>>;
 /// Where the next stream comes from.
 enum Streams {
     Dialled { dialler: Dialler, pending: Option<Dial> },
-    Given(mpsc::Receiver<Arrival>),
+    Accepted(mpsc::Receiver<Arrival>),
 }
 
-enum Supplied {
+enum NewStream {
     Dialled(RawStream),
-    Given(Arrival),
+    Accepted(Arrival),
 }
 
 impl Streams {
     /// The next one; an attempt under way survives that nobody waits for a while.
-    async fn next(&mut self, needed: bool) -> Result<Supplied, ApiError> {
+    async fn next(&mut self, needed: bool) -> Result<NewStream, ApiError> {
         match self {
             Streams::Dialled { dialler, pending } if needed => {
                 let attempt = pending.get_or_insert_with(|| {
@@ -84,11 +95,11 @@ impl Streams {
                 });
                 let dialled = attempt.await;
                 *pending = None;
-                dialled.map(Supplied::Dialled)
+                dialled.map(NewStream::Dialled)
             }
             Streams::Dialled { .. } => pending().await,
-            Streams::Given(arrivals) => match arrivals.recv().await {
-                Some(arrival) => Ok(Supplied::Given(arrival)),
+            Streams::Accepted(arrivals) => match arrivals.recv().await {
+                Some(arrival) => Ok(NewStream::Accepted(arrival)),
                 None => pending().await,
             },
         }
@@ -104,57 +115,64 @@ struct Stream {
 
 /// Bytes that are being written.
 #[derive(Default)]
-struct Piece {
+struct WriteBuffer {
     bytes: Vec<u8>,
     written: usize,
 }
 
-impl Piece {
+impl WriteBuffer {
     fn rest(&self) -> &[u8] {
         &self.bytes[self.written..]
     }
 
     fn put(&mut self, bytes: Vec<u8>) {
-        *self = Piece { bytes, written: 0 };
+        *self = WriteBuffer { bytes, written: 0 };
     }
 }
 
-enum Happened {
+enum Event {
     FromStream(io::Result<usize>),
     ToStream(io::Result<usize>),
     FromLocal(io::Result<usize>),
     /// `None`: flushed.
     ToLocal(io::Result<Option<usize>>),
-    Supplied(Result<Supplied, ApiError>),
+    NewStream(Result<NewStream, ApiError>),
     Deadline,
+    ProcessExited,
+    PeerExited,
 }
 
-struct Pipe {
+struct Pipe<'a> {
     session: Session,
     started: Instant,
     client: Client,
     streams: Streams,
     stream: Option<Stream>,
-    from_local: ReadHalf<End>,
-    to_local: WriteHalf<End>,
-    output_decides: bool,
-    input_decides: bool,
+    from_local: Box<dyn AsyncRead + Send + Unpin + 'a>,
+    to_local: Box<dyn AsyncWrite + Send + Unpin + 'a>,
+    process: Option<Group>,
+    /// The bytes that were discarded because the process had stopped reading.
+    unread: usize,
+    /// Resolves shortly after the process has exited. Polled only once its output is delivered.
+    exit: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
+    /// The deadline for a new stream after the peer's process closed the previous one.
+    reconnect_by: Option<Instant>,
+    local_error: Option<io::Error>,
     /// The local end has more to say.
-    speaks: bool,
+    readable: bool,
     /// The local end takes what the peer says.
-    hears: bool,
+    writable: bool,
     flush_due: bool,
-    outbox: Piece,
-    inbox: Piece,
+    outbox: WriteBuffer,
+    inbox: WriteBuffer,
     stream_buffer: Vec<u8>,
     local_buffer: Vec<u8>,
     carried: Carried,
 }
 
-impl Pipe {
-    fn new(session: Session, client: Client, streams: Streams, end: End) -> Self {
-        let (output_decides, input_decides) =
-            (end.is_over_after_output(), end.is_over_after_input());
+impl<'a> Pipe<'a> {
+    fn new(session: Session, client: Client, streams: Streams, end: &'a mut End) -> Self {
+        let (end, process) = end.parts();
         let (from_local, to_local) = tokio::io::split(end);
         Self {
             session,
@@ -162,71 +180,65 @@ impl Pipe {
             client,
             streams,
             stream: None,
-            from_local,
-            to_local,
-            output_decides,
-            input_decides,
-            speaks: true,
-            hears: true,
+            from_local: Box::new(from_local),
+            to_local: Box::new(to_local),
+            process,
+            unread: 0,
+            exit: None,
+            reconnect_by: None,
+            local_error: None,
+            readable: true,
+            writable: true,
             flush_due: false,
-            outbox: Piece::default(),
-            inbox: Piece::default(),
+            outbox: WriteBuffer::default(),
+            inbox: WriteBuffer::default(),
             stream_buffer: vec![0; CHUNK_BYTES],
             local_buffer: vec![0; CHUNK_BYTES],
             carried: Carried::default(),
         }
     }
 
-    async fn run(mut self) -> (Carried, Result<Option<i32>, ApiError>) {
-        let ended = self.carry().await;
-        let end = self.from_local.unsplit(self.to_local);
-        let ended = match ended {
-            Ok(()) => Ok(end.exit_code().await),
-            Err(error) => {
-                end.abort();
-                Err(error)
-            }
-        };
-        (self.carried, ended)
+    async fn run(mut self) -> (Carried, Result<(), ApiError>) {
+        let result = self.carry().await;
+        (self.carried, result)
     }
 
     async fn carry(&mut self) -> Result<(), ApiError> {
         loop {
             self.deliver().await;
+            if self.unread > UNREAD_BYTES_MAX && self.session.is_output_complete() {
+                self.session.abandon();
+            }
             if self.outbox.rest().is_empty() && self.stream.is_some() {
                 self.outbox.put(self.session.poll_transmit().unwrap_or_default());
             }
             if self.outbox.rest().is_empty() && self.session.is_closed() {
-                return self.part().await;
+                return self.close().await;
             }
-            let happened = self.next().await;
-            self.on(happened).await?;
+            let event = self.next().await;
+            self.on(event).await?;
         }
     }
 
     /// Takes what the session has for the local end, one piece after the other.
     async fn deliver(&mut self) {
-        while self.inbox.rest().is_empty() && !self.flush_due {
+        while self.inbox.rest().is_empty() && !self.flush_due && self.unread <= UNREAD_BYTES_MAX {
             match self.session.poll_delivery() {
-                Some(Delivery::Bytes(bytes)) if self.hears => {
+                Some(Delivery::Bytes(bytes)) if self.writable => {
                     self.inbox.put(bytes);
                     self.flush_due = true;
                 }
                 // A process need not read what it is sent.
-                Some(Delivery::Bytes(_)) => {}
+                Some(Delivery::Bytes(bytes)) => self.unread += bytes.len(),
                 Some(Delivery::End) => {
                     let _ = self.to_local.shutdown().await;
-                    if self.input_decides {
-                        self.speaks = false;
-                        self.session.finish();
-                    }
                 }
                 None => return,
             }
         }
     }
 
-    async fn next(&mut self) -> Happened {
+    async fn next(&mut self) -> Event {
         let room = self.session.room().min(CHUNK_BYTES);
         let deadline = self.started + Duration::from_micros(self.session.next_wakeup().0);
         let needed = self.stream.is_none() && self.session.ending().is_none();
@@ -234,124 +246,166 @@ impl Pipe {
             Some(stream) => (Some(&mut stream.reader), Some(&mut stream.writer)),
             None => (None, None),
         };
-        let speaks = self.speaks && room > 0;
+        let readable = self.readable && room > 0;
+        let half_closed = self.session.is_output_complete() && !self.session.is_complete();
+        let exit = self.exit.as_mut().filter(|_| half_closed);
         tokio::select! {
-            read = read_stream(reader, &mut self.stream_buffer) => Happened::FromStream(read),
-            wrote = write_stream(writer, self.outbox.rest()) => Happened::ToStream(wrote),
-            read = self.from_local.read(&mut self.local_buffer[..room]), if speaks => {
-                Happened::FromLocal(read)
+            () = if_some(exit) => Event::ProcessExited,
+            () = if_some(self.reconnect_by.map(tokio::time::sleep_until)) => Event::PeerExited,
+            read = read_stream(reader, &mut self.stream_buffer) => Event::FromStream(read),
+            wrote = write_stream(writer, self.outbox.rest()) => Event::ToStream(wrote),
+            read = self.from_local.read(&mut self.local_buffer[..room]), if readable => {
+                Event::FromLocal(read)
             }
             wrote = write_local(&mut self.to_local, self.inbox.rest(), self.flush_due) => {
-                Happened::ToLocal(wrote)
+                Event::ToLocal(wrote)
             }
             supplied = self.streams.next(needed) => {
-                Happened::Supplied(supplied)
+                Event::NewStream(supplied)
             }
-            () = tokio::time::sleep_until(deadline) => Happened::Deadline,
+            () = tokio::time::sleep_until(deadline) => Event::Deadline,
         }
     }
 
-    async fn on(&mut self, happened: Happened) -> Result<(), ApiError> {
-        match happened {
-            Happened::FromStream(Ok(read @ 1..)) => {
+    async fn on(&mut self, event: Event) -> Result<(), ApiError> {
+        match event {
+            Event::FromStream(Ok(read @ 1..)) => {
                 let now = self.now();
                 self.session.receive(now, &self.stream_buffer[..read]);
             }
-            Happened::ToStream(Ok(wrote @ 1..)) => self.outbox.written += wrote,
-            Happened::FromStream(_) | Happened::ToStream(_) => return self.on_stream_gone().await,
-            Happened::FromLocal(read) => self.on_local(read),
-            Happened::ToLocal(wrote) => self.on_taken(wrote),
-            Happened::Supplied(stream) => self.take(stream?),
-            Happened::Deadline => {
+            Event::ToStream(Ok(wrote @ 1..)) => self.outbox.written += wrote,
+            Event::FromStream(_) | Event::ToStream(_) => return self.on_stream_gone().await,
+            Event::FromLocal(read) => self.on_local(read),
+            Event::ToLocal(wrote) => self.on_written(wrote),
+            Event::NewStream(stream) => self.take(stream?),
+            Event::Deadline => {
                 let now = self.now();
                 if self.session.on_wakeup(now) == Due::HangUp {
+                    // Just closing the stream would tell the peer that this process has exited.
+                    if let Some(id) = self.stream.as_ref().map(|stream| stream.id) {
+                        abort(&self.client, id, ResetCause::Aborted).await;
+                    }
                     return self.on_stream_gone().await;
                 }
             }
+            Event::ProcessExited => {
+                self.exit = None;
+                match self.unread {
+                    0 => self.session.close_input(),
+                    _ => self.session.abandon(),
+                }
+            }
+            Event::PeerExited => return Err(ResetCause::Exited.error()),
         }
         Ok(())
     }
 
-    fn take(&mut self, supplied: Supplied) {
+    fn take(&mut self, supplied: NewStream) {
         let now = self.now();
         let stream = match supplied {
-            Supplied::Dialled(stream) => {
+            NewStream::Dialled(stream) => {
                 self.session.attach(now);
                 stream
             }
-            Supplied::Given(Arrival { open, stream }) if self.session.accept(now, &open) => stream,
-            Supplied::Given(_) => return,
+            NewStream::Accepted(Arrival { open, stream }) if self.session.accept(now, &open) => {
+                stream
+            }
+            NewStream::Accepted(_) => return,
         };
         let id = stream.id;
         let (reader, writer) = tokio::io::split(stream.io);
         let (reader, writer) = (Box::new(reader), Box::new(writer));
         self.stream = Some(Stream { id, reader, writer });
-        self.outbox = Piece::default();
+        self.reconnect_by = None;
+        if let Some(process) = self.process {
+            self.exit = Some(Box::pin(async move {
+                process.leader_ended().await;
+                tokio::time::sleep(EXIT_LINGER).await;
+            }));
+        }
+        self.outbox = WriteBuffer::default();
     }
 
     /// The host asks why: when trust has ended, so has the session. The opener is told when it dials.
     async fn on_stream_gone(&mut self) -> Result<(), ApiError> {
         let now = self.now();
-        self.outbox = Piece::default();
+        self.outbox = WriteBuffer::default();
         self.session.detach(now);
         let Some(stream) = self.stream.take() else { return Ok(()) };
-        drop((stream.reader, stream.writer));
-        if matches!(self.streams, Streams::Dialled { .. }) {
-            return Ok(());
+        let peer_exited = match outcome(&self.client, stream.id).await.1 {
+            Err(error) if is_trust(&error) && matches!(self.streams, Streams::Accepted(_)) => {
+                return Err(error);
+            }
+            Err(error) => error == ResetCause::Exited.error(),
+            Ok(()) => true,
+        };
+        if peer_exited && !self.session.is_complete() {
+            self.reconnect_by = Some(Instant::now() + RECONNECT_MAX);
         }
-        outcome(&self.client, stream.id)
-            .await
-            .or_else(|e| if is_trust(&e) { Err(e) } else { Ok(()) })
+        Ok(())
     }
 
     fn on_local(&mut self, read: io::Result<usize>) {
         match read {
             Ok(0) => {
-                self.speaks = false;
+                self.readable = false;
                 self.session.finish();
             }
             Ok(read) => {
                 self.session.write(&self.local_buffer[..read]);
                 self.carried.sent_bytes += read as u64;
             }
-            Err(_) => self.session.abandon(),
+            Err(error) => self.on_local_error(error),
         }
     }
 
-    fn on_taken(&mut self, wrote: io::Result<Option<usize>>) {
+    fn on_local_error(&mut self, error: io::Error) {
+        self.local_error = Some(error);
+        self.session.abandon();
+    }
+
+    fn on_written(&mut self, wrote: io::Result<Option<usize>>) {
         match wrote {
             Ok(Some(wrote)) => {
                 self.inbox.written += wrote;
                 self.carried.received_bytes += wrote as u64;
             }
             Ok(None) => self.flush_due = false,
-            Err(_) => {
-                (self.hears, self.flush_due) = (false, false);
-                self.inbox = Piece::default();
-                if !self.output_decides {
-                    self.session.abandon();
+            Err(error) => {
+                self.unread += self.inbox.rest().len();
+                (self.writable, self.flush_due) = (false, false);
+                self.inbox = WriteBuffer::default();
+                if self.process.is_none() {
+                    self.on_local_error(error);
                 }
             }
         }
     }
 
     /// Nothing more is to be said. The opener waits for the host's half to end, so that the last word arrives.
-    async fn part(&mut self) -> Result<(), ApiError> {
+    async fn close(&mut self) -> Result<(), ApiError> {
         if let Some(stream) = &mut self.stream {
             let _ = stream.writer.shutdown().await;
-            if matches!(self.streams, Streams::Dialled { .. }) {
-                let mut rest = tokio::io::sink();
-                let _ = timeout(GOODBYE_MAX, tokio::io::copy(&mut stream.reader, &mut rest)).await;
-            }
+            let mut rest = tokio::io::sink();
+            let _ = timeout(CLOSE_TIMEOUT, tokio::io::copy(&mut stream.reader, &mut rest)).await;
         }
         match self.session.ending() {
             None => Ok(()),
-            Some(ending) => Err(told(ending)),
+            Some(ending) => {
+                Err(self.local_error.take().map_or_else(|| session_error(ending), local_error))
+            }
         }
     }
 
     fn now(&self) -> Mono {
         Mono(u64::try_from(self.started.elapsed().as_micros()).unwrap_or(u64::MAX))
+    }
+}
+
+async fn if_some(future: Option<impl Future<Output = ()>>) {
+    match future {
+        Some(future) => future.await,
+        None => pending().await,
     }
 }
 
@@ -376,7 +430,7 @@ async fn write_stream(
 }
 
 async fn write_local(
-    end: &mut WriteHalf<End>,
+    end: &mut (impl AsyncWrite + Unpin),
     rest: &[u8],
     flush_due: bool,
 ) -> io::Result<Option<usize>> {
@@ -391,11 +445,12 @@ fn is_trust(error: &ApiError) -> bool {
     matches!(error.code, Code::PeerNotTrusted | Code::TrustExpired | Code::ScopeDenied)
 }
 
-fn told(ending: Ending) -> ApiError {
+fn session_error(ending: Ending) -> ApiError {
     let (code, message) = match ending {
-        Ending::Away => (Code::PeerOffline, "the session ended: the other side did not return"),
-        Ending::Gone => (Code::StreamBroken, "the session ended: the local end is gone"),
-        _ => (Code::StreamBroken, "the session ended before its end"),
+        Ending::Reset(Reason::TargetDown) => return ResetCause::TargetDown.error(),
+        Ending::Reset(Reason::Busy) => return ResetCause::Busy.error(),
+        Ending::Away => (Code::PeerOffline, "the session timed out waiting for the other side"),
+        _ => (Code::StreamBroken, "the session ended before the transfer was complete"),
     };
-    ApiError::new(code, message).why(ending.to_string()).hint("begin again")
+    ApiError::new(code, message).why(ending.to_string()).hint("start the transfer again")
 }

@@ -1,7 +1,7 @@
 //! A connected local socket: carried by this process, or handed to the daemon.
 
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -21,36 +21,26 @@ impl Socket {
     pub(crate) fn tcp(stream: TcpStream) -> Self {
         // Interactive protocols suffer from Nagle; bulk is written in large pieces anyway.
         let _ = stream.set_nodelay(true);
-        Socket::Tcp(stream)
+        let socket = Socket::Tcp(stream);
+        // Cleared after a clean end, so the program sees an error even if this process is killed.
+        socket.reset_on_close(true);
+        socket
     }
 
-    /// Ends it so that a local program sees a failure, not an end. A Unix socket has no such way: there the program sees
-    /// an end, as `docs/forward.md` says.
-    pub(crate) fn abort(self) {
-        let _ = match &self {
-            Socket::Tcp(stream) => will_reset(stream),
-            Socket::Unix(stream) => will_reset(stream),
-        };
+    /// Sets whether closing sends RST instead of FIN (RFC 9293 §3.10.4). Unix sockets cannot reset.
+    pub(crate) fn reset_on_close(&self, reset: bool) {
+        if let Socket::Tcp(stream) = self {
+            let _ = set_socket_linger(stream, reset.then_some(Duration::ZERO));
+        }
     }
 
-    /// One that is to be handed over: not read or written by this process, which so is not woken for it. Whoever closes it
-    /// last resets it, unless the daemon has found that all was said.
-    ///
-    /// # Errors
-    /// When the runtime does not let go of it.
+    /// Deregisters the socket from the runtime, so that its traffic does not wake this process.
     pub(crate) fn into_idle(self) -> io::Result<OwnedFd> {
-        let socket = match self {
+        Ok(match self {
             Socket::Tcp(stream) => stream.into_std()?.into(),
             Socket::Unix(stream) => stream.into_std()?.into(),
-        };
-        will_reset(&socket)?;
-        Ok(socket)
+        })
     }
-}
-
-/// The close of its last descriptor sends RST instead of FIN (RFC 9293 §3.10.4).
-fn will_reset(socket: &impl AsFd) -> io::Result<()> {
-    Ok(set_socket_linger(socket, Some(Duration::ZERO))?)
 }
 
 impl AsyncRead for Socket {

@@ -131,7 +131,7 @@ fn a_stock_resolver_library_reads_every_kind_of_answer() {
 }
 
 #[test]
-fn nonsense_is_refused_and_the_next_question_is_answered() {
+fn malformed_queries_do_not_affect_later_ones() {
     let mut home = Home::new();
     home.start(&[
         "--hostname",

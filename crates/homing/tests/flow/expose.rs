@@ -113,7 +113,7 @@ fn pair() -> (Home, String, Home, Home) {
 }
 
 #[test]
-fn a_web_server_learns_who_asks_and_nothing_that_peers_claim() {
+fn a_web_server_sees_only_verified_identity_headers() {
     let (_relay, _url, a, b) = pair();
     let gate = a.path("gate");
     let mut web = Web::start(&gate);
@@ -241,7 +241,7 @@ fn requests_that_could_be_read_in_two_ways_are_refused() {
 }
 
 #[test]
-fn a_directory_is_read_only_and_has_walls() {
+fn a_directory_is_read_only_and_cannot_be_escaped() {
     let (_relay, _url, a, b) = pair();
     let site = b.path("site");
     std::fs::create_dir_all(site.join("sub")).unwrap();
@@ -379,7 +379,7 @@ fn strangers_and_those_trusted_for_something_else_get_nothing() {
 }
 
 #[test]
-fn what_cannot_be_exposed_is_refused_with_a_way_on() {
+fn invalid_targets_are_refused() {
     let (_relay, url) = relay();
     let b = agent("agent-b", &url);
     for args in [

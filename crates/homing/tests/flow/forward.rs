@@ -16,20 +16,20 @@ use crate::postgres_cluster;
 use crate::support::{self, Home, PATIENCE, Running, agent, befriend, listening, relay};
 
 /// Two agents that trust each other. The relay comes last: it must live longest.
-fn pair() -> (Home, Home, Home, String) {
+pub(crate) fn pair() -> (Home, Home, Home, String) {
     let (relay, url) = relay();
     let (a, b) = (agent("agent-a", &url), agent("agent-b", &url));
     befriend(&a, &b, "agent-b");
     (a, b, relay, url)
 }
 
-fn again(home: &mut Home, name: &str, url: &str) {
+pub(crate) fn restart(home: &mut Home, name: &str, url: &str) {
     home.kill();
     home.start(&["--hostname", name, "--listen", "127.0.0.1:0", "--relay", url]);
 }
 
 /// `homing forward`, and where it listens.
-fn forward(home: &Home, args: &[&str]) -> (Running, String) {
+pub(crate) fn forward(home: &Home, args: &[&str]) -> (Running, String) {
     let mut command = home.command(&[&["forward"], args, &["-o", "name"]].concat());
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
     let mut line = String::new();
@@ -61,7 +61,7 @@ fn digest(bytes: &[u8]) -> String {
 }
 
 /// Bytes that no two places of share.
-fn noise(count: usize) -> Vec<u8> {
+pub(crate) fn noise(count: usize) -> Vec<u8> {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let step = |_| {
         state ^= state << 13;
@@ -80,7 +80,7 @@ fn ask(mut stream: TcpStream, request: &[u8]) -> String {
     answer
 }
 
-fn until(what: &str, mut is_so: impl FnMut() -> bool) {
+pub(crate) fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     let deadline = Instant::now() + 4 * PATIENCE;
     while !is_so() {
         assert!(Instant::now() < deadline, "{what}");
@@ -139,7 +139,7 @@ fn two_hundred_connections_at_once() {
 }
 
 #[test]
-fn datagrams_find_their_way_and_back() {
+fn datagrams_make_a_round_trip() {
     let (a, b, _relay, _) = pair();
     let echo = UdpSocket::bind("127.0.0.1:0").unwrap();
     let target = format!("udp:{}", echo.local_addr().unwrap());
@@ -165,12 +165,12 @@ fn datagrams_find_their_way_and_back() {
         }
     }
     let bare = a.failure(&["connect", "agent-b", "dns"]);
-    assert_eq!(bare["message"], "the other side takes only datagrams");
+    assert_eq!(bare["message"], "the other side only accepts datagrams");
     // A service that takes no datagrams is not fed any.
     let _bytes = listening(&b, &["bytes", "--exec", "cat"]);
     let resumed = a.failure(&["connect", "agent-b", "bytes", "--resume"]);
     assert_eq!((&resumed["code"], &resumed["exit"]), (&"usage".into(), &2.into()));
-    assert_eq!(resumed["message"], "the other side does not resume");
+    assert_eq!(resumed["message"], "the other side does not support --resume");
 }
 
 #[test]
@@ -192,11 +192,11 @@ fn a_resumed_forward_loses_no_byte_over_three_kills() {
     });
     let reached = |count: usize| until("progress", || written.load(Ordering::SeqCst) >= count);
     reached(1_500_000);
-    again(&mut b, "agent-b", &url);
+    restart(&mut b, "agent-b", &url);
     reached(3_500_000);
-    again(&mut a, "agent-a", &url);
+    restart(&mut a, "agent-a", &url);
     reached(5_500_000);
-    again(&mut b, "agent-b", &url);
+    restart(&mut b, "agent-b", &url);
     writing.join().unwrap();
     let mut answer = String::new();
     let mut reader = stream;
@@ -220,23 +220,23 @@ fn a_resumed_connect_carries_a_process_over_kills_of_both_daemons() {
     let mut connect = command.stdout(file).stderr(Stdio::inherit()).spawn().unwrap();
     let has = |count: u64| until("progress", || got.metadata().unwrap().len() >= count);
     has(500_000);
-    again(&mut a, "agent-a", &url);
+    restart(&mut a, "agent-a", &url);
     has(1_500_000);
-    again(&mut b, "agent-b", &url);
+    restart(&mut b, "agent-b", &url);
     has(2_500_000);
-    again(&mut a, "agent-a", &url);
+    restart(&mut a, "agent-a", &url);
     assert_eq!(connect.wait().unwrap().code(), Some(0));
     assert_eq!(digest(&std::fs::read(&got).unwrap()), digest(&whole));
 }
 
 #[test]
-fn trust_is_asked_for_every_stream_of_a_session() {
+fn trust_is_checked_for_every_stream_of_a_session() {
     let (a, b, _relay, _) = pair();
     let _listener = listening(&b, &["echo", "--resume", "--exec", "cat"]);
     // Nothing is sent to it as bare bytes, nor printed of it: `failure` wants an empty stdout.
     let bare = a.failure(&["connect", "agent-b", "echo"]);
     assert_eq!((&bare["code"], &bare["exit"]), (&"usage".into(), &2.into()));
-    assert_eq!(bare["message"], "the other side takes only sessions");
+    assert_eq!(bare["message"], "the other side only accepts sessions");
     let mut command = a.command(&["connect", "agent-b", "echo", "--resume", "--json"]);
     let mut child = support::converse_with(&mut command);
     child.stdin.as_mut().unwrap().write_all(b"x").unwrap();
@@ -259,7 +259,7 @@ fn retry_waits_for_a_peer_that_is_away() {
     let args = ["connect", "agent-b", "echo", "--retry", "--timeout", "60s"];
     let mut child = support::converse_with(&mut a.command(&args));
     child.stdin.take().unwrap().write_all(b"still there").unwrap();
-    again(&mut b, "agent-b", &url);
+    restart(&mut b, "agent-b", &url);
     let _listener = listening(&b, &["echo", "--exec", "cat"]);
     let done = support::finished(child.wait_with_output().unwrap());
     assert_eq!((done.code, done.stdout.as_str()), (0, "still there"), "{done:?}");
@@ -278,7 +278,7 @@ fn a_forward_outlives_its_daemon() {
 }
 
 #[test]
-fn whatever_dies_no_program_takes_it_for_an_end() {
+fn any_crash_resets_the_local_socket() {
     let (mut a, mut b, _relay, url) = pair();
     let service = TcpListener::bind("127.0.0.1:0").unwrap();
     let to = service.local_addr().unwrap().to_string();
@@ -315,7 +315,7 @@ fn whatever_dies_no_program_takes_it_for_an_end() {
 }
 
 #[test]
-fn a_process_that_is_killed_has_not_said_everything() {
+fn a_killed_process_breaks_its_stream() {
     let (a, b, _relay, _) = pair();
     // A reset overtakes what has not been read.
     let script = "echo part; sleep 1; kill -9 $$";
@@ -337,7 +337,7 @@ fn breaks(mut stream: TcpStream) {
 }
 
 #[test]
-fn mistakes_are_told_before_anything_happens() {
+fn usage_errors_are_reported_up_front() {
     let home = Home::new();
     for args in [
         &["forward", "nonsense", "agent-b:80"][..],
@@ -455,7 +455,7 @@ fn psql_through_forward() {
 }
 
 #[test]
-fn a_misspelt_peer_is_told_and_one_without_trust_has_a_reason() {
+fn misspelt_and_untrusted_peers_are_explained() {
     let (a, _b, relay, _) = pair();
     let netcheck = a.until_ok(&["netcheck", &relay.node_id()]);
     assert!(!netcheck["peer"]["why_code"].is_null(), "{netcheck}");
@@ -483,7 +483,7 @@ fn a_misspelt_peer_is_told_and_one_without_trust_has_a_reason() {
 }
 
 #[test]
-fn what_a_served_program_has_started_ends_with_it() {
+fn children_of_a_served_program_exit_with_it() {
     let (a, b, _relay, _) = pair();
     let _listener = listening(&b, &["started", "--exec", "sleep 600 >/dev/null 2>&1 & echo $!"]);
     let pid = a.run(&["connect", "agent-b", "started"]).stdout;

@@ -344,7 +344,7 @@ fn run_is_the_program_and_mesh_only_keeps_it_among_agents() {
 }
 
 #[test]
-fn every_daemon_has_a_port_and_a_busy_one_is_said() {
+fn every_daemon_has_a_port_and_conflicts_are_reported() {
     let mut home = Home::new();
     home.start(&["--listen", "127.0.0.1:0", "--set", "gateway.listen=127.0.0.1:0"]);
     let served = home.json(&["info"])["gateway"].clone();
@@ -367,7 +367,7 @@ fn every_daemon_has_a_port_and_a_busy_one_is_said() {
 }
 
 #[test]
-fn who_is_no_longer_trusted_is_cut_off_at_once() {
+fn a_revoked_peer_is_cut_off_at_once() {
     let Some(world) = World::new("revocation") else { return };
     assert!(world.get().starts_with("HTTP/1.1 200 "), "over a stream that is kept");
     world.other.json(&["trust", "revoke", "my-agent", "--yes"]);

@@ -30,9 +30,11 @@ mod references;
 mod registry;
 mod settings;
 mod start;
+mod stream_failures;
 #[path = "../support/mod.rs"]
 mod support;
 mod tampering;
 mod terminal;
 mod trust;
+mod transfers;
 mod witness;

@@ -109,7 +109,7 @@ fn validators_decide_whether_a_file_is_sent_again() {
 }
 
 #[test]
-fn texts_say_their_encoding() {
+fn text_files_declare_their_charset() {
     assert_eq!(content_type(Path::new("a.html")), "text/html; charset=utf-8");
     assert_eq!(content_type(Path::new("a.png")), "image/png");
     assert_eq!(content_type(Path::new("a")), "application/octet-stream");

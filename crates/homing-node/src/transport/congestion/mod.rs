@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_controller_has_one_word() {
+    fn every_controller_has_one_name() {
         for one in Congestion::ALL {
             assert_eq!(one.to_string().parse(), Ok(one));
         }

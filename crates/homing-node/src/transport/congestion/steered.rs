@@ -125,7 +125,7 @@ struct Steered {
 
 impl Steered {
     /// Another controller begins as on a new path: what it needs to know, it learns within a few round trips.
-    fn go_on_as(&mut self, stage: Stage, now: Instant) {
+    fn switch_to(&mut self, stage: Stage, now: Instant) {
         if stage.by_cubic() != self.stage.by_cubic() {
             self.inner = self.config.inner(stage, now, self.mtu);
             self.handed_over = Some(now);
@@ -183,7 +183,7 @@ impl Controller for Steered {
         largest: Option<u64>,
     ) {
         if let Some(rtt) = self.rtt {
-            self.go_on_as(self.stage.after(rtt), now);
+            self.switch_to(self.stage.after(rtt), now);
         }
         for _ in 0..=u8::from(app_limited) {
             self.inner.on_end_acks(now, in_flight, app_limited, largest);
@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_after_which_there_is_nothing_to_send_is_told_twice() {
+    fn an_app_limited_batch_is_reported_twice() {
         let mut one = steered(Box::new(Timid::default()));
         for (limited, batches) in [(false, 1), (true, 3), (false, 4)] {
             one.on_end_acks(Instant::now(), 0, limited, Some(7));
@@ -339,15 +339,15 @@ mod tests {
     }
 
     #[test]
-    fn near_paths_are_cubic_s_all_others_bbr_s() {
+    fn near_paths_use_cubic_and_others_bbr() {
         let mut one = steered(Box::new(Timid::default()));
         let is = |one: &Steered| {
             let inner = || one.inner.clone_box().into_any();
             (inner().is::<Bbr3>(), inner().is::<Cubic>())
         };
-        one.go_on_as(Stage::NEAR, Instant::now());
+        one.switch_to(Stage::NEAR, Instant::now());
         assert_eq!(is(&one), (false, true));
-        one.go_on_as(Stage::Settled, Instant::now());
+        one.switch_to(Stage::Settled, Instant::now());
         assert_eq!(is(&one), (true, false));
     }
 
@@ -355,7 +355,7 @@ mod tests {
     fn a_controller_does_not_answer_for_what_another_sent() {
         let mut one = steered(Box::new(Timid::default()));
         let (before, then) = (Instant::now(), Instant::now() + Duration::from_millis(1));
-        one.go_on_as(Stage::NEAR, then);
+        one.switch_to(Stage::NEAR, then);
         let window = one.window();
         one.on_congestion_event(then, before, false, false, 1_200, 1);
         assert_eq!(one.window(), window);

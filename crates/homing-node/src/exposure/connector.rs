@@ -17,13 +17,13 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use super::first::greets_as_web;
+use super::first::is_http_greeting;
 use super::limits::{CONNECT_TIMEOUT, SILENCE};
 use crate::local::Local;
 
 /// What a service name stands for, as far as sockets go.
 #[derive(Clone, Debug)]
-pub(super) enum Place {
+pub(super) enum TargetAddress {
     /// `localhost` is this machine, whatever a resolver says.
     Tcp {
         host: Arc<str>,
@@ -34,13 +34,13 @@ pub(super) enum Place {
     },
 }
 
-impl Place {
+impl TargetAddress {
     /// Connects within [`CONNECT_TIMEOUT`].
     pub(super) async fn connect(&self) -> io::Result<Local> {
         let connecting = async {
             match self {
-                Place::Tcp { host, port } => tcp(host, *port).await.map(Local::Tcp),
-                Place::Unix { path } => UnixStream::connect(&**path).await.map(Local::Unix),
+                TargetAddress::Tcp { host, port } => tcp(host, *port).await.map(Local::Tcp),
+                TargetAddress::Unix { path } => UnixStream::connect(&**path).await.map(Local::Unix),
             }
         };
         let connected = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
@@ -62,20 +62,20 @@ async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {
 
 /// A connection to a target, and what that has said before anybody asked.
 #[derive(Debug)]
-pub(super) struct Reached {
+pub(super) struct TargetConnection {
     pub(super) local: Local,
     pub(super) said: Vec<u8>,
 }
 
-impl Reached {
+impl TargetConnection {
     pub(super) fn new(local: Local) -> Self {
         Self { local, said: Vec::new() }
     }
 
     /// Resolves when the target has spoken or has gone; whether it is a web server. May be dropped and called again.
-    pub(super) async fn greets_as_web(&mut self) -> bool {
+    pub(super) async fn is_http_greeting(&mut self) -> bool {
         loop {
-            let answer = greets_as_web(&self.said).filter(|_| !self.said.is_empty());
+            let answer = is_http_greeting(&self.said).filter(|_| !self.said.is_empty());
             if let Some(answer) = answer {
                 return answer;
             }
@@ -98,7 +98,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 pub(super) struct Wire {
     io: Box<dyn Io>,
     http2: bool,
-    _place: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Wire {
@@ -158,14 +158,14 @@ impl AsyncWrite for Wire {
 /// Connects to one place, whatever the URI of a request names.
 #[derive(Clone)]
 pub(super) struct Connector {
-    place: Place,
+    place: TargetAddress,
     room: Arc<Semaphore>,
     tls: Option<(TlsConnector, ServerName<'static>)>,
 }
 
 impl Connector {
     /// Without TLS. `room`: for how many connections.
-    pub(super) fn plain(place: Place, room: Arc<Semaphore>) -> Self {
+    pub(super) fn plain(place: TargetAddress, room: Arc<Semaphore>) -> Self {
         Self { place, room, tls: None }
     }
 
@@ -174,7 +174,7 @@ impl Connector {
     /// # Errors
     /// When `host` is no name that a certificate can have.
     pub(super) fn tls(
-        place: Place,
+        place: TargetAddress,
         room: Arc<Semaphore>,
         host: &str,
         protocols: &[&[u8]],
@@ -195,7 +195,7 @@ impl Connector {
     /// A connection, and whether HTTP/2 was agreed on.
     pub(super) async fn connect(&self) -> io::Result<Wire> {
         let full = |_| io::Error::other("too many connections to the target");
-        let _place = self.room.clone().try_acquire_owned().map_err(full)?;
+        let _permit = self.room.clone().try_acquire_owned().map_err(full)?;
         let local = self.place.connect().await?;
         match (local, &self.tls) {
             (Local::Tcp(tcp), Some((connector, name))) => {
@@ -203,10 +203,12 @@ impl Connector {
                 let secured = tokio::time::timeout(CONNECT_TIMEOUT, secured).await;
                 let secured = secured.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))?;
                 let http2 = secured.get_ref().1.alpn_protocol() == Some(b"h2");
-                Ok(Wire { io: Box::new(secured), http2, _place })
+                Ok(Wire { io: Box::new(secured), http2, _permit })
             }
-            (Local::Tcp(tcp), None) => Ok(Wire { io: Box::new(tcp), http2: false, _place }),
-            (Local::Unix(unix), _) => Ok(Wire { io: Box::new(unix), http2: false, _place }),
+            (Local::Tcp(tcp), None) => Ok(Wire { io: Box::new(tcp), http2: false, _permit }),
+            (Local::Unix(unix) | Local::Pair { socket: unix, .. }, _) => {
+                Ok(Wire { io: Box::new(unix), http2: false, _permit })
+            }
         }
     }
 }

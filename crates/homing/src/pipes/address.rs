@@ -23,7 +23,7 @@ const LOOPBACK: &str = "127.0.0.1";
 
 /// A local end.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum LocalAddress {
     Tcp(Host),
     Unix(PathBuf),
     Udp(Host),
@@ -36,16 +36,16 @@ pub(crate) struct Host {
     pub(crate) port: u16,
 }
 
-impl FromStr for Place {
+impl FromStr for LocalAddress {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         match text.split_once(':') {
-            Some(("unix", "")) => Err("unix: wants a path, as in unix:/run/db.sock".into()),
-            Some(("unix", path)) => Ok(Place::Unix(path.into())),
-            Some(("udp", rest)) => rest.parse().map(Place::Udp),
-            Some(("tcp", rest)) => rest.parse().map(Place::Tcp),
-            _ => text.parse().map(Place::Tcp),
+            Some(("unix", "")) => Err("unix: needs a path, as in unix:/run/db.sock".into()),
+            Some(("unix", path)) => Ok(LocalAddress::Unix(path.into())),
+            Some(("udp", rest)) => rest.parse().map(LocalAddress::Udp),
+            Some(("tcp", rest)) => rest.parse().map(LocalAddress::Tcp),
+            _ => text.parse().map(LocalAddress::Tcp),
         }
     }
 }
@@ -59,7 +59,7 @@ impl FromStr for Host {
             Some((host, port)) => (unbracketed(host)?, port),
         };
         let port = port.parse().map_err(|_| {
-            format!("{port:?} is no port; write PORT, HOST:PORT, unix:/path or udp:PORT")
+            format!("{port:?} is not a valid port; use PORT, HOST:PORT, unix:/path or udp:PORT")
         })?;
         Ok(Host { host: host.to_owned(), port })
     }
@@ -70,7 +70,7 @@ fn unbracketed(host: &str) -> Result<&str, String> {
     match inner {
         Some(inner) => Ok(inner),
         None if host.is_empty() => Err("a host is missing before the colon".into()),
-        None if host.contains(':') => Err(format!("an IPv6 address wants brackets: [{host}]:PORT")),
+        None if host.contains(':') => Err(format!("an IPv6 address needs brackets: [{host}]:PORT")),
         None => Ok(host),
     }
 }
@@ -84,12 +84,12 @@ impl fmt::Display for Host {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for LocalAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Place::Tcp(host) => host.fmt(f),
-            Place::Unix(path) => write!(f, "unix:{}", path.display()),
-            Place::Udp(host) => write!(f, "udp:{host}"),
+            LocalAddress::Tcp(host) => host.fmt(f),
+            LocalAddress::Unix(path) => write!(f, "unix:{}", path.display()),
+            LocalAddress::Udp(host) => write!(f, "udp:{host}"),
         }
     }
 }
@@ -121,26 +121,28 @@ impl Host {
 
 /// Where local programs connect to.
 #[derive(Debug)]
-pub(crate) enum Door {
+pub(crate) enum LocalListener {
     Tcp(TcpListener),
     Unix(UnixListener, PathBuf),
 }
 
-impl Place {
+impl LocalAddress {
     /// Listens here. A Unix socket is open to this user only; one that nobody serves is replaced.
-    pub(crate) async fn bind(&self) -> Result<Door, ApiError> {
+    pub(crate) async fn bind(&self) -> Result<LocalListener, ApiError> {
         let cannot = |e: io::Error| cannot_bind(&self.to_string(), &e);
         match self {
-            Place::Tcp(host) => TcpListener::bind(host.pair()).await.map(Door::Tcp).map_err(cannot),
-            Place::Unix(path) => {
+            LocalAddress::Tcp(host) => {
+                TcpListener::bind(host.pair()).await.map(LocalListener::Tcp).map_err(cannot)
+            }
+            LocalAddress::Unix(path) => {
                 clear_stale(path).await.map_err(cannot)?;
                 let mask = nix::sys::stat::umask(nix::sys::stat::Mode::from_bits_truncate(0o177));
                 let bound = UnixListener::bind(path);
                 nix::sys::stat::umask(mask);
-                Ok(Door::Unix(bound.map_err(cannot)?, path.clone()))
+                Ok(LocalListener::Unix(bound.map_err(cannot)?, path.clone()))
             }
-            Place::Udp(_) => {
-                Err(ApiError::new(Code::Usage, format!("{self} takes no connections")))
+            LocalAddress::Udp(_) => {
+                Err(ApiError::new(Code::Usage, format!("{self} does not accept connections")))
             }
         }
     }
@@ -148,14 +150,14 @@ impl Place {
     /// Connects to what serves here.
     pub(crate) async fn connect(&self) -> Result<Socket, ApiError> {
         let connected = match self {
-            Place::Tcp(host) => TcpStream::connect(host.pair()).await.map(Socket::tcp),
-            Place::Unix(path) => UnixStream::connect(path).await.map(Socket::Unix),
-            Place::Udp(_) => Err(io::Error::from(io::ErrorKind::Unsupported)),
+            LocalAddress::Tcp(host) => TcpStream::connect(host.pair()).await.map(Socket::tcp),
+            LocalAddress::Unix(path) => UnixStream::connect(path).await.map(Socket::Unix),
+            LocalAddress::Udp(_) => Err(io::Error::from(io::ErrorKind::Unsupported)),
         };
         connected.map_err(|e| {
-            ApiError::new(Code::StreamBroken, format!("nothing serves at {self}"))
+            ApiError::new(Code::TargetDown, format!("nothing is listening on {self}"))
                 .why(e.to_string())
-                .hint("start the program, or name another place with --to")
+                .hint("start the program, or pass a different address to --to")
         })
     }
 }
@@ -177,20 +179,20 @@ fn cannot_bind(place: &str, error: &io::Error) -> ApiError {
         io::ErrorKind::PermissionDenied => Code::PermissionDenied,
         _ => Code::Usage,
     };
-    ApiError::new(code, format!("cannot listen at {place}"))
+    ApiError::new(code, format!("cannot listen on {place}"))
         .why(error.to_string())
-        .hint("choose another port; 0 takes any free one")
+        .hint("choose another port; 0 picks a free one")
 }
 
-impl Door {
+impl LocalListener {
     /// The next local connection, and who made it.
     pub(crate) async fn accept(&self) -> io::Result<(Socket, String)> {
         match self {
-            Door::Tcp(listener) => {
+            LocalListener::Tcp(listener) => {
                 let (stream, from) = listener.accept().await?;
                 Ok((Socket::tcp(stream), from.to_string()))
             }
-            Door::Unix(listener, path) => {
+            LocalListener::Unix(listener, path) => {
                 let (stream, _) = listener.accept().await?;
                 let pid = stream.peer_cred().ok().and_then(|c| c.pid());
                 let from = pid.map_or_else(|| path.display().to_string(), |p| format!("pid {p}"));
@@ -202,15 +204,17 @@ impl Door {
     /// Where it really is: with the port that was chosen.
     pub(crate) fn place(&self) -> String {
         match self {
-            Door::Tcp(listener) => listener.local_addr().map(|a| a.to_string()).unwrap_or_default(),
-            Door::Unix(_, path) => format!("unix:{}", path.display()),
+            LocalListener::Tcp(listener) => {
+                listener.local_addr().map(|a| a.to_string()).unwrap_or_default()
+            }
+            LocalListener::Unix(_, path) => format!("unix:{}", path.display()),
         }
     }
 }
 
-impl Drop for Door {
+impl Drop for LocalListener {
     fn drop(&mut self) {
-        if let Door::Unix(_, path) = self {
+        if let LocalListener::Unix(_, path) = self {
             let _ = std::fs::remove_file(path);
         }
     }
@@ -227,9 +231,8 @@ impl FromStr for PeerService {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let (peer, service) = text
-            .rsplit_once(':')
-            .ok_or("write PEER:SERVICE, as in agent-b:8080 or [fd3a::1]:mcp")?;
+        let (peer, service) =
+            text.rsplit_once(':').ok_or("use PEER:SERVICE, as in agent-b:8080 or [fd3a::1]:mcp")?;
         let peer = unbracketed(peer)?.to_owned();
         let service = service.parse().map_err(|e| format!("{service:?}: {e}"))?;
         Ok(Self { peer, service })
@@ -251,7 +254,7 @@ mod tests {
 
     #[test]
     fn places_are_loopback_unless_written_out() {
-        let shown = |text: &str| text.parse::<Place>().map(|p| p.to_string());
+        let shown = |text: &str| text.parse::<LocalAddress>().map(|p| p.to_string());
         for (text, expected) in [
             ("8080", "127.0.0.1:8080"),
             ("0.0.0.0:0", "0.0.0.0:0"),

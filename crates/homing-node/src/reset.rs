@@ -1,0 +1,77 @@
+//! The reason for a stream reset, sent to the peer as the QUIC error code (`spec/06-stream.md`).
+
+use homing_api::{ApiError, Code};
+use iroh::endpoint::VarInt;
+use serde::{Deserialize, Serialize};
+
+/// The reason one side reset a stream.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum ResetCause {
+    /// No specific reason, or one that this version does not know.
+    #[default]
+    Aborted = 2,
+    /// The program stopped reading before the end of its input. Its output is still valid.
+    Unread = 3,
+    /// The program was killed or closed its connection in mid-transfer.
+    Exited = 4,
+    /// Nothing is listening at the address behind the service.
+    TargetDown = 5,
+    /// The service has reached its limit of streams or processes.
+    Busy = 6,
+    /// The service was removed, or the peer's grant no longer covers it.
+    Withdrawn = 7,
+    /// The service's command could not be started.
+    StartFailed = 8,
+}
+
+impl ResetCause {
+    pub(crate) fn code(self) -> VarInt {
+        VarInt::from_u32(self as u32)
+    }
+
+    pub(crate) fn from_code(code: VarInt) -> Self {
+        [
+            Self::Unread,
+            Self::Exited,
+            Self::TargetDown,
+            Self::Busy,
+            Self::Withdrawn,
+            Self::StartFailed,
+        ]
+        .into_iter()
+        .find(|cause| cause.code() == code)
+        .unwrap_or_default()
+    }
+
+    /// Returns the error for the side that receives the reset.
+    #[must_use]
+    pub fn error(self) -> ApiError {
+        let broken = |message| ApiError::new(Code::StreamBroken, message);
+        match self {
+            Self::Aborted => broken("the peer aborted the stream")
+                .why("its program failed or its daemon stopped"),
+            Self::Unread => broken("the peer's program stopped reading")
+                .why("some of the input was not delivered"),
+            Self::Exited => broken("the peer's program exited in mid-transfer")
+                .why("it was killed, or closed its connection early"),
+            Self::TargetDown => {
+                ApiError::new(Code::TargetDown, "the program behind the peer's service is down")
+                    .why("nothing is listening on its port or socket")
+                    .hint("start the program on the peer")
+            }
+            Self::Busy => {
+                ApiError::new(Code::LimitReached, "the peer's service has too many open streams")
+                    .why("it has reached its limit of concurrent streams or processes")
+                    .hint("close another connection to the peer, then try again")
+            }
+            Self::Withdrawn => broken("the peer withdrew the service")
+                .why("it was removed, or this agent is no longer allowed to use it"),
+            Self::StartFailed => {
+                ApiError::new(Code::TargetDown, "the peer could not start the service's command")
+                    .hint("check the daemon log on the peer")
+            }
+        }
+    }
+}
