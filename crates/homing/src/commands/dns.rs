@@ -96,14 +96,12 @@ async fn listen(session: &Session) -> Result<SocketAddr, ApiError> {
     let configured = config::resolved(session, &Vec::new())?.dns.listen;
     let configured = configured.filter(|listen| listen.port() != 0);
     if let Some(listen) = configured {
-        output::say(&format!(
-            "note: nothing is listening on {listen} yet: homing down, then homing up with the flags you started it with"
-        ));
+        output::say(&format!("note: nothing is listening on {listen} yet: homing restart"));
     }
     configured.ok_or_else(|| {
         ApiError::new(Code::NotFound, "this daemon is not serving DNS")
             .why("dns.listen is not set, or its port is unavailable; see homing status")
-            .hint("homing config set dns.listen 127.0.0.1:5354, then: homing down, then homing up with the flags you started it with")
+            .hint("homing config set dns.listen 127.0.0.1:5354, then: homing restart")
     })
 }
 

@@ -78,6 +78,6 @@ pub(crate) async fn gateway(session: &Session) -> Result<ServedGateway, ApiError
     session.client()?.info().await?.gateway.ok_or_else(|| {
         ApiError::new(Code::NotFound, "this daemon's gateway is not running")
             .why("gateway.enabled is false, or its port is unavailable; see homing info")
-            .hint("homing config set gateway.enabled true, then: homing down, then homing up with the flags you started it with")
+            .hint("homing config set gateway.enabled true, then: homing restart")
     })
 }

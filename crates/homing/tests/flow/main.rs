@@ -35,6 +35,6 @@ mod stream_failures;
 mod support;
 mod tampering;
 mod terminal;
-mod trust;
 mod transfers;
+mod trust;
 mod witness;

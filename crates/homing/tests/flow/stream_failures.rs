@@ -66,7 +66,8 @@ fn an_untrusted_certificate_is_not_reported_as_a_server_that_is_down() {
 #[test]
 fn a_missing_service_is_reported_with_those_the_peer_may_see() {
     let (a, b, _relay, _) = pair();
-    b.json(&["approve", "agent-a", "--allow", "web,once,hidden,typo"]);
+    let grant = ["web", "once", "hidden", "typo"].map(|name| ["--allow", name]).concat();
+    b.json(&[&["approve", "agent-a"], &grant[..]].concat());
     let shown = b.run(&["expose", "9", "--name", "web"]).stdout;
     assert!(shown.contains("homing url agent-b web") && shown.contains("/@agent-b/web/"));
     b.json(&["expose", "9", "--name", "hidden", "--unlisted"]);

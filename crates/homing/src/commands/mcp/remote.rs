@@ -59,7 +59,7 @@ impl Remote {
     pub(super) fn retries(&self, error: &ApiError) -> bool {
         let transient = match error.code {
             Code::PeerOffline | Code::NoRoute | Code::RelayUnavailable => true,
-            Code::StreamBroken | Code::Timeout => true,
+            Code::StreamBroken | Code::TargetDown | Code::Timeout => true,
             // A daemon that was running earlier is probably restarting.
             Code::DaemonNotRunning => self.has_connected.load(Ordering::Relaxed),
             _ => false,
