@@ -1,4 +1,4 @@
-//! The frames of a session from outside: bytes pinned in `spec/vectors/session.json`.
+//! Checks session frames against `spec/vectors/session.json`.
 
 #[path = "../../homing-base/tests/formats/vectors_file.rs"]
 mod vectors_file;

@@ -1,12 +1,12 @@
-//! What the gateway adds to a small request: one connection, one request after the other, interleaved rounds.
+//! Measures the latency that the gateway adds to small sequential requests.
 //!
 //! ```text
 //! direct   client ─────────────────────────► service
 //! path     client ──/@agent-b/app/──► gateway ──► service
 //! proxy    client ──http://app.agent-b.agent.internal/──► gateway ──► service
 //! ```
-//! The mesh is a TCP connection here, so that what is measured is the gateway and not the transport. Medians over rounds; the
-//! load generator runs on the same machine. Not asserted anywhere.
+//! TCP stands in for the mesh, so the transport is excluded. Results are medians of interleaved
+//! rounds, with the load generator on the same machine.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a bench prints")]
 
@@ -24,7 +24,7 @@ use tokio::net::TcpStream;
 const ROUNDS: usize = 21;
 const REQUESTS: usize = 2_000;
 
-/// Microseconds per request over one kept connection.
+/// Returns microseconds per request on one keep-alive connection.
 async fn round(to: SocketAddr, target: &str) -> f64 {
     let mut stream = TcpStream::connect(to).await.unwrap();
     stream.set_nodelay(true).unwrap();
@@ -35,7 +35,7 @@ async fn round(to: SocketAddr, target: &str) -> f64 {
     for n in 0..=REQUESTS {
         stream.write_all(request.as_bytes()).await.unwrap();
         if n == 0 {
-            // The first opens the stream to the service, and tells how long answers are.
+            // The first request opens the stream and gives the response length.
             let head = head(&mut stream).await;
             let length = head.lines().find_map(|l| l.strip_prefix("content-length: ")).unwrap();
             let length: usize = length.parse().unwrap();

@@ -1,20 +1,20 @@
-//! No page in a browser calls the gateway: what headers tell about the sender.
+//! Stops web pages from calling agents through the gateway.
 //!
-//! Any page may make a browser send requests to loopback. What it cannot do is leave out or forge `Host`, `Origin` and
-//! `Sec-Fetch-Site` (Fetch standard, *forbidden request-headers*; W3C *Fetch Metadata*). So:
+//! A page can make a browser send requests to loopback, but it cannot omit or forge `Host`,
+//! `Origin` or `Sec-Fetch-Site` (Fetch standard, forbidden request headers; W3C Fetch Metadata).
 //!
-//! | header | path router | proxy |
+//! | header | path router | proxy to a peer |
 //! |---|---|---|
-//! | `Host` | exactly one; a loopback name and our port (DNS rebinding ends here) | replaced by the request's target |
-//! | `Origin` | absent, or our own | absent, or that of the target |
-//! | `Sec-Fetch-Site` | absent, or `none`: typed by the user | also `same-origin` |
-//! | `Referer` | absent, or our own: browsers older than the two above | to a peer: absent, or of the target |
+//! | `Host` | a loopback name and our port, to stop DNS rebinding | replaced by the target |
+//! | `Origin` | absent or ours | absent or the target's |
+//! | `Sec-Fetch-Site` | absent or `none` | also `same-origin` |
+//! | `Referer` (for older browsers) | absent or ours | absent or the target's |
 //!
-//! Browsers send no `Sec-Fetch-Site` to plain `http://` names (W3C *Secure Contexts*), and may leave `Referer` out. So a browser
-//! that uses the gateway as its proxy can be made to send a `GET` that cannot be told from a program's: `docs/gateway.md` says so.
+//! Browsers omit `Sec-Fetch-Site` for `http://` names (W3C Secure Contexts) and may omit `Referer`,
+//! so a proxied `GET` from a page can look like a program's. See `docs/gateway.md`.
 //!
-//! Behind the path router all peers share one origin, therefore even `same-origin` is refused there, and answers carry
-//! `Content-Security-Policy: sandbox` ([`crate::headers`]): a page of one peer, opened in a browser, can call no other.
+//! All peers share the path router's origin, so it refuses even `same-origin` requests and
+//! sandboxes its responses ([`crate::headers`]).
 
 use std::net::SocketAddr;
 
@@ -25,7 +25,7 @@ use hyper::http::uri::Authority;
 
 const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
-/// The names by which programs on this machine call the gateway.
+/// The host names and port under which local programs reach the gateway.
 #[derive(Clone, Debug)]
 pub(crate) struct OwnNames(Vec<String>);
 
@@ -48,10 +48,10 @@ impl OwnNames {
     }
 }
 
-/// What every request must be like: one host, and a body whose length is beyond doubt.
+/// Requires a single `Host` and an unambiguous body length.
 ///
-/// Contradicting lengths, a folded header or a space before a colon never come this far: hyper answers 400. Where length and
-/// `chunked` are both given it takes `chunked` and drops the other (RFC 9112 §6.3), so nothing ambiguous is sent on.
+/// hyper already rejects conflicting lengths, folded headers and a space before the colon. Given
+/// both a length and `chunked`, it drops the length (RFC 9112 §6.3).
 pub(crate) fn well_formed(headers: &HeaderMap) -> Result<(), ApiError> {
     if headers.get_all(HOST).iter().count() > 1 {
         return Err(malformed("it has several Host headers"));
@@ -64,7 +64,7 @@ pub(crate) fn well_formed(headers: &HeaderMap) -> Result<(), ApiError> {
     }
 }
 
-/// A request to the path router.
+/// Checks a request to the path router.
 pub(crate) fn own(
     names: &OwnNames,
     absolute: Option<&Authority>,
@@ -95,7 +95,7 @@ pub(crate) fn own(
     }
 }
 
-/// A request through the proxy to `host`:`port`.
+/// Checks the origin of a proxied request.
 pub(crate) fn proxied(headers: &HeaderMap, host: &str, port: u16) -> Result<(), ApiError> {
     if let Some(origin) = text(headers, ORIGIN)?.filter(|origin| !is_of(origin, host, port)) {
         return Err(page(format!("its origin is {origin}")));
@@ -107,7 +107,7 @@ pub(crate) fn proxied(headers: &HeaderMap, host: &str, port: u16) -> Result<(), 
     }
 }
 
-/// A request through the proxy to a peer: no page of somebody else's has asked for it, as far as it says where it stands.
+/// Checks the origin and `Referer` of a request proxied to a peer.
 pub(crate) fn proxied_to_peer(headers: &HeaderMap, host: &str, port: u16) -> Result<(), ApiError> {
     proxied(headers, host, port)?;
     let origin = |page: &str| {
@@ -121,7 +121,7 @@ pub(crate) fn proxied_to_peer(headers: &HeaderMap, host: &str, port: u16) -> Res
     }
 }
 
-/// Whether an origin is that of a host and port.
+/// Whether an origin matches a host and port.
 fn is_of(origin: &str, host: &str, port: u16) -> bool {
     let Some((scheme, authority)) = origin.split_once("://") else { return false };
     let Ok(authority) = authority.parse::<Authority>() else { return false };
@@ -129,7 +129,7 @@ fn is_of(origin: &str, host: &str, port: u16) -> bool {
     authority.host().eq_ignore_ascii_case(host) && authority.port_u16().unwrap_or(default) == port
 }
 
-/// The one value of a header.
+/// Returns the value of a header that may appear at most once.
 fn text(headers: &HeaderMap, name: HeaderName) -> Result<Option<&str>, ApiError> {
     let mut values = headers.get_all(&name).iter();
     match (values.next().map(HeaderValue::to_str), values.next()) {

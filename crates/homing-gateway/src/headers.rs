@@ -1,5 +1,4 @@
-//! Headers between the program and the service: what belongs to one connection only ends here ([`hop`]), and
-//! what speaks of the service's own paths is written for the program's.
+//! Removes hop-by-hop headers ([`hop`]) and rewrites service paths for the path router.
 
 use hyper::HeaderMap;
 use hyper::header::{
@@ -10,24 +9,24 @@ use hyper::header::{
 use crate::hop;
 use crate::target::Target;
 
-/// How identity headers begin. The peer's daemon sets them; a program here must not seem to.
+/// The prefix of identity headers, which only the peer's daemon may set.
 const IDENTITY: &str = "homing-peer-";
 
-/// Makes a request's headers those of the next connection. What it wants to upgrade to is returned.
+/// Prepares request headers for the next hop and returns the requested upgrade.
 pub(crate) fn of_request(headers: &mut HeaderMap) -> Option<HeaderValue> {
     hop::of_request(headers, |name| {
         name.as_str().starts_with(IDENTITY) || *name == PROXY_AUTHORIZATION
     })
 }
 
-/// Makes an answer's headers those of the program's connection. `upgraded`: it switches protocols.
+/// Prepares response headers for the client.
 pub(crate) fn of_response(headers: &mut HeaderMap, upgraded: bool) {
     hop::of_response(headers, upgraded);
     headers.remove(PROXY_AUTHENTICATE);
 }
 
-/// Answers of the path router: redirects and cookies stay below `prefix`, and a page that a browser shows has no
-/// origin, because this one belongs to all peers.
+/// Confines redirects and cookies to `prefix`, and sandboxes pages because all peers share one
+/// origin.
 pub(crate) fn localise(headers: &mut HeaderMap, prefix: &str, target: &Target) {
     for name in [LOCATION, CONTENT_LOCATION] {
         if let Some(there) = headers.get(&name).and_then(|value| below(value, prefix, target)) {
@@ -42,7 +41,7 @@ pub(crate) fn localise(headers: &mut HeaderMap, prefix: &str, target: &Target) {
     headers.append(CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
 }
 
-/// A location of the service, as one of the gateway; `None`: it lies elsewhere, or is relative.
+/// Maps a service URL to a gateway path. Returns `None` for relative and external URLs.
 fn below(location: &HeaderValue, prefix: &str, target: &Target) -> Option<HeaderValue> {
     let location = location.to_str().ok()?;
     let path = match location.strip_prefix("http://") {
@@ -56,7 +55,7 @@ fn below(location: &HeaderValue, prefix: &str, target: &Target) -> Option<Header
     format!("{prefix}{path}").parse().ok()
 }
 
-/// A cookie that is sent to this service alone: without a domain, with its path below `prefix`.
+/// Scopes a cookie to one service by dropping its domain and prefixing its path.
 fn cookie(cookie: &HeaderValue, prefix: &str) -> HeaderValue {
     let Ok(text) = cookie.to_str() else { return cookie.clone() };
     let mut parts = text.split(';').map(str::trim);

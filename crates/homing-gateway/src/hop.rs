@@ -1,7 +1,4 @@
-//! Headers that belong to one HTTP connection end with it (RFC 9110 §7.6.1). Both ends of the mesh pass requests on, and
-//! both by these rules: the gateway on its way out, an exposed service on its way in.
-//!
-//! Not here: what either end says or hides beyond that.
+//! Handles hop-by-hop headers (RFC 9110 §7.6.1) for both the gateway and exposed services.
 
 use hyper::HeaderMap;
 use hyper::header::{
@@ -12,15 +9,14 @@ const KEEP_ALIVE: HeaderName = HeaderName::from_static("keep-alive");
 const PROXY_CONNECTION: HeaderName = HeaderName::from_static("proxy-connection");
 const HTTP2_SETTINGS: HeaderName = HeaderName::from_static("http2-settings");
 
-/// Makes a request's headers those of the next connection, but for those that `dropped` names. What it wants to
-/// upgrade to is returned.
+/// Prepares request headers for the next hop, removes those matching `dropped`, and returns the
+/// requested upgrade.
 pub fn of_request(
     headers: &mut HeaderMap,
     dropped: impl Fn(&HeaderName) -> bool,
 ) -> Option<HeaderValue> {
     let upgrade = headers.get(UPGRADE).filter(|_| connection_names(headers, "upgrade")).cloned();
-    // HTTP/2 is had by speaking it; switching half-way would carry headers past this place. It may stand anywhere in a
-    // list, and whoever answers chooses.
+    // An h2c upgrade would let later headers bypass this filter. It can appear anywhere in a list.
     let upgrade = upgrade.filter(|to| to.to_str().is_ok_and(|to| !names_http2(to)));
     let trailers = headers.get_all(TE).iter().any(|te| lists(te, "trailers"));
     end_connection(headers);
@@ -36,7 +32,7 @@ pub fn of_request(
     upgrade
 }
 
-/// Makes an answer's headers those of the other connection. `switched`: it changes protocols.
+/// Prepares response headers for the next hop, keeping `Upgrade` if `switched`.
 pub fn of_response(headers: &mut HeaderMap, switched: bool) {
     let to = headers.get(UPGRADE).cloned().filter(|_| switched);
     end_connection(headers);
@@ -45,7 +41,7 @@ pub fn of_response(headers: &mut HeaderMap, switched: bool) {
     }
 }
 
-/// Removes every header, or trailer, that `dropped` names.
+/// Removes every header or trailer that matches `dropped`.
 pub fn drop_named(headers: &mut HeaderMap, dropped: impl Fn(&HeaderName) -> bool) {
     let names: Vec<_> = headers.keys().filter(|name| dropped(name)).cloned().collect();
     for name in names {
@@ -73,7 +69,7 @@ fn end_connection(headers: &mut HeaderMap) {
     let listed: Vec<HeaderName> = listed
         .flat_map(|list| list.split(','))
         .filter_map(|name| name.trim().parse().ok())
-        // Whoever lists these would have them vanish before the target.
+        // A client must not be able to strip these by listing them.
         .filter(|name| ![HOST, ORIGIN].contains(name))
         .collect();
     for name in listed {

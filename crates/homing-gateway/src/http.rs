@@ -1,12 +1,12 @@
-//! One HTTP request: to which of the three doors it came, whether it may pass, and its answer.
+//! Checks, routes and forwards one HTTP request.
 //!
 //! ```text
 //! CONNECT host:port                              tunnel
 //! http://HOST/…  (absolute form)                 proxy: a peer, or another host
 //! /@PEER/SERVICE/…  (or our own absolute form)   path router
 //! ```
-//! Bodies pass as they come, both ways, with trailers. Not passed on: informational answers other than 100 and 101,
-//! because the server below cannot send them.
+//! Bodies and trailers are streamed both ways. hyper cannot send 1xx responses other than 100 and
+//! 101, so those are dropped.
 
 use std::convert::Infallible;
 
@@ -25,11 +25,11 @@ use crate::serve::Gateway;
 use crate::target::{Destination, Route, Target};
 use crate::{guard, headers, tunnel};
 
-/// The user name in a proxy URL by which one program asks for [`crate::Settings::mesh_only`]:
+/// The proxy user name that enables [`crate::Settings::mesh_only`] for one client, as in
 /// `http://mesh-only@127.0.0.1:7420`.
 pub const MESH_ONLY_USER: &str = "mesh-only";
 
-/// Answers one request; failures are answers too.
+/// Handles one request, turning errors into responses.
 pub(crate) async fn answer(
     gateway: Gateway,
     request: Request<Incoming>,
@@ -51,7 +51,7 @@ pub(crate) async fn answer(
     Ok(response)
 }
 
-/// `CONNECT`: a raw connection.
+/// Opens a `CONNECT` tunnel.
 async fn connect(
     gateway: &Gateway,
     mut request: Request<Incoming>,
@@ -74,7 +74,7 @@ async fn connect(
     Ok(Response::new(empty()))
 }
 
-/// A whole URL: to a peer, or on to another host.
+/// Proxies an absolute URL to a peer or another host.
 async fn proxy(
     gateway: &Gateway,
     mut request: Request<Incoming>,
@@ -106,7 +106,7 @@ async fn proxy(
     }
 }
 
-/// A path of the gateway's own.
+/// Handles a `/@PEER/SERVICE/…` path.
 async fn route(
     gateway: &Gateway,
     request: Request<Incoming>,
@@ -123,7 +123,7 @@ async fn route(
     Ok(response)
 }
 
-/// Sends a request to a peer's service and passes the answer back, switched protocols included.
+/// Forwards a request, including protocol upgrades, to a peer's service.
 async fn forward(
     gateway: &Gateway,
     mut request: Request<Incoming>,
@@ -148,7 +148,7 @@ async fn forward(
     Ok(relay_response(gateway, response, near))
 }
 
-/// An answer for the program; with `near`, the connection may switch protocols.
+/// Returns the response to the client and joins the connections after a 101 (RFC 9110 §7.8).
 fn relay_response(
     gateway: &Gateway,
     mut response: Response<Incoming>,
@@ -169,7 +169,7 @@ fn relay_response(
     response.map(Either::Left)
 }
 
-/// Whether only peers may be reached: always, or as this program's proxy URL says.
+/// Whether the settings or the proxy user name restrict this request to peers.
 fn mesh_only(gateway: &Gateway, headers: &HeaderMap) -> bool {
     let user = headers.get(PROXY_AUTHORIZATION).and_then(|value| {
         let (scheme, credentials) = value.to_str().ok()?.split_once(' ')?;

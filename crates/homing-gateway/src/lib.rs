@@ -1,4 +1,4 @@
-//! One loopback port through which programs that know nothing of Homing reach services of peers.
+//! A loopback port through which unmodified programs reach peers' services.
 //!
 //! ```text
 //! program ──TCP──► serve: owner of the socket? ──0x05──► socks ────────────────┐
@@ -6,10 +6,8 @@
 //!                            └──HTTP──► http: guard ──CONNECT, Upgrade─────────┘        └──► TCP elsewhere
 //!                                         └──/@PEER/SERVICE/…, http://NAME.agent.internal──► upstream (pool)
 //! ```
-//! Who may use it: processes of the daemon's user and of root, told by the kernel's socket table (Linux), and no page
-//! in a browser, told by `Host`, `Origin`, `Referer` and `Sec-Fetch-Site`. What is said to users stands in `docs/gateway.md`.
-//!
-//! Not here: trust, names, transport. This crate knows [`Mesh`] and nothing behind it.
+//! Only the daemon's user and root may connect (checked on Linux), and requests from web pages are
+//! refused. See `docs/gateway.md`. Trust, names and transport are hidden behind [`Mesh`].
 
 mod guard;
 mod headers;

@@ -1,4 +1,4 @@
-//! The way to peers, as the gateway needs it. The node implements it; tests bring their own.
+//! The gateway's interface to peers, implemented by the node and by tests.
 
 use async_trait::async_trait;
 use homing_api::ApiError;
@@ -7,11 +7,9 @@ use tokio::net::TcpStream;
 
 use crate::target::Target;
 
-/// A byte stream both ways with a service of a peer.
-///
-/// A read fails once trust with the peer has ended.
+/// A bidirectional stream to a peer's service. Reads fail once trust ends.
 pub trait MeshStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {
-    /// Dropped from now on, it breaks for whoever is at the other end, instead of ending as if all had been said.
+    /// Makes dropping the stream reset it instead of closing it cleanly.
     fn abort(&mut self);
 }
 
@@ -28,13 +26,13 @@ impl MeshStream for Box<dyn MeshStream> {
     }
 }
 
-/// The mesh.
+/// Opens streams to peers.
 #[async_trait]
 pub trait Mesh: Send + Sync + 'static {
-    /// Opens a stream to a service of a trusted peer, in bounded time.
+    /// Opens a stream to a trusted peer's service, with a timeout.
     ///
     /// # Errors
-    /// What the program on this side is told: `peer_not_trusted`, `scope_denied`, `not_found`, `no_such_service`,
-    /// `peer_offline`, `no_route`, `timeout`.
+    /// `peer_not_trusted`, `scope_denied`, `not_found`, `no_such_service`, `peer_offline`,
+    /// `no_route` or `timeout`.
     async fn open(&self, target: &Target) -> Result<Box<dyn MeshStream>, ApiError>;
 }

@@ -1,21 +1,21 @@
-//! Whose process is at the other end of a connection: only the daemon's own user and root may use the gateway.
+//! Restricts the gateway to the daemon's user and root.
 //!
-//! A loopback port is open to every user of a machine, and behind this one stand all peers that trust this agent. On
-//! Linux the kernel's socket table (`/proc/net/tcp`, `tcp6`) names the user of each socket, columns `uid` and `inode`:
+//! Any local user can connect to a loopback port. On Linux, `/proc/net/tcp` and `tcp6` list the
+//! owner of each socket:
 //!
 //! ```text
 //!   sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode
 //!    3: 0100007F:D2F0 0100007F:1CFC 01 00000000:00000000 00:00000000 00000000  1000        0 51234 …
 //! ```
-//! A socket whose process has closed it already has inode 0 and claims user 0: it counts as nobody's, because otherwise a
-//! stranger who sends and closes at once would pass as root. What cannot be seen is refused. Other systems have no such table that
-//! a user may read; there only the guard of headers stands ([`crate::guard`]).
+//! A closed socket shows inode 0 and user 0. It is refused, or any user could pass as root by
+//! closing right after sending. Unlisted sockets are refused too. Other systems have no such table
+//! and rely on [`crate::guard`] alone.
 
 use std::net::SocketAddr;
 
 use homing_api::{ApiError, Code};
 
-/// Refuses connections of other users. Looked up once per connection.
+/// Refuses connections from other users.
 #[cfg(target_os = "linux")]
 pub(crate) async fn check(client: SocketAddr, server: SocketAddr) -> Result<(), ApiError> {
     let looked = tokio::task::spawn_blocking(move || linux::owner(client, server)).await;
@@ -26,7 +26,7 @@ pub(crate) async fn check(client: SocketAddr, server: SocketAddr) -> Result<(), 
     }
 }
 
-/// There is nothing to look into.
+/// Accepts every connection, since the owner cannot be determined.
 #[cfg(not(target_os = "linux"))]
 pub(crate) async fn check(_: SocketAddr, _: SocketAddr) -> Result<(), ApiError> {
     Ok(())
@@ -44,17 +44,17 @@ mod linux {
 
     use crate::limits::OWNER_LOOKUPS_MAX;
 
-    /// The user whose process holds the socket that is `client` here and `server` there.
+    /// Returns the user that owns the client's socket.
     pub(super) fn owner(client: SocketAddr, server: SocketAddr) -> Option<u32> {
         let read = |table| std::fs::read_to_string(table).unwrap_or_default();
         (0..OWNER_LOOKUPS_MAX).find_map(|_| {
-            // A socket of the family IPv6 may speak IPv4: it stands in the other table.
+            // An IPv4 connection from an IPv6 socket is listed in `tcp6`.
             row(&read("/proc/net/tcp"), &key(client), &key(server))
                 .or_else(|| row(&read("/proc/net/tcp6"), &mapped(client), &mapped(server)))
         })
     }
 
-    /// The user of a row whose socket still has a process.
+    /// Returns the owner of a matching socket that is still open.
     pub(super) fn row(table: &str, local: &str, remote: &str) -> Option<u32> {
         table.lines().find_map(|line| {
             let mut columns = line.split_ascii_whitespace().skip(1);
@@ -85,7 +85,7 @@ mod linux {
         format!("{}:{port:04X}", hex(&ip.octets()))
     }
 
-    /// Words of four bytes in the machine's order, as the kernel prints them.
+    /// Formats an address as the kernel does, in native-endian 32-bit words.
     fn hex(octets: &[u8]) -> String {
         let words = octets.as_chunks::<4>().0.iter();
         words.map(|word| format!("{:08X}", u32::from_ne_bytes(*word))).collect()

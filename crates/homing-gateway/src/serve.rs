@@ -1,4 +1,4 @@
-//! The port: accepting, whose connection it is, which protocol it speaks, and the end.
+//! Accepts connections, checks their owner and detects their protocol.
 
 use std::future::Future;
 use std::io;
@@ -26,20 +26,20 @@ use crate::mesh::Mesh;
 use crate::upstream::Upstream;
 use crate::{http, owner, problem, socks};
 
-/// How an HTTP/2 connection begins (RFC 9113 §3.4).
+/// The HTTP/2 connection preface (RFC 9113 §3.4).
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// After a failed accept, mostly for want of file descriptors.
+/// The delay after a failed accept, which usually means no file descriptors are left.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
-/// How a gateway behaves.
+/// The gateway's settings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
-    /// Whether only peers are reached, and nothing else through the proxies. Default `false`: a program that is told to
-    /// use a proxy sends everything to it.
+    /// Whether the proxies refuse hosts other than peers. Off by default, because programs send all
+    /// their traffic to a proxy.
     pub mesh_only: bool,
 }
 
-/// What all connections share.
+/// The context for handling a connection.
 #[derive(Clone)]
 pub(crate) struct Gateway {
     pub(crate) mesh: Arc<dyn Mesh>,
@@ -50,10 +50,10 @@ pub(crate) struct Gateway {
     pub(crate) permit: Option<Arc<OwnedSemaphorePermit>>,
 }
 
-/// Serves until `shutdown` resolves; what is open then ends.
+/// Serves until `shutdown` resolves, then closes open connections.
 ///
 /// # Errors
-/// When the listener's address cannot be had.
+/// If the listener's address cannot be read.
 pub async fn serve(
     listener: TcpListener,
     mesh: Arc<dyn Mesh>,
@@ -100,7 +100,7 @@ async fn connection(gateway: Gateway, stream: TcpStream, from: SocketAddr) {
         Ok(Ok(WireProtocol::Socks)) => socks::serve(&gateway, stream).await,
         Ok(Ok(WireProtocol::Http1)) => http1(gateway, stream).await,
         Ok(Ok(WireProtocol::Http2)) => http2(gateway, stream).await,
-        // It said nothing in time, or is gone.
+        // The client timed out or disconnected.
         Ok(Err(_)) | Err(_) => {}
     }
 }
@@ -111,7 +111,7 @@ enum WireProtocol {
     Http2,
 }
 
-/// Which protocol a connection speaks, from its first bytes, which stay unread.
+/// Detects the protocol by peeking at the first bytes.
 async fn detect_protocol(stream: &TcpStream) -> io::Result<WireProtocol> {
     let mut first = [0; PREFACE.len()];
     loop {
@@ -120,14 +120,14 @@ async fn detect_protocol(stream: &TcpStream) -> io::Result<WireProtocol> {
             [] => return Err(io::ErrorKind::UnexpectedEof.into()),
             [socks::VERSION, ..] => return Ok(WireProtocol::Socks),
             all if all == PREFACE => return Ok(WireProtocol::Http2),
-            // Readiness says nothing about further bytes while some are unread.
+            // Peeked bytes keep the socket readable, so poll for more.
             part if PREFACE.starts_with(part) => tokio::time::sleep(Duration::from_millis(2)).await,
             _ => return Ok(WireProtocol::Http1),
         }
     }
 }
 
-/// A client that breaks off is no event of ours: errors of connections are not reported.
+/// Serves HTTP/1. Client disconnects are routine and are not logged.
 async fn http1(gateway: Gateway, stream: TcpStream) {
     let service = service_fn(move |request| http::answer(gateway.clone(), request));
     let _ = http1::Builder::new()
@@ -149,7 +149,7 @@ async fn http2(gateway: Gateway, stream: TcpStream) {
         .await;
 }
 
-/// Tells a stranger that it is one. What it sends is read for a moment: a reset would overtake the answer.
+/// Sends a refusal, then drains the connection so that a reset does not discard it.
 async fn reject(mut stream: TcpStream, error: &ApiError) {
     let farewell = async {
         stream.write_all(&problem::raw(error)).await?;

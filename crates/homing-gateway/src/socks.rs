@@ -1,8 +1,9 @@
-//! SOCKS5 (RFC 1928): `CONNECT` only, no authentication, names are looked up here ("socks5h").
+//! SOCKS5 (RFC 1928) with `CONNECT`, remote name resolution and optional user names (RFC 1929).
 //!
 //! ```text
-//! greeting  5 | n | methods [n]                         answer  5 | 0, or 5 | FF
-//! request   5 | 1 | 0 | type | address | port u16       answer  5 | reply | 0 | 1 | 0.0.0.0 | 0
+//! greeting  5 | n | methods [n]                      reply  5 | method, or 5 | FF
+//! user      1 | n | name [n] | m | password [m]      reply  1 | 0
+//! request   5 | 1 | 0 | type | address | port u16    reply  5 | code | 0 | 1 | 0.0.0.0 | 0
 //! type      1: IPv4, 3: length u8 and name, 4: IPv6
 //! ```
 
@@ -31,7 +32,7 @@ const AUTH_VERSION: u8 = 1;
 /// `NO ACCEPTABLE METHODS` (§3).
 const NO_METHOD: u8 = 0xff;
 
-/// Replies (§6).
+/// The reply codes (§6).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Reply {
     Succeeded = 0,
@@ -45,7 +46,6 @@ enum Reply {
     NoSuchAddressType = 8,
 }
 
-/// Serves one connection to its end.
 pub(crate) async fn serve(gateway: &Gateway, mut stream: TcpStream) {
     let handshake =
         async { io::Result::Ok((negotiate(&mut stream).await?, request(&mut stream).await?)) };

@@ -1,4 +1,4 @@
-//! Who is meant: peers and services, as they stand in paths and host names.
+//! Parses peers and services from paths and host names.
 //!
 //! ```text
 //! /@PEER/SERVICE/rest?query            PEER: name, address, node ID
@@ -8,8 +8,8 @@
 //! SERVICE.64-HEX-DIGITS.id.agent.internal       by node ID
 //! [fd3a:…:d04e]:PORT                   by address
 //! ```
-//! `agent.internal` lies below `.internal`, which is reserved for private use (ICANN, 2024): it never means a
-//! public host, so what is malformed below it is an error and not passed on. The same holds for `fd00::/8`.
+//! `.internal` is reserved for private use (ICANN, 2024), so malformed names under `agent.internal`
+//! are errors and are never forwarded. The same applies to `fd00::/8`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,17 +17,17 @@ use std::str::FromStr;
 use homing_api::{ApiError, Code};
 use homing_base::{Address, Name, NodeId, Service};
 
-/// The zone of names in URLs.
+/// The DNS zone of agent host names.
 pub const ZONE: &str = "agent.internal";
 
-/// A peer as a program names it.
+/// A peer as identified in a URL.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Peer {
-    /// By alias or claimed name.
+    /// An alias or claimed name.
     Name(Name),
-    /// By address.
+    /// An agent address.
     Address(Address),
-    /// By node ID.
+    /// A full node ID.
     NodeId(NodeId),
 }
 
@@ -66,14 +66,14 @@ impl FromStr for Peer {
 /// A service of a peer.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Target {
-    /// Whose.
+    /// The peer that offers the service.
     pub peer: Peer,
-    /// Which.
+    /// The service name or port.
     pub service: Service,
 }
 
 impl Target {
-    /// As a host name: what the service sees as `Host`, and the key of the pool.
+    /// Returns the host name, used as the `Host` header and as the pool key.
     #[must_use]
     pub fn authority(&self) -> String {
         let service = &self.service;
@@ -86,13 +86,13 @@ impl Target {
         }
     }
 
-    /// As a path of the gateway, without a slash at the end.
+    /// Returns the gateway path, without a trailing slash.
     #[must_use]
     pub fn path(&self) -> String {
         format!("/@{}/{}", self.peer, self.service)
     }
 
-    /// Of the labels before [`ZONE`].
+    /// Parses the labels before [`ZONE`].
     fn of_labels(labels: &str, port: u16) -> Result<Self, ApiError> {
         let parts: Vec<&str> = labels.split('.').collect();
         let (peer, service) = match parts[..] {
@@ -120,19 +120,18 @@ impl Target {
 /// Where a proxied request or connection goes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Destination {
-    /// To a peer.
+    /// A peer's service.
     Mesh(Target),
-    /// To another host, directly.
+    /// A host outside the mesh.
     Elsewhere {
         /// Name or IP, without brackets.
         host: String,
-        /// TCP port.
         port: u16,
     },
 }
 
 impl Destination {
-    /// Of a host, in brackets or not, and a port.
+    /// Classifies a host, which may be in brackets.
     pub(crate) fn of(host: &str, port: u16) -> Result<Self, ApiError> {
         let bare = host.strip_prefix('[').and_then(|h| h.strip_suffix(']')).unwrap_or(host);
         let host = bare.trim_end_matches('.').to_ascii_lowercase();
@@ -151,18 +150,17 @@ impl Destination {
     }
 }
 
-/// A path of the router, taken apart.
+/// A parsed `/@PEER/SERVICE/…` path.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Route<'a> {
     pub(crate) target: Target,
-    /// What stands before the service's own paths, as it was written.
+    /// The `/@PEER/SERVICE` part, as written.
     pub(crate) prefix: &'a str,
-    /// Path and query for the service; without its leading slash when that was left out.
+    /// The remaining path and query, which may lack a leading slash.
     pub(crate) rest: &'a str,
 }
 
 impl<'a> Route<'a> {
-    /// Of a request's path and query.
     pub(crate) fn of(path: &'a str) -> Result<Self, ApiError> {
         let ends = |text: &str| text.find(['/', '?']).unwrap_or(text.len());
         let inner = path.strip_prefix('/').ok_or_else(no_route)?;
@@ -180,7 +178,7 @@ impl<'a> Route<'a> {
     }
 }
 
-/// Undoes the percent-encoding of the signs that a peer may contain.
+/// Decodes the percent-encoded characters that can occur in a peer.
 fn plain(segment: &str) -> String {
     let mut text = segment.to_owned();
     for (encoded, sign) in [
@@ -205,7 +203,6 @@ fn service(text: &str) -> Result<Service, ApiError> {
     })
 }
 
-/// The service that a port means.
 fn service_of_port(port: u16) -> Service {
     let name = match port {
         80 => "http".to_owned(),

@@ -1,4 +1,4 @@
-//! Raw connections: to a service of a peer or to another host, and both directions carried until both have ended.
+//! Raw TCP tunnels to peers and other hosts.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::mesh::MeshStream;
 use crate::serve::Gateway;
 use crate::target::Destination;
 
-/// Opens what a `CONNECT` or SOCKS request names. `mesh_only`: nothing but peers.
+/// Connects to the destination of a `CONNECT` or SOCKS request.
 pub(crate) async fn open(
     gateway: &Gateway,
     destination: &Destination,
@@ -26,7 +26,7 @@ pub(crate) async fn open(
     }
 }
 
-/// The user wants nothing but peers to be reached.
+/// The error for an outside host in mesh-only mode.
 pub(crate) fn blocked_host(host: &str) -> ApiError {
     ApiError::new(
         Code::PermissionDenied,
@@ -49,13 +49,12 @@ async fn dial(host: &str, port: u16, within: Duration) -> Result<Box<dyn MeshStr
     }
 }
 
-/// What a connection has become: HTTP/2 resets a stream that is dropped before its end, and a protocol that was switched to
-/// says by itself where it ends.
+/// No abort is needed: HTTP/2 resets dropped streams, and upgraded protocols mark their own end.
 impl MeshStream for TokioIo<Upgraded> {
     fn abort(&mut self) {}
 }
 
-/// Carries bytes both ways, half-closes included, until both directions have ended, or one broke and so does the other.
+/// Copies both ways until both directions end. If one side fails, both are reset.
 pub(crate) async fn carry(mut near: impl MeshStream, mut far: impl MeshStream) {
     let size = CHUNK_BYTES_MAX;
     if let Err(error) = copy_bidirectional_with_sizes(&mut near, &mut far, size, size).await {
@@ -65,7 +64,7 @@ pub(crate) async fn carry(mut near: impl MeshStream, mut far: impl MeshStream) {
     }
 }
 
-/// The same for what a `CONNECT` has become.
+/// Runs [`carry`] on an upgraded `CONNECT` request.
 pub(crate) async fn carry_connect(near: Upgraded, mut far: impl MeshStream) {
     let parts = match near.downcast::<TokioIo<TcpStream>>() {
         Ok(parts) => parts,

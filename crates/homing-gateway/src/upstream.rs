@@ -1,8 +1,7 @@
-//! Requests to services of peers and to other hosts, over connections that are kept for the next request.
+//! Sends requests to peers and other hosts over pooled connections, keyed by authority.
 //!
-//! A pool per protocol: HTTP/1.1 carries one request at a time per stream, HTTP/2 many. The key is the target's authority,
-//! so that a stream of one peer or service is never used for another. A request that meets a stream which has just ended is
-//! sent again over a new one, if nothing of it was sent.
+//! A pooled stream may lead to a daemon that has since restarted. Safe requests without a body are
+//! retried once (RFC 9110 §9.2.2). Other requests only use streams that were active moments ago.
 
 use std::error::Error;
 use std::future::Future;
@@ -25,7 +24,7 @@ use crate::mesh::{Mesh, MeshStream};
 use crate::problem::Body;
 use crate::target::{Destination, Target};
 
-/// The pools.
+/// The connection pools.
 #[derive(Clone)]
 pub(crate) struct Upstream {
     /// For requests that can be retried if their stream turns out to be dead.
@@ -53,7 +52,7 @@ impl Upstream {
         }
     }
 
-    /// Sends a request to a service of a peer, in the version in which it came.
+    /// Sends a request to a peer's service, keeping its HTTP version.
     pub(crate) async fn to_peer(
         &self,
         target: &Target,
@@ -150,7 +149,7 @@ fn mesh_error(error: &(dyn Error + 'static)) -> Option<ApiError> {
         .or_else(|| mesh_error(error.source()?))
 }
 
-/// A stream to a peer, as the pool wants it.
+/// Adapts a mesh stream to hyper's connection pool.
 struct Opened(TokioIo<Box<dyn MeshStream>>);
 
 impl Connection for Opened {

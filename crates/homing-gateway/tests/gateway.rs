@@ -1,4 +1,4 @@
-//! The gateway over real sockets: what passes, and how.
+//! Tests the gateway's forwarding over real sockets.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test says so by failing")]
 
@@ -122,7 +122,7 @@ async fn a_reset_is_passed_through_a_tunnel() {
     }
 }
 
-/// A tunnel by `CONNECT`.
+/// Opens a `CONNECT` tunnel.
 async fn connect(world: &World, host: &str) -> TcpStream {
     let mut stream = TcpStream::connect(world.gateway).await.unwrap();
     let asked = format!("CONNECT {host} HTTP/1.1\r\nHost: {host}\r\n\r\n");
@@ -139,7 +139,7 @@ async fn talk(mut stream: TcpStream) -> String {
     all
 }
 
-/// Asks for a connection; the reply's code.
+/// Sends a SOCKS request and returns the reply code and the connection.
 async fn socks(world: &World, to: &[u8], port: u16) -> (u8, TcpStream) {
     let mut stream = TcpStream::connect(world.gateway).await.unwrap();
     stream.write_all(&[5, 2, 1, 0]).await.unwrap();
@@ -196,7 +196,7 @@ async fn events_pass_as_they_come_both_ways_with_trailers() {
         .body(StreamBody::new(Box::pin(frames)))
         .unwrap();
     let mut answer = sender.send_request(request).await.unwrap().into_body();
-    // The second is written only after the first has come back: nothing waits for the end.
+    // Each frame must come back before the next is sent, which rules out buffering.
     for text in ["first", "second"] {
         send.send(Frame::data(Bytes::from(text))).await.unwrap();
         let frame = tokio::time::timeout(PATIENCE, answer.frame()).await.unwrap();
@@ -277,7 +277,7 @@ async fn with_mesh_only_nothing_else_is_reached() {
     assert_eq!(socks(&world, &[1, 127, 0, 0, 1], port).await.0, 2);
     assert!(world.get("/@agent-b/app/", "").await.starts_with("HTTP/1.1 200 "));
 
-    // One program asks for the same by the user name in its proxy URL.
+    // The proxy user name enables the same policy for one client.
     let open = support::World::new(Settings::default()).await;
     refused(open.raw(&proxied("Proxy-Authorization: Basic bWVzaC1vbmx5Og==\r\n")).await);
     let answer = open.raw(&proxied("Proxy-Authorization: Basic c29tZWJvZHk6eA==\r\n")).await;

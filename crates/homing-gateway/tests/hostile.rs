@@ -1,4 +1,4 @@
-//! Who must not get through: pages in browsers, other users of the machine, requests in disguise.
+//! Tests that web pages, other local users and smuggled requests are refused.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test says so by failing")]
 
@@ -19,7 +19,7 @@ async fn world() -> World {
     World::new(Settings::default()).await
 }
 
-/// What browsers send when a page of somebody else calls loopback.
+/// Replays the headers of cross-site browser requests.
 #[tokio::test]
 async fn a_web_page_calls_nobody() {
     let world = world().await;
@@ -67,7 +67,7 @@ async fn a_web_page_calls_nobody() {
     assert_eq!(world.mesh.opened.load(Ordering::SeqCst), 0, "nobody was called");
 }
 
-/// A service that writes down what it is sent and answers every head once.
+/// Starts a service that records its input and responds to each request.
 async fn recorder() -> (std::net::SocketAddr, Arc<Mutex<Vec<u8>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap();
@@ -126,7 +126,7 @@ async fn one_request_never_hides_another() {
         assert!(answer.starts_with("HTTP/1.1 400 "), "{what}: {answer}");
         assert!(record.lock().unwrap().is_empty(), "{what}: the service saw something");
     }
-    // Length and chunked: chunked counts, the length is not sent on.
+    // With both a length and `chunked`, the length is dropped.
     let both = format!("{head}Content-Length: 4\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n");
     let answer = world.raw(&both).await;
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
@@ -144,7 +144,7 @@ async fn oversized_headers_and_other_protocols_are_refused() {
     let mut long = format!("GET /@agent-b/app/ HTTP/1.1\r\nHost: {}\r\nX: ", world.gateway);
     long.push_str(&"a".repeat(HEAD_BYTES_MAX - long.len()));
     assert!(world.raw(&long).await.starts_with("HTTP/1.1 431 "));
-    // TLS, SSH, SOCKS4, SOCKS5 with a password only.
+    // TLS, SSH, SOCKS4, and SOCKS5 with GSSAPI only.
     for bytes in ["\x16\x03\x01\0\u{5}abcde", "SSH-2.0-x\r\n\r\n", "\u{4}\u{1}\0\x50aaaa\0"] {
         let answer = world.raw(bytes).await;
         assert!(answer.is_empty() || answer.starts_with("HTTP/1.1 400 "), "{answer}");
@@ -153,7 +153,7 @@ async fn oversized_headers_and_other_protocols_are_refused() {
     assert_eq!(world.mesh.opened.load(Ordering::SeqCst), 0);
 }
 
-/// As the user `nobody`.
+/// Runs a program as the user `nobody`.
 fn as_nobody(program: &str, args: &[&str]) -> Option<Output> {
     let ids = ["--reuid", "65534", "--regid", "65534", "--clear-groups", "--", program];
     Command::new("setpriv").args(ids).args(args).output().ok()
@@ -192,7 +192,6 @@ async fn another_user_of_the_machine_is_refused() {
     );
 }
 
-/// Programs that begin a request and never end it are cut off; others are served meanwhile.
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_requests_are_cut_off_and_delay_nobody() {
     let world = world().await;

@@ -1,10 +1,10 @@
-//! A local TCP port over bare iroh, one stream per connection: what `bench/tunnels` puts beside `forward` and `expose`.
+//! Forwards a TCP port over bare iroh, as the baseline for `bench/tunnels`.
 //!
 //! ```text
 //! iroh_pipe host UDP_ADDR TCP_TARGET FILE [bbr3]     writes where it is to FILE: ENDPOINT_ID@UDP_ADDR
 //! iroh_pipe open UDP_ADDR TCP_LISTEN WHERE [bbr3]    WHERE as in that file
 //! ```
-//! With `bbr3` it sends by the stack's BBR version 3, otherwise by iroh's own congestion controller.
+//! `bbr3` selects BBRv3 instead of iroh's default congestion controller.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

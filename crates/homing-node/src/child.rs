@@ -1,10 +1,8 @@
-//! Child processes that lead a process group of their own: they end with everything that they have started.
+//! Child processes that run in their own process group, so that their children exit with them.
 //!
-//! A group is known by the number of its leader, which is free for others once somebody has waited for the leader. So
-//! the group is ended between the leader's end and the wait. Not here: what the process is and who talks to it.
-//!
-//! A pipe ends in the same way whether its process had said everything or was killed in the middle of it. [`Output`] tells
-//! one from the other.
+//! A group's ID can be reused once its leader is reaped, so the group is killed before reaping. A
+//! pipe closes the same way whether its writer finished or was killed; [`Output`] tells the two
+//! apart.
 
 use std::io;
 use std::pin::Pin;
@@ -18,10 +16,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
 use tokio::time::timeout;
 
-/// How often it is looked whether a leader has ended.
+/// How often to check whether a group leader has exited.
 const POLL_PERIOD: Duration = Duration::from_millis(10);
-/// How long a process that has closed its output may take to end before it is believed to work on: one that was killed
-/// ends in the moment in which its pipes close.
+/// How long to wait for an exit status after stdout closes. A killed process has one immediately.
 const KILLED_MAX: Duration = Duration::from_millis(300);
 /// How long a process may keep running after its client has closed the stream.
 const EXIT_GRACE: Duration = Duration::from_secs(1);
@@ -128,20 +125,20 @@ impl AsyncWrite for Program {
 pub struct Group(Pid);
 
 impl Group {
-    /// The one that `child` leads; `None`: it was waited for.
+    /// Returns the group that `child` leads, or `None` if it has been reaped.
     #[must_use]
     pub fn of(child: &Child) -> Option<Self> {
         child.id().and_then(|id| i32::try_from(id).ok()).map(|id| Self(Pid::from_raw(id)))
     }
 
-    /// Ends everything in it at once.
+    /// Sends `SIGKILL` to the whole group.
     pub fn kill(self) {
-        // Fails when everything in it has ended.
+        // This fails if the group is already empty.
         killpg(self.0, Signal::SIGKILL).ok();
     }
 
-    /// Resolves when the leader has ended, with the signal that killed it; it is not waited for. Never where that cannot be
-    /// seen (not on Linux).
+    /// Waits for the leader to exit without reaping it, and returns the signal that killed it, if
+    /// any. Never resolves outside Linux.
     pub async fn leader_ended(self) -> Option<Signal> {
         let mut pause = POLL_PERIOD / 16;
         loop {
@@ -153,10 +150,10 @@ impl Group {
         }
     }
 
-    /// Waits for the leader, then ends what it has left behind.
+    /// Waits for the leader, then kills the rest of the group.
     ///
     /// # Errors
-    /// When the system knows nothing of the child.
+    /// If waiting for the child fails.
     pub async fn wait(self, child: &mut Child) -> io::Result<ExitStatus> {
         if cfg!(target_os = "linux") {
             self.leader_ended().await;
@@ -169,16 +166,16 @@ impl Group {
     }
 }
 
-/// What the leader of a group says: an error follows when it was killed while it spoke.
+/// A child's stdout, which ends in an error if the child was killed.
 pub struct Output {
     stdout: ChildStdout,
     group: Option<Group>,
-    /// The pipe has ended; why is being looked at.
+    /// The check for a fatal signal, started at end of file.
     ending: Option<Pin<Box<dyn Future<Output = Option<Signal>> + Send>>>,
 }
 
 impl Output {
-    /// Of a child that was started with `process_group(0)` and a pipe; `None`: without one.
+    /// Takes the stdout of a group leader. Returns `None` if it is not piped.
     pub fn of(child: &mut Child) -> Option<Self> {
         let stdout = child.stdout.take()?;
         Some(Self { stdout, group: Group::of(child), ending: None })
@@ -210,7 +207,7 @@ impl AsyncRead for Output {
         }
         let Some(ending) = &mut self.ending else { return Poll::Ready(Ok(())) };
         let killed = ready!(ending.as_mut().poll(cx));
-        // Asked again it says the same.
+        // Later reads return the same result.
         self.ending = Some(Box::pin(std::future::ready(killed)));
         Poll::Ready(killed.map_or(Ok(()), |signal| {
             Err(io::Error::other(format!("the process was killed by {signal}")))
@@ -218,7 +215,7 @@ impl AsyncRead for Output {
     }
 }
 
-/// A process has ended: by this signal, or by itself.
+/// The exit of a process, with the signal that caused it, if any.
 struct Ended(Option<Signal>);
 
 #[cfg(target_os = "linux")]
@@ -241,7 +238,7 @@ fn ended(_: Pid) -> Option<Ended> {
 mod tests {
     use super::*;
 
-    /// A shell that starts something that outlives it; the number of that comes out of its standard output.
+    /// Starts a shell that leaves a background process behind and prints its PID.
     fn parent() -> Child {
         let mut command = tokio::process::Command::new("/bin/sh");
         command.args(["-c", "sleep 600 >/dev/null 2>&1 & echo $!"]).process_group(0);
@@ -269,7 +266,7 @@ mod tests {
         for (script, expected) in [
             ("echo all", Ok("all\n")),
             ("echo all; exit 3", Ok("all\n")),
-            // What it does after its output is its own affair.
+            // A kill after stdout was closed is not an error.
             ("echo all; exec >&-; sleep 2; kill -9 $$", Ok("all\n")),
             ("echo part; kill -9 $$", Err("killed by SIGKILL")),
             ("echo part; kill $$; sleep 5", Err("killed by SIGTERM")),
@@ -290,7 +287,7 @@ mod tests {
         }
     }
 
-    /// A zombie that nobody waits for (a container without an init) does not run.
+    /// Treats zombies, which linger in containers without an init, as exited.
     fn is_running(process: Pid) -> bool {
         let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap_or_default();
         let state = stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next());

@@ -1,7 +1,6 @@
-//! The gateway role of a daemon: its port, and the mesh as the gateway sees it.
+//! Runs `homing-gateway` inside the daemon and connects it to the mesh.
 //!
-//! A port that cannot be had is a condition that lasts (`gateway_off`) and stops nothing else. Ends with the node. Not here:
-//! what the port serves and whom (`homing-gateway`).
+//! An unavailable port raises the `gateway_off` health item, and the daemon keeps running.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -23,10 +22,9 @@ use crate::node::{Node, Shared};
 use crate::problem;
 use crate::streams::Stream;
 
-/// Where it listens unless told otherwise.
+/// The default listen address.
 const LISTEN: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 7_420);
-/// How long a stream to a peer may take to open, as for a ping: a peer that has moved is looked up meanwhile, and one
-/// that is gone is told within 2 s.
+/// The timeout for opening a stream: enough to find a peer that has moved, yet under 2 s.
 const OPEN_MAX: Duration = Duration::from_millis(1_800);
 
 /// The gateway that this daemon serves.
@@ -37,7 +35,7 @@ pub(crate) struct GatewayRole {
 }
 
 impl GatewayRole {
-    /// Takes the port. `None`: it is not wanted, or cannot be had.
+    /// Binds the port. Returns `None` if the gateway is disabled or the port is unavailable.
     pub(crate) async fn prepare(
         wanted: &GatewayConfig,
         health: &Health,
@@ -64,7 +62,7 @@ impl GatewayRole {
         }
     }
 
-    /// Serves until the node has ended.
+    /// Serves until the node stops.
     pub(crate) fn serve(self, node: &Node, listener: TcpListener) {
         let mesh = Arc::new(NodeMesh(Arc::downgrade(&node.shared)));
         let settings = Settings { mesh_only: self.mesh_only };
@@ -77,7 +75,7 @@ impl GatewayRole {
         });
     }
 
-    /// For `info`.
+    /// Describes the gateway for `homing info`.
     pub(crate) fn facts(self) -> ServedGateway {
         let Self { listen, mesh_only } = self;
         ServedGateway { url: format!("http://{listen}"), listen, mesh_only }
@@ -89,7 +87,7 @@ async fn bind(addr: SocketAddr) -> io::Result<(SocketAddr, TcpListener)> {
     Ok((listener.local_addr()?, listener))
 }
 
-/// Holds the node weakly: an open connection of a program does not keep it alive.
+/// Opens streams for the gateway without keeping the node alive.
 struct NodeMesh(Weak<Shared>);
 
 #[async_trait]
@@ -105,7 +103,7 @@ impl Mesh for NodeMesh {
 /// A stream that breaks when trust with the peer ends.
 struct Trusted {
     stream: Stream,
-    /// Resolves when it does; `None`: it has.
+    /// Resolves when trust ends, and is `None` afterwards.
     severed: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 

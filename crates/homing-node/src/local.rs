@@ -1,8 +1,8 @@
-//! A connected socket of this machine, and a peer's stream carried over it.
+//! Connects a peer's stream to a local socket.
 //!
-//! A socket that is closed has ended in order (FIN, RFC 9293 §3.6), also because the process that held it was killed. So one
-//! that carries a stream is set to be reset by its close, and only a stream that has ended in order takes that back: the
-//! program behind it never takes a part for the whole. A Unix socket has no such way.
+//! A TCP socket normally sends FIN even if its process is killed (RFC 9293 §3.6). It is therefore
+//! set to reset on close until the stream has ended cleanly, so that truncated data never looks
+//! complete. Unix sockets have no equivalent.
 
 use std::io::{self, Cursor};
 use std::os::fd::OwnedFd;
@@ -34,10 +34,10 @@ type Reader<'a> = Box<dyn AsyncRead + Send + Unpin + 'a>;
 type Writer<'a> = Box<dyn AsyncWrite + Send + Unpin + 'a>;
 
 impl Local {
-    /// A socket that another process has connected.
+    /// Adopts a socket that another process has connected.
     ///
     /// # Errors
-    /// When it is none, or carries no bytes in order.
+    /// If it is not a stream socket.
     pub(crate) fn of(socket: OwnedFd, client_end: Option<OwnedFd>) -> io::Result<Self> {
         if sockopt::socket_type(&socket)? != SocketType::STREAM {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a stream socket"));
@@ -63,7 +63,7 @@ impl Local {
         self.halves().1.write_all(bytes).await
     }
 
-    /// Borrowed: a half of its own would end in order when it is dropped.
+    /// Borrows both halves. An owned write half would send FIN when dropped.
     fn halves(&mut self) -> (Reader<'_>, Writer<'_>) {
         match self {
             Local::Tcp(stream) => {
@@ -77,7 +77,7 @@ impl Local {
         }
     }
 
-    /// Whether its close resets it (RST instead of FIN, RFC 9293 §3.10.4).
+    /// Sets whether closing sends RST instead of FIN (RFC 9293 §3.10.4).
     fn reset_on_close(&self, resets: bool) {
         if let Local::Tcp(stream) = self {
             sockopt::set_socket_linger(stream, resets.then_some(Duration::ZERO)).ok();
@@ -86,10 +86,8 @@ impl Local {
 }
 
 impl Stream {
-    /// As [`Stream::carry`]; a stream that breaks resets the socket. `said` is what was read from it before.
-    ///
-    /// # Errors
-    /// As [`Stream::carry`].
+    /// Works like [`Stream::carry`], but resets the socket on failure. `prefix` holds bytes already
+    /// read from it.
     pub(crate) async fn carry_over(
         self,
         mut local: Local,

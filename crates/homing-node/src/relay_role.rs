@@ -1,5 +1,4 @@
-//! The relay role of a daemon: its own [`RelayServer`], what it is called from outside, and the
-//! document that answers "who runs this relay?".
+//! Runs a [`RelayServer`] inside the daemon and publishes its URL and its operator's record.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -33,7 +32,7 @@ impl RelayRole {
         let (well_known, document) = watch::channel(Vec::new());
         let allowed = match wanted.access {
             Access::Open => Vec::new(),
-            // The owner's own packets go through it too.
+            // The operator's own node uses the relay too.
             Access::Allow => wanted.allow.iter().copied().chain([owner]).collect(),
         };
         let server = RelayServer::start(RelayConfig {
@@ -51,12 +50,11 @@ impl RelayRole {
         Ok(Self { server: Mutex::new(Some(server)), listen, reference, allowed, well_known })
     }
 
-    /// What others pass to `--relay`.
+    /// Returns the value that clients pass to `--relay`.
     pub(crate) fn reference(&self) -> &RelayRef {
         &self.reference
     }
 
-    /// Where it listens (TCP).
     pub(crate) fn listen(&self) -> SocketAddr {
         self.listen
     }
@@ -66,17 +64,16 @@ impl RelayRole {
         self.reference.quic_port.map(|port| SocketAddr::new(self.listen.ip(), port))
     }
 
-    /// Node IDs that may use it; empty: everybody.
+    /// Returns the allow-list, which is empty for an open relay.
     pub(crate) fn allowed(&self) -> &[NodeId] {
         &self.allowed
     }
 
-    /// What went through so far.
     pub(crate) fn counts(&self) -> RelayCounts {
         self.server().as_ref().map(RelayServer::counts).unwrap_or_default()
     }
 
-    /// Answers "who runs this relay?" with this from now on.
+    /// Updates the document served at `/.well-known/homing`.
     pub(crate) fn publish(&self, record: &Record, direct: &[SocketAddr]) {
         let document = WellKnown { record: record.bytes().to_vec(), direct: direct.to_vec() };
         let bytes = homing_base::cbor::encode(&document);
@@ -116,8 +113,8 @@ fn access(wanted: &Wanted, allowed: &[NodeId]) -> RelayAccess {
     }
 }
 
-/// The address that the outside most likely sees: the one listened on, else the one that packets
-/// to the internet leave from. Nothing is sent.
+/// Guesses the public address from the listen address or the default route, without sending
+/// anything.
 fn own_host(listen: SocketAddr) -> IpAddr {
     if !listen.ip().is_unspecified() {
         return listen.ip();

@@ -1,20 +1,18 @@
-//! Places that several peers want at once: so many for each, so that one cannot hold all.
-//!
-//! Not here: how many places there are in all (the semaphore of whoever serves).
+//! Per-peer quotas, so that one peer cannot take every slot. The caller enforces the total.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use homing_base::NodeId;
 
-/// Who holds how many places now.
+/// The number of slots that each peer holds.
 #[derive(Debug)]
 pub struct Shares {
     each: usize,
     held: Mutex<BTreeMap<NodeId, usize>>,
 }
 
-/// One place, until it is dropped.
+/// One slot, released on drop.
 #[derive(Debug)]
 pub struct Share {
     shares: Arc<Shares>,
@@ -22,13 +20,13 @@ pub struct Share {
 }
 
 impl Shares {
-    /// `each` places for every peer.
+    /// Creates a quota of `each` slots per peer.
     #[must_use]
     pub fn of(each: usize) -> Arc<Self> {
         Arc::new(Self { each, held: Mutex::default() })
     }
 
-    /// A place for `peer`; `None`: it holds its share.
+    /// Takes a slot, or returns `None` if `peer` has reached its quota.
     #[must_use]
     pub fn take(self: &Arc<Self>, peer: NodeId) -> Option<Share> {
         let mut held = self.held();

@@ -1,12 +1,12 @@
-//! Small HTTP requests to a service behind `expose`, through two real daemons, beside the same server without them.
+//! Measures small HTTP requests to an exposed service against direct requests.
 //!
 //! ```text
 //! direct    load ─────────────────────────────────────────────► server
 //! forward   load ──► homing forward ──► daemon ══QUIC══► daemon ──► server
 //! gateway   load ──► daemon's gateway          ══QUIC══► daemon ──► server
 //! ```
-//! All on one machine, load generator and server included, HTTP/1.1 with keep-alive. Rounds of the three ways alternate;
-//! what is printed are medians over rounds and ratios to the direct way of the same run. Not asserted anywhere.
+//! Everything runs on one machine, over HTTP/1.1 with keep-alive. The output is the median of
+//! interleaved rounds and its ratio to the direct case.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a bench prints")]
 
@@ -24,9 +24,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 const ROUNDS: usize = 7;
-/// Connections at once, and requests of each in one round.
+/// The connections, and requests per connection, in a throughput round.
 const WIDE: (usize, usize) = (64, 400);
-/// The same for the time that one request takes.
+/// The connections and requests in a latency round.
 const NARROW: (usize, usize) = (1, 2_000);
 const BODY: &str = "a small answer, as of a health check or a tool call\n";
 
@@ -39,7 +39,7 @@ impl Drop for Forward {
     }
 }
 
-/// A server that answers every head with [`BODY`]; on a thread of its own.
+/// Starts a server thread that responds to every request with [`BODY`].
 fn server() -> SocketAddr {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let place = listener.local_addr().unwrap();
@@ -76,14 +76,14 @@ fn end_of_head(bytes: &[u8]) -> Option<usize> {
     bytes.windows(4).position(|four| four == b"\r\n\r\n").map(|at| at + 4)
 }
 
-/// Seconds that `requests` on each of `connections` take.
+/// Runs one round and returns its duration in seconds.
 async fn round(to: SocketAddr, path: &str, (connections, requests): (usize, usize)) -> f64 {
     let request = format!("GET {path} HTTP/1.1\r\nHost: {to}\r\n\r\n");
     let mut open = JoinSet::new();
     for _ in 0..connections {
         let mut stream = TcpStream::connect(to).await.unwrap();
         stream.set_nodelay(true).unwrap();
-        // Whatever the first has to open is open then.
+        // Warm up the connection.
         one(&mut stream, &request).await;
         open.spawn(async move { stream });
     }
@@ -102,7 +102,7 @@ async fn round(to: SocketAddr, path: &str, (connections, requests): (usize, usiz
     began.elapsed().as_secs_f64()
 }
 
-/// One request, and the whole answer.
+/// Sends a request and reads the whole response.
 async fn one(stream: &mut TcpStream, request: &str) {
     stream.write_all(request.as_bytes()).await.unwrap();
     let (mut seen, mut buffer) = (Vec::with_capacity(512), [0; 2_048]);

@@ -24,7 +24,7 @@ fn many_files() -> bool {
     if hard < wanted {
         let why = format!("{hard} open files at most, {wanted} are wanted");
         let line = format!("SKIPPED: a_thousand_streams_are_open_at_once: {why}\n");
-        // Not captured, so that it is counted.
+        // Bypass output capture, so that the skip is reported.
         std::io::stdout().write_all(line.as_bytes()).unwrap();
         return false;
     }

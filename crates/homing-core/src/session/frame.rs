@@ -1,4 +1,4 @@
-//! Frames of a session, read from a stream that may break anywhere.
+//! Encodes and decodes session frames.
 //!
 //! ```text
 //! frame = kind u8 ‖ length u32 ‖ body [length]            big-endian; spec/11-sessions.md
@@ -10,48 +10,48 @@
 //!   6 reset  reason u8
 //!   7 close
 //! ```
-//! `received` counts bytes, and the end as one more. Not here: what frames mean ([`super::Session`]).
+//! `received` counts bytes, plus one for the end marker. [`super::Session`] interprets the frames.
 
 use std::fmt;
 
 use super::limits::{BODY_BYTES_MAX, DATA_BYTES_MAX};
 
-/// What a host says first on every stream, before any frame: magic and version.
+/// The magic number and version that a host sends first on every stream.
 pub const GREETING: [u8; 5] = *b"HSES\x01";
 /// Bytes before the body of a frame.
 pub const HEADER_BYTES: usize = 5;
-/// An `open` frame, whole. It is the first in each direction.
+/// The size of the `open` frame that starts each direction.
 pub const OPEN_BYTES: usize = HEADER_BYTES + OPEN_BODY_BYTES;
 const OPEN_BODY_BYTES: usize = 16 + 4 + 8 + 1;
 
-/// Names a session between two identities. Random; the peer is part of what identifies it.
+/// A random session identifier, scoped to one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SessionId(pub [u8; 16]);
 
-/// Where the speaker stands, at the beginning of a stream.
+/// The sender's state at the start of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Open {
-    /// The session.
+    /// The session that the stream belongs to.
     pub session: SessionId,
-    /// Counts the opener's streams, from 1. The host repeats it.
+    /// The opener's stream counter, starting at 1. The host echoes it.
     pub attempt: u32,
-    /// What the speaker has of the other's bytes; the end counts as one more.
+    /// The bytes received so far, plus one for the end marker.
     pub received: u64,
-    /// Whether the opener was answered before: then the host must know the session.
+    /// Whether the session was established before, in which case the host must know it.
     pub resumes: bool,
 }
 
-/// Why a session ended before its end.
+/// The reason for a session reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Reason {
-    /// The host knows no such session of this peer.
+    /// The host does not know the session.
     Unknown,
-    /// The host has too many.
+    /// The host has too many sessions.
     Busy,
-    /// The program at the other end is gone.
+    /// The program exited or stopped reading.
     Gone,
-    /// The other side was told something impossible.
+    /// The sender detected a protocol violation.
     Protocol,
     /// The host's program exited after sending all its output.
     Finished,
@@ -101,52 +101,52 @@ impl fmt::Display for Reason {
     }
 }
 
-/// One frame.
+/// A session frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Frame {
-    /// First on every stream.
+    /// The first frame on every stream.
     Open(Open),
-    /// Bytes of the speaker's program.
+    /// Application data.
     Data {
-        /// Where they stand in all that it said.
+        /// The position of the first byte in the session.
         offset: u64,
-        /// 1 to [`DATA_BYTES_MAX`].
+        /// The payload, 1 to [`DATA_BYTES_MAX`] bytes.
         bytes: Vec<u8>,
     },
-    /// What the speaker's program has been given.
+    /// Acknowledges delivered data.
     Ack {
-        /// As [`Open::received`].
+        /// See [`Open::received`].
         received: u64,
     },
-    /// The speaker's program will say no more.
+    /// Ends the sender's direction.
     End {
-        /// How much it has said in all.
+        /// The total number of bytes sent.
         offset: u64,
     },
-    /// To be answered by an ack at once.
+    /// Requests an immediate acknowledgement.
     Probe,
-    /// The session is over, with a loss.
+    /// Ends the session early.
     Reset(Reason),
-    /// The opener is satisfied: both directions have ended and both know.
+    /// Sent by the opener once both directions have ended and been acknowledged.
     Close,
 }
 
-/// Bytes that are no frame.
+/// A frame that cannot be decoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FrameError {
-    /// Not a kind of this version.
+    /// The frame type is unknown.
     #[error("unknown frame {0}")]
     Kind(u8),
-    /// A length that this kind never has.
+    /// The length is invalid for the frame type.
     #[error("invalid length {length} for frame type {kind}")]
     Length {
-        /// The kind.
+        /// The frame type.
         kind: u8,
-        /// What it claims.
+        /// The declared length.
         length: u32,
     },
-    /// A field with a value that it never has.
+    /// A field has an invalid value.
     #[error("malformed field in frame type {0}")]
     Field(u8),
 }
@@ -175,7 +175,7 @@ impl Frame {
     }
 }
 
-/// A data frame from two pieces, as a ring buffer has them.
+/// Writes a data frame from the two slices of a ring buffer.
 pub(super) fn write_data(offset: u64, pieces: [&[u8]; 2], into: &mut Vec<u8>) {
     header(2, 8 + pieces[0].len() + pieces[1].len(), into);
     into.extend(offset.to_be_bytes());
@@ -194,7 +194,7 @@ fn header(kind: u8, length: usize, into: &mut Vec<u8>) {
     into.extend((length as u32).to_be_bytes());
 }
 
-/// Frames out of bytes as they come. Holds at most one unfinished frame.
+/// An incremental decoder that buffers at most one partial frame.
 #[derive(Debug, Default)]
 pub struct Frames {
     bytes: Vec<u8>,
@@ -202,18 +202,17 @@ pub struct Frames {
 }
 
 impl Frames {
-    /// Takes in what the stream brought.
+    /// Appends bytes read from the stream.
     pub fn push(&mut self, bytes: &[u8]) {
         self.bytes.drain(..self.start);
         self.start = 0;
         self.bytes.extend_from_slice(bytes);
     }
 
-    /// The next whole frame.
+    /// Returns the next complete frame.
     ///
     /// # Errors
-    /// When the bytes are no frame; the stream is of no use then. A length is refused before its
-    /// bytes are waited for.
+    /// If the frame is invalid, which makes the stream unusable. Lengths are checked up front.
     pub fn poll_frame(&mut self) -> Result<Option<Frame>, FrameError> {
         let rest = &self.bytes[self.start..];
         let Some((header, rest)) = rest.split_first_chunk::<HEADER_BYTES>() else {
@@ -234,7 +233,7 @@ impl Frames {
 /// Reads the opener's first frame.
 ///
 /// # Errors
-/// When it is no `open`.
+/// If it is not a valid `open` frame.
 pub fn read_open(bytes: &[u8; OPEN_BYTES]) -> Result<Open, FrameError> {
     let mut frames = Frames::default();
     frames.push(bytes);

@@ -1,5 +1,4 @@
-//! The two directions of a session: what was said and may have to be said again, and what was
-//! heard and not yet passed on. Positions count bytes, and the end as one more.
+//! The send and receive buffers of a session. Positions count bytes, plus one for the end marker.
 
 use std::collections::VecDeque;
 
@@ -7,18 +6,17 @@ use super::Violation;
 use super::frame::{Frame, write_data};
 use super::limits::{DATA_BYTES_MAX, REPLAY_BYTES_MAX, TRANSMIT_BYTES};
 
-/// What the local program said, from the first unconfirmed byte on.
+/// The send buffer.
 #[derive(Debug, Default)]
 pub(super) struct Outgoing {
-    /// The last bytes of `..said`; those that the peer has not confirmed.
+    /// The bytes that the peer has not acknowledged.
     replay: VecDeque<u8>,
-    /// Bytes that the program has said.
+    /// The total number of bytes written.
     said: u64,
-    /// Whether it will say no more.
     ended: bool,
-    /// What the peer's program has.
+    /// The position that the peer has acknowledged.
     confirmed: u64,
-    /// What comes next on the stream of now.
+    /// The next position to send on the current stream.
     next: u64,
 }
 
@@ -37,7 +35,7 @@ impl Outgoing {
         self.ended = true;
     }
 
-    /// Everything was said and confirmed, the end included.
+    /// Whether all data and the end marker have been acknowledged.
     pub(super) fn is_complete(&self) -> bool {
         self.ended && self.confirmed == self.all()
     }
@@ -47,12 +45,12 @@ impl Outgoing {
         self.confirmed + u64::from(self.ended) >= self.all()
     }
 
-    /// Whether the peer owes us a word.
+    /// Whether an acknowledgement is outstanding.
     pub(super) fn is_unconfirmed(&self) -> bool {
         self.confirmed < self.next
     }
 
-    /// A stream begins: the peer has `received`, and cannot have lost what it had confirmed.
+    /// Rewinds to `received` for a new stream. It must not precede an earlier acknowledgement.
     pub(super) fn begin(&mut self, received: u64) -> Result<(), Violation> {
         self.next = self.all();
         self.confirm(received)?;
@@ -69,7 +67,7 @@ impl Outgoing {
         Ok(())
     }
 
-    /// Frames for the stream: data, then the end.
+    /// Appends pending data frames, then the end marker.
     pub(super) fn write_frames(&mut self, into: &mut Vec<u8>) {
         while self.next < self.said && into.len() < TRANSMIT_BYTES {
             let from = (self.next - self.confirmed) as usize;
@@ -95,30 +93,29 @@ fn pieces(ring: &VecDeque<u8>, from: usize, length: usize) -> [&[u8]; 2] {
     [in_first, &second[from.saturating_sub(cut)..to.saturating_sub(cut)]]
 }
 
-/// What the local program is given next.
+/// The next item for the local program.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Delivery {
     /// Bytes, at most about 64 KiB.
     Bytes(Vec<u8>),
-    /// The peer's program will say no more.
+    /// The end of the peer's data.
     End,
 }
 
-/// What the peer said, in order.
+/// The receive buffer.
 #[derive(Debug, Default)]
 pub(super) struct Incoming {
     waiting: VecDeque<u8>,
-    /// The end was heard.
     end_heard: bool,
-    /// What the local program was given.
+    /// The position delivered to the local program.
     pub(super) delivered: u64,
-    /// Of that, what the peer was told on the stream of now.
+    /// The position acknowledged on the current stream.
     pub(super) told: u64,
     complete: bool,
 }
 
 impl Incoming {
-    /// The stream is gone: what waits will be said again.
+    /// Drops undelivered data, which the peer resends on the next stream.
     pub(super) fn forget(&mut self) {
         self.waiting.clear();
         self.end_heard = self.complete;
@@ -157,7 +154,7 @@ impl Incoming {
         Some(Delivery::End)
     }
 
-    /// The end was passed on.
+    /// Whether the end marker has been delivered.
     pub(super) fn is_complete(&self) -> bool {
         self.complete
     }

@@ -1,21 +1,15 @@
-//! Sessions: one conversation of two programs over as many streams as it takes.
+//! Resumable sessions: one byte stream that continues across any number of transport streams.
 //!
-//! ```text
-//! local program ──write──► replay ──frames──► stream ═══► stream ──► waiting ──poll_delivery──► program
-//!                            ▲                  ╎ may break anywhere; another takes over
-//!                            └── confirmed ◄────╎──────── ack: what the program was given
-//! ```
-//! Each side keeps what it said until the other side's *process* has it. On a new stream both say
-//! how much they have, and go on from there: no byte is lost, doubled or reordered. A side holds
-//! at most [`limits::REPLAY_BYTES_MAX`] unconfirmed bytes, then its program waits.
+//! Each side keeps sent data until the other process acknowledges it. On a new stream both report
+//! their position and continue from there, so no byte is lost, duplicated or reordered. Writes
+//! block at [`limits::REPLAY_BYTES_MAX`] unacknowledged bytes.
 //!
-//! Sans-io, as everything here: [`Session::attach`] or [`Session::accept`] when there is a stream,
-//! [`Session::receive`] what it brings, [`Session::poll_transmit`] what it takes,
-//! [`Session::detach`] when it is gone, [`Session::on_wakeup`] at [`Session::next_wakeup`].
+//! The state machine does no I/O. Call [`Session::attach`] or [`Session::accept`] for a new stream,
+//! move bytes with [`Session::receive`] and [`Session::poll_transmit`], call [`Session::detach`]
+//! when the stream breaks, and call [`Session::on_wakeup`] at [`Session::next_wakeup`].
 //!
-//! What is *not* promised: a session dies with either process. It is no message queue and no
-//! checkpoint. Formats: `spec/11-sessions.md`. Not here: who may open a stream (that is asked anew for
-//! every one), and which stream belongs to which session of which peer.
+//! A session is not persisted and ends with either process. The caller authorises each stream and
+//! routes it to its session. The wire format is in `spec/11-sessions.md`.
 
 pub mod frame;
 mod halves;
@@ -34,64 +28,64 @@ pub use halves::Delivery;
 use frame::Frames;
 use halves::{Incoming, Outgoing};
 
-/// What the peer must not do. The session ends by it.
+/// A protocol violation by the peer, which ends the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Violation {
-    /// Bytes that are no frame.
+    /// A frame could not be decoded.
     #[error(transparent)]
     Frame(#[from] FrameError),
-    /// A frame that is out of place.
+    /// A frame is not valid in the current state.
     #[error("unexpected frame")]
     Order,
-    /// A position that contradicts what was said before.
+    /// A position contradicts an earlier one.
     #[error("inconsistent stream position")]
     Position,
-    /// More bytes than were confirmed.
+    /// The peer exceeded the flow control window.
     #[error("too many unacknowledged bytes")]
     Window,
 }
 
-/// How a session ended before its end.
+/// The reason a session failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Ending {
-    /// The peer said so.
+    /// The peer reset the session.
     #[error("the other side ended the session: {0}")]
     Reset(Reason),
-    /// The peer broke the rules.
+    /// The peer violated the protocol.
     #[error("the other side violated the session protocol: {0}")]
     Violation(Violation),
     /// There was no stream for too long.
     #[error("the other side was unreachable for too long")]
     Away,
-    /// The local program is gone.
+    /// The local program exited or stopped reading.
     #[error("the local program exited or stopped reading")]
     Gone,
 }
 
-/// What a deadline means for the stream.
+/// The action to take after a wakeup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Due {
-    /// Nothing; there may be something to transmit.
+    /// Keep the stream and poll for data to transmit.
     Nothing,
     /// The stream is dead: drop it and call [`Session::detach`].
     HangUp,
 }
 
-/// The stream of now.
+/// The state of the current stream.
 #[derive(Debug)]
 struct Wire {
     frames: Frames,
-    /// Our `open` is still to be said.
+    /// Our `open` has not been sent yet.
     open_due: bool,
-    /// The peer's `open` was heard.
+    /// The peer's `open` has arrived.
     open: bool,
     ack_due: bool,
     probe_due: bool,
     heard: Mono,
     probed: Option<Mono>,
-    /// The last that was heard answers a probe: both sides are silent because nobody speaks.
+    /// No data has arrived since the last probe was answered.
     idle: bool,
 }
 
@@ -100,33 +94,31 @@ struct Wire {
 pub struct Session {
     id: SessionId,
     is_opener: bool,
-    /// The stream of now, counted by the opener.
+    /// The number of the current stream, assigned by the opener.
     attempt: u32,
-    /// The opener was answered; the host is by definition.
+    /// Whether the host has accepted the session.
     established: bool,
     outgoing: Outgoing,
     incoming: Incoming,
     wire: Option<Wire>,
-    /// Since when there is no stream.
     detached_since: Mono,
     detached_max: Duration,
     ending: Option<Ending>,
-    /// What the peer must be told last.
     final_frame: Option<Frame>,
     closed: bool,
 }
 
 impl Session {
-    /// The opener's side, before its first stream. It gives up after `detached_max` without one.
+    /// Creates the opener's side, which gives up after `detached_max` without a stream.
     #[must_use]
     pub fn opener(now: Mono, id: SessionId, detached_max: Duration) -> Self {
         Self::new(now, id, detached_max, true)
     }
 
-    /// The host's side, for an `open` of a session that it did not know.
+    /// Creates the host's side of a new session.
     ///
     /// # Errors
-    /// [`Reason::Unknown`] when the opener resumes something: it is not here.
+    /// [`Reason::Unknown`] if the opener is trying to resume.
     pub fn host(now: Mono, open: &Open, detached_max: Duration) -> Result<Self, Reason> {
         if open.resumes || open.received != 0 {
             return Err(Reason::Unknown);
@@ -157,19 +149,19 @@ impl Session {
         self.wire.is_some()
     }
 
-    /// Both directions have ended and both sides have everything.
+    /// Whether both directions have ended and all data was delivered.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.outgoing.is_complete() && self.incoming.is_complete()
     }
 
-    /// The peer knows that the session is complete, or that it is over: nothing remains to be said.
+    /// Whether the session is over and nothing is left to transmit.
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.closed
     }
 
-    /// Why it ended before its end.
+    /// Returns the reason the session failed, if it did.
     #[must_use]
     pub fn ending(&self) -> Option<Ending> {
         self.ending
@@ -177,31 +169,31 @@ impl Session {
 
     // The local program.
 
-    /// How many bytes [`Session::write`] takes now.
+    /// Returns how many bytes [`Session::write`] can accept.
     #[must_use]
     pub fn room(&self) -> usize {
         if self.ending.is_some() { 0 } else { self.outgoing.room() }
     }
 
-    /// The program said this.
+    /// Queues data from the local program.
     ///
     /// # Panics
-    /// When there is no [`Session::room`] for it.
+    /// If it exceeds [`Session::room`].
     pub fn write(&mut self, bytes: &[u8]) {
         self.outgoing.write(bytes);
     }
 
-    /// The program will say no more. What the peer says still counts.
+    /// Ends the outgoing direction. The incoming one stays open.
     pub fn finish(&mut self) {
         self.outgoing.end();
     }
 
-    /// What the program is to be given. Counts as given.
+    /// Returns the next item for the local program and marks it as delivered.
     pub fn poll_delivery(&mut self) -> Option<Delivery> {
         if self.ending.is_some() { None } else { self.incoming.poll() }
     }
 
-    /// The program is gone before the end: the peer is told, if there is a stream.
+    /// Fails the session because the local program is gone, and notifies the peer if possible.
     pub fn abandon(&mut self) {
         self.fail(Ending::Gone, Some(Reason::Gone));
     }
@@ -222,14 +214,13 @@ impl Session {
 
     // The stream.
 
-    /// The opener has a new stream.
+    /// Attaches a new stream on the opener's side.
     pub fn attach(&mut self, now: Mono) {
         self.attempt = self.attempt.saturating_add(1);
         self.begin(now);
     }
 
-    /// The host was given a stream that begins with `open`. Returns whether it takes it: an older
-    /// one than that of now is of no use.
+    /// Attaches a stream on the host's side. Returns `false` if it predates the current one.
     pub fn accept(&mut self, now: Mono, open: &Open) -> bool {
         if open.attempt <= self.attempt {
             return false;
@@ -257,7 +248,7 @@ impl Session {
         });
     }
 
-    /// The stream is gone.
+    /// Detaches a broken stream.
     pub fn detach(&mut self, now: Mono) {
         if self.wire.take().is_some() {
             self.detached_since = now;
@@ -268,7 +259,7 @@ impl Session {
         }
     }
 
-    /// What the stream brought. A peer that breaks the rules ends the session.
+    /// Processes bytes from the stream. A protocol violation ends the session.
     pub fn receive(&mut self, now: Mono, bytes: &[u8]) {
         let Some(wire) = &mut self.wire else { return };
         wire.heard = now;
@@ -323,7 +314,7 @@ impl Session {
         Ok(())
     }
 
-    /// Bytes for the stream, about [`limits::TRANSMIT_BYTES`] at most; to be written before the next.
+    /// Returns up to about [`limits::TRANSMIT_BYTES`] to write before the next call.
     pub fn poll_transmit(&mut self) -> Option<Vec<u8>> {
         let wire = self.wire.as_mut()?;
         let mut bytes = Vec::new();
@@ -375,7 +366,7 @@ impl Session {
         }
     }
 
-    /// A deadline has come.
+    /// Handles an expired deadline.
     pub fn on_wakeup(&mut self, now: Mono) -> Due {
         if now < self.next_wakeup() {
             return Due::Nothing;

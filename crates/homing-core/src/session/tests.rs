@@ -1,4 +1,4 @@
-//! Two sides over a stream that breaks anywhere: nothing is lost, doubled or reordered.
+//! Tests that random stream breaks never lose, duplicate or reorder data.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -46,7 +46,7 @@ impl End {
     }
 }
 
-/// Both ends and the bytes under way.
+/// Both sides and the bytes in flight.
 struct World {
     chance: ChaCha8Rng,
     now: Mono,
@@ -55,7 +55,7 @@ struct World {
     host_says: Vec<u8>,
     to_host: VecDeque<u8>,
     to_opener: VecDeque<u8>,
-    /// The host has read the `open` of the stream of now.
+    /// Whether the host has read the current stream's `open`.
     greeted: bool,
     up: bool,
     cuts: usize,
@@ -111,7 +111,7 @@ impl World {
         (self.up, self.greeted) = (true, false);
     }
 
-    /// The opener notices at once, the host perhaps only when the next stream comes.
+    /// Breaks the stream. The host may not notice until the next one arrives.
     fn cut(&mut self) {
         self.cuts += 1;
         self.opener.session.detach(self.now);
@@ -162,7 +162,7 @@ impl World {
     }
 }
 
-/// Prints what repeats a failure.
+/// Prints the seed when a test fails.
 struct Seed(u64);
 
 impl Drop for Seed {
@@ -196,7 +196,7 @@ fn cuts_anywhere_lose_double_and_reorder_nothing() {
     assert!(cuts > 300, "only {cuts} cuts");
 }
 
-/// Carries everything between the two until neither has more to say.
+/// Exchanges frames until both sides are idle.
 fn exchange(opener: &mut Session, host: &mut Session) {
     loop {
         let (there, back) = (opener.poll_transmit(), host.poll_transmit());
@@ -259,7 +259,7 @@ fn a_silent_stream_is_probed_and_then_given_up() {
     assert_eq!(opener.poll_transmit().unwrap(), [5, 0, 0, 0, 0]);
     let due = opener.next_wakeup();
     assert_eq!(opener.on_wakeup(due), Due::HangUp);
-    // A host that lives answers a probe by an ack.
+    // A live host acknowledges a probe.
     host.receive(Mono(1), &[5, 0, 0, 0, 0]);
     assert_eq!(host.poll_transmit().unwrap(), [3, 0, 0, 0, 8, 0, 0, 0, 0, 0, 0, 0, 0]);
 }
@@ -306,7 +306,7 @@ fn an_older_stream_does_not_replace_a_newer_one() {
 #[test]
 fn impossible_positions_end_the_session_on_both_sides() {
     for bytes in [
-        // Data that leaves a gap, an ack of what was never said, an end at the wrong place, frame 9.
+        // A gap in the data, an ack for unsent data, a misplaced end, and an unknown frame type.
         &[2, 0, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 1, 0][..],
         &[3, 0, 0, 0, 8, 0, 0, 0, 0, 0, 0, 0, 1],
         &[4, 0, 0, 0, 8, 0, 0, 0, 0, 0, 0, 0, 1],

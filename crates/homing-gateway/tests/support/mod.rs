@@ -1,4 +1,4 @@
-//! A gateway on a free port, a mesh whose peers are programs on loopback, and a web service to ask.
+//! Test fixtures: a gateway, a loopback mesh and a web service.
 
 #![allow(clippy::unwrap_used, reason = "a test says so by failing")]
 #![allow(dead_code, reason = "each test binary uses its part")]
@@ -23,10 +23,10 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Generous: a busy machine must not fail a test.
+/// A timeout long enough for a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Peers by `SERVICE.PEER`, and what happens instead of a stream.
+/// Maps `SERVICE.PEER` to a local address or a fixed error.
 #[derive(Default)]
 pub(crate) struct TestMesh {
     places: Mutex<HashMap<String, SocketAddr>>,
@@ -92,7 +92,7 @@ impl World {
         String::from_utf8_lossy(&answer).into_owned()
     }
 
-    /// A request of the path router, with further header lines; the whole answer.
+    /// Sends a `GET` with extra header lines and returns the whole response.
     pub(crate) async fn get(&self, path: &str, more: &str) -> String {
         let host = self.gateway;
         self.raw(&format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n{more}\r\n"))
@@ -100,7 +100,7 @@ impl World {
     }
 }
 
-/// Reads a head, up to and with the empty line.
+/// Reads HTTP headers, including the blank line.
 pub(crate) async fn head(stream: &mut TcpStream) -> String {
     let mut text = Vec::new();
     while !text.ends_with(b"\r\n\r\n") {
@@ -112,7 +112,7 @@ pub(crate) async fn head(stream: &mut TcpStream) -> String {
 
 type Body = BoxBody<Bytes, Infallible>;
 
-/// A web service in HTTP/1.1 and HTTP/2.
+/// Starts a web service that supports HTTP/1.1 and HTTP/2.
 pub(crate) async fn app() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let addr = listener.local_addr().unwrap();
@@ -170,7 +170,7 @@ async fn page(mut request: Request<Incoming>) -> Result<Response<Body>, Infallib
     })
 }
 
-/// Each frame of the request at once as a frame of the answer, then trailers.
+/// Echoes each request frame immediately, then sends trailers.
 fn echo_frames(mut body: Incoming) -> Body {
     let (sender, receiver) = tokio::sync::mpsc::channel(1);
     tokio::spawn(async move {
@@ -201,7 +201,7 @@ impl futures_util::Stream for Frames {
     }
 }
 
-/// The request as it arrived, a line per fact.
+/// Formats the received request as text.
 async fn told(request: Request<Incoming>) -> String {
     let (head, body) = request.into_parts();
     let mut text = format!("{} {}\n", head.method, head.uri);

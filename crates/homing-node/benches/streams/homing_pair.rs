@@ -51,7 +51,7 @@ async fn ticket(node: &Node) -> String {
     }
 }
 
-/// `near` asks, `far` approves; retried while the request is on its way.
+/// Establishes trust, retrying the approval until the request has arrived.
 async fn befriend(near: &Node, far: &Node) {
     let ask = |peer| HandshakeRequest { peer, reason: None, services: None, lifetime_s: None };
     near.handshake(ask(far.node_id().to_string())).await.unwrap();

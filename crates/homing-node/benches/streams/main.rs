@@ -1,13 +1,12 @@
-//! Streams against what they stand on: Homing, a bare iroh stream and a raw TCP stream, interleaved
-//! in one run over loopback, so that only the ratios matter.
+//! Compares Homing, bare iroh and TCP streams over loopback in interleaved rounds.
 //!
 //! ```text
 //! cargo bench -p homing-node --bench streams
 //! ```
-//! Each round moves [`BULK_BYTES`] one way and then plays [`PINGS`] ping-pongs of 64 bytes; the table
-//! shows medians over [`ROUNDS`] rounds and the median of the per-round ratios.
+//! Each round sends [`BULK_BYTES`] one way, then [`PINGS`] round trips of 64 bytes. The table shows
+//! the median results and ratios over [`ROUNDS`] rounds.
 
-// A bench is a face: its table is its answer.
+// A benchmark prints its results.
 #![allow(clippy::print_stdout, clippy::unwrap_used, missing_docs)]
 
 use std::time::{Duration, Instant};
@@ -31,7 +30,7 @@ type Writer = Box<dyn AsyncWrite + Send + Unpin>;
 pub(crate) struct Pair {
     near: (Writer, Reader),
     far: (Writer, Reader),
-    /// Whatever must stay alive for the stream to live.
+    /// Keeps the endpoints alive.
     _keep: Box<dyn std::any::Any + Send>,
 }
 

@@ -1,12 +1,12 @@
-//! One DNS message in, one out.
+//! Builds the response to a DNS query.
 //!
 //! ```text
 //! AAAA of an agent         its address                     A, and any other type: no data (RFC 2308 §2.2)
 //! PTR of an address        its name, or ….address          unknown, untrusted: NXDOMAIN
 //! two agents, one name     SERVFAIL                        outside of both zones: REFUSED, never forwarded
 //! ```
-//! Whoever sends EDNS is told why, as an extended error (RFC 8914). Answers live 30 s at most and no longer than the
-//! record of the agent; what is not there is remembered for 5 s.
+//! EDNS clients get the reason as an extended error (RFC 8914). The TTL is at most 30 s and never
+//! exceeds the agent record's lifetime. Negative answers have a TTL of 5 s.
 
 use std::time::Duration;
 
@@ -27,14 +27,14 @@ use crate::node::Node;
 const OTHER: u16 = 0;
 const PROHIBITED: u16 = 18;
 const NOT_AUTHORITATIVE: u16 = 20;
-/// Their option in EDNS (RFC 8914 §2).
+/// The EDNS option code for extended errors (RFC 8914 §2).
 const EXTENDED_ERROR: u16 = 15;
 
-/// What there is to say about a question.
+/// The contents of a response.
 struct Reply {
     code: ResponseCode,
     answers: Vec<Record>,
-    /// Whose start of authority bounds a negative answer.
+    /// The zone whose SOA record accompanies a negative answer.
     zone: Option<Zone>,
     why: Option<(u16, String)>,
 }
@@ -62,15 +62,15 @@ impl Reply {
     }
 }
 
-/// An agent that may be told of.
+/// An agent within the configured DNS scope.
 struct Found {
     address: Address,
-    /// What it is called here, when that name means it and nobody else.
+    /// Its local name, if that is unambiguous.
     name: Option<homing_base::Name>,
     ttl_s: u32,
 }
 
-/// Whose names are answered, and by whom.
+/// Resolves agent names within the configured scope.
 #[derive(Clone)]
 pub(super) struct Responder {
     pub(super) node: Node,
@@ -78,7 +78,7 @@ pub(super) struct Responder {
 }
 
 impl Responder {
-    /// The answer to one message; `None`: it deserves none.
+    /// Returns the response, or `None` if the message should be ignored.
     pub(super) async fn answer(&self, bytes: &[u8], over_udp: bool) -> Option<Vec<u8>> {
         let Ok(request) = Message::from_vec(bytes) else { return malformed(bytes) };
         if request.metadata.message_type == MessageType::Response {
@@ -130,7 +130,7 @@ impl Responder {
                 let address = RData::AAAA(AAAA(found.address.ip()));
                 Reply::record(Record::from_rdata(query.name().clone(), found.ttl_s, address))
             }
-            // An A record asked for: there is none, and the AAAA is there.
+            // The name exists, but only has an AAAA record.
             _ => Reply::no_data(Zone::Names),
         }
     }
@@ -156,10 +156,10 @@ impl Responder {
         }
     }
 
-    /// Who is meant, if this agent tells of it.
+    /// Looks up a peer within the configured scope.
     async fn find(&self, peer: PeerRef, zone: Zone) -> Result<Found, Reply> {
         if self.scope == DnsScope::All {
-            // Asks the mesh when nothing is known here; what it finds is known afterwards.
+            // Resolve unknown peers over the network, which caches their record.
             let command =
                 homing_core::Command::Resolve { peer: peer.clone(), timeout: RESOLVE_MAX };
             let _ = self.node.raw_command(command).await;
@@ -176,7 +176,7 @@ impl Responder {
     }
 }
 
-/// What the agent knows, asking nobody.
+/// Looks up a peer in local state only.
 fn look(
     agent: &Agent,
     now: Now,
@@ -263,7 +263,7 @@ fn message(request: &Message, reply: Reply) -> Message {
     message
 }
 
-/// Carries how long a negative answer counts (RFC 2308 §5).
+/// Builds the SOA record that sets the negative TTL (RFC 2308 §5).
 fn start_of_authority(zone: Zone) -> Record {
     let apex = Name::from_ascii(zone.text()).expect("a zone is a name");
     let seconds = NEGATIVE_TTL_S as i32;
@@ -271,7 +271,7 @@ fn start_of_authority(zone: Zone) -> Record {
     Record::from_rdata(apex, NEGATIVE_TTL_S, RData::SOA(soa))
 }
 
-/// `FORMERR` for what has at least the header of a query.
+/// Builds a `FORMERR` response if the bytes start with a query header.
 fn malformed(bytes: &[u8]) -> Option<Vec<u8>> {
     let [high, low, flags, ..] = *bytes.get(..12)? else { return None };
     let is_query = flags & 0x80 == 0;

@@ -1,26 +1,26 @@
-//! Every number that bounds the DNS server.
+//! DNS server limits and timeouts.
 
 use std::time::Duration;
 
-/// How long an answer is remembered by whoever asked, in seconds; less when the agent's record ends before.
+/// The maximum TTL in seconds. It is lower if the agent's record expires sooner.
 pub(super) const TTL_S_MAX: u32 = 30;
-/// The same for what is not there: a peer that was just approved is found soon.
+/// The negative TTL, kept short so that a newly approved peer resolves soon.
 pub(super) const NEGATIVE_TTL_S: u32 = 5;
-/// The text of an extended error.
+/// The maximum length of an extended error's text.
 pub(super) const REASON_CHARS_MAX: usize = 160;
-/// A datagram, both ways: never fragmented on any path (DNS flag day 2020).
+/// The largest UDP message, chosen to avoid fragmentation (DNS flag day 2020).
 pub(super) const UDP_BYTES_MAX: usize = 1_232;
-/// A question over TCP: with every option a client sends, far less.
+/// The largest TCP query, well above what clients send.
 pub(super) const TCP_QUESTION_BYTES_MAX: usize = 4_096;
-/// Connections over TCP at once; more wait.
+/// Concurrent TCP connections. Further ones wait.
 pub(super) const CONNECTIONS_MAX: usize = 32;
-/// A connection that asks nothing, or does not read (RFC 7766 §6.2.3: a few seconds).
+/// The TCP idle timeout (RFC 7766 §6.2.3).
 pub(super) const IDLE: Duration = Duration::from_secs(5);
-/// Questions in work at once; more are dropped, and asked again by whoever asks.
+/// Concurrent queries. Further ones are dropped, and clients retry.
 pub(super) const QUESTIONS_MAX: usize = 64;
-/// Questions per second, whoever asks; more are dropped.
+/// Queries per second from all clients. Further ones are dropped.
 pub(super) const QUESTIONS_PER_SECOND_MAX: u32 = 1_000;
-/// Asking the mesh, with `dns.scope = "all"`: below the 5 s after which resolvers ask again.
+/// The network lookup timeout for `dns.scope = "all"`. Resolvers retry after 5 s.
 pub(super) const RESOLVE_MAX: Duration = Duration::from_millis(2_000);
 
 const _: () = assert!(UDP_BYTES_MAX >= 512 && UDP_BYTES_MAX <= u16::MAX as usize);

@@ -1,11 +1,8 @@
-//! The DNS server of a daemon, opt-in: `NAME.agent.internal` for programs that know names and nothing of Homing.
+//! An optional DNS server that resolves `NAME.agent.internal` for unmodified programs.
 //!
-//! ```text
-//! UDP, TCP ──► rate, places ──► zone (what is asked) ──► answer (who is meant) ──► the core's names
-//! ```
-//! Authoritative for two zones, forwards nothing, asks nobody unless `dns.scope = "all"`. A port that cannot be had is a
-//! condition that lasts (`dns_off`) and stops nothing else. Messages are read and written by `hickory-proto`. Limits:
-//! `limits`. Not here: how a system is told to ask here (`homing dns setup`).
+//! It is authoritative for two zones, never forwards, and queries the network only with `dns.scope
+//! = "all"`. `zone` parses names and `answer` builds responses. An unavailable port raises the
+//! `dns_off` health item. `homing dns setup` prints the resolver configuration.
 
 mod answer;
 mod limits;
@@ -25,21 +22,20 @@ use crate::health::Health;
 use crate::node::{Node, Shared};
 use answer::Responder;
 
-/// The DNS server that this daemon is.
+/// The daemon's DNS server.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct DnsRole {
     listen: SocketAddr,
     scope: DnsScope,
 }
 
-/// Its sockets.
 pub(crate) struct Sockets {
     udp: UdpSocket,
     tcp: TcpListener,
 }
 
 impl DnsRole {
-    /// Takes the port. `None`: it is not wanted, or cannot be had.
+    /// Binds the port. Returns `None` if DNS is disabled or the port is unavailable.
     pub(crate) async fn prepare(wanted: &DnsConfig, health: &Health) -> Option<(Self, Sockets)> {
         let addr = wanted.listen?;
         match bind(addr).await {
@@ -51,12 +47,11 @@ impl DnsRole {
         }
     }
 
-    /// Where it listens.
     pub(crate) fn listen(self) -> SocketAddr {
         self.listen
     }
 
-    /// Serves until the node has ended.
+    /// Serves until the node stops.
     pub(crate) fn serve(self, node: &Node, sockets: Sockets) {
         let handler = Arc::new(Handler {
             node: Arc::downgrade(&node.shared),
@@ -75,21 +70,21 @@ impl DnsRole {
     }
 }
 
-/// Both on one port.
+/// Binds UDP and TCP on the same port.
 async fn bind(addr: SocketAddr) -> io::Result<(SocketAddr, Sockets)> {
     let tcp = TcpListener::bind(addr).await?;
     let listen = tcp.local_addr()?;
     Ok((listen, Sockets { udp: UdpSocket::bind(listen).await?, tcp }))
 }
 
-/// Questions in this second.
+/// Counts queries in the current second.
 #[derive(Default)]
 struct RateWindow {
     second: u64,
     questions: u32,
 }
 
-/// Where questions come in. Holds the node weakly: a connection does not keep it alive.
+/// The query handler. Open connections do not keep the node alive.
 struct Handler {
     node: Weak<Shared>,
     scope: DnsScope,
@@ -103,7 +98,7 @@ impl Handler {
         loop {
             let (length, from) = match socket.recv_from(&mut buffer).await {
                 Ok(received) => received,
-                // An ICMP error of an earlier answer, or a shortage: never spin on it.
+                // Back off after an ICMP error or a resource shortage.
                 Err(_) => {
                     tokio::time::sleep(limits::IDLE / 100).await;
                     continue;
@@ -139,7 +134,7 @@ impl Handler {
         }
     }
 
-    /// Questions of one connection, each after the other (RFC 1035 §4.2.2, RFC 7766).
+    /// Answers the queries on one TCP connection in order (RFC 1035 §4.2.2, RFC 7766).
     async fn serve_connection(&self, mut stream: TcpStream) -> io::Result<()> {
         loop {
             let length = usize::from(timeout(limits::IDLE, stream.read_u16()).await??);

@@ -1,4 +1,4 @@
-//! What a DNS name asks about. Pure: no I/O, no lookup.
+//! Parses the DNS names of agents. [`super::answer`] looks them up.
 //!
 //! ```text
 //! NAME.agent.internal                      a name, an alias, or the first digits of a node ID
@@ -6,8 +6,7 @@
 //! SERVICE.(either of these)                the same agent: URLs of the gateway resolve as they are
 //! d.f.ip6.arpa                             reverse of fd00::/8 (RFC 3596 §2.5)
 //! ```
-//! A node ID whole has 64 digits, one more than a label holds (RFC 1035 §2.3.4): its first digits do. Everything else is
-//! outside. Not here: who is meant ([`super::answer`]).
+//! A node ID has 64 digits but a label holds only 63 (RFC 1035 §2.3.4), so a prefix is used.
 
 use std::net::Ipv6Addr;
 
@@ -15,16 +14,16 @@ use hickory_proto::rr::Name;
 use homing_base::{Address, Service};
 use homing_core::io::PeerRef;
 
-/// The zone of names, as labels from the top.
+/// The forward zone, top-level label first.
 const NAMES: [&str; 2] = ["internal", "agent"];
-/// The zone of addresses, as labels from the top.
+/// The reverse zone, top-level label first.
 const ADDRESSES: [&str; 4] = ["arpa", "ip6", "f", "d"];
-/// Below it names are addresses.
+/// The label under which names are parsed as addresses.
 pub(super) const BY_ADDRESS: &str = "address";
-/// A reverse name has one label for each half byte, of which the zone has two.
+/// The labels of a reverse name below the zone, one per nibble.
 const NIBBLES: usize = 30;
 
-/// One of the two zones that are answered for.
+/// A zone for which the server is authoritative.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Zone {
     Names,
@@ -32,7 +31,7 @@ pub(super) enum Zone {
 }
 
 impl Zone {
-    /// Its apex, absolute.
+    /// Returns the fully qualified zone apex.
     pub(super) fn text(self) -> &'static str {
         match self {
             Zone::Names => "agent.internal.",
@@ -41,31 +40,27 @@ impl Zone {
     }
 }
 
-/// What a name means.
+/// A parsed query name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Asked {
-    /// Not below either zone.
+    /// A name outside both zones.
     Outside,
-    /// The top of a zone.
     Apex(Zone),
-    /// Only something below it has meaning: exists, holds nothing (RFC 8020).
+    /// An empty non-terminal (RFC 8020).
     Between(Zone),
-    /// Nothing can be there.
+    /// A name that cannot exist.
     Nothing(Zone),
-    /// An agent.
     Agent(PeerRef),
-    /// Whose address this is.
     Reverse(Address),
 }
 
-/// Reads a name.
 pub(super) fn asked(name: &Name) -> Asked {
     let labels: Option<Vec<String>> = name
         .iter()
         .rev()
         .map(|label| std::str::from_utf8(label).ok().map(str::to_ascii_lowercase))
         .collect();
-    // A label that is no text can only be below a zone as nothing.
+    // A label that is not text cannot name an agent.
     let Some(labels) = labels else { return Asked::Outside };
     let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
     if let Some(below) = labels.strip_prefix(&NAMES[..]) {
@@ -77,7 +72,7 @@ pub(super) fn asked(name: &Name) -> Asked {
     }
 }
 
-/// Labels below `agent.internal`, from the top.
+/// Parses the labels below `agent.internal`, rightmost first.
 fn named(labels: &[&str]) -> Asked {
     let agent = |peer: &str| peer.parse().map(Asked::Agent).unwrap_or(Asked::Nothing(Zone::Names));
     let is_service = |text: &str| text.parse::<Service>().is_ok();
@@ -99,7 +94,7 @@ fn by_address(text: &str) -> Asked {
     }
 }
 
-/// Half bytes after `fd`.
+/// Parses the nibbles after `fd`.
 fn reversed(nibbles: &[&str]) -> Asked {
     let digit = |text: &&str| match text.as_bytes() {
         [digit] => char::from(*digit).to_digit(16).map(u128::from),

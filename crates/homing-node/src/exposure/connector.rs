@@ -1,4 +1,4 @@
-//! Where a target is, and a connection to it: TCP, TLS or a Unix socket.
+//! Connects to an exposed target over TCP, TLS or a Unix socket.
 
 use std::future::Future;
 use std::io;
@@ -21,10 +21,10 @@ use super::first::is_http_greeting;
 use super::limits::{CONNECT_TIMEOUT, SILENCE};
 use crate::local::Local;
 
-/// What a service name stands for, as far as sockets go.
+/// The socket address behind a service.
 #[derive(Clone, Debug)]
 pub(super) enum TargetAddress {
-    /// `localhost` is this machine, whatever a resolver says.
+    /// A TCP address. `localhost` always means loopback and bypasses the resolver.
     Tcp {
         host: Arc<str>,
         port: u16,
@@ -60,7 +60,7 @@ async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// A connection to a target, and what that has said before anybody asked.
+/// A connection to a target, with any greeting already read from it.
 #[derive(Debug)]
 pub(super) struct TargetConnection {
     pub(super) local: Local,
@@ -72,7 +72,7 @@ impl TargetConnection {
         Self { local, said: Vec::new() }
     }
 
-    /// Resolves when the target has spoken or has gone; whether it is a web server. May be dropped and called again.
+    /// Waits for the target to send data or close, and returns whether it is HTTP. Cancel-safe.
     pub(super) async fn is_http_greeting(&mut self) -> bool {
         loop {
             let answer = is_http_greeting(&self.said).filter(|_| !self.said.is_empty());
@@ -81,7 +81,7 @@ impl TargetConnection {
             }
             let mut chunk = [0; 256];
             let (first, reading) = (self.said.is_empty(), self.local.read(&mut chunk));
-            // Whatever begins like settings and does not go on is none.
+            // A partial match that stalls is not HTTP.
             let read = if first { Ok(reading.await) } else { timeout(SILENCE, reading).await };
             match read {
                 Ok(Ok(count)) if count > 0 => self.said.extend_from_slice(&chunk[..count]),
@@ -94,7 +94,7 @@ impl TargetConnection {
 trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
-/// A connection for HTTP, TLS included.
+/// A plain or TLS connection for HTTP.
 pub(super) struct Wire {
     io: Box<dyn Io>,
     http2: bool,
@@ -102,7 +102,7 @@ pub(super) struct Wire {
 }
 
 impl Wire {
-    /// In the TLS handshake.
+    /// Whether ALPN selected HTTP/2.
     pub(super) fn agreed_on_http2(&self) -> bool {
         self.http2
     }
@@ -155,7 +155,7 @@ impl AsyncWrite for Wire {
     }
 }
 
-/// Connects to one place, whatever the URI of a request names.
+/// Connects to a fixed address, regardless of the request URI.
 #[derive(Clone)]
 pub(super) struct Connector {
     place: TargetAddress,
@@ -164,15 +164,15 @@ pub(super) struct Connector {
 }
 
 impl Connector {
-    /// Without TLS. `room`: for how many connections.
+    /// Creates a plaintext connector. `room` limits its connections.
     pub(super) fn plain(place: TargetAddress, room: Arc<Semaphore>) -> Self {
         Self { place, room, tls: None }
     }
 
-    /// With TLS under the public roots, speaking `protocols` only (ALPN).
+    /// Creates a TLS connector that trusts the public roots and offers `protocols` through ALPN.
     ///
     /// # Errors
-    /// When `host` is no name that a certificate can have.
+    /// If `host` is not a valid TLS server name.
     pub(super) fn tls(
         place: TargetAddress,
         room: Arc<Semaphore>,
@@ -192,7 +192,6 @@ impl Connector {
         Ok(Self { place, room, tls: Some((TlsConnector::from(Arc::new(config)), name)) })
     }
 
-    /// A connection, and whether HTTP/2 was agreed on.
     pub(super) async fn connect(&self) -> io::Result<Wire> {
         let full = |_| io::Error::other("too many connections to the target");
         let _permit = self.room.clone().try_acquire_owned().map_err(full)?;

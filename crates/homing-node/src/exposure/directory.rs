@@ -1,8 +1,7 @@
-//! A directory as a read-only web server: files, `index.html`, listings, ranges, validators.
+//! Serves a directory read-only, with `index.html`, listings, ranges and conditional requests.
 //!
-//! Nothing outside the directory is shown, whatever links it contains, and nothing whose name begins with a dot. A
-//! path is looked up as the file system resolves it, and what it leads to must lie below the directory. Ranges after
-//! RFC 9110 §14, one per request; several are answered with the whole file, which the RFC allows.
+//! Paths must stay inside the directory after resolving symbolic links, and dotfiles are hidden. A
+//! request for several ranges gets the whole file, as RFC 9110 §14 allows.
 
 use std::fs::{self, File, Metadata, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -27,10 +26,10 @@ use super::listing;
 use super::problem::problem;
 
 type Chunks = Pin<Box<dyn Stream<Item = io::Result<Frame<Bytes>>> + Send>>;
-/// Something short, or a file as it is read.
+/// An in-memory body or a streamed file.
 pub(super) type FileBody = Either<Full<Bytes>, StreamBody<Chunks>>;
 
-/// What a path leads to.
+/// The result of a path lookup.
 enum Found {
     File {
         file: File,
@@ -38,7 +37,7 @@ enum Found {
         path: PathBuf,
     },
     Listing(String),
-    /// A directory was named without its slash.
+    /// A directory requested without its trailing slash.
     Below(String),
     Nothing,
 }
@@ -83,7 +82,7 @@ fn text(status: StatusCode, html: String) -> Response<FileBody> {
     response
 }
 
-/// The path of a request below the root; `None`: it cannot be one.
+/// Converts a request path to a relative file path, if it is valid.
 fn relative(path: &str) -> Option<PathBuf> {
     let plain = percent_decode_str(path).decode_utf8().ok()?;
     let segments = plain.split('/').filter(|segment| !segment.is_empty());
@@ -109,7 +108,7 @@ fn find(root: &Path, relative: &Path, slash: bool) -> io::Result<Found> {
     }
 }
 
-/// Where a path really leads, if that is below `root` and hidden nowhere.
+/// Resolves a path, unless it is hidden or leaves `root`.
 pub(super) fn inside(root: &Path, path: &Path) -> Option<PathBuf> {
     let real = fs::canonicalize(path).ok()?;
     let below = real.strip_prefix(root).ok()?;
@@ -117,9 +116,9 @@ pub(super) fn inside(root: &Path, path: &Path) -> Option<PathBuf> {
     (!hidden).then_some(real)
 }
 
-/// `path` has no links in it; should its last part have become one, this fails.
+/// Opens a resolved path. Fails if the file has since been replaced by a symbolic link.
 fn open(path: PathBuf) -> io::Result<Found> {
-    // Not to wait for the other end of a pipe that took the file's place.
+    // Do not block if the file has been replaced by a FIFO.
     let flags = nix::libc::O_NOFOLLOW | nix::libc::O_NONBLOCK;
     let file = OpenOptions::new().read(true).custom_flags(flags).open(&path)?;
     let facts = file.metadata()?;
@@ -175,7 +174,7 @@ fn of_file(
     response
 }
 
-/// Changes whenever the file does, as far as the file system tells.
+/// Derives an entity tag from the file's metadata.
 fn etag(facts: &Metadata) -> String {
     let (seconds, nanos) = (facts.mtime(), facts.mtime_nsec());
     format!("\"{seconds:x}.{nanos:x}-{:x}-{:x}\"", facts.len(), facts.ino())
@@ -187,7 +186,7 @@ fn content_type(path: &Path) -> String {
     if is_text { format!("{kind}; charset=utf-8") } else { kind.to_string() }
 }
 
-/// RFC 9110 §13.2.2: `If-None-Match` counts, `If-Modified-Since` only without it.
+/// Whether the client's copy is current. `If-None-Match` takes precedence (RFC 9110 §13.2.2).
 fn is_known(asked: &HeaderMap, etag: &str, modified: Option<SystemTime>) -> bool {
     if let Some(known) = asked.get(IF_NONE_MATCH) {
         let mut known = known.to_str().unwrap_or_default().split(',').map(str::trim);
@@ -200,11 +199,11 @@ fn is_known(asked: &HeaderMap, etag: &str, modified: Option<SystemTime>) -> bool
     since.zip(modified).is_some_and(|(since, modified): (SystemTime, SystemTime)| modified <= since)
 }
 
-/// What part of a file is wanted.
+/// The requested byte range.
 #[derive(Debug, PartialEq)]
 enum Asked {
     Whole,
-    /// From the first byte to the one after the last; never empty.
+    /// A non-empty, half-open range.
     Part(u64, u64),
     Beyond,
 }
@@ -244,7 +243,7 @@ fn part(wanted: &str, length: u64) -> Asked {
     }
 }
 
-/// `length` bytes from `begin` on, as they are wanted.
+/// Streams `length` bytes starting at `begin`.
 fn chunks(file: File, begin: u64, length: u64) -> Chunks {
     let state = Some((file, Some(begin), length));
     Box::pin(stream::unfold(state, |state| async move {
@@ -268,7 +267,7 @@ fn read(mut file: File, seek: Option<u64>, left: u64) -> io::Result<(File, Bytes
     let mut chunk = vec![0; most];
     let read = file.read(&mut chunk)?;
     if read == 0 {
-        // It has become shorter; what was promised does not come.
+        // The file was truncated after its length was sent.
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     chunk.truncate(read);

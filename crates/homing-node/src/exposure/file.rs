@@ -1,11 +1,11 @@
-//! `services.json`: what is exposed across restarts.
+//! Stores exposed services in `services.json`.
 //!
 //! ```json
 //! {"schema":"homing.services_file/v1","services":[{"name":"mcp","target":{"kind":"tcp","host":"localhost",
 //!  "port":8080},"mode":"auto","keep_host":false,"unlisted":false,"since":"2026-08-01T00:00:00Z"}]}
 //! ```
-//! Mode 0600: commands may hold secrets. Written beside, synced and renamed. A file that cannot be read is left
-//! alone, and nothing is exposed or withdrawn until somebody has looked at it.
+//! The file has mode 0600, since commands may contain secrets, and is replaced atomically. An
+//! unreadable file is left untouched and blocks changes until it is repaired.
 
 use std::io::{self, Write};
 use std::path::Path;
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::limits::{FILE_BYTES_MAX, SERVICES_MAX};
 
-/// One service as it is kept.
+/// A stored service.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Entry {
@@ -30,7 +30,7 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// Whether both expose the same in the same way.
+    /// Whether both entries have the same target and options.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         let how = |e: &Self| (e.mode, e.keep_host, e.unlisted);
         self.name == other.name && self.target == other.target && how(self) == how(other)
@@ -48,10 +48,10 @@ impl Described for Document {
     const SCHEMA: &'static str = "homing.services_file/v1";
 }
 
-/// What the file says; nothing when there is none.
+/// Reads the stored services. A missing file counts as empty.
 ///
 /// # Errors
-/// `config_invalid` when it is damaged, too long, or cannot be read.
+/// `config_invalid` if the file is damaged, too large or unreadable.
 pub(super) fn read(path: &Path) -> Result<Vec<Entry>, ApiError> {
     let damaged = |why: String| {
         ApiError::new(Code::ConfigInvalid, format!("{} is damaged", path.display()))
@@ -85,10 +85,10 @@ pub(super) fn read(path: &Path) -> Result<Vec<Entry>, ApiError> {
     Ok(services)
 }
 
-/// Replaces the file, whole or not at all.
+/// Replaces the file atomically.
 ///
 /// # Errors
-/// `disk_full` or `permission_denied`; the old file stands.
+/// `disk_full` or `permission_denied`. The old file is kept.
 pub(super) fn write(path: &Path, services: Vec<Entry>) -> Result<(), ApiError> {
     let document = Document { schema: Schema::new(), services };
     let text = serde_json::to_vec_pretty(&document).expect("services serialise");
@@ -103,7 +103,7 @@ pub(super) fn write(path: &Path, services: Vec<Entry>) -> Result<(), ApiError> {
 
 fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
-    // Made with mode 0600.
+    // Temporary files are created with mode 0600.
     let mut file = tempfile::Builder::new().prefix(".services.").suffix(".tmp").tempfile_in(dir)?;
     file.write_all(bytes)?;
     file.as_file().sync_all()?;

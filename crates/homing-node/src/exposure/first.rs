@@ -1,18 +1,19 @@
-//! The first bytes of a stream: HTTP/1, HTTP/2, or something else.
+//! Detects HTTP/1 and HTTP/2 from the first bytes of a stream.
 //!
-//! Whoever is taken for "something else" reaches the target as it is, and so could say anything about who it is. So
-//! every first line of text that names `http/` counts as HTTP, whatever stands before that and however long it is. The
-//! strict parser behind this refuses what is wrong with it, and what names no version (HTTP/0.9, behind which some servers
-//! read headers all the same). Nor does anything raw reach a target that greets with HTTP/2 settings. What remains: a control character in the first word makes it
-//! something else, since binary protocols (TLS, AMQP, PostgreSQL) send no lines; a server that takes such a character for
-//! part of a method needs `--http`.
+//! Other traffic reaches the target unfiltered and could forge identity headers, so detection errs
+//! towards HTTP. Any first line of text containing `http/` goes to the strict parser, as does
+//! HTTP/0.9, after which some servers still read headers. A target that greets with HTTP/2 settings
+//! never gets raw bytes.
+//!
+//! A control character in the first word marks a binary protocol such as TLS, AMQP or PostgreSQL. A
+//! web server that accepts such characters in a method must be exposed with `--http`.
 
 use super::limits::FIRST_LINE_BYTES_MAX;
 
-/// How an HTTP/2 connection begins (RFC 9113 §3.4).
+/// The HTTP/2 connection preface (RFC 9113 §3.4).
 pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// What a stream speaks.
+/// The detected protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum First {
     Http1,
@@ -20,7 +21,7 @@ pub(super) enum First {
     Bytes,
 }
 
-/// What begins like this; `None`: more has to be seen.
+/// Detects the protocol, or returns `None` if more bytes are needed.
 pub(super) fn classify(seen: &[u8]) -> Option<First> {
     if seen.starts_with(PREFACE) {
         return Some(First::Http2);
@@ -44,7 +45,7 @@ pub(super) fn classify(seen: &[u8]) -> Option<First> {
     }
 }
 
-/// What some server skips as white space, Latin-1 and Unicode ones included.
+/// Whether any server might skip this byte as whitespace, including in Latin-1 or Unicode.
 fn is_blank(byte: u8) -> bool {
     matches!(byte, b'\t'..=b'\r' | 0x1c..=0x20 | 0x85 | 0xa0)
 }
@@ -53,16 +54,16 @@ fn names_http(line: &[u8]) -> bool {
     line.windows(5).any(|part| part.eq_ignore_ascii_case(b"http/"))
 }
 
-/// A request of HTTP/0.9: `GET`, a path, and no more.
+/// Whether the line is an HTTP/0.9 request: just `GET` and a path.
 fn is_simple(line: &[u8]) -> bool {
     let mut words = line.split(|b| is_blank(*b)).filter(|word| !word.is_empty());
     words.next() == Some(b"GET") && words.next().is_some() && words.next().is_none()
 }
 
-/// Whether a target that spoke first is a web server, by its greeting: HTTP/2 settings (RFC 9113 §3.4), or an HTTP/1
-/// server's complaint. `None`: more has to be seen.
+/// Whether a target's first bytes are HTTP/2 settings (RFC 9113 §3.4) or an HTTP/1 response.
+/// Returns `None` if more bytes are needed.
 pub(super) fn is_http_greeting(said: &[u8]) -> Option<bool> {
-    // The type, no flags, stream 0, behind three bytes of length.
+    // The frame type, empty flags and stream 0, which follow the 3-byte length.
     const SETTINGS: [u8; 6] = [4, 0, 0, 0, 0, 0];
     const COMPLAINT: &[u8] = b"HTTP/";
     let frame = said.get(3..).unwrap_or_default();

@@ -1,10 +1,10 @@
-//! Headers between a peer's program and the target.
+//! Rewrites headers between a peer and the target.
 //!
 //! ```text
-//! dropped   what belongs to one connection ([`hop`]), Homing-*, Forwarded, X-Forwarded-*, X-Real-IP, and
-//!           the same with underscores, which CGI and WSGI cannot tell from hyphens
-//! set       Homing-Peer-Address, -Node-Id, -Name (when known), Homing-Service
-//! rewritten Host and Origin to the target's; Location back to a path
+//! dropped   hop-by-hop headers, Homing-*, Forwarded, X-Forwarded-* and X-Real-IP, also when
+//!           spelt with underscores, which CGI and WSGI treat as hyphens
+//! set       Homing-Peer-Address, -Node-Id, -Name (if known), Homing-Service
+//! rewritten Host and Origin to the target's; Location to a path
 //! ```
 
 use homing_api::peers::PeerSummary;
@@ -21,7 +21,7 @@ const NODE_ID: HeaderName = HeaderName::from_static("homing-peer-node-id");
 const NAME: HeaderName = HeaderName::from_static("homing-peer-name");
 const SERVICE: HeaderName = HeaderName::from_static("homing-service");
 
-/// Who asks, for the target to read.
+/// The verified identity of the caller, as header values.
 #[derive(Clone, Debug)]
 pub(super) struct Identity {
     address: HeaderValue,
@@ -42,7 +42,7 @@ impl Identity {
         }
     }
 
-    /// Puts it in, in place of what the peer claimed.
+    /// Sets the identity headers, replacing any that the peer sent.
     pub(super) fn put(&self, headers: &mut HeaderMap) {
         headers.insert(ADDRESS, self.address.clone());
         headers.insert(NODE_ID, self.node_id.clone());
@@ -53,7 +53,7 @@ impl Identity {
     }
 }
 
-/// Why a request is none that could be passed on without being read in two ways.
+/// Returns the reason a request is too ambiguous to forward, if any.
 pub(super) fn ambiguity(version: Version, headers: &HeaderMap) -> Option<&'static str> {
     let encodings = headers.get_all(TRANSFER_ENCODING);
     let mut encodings = encodings.iter();
@@ -76,12 +76,12 @@ pub(super) fn ambiguity(version: Version, headers: &HeaderMap) -> Option<&'stati
     }
 }
 
-/// Makes a request's headers those of the next connection. What it wants to upgrade to is returned.
+/// Prepares request headers for the target and returns the requested upgrade.
 pub(super) fn of_request(headers: &mut HeaderMap) -> Option<HeaderValue> {
     hop::of_request(headers, |name| is_claim(name) || *name == EXPECT)
 }
 
-/// Trailers of a request, without what only this node may say.
+/// Removes identity fields from request trailers.
 pub(super) fn of_trailers(frame: Frame<Bytes>) -> Frame<Bytes> {
     match frame.into_trailers() {
         Ok(mut trailers) => {
@@ -92,8 +92,8 @@ pub(super) fn of_trailers(frame: Frame<Bytes>) -> Frame<Bytes> {
     }
 }
 
-/// Says something that only this node may say, or that a proxy before the target would. Servers that hand headers on as
-/// variables make one character of all that are neither letters nor digits.
+/// Whether a header is reserved for this node or a proxy. All punctuation is treated alike, as it
+/// is by servers that turn headers into variables.
 fn is_claim(name: &HeaderName) -> bool {
     let begins = |with: &[u8]| {
         let name = name.as_str().as_bytes();
@@ -107,8 +107,7 @@ fn is_claim(name: &HeaderName) -> bool {
     begins(b"homing-") || begins(b"x-forwarded") || is(b"forwarded") || is(b"x-real-ip")
 }
 
-/// A redirect to the target itself becomes one to a path below the service, whatever its authority is to others.
-/// `origins`: what the target may call itself, such as `http://localhost:8080`.
+/// Rewrites a redirect to one of the target's own `origins` as a path within the service.
 pub(super) fn relocate(headers: &mut HeaderMap, origins: &[String], base: &str) {
     let Some(there) = headers.get(LOCATION).and_then(|value| value.to_str().ok()) else { return };
     let absolute = origins.iter().find_map(|origin| {
@@ -120,7 +119,7 @@ pub(super) fn relocate(headers: &mut HeaderMap, origins: &[String], base: &str) 
     let below = path.strip_prefix(base).filter(|rest| ends_segment(rest));
     let path = below.unwrap_or(path);
     let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
-    // Cut off its base it would name another host.
+    // A path starting with `//` would refer to another host.
     if path.starts_with("//") {
         return;
     }

@@ -1,4 +1,4 @@
-//! A stream on which a peer speaks HTTP: parsed strictly, answered by a web server or from a directory.
+//! Serves HTTP on a peer's stream, from a web server or a directory.
 
 use std::convert::Infallible;
 use std::pin::pin;
@@ -22,10 +22,9 @@ use super::opened::Opened;
 use super::problem::problem;
 use super::{Content, Visit};
 
-/// What a target, a file or we say.
 type Body = Either<super::announced::UpstreamBody, FileBody>;
 
-/// Serves one connection to its end, or until trust or the service ends.
+/// Serves one connection until it closes, trust ends or the service is removed.
 pub(super) async fn serve(io: Opened, first: First, visit: Arc<Visit>) {
     let ended = visit.ended();
     let stopped = io.stream.send.stopped();
@@ -65,12 +64,11 @@ async fn connection(io: TokioIo<Opened>, first: First, visit: Arc<Visit>) -> hyp
         .timer(TokioTimer::new())
         .header_read_timeout(HEADER_TIMEOUT)
         .max_buf_size(HEADER_BYTES_MAX)
-        // A peer that says no more after its request still wants the answer.
+        // A peer that half-closes after its request still expects the response.
         .half_close(true);
     let mut served = pin!(server.serve_connection(io, answer).with_upgrades());
     let ended = served.as_mut().await;
-    // Where only the end of the connection ends an answer (RFC 9112 §6.3), an end would make a part of it the whole. Other
-    // answers say by themselves that something is missing.
+    // A close-delimited response (RFC 9112 §6.3) needs a reset to show that it was truncated.
     if ended.as_ref().is_err_and(hyper::Error::is_user) && !knows_chunks.load(Ordering::Relaxed) {
         visit.cut(ApiError::new(Code::StreamBroken, "the response was truncated"));
     }

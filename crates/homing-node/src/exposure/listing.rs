@@ -1,4 +1,4 @@
-//! What a directory contains, as a page: names only, sorted, without what could not be fetched.
+//! Renders a sorted directory listing of the entries that can be fetched.
 
 use std::fs;
 use std::io;
@@ -9,7 +9,7 @@ use homing_api::client::percent_encode;
 use super::directory::inside;
 use super::limits::LISTING_ENTRIES_MAX;
 
-/// The page for `path`, which lies below `root` and is called `relative` there.
+/// Renders the listing for `path`, whose location within `root` is `relative`.
 pub(super) fn html(root: &Path, path: &Path, relative: &Path) -> io::Result<String> {
     let mut names = Vec::new();
     let mut more = false;

@@ -1,15 +1,13 @@
-//! Exposed services: programs, sockets and directories that trusted peers reach by name, across restarts.
+//! Exposes programs, sockets and directories to trusted peers as named, persistent services.
 //!
 //! ```text
-//! expose ──► services.json ──► Listener ──► a stream ──► first bytes? ──► HTTP: web server or directory
-//!    │                                       (the core has asked       └► bytes: socket or process
-//!    └► the record names the service          trust and scope)
+//! expose ──► services.json ──► Listener ──► detect protocol ──► HTTP: web server or directory
+//!    └► agent record                                        └─► bytes: socket or process
 //! ```
-//! What is exposed stays so until it is withdrawn: a daemon that starts listens on every service before its local API
-//! answers. Trust that ends closes the streams of that peer, withdrawal those of the service.
+//! Services are restored before the local API starts. Revoking a peer or removing a service resets
+//! the affected streams. [`crate::streams`] does the access checks.
 //!
-//! Reading order: `file`, `serve`, `first`, `http`, `headers`, `proxy`, `directory`, `process`. Not here: who may reach
-//! a service ([`crate::streams`] asks the core), and the peer's side ([`crate::Node::connect`], the gateway).
+//! Reading order: `file`, `serve`, `first`, `http`, `headers`, `proxy`, `directory`, `process`.
 
 mod announced;
 mod connector;
@@ -49,24 +47,23 @@ use crate::node::Node;
 use crate::streams::Stream;
 use crate::{registry_role, service_list};
 
-/// Everything that is exposed.
+/// The table of exposed services.
 #[derive(Debug)]
 pub(crate) struct Exposures {
     path: PathBuf,
     table: Mutex<BTreeMap<Service, Exposure>>,
-    /// Why the file cannot be used; then nothing changes.
+    /// The error that makes the file unusable, which blocks changes.
     damaged: Option<ApiError>,
-    /// Numbers of those that are held.
+    /// The ID of the next [`HeldExposure`].
     next_hold: AtomicU64,
-    /// One change at a time, the file included.
+    /// Serialises changes to the table and the file.
     changing: tokio::sync::Mutex<()>,
 }
 
-/// One service.
 #[derive(Debug)]
 struct Exposure {
     entry: Entry,
-    /// By whom it is exposed, for as long as that lives; `None`: kept across restarts.
+    /// The ID of the guard that owns a temporary service.
     hold: Option<u64>,
     running: Result<Running, ApiError>,
 }
@@ -83,7 +80,7 @@ pub struct HeldExposure {
     node: Node,
     name: Service,
     hold: u64,
-    /// Whoever drops this need not be a task.
+    /// Allows the guard to be dropped outside the runtime.
     runtime: Handle,
 }
 
@@ -97,7 +94,7 @@ impl Drop for HeldExposure {
 }
 
 impl Exposures {
-    /// What the home's file says; nothing listens yet.
+    /// Loads the stored services without starting them.
     pub(crate) fn load(home: &Home) -> Self {
         let path = home.services();
         let read = file::read(&path);
@@ -113,7 +110,7 @@ impl Exposures {
         Self { path, table, damaged, next_hold, changing: tokio::sync::Mutex::default() }
     }
 
-    /// Listed services, those that were exposed first at the beginning.
+    /// Returns the listed services, oldest first.
     fn listed(&self) -> Vec<Service> {
         let table = self.table();
         let mut listed: Vec<_> = table.values().filter(|e| !e.entry.unlisted).collect();
@@ -140,12 +137,11 @@ impl Exposures {
 }
 
 impl Node {
-    /// Puts a program, a socket or a directory behind this agent's address, until it is withdrawn. The same again
-    /// changes nothing.
+    /// Exposes a program, socket or directory until it is removed. The call is idempotent.
     ///
     /// # Errors
-    /// `usage` for a target that is none, `already_exists` when the name means something else, `limit_reached`,
-    /// `config_invalid` when `services.json` is damaged, `disk_full`.
+    /// `usage` for an invalid target, `already_exists` if the name is taken, `limit_reached`,
+    /// `config_invalid` if `services.json` is damaged, or `disk_full`.
     pub async fn expose(&self, request: ExposeRequest) -> Result<Exposed, ApiError> {
         let entry = self.checked(request)?;
         let exposures = &self.shared.exposures;
@@ -162,10 +158,10 @@ impl Node {
         Ok(self.insert(entry, None, running).await)
     }
 
-    /// Exposes for as long as the second value lives; not kept.
+    /// Exposes a service until the returned guard is dropped.
     ///
     /// # Errors
-    /// As [`Node::expose`], and `already_exists` for what is exposed already.
+    /// Those of [`Node::expose`], and `already_exists` even for an identical service.
     pub async fn expose_held(
         &self,
         request: ExposeRequest,
@@ -177,16 +173,16 @@ impl Node {
         }
         let (running, name) = (Running::start(self, &entry)?, entry.name.clone());
         let hold = self.shared.exposures.next_hold.fetch_add(1, Ordering::Relaxed);
-        // Before it is in the table: whoever gives up waiting for this leaves nothing behind.
+        // Create the guard first, so that a cancelled call cleans up.
         let held = HeldExposure { node: self.clone(), name, hold, runtime: Handle::current() };
         let exposed = self.insert(entry, Some(hold), running).await;
         Ok((exposed, held))
     }
 
-    /// Exposes a service no longer, and ends its streams.
+    /// Removes a service and resets its streams.
     ///
     /// # Errors
-    /// `not_found`; `disk_full` or `permission_denied` when the file cannot be written, then it stays.
+    /// `not_found`; or `disk_full` or `permission_denied`, in which case the service remains.
     pub async fn unexpose(&self, name: &Service) -> Result<Done, ApiError> {
         let exposures = &self.shared.exposures;
         exposures.usable()?;
@@ -203,7 +199,7 @@ impl Node {
         Ok(Done { schema: Schema::new(), changed: true })
     }
 
-    /// A holder has ended: what it held goes, and nothing that has its name since.
+    /// Removes a guard's service, unless a newer one has taken its name.
     async fn release(&self, name: &Service, hold: u64) {
         let exposures = &self.shared.exposures;
         let _changing = exposures.changing.lock().await;
@@ -222,10 +218,10 @@ impl Node {
         self.publish_services().await;
     }
 
-    /// What is exposed, by name.
+    /// Lists the exposed services by name.
     ///
     /// # Errors
-    /// `config_invalid` when `services.json` is damaged.
+    /// `config_invalid` if `services.json` is damaged.
     pub fn services(&self) -> Result<Services, ApiError> {
         self.shared.exposures.usable()?;
         let advertised = self.advertised();
@@ -268,7 +264,7 @@ impl Node {
         Err(error)
     }
 
-    /// The services that the record names: those of the configuration, the registry, and what is exposed.
+    /// Returns the services for the agent record: configured, registry and exposed.
     pub(crate) fn advertised(&self) -> Vec<Service> {
         let shared = &self.shared;
         let registry = shared.config.registry.enabled.then(registry_role::service);
@@ -282,7 +278,7 @@ impl Node {
         services
     }
 
-    /// At a start: listens on everything that was kept.
+    /// Starts every stored service.
     pub(crate) fn restore_exposures(&self) {
         let exposures = &self.shared.exposures;
         let entries: Vec<_> = exposures.table().values().map(|e| e.entry.clone()).collect();
@@ -310,7 +306,7 @@ impl Node {
         }
     }
 
-    /// What is exposed is so whether or not the record can say it: it is told again at the next change or start.
+    /// Updates the agent record. A failure is retried at the next change or start.
     async fn publish_services(&self) {
         let command = Command::SetServices(self.advertised());
         if let Err(error) = self.command("the services", command).await {
@@ -331,7 +327,7 @@ impl Node {
         Ok(Entry { name, target, mode, keep_host, unlisted, since })
     }
 
-    /// What is exposed already, if it is this and works.
+    /// Returns the running service that is identical to `entry`, if any.
     fn existing(&self, entry: &Entry) -> Result<Option<ServiceView>, ApiError> {
         let advertised = self.advertised();
         let table = self.shared.exposures.table();
@@ -383,7 +379,7 @@ fn view(exposure: &Exposure, advertised: &[Service]) -> ServiceView {
     }
 }
 
-/// What openers are told. A port may speak anything until it has spoken.
+/// Returns the protocol announced to peers. For a plain port it is not known in advance.
 fn protocol(entry: &Entry) -> Protocol {
     match (&entry.target, entry.mode) {
         (Target::Url { .. } | Target::Directory { .. }, _) | (_, Mode::Http) => Protocol::Http,
@@ -391,7 +387,7 @@ fn protocol(entry: &Entry) -> Protocol {
     }
 }
 
-/// Directories and programs must be there; a server may come later.
+/// Checks that a directory or program exists. A server may be started later.
 fn exists(target: &Target) -> Result<(), ApiError> {
     match target {
         Target::Directory { path } if !path.is_dir() => {
@@ -403,7 +399,7 @@ fn exists(target: &Target) -> Result<(), ApiError> {
             Err(ApiError::new(Code::Usage, format!("{} is not a directory", cwd.display())))
         }
         Target::Command { argv, .. } if argv[0].contains('/') => {
-            // A relative program is looked for where it shall run.
+            // A relative path is resolved against the working directory.
             let from = match target {
                 Target::Command { cwd: Some(cwd), .. } => cwd.join(&argv[0]),
                 _ => PathBuf::from(&argv[0]),
@@ -438,12 +434,12 @@ fn fits(target: &Target, mode: Mode) -> Result<(), ApiError> {
     }
 }
 
-/// What the streams of a service share.
+/// The state shared by all streams of a service.
 #[derive(Debug)]
 struct Host {
     node: Node,
     entry: Entry,
     content: Content,
-    /// Streams open now.
+    /// The IDs of the open streams.
     open: Arc<Mutex<std::collections::BTreeSet<u64>>>,
 }

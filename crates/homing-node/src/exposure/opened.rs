@@ -1,4 +1,4 @@
-//! A stream of which something was read already to see what it speaks.
+//! A stream that replays the bytes read during protocol detection.
 
 use std::io;
 use std::pin::Pin;
@@ -15,9 +15,9 @@ use crate::streams::Stream;
 pub(super) struct Opened {
     pub(super) stream: Stream,
     seen: Vec<u8>,
-    /// How much of `seen` was read again.
+    /// How much of `seen` has been replayed.
     again: usize,
-    /// When it must be clear what began.
+    /// The deadline for detection, set at the first byte.
     deadline: Option<Pin<Box<Sleep>>>,
 }
 
@@ -26,10 +26,10 @@ impl Opened {
         Self { stream, seen: Vec::new(), again: 0, deadline: None }
     }
 
-    /// Reads until it is clear what the stream speaks. May be dropped and called again.
+    /// Reads until the protocol is known. Cancel-safe.
     ///
     /// # Errors
-    /// When the stream breaks, or began something that it does not go on with.
+    /// If the stream breaks or stalls partway through its first line.
     pub(super) async fn first(&mut self) -> io::Result<First> {
         loop {
             if let Some(first) = classify(&self.seen) {
@@ -46,7 +46,7 @@ impl Opened {
                 },
             };
             match read {
-                // Nothing more comes: whatever it is, it is no request.
+                // Input that ends this early is not an HTTP request.
                 0 => return Ok(First::Bytes),
                 read => self.seen.extend_from_slice(&chunk[..read]),
             }
@@ -56,7 +56,7 @@ impl Opened {
         }
     }
 
-    /// The stream, and what was read of it.
+    /// Returns the stream and the bytes already read.
     pub(super) fn into_parts(self) -> (Stream, Vec<u8>) {
         (self.stream, self.seen)
     }

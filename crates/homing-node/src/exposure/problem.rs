@@ -1,4 +1,4 @@
-//! What peers' programs are told when a request does not reach the target: `application/problem+json` (RFC 9457).
+//! Error responses of exposed services, as `application/problem+json` (RFC 9457).
 
 use http_body_util::Full;
 use hyper::body::Bytes;
@@ -6,7 +6,7 @@ use hyper::header::{CONNECTION, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTION
 use hyper::{Response, StatusCode};
 use serde_json::json;
 
-/// A refusal, with a stable code.
+/// Builds an error response with a stable code.
 pub(super) fn problem(status: StatusCode, code: &str, detail: &str) -> Response<Full<Bytes>> {
     let body = json!({
         "type": format!("urn:homing:error:{code}"),
@@ -21,7 +21,7 @@ pub(super) fn problem(status: StatusCode, code: &str, detail: &str) -> Response<
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
     if status == StatusCode::BAD_REQUEST {
-        // Whoever sends such a request may mean the rest of it as another one.
+        // The rest of a malformed request could be a smuggled second request.
         headers.insert(CONNECTION, HeaderValue::from_static("close"));
     }
     response

@@ -1,8 +1,6 @@
-//! A process per stream: its standard input and output are the stream, its standard error goes to the log.
+//! Runs one process per stream, connected through stdin and stdout. Its stderr is logged.
 //!
-//! Its environment says who is there, as for `homing listen --exec`. It leads a process group, and the whole group
-//! is killed when the stream ends; after it closed its output it may work on for a moment. Killed while it speaks, it breaks
-//! the stream.
+//! The environment identifies the peer, as with `homing listen --exec`.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -76,6 +74,6 @@ async fn log_lines(stderr: ChildStderr, service: Service) {
         }
     }
     warn!(%service, "further stderr output of this process is not logged");
-    // It must not stop because nobody reads.
+    // Keep draining, so that the process does not block.
     drop(tokio::io::copy(&mut reader, &mut tokio::io::sink()).await);
 }

@@ -1,10 +1,7 @@
-//! Requests of peers, passed on to a web server: nothing is kept, bodies flow as they come.
+//! A streaming reverse proxy from peers to an exposed web server.
 //!
-//! ```text
-//! HTTP/1.1 ──► pooled HTTP/1.1 connections        101: the two connections become one tunnel
-//! HTTP/2   ──► one HTTP/2 connection, if the target speaks it (asked now and then), else HTTP/1.1
-//! ```
-//! The answer to a target that is down is 502 with a problem document.
+//! HTTP/1.1 requests use pooled connections, which become tunnels after a 101. HTTP/2 requests
+//! share one connection if the target supports it, and fall back to HTTP/1.1 otherwise.
 
 use std::sync::Arc;
 
@@ -38,12 +35,12 @@ use super::problem::problem;
 use super::{Visit, headers};
 use crate::shares::Shares;
 
-/// What a peer sends: its trailers say as little about who asks as its headers.
+/// A request body with identity fields removed from its trailers.
 type Asked = MapFrame<Incoming, fn(Frame<Bytes>) -> Frame<Bytes>>;
 
-/// What the target answers, or we.
+/// The target's response or an error response.
 pub(super) type Answer = Response<Either<UpstreamBody, Full<Bytes>>>;
-/// Resolves when trust with the peer has ended, or the service.
+/// Resolves when trust ends or the service is removed.
 pub(super) type Ended = Shared<BoxFuture<'static, ()>>;
 
 /// An empty SETTINGS frame (RFC 9113 §6.5).
@@ -53,27 +50,27 @@ const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
 pub(super) struct Proxy {
     http1: Client<Connector, Asked>,
     http2: Client<Connector, Asked>,
-    /// For asking whether the target speaks HTTP/2.
+    /// The connector used to probe for HTTP/2.
     second: Connector,
-    /// What it said, and until when that is believed: the server behind a port may be another one tomorrow.
+    /// The probe's result and expiry, since the server behind a port can change.
     speaks_http2: Mutex<Option<(bool, Mono)>>,
     requests: Arc<Shares>,
     scheme: Scheme,
     announced: AnnouncedPaths,
     authority: Authority,
-    /// The URL's path as it was written: what `/` means. Empty: the target has no path of its own.
+    /// The path of the exposed URL, to which `/` maps. Empty for ports and sockets.
     base: String,
-    /// What `Host` and `Origin` become; `None`: they stay.
+    /// The replacement `Host` and `Origin`, unless they are kept.
     local: Option<(HeaderValue, HeaderValue)>,
-    /// What the target may call itself in a redirect.
+    /// The origins that the target may use for itself in redirects.
     origins: Vec<String>,
 }
 
 impl Proxy {
-    /// For a target that is a URL, a port or a socket.
+    /// Creates a proxy if the target is a URL, a port or a socket.
     ///
     /// # Errors
-    /// `usage` when a URL has no host that could be asked.
+    /// `usage` if a URL has no valid host.
     pub(super) fn new(target: &Target, keep_host: bool) -> Result<Option<Self>, ApiError> {
         let wrong = |why: String| {
             ApiError::new(Code::Usage, format!("{target} cannot be exposed")).why(why)
@@ -120,7 +117,7 @@ impl Proxy {
         }))
     }
 
-    /// Passes a request on.
+    /// Forwards a request to the target.
     pub(super) async fn answer(
         &self,
         mut request: Request<Incoming>,
@@ -160,7 +157,7 @@ impl Proxy {
         }
     }
 
-    /// The request as the target shall see it; returned is what it wants to upgrade to.
+    /// Rewrites a request for the target and returns the requested upgrade.
     fn prepare(
         &self,
         request: &mut Request<Incoming>,
@@ -199,7 +196,7 @@ impl Proxy {
             if leaves(path.path()) {
                 return Err("the path is outside the exposed URL");
             }
-            // `…/mcp` and `…/mcp/` are two places to many servers: the root is the one that was exposed.
+            // Many servers distinguish `/mcp` from `/mcp/`, so keep the exposed spelling.
             let below = match path.path() {
                 "/" => path.as_str().replacen('/', &self.base, 1),
                 _ => format!("{}{path}", self.base.trim_end_matches('/')),
@@ -214,13 +211,13 @@ impl Proxy {
             .map_err(|_| "the path is invalid")
     }
 
-    /// Whether HTTP/2 may be spoken with the target. gRPC knows nothing else.
+    /// Whether to use HTTP/2 with the target. gRPC requires it.
     async fn supports_http2(&self, grpc: bool, visit: &Visit) -> std::io::Result<bool> {
         if grpc {
             return Ok(true);
         }
         let now = visit.host.node.shared.clock.mono();
-        // Held while it is asked: the others wait for the answer.
+        // Hold the lock during the probe, so that concurrent requests share it.
         let mut known = self.speaks_http2.lock().await;
         if let Some((speaks, until)) = *known
             && now < until
@@ -265,7 +262,7 @@ impl Proxy {
             }
             (None, _) => {}
         }
-        // The connection to the peer has a version of its own.
+        // The peer's HTTP version is independent of the target's.
         *response.version_mut() = Version::HTTP_11;
         hop::of_response(response.headers_mut(), switched);
         let base = self.base.trim_end_matches('/');
@@ -313,7 +310,7 @@ fn error_response(status: StatusCode, code: &str, text: &str) -> Answer {
     problem(status, code, text).map(Either::Right)
 }
 
-/// Place, name for TLS, authority and path.
+/// Splits a URL into address, TLS server name, authority and path.
 fn of_url(text: &str) -> Option<(TargetAddress, Option<String>, String, String)> {
     let url = Url::parse(text).ok()?;
     let (host, port) = (url.host_str()?, url.port_or_known_default()?);
@@ -324,7 +321,7 @@ fn of_url(text: &str) -> Option<(TargetAddress, Option<String>, String, String)>
     Some((place, tls, authority, url.path().to_owned()))
 }
 
-/// A server on this machine may call itself by any of its names.
+/// Returns every loopback spelling of a local server's origin.
 fn same_machine(scheme: &Scheme, authority: &str, origin: String) -> Vec<String> {
     let names = ["localhost", "127.0.0.1", "[::1]", "0.0.0.0"];
     let named = names.iter().find_map(|name| authority.strip_prefix(name));
@@ -353,15 +350,15 @@ fn is_grpc(headers: &HeaderMap) -> bool {
     kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// Whether a path has a segment that goes up, however it is written.
+/// Whether a path contains a `..` segment in any encoding.
 fn leaves(path: &str) -> bool {
     let plain = percent_encoding::percent_decode_str(path).decode_utf8_lossy();
-    // What follows a `;` is a parameter to some servers, and no part of the segment (RFC 3986 §3.3).
+    // Some servers treat everything after `;` as a parameter (RFC 3986 §3.3).
     let bare = |segment: &str| segment.split(';').next() == Some("..");
     plain.split(['/', '\\']).any(bare)
 }
 
-/// After `101 Switching Protocols`: bytes both ways until both ended, or trust did.
+/// Joins two upgraded connections until they close or trust ends.
 async fn tunnel(ours: OnUpgrade, theirs: OnUpgrade, visit: Arc<Visit>) {
     let carried = async {
         let (ours, theirs) = tokio::try_join!(ours, theirs).map_err(std::io::Error::other)?;

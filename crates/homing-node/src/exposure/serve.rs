@@ -1,4 +1,4 @@
-//! The streams of one service: accepted, told apart, carried.
+//! Accepts the streams of one service and dispatches them by protocol.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -32,7 +32,7 @@ use crate::streams::{Listener, Stream};
 const DOWN: &str = "the exposed program is not responding";
 const IDLE: &str = "the stream was idle for a day";
 
-/// What a service stands for, ready to be used.
+/// The backend of a service.
 pub(super) enum Content {
     Proxy(Box<Proxy>),
     Directory(PathBuf),
@@ -49,7 +49,7 @@ impl fmt::Debug for Content {
     }
 }
 
-/// A service that listens.
+/// A running service.
 #[derive(Debug)]
 pub(super) struct Running {
     stop: watch::Sender<bool>,
@@ -58,10 +58,10 @@ pub(super) struct Running {
 }
 
 impl Running {
-    /// Listens.
+    /// Starts accepting streams.
     ///
     /// # Errors
-    /// `already_exists` when somebody listens on the name; `usage` for a target that cannot be asked.
+    /// `already_exists` if the name is in use, or `usage` for an invalid target.
     pub(super) fn start(node: &Node, entry: &Entry) -> Result<Self, ApiError> {
         let content = match (&entry.target, Proxy::new(&entry.target, entry.keep_host)?) {
             (_, Some(proxy)) => Content::Proxy(Box::new(proxy)),
@@ -81,15 +81,15 @@ impl Running {
         Ok(Self { stop, accepting, open })
     }
 
-    /// Streams open now.
+    /// Returns the number of open streams.
     pub(super) fn streams(&self) -> usize {
         self.open.lock().unwrap_or_else(PoisonError::into_inner).len()
     }
 
-    /// Listens no longer, and ends what is open.
+    /// Stops accepting and resets the open streams.
     pub(super) async fn stop(self, node: &Node) {
         self.stop.send_replace(true);
-        // Then the name is free.
+        // The name is released when the accept task ends.
         drop(self.accepting.await);
         let open = std::mem::take(&mut *self.open.lock().unwrap_or_else(PoisonError::into_inner));
         for id in open {
@@ -119,10 +119,10 @@ async fn accept(mut listener: Listener, host: Arc<Host>, mut stopped: watch::Rec
     }
 }
 
-/// Its place among the streams of the service, and of the peer.
+/// A stream's permits under the per-service and per-peer limits.
 type Permits = (OwnedSemaphorePermit, Share);
 
-/// One stream of a peer. Whatever serves it holds this to its end.
+/// The context of one incoming stream, held while it is served.
 pub(super) struct Visit {
     pub(super) host: Arc<Host>,
     pub(super) peer: NodeId,
@@ -138,7 +138,7 @@ impl Visit {
         &self.identity
     }
 
-    /// Resolves when trust with the peer, or the service, has ended.
+    /// Resolves when trust ends or the service is removed.
     pub(super) fn ended(&self) -> Ended {
         self.ended.clone()
     }
@@ -183,7 +183,7 @@ async fn serve(host: Arc<Host>, stream: Stream, place: Permits) {
     }
 }
 
-/// HTTP, whatever it looks like: what is none is answered with 400.
+/// Serves the stream as HTTP. Anything else gets a 400.
 async fn serve_http(mut opened: Opened, visit: Arc<Visit>) {
     match timeout(HEADER_TIMEOUT, opened.first()).await {
         Ok(Ok(First::Http2)) => http::serve(opened, First::Http2, visit).await,
@@ -192,7 +192,7 @@ async fn serve_http(mut opened: Opened, visit: Arc<Visit>) {
     }
 }
 
-/// By the first bytes of the peer. A target that speaks first is no web server, unless it greets as one.
+/// Detects the protocol from the first bytes that either side sends.
 async fn detect_protocol(mut opened: Opened, visit: Arc<Visit>) {
     let (first, local) = match timeout(SILENCE, opened.first()).await {
         Ok(first) => (first, None),
@@ -219,7 +219,7 @@ async fn detect_protocol(mut opened: Opened, visit: Arc<Visit>) {
     }
 }
 
-/// Bytes both ways between the stream and the target.
+/// Copies raw bytes between the stream and the target.
 async fn serve_bytes(opened: Opened, local: Option<TargetConnection>, visit: &Visit) {
     let local = match local {
         Some(local) => Some(local),

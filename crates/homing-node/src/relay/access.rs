@@ -1,10 +1,8 @@
-//! Who may use the relay: everybody, or the node IDs on a list.
+//! Access control for the relay: open, or limited to a list of node IDs.
 //!
-//! The relay proves a client's endpoint key; a list names identities. So a client shows a
-//! [`RelayPass`], and is in if the pass is valid for its endpoint and its holder is on the list.
-//! Limits: somebody who dials *through* this relay to reach one of its clients is a client too, so both
-//! must be on the list and must have this relay configured. A change of the list counts from the next
-//! connection on; [`super::RelayServer::set_access`] also ends those that no longer may.
+//! The relay authenticates endpoint keys, so a client proves its identity with a [`RelayPass`].
+//! Both ends of a relayed connection are clients: both must be on the list and have the relay
+//! configured. [`super::RelayServer::set_access`] disconnects clients removed from the list.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
@@ -18,14 +16,14 @@ use super::pass::RelayPass;
 /// Who may use the relay.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum RelayAccess {
-    /// Everybody.
+    /// Any client may connect.
     #[default]
     Open,
-    /// These identities only.
+    /// Only these identities may connect.
     AllowList(BTreeSet<NodeId>),
 }
 
-/// The gate that iroh's relay asks.
+/// Enforces the access rule and the client limit for iroh's relay.
 #[derive(Clone, Debug)]
 pub(super) struct Gate(Arc<GateState>);
 
@@ -36,7 +34,7 @@ struct GateState {
     clients_max: usize,
 }
 
-/// A client clients: its endpoint, and whose it said it was.
+/// A connected client's endpoint and, if it sent a pass, its identity.
 type Client = (EndpointId, Option<NodeId>);
 
 impl Gate {
@@ -44,7 +42,7 @@ impl Gate {
         Self(Arc::new(GateState { access: access.into(), clients: Mutex::default(), clients_max }))
     }
 
-    /// Replaces the rule; answers the endpoints clients that it no longer lets in.
+    /// Replaces the rule and returns the connected endpoints that it excludes.
     pub(super) fn set(&self, access: RelayAccess) -> Vec<EndpointId> {
         let clients = self.clients();
         let out = clients.values().filter(|(_, holder)| !allows(&access, *holder));
@@ -53,7 +51,7 @@ impl Gate {
         out
     }
 
-    /// Connections clients now.
+    /// Returns the number of connected clients.
     pub(super) fn count(&self) -> usize {
         self.clients().len()
     }

@@ -1,8 +1,7 @@
-//! The relay's certificate: given by the operator, or made by the relay and kept.
+//! The relay's TLS certificate, either supplied by the operator or self-signed.
 //!
-//! A self-made certificate (ECDSA P-256, self-signed, for the hosts it is told) lies in one PEM file
-//! with its key, `relay-certificate.pem`, mode 0600, and is used again at every start, so that the pin
-//! that clients hold stays true. Losing the file means a new pin.
+//! A self-signed certificate (ECDSA P-256) is stored with its key in `relay-certificate.pem`, mode
+//! 0600, and reused so that clients' pins stay valid. Losing the file changes the pin.
 
 use std::fs;
 use std::io::Write;
@@ -21,9 +20,9 @@ use sha2::{Digest, Sha256};
 use super::RelayError;
 use crate::clock::wall;
 
-/// The file of a self-made certificate and its key.
+/// The file that holds the self-signed certificate and its key.
 pub const CERTIFICATE_FILE: &str = "relay-certificate.pem";
-/// An honest file has some 800 bytes; chains of public authorities some 10 000.
+/// The maximum file size. A typical public chain is about 10 kB.
 const CERTIFICATE_FILE_BYTES_MAX: u64 = 64 * 1_024;
 /// The minimum time between reloads. They are triggered by TLS handshakes.
 const RELOAD_PERIOD_MS: u64 = 1_000;
@@ -31,16 +30,16 @@ const RELOAD_PERIOD_MS: u64 = 1_000;
 /// Where the relay's certificate comes from.
 #[derive(Clone, Debug)]
 pub enum RelayTls {
-    /// PEM files of a certificate chain and its key.
+    /// PEM files with a certificate chain and its key, reloaded when they change.
     Given {
-        /// The chain, own certificate first.
+        /// The chain, leaf certificate first.
         certificate: PathBuf,
         /// Its private key.
         key: PathBuf,
     },
-    /// Made at first start and kept in this directory.
+    /// A self-signed certificate, generated at the first start.
     SelfMade {
-        /// The directory, which exists.
+        /// An existing directory to store it in.
         dir: PathBuf,
     },
     /// Plain HTTP: for a trusted network or a proxy in front. No address discovery.
@@ -50,12 +49,12 @@ pub enum RelayTls {
 /// A certificate ready for use.
 pub(super) struct Certificate {
     pub(super) config: Arc<rustls::ServerConfig>,
-    /// SHA-256 of its DER, for self-made ones.
+    /// The SHA-256 of the DER encoding, if self-signed.
     pub(super) pin: Option<[u8; 32]>,
 }
 
 impl Certificate {
-    /// Reads or makes the certificate; `None` for plain HTTP.
+    /// Loads or generates the certificate. Returns `None` for plain HTTP.
     pub(super) fn load(tls: &RelayTls) -> Result<Option<Self>, RelayError> {
         match tls {
             RelayTls::None => Ok(None),
@@ -135,7 +134,7 @@ fn server_config(resolver: impl ResolvesServerCert + 'static) -> Arc<rustls::Ser
     Arc::new(config)
 }
 
-/// Writes a new certificate whole or not at all.
+/// Generates a certificate and writes it atomically.
 fn make(path: &Path) -> Result<(), RelayError> {
     let hosts = vec!["relay.homing.invalid".to_owned()];
     let made = rcgen::generate_simple_self_signed(hosts).map_err(|e| refused(path, e))?;
@@ -158,7 +157,7 @@ fn make(path: &Path) -> Result<(), RelayError> {
     })
 }
 
-/// The key in it must be the owner's alone.
+/// Checks that only the owner can read the key file.
 fn check_private(path: &Path) -> Result<(), RelayError> {
     let mode = fs::metadata(path).map_err(|e| refused(path, e))?.permissions().mode() & 0o777;
     if mode & 0o077 != 0 {

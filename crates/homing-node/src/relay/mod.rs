@@ -5,10 +5,10 @@
 //! UDP quic_port    QUIC address discovery: "I see you as …"
 //! UDP quic_port+1  the same again, so that a client can tell whether its NAT varies by destination
 //! ```
-//! The forwarding is iroh's; certificate ([`certificate`]), access ([`access`], [`pass`]), the accept loop
-//! and its bounds are ours. The relay sees endpoint keys and ciphertext. `/.well-known/homing` answers
-//! `{1 signed agent record, 2 direct addresses}` of the node that runs the relay, 404 while there is none.
-//! Not here: the client side ([`crate::transport`]).
+//! iroh does the forwarding. This module adds the [`certificate`], [`access`] control and
+//! connection limits. The relay sees only endpoint keys and ciphertext. `/.well-known/homing`
+//! returns the operator's `{1 signed agent record, 2 direct addresses}`, or 404 until there is a
+//! record. The client side is in [`crate::transport`].
 
 mod accept;
 pub mod access;
@@ -42,59 +42,59 @@ use accept::Limits;
 use access::Gate;
 use certificate::Certificate;
 
-/// Public keys whose decoding is remembered.
+/// The size of the cache of decoded public keys.
 const KEY_CACHE: usize = 16_384;
 /// Attempts to find two neighbouring free UDP ports when any will do.
 const PORT_PAIR_ATTEMPTS: usize = 32;
 /// Burst that a rate-limited client may send, in seconds of its rate.
 const BURST_SECONDS: u32 = 2;
 
-/// What a relay is started with.
+/// The relay's configuration.
 #[derive(Clone, Debug)]
 pub struct RelayConfig {
-    /// TCP address of HTTPS; port 0 takes any.
+    /// The HTTPS listen address. Port 0 picks a free port.
     pub listen: SocketAddr,
-    /// UDP port of address discovery, on the same IP; the next port is used too. 0 takes any pair.
+    /// The first of two consecutive UDP ports for address discovery. 0 picks a free pair.
     pub quic_port: u16,
-    /// The certificate.
+    /// The source of the TLS certificate.
     pub tls: RelayTls,
     /// Who may use the relay.
     pub access: RelayAccess,
     /// Bytes per second that one client may send through the relay; `None`: no limit.
     pub rate_limit_bytes_per_second: Option<NonZeroU32>,
-    /// The body of `/.well-known/homing`; empty: 404.
+    /// The body of `/.well-known/homing`. An empty body gives a 404.
     pub well_known: watch::Receiver<Vec<u8>>,
 }
 
-/// Why a relay does not start.
+/// The reason a relay failed to start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RelayError {
-    /// Another program has the port.
+    /// Another program is using the port.
     #[error("{addr} is in use by another program")]
     PortInUse {
-        /// The address asked for.
+        /// The requested address.
         addr: SocketAddr,
     },
     /// The address cannot be bound.
     #[error("{addr} cannot be bound: {reason}")]
     Bind {
-        /// The address asked for.
+        /// The requested address.
         addr: SocketAddr,
-        /// What the system said.
+        /// The operating system's error.
         reason: String,
     },
     /// The certificate or its key cannot be used.
     #[error("the certificate {}: {reason}", path.display())]
     Certificate {
-        /// The file.
+        /// The offending file.
         path: PathBuf,
-        /// Why.
+        /// The problem with the file.
         reason: String,
     },
 }
 
-/// Numbers for people and metrics.
+/// The relay's traffic counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RelayCounts {
     /// Clients connected now.
@@ -109,7 +109,7 @@ pub struct RelayCounts {
     pub bytes_limited: u64,
 }
 
-/// A running relay. Stops when dropped; [`RelayServer::stop`] also says goodbye to its clients.
+/// A running relay that stops when dropped. [`RelayServer::stop`] shuts it down gracefully.
 pub struct RelayServer {
     addr: SocketAddr,
     quic_port: Option<u16>,
@@ -173,7 +173,7 @@ impl RelayServer {
         self.addr
     }
 
-    /// The reference that clients take, when the relay is reached as `host`: a name, or an IP.
+    /// Returns the relay URL and pin for clients that reach it as `host`.
     #[must_use]
     pub fn relay_ref(&self, host: &str) -> RelayRef {
         let scheme = if self.secure { "https" } else { "http" };
@@ -192,7 +192,7 @@ impl RelayServer {
         }
     }
 
-    /// What went through so far.
+    /// Returns the current counters.
     #[must_use]
     pub fn counts(&self) -> RelayCounts {
         RelayCounts {
@@ -244,8 +244,7 @@ async fn discover(
         let bound = first.quic_addr().map_or(port, |a| a.port());
         let Some(next) = bound.checked_add(1) else { continue };
         if port != 0 && check_free(SocketAddr::new(ip, next)).is_err() {
-            // Two relays on neighbouring ports of one host: each still tells clients their address,
-            // only whether a NAT varies by destination stays unknown through this one alone.
+            // Discovery still works, but this relay alone cannot detect a symmetric NAT.
             tracing::warn!(
                 port = next,
                 "address discovery uses one port because the next is in use"
@@ -264,7 +263,7 @@ fn other() -> std::io::ErrorKind {
     std::io::ErrorKind::Other
 }
 
-/// The plain reason before the library wraps it.
+/// Tries the port first, because the library obscures bind errors.
 fn check_free(addr: SocketAddr) -> Result<(), RelayError> {
     match std::net::UdpSocket::bind(addr) {
         Ok(_) => Ok(()),

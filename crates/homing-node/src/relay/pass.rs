@@ -1,11 +1,9 @@
-//! The pass that a client shows to a relay with an allow-list.
+//! The bearer token that proves a client's identity to a relay with an allow-list.
 //!
-//! Text, as iroh's bearer token: `<64 hex: identity's public key>.<base64url: COSE_Sign1>`, the latter over
-//! `EndpointProof {1 instance, 2 endpoint}` with the domain "homing endpoint proof v1". The relay has
-//! proven the client's endpoint key itself; the pass says whose it is. It is worthless without that
-//! key, which lives in one run's memory, so it needs no expiry: who leaves the allow-list is out at the
-//! next connection. What it tells the relay: which identity this endpoint speaks for. It is shown to
-//! configured relays only.
+//! The format is `<64 hex: identity public key>.<base64url: COSE_Sign1>`, signed over
+//! `EndpointProof {1 instance, 2 endpoint}` with the domain "homing endpoint proof v1". It needs no
+//! expiry, because it is useless without the endpoint key, which exists only in memory. It reveals
+//! the client's identity, so it is sent only to configured relays.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,24 +13,24 @@ use homing_base::sign1::{self, Domain};
 use homing_base::{InstanceId, NodeId, PublicKey};
 use homing_core::message::EndpointProof;
 
-/// A pass in text form.
+/// The maximum length of an encoded pass.
 pub const PASS_CHARS_MAX: usize = 512;
 const PROOF_BYTES_MAX: usize = 256;
 
 /// An identity's statement that an endpoint is its own.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RelayPass {
-    /// The identity.
+    /// The identity's public key.
     pub key: PublicKey,
     /// COSE_Sign1 over [`EndpointProof`].
     pub proof: Vec<u8>,
 }
 
 impl RelayPass {
-    /// Whose pass this is, if it is valid for that endpoint.
+    /// Verifies the pass for `endpoint` and returns its holder.
     ///
     /// # Errors
-    /// [`PassError`].
+    /// See [`PassError`].
     pub fn holder(&self, endpoint: InstanceId) -> Result<NodeId, PassError> {
         let (payload, signature) =
             sign1::parse(&self.proof, PROOF_BYTES_MAX).map_err(|_| PassError::Malformed)?;
@@ -68,16 +66,16 @@ impl FromStr for RelayPass {
     }
 }
 
-/// Why a pass does not count.
+/// The reason a pass was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PassError {
-    /// Not the text of a pass.
+    /// The pass cannot be parsed.
     #[error("the pass is malformed")]
     Malformed,
-    /// Signed by another key than it names.
+    /// The signature does not match the key.
     #[error("the pass is not signed by the identity it names")]
     Signature,
-    /// Made for another endpoint.
+    /// The pass was issued for another endpoint.
     #[error("the pass belongs to another endpoint")]
     Endpoint,
 }

@@ -1,4 +1,4 @@
-//! A stream as one byte stream both ways, for protocols that want it so (HTTP over a tunnel).
+//! Implements `AsyncRead` and `AsyncWrite` for [`Stream`].
 
 use std::io;
 use std::pin::Pin;
@@ -42,7 +42,7 @@ impl AsyncWrite for Stream {
         AsyncWrite::poll_flush(Pin::new(&mut self.send), cx)
     }
 
-    /// Ends our half; what was written still arrives.
+    /// Half-closes the stream. Data already written is still delivered.
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         AsyncWrite::poll_shutdown(Pin::new(&mut self.send), cx)
     }

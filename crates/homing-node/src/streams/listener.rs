@@ -1,4 +1,4 @@
-//! One service of this agent and the streams that peers open to it.
+//! Accepts the streams that peers open to one service.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 
 use super::{BACKLOG_MAX, Stream, Streams};
 
-/// A service that trusted peers can reach while this lives.
+/// A service that trusted peers can reach until this is dropped.
 #[derive(Debug)]
 pub struct Listener {
     service: Service,
@@ -18,12 +18,12 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// The next stream; `None` once the node has stopped.
+    /// Returns the next stream, or `None` once the node has stopped.
     pub async fn accept(&mut self) -> Option<Stream> {
         self.incoming.recv().await
     }
 
-    /// What is exposed.
+    /// Returns the service name.
     #[must_use]
     pub fn service(&self) -> &Service {
         &self.service
@@ -45,10 +45,10 @@ impl Drop for Listener {
 }
 
 impl Streams {
-    /// Exposes a service of the user's until the listener is dropped.
+    /// Registers a user's service until the listener is dropped.
     ///
     /// # Errors
-    /// [`Code::Usage`] when the name is reserved, [`Code::AlreadyExists`] when it is exposed already.
+    /// [`Code::Usage`] if the name is reserved, or [`Code::AlreadyExists`] if it is in use.
     pub(crate) fn listen(
         self: &Arc<Self>,
         service: Service,
@@ -62,10 +62,10 @@ impl Streams {
         self.listen_built_in(service, protocol)
     }
 
-    /// Exposes a service of Homing's own until the listener is dropped.
+    /// Registers a service that may have a reserved name.
     ///
     /// # Errors
-    /// [`Code::AlreadyExists`] when it is exposed already.
+    /// [`Code::AlreadyExists`] if the name is in use.
     pub(crate) fn listen_built_in(
         self: &Arc<Self>,
         service: Service,
@@ -84,7 +84,7 @@ impl Streams {
         Ok(Listener { service, incoming, streams: self.clone() })
     }
 
-    /// Services exposed now.
+    /// Returns the services that have a listener.
     pub(crate) fn services(&self) -> Vec<Service> {
         self.tables().listeners.keys().cloned().collect()
     }

@@ -1,13 +1,13 @@
-//! Application streams: who listens, what is open, what became of what has ended.
+//! Tracks listeners, open application streams and the outcomes of closed ones.
 //!
 //! ```text
 //! peer ──stream header──► transport ──► on_incoming ──Authorize──► core ──► the service's Listener
 //!                                            │ refused: NotTrusted · ScopeDenied · NoSuchService
 //!                                            └ before the application sees a byte
 //! ```
-//! Trust is asked before the service is looked up, so that a stranger does not learn what exists.
-//! When trust ends the core says `Sever` and every stream with that peer ends at once; when a grant changes it says
-//! `Confine`, and those end that the peer opened for what it is no longer granted.
+//! Trust is checked before the service is looked up, so untrusted nodes cannot discover services.
+//! The core's `Sever` resets all of a peer's streams, and `Confine` resets those outside a changed
+//! grant.
 
 mod bytes;
 mod carry;
@@ -36,75 +36,77 @@ use crate::reset::ResetCause;
 use crate::shares::Shares;
 use crate::transport::{IncomingStream, OpenedStream};
 
-/// Ended streams whose outcome can still be asked for.
+/// The number of closed streams whose outcome is kept.
 pub const OUTCOMES_MAX: usize = 8_192;
-/// Accepted streams that wait for their listener; more are refused as overload. A thousand may be opened at once.
+/// The accept queue per listener, sized for a burst of 1,000 streams. Further ones are refused.
 pub const BACKLOG_MAX: usize = 1_024;
-/// Places of it that one peer may hold while it has not taken the few bytes that say yes.
+/// The queue slots that one peer may hold while its accept replies are blocked.
 const ANSWERS_PER_PEER_MAX: usize = BACKLOG_MAX / 4;
-/// Whoever has not taken them by then gets no stream.
+/// The timeout for sending an accept reply.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One open application stream. Read from `recv`, write to `send`; both are QUIC stream halves.
 #[derive(Debug)]
 pub struct Stream {
-    /// Towards the peer. `finish()` says that no more bytes come.
+    /// The sending half. `finish()` signals end of file.
     pub send: SendStream,
-    /// From the peer.
+    /// The receiving half.
     pub recv: RecvStream,
     open: OpenStream,
     connection: Connection,
 }
 
 impl Stream {
-    /// Its number in this run.
+    /// Returns the ID used by the local API.
     #[must_use]
     pub fn id(&self) -> u64 {
         self.open.entry.id
     }
 
-    /// Who is at the other end, proven.
+    /// Returns the authenticated peer.
     #[must_use]
     pub fn peer(&self) -> NodeId {
         self.open.entry.peer
     }
 
-    /// What it was opened for.
+    /// Returns the service that the stream was opened for.
     #[must_use]
     pub fn service(&self) -> &Service {
         &self.open.entry.service
     }
 
-    /// What the service speaks.
+    /// Returns the service's protocol.
     #[must_use]
     pub fn protocol(&self) -> Protocol {
         self.open.entry.protocol
     }
 
-    /// What carries it, for datagrams beside it.
+    /// Returns the underlying connection, for sending datagrams.
     pub(crate) fn connection(&self) -> Connection {
         self.connection.clone()
     }
 
-    /// Bytes that went beside it, in datagrams, count as its own.
+    /// Adds sent datagrams to the stream's byte count.
     pub(crate) fn note_sent(&self, bytes: usize) {
         self.open.entry.sent.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// The same for bytes that came.
+    /// Adds received datagrams to the stream's byte count.
     pub(crate) fn note_received(&self, bytes: usize) {
         self.open.entry.received.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// Resolves when nothing was said either way for `idle`, and at most as long again.
+    /// Resolves after the stream has been idle for between one and two times `idle`.
     pub(crate) fn idle_for(&self, idle: Duration) -> impl Future<Output = ()> + Send + use<> {
         let entry = self.open.entry.clone();
         async move { entry.idle_for(idle).await }
     }
 
-    /// Resolves when trust with the peer has ended, or its grant no longer covers the service; never once the stream
-    /// itself is gone. [`Stream::carry`] heeds it. With trust the halves break by themselves; with a grant that became
-    /// narrower it is whoever reads and writes them that must stop: dropped then, the stream breaks for the peer as well.
+    /// Resolves when trust ends or the grant stops covering the service, unless the stream is
+    /// dropped first.
+    ///
+    /// [`Stream::carry`] handles this itself. Other users must drop the stream when it resolves,
+    /// because a narrowed grant does not break the halves automatically.
     pub fn severed(&self) -> impl Future<Output = ()> + Send + use<> {
         let mut severed = self.open.entry.severed.subscribe();
         async move {
@@ -130,7 +132,7 @@ impl Drop for OpenStream {
     }
 }
 
-/// What is known about one stream.
+/// The state and counters of one stream.
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(crate) id: u64,
@@ -148,7 +150,7 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    /// Open, closed in order, or broken and why.
+    /// Returns the state and, for a broken stream, the error.
     pub(crate) fn state(&self) -> (StreamState, Option<ApiError>) {
         match &*self.end.lock().unwrap_or_else(PoisonError::into_inner) {
             None => (StreamState::Open, None),
@@ -181,7 +183,7 @@ impl Entry {
         self.severed.send_replace(true);
     }
 
-    /// Notes how it ended; the first note counts.
+    /// Records the outcome. Only the first call has an effect.
     fn end(&self, how: Result<(), ApiError>) {
         self.end.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(how);
     }
@@ -201,9 +203,9 @@ struct Tables {
     listeners: BTreeMap<Service, (Protocol, mpsc::Sender<Stream>)>,
     open: BTreeMap<u64, Arc<Entry>>,
     ended: BTreeMap<u64, Arc<Entry>>,
-    /// Numbers of those, the one that ended first at the beginning.
+    /// The IDs of closed streams, oldest first.
     order: VecDeque<u64>,
-    /// What peers are granted whose grant has changed while they were trusted.
+    /// The current scopes of peers whose grant has changed.
     scopes: BTreeMap<NodeId, Scope>,
     /// Bytes received from and sent to a peer over streams that have ended.
     totals: BTreeMap<NodeId, (u64, u64)>,
@@ -232,7 +234,7 @@ impl Streams {
         })
     }
 
-    /// A peer wants to open a stream: asks the core, then hands it to the service's listener.
+    /// Authorises an incoming stream and passes it to the service's listener.
     pub(crate) fn on_incoming(&self, incoming: IncomingStream) {
         let Some(streams) = self.me.upgrade() else { return };
         tokio::spawn(async move { streams.admit(incoming).await });
@@ -290,7 +292,6 @@ impl Streams {
         Ok((protocol, slot))
     }
 
-    /// Takes note of an open stream.
     pub(crate) fn register(
         &self,
         peer: NodeId,
@@ -313,7 +314,7 @@ impl Streams {
         });
         let mut tables = self.tables();
         tables.open.insert(entry.id, entry.clone());
-        // It was allowed before its grant changed.
+        // The grant may have changed since the stream was authorised.
         if tables.scopes.get(&peer).is_some_and(|scope| is_outside(&entry, peer, scope)) {
             entry.reset(ResetCause::Withdrawn, crate::problem::scope_narrowed(&entry.service));
         }
@@ -322,7 +323,7 @@ impl Streams {
         Stream { send, recv, open, connection }
     }
 
-    /// Trust with `peer` ended: its streams end now.
+    /// Resets all streams with a peer that is no longer trusted.
     pub(crate) fn sever(&self, peer: NodeId) {
         let mut tables = self.tables();
         tables.scopes.remove(&peer);
@@ -334,7 +335,7 @@ impl Streams {
         }
     }
 
-    /// The grant of `peer` changed: what it opened outside of it ends now.
+    /// Resets the incoming streams of `peer` that `scope` does not cover.
     pub(crate) fn confine(&self, peer: NodeId, scope: Scope) {
         let mut tables = self.tables();
         let outside = tables.open.values().filter(|e| is_outside(e, peer, &scope));
@@ -347,14 +348,14 @@ impl Streams {
         }
     }
 
-    /// The local end of a stream is gone. Whether there was such a stream.
+    /// Resets a stream for its local client. Returns whether it was open.
     pub(crate) fn abort(&self, id: u64, cause: ResetCause) -> bool {
         let Some(entry) = self.tables().open.get(&id).cloned() else { return false };
         entry.reset(cause, carry::gone());
         true
     }
 
-    /// What a stream is for has ended: it breaks now, with this reason.
+    /// Resets a stream, sending `cause` to the peer and recording `why` locally.
     pub(crate) fn cut(&self, id: u64, cause: ResetCause, why: ApiError) {
         let entry = self.tables().open.get(&id).cloned();
         if let Some(entry) = entry {
@@ -362,7 +363,7 @@ impl Streams {
         }
     }
 
-    /// The node stops.
+    /// Resets every stream and removes all listeners at shutdown.
     pub(crate) fn end_all(&self) {
         let entries: Vec<_> = self.tables().open.values().cloned().collect();
         for entry in entries {
@@ -371,7 +372,7 @@ impl Streams {
         self.tables().listeners.clear();
     }
 
-    /// A stream by its number, open or ended.
+    /// Looks up an open or recently closed stream.
     pub(crate) fn find(&self, id: u64) -> Option<Arc<Entry>> {
         let tables = self.tables();
         tables.open.get(&id).or_else(|| tables.ended.get(&id)).cloned()
@@ -425,13 +426,13 @@ impl Streams {
     }
 }
 
-/// Above every number of an earlier run, whose outcomes somebody may still ask for; below 2^53, which
-/// every JSON reader takes. A run would need more than 1,024 streams per millisecond to catch up.
+/// Derives the first stream ID from the clock, so that IDs are not reused after a restart unless
+/// over 1,024 streams were opened per millisecond. IDs stay below 2^53 for JSON.
 fn first_id() -> u64 {
     crate::clock::wall().0 << 10
 }
 
-/// Whether this peer opened it for what a grant does not admit.
+/// Whether `peer` opened this stream for a service outside `scope`.
 fn is_outside(entry: &Entry, peer: NodeId, scope: &Scope) -> bool {
     entry.incoming && entry.peer == peer && !scope.admits(&entry.service)
 }

@@ -1,4 +1,4 @@
-//! `homing/stream/1`: the header of an application stream, its answer, and what both sides hold.
+//! The header and reply that open an application stream on `homing/stream/1`.
 //!
 //! ```text
 //! opener                                     host
@@ -6,8 +6,8 @@
 //!                                     ◄─────      length u32 BE ‖ {1 refused?, 2 protocol?}
 //!   bytes                             ◄────►      bytes
 //! ```
-//! Both frames are deterministic CBOR maps of at most [`HEADER_BYTES_MAX`] bytes; unknown keys are
-//! skipped. Refusal comes before the application sees a byte.
+//! Both are deterministic CBOR maps of at most [`HEADER_BYTES_MAX`] bytes, and unknown keys are
+//! skipped. A refused stream never reaches the application.
 
 use homing_api::streams::Protocol;
 use homing_base::cbor::{self, CborError};
@@ -19,18 +19,18 @@ use minicbor::{Decode, Encode};
 
 use crate::reset::ResetCause;
 
-/// A header or an answer, without its length.
+/// The maximum size of a header or reply, excluding the length prefix.
 pub const HEADER_BYTES_MAX: usize = 1_024;
 /// Error code of both halves of a refused or abandoned stream.
 pub(super) const RESET_REFUSED: VarInt = VarInt::from_u32(1);
 /// Error code of connections that end because trust ended.
 pub(super) const CLOSE_SEVERED: VarInt = VarInt::from_u32(0x100);
 
-/// What a stream is for.
+/// The request that opens a stream.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct StreamHeader {
-    /// The service or port wanted.
+    /// The requested service or port.
     #[n(1)]
     pub service: Service,
 }
@@ -39,46 +39,46 @@ pub struct StreamHeader {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct StreamReply {
-    /// Why not; absent: the stream is open.
+    /// The reason for a refusal. Absent if the stream is accepted.
     #[n(1)]
     pub refused: Option<Refusal>,
-    /// What the service speaks: a number of [`PROTOCOLS`]; absent or unknown: bytes.
+    /// The service's protocol number. Absent or unknown values mean raw bytes.
     #[n(2)]
     pub protocol: Option<u32>,
 }
 
-/// `spec/06-stream.md`.
+/// The protocol numbers of `spec/06-stream.md`.
 const PROTOCOLS: [(u32, Protocol); 3] =
     [(1, Protocol::Http), (2, Protocol::Sessions), (3, Protocol::Datagrams)];
 
-/// A stream that the peer let in.
+/// An accepted stream.
 #[derive(Debug)]
 pub struct OpenedStream {
-    /// Towards the peer.
+    /// The sending half.
     pub send: SendStream,
-    /// From the peer.
+    /// The receiving half.
     pub recv: RecvStream,
-    /// What its service speaks.
+    /// The service's protocol.
     pub protocol: Protocol,
-    /// What carries it, for datagrams.
+    /// The underlying connection, for datagrams.
     pub connection: Connection,
 }
 
 impl StreamHeader {
-    /// Reads a header.
+    /// Decodes a header.
     ///
     /// # Errors
-    /// When the bytes are too long, not deterministic CBOR, or no header.
+    /// If the input is too long, is not deterministic CBOR, or has the wrong shape.
     pub fn decode(bytes: &[u8]) -> Result<Self, CborError> {
         cbor::decode(bytes, HEADER_BYTES_MAX)
     }
 }
 
 impl StreamReply {
-    /// Reads an answer.
+    /// Decodes a reply.
     ///
     /// # Errors
-    /// When the bytes are too long, not deterministic CBOR, or no answer.
+    /// If the input is too long, is not deterministic CBOR, or has the wrong shape.
     pub fn decode(bytes: &[u8]) -> Result<Self, CborError> {
         cbor::decode(bytes, HEADER_BYTES_MAX)
     }
@@ -92,7 +92,7 @@ impl StreamReply {
         Self { refused: Some(why), protocol: None }
     }
 
-    /// What the service speaks, as far as this version knows it.
+    /// Returns the announced protocol, or raw bytes if it is unknown.
     pub(super) fn speaks(self) -> Protocol {
         let known = PROTOCOLS.iter().find(|(number, _)| Some(*number) == self.protocol);
         known.map(|(_, protocol)| *protocol).unwrap_or_default()
@@ -103,13 +103,13 @@ impl StreamReply {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StreamError {
-    /// The target names no endpoint, or no address of it.
+    /// The target has no endpoint or address.
     #[error("there is no address to open a stream to")]
     NoAddress,
-    /// Nobody answered.
+    /// The peer did not respond.
     #[error("the peer cannot be reached: {0}")]
     Unreachable(String),
-    /// The peer said no.
+    /// The peer refused the stream.
     #[error("the peer refused the stream: {0:?}")]
     Refused(Refusal),
     /// The connection or the stream broke before the answer.
@@ -131,12 +131,12 @@ impl From<DialError> for StreamError {
     }
 }
 
-/// A stream that a peer wants to open. Dropping it refuses it as unknown service.
+/// A peer's request to open a stream. Dropping it refuses it with `NoSuchService`.
 #[derive(Debug)]
 pub struct IncomingStream {
-    /// The endpoint key of the peer, proven and admitted.
+    /// The peer's authenticated endpoint key.
     pub endpoint: InstanceId,
-    /// What it wants.
+    /// The header that the peer sent.
     pub header: StreamHeader,
     halves: Option<(SendStream, RecvStream)>,
     connection: Connection,
@@ -152,17 +152,17 @@ impl IncomingStream {
         Self { endpoint, header, halves: Some((send, recv)), connection }
     }
 
-    /// Says yes, and what the service speaks, and hands the stream over.
+    /// Accepts the stream and announces the service's protocol.
     ///
     /// # Errors
-    /// [`StreamError::Broken`] when the peer is gone.
+    /// [`StreamError::Broken`] if the peer has disconnected.
     pub async fn accept(mut self, protocol: Protocol) -> Result<OpenedStream, StreamError> {
         let (mut send, recv) = self.halves.take().expect("taken only here and on drop");
         write_frame(&mut send, &cbor::encode(&StreamReply::yes(protocol))).await?;
         Ok(OpenedStream { send, recv, protocol, connection: self.connection.clone() })
     }
 
-    /// Says no, and why.
+    /// Refuses the stream with a reason.
     pub fn refuse(mut self, why: Refusal) {
         self.send_refusal(why);
     }
@@ -234,7 +234,7 @@ mod tests {
         assert_eq!(StreamReply::decode(&[0xa1, 0x02, 0x01]).unwrap().speaks(), Protocol::Http);
         assert_eq!(StreamReply::decode(&[0xa1, 0x02, 0x02]).unwrap().speaks(), Protocol::Sessions);
         assert_eq!(StreamReply::decode(&[0xa1, 0x02, 0x03]).unwrap().speaks(), Protocol::Datagrams);
-        // What a later version may say.
+        // A protocol from a later version.
         assert_eq!(StreamReply::decode(&[0xa1, 0x02, 0x07]).unwrap().speaks(), Protocol::Bytes);
         let no = StreamReply::no(Refusal::ScopeDenied);
         assert_eq!(cbor::encode(&no), [0xa1, 0x01, 0x02]);

@@ -1,5 +1,5 @@
-//! The connections that carry application streams: one outgoing per peer endpoint, pooled; incoming
-//! ones as they come. When trust ends, all of a peer's end at once with an error code.
+//! Manages the QUIC connections for application streams, with one pooled outgoing connection per
+//! peer endpoint.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -39,7 +39,7 @@ impl Default for Streams {
 }
 
 impl Streams {
-    /// Ends every connection with these endpoints now: trust ended, or the run did.
+    /// Closes every connection with these endpoints.
     pub(super) fn sever(&self, endpoints: &[InstanceId]) {
         for endpoint in endpoints {
             self.draining().remove(endpoint);
@@ -52,20 +52,20 @@ impl Streams {
         }
     }
 
-    /// Lets go of every connection; they are closed.
+    /// Drops every connection.
     pub(super) fn forget_all(&self) {
         self.pool.lock().unwrap_or_else(PoisonError::into_inner).clear();
         self.live().clear();
     }
 
-    /// Every connection that stands.
+    /// Returns the open connections.
     pub(super) fn connections(&self) -> Vec<Connection> {
         self.live().values().filter(|c| alive(c)).cloned().collect()
     }
 
     fn slot(&self, endpoint: InstanceId) -> Slot {
         let mut pool = self.pool.lock().unwrap_or_else(PoisonError::into_inner);
-        // Nobody waits for a slot that only the pool holds; a dead connection in it is of no use.
+        // Evict unused slots whose connection has closed.
         pool.retain(|_, slot| {
             Arc::strong_count(slot) > 1
                 || slot.try_lock().is_ok_and(|s| s.as_ref().is_some_and(alive))
@@ -73,7 +73,7 @@ impl Streams {
         pool.entry(endpoint).or_default().clone()
     }
 
-    /// How many there are now with the same endpoint.
+    /// Tracks a connection and returns how many its endpoint has.
     fn register(&self, shared: &Arc<Shared>, connection: &Connection) -> usize {
         connection.set_receive_window(limits::STREAMS_WINDOW_BYTES.into());
         tokio::spawn(monitor(Arc::downgrade(shared), connection.stable_id()));
@@ -96,7 +96,7 @@ fn alive(connection: &Connection) -> bool {
     connection.close_reason().is_none()
 }
 
-/// Ends the streams of a superseded run that leaves its farewell unanswered: who waits for them tries the new one.
+/// Resets the streams of a superseded instance unless it acknowledges the close of its link.
 pub(super) async fn drain_superseded(shared: Arc<Shared>, old: Connection) {
     // The entry is removed when the endpoint is expelled.
     if shared.admission.holds(remote_of(&old)) {
@@ -104,7 +104,7 @@ pub(super) async fn drain_superseded(shared: Arc<Shared>, old: Connection) {
     }
     let rtt = path::view(&old, &shared).map(|view| view.rtt).unwrap_or_default();
     let grace = limits::FAREWELL_GRACE.max(4 * rtt);
-    // An answered farewell closes the connection from here.
+    // The link closes as soon as the peer acknowledges.
     if timeout(grace, old.closed()).await.is_err() {
         shared.streams.sever(&[remote_of(&old)]);
     }
@@ -166,7 +166,7 @@ async fn open_pooled(
     let before = packets_received(&connection);
     match send_header(&connection, header).await {
         Err(StreamError::Broken(reason)) if pooled && is_dead(&connection, before) => {
-            // The pooled connection was dead without knowing it: once more on a fresh one.
+            // The pooled connection was dead, so retry on a new one.
             tracing::debug!(error = reason, "a pooled connection was replaced");
             connection.close(RESET_REFUSED, b"replaced");
             let (fresh, _) = self::connection(shared, target).await?;
@@ -197,12 +197,11 @@ async fn connection(
     Ok((connection, false))
 }
 
-/// Packets that came over a connection.
 fn packets_received(connection: &Connection) -> u64 {
     connection.stats().udp_rx.datagrams
 }
 
-/// Whether a connection that gave no answer is of no use: other streams go on over one whose peer is merely slow.
+/// Tells a dead connection from a slow peer, whose other streams must keep running.
 fn is_dead(connection: &Connection, packets_before: u64) -> bool {
     !alive(connection) || packets_received(connection) == packets_before
 }
@@ -211,7 +210,7 @@ async fn send_header(
     connection: &Connection,
     header: &StreamHeader,
 ) -> Result<OpenedStream, StreamError> {
-    // While the peer has as many streams open as it takes, a new one waits for the end of another.
+    // At the peer's stream limit, this waits for another stream to end.
     let before = packets_received(connection);
     let opened = timeout(limits::STREAM_PLACE_TIMEOUT, connection.open_bi()).await;
     let opened = opened.map_err(|_| match is_dead(connection, before) {
@@ -241,15 +240,15 @@ async fn send_header(
     }
 }
 
-/// Hands the streams of an admitted peer's connection to the shell until it ends.
+/// Accepts streams on an admitted peer's connection until it closes.
 pub(super) async fn serve(shared: Arc<Shared>, connection: Connection) {
     if shared.streams.register(&shared, &connection) > limits::STREAM_CONNECTIONS_MAX {
-        // Each has its own allowance of streams.
+        // Otherwise a peer could multiply the per-connection limits.
         return connection.close(RESET_REFUSED, b"too many connections");
     }
     let endpoint = remote_of(&connection);
     if !shared.admission.holds(endpoint) {
-        // Expelled between the check and the list.
+        // The endpoint was expelled before the connection was registered.
         connection.close(CLOSE_SEVERED, b"trust ended");
     }
     while let Ok(halves) = connection.accept_bi().await {

@@ -1,30 +1,30 @@
-//! What the interface carried and what it dropped, since the start.
+//! Packet counters of the TUN interface.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Why a packet was dropped. The words of metrics and `homing status`.
+/// The reason a packet was dropped, as shown in metrics and `homing status`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Drop {
-    /// From here: not IPv6, not from the own address, or to no agent's address (neighbour discovery, other groups).
+    /// Outbound: not IPv6, not from our address, or not to an agent (such as multicast).
     NotOurs,
-    /// From here: the daemon's own UDP, which must not travel inside itself; from a peer: the same.
+    /// Either direction: the daemon's own UDP traffic, which must not be tunnelled.
     Carrier,
-    /// From here: to nobody who is trusted, or who allows it.
+    /// Outbound: the destination is not trusted or does not allow `tun`.
     NotTrusted,
-    /// From here: to a peer that is not reachable now.
+    /// Outbound: the peer is unreachable.
     Unreachable,
-    /// From here: the peer's queue was full.
+    /// Outbound: the peer's queue is full.
     QueueFull,
-    /// From here: too large for the path.
+    /// Outbound: too large for the path.
     TooLarge,
-    /// From a peer: nothing that is an IPv6 packet.
+    /// Inbound: not a valid IPv6 packet.
     Malformed,
-    /// From a peer: its source is not the peer's address.
+    /// Inbound: the source is not the peer's address.
     Spoofed,
-    /// From a peer: its destination is not this agent.
+    /// Inbound: the destination is not this agent.
     Misdirected,
-    /// From a peer: the device did not take it.
+    /// Inbound: writing to the device failed.
     Device,
 }
 
@@ -41,7 +41,7 @@ const WORDS: [(Drop, &str); 10] = [
     (Drop::Device, "device"),
 ];
 
-/// One direction.
+/// The counters for one direction.
 #[derive(Debug, Default)]
 pub(crate) struct Carried {
     packets: AtomicU64,
@@ -54,13 +54,12 @@ impl Carried {
         self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// Packets and bytes.
+    /// Returns the packet and byte counts.
     pub(crate) fn read(&self) -> (u64, u64) {
         (self.packets.load(Ordering::Relaxed), self.bytes.load(Ordering::Relaxed))
     }
 }
 
-/// All counters.
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
     pub(crate) sent: Carried,
@@ -73,7 +72,7 @@ impl Counts {
         self.dropped[why as usize].fetch_add(packets as u64, Ordering::Relaxed);
     }
 
-    /// Dropped packets by reason, zeros too.
+    /// Returns the drop count for every reason.
     pub(crate) fn drops(&self) -> BTreeMap<&'static str, u64> {
         let count = |why: Drop| self.dropped[why as usize].load(Ordering::Relaxed);
         WORDS.iter().map(|(why, word)| (*word, count(*why))).collect()

@@ -1,13 +1,12 @@
-//! Packets in QUIC datagrams, `spec/13-tun.md`.
+//! Frames IP packets as QUIC datagrams (`spec/13-tun.md`).
 //!
 //! ```text
 //! 0 ‖ packet                      it fits
 //! 1 ‖ id u16 BE ‖ first half      it does not: two datagrams with one number
 //! 2 ‖ id u16 BE ‖ second half
 //! ```
-//! QUIC promises 1,200-byte packets before it has measured the path (RFC 9000 §14.1), IPv6 1,280-byte ones: two halves
-//! always suffice. Halves are kept a short while, [`HALVES_MAX`] of them; a half whose other half is lost is a lost packet.
-//! Nothing is sent again: that is for the programs at both ends.
+//! QUIC guarantees 1,200-byte packets (RFC 9000 §14.1) and IPv6 needs 1,280, so two fragments
+//! always suffice. Up to [`HALVES_MAX`] are kept for reassembly. Nothing is retransmitted.
 
 use std::collections::VecDeque;
 
@@ -18,19 +17,20 @@ use super::limits::{HALVES_MAX, PACKET_BYTES_MAX};
 const WHOLE: u8 = 0;
 const FIRST: u8 = 1;
 const SECOND: u8 = 2;
-/// Kind and number.
+/// The size of a fragment's type and ID.
 const HALF_HEADER_BYTES: usize = 3;
-/// A path that takes less is none that QUIC runs on.
+/// Every QUIC path supports datagrams of this size.
 const _: () = assert!(2 * (1_100 - HALF_HEADER_BYTES) > PACKET_BYTES_MAX);
 
-/// A packet behind the byte that says it is whole: what a queue holds.
+/// Frames an unfragmented packet for the queue.
 pub(super) fn whole(arena: &mut BytesMut, packet: &[u8]) -> Bytes {
     arena.put_u8(WHOLE);
     arena.extend_from_slice(packet);
     arena.split().freeze()
 }
 
-/// The datagrams of a queued packet on a path that takes `bytes_max`. `None`: not even halves fit.
+/// Splits a queued packet into datagrams of up to `bytes_max`, or returns `None` if two are not
+/// enough.
 pub(super) fn datagrams(
     framed: Bytes,
     bytes_max: usize,
@@ -55,25 +55,24 @@ pub(super) fn datagrams(
     Some((half(FIRST, &packet[..first]), Some(half(SECOND, &packet[first..]))))
 }
 
-/// Halves that wait for the other half.
+/// The reassembly buffer.
 #[derive(Debug, Default)]
 pub(super) struct Halves {
     waiting: VecDeque<(u8, u16, Bytes)>,
 }
 
-/// What a datagram brought.
+/// The result of receiving a datagram.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Arrived {
-    /// A packet, unchecked.
+    /// A complete packet, not yet validated.
     Packet(Bytes),
-    /// A half; the other one is not here yet.
+    /// A fragment whose counterpart has not arrived.
     Half,
-    /// Nothing that this version knows.
+    /// An unknown frame type.
     Unknown,
 }
 
 impl Halves {
-    /// Takes a datagram.
     pub(super) fn take(&mut self, datagram: &Bytes) -> Arrived {
         match datagram.first() {
             Some(&WHOLE) => Arrived::Packet(datagram.slice(1..)),
@@ -86,7 +85,7 @@ impl Halves {
     }
 
     fn pair(&mut self, kind: u8, id: u16, part: Bytes) -> Arrived {
-        // The newest: numbers come round.
+        // IDs wrap around, so match the newest.
         let other = self.waiting.iter().rposition(|(k, i, _)| *k != kind && *i == id);
         let Some((_, _, waited)) = other.and_then(|at| self.waiting.remove(at)) else {
             if self.waiting.len() == HALVES_MAX {

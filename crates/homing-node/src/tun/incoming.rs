@@ -1,10 +1,7 @@
-//! Packets of peers on their way into this machine.
+//! Validates packets from peers and writes them to the TUN device in batches.
 //!
-//! ```text
-//! `tun` stream ──core: trusted, and for `tun`?──► datagrams of its connection ──► source is the peer, destination is us
-//!                                                                                   └──► device, a batch at once
-//! ```
-//! One way per peer: a newer one replaces the older. It ends with the stream, with trust, or with the connection.
+//! An authorised `tun` stream enables the datagrams on its connection until the stream, the
+//! connection or trust ends. A peer's new stream replaces its previous one.
 
 use std::collections::BTreeMap;
 use std::net::Ipv6Addr;
@@ -35,11 +32,11 @@ pub(super) async fn run(interface: Arc<Interface>, mut listener: Listener, ports
     }
 }
 
-/// One peer's packets.
+/// Receives one peer's packets.
 struct Ingress {
     interface: Arc<Interface>,
     peer: Ipv6Addr,
-    /// UDP ports of the transport: nothing of the tunnel reaches them.
+    /// The transport's UDP ports, which tunnelled packets must not reach.
     ports: Arc<[u16]>,
     halves: Halves,
     gro: GROTable,
@@ -71,7 +68,7 @@ impl Ingress {
                     Err(_) => return,
                 },
                 () = &mut severed => return,
-                // Nothing is said on the stream: what comes is its end.
+                // The stream carries no data, so any read result means it has ended.
                 _ = stream.recv.read(&mut nothing) => return,
             };
             let bytes = self.deliver(&batch[..count]).await;
@@ -79,7 +76,7 @@ impl Ingress {
         }
     }
 
-    /// Writes what may pass; the bytes of it.
+    /// Writes the valid packets and returns their total size.
     async fn deliver(&mut self, batch: &[Bytes]) -> usize {
         let (mut packets, mut bytes) = (0, 0);
         for datagram in batch {
@@ -121,7 +118,7 @@ impl Ingress {
     }
 }
 
-/// What may enter: from the peer's own address, to ours, and not to the transport itself.
+/// Accepts only packets from the peer's address to ours that do not target the transport.
 fn check(bytes: &[u8], peer: Ipv6Addr, own: Ipv6Addr, transport_ports: &[u16]) -> Result<(), Drop> {
     let envelope = packet::envelope(bytes).ok_or(Drop::Malformed)?;
     if bytes.len() > limits::PACKET_BYTES_MAX {

@@ -1,29 +1,28 @@
-//! Every number that bounds the network interface.
+//! TUN interface limits and timeouts.
 
 use std::time::Duration;
 
-/// The largest packet that is taken from a peer or the system: Ethernet's. Larger ones are not sent by any device whose
-/// `tun.mtu` is valid.
+/// The largest packet accepted: Ethernet's MTU, and the upper limit of `tun.mtu`.
 pub(super) const PACKET_BYTES_MAX: usize = 1_500;
-/// Packets that wait for one peer; more are dropped, as a full router does. Some 0.6 MB.
+/// The queue length per peer, about 0.6 MB. Further packets are dropped.
 pub(super) const QUEUE_PACKETS_MAX: usize = 512;
-/// Peers that packets are sent to at once, those that cannot be reached included.
+/// Concurrent destinations, including unreachable ones.
 pub(super) const FLOWS_MAX: usize = 1_024;
-/// Opening the way to a peer: it may have moved.
+/// The timeout for opening a flow, which may involve looking up a moved peer.
 pub(super) const OPEN_MAX: Duration = Duration::from_secs(5);
-/// After a failure: packets to this peer are answered as unreachable, nobody is asked.
+/// How long a peer is reported as unreachable after a failure, without retrying.
 pub(super) const FAILURE_LASTS: Duration = Duration::from_secs(1);
-/// After a refusal, which lasts longer.
+/// How long a refusal is cached.
 pub(super) const REFUSAL_LASTS: Duration = Duration::from_secs(5);
-/// Without a packet the way is given up; the next packet opens it again.
+/// The idle timeout of a flow. The next packet reopens it.
 pub(super) const IDLE: Duration = Duration::from_secs(120);
-/// Packets handled in one go, both ways.
+/// The batch size in both directions.
 pub(super) const BATCH_PACKETS: usize = 128;
-/// Halves of packets that wait for the other half, for each peer; the oldest goes first.
+/// Fragments awaiting reassembly per peer. The oldest is dropped first.
 pub(super) const HALVES_MAX: usize = 64;
 /// Error packets to local programs per second (RFC 4443 §2.4 (f)).
 pub(super) const ERRORS_PER_SECOND_MAX: u32 = 100;
-/// Pause after an error of the device that does not end it.
+/// The delay after a recoverable device error.
 pub(super) const DEVICE_ERROR_PAUSE: Duration = Duration::from_millis(10);
 
 const _: () = assert!(BATCH_PACKETS <= QUEUE_PACKETS_MAX);

@@ -1,12 +1,11 @@
-//! A network interface on which trusted peers' addresses are reachable, opt-in: ping, TCP, UDP, anything over IPv6.
+//! An optional TUN interface that carries any IPv6 traffic to trusted peers.
 //!
 //! ```text
 //! program ──► homing0 (fd00::/8) ──► outgoing ──QUIC datagrams──► peer's incoming ──► homing0 ──► program
 //! ```
-//! Each direction is one stream for the service `tun`, which the receiver's core allows or refuses as any other; its
-//! connection's datagrams carry the packets ([`frame`], `spec/13-tun.md`). The device belongs to this process: it is gone
-//! when the process is, however it ends. Why it is built so: `docs/design/tun.md`. Limits: [`limits`]. Not here: names for
-//! the addresses ([`crate::dns`]).
+//! Each direction is authorised through a stream to the `tun` service, and packets travel as
+//! datagrams on its connection ([`frame`], `spec/13-tun.md`). The device disappears with the
+//! process. See `docs/design/tun.md` for the design and [`crate::dns`] for names.
 
 mod counts;
 mod frame;
@@ -29,7 +28,7 @@ use crate::streams::Listener;
 use counts::{Counts, Drop};
 use outgoing::Outgoing;
 
-/// All agents' addresses (RFC 4193 §3.1): a more specific route of anybody else wins over it.
+/// The prefix of all agent addresses (RFC 4193 §3.1). More specific routes take precedence.
 const PREFIX_BITS: u8 = 8;
 
 /// The interface of this daemon.
@@ -48,10 +47,10 @@ impl std::fmt::Debug for Interface {
 }
 
 impl Interface {
-    /// Makes the device, with the own address and the route to all others.
+    /// Creates the device with this agent's address and a route to all others.
     ///
     /// # Errors
-    /// No `CAP_NET_ADMIN`, no `/dev/net/tun`, IPv6 off, or the name is taken.
+    /// If `CAP_NET_ADMIN` or `/dev/net/tun` is missing, IPv6 is disabled, or the name is taken.
     pub(crate) fn open(wanted: &TunConfig, address: Address) -> io::Result<Arc<Self>> {
         let builder = DeviceBuilder::new().name(&wanted.name).mtu(wanted.mtu);
         let builder = builder.ipv6(address.ip(), PREFIX_BITS).with(|device| {
@@ -62,7 +61,7 @@ impl Interface {
         Ok(Arc::new(Self { device, address, name, mtu, counts: Counts::default() }))
     }
 
-    /// Carries packets until the node has ended; then the device goes.
+    /// Forwards packets until the node stops.
     pub(crate) fn serve(self: &Arc<Self>, node: &Node) {
         let ports: Vec<u16> = node.shared.transport.bound().iter().map(|a| a.port()).collect();
         let listener = node.shared.streams.listen_built_in(service(), Protocol::Bytes);
@@ -80,7 +79,7 @@ impl Interface {
         });
     }
 
-    /// For `status`.
+    /// Describes the interface for `homing status`.
     pub(crate) fn facts(&self) -> TunFacts {
         let (sent_packets, sent_bytes) = self.counts.sent.read();
         let (received_packets, received_bytes) = self.counts.received.read();
@@ -101,7 +100,7 @@ impl Interface {
         &self.counts
     }
 
-    /// A packet of our own making.
+    /// Writes a locally generated packet to the device.
     async fn write_one(&self, packet: &[u8]) {
         let framed = [&[0; VIRTIO_NET_HDR_LEN][..], packet].concat();
         if self.device.send(&framed).await.is_err() {
@@ -110,12 +109,12 @@ impl Interface {
     }
 }
 
-/// What a peer must be trusted for.
+/// Returns the service that a peer's grant must cover.
 fn service() -> Service {
     Service::TUN.parse().expect("a label")
 }
 
-/// Whether the device itself is gone: somebody removed it.
+/// Whether the error means that the device was deleted.
 fn is_gone(error: &io::Error) -> bool {
     use nix::errno::Errno;
     let gone = [Errno::EBADF, Errno::EBADFD, Errno::ENODEV, Errno::ENXIO];

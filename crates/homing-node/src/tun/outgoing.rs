@@ -1,11 +1,8 @@
-//! Packets of this machine on their way to peers.
+//! Routes packets from the TUN device to peers.
 //!
-//! ```text
-//! device ──batch──► check (source, destination) ──► flow of the peer: bounded queue ──► datagrams of its connection
-//!                                                        └ none yet: trust is looked at, a `tun` stream opened
-//! ```
-//! One task reads; each peer has a queue and a task of its own, so that a slow one holds up nobody. What cannot go is
-//! dropped, counted, and told to the program by an ICMPv6 error, at a bounded rate.
+//! One task reads the device. Each peer has its own queue, task and `tun` stream, so a slow peer
+//! does not delay others. Undeliverable packets are counted and answered with rate-limited ICMPv6
+//! errors.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -30,13 +27,13 @@ use crate::node::{Node, Shared};
 use crate::problem;
 use crate::streams::Stream;
 
-/// What a read of the device may bring: one packet that stands for many, which the kernel left whole.
+/// The largest read: one packet that the kernel has not segmented.
 const READ_BYTES_MAX: usize = VIRTIO_NET_HDR_LEN + 65_535;
 
-/// The way to one peer.
+/// The outbound state for one peer.
 struct Flow {
     queue: Arc<Queue>,
-    /// Packets that come before this are not tried, for this reason.
+    /// The time until which packets are rejected, and the reason.
     closed: Option<(Mono, Unreachable)>,
 }
 
@@ -48,7 +45,7 @@ struct Queue {
 }
 
 impl Queue {
-    /// How many of them found no place.
+    /// Queues packets and returns how many were dropped.
     fn push(&self, batch: &mut Vec<Bytes>) -> usize {
         let mut packets = self.packets.lock().unwrap_or_else(PoisonError::into_inner);
         let room = limits::QUEUE_PACKETS_MAX - packets.len();
@@ -60,7 +57,7 @@ impl Queue {
         left_over
     }
 
-    /// At most `max` packets; waits for the first.
+    /// Waits for packets and returns up to `max`.
     async fn pop(&self, max: usize) -> Vec<Bytes> {
         loop {
             {
@@ -82,14 +79,14 @@ impl Queue {
 /// How a flow ended.
 struct Ended {
     peer: Address,
-    /// Why nothing more is tried for this long; `None`: the next packet tries again.
+    /// The reason and duration of a backoff. Without one, the next packet retries.
     because: Option<(Unreachable, Duration)>,
 }
 
 /// Reads packets until the device is gone.
 pub(super) struct Outgoing {
     interface: Arc<Interface>,
-    /// Weakly: an interface does not keep the node alive.
+    /// A weak reference, so that the interface does not keep the node alive.
     node: Weak<Shared>,
     clock: Clock,
     flows: BTreeMap<Address, Flow>,
@@ -143,7 +140,7 @@ impl Outgoing {
         }
     }
 
-    /// Hands a batch to the flows; neighbours in it go mostly to one peer.
+    /// Routes a batch, grouping consecutive packets for the same peer.
     async fn route(&mut self, batch: &[&[u8]]) {
         let mut run: (Option<Address>, Vec<Bytes>) = (None, Vec::new());
         let mut arena = BytesMut::with_capacity(batch.iter().map(|packet| packet.len() + 1).sum());
@@ -164,14 +161,14 @@ impl Outgoing {
         self.send(&mut run).await;
     }
 
-    /// Whose packet it is to carry.
+    /// Validates a packet and returns its destination.
     fn check(&self, packet: &[u8]) -> Result<Address, Drop> {
         let envelope = packet::envelope(packet).ok_or(Drop::NotOurs)?;
         if envelope.source != self.interface.address.ip() || packet.len() > limits::PACKET_BYTES_MAX
         {
             return Err(Drop::NotOurs);
         }
-        // A connection of the transport that ran over the interface would carry itself.
+        // Tunnelling the transport's own packets would create a loop.
         if envelope.udp_ports.is_some_and(|(from, _)| self.ports.contains(&from)) {
             return Err(Drop::Carrier);
         }
@@ -201,7 +198,7 @@ impl Outgoing {
         }
     }
 
-    /// Starts the way to a peer; `false`: there are too many.
+    /// Starts a flow to a peer. Returns `false` at the limit.
     fn open(&mut self, peer: Address) -> bool {
         if self.flows.len() >= limits::FLOWS_MAX {
             let now = self.clock.mono();
@@ -220,7 +217,7 @@ impl Outgoing {
         let (clock, began) = (self.clock, self.clock.mono());
         self.courses.spawn(async move {
             let because = flow_task.run().await;
-            // One that ended as it began would begin again at once, and again.
+            // Back off after a flow that ends immediately, to avoid a busy loop.
             let brief = clock.mono().since(began) < limits::FAILURE_LASTS;
             let failed = Some((Unreachable::Address, limits::FAILURE_LASTS)).filter(|_| brief);
             Ended { peer, because: because.or(failed) }
@@ -235,7 +232,7 @@ impl Outgoing {
         match because {
             None => {
                 self.flows.remove(&peer);
-                // They came after the end began: a new flow takes them.
+                // Packets queued during shutdown go to a new flow.
                 self.send(&mut (Some(peer), waiting)).await;
             }
             Some((why, lasts)) => {
@@ -245,7 +242,7 @@ impl Outgoing {
         }
     }
 
-    /// Drops packets and tells the programs that sent them.
+    /// Drops packets and sends ICMPv6 errors for them.
     async fn refuse(&mut self, packets: Vec<Bytes>, why: Unreachable) {
         let drop = match why {
             Unreachable::Prohibited => Drop::NotTrusted,
@@ -268,7 +265,7 @@ impl Outgoing {
     }
 }
 
-/// The life of one flow.
+/// The task that runs one flow.
 struct FlowTask {
     interface: Arc<Interface>,
     node: Weak<Shared>,
@@ -297,7 +294,7 @@ impl FlowTask {
         None
     }
 
-    /// Nobody is asked who an address belongs to, and the core dials only whom it trusts.
+    /// Opens the `tun` stream to a trusted peer. Unknown addresses are not looked up.
     async fn open(&self) -> Result<Stream, ApiError> {
         let node =
             self.node.upgrade().map(|shared| Node { shared }).ok_or_else(problem::stopping)?;
@@ -311,7 +308,7 @@ impl FlowTask {
         node.connect(&id.to_string(), &service, limits::OPEN_MAX).await
     }
 
-    /// Sends what comes until nothing came for a while or the connection ended.
+    /// Sends queued packets until the flow is idle or the connection closes.
     async fn carry(&self, connection: &Connection, stream: &Stream) {
         let mut id = 0_u16;
         while let Ok(packets) = timeout(limits::IDLE, self.queue.pop(limits::BATCH_PACKETS)).await {
@@ -333,7 +330,7 @@ impl FlowTask {
         }
     }
 
-    /// Waits for room rather than let QUIC drop what is older. Whether the connection stands.
+    /// Sends with backpressure, so that QUIC drops nothing. Returns whether the connection is open.
     async fn hand_over(&self, connection: &Connection, datagrams: &[Bytes]) -> bool {
         let total: usize = datagrams.iter().map(Bytes::len).sum();
         if connection.datagram_send_buffer_space() >= total
@@ -345,7 +342,7 @@ impl FlowTask {
         for datagram in datagrams {
             match connection.send_datagram_wait(datagram.clone()).await {
                 Ok(()) => {}
-                // The path became narrower this moment.
+                // The path MTU has just dropped.
                 Err(SendDatagramError::TooLarge) => {
                     self.interface.counts.dropped(Drop::TooLarge, 1)
                 }
@@ -356,7 +353,7 @@ impl FlowTask {
     }
 }
 
-/// What a failure to open means for packets.
+/// Maps an error to an ICMPv6 code and a backoff.
 fn meaning(error: &ApiError) -> (Unreachable, Duration) {
     match error.code {
         Code::PeerNotTrusted | Code::TrustExpired | Code::ScopeDenied => {

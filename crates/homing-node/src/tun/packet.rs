@@ -1,13 +1,11 @@
-//! IPv6 packets as far as the interface must understand them (RFC 8200 §3), and the one kind it makes itself: "destination
-//! unreachable" (RFC 4443 §3.1).
+//! Parses IPv6 headers (RFC 8200 §3) and builds "destination unreachable" errors (RFC 4443 §3.1).
 //!
-//! Of the extension headers (RFC 8200 §4) only the fragment header passes: programs that send more than the MTU in one
-//! UDP packet need it, and it hides nothing. The others (hop-by-hop, routing, destination options) would hide what
-//! follows from the checks here, and no program over an agent's address needs them.
+//! The only extension header allowed (RFC 8200 §4) is the fragment header, which large UDP packets
+//! need. The others could hide the ports from validation.
 
 use std::net::Ipv6Addr;
 
-/// The fixed header.
+/// The size of the fixed IPv6 header.
 pub(super) const HEADER_BYTES: usize = 40;
 /// Hop-by-hop options, routing, destination options.
 const REFUSED: [u8; 3] = [0, 43, 60];
@@ -15,19 +13,19 @@ const FRAGMENT: u8 = 44;
 const FRAGMENT_BYTES: usize = 8;
 const UDP: u8 = 17;
 const ICMPV6: u8 = 58;
-/// An error carries as much of its cause as fits into the least MTU (RFC 4443 §3.1).
+/// An error quotes as much of the packet as fits in the minimum MTU (RFC 4443 §3.1).
 const ERROR_BYTES_MAX: usize = 1_280;
 
-/// What a packet says of itself.
+/// The header fields used for routing and filtering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Envelope {
     pub(super) source: Ipv6Addr,
     pub(super) destination: Ipv6Addr,
-    /// Of a UDP packet, or its first fragment.
+    /// The ports of a UDP packet or its first fragment.
     pub(super) udp_ports: Option<(u16, u16)>,
 }
 
-/// Reads the header; `None`: not one whole IPv6 packet, or one with an extension header that is refused.
+/// Parses the header. Returns `None` for an invalid packet or a forbidden extension header.
 pub(super) fn envelope(packet: &[u8]) -> Option<Envelope> {
     let header = packet.get(..HEADER_BYTES)?;
     let payload = usize::from(u16::from_be_bytes([header[4], header[5]]));
@@ -42,7 +40,7 @@ pub(super) fn envelope(packet: &[u8]) -> Option<Envelope> {
     })
 }
 
-/// What the packet carries, and its bytes; those of a later fragment are nobody's header.
+/// Returns the upper-layer protocol and data. Later fragments have no upper-layer header.
 fn upper_layer(next: u8, payload: &[u8]) -> Option<(u8, &[u8])> {
     let (next, body) = match next {
         FRAGMENT => {
@@ -52,7 +50,7 @@ fn upper_layer(next: u8, payload: &[u8]) -> Option<(u8, &[u8])> {
         }
         next => (next, payload),
     };
-    // A second fragment header is no kernel's making.
+    // No kernel generates nested fragment headers.
     let hides = REFUSED.contains(&next) || next == FRAGMENT;
     (!hides).then_some((next, body))
 }
@@ -68,17 +66,16 @@ fn address(header: &[u8], at: usize) -> Ipv6Addr {
     Ipv6Addr::from(bytes)
 }
 
-/// Why a packet goes nowhere, as codes of "destination unreachable".
+/// The ICMPv6 "destination unreachable" codes in use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Unreachable {
-    /// Not allowed: the peer is not trusted, or does not allow it.
+    /// The peer is not trusted or does not allow `tun`.
     Prohibited = 1,
-    /// Allowed, and not to be had: offline.
+    /// The peer is offline.
     Address = 3,
 }
 
-/// The error that tells the sender of `packet`, as if its destination said so. `None`: no error may be sent about it
-/// (RFC 4443 §2.4 (e)).
+/// Builds an error from the packet's destination, unless RFC 4443 §2.4 (e) forbids one.
 pub(super) fn unreachable(packet: &[u8], why: Unreachable) -> Option<Vec<u8>> {
     let about = envelope(packet)?;
     let kind = packet.get(HEADER_BYTES).copied();
@@ -100,7 +97,7 @@ pub(super) fn unreachable(packet: &[u8], why: Unreachable) -> Option<Vec<u8>> {
     Some(error)
 }
 
-/// Of an upper-layer message with its pseudo-header (RFC 8200 §8.1), whose checksum field is zero.
+/// Computes the upper-layer checksum (RFC 8200 §8.1). The checksum field must be zero.
 fn checksum(packet: &[u8]) -> u16 {
     let payload = &packet[HEADER_BYTES..];
     let words = |bytes: &[u8]| -> u32 {
@@ -177,7 +174,7 @@ pub(super) mod tests {
         assert_eq!(envelope(&ipv4), None);
     }
 
-    /// Checked by adding up: a right checksum makes the sum of everything all ones.
+    /// With a correct checksum, the one's complement sum is all ones.
     #[test]
     fn an_error_comes_from_the_destination_and_adds_up() {
         let lost = packet(A, B, 6, &[7; 1_301]);

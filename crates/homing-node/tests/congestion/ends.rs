@@ -1,4 +1,4 @@
-//! The two ends of a QUIC connection whose controller somebody wants to watch: this test, and `bench/congestion`.
+//! QUIC endpoint configurations shared by this test and `bench/congestion`.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use noq::congestion::ControllerFactory;
 use noq::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use noq::{ClientConfig, ServerConfig, TransportConfig};
 
-/// For `localhost`, with a certificate made for this one pair; both send by `controllers`.
+/// Configures both ends for `localhost`, with a new certificate and the given controllers.
 pub(crate) fn configurations(
     controllers: Arc<dyn ControllerFactory + Send + Sync>,
 ) -> (ServerConfig, ClientConfig) {

@@ -1,4 +1,4 @@
-//! Which controller sends over which path: real QUIC, over a link whose delay the test sets.
+//! Tests controller selection with real QUIC over a link with adjustable delay.
 
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test that cannot go on shall stop")]
 
@@ -14,17 +14,17 @@ use noq::congestion::{Bbr3, Cubic};
 use noq::{Connection, Endpoint, PathId, RecvStream, SendStream};
 use tokio::net::UdpSocket;
 
-/// Far more than any of them needs.
+/// A generous limit on the exchanges in one test.
 const EXCHANGES: usize = 500;
 const CHUNK_BYTES: usize = 64 * 1_024;
 
-/// Two ends of a conversation, and what lies between.
+/// A connection and the simulated link under it.
 struct Talk {
     near: Connection,
     far: Connection,
     send: SendStream,
     recv: RecvStream,
-    /// Milliseconds, one way.
+    /// The one-way delay in milliseconds.
     delay: Arc<AtomicU64>,
     _ends: (Endpoint, Endpoint),
 }
@@ -74,7 +74,7 @@ impl Talk {
         }
     }
 
-    /// Whether it sends so before the exchanges run out.
+    /// Whether the connection eventually switches to `wanted`.
     async fn comes_to(&mut self, wanted: Sends) -> bool {
         for _ in 0..EXCHANGES {
             if self.exchange().await == wanted {
@@ -84,7 +84,7 @@ impl Talk {
         false
     }
 
-    /// Whether it sends so after each of `exchanges`.
+    /// Whether the connection uses `wanted` throughout `exchanges`.
     async fn stays(&mut self, wanted: Sends, exchanges: usize) -> bool {
         for _ in 0..exchanges {
             if self.exchange().await != wanted {
@@ -95,7 +95,7 @@ impl Talk {
     }
 }
 
-/// UDP in at the address it returns, and out to `server` after `delay`, and back.
+/// Starts a UDP proxy to `server` that adds `delay`, and returns its address.
 async fn link(server: SocketAddr, delay: Arc<AtomicU64>) -> SocketAddr {
     let entrance = Arc::new(UdpSocket::bind("127.0.0.1:0").await.unwrap());
     let exit = Arc::new(UdpSocket::bind("127.0.0.1:0").await.unwrap());
@@ -134,7 +134,7 @@ fn later(delay: &AtomicU64, send: impl Future<Output = std::io::Result<usize>> +
     });
 }
 
-/// A path that was found near, by a machine that may be busy otherwise.
+/// Returns a connection classified as near, even on a busy machine.
 async fn near() -> Talk {
     for _ in 0..10 {
         let mut talk = Talk::open(Congestion::Auto, 0).await;

@@ -1,4 +1,4 @@
-//! Exposed web servers as hyper speaks to them: HTTP/2 with trailers, frames as they come, pooled connections.
+//! Tests exposed web servers with hyper: HTTP/2, trailers, streaming and pooling.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 
 use crate::common::{self, PATIENCE, befriend, pair};
 
-/// Sends a body back as it comes, says who asked, and ends with trailers.
+/// Echoes the body and the caller's name, then sends trailers.
 async fn echo(
     request: Request<Incoming>,
 ) -> Result<Response<impl hyper::body::Body<Data = Bytes, Error = hyper::Error>>, Infallible> {
@@ -41,7 +41,7 @@ async fn echo(
     Ok(response)
 }
 
-/// A web server on loopback, and how many connections it has had.
+/// Starts a web server and returns its port and connection counter.
 async fn target(http2: bool) -> (u16, Arc<AtomicUsize>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -125,7 +125,7 @@ async fn grpc_flows_frame_by_frame_and_ends_with_its_trailers() {
     }
 }
 
-/// A server that sends its settings unasked is no reason to pass on raw what a silent peer says afterwards.
+/// A peer must not bypass header filtering by waiting for the server's HTTP/2 settings.
 #[tokio::test]
 async fn silence_does_not_get_forged_headers_past_a_web_server_that_greets() {
     let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
@@ -199,14 +199,13 @@ async fn a_peers_reset_reaches_the_program() {
     breaks(&mut server).await;
 }
 
-/// The next thing to come is neither a byte nor an end.
+/// Asserts that the next read fails.
 async fn breaks(reader: &mut (impl AsyncRead + Unpin)) {
     let ended = tokio::time::timeout(PATIENCE, reader.read(&mut [0])).await.unwrap();
     assert!(ended.is_err(), "an end would say that this was all: {ended:?}");
 }
 
-/// A request, and an answer of which the first part has arrived. Only the end of the connection says where it ends
-/// (RFC 9112 §6.3): HTTP/1.0 knows no chunks.
+/// Starts a close-delimited HTTP/1.0 response (RFC 9112 §6.3) and reads its first part.
 async fn begun_answer(
     a: &Node,
     b: &Node,
@@ -224,7 +223,7 @@ async fn begun_answer(
     (stream, server)
 }
 
-/// What `b` was granted is now another service only.
+/// Restricts the grant of `b` to an unrelated service.
 async fn narrow(a: &Node, b: &Node) {
     let mut narrower = ApproveRequest::of(b.node_id().to_string());
     narrower.services = Some(vec!["elsewhere".parse().unwrap()]);
@@ -240,7 +239,7 @@ async fn a_server_that_speaks_first_is_heard_from_its_first_byte() {
     expose(&a, listener.local_addr().unwrap().port(), "mail", Mode::Auto).await;
     let mut stream = open(&b, &a, "mail").await;
     let (mut server, _) = listener.accept().await.unwrap();
-    // As settings begin, and then not.
+    // The greeting starts like an HTTP/2 SETTINGS frame.
     for piece in [&b"\0\0"[..], b"\x12\x04", b"220 ready"] {
         server.write_all(piece).await.unwrap();
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -323,9 +322,9 @@ async fn a_stale_guard_does_not_remove_a_newer_service() {
     let name = "9".parse().unwrap();
     node.unexpose(&name).await.unwrap();
     assert!(node.expose(request).await.unwrap().changed);
-    // Outside of every task: the holder may be dropped anywhere.
+    // The guard may be dropped outside the runtime.
     std::thread::spawn(move || drop(held)).join().unwrap();
-    // What comes after it waits for the same lock.
+    // The next change waits for the same lock.
     let other = ExposeRequest::new(Target::Tcp { host: "localhost".into(), port: 10 });
     for _ in 0..20 {
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
@@ -386,7 +385,7 @@ async fn a_target_that_learnt_http_2_is_asked_again() {
         }
     };
     assert_eq!(ask().await, StatusCode::OK);
-    // Another server takes the port, and knows HTTP/1.1 only.
+    // An HTTP/1.1-only server takes over the port.
     first.abort();
     drop(first.await);
     let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
@@ -397,7 +396,6 @@ async fn a_target_that_learnt_http_2_is_asked_again() {
     .await;
 }
 
-/// Peers that begin a request and never end it are cut off; others are served meanwhile.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn slow_requests_are_cut_off_and_delay_nobody() {
     let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
@@ -422,7 +420,7 @@ async fn slow_requests_are_cut_off_and_delay_nobody() {
         let mut rest = Vec::new();
         let ended = stream.read_to_end(&mut rest);
         let ended = tokio::time::timeout(Duration::from_secs(120), ended).await;
-        // However it ends: with an answer (408), in order, or by a reset.
+        // A 408, a close and a reset are all acceptable.
         drop(ended.expect("it is cut off"));
     }
     common::until("nothing is open", || async { a.services().unwrap().services[0].streams == 0 })

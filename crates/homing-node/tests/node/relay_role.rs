@@ -1,4 +1,4 @@
-//! A daemon that is a relay too, and two private agents that know nothing but it.
+//! Tests a daemon in the relay role with two private agents that know only the relay.
 
 use homing_api::peers::PathKind;
 use homing_api::{ApiError, Code};
@@ -32,7 +32,7 @@ async fn strangers_meet_through_the_relay_and_friends_directly() {
     })
     .await;
 
-    // The relay is the only neighbour; it tells b where a is, and a's record names no address.
+    // The record of a has no address, so b must find it through the relay.
     let address = a.address().to_string();
     let wanted = || homing_api::peers::ResolveRequest { what: address.clone(), timeout_ms: 1_500 };
     until("the relay knows a", || async { b.resolve(wanted()).await.is_ok() }).await;
@@ -67,7 +67,7 @@ async fn the_relay_publishes_its_operators_record() {
     assert!(std::net::TcpStream::connect(listen).is_err(), "the port is free again");
 }
 
-/// The owner, as anybody can read it: a record inside the document, found by its COSE tag.
+/// Fetches the public document and extracts the operator's record by its COSE tag.
 fn well_known(listen: std::net::SocketAddr) -> Option<NodeId> {
     use std::io::{Read, Write};
     let mut tls = tls_stream(listen)?;
@@ -99,7 +99,7 @@ fn tls_stream(
     Some(rustls::StreamOwned::new(tls, tcp))
 }
 
-/// This test reads a public document; whose certificate it is does not matter to it.
+/// Accepts any certificate, since the test only reads a public document.
 #[derive(Debug)]
 struct Anything(std::sync::Arc<rustls::crypto::CryptoProvider>);
 

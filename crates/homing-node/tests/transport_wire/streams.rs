@@ -1,4 +1,4 @@
-//! Application streams.
+//! Tests application streams at the transport level.
 
 use std::time::{Duration, Instant};
 
@@ -115,8 +115,7 @@ async fn a_slow_answer_costs_one_stream_and_no_other() {
     assert_eq!(&heard, b"still here");
 }
 
-/// An admitted peer that opens streams and never says what for: they wait for their turn, are thrown out, and nobody
-/// else notices.
+/// Streams that never send a header time out without affecting other peers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn ten_thousand_half_open_streams_keep_nobody_out() {
     const HALF_OPEN: usize = 10_000;
@@ -131,7 +130,7 @@ async fn ten_thousand_half_open_streams_keep_nobody_out() {
     let id = iroh::EndpointId::from_bytes(&b.transport.main().0).unwrap();
     let there = iroh::EndpointAddr::new(id).with_ip_addr(b.socket());
     let connection = crowd.connect(there, ALPN_STREAM).await.unwrap();
-    // As many as the connection gives at once; the others wait for these to be thrown out.
+    // Open streams up to the limit. The rest wait for these to time out.
     let opening = connection.clone();
     let opened = tokio::spawn(async move {
         let mut thrown_out = tokio::task::JoinSet::new();
@@ -153,13 +152,13 @@ async fn ten_thousand_half_open_streams_keep_nobody_out() {
         incoming(&mut b).await.accept(Protocol::Bytes).await.unwrap()
     });
     asked.unwrap();
-    // Five seconds for a header, then the next ones have theirs.
+    // Each batch has five seconds to send a header.
     let thrown_out = timeout(Duration::from_secs(180), opened).await.unwrap().unwrap();
     assert_eq!(thrown_out, HALF_OPEN);
     assert!(connection.close_reason().is_none());
 }
 
-/// Each connection has an allowance of streams: one endpoint gets few of them, and those it has go on.
+/// Connections beyond the limit are refused, and existing ones keep working.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_endpoint_has_few_connections() {
     let mut b = Peer::private(&[]).await;

@@ -1,7 +1,6 @@
-//! `homing dns`: how this machine's resolver is told to ask the daemon for `agent.internal`.
+//! `homing dns`: prints the resolver configuration for `agent.internal`.
 //!
-//! It prints what an administrator puts into place. Nothing of the system is edited: a resolver that is changed behind
-//! somebody's back is a network that fails behind somebody's back.
+//! It never edits system files, because an unexpected resolver change is hard to debug.
 
 use std::net::SocketAddr;
 
@@ -13,12 +12,12 @@ use super::{OK, Outcome, config};
 use crate::output;
 use crate::session::Session;
 
-/// The zones that the daemon answers for: names, and `fd00::/8` backwards.
+/// The forward zone and the reverse zone of `fd00::/8`.
 const ZONES: [&str; 2] = ["agent.internal", "d.f.ip6.arpa"];
-/// The port of DNS, which resolvers assume.
+/// The default DNS port.
 const PORT: u16 = 53;
 
-/// Names of agents for programs that know DNS and nothing else
+/// Resolve agent names through DNS
 #[derive(Debug, Args)]
 #[command(
     arg_required_else_help = true,
@@ -31,7 +30,7 @@ pub(crate) struct DnsArgs {
 
 #[derive(Debug, Subcommand)]
 enum DnsCommand {
-    /// What to put where, so that this machine asks the daemon for agents' names; changes nothing
+    /// Print the resolver configuration for agent names
     #[command(
         after_help = "Examples:\n  homing dns setup --print\n  homing dns setup --print --for macos\n  homing dns setup --print -o name | sudo tee /etc/systemd/resolved.conf.d/homing.conf"
     )]
@@ -40,15 +39,15 @@ enum DnsCommand {
 
 #[derive(Debug, Args)]
 struct SetupArgs {
-    /// Print it; the only thing this command does
+    /// Print the configuration; nothing is ever changed
     #[arg(long, required = true)]
     print: bool,
-    /// The resolver of this machine
+    /// The resolver to configure
     #[arg(long = "for", value_enum, default_value_t, value_name = "RESOLVER")]
     resolver: Resolver,
 }
 
-/// Resolvers that can be told to ask elsewhere for one zone.
+/// The supported split-DNS resolvers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 enum Resolver {
     #[default]
@@ -57,21 +56,20 @@ enum Resolver {
     Macos,
 }
 
-/// `homing.dns_setup/v1`.
+/// The JSON output, `homing.dns_setup/v1`.
 #[derive(Debug, Serialize)]
 struct Setup {
     schema: &'static str,
-    /// Where the daemon answers.
+    /// The address of the daemon's DNS server.
     listen: SocketAddr,
-    /// What to write.
+    /// The configuration files to create.
     files: Vec<File>,
-    /// What to run afterwards.
+    /// The command that applies them.
     command: &'static str,
-    /// How to see that it works.
+    /// A command that tests the setup.
     check: String,
 }
 
-/// One file of the system.
 #[derive(Debug, Serialize)]
 struct File {
     path: String,
@@ -86,7 +84,7 @@ pub(crate) async fn run(session: &Session, args: DnsArgs) -> Outcome {
     Ok(OK)
 }
 
-/// Where the running daemon answers, or where the next one will.
+/// Returns the running daemon's DNS address, or else the configured one.
 async fn listen(session: &Session) -> Result<SocketAddr, ApiError> {
     if let Ok(info) = session.client()?.info().await
         && let Some(listen) = info.dns

@@ -1,4 +1,4 @@
-//! `homing expose`: a program, a socket or a directory behind this agent's address.
+//! `homing expose`: manages the services that the daemon offers to peers.
 
 use clap::{Args, Subcommand};
 use homing_api::exposures::{
@@ -13,7 +13,7 @@ use crate::output;
 use crate::render::{Table, time};
 use crate::session::Session;
 
-/// Put a program, a socket or a directory behind this agent's address
+/// Share a program, socket or directory with trusted peers
 #[derive(Debug, Args)]
 #[command(
     args_conflicts_with_subcommands = true,
@@ -25,38 +25,38 @@ pub(crate) struct ExposeArgs {
     command: Option<ExposeCommand>,
     /// PORT, HOST:PORT, http(s)://URL, unix:/PATH, or a directory
     target: Option<String>,
-    /// What peers call it [default: the port, or what the path or program is called]
+    /// Service name [default: the port, directory or program name]
     #[arg(long, value_name = "SERVICE")]
     name: Option<Service>,
-    /// It speaks HTTP: rewrite headers and say who asks; by default the first bytes decide
+    /// Accept only HTTP and add identity headers [default: detect the protocol]
     #[arg(long, conflicts_with = "tcp")]
     http: bool,
-    /// Pass bytes as they are
+    /// Forward raw bytes without detecting HTTP
     #[arg(long)]
     tcp: bool,
     /// Leave Host and Origin as the peer sent them
     #[arg(long)]
     keep_host: bool,
-    /// Do not name it in the agent record
+    /// Do not list the service to peers or in the agent record
     #[arg(long)]
     unlisted: bool,
-    /// As long as this command runs, and not across restarts
+    /// Expose the service only while this command runs
     #[arg(long)]
     foreground: bool,
-    /// A program and its arguments: one process per stream, over stdin and stdout
+    /// Command to run for each stream, connected through stdin and stdout
     #[arg(last = true, value_name = "CMD", conflicts_with = "target")]
     process: Vec<String>,
 }
 
 #[derive(Debug, Subcommand)]
 enum ExposeCommand {
-    /// What is exposed
+    /// List exposed services
     #[command(after_help = "Examples:\n  homing expose list\n  homing expose list --json")]
     List,
-    /// Expose it no longer, and end its streams
+    /// Remove a service and close its streams
     #[command(after_help = "Examples:\n  homing expose rm 8080\n  homing expose rm site")]
     Rm {
-        /// As `homing expose list` shows it
+        /// Service name, as shown by `homing expose list`
         name: Service,
     },
 }
@@ -103,7 +103,7 @@ fn request(args: &ExposeArgs) -> Result<ExposeRequest, ApiError> {
     Ok(ExposeRequest { target: tidy(target), name: args.name.clone(), mode, keep_host, unlisted })
 }
 
-/// `/srv/./site` and `/srv/site/` are one directory, and shall stay one when somebody says so again.
+/// Canonicalises a directory, so that exposing another spelling of it changes nothing.
 fn tidy(target: Target) -> Target {
     match target {
         Target::Directory { path } => {
@@ -113,7 +113,7 @@ fn tidy(target: Target) -> Target {
     }
 }
 
-/// Until the user or the daemon ends it.
+/// Exposes the service until Ctrl-C or until the daemon stops.
 async fn hold(session: &Session, request: &ExposeRequest) -> Outcome {
     let mut events = session.client()?.expose_held(request).await?;
     loop {

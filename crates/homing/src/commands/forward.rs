@@ -1,11 +1,8 @@
-//! `homing forward`: a local port or socket that is a service of a peer.
+//! `homing forward`: forwards a local port or socket to a peer's service.
 //!
-//! ```text
-//! local program ──TCP · Unix──► this process ──the socket itself──► daemon ══one stream each══► peer
-//!                ──UDP, --resume──► this process ──one stream each──► daemon ══► peer
-//! ```
-//! In the foreground, until it is stopped. It outlives the daemon: a connection made meanwhile waits
-//! for it, at most `--timeout`. Broken streams end their connections by a reset, never by an orderly end.
+//! Each connection gets its own stream and is reset if that breaks. Sockets are handed to the
+//! daemon, except with UDP or `--resume`. While the daemon is down, new connections wait for up to
+//! `--timeout`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,27 +29,27 @@ use crate::pipes::socket::Socket;
 use crate::pipes::{Carried, packets, resume};
 use crate::session::Session;
 
-/// Local connections at once; further ones wait in the listening socket.
+/// Concurrent connections. Further ones wait in the listen queue.
 const CONNECTIONS_MAX: usize = 2_048;
-/// How long a new connection waits for its stream unless `--timeout` says otherwise.
+/// How long a new connection waits for its stream by default.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// After a failed accept: out of file descriptors, most likely.
+/// The delay after a failed accept, which usually means no file descriptors are left.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
-/// Make a service of a peer a local port or socket
+/// Forward a local port or socket to a peer's service
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing forward 5432 db-agent:postgres          # psql -h 127.0.0.1\n  homing forward 0 agent-b:8080 -o name          # pick a free port\n  homing forward unix:/run/user/1000/mcp.sock agent-b:mcp\n  homing forward udp:5353 agent-b:dns            # peer: listen --to udp:53\n  homing forward 9000 agent-b:backup --resume    # peer: listen --resume"
 )]
 pub(crate) struct ForwardArgs {
-    /// PORT, HOST:PORT, unix:/path or udp:PORT; loopback unless a host is written out
+    /// PORT, HOST:PORT, unix:/path or udp:PORT; the default host is 127.0.0.1
     #[arg(value_name = "LOCAL")]
     local: LocalAddress,
-    /// PEER:PORT or PEER:SERVICE; an address in brackets
+    /// PEER:PORT or PEER:SERVICE; put an agent address in brackets
     #[arg(value_name = "PEER:SERVICE")]
     to: PeerService,
-    /// Connections that outlive their streams: they go on where they were after either daemon
-    /// restarted. The other side: homing listen --resume
+    /// Keep connections alive across outages and daemon restarts; the peer must use `homing listen
+    /// --resume`
     #[arg(long)]
     resume: bool,
 }
@@ -74,7 +71,7 @@ struct Connection {
     from: String,
 }
 
-/// `homing.forward_end/v1`: its connection is over.
+/// `homing.forward_end/v1`: a connection has ended.
 #[derive(Debug, Serialize)]
 struct ConnectionEnd {
     schema: &'static str,
@@ -85,7 +82,7 @@ struct ConnectionEnd {
     error: Option<ApiError>,
 }
 
-/// What every connection is made with.
+/// The settings shared by all connections.
 struct Forwarder {
     dialler: Dialler,
     resumes: bool,
@@ -99,7 +96,7 @@ pub(crate) async fn run(session: &Session, args: &ForwardArgs) -> Outcome {
         .map_err(|e| ApiError::new(Code::Internal, format!("cannot handle signals: {e}")))?;
     tokio::select! {
         ended = forward(session, args) => ended.map(|never| match never {}),
-        // Both end it in order: a Unix socket is removed.
+        // Return normally on both signals, so that a Unix socket file is removed.
         _ = tokio::signal::ctrl_c() => Ok(Code::Interrupted.exit()),
         _ = terminate.recv() => Ok(super::OK),
     }

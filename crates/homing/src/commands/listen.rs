@@ -1,12 +1,7 @@
-//! `homing listen`: a service of this agent for trusted peers, as a process, a local program, or
-//! standard input and output.
+//! `homing listen`: connects incoming streams to stdio, a process or a local socket.
 //!
-//! ```text
-//! daemon ──SSE: stream──► take it ──► terminal · process (--exec) · local program (--to)
-//!                            └ --resume: greet, then to its session (crate::pipes::host)
-//! ```
-//! The service exists as long as this command runs and the daemon does. With `--resume` the command
-//! outlives the daemon: it exposes the service again when there is one.
+//! The service exists while this command and the daemon run. With `--resume` the command survives a
+//! daemon restart and registers the service again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,14 +29,14 @@ use crate::session::Session;
 
 /// Streams served at once; further ones wait, then the daemon refuses them.
 const STREAMS_MAX: usize = 2_048;
-/// Of those, with one peer; more break at once, so that nobody takes the place of all others.
+/// One peer's share of those streams. Further ones are reset.
 const STREAMS_PER_PEER_MAX: usize = STREAMS_MAX / 2;
-/// The same where each is a process.
+/// One peer's share with `--exec`.
 const PROCESSES_PER_PEER_MAX: usize = STREAMS_MAX / 8;
-/// Between two looks for a daemon that went away.
+/// How often to try reconnecting to a stopped daemon.
 const RECONNECT_PERIOD: Duration = Duration::from_millis(200);
 
-/// Accept streams of trusted peers
+/// Accept streams from trusted peers
 #[derive(Debug, Args)]
 #[command(
     after_help = "The service exists only while this command runs, and bytes pass unchanged.\nUse `homing expose` for a service that survives restarts, or for HTTP with\nidentity headers. Use `listen --to` for UDP or --resume.\n\nExamples:\n  homing listen 8080                        # one stream, over stdin and stdout\n  homing listen echo --exec cat             # one process per stream\n  homing listen who --exec 'echo you are $HOMING_PEER_ADDRESS'\n  homing listen db --to 5432 --resume       # survives daemon restarts\n  homing listen dns --to udp:53"
@@ -50,19 +45,19 @@ pub(crate) struct ListenArgs {
     /// A port or the name of a service
     #[arg(value_name = "PORT|SERVICE")]
     service: Service,
-    /// Run this for every stream, with the stream as its stdin and stdout. Its environment says who
-    /// is there: HOMING_PEER_NODE_ID, HOMING_PEER_ADDRESS, HOMING_PEER_NAME, HOMING_SERVICE
+    /// Run a shell command for each stream, connected through stdin and stdout. Sets
+    /// HOMING_PEER_NODE_ID, HOMING_PEER_ADDRESS, HOMING_PEER_NAME and HOMING_SERVICE
     #[arg(long, value_name = "CMD", conflicts_with = "to")]
     exec: Option<String>,
     /// Connect every stream to a local program: PORT, HOST:PORT, unix:/path, udp:PORT
     #[arg(long, value_name = "ADDRESS")]
     to: Option<LocalAddress>,
-    /// Sessions that go on where they were after either daemon restarted. The other side: --resume too
+    /// Keep connections alive across outages and daemon restarts; the peer must also use --resume
     #[arg(long)]
     resume: bool,
 }
 
-/// `homing.listen_ready/v1`: the first line with JSON output, and the same whenever there is a daemon again.
+/// `homing.listen_ready/v1`: printed each time the service is registered.
 #[derive(Debug, Serialize)]
 struct Ready<'a> {
     schema: &'static str,
@@ -82,7 +77,7 @@ struct StreamEnd {
     error: Option<ApiError>,
 }
 
-/// What every stream is served with.
+/// The state shared by all streams.
 struct Server {
     client: Client,
     service: Service,
@@ -91,12 +86,12 @@ struct Server {
     room: Arc<Semaphore>,
     shares: Arc<Shares>,
     out: Output,
-    /// The terminal has been served: how it went.
+    /// Receives the result of the stream served on stdio.
     done: mpsc::Sender<Result<(), ApiError>>,
 }
 
 enum Target {
-    /// The first stream or session only.
+    /// Standard input and output, available to the first stream only.
     Stdio(Arc<Semaphore>),
     Exec(String),
     To(LocalAddress),
@@ -108,7 +103,7 @@ pub(crate) async fn listen(session: &Session, args: &ListenArgs) -> Outcome {
     let stdio = Arc::new(Semaphore::new(1));
     tokio::select! {
         ended = serve(session, args, stdio.clone()) => ended,
-        // Both end it in order: the processes that it has started end with it.
+        // Return normally on both signals, so that child processes are killed.
         _ = tokio::signal::ctrl_c() => Ok(Code::Interrupted.exit()),
         _ = terminate.recv() => match stdio.available_permits() {
             0 => Err(ApiError::new(Code::StreamBroken, "terminated in mid-transfer")),
@@ -157,7 +152,6 @@ async fn serve(session: &Session, args: &ListenArgs, stdio: Arc<Semaphore>) -> O
 }
 
 impl Server {
-    /// Serves what comes until the daemon is gone.
     async fn serve_until_disconnect(self: &Arc<Self>, announced: &mut bool) -> ApiError {
         match self.serve(announced).await {
             Ok(()) => ApiError::new(Code::DaemonNotRunning, "the daemon stopped").hint("homing up"),
@@ -192,13 +186,13 @@ impl Server {
 
     fn announce(&self) {
         output::say(&format!("listening on {}", self.service));
-        // The output of a terminal is its peer's.
+        // In stdio mode, stdout is reserved for the peer's data.
         if self.out.format.is_json() && !matches!(self.target, Target::Stdio(_)) {
             self.out.line(&Ready { schema: "homing.listen_ready/v1", service: &self.service });
         }
     }
 
-    /// Serves a stream beside the others, when there is room for it.
+    /// Spawns a task for a stream, within the limits.
     async fn admit(self: &Arc<Self>, stream: IncomingStream) {
         let server = self.clone();
         let Some(share) = self.shares.take(stream.peer.node_id) else {
@@ -212,7 +206,7 @@ impl Server {
         });
     }
 
-    /// What openers are told that it speaks.
+    /// Returns the protocol announced to peers.
     fn protocol(&self) -> Protocol {
         match (&self.sessions, &self.target) {
             (Some(_), _) => Protocol::Sessions,
@@ -277,7 +271,7 @@ impl Server {
         Ok((carried, ended.map(|()| None)))
     }
 
-    /// A stream of a session. `None` when the session was there before, or the peer was refused.
+    /// Runs a new session. Returns `None` if the stream resumed one or was refused.
     async fn session(&self, sessions: &Sessions, stream: &IncomingStream) -> Option<Ended> {
         let accepted = match sessions.accept(&self.client, stream).await {
             Ok(accepted) => accepted?,
@@ -303,7 +297,7 @@ impl Server {
         Some(ended)
     }
 
-    /// The local end of a new stream or session. `None`: the terminal is in use.
+    /// Creates the local end. Returns `None` if stdio is already in use.
     async fn end(&self, stream: &IncomingStream) -> Option<Result<End, ApiError>> {
         match &self.target {
             Target::Exec(command) => Some(End::program(command, stream)),

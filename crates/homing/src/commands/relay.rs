@@ -1,7 +1,7 @@
-//! `homing relay serve`: a node in the public relay role, in the foreground.
+//! `homing relay serve`: runs a public relay in the foreground.
 //!
-//! It is an ordinary node with a home of its own (`~/.homing-relay` unless `--home` or
-//! `HOMING_HOME` says otherwise), so that an agent can run beside it.
+//! The relay is an ordinary node whose default home is `~/.homing-relay`, so an agent can run
+//! alongside it.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -19,7 +19,7 @@ use crate::output::{self, Output};
 use crate::render::fields;
 use crate::session::Session;
 
-/// A relay of your own: forwards encrypted packets for agents that cannot connect directly
+/// Run a relay for agents that cannot connect directly
 #[derive(Debug, Args)]
 #[command(
     arg_required_else_help = true,
@@ -32,7 +32,7 @@ pub(crate) struct RelayArgs {
 
 #[derive(Debug, Subcommand)]
 enum RelayCommand {
-    /// Serve, in the foreground, and print what agents pass to --relay
+    /// Run a relay in the foreground and print its --relay URL
     #[command(
         after_help = "Examples:\n  homing relay serve --hostname 198.51.100.7\n  homing relay serve --hostname relay.example.net --cert fullchain.pem --key privkey.pem\n  homing relay serve --allow 3a91c277e04b1d9f026c8ae511d04e3a91c277e04b1d9f026c8ae511d04e0123 --json"
     )]
@@ -50,13 +50,13 @@ struct ServeArgs {
     /// The host name or IP that agents reach it by [default: the first public address found]
     #[arg(long, value_name = "HOST", alias = "host")]
     hostname: Option<String>,
-    /// PEM certificate chain [default: a self-made one, pinned by what is printed]
+    /// PEM certificate chain, reloaded when renewed [default: self-signed, pinned in the URL]
     #[arg(long, value_name = "FILE", requires = "key")]
     cert: Option<PathBuf>,
     /// PEM private key of the certificate
     #[arg(long, value_name = "FILE", requires = "cert")]
     key: Option<PathBuf>,
-    /// Only these agents may use it; may be repeated [default: everybody]
+    /// Allow only this agent; may be repeated [default: allow all]
     #[arg(long, value_name = "NODEID")]
     allow: Vec<NodeId>,
     /// Bytes per second that one client may send [default: no limit]
@@ -64,7 +64,7 @@ struct ServeArgs {
     rate: Option<u32>,
 }
 
-/// `homing.relay/v1`: printed once, when the relay serves.
+/// `homing.relay/v1`: printed once the relay is ready.
 #[derive(Debug, Serialize)]
 struct Ready {
     schema: &'static str,

@@ -1,7 +1,7 @@
-//! `homing run`: one program with the gateway as its proxy.
+//! `homing run`: replaces this process with a program that uses the gateway as its proxy.
 //!
-//! The program replaces this process: its exit code, its signals, its terminal. Nothing is changed for any other program.
-//! HTTP proxies are named in `ALL_PROXY` too: many clients refuse to start when it says SOCKS and a library is missing.
+//! `ALL_PROXY` also gets the HTTP URL, because many clients fail on a SOCKS URL without an extra
+//! library.
 
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
@@ -16,7 +16,7 @@ use super::Outcome;
 use super::url::gateway;
 use crate::session::Session;
 
-/// Hosts that are never asked through a proxy.
+/// The hosts that always bypass the proxy.
 const DIRECT: &str = "localhost,127.0.0.1,::1";
 /// Variables that name a proxy; programs read them in lower or in upper case.
 const PROXIES: [&str; 3] = ["http_proxy", "https_proxy", "all_proxy"];
@@ -27,7 +27,7 @@ const PROXIES: [&str; 3] = ["http_proxy", "https_proxy", "all_proxy"];
     after_help = "Examples:\n  homing run -- curl http://mcp.agent-b.agent.internal/\n  homing run -- python3 client.py\n  homing run --mesh-only -- npm start      # block all other hosts"
 )]
 pub(crate) struct RunArgs {
-    /// Refuse every other host
+    /// Block all hosts except agents
     #[arg(long)]
     mesh_only: bool,
     /// The program and its arguments
@@ -55,7 +55,7 @@ pub(crate) async fn run(session: &Session, args: &RunArgs) -> Outcome {
     Err(ApiError::new(code, format!("cannot run {program}")).why(error.to_string()))
 }
 
-/// What the program is told.
+/// Returns the proxy variables for the program.
 fn environment(
     gateway: &ServedGateway,
     mesh_only: bool,
@@ -77,7 +77,7 @@ fn environment(
     variables
 }
 
-/// The exceptions that were there, without those that would keep agents from the gateway.
+/// Keeps the existing `NO_PROXY` entries, except those that match agents.
 fn exceptions(before: &str) -> String {
     let parts = before.split([',', ' ']).map(str::trim).filter(|part| !part.is_empty());
     let kept = parts.filter(|part| !hides_agents(part) && !DIRECT.split(',').any(|d| d == *part));

@@ -24,12 +24,12 @@ use crate::pipes::stdio::{HANGUP_GRACE, Stdio, proxy_hangup};
 use crate::pipes::{Carried, resume};
 use crate::session::Session;
 
-/// Between two attempts of `--retry`.
+/// The delay between `--retry` attempts.
 const RETRY_EVERY: Duration = Duration::from_millis(200);
-/// How long `--retry` waits for the service of a peer that answers: it may have just returned.
+/// How long `--retry` waits for a missing service, since the peer may have just restarted.
 const UNSERVED_MAX: Duration = Duration::from_secs(30);
 
-/// A byte stream to a service of a trusted peer, over stdin and stdout
+/// Connect stdin and stdout to a peer's service
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing connect agent-b 8080\n  homing connect agent-b mcp --retry\n  homing connect agent-b logs < request.txt\n  homing connect agent-b backup --resume < dump.tar   # survives restarts\n  ssh -o ProxyCommand='homing connect agent-b ssh' agent-b"
@@ -40,16 +40,17 @@ pub(crate) struct ConnectArgs {
     /// A port or the name of a service
     #[arg(value_name = "PORT|SERVICE")]
     service: Service,
-    /// Connect again when the peer is away or the stream breaks, until --timeout
+    /// Keep trying until --timeout, and reconnect while input is still open. Data is not resent;
+    /// use --resume for that
     #[arg(long)]
     retry: bool,
-    /// A session that outlives its stream: it goes on where it was after either daemon restarted or the
-    /// network was away, at most --timeout [default 10m]. The other side: homing listen --resume
+    /// Continue without data loss after a daemon restart or an outage of up to --timeout [default:
+    /// 10m]; the peer must use `homing listen --resume`
     #[arg(long, conflicts_with = "retry")]
     resume: bool,
 }
 
-/// What a host of sessions says first.
+/// The greeting of a listener that supports sessions.
 pub(crate) const SESSIONS: Greeting = Greeting {
     bytes: GREETING,
     missing: "the other side does not support --resume",

@@ -1,8 +1,6 @@
-//! HTTP requests to a service of a peer, each over a stream of its own.
+//! An HTTP client for peers' services, used by [`super::mcp`] and [`super::a2a`].
 //!
-//! The stream opens within one round trip on a connection that is there already; dropping the response
-//! ends it, which tells the server that nobody waits any more. Not here: what is asked
-//! ([`super::mcp`], [`super::a2a`]).
+//! Each request opens its own stream, which takes one round trip. Dropping the response cancels it.
 
 use std::time::Duration;
 
@@ -17,24 +15,24 @@ use hyper::{Request, Response};
 /// The largest body that is read whole.
 pub(crate) const BODY_BYTES_MAX: usize = 16 * 1_024 * 1_024;
 
-/// The way to one service of one peer.
+/// An HTTP client for one service of one peer.
 #[derive(Clone, Debug)]
 pub(crate) struct Tunnel {
     pub(crate) client: Client,
     /// Name, address or node ID.
     pub(crate) peer: String,
     pub(crate) service: String,
-    /// For opening a stream.
+    /// The timeout for opening a stream.
     pub(crate) timeout: Duration,
 }
 
 impl Tunnel {
-    /// A stream to the service.
+    /// Opens a stream to the service.
     pub(crate) async fn open(&self) -> Result<RawStream, ApiError> {
         self.client.connect(&self.peer, &self.service, self.timeout).await
     }
 
-    /// One request over a stream that is open. Waits for the head of the response only.
+    /// Sends a request on an open stream and waits for the response headers.
     pub(crate) async fn exchange(
         &self,
         stream: RawStream,
@@ -62,7 +60,7 @@ impl Tunnel {
         self.exchange(self.open().await?, request).await
     }
 
-    /// What the daemon knows about a stream that broke, else what HTTP says.
+    /// Returns the daemon's error for a broken stream, or else the HTTP error.
     async fn why(&self, id: u64, error: &hyper::Error) -> ApiError {
         match self.client.stream_outcome(id).await {
             Ok(outcome) if outcome.state == StreamState::Broken => {
@@ -72,7 +70,7 @@ impl Tunnel {
         }
     }
 
-    /// The service ended without a whole answer.
+    /// Builds the error for an incomplete response.
     pub(crate) fn broken(&self, error: &dyn std::fmt::Display) -> ApiError {
         let message =
             format!("service {} on {} closed the connection early", self.service, self.peer);
@@ -81,7 +79,7 @@ impl Tunnel {
             .hint("is the program behind the service running, and does it speak HTTP?")
     }
 
-    /// A body of at most [`BODY_BYTES_MAX`].
+    /// Reads a body of at most [`BODY_BYTES_MAX`].
     pub(crate) async fn whole(&self, response: Response<Incoming>) -> Result<Bytes, ApiError> {
         let body = Limited::new(response.into_body(), BODY_BYTES_MAX).collect().await;
         body.map(http_body_util::Collected::to_bytes).map_err(|e| self.broken(&e))

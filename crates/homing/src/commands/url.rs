@@ -1,4 +1,4 @@
-//! `homing url`: how a program on this machine reaches a service of a peer through the gateway.
+//! `homing url`: prints the gateway URL of a peer's service.
 
 use clap::Args;
 use homing_api::agent::ServedGateway;
@@ -12,10 +12,10 @@ use super::{OK, Outcome};
 use crate::output;
 use crate::session::Session;
 
-/// The service of URLs that name none.
+/// The default service.
 const HTTP: &str = "http";
 
-/// The URL of a peer's service, for any program on this machine
+/// Print a local URL for a peer's service
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing url agent-b mcp\n  curl \"$(homing url agent-b api)v1/items\"\n  homing url agent-b 8080 --json          # include proxy URLs"
@@ -28,17 +28,17 @@ pub(crate) struct UrlArgs {
     service: Service,
 }
 
-/// `homing.url/v1`.
+/// The JSON output, `homing.url/v1`.
 #[derive(Debug, Serialize)]
 struct Urls {
     schema: &'static str,
-    /// Of the path router: works in every HTTP client.
+    /// The path router URL, which works in any HTTP client.
     url: String,
-    /// Through the proxies below.
+    /// The URL to use with either proxy.
     proxied_url: String,
-    /// For `HTTP_PROXY` and its like.
+    /// The value for `HTTP_PROXY` and similar variables.
     http_proxy: String,
-    /// Names are looked up by the gateway.
+    /// The SOCKS5 proxy URL, with remote name resolution.
     socks_proxy: String,
 }
 
@@ -73,7 +73,7 @@ async fn services(session: &Session, args: &UrlArgs) -> Option<Vec<Service>> {
     service_list::fetch(stream.await.ok()?.io, &args.service).await
 }
 
-/// The gateway of this home's daemon.
+/// Returns the running daemon's gateway.
 pub(crate) async fn gateway(session: &Session) -> Result<ServedGateway, ApiError> {
     session.client()?.info().await?.gateway.ok_or_else(|| {
         ApiError::new(Code::NotFound, "this daemon's gateway is not running")

@@ -1,4 +1,4 @@
-//! Where a local end is, as people write it.
+//! Parses, binds and connects the addresses given on the command line.
 //!
 //! ```text
 //! 8080 · 192.0.2.1:8080 · [::1]:8080 · localhost:8080      TCP; without a host 127.0.0.1
@@ -21,7 +21,7 @@ use super::socket::Socket;
 
 const LOOPBACK: &str = "127.0.0.1";
 
-/// A local end.
+/// A TCP, UDP or Unix socket address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LocalAddress {
     Tcp(Host),
@@ -29,7 +29,7 @@ pub(crate) enum LocalAddress {
     Udp(Host),
 }
 
-/// A host and a port. Loopback unless another host is written out.
+/// A host and port. The host defaults to loopback.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Host {
     pub(crate) host: String,
@@ -99,12 +99,10 @@ impl Host {
         (&self.host, self.port)
     }
 
-    /// A UDP socket here.
     pub(crate) async fn bind_udp(&self) -> Result<UdpSocket, ApiError> {
         UdpSocket::bind(self.pair()).await.map_err(|e| cannot_bind(&format!("udp:{self}"), &e))
     }
 
-    /// A UDP socket that talks to this place.
     pub(crate) async fn connect_udp(&self) -> io::Result<UdpSocket> {
         let mut failed = io::Error::from(io::ErrorKind::NotFound);
         for to in tokio::net::lookup_host(self.pair()).await? {
@@ -119,7 +117,7 @@ impl Host {
     }
 }
 
-/// Where local programs connect to.
+/// A listening TCP or Unix socket.
 #[derive(Debug)]
 pub(crate) enum LocalListener {
     Tcp(TcpListener),
@@ -127,7 +125,7 @@ pub(crate) enum LocalListener {
 }
 
 impl LocalAddress {
-    /// Listens here. A Unix socket is open to this user only; one that nobody serves is replaced.
+    /// Starts listening. A Unix socket is private to this user and replaces a stale one.
     pub(crate) async fn bind(&self) -> Result<LocalListener, ApiError> {
         let cannot = |e: io::Error| cannot_bind(&self.to_string(), &e);
         match self {
@@ -147,7 +145,6 @@ impl LocalAddress {
         }
     }
 
-    /// Connects to what serves here.
     pub(crate) async fn connect(&self) -> Result<Socket, ApiError> {
         let connected = match self {
             LocalAddress::Tcp(host) => TcpStream::connect(host.pair()).await.map(Socket::tcp),
@@ -162,10 +159,10 @@ impl LocalAddress {
     }
 }
 
-/// Removes a socket file that nobody serves.
+/// Removes a socket file that has no listener.
 async fn clear_stale(path: &Path) -> io::Result<()> {
     let is_socket = path.symlink_metadata().is_ok_and(|m| m.file_type().is_socket());
-    // A full queue is an error as well, of a program that lives.
+    // Other errors, such as a full backlog, can come from a live listener.
     let is_dead = |e: io::Error| e.kind() == io::ErrorKind::ConnectionRefused;
     match is_socket && UnixStream::connect(path).await.is_err_and(is_dead) {
         true => std::fs::remove_file(path),
@@ -185,7 +182,7 @@ fn cannot_bind(place: &str, error: &io::Error) -> ApiError {
 }
 
 impl LocalListener {
-    /// The next local connection, and who made it.
+    /// Returns the next connection and a description of its client.
     pub(crate) async fn accept(&self) -> io::Result<(Socket, String)> {
         match self {
             LocalListener::Tcp(listener) => {
@@ -201,7 +198,7 @@ impl LocalListener {
         }
     }
 
-    /// Where it really is: with the port that was chosen.
+    /// Returns the bound address, including an automatically chosen port.
     pub(crate) fn place(&self) -> String {
         match self {
             LocalListener::Tcp(listener) => {
@@ -220,7 +217,7 @@ impl Drop for LocalListener {
     }
 }
 
-/// `PEER:SERVICE`.
+/// A parsed `PEER:SERVICE` argument.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct PeerService {
     pub(crate) peer: String,

@@ -1,4 +1,4 @@
-//! A stream to a service of a peer, tried again while that makes sense.
+//! Opens streams to a peer's service, retrying transient failures.
 
 use std::time::Duration;
 
@@ -11,33 +11,31 @@ use tokio::time::{Instant, timeout};
 
 use super::address::PeerService;
 
-/// Between two attempts.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
-/// One attempt, when it may be repeated. More than the 5 s after which the daemon takes a connection for dead.
+/// The timeout per attempt. The daemon needs 5 s to detect a dead connection.
 const ATTEMPT_MAX: Duration = Duration::from_secs(8);
-/// How long a host may take to say its greeting.
+/// The timeout for the host's greeting.
 const GREETING_MAX: Duration = Duration::from_secs(5);
 
-/// What is opened, and how.
+/// Opens streams to one service.
 #[derive(Clone, Debug)]
 pub(crate) struct Dialler {
     pub(crate) client: Client,
     pub(crate) to: PeerService,
-    /// What the host must say first.
+    /// The greeting required from the host.
     pub(crate) greeting: Option<Greeting>,
 }
 
-/// What a host says first on a stream that is more than bytes.
+/// The bytes with which a host announces sessions or datagrams.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Greeting {
     pub(crate) bytes: [u8; 5],
-    /// What the other side lacks when it does not say it.
+    /// The error message for a missing greeting.
     pub(crate) missing: &'static str,
     pub(crate) hint: &'static str,
 }
 
 impl Dialler {
-    /// One attempt.
     async fn once(&self, within: Duration) -> Result<RawStream, ApiError> {
         let PeerService { peer, service } = &self.to;
         let mut stream = self.client.connect(peer, service.as_str(), within).await?;
@@ -48,7 +46,7 @@ impl Dialler {
         Ok(stream)
     }
 
-    /// Attempts until `deadline`, as long as `may_help` says that another may help.
+    /// Retries until `deadline` while `should_retry` accepts the error.
     pub(crate) async fn until(
         &self,
         deadline: Instant,
@@ -57,7 +55,7 @@ impl Dialler {
         attempts(deadline, should_retry, |within| self.once(within)).await
     }
 
-    /// A stream for a socket that is to be handed over, where no greeting is expected; tried again while that may help.
+    /// Opens a raw stream for a socket handover, retrying until `deadline`.
     pub(crate) async fn socket_until(&self, deadline: Instant) -> Result<SocketStream, ApiError> {
         let PeerService { peer, service } = &self.to;
         let once = |within| async move {
@@ -67,8 +65,8 @@ impl Dialler {
         attempts(deadline, is_transient, once).await
     }
 
-    /// Attempts at a service that was there before. A daemon that came back without its store knows neither the peer nor the
-    /// trust with it until its peers have told it again: only a "no" ends the attempts.
+    /// Reconnects a session. A daemon that lost its store relearns trust from its peers, so only an
+    /// explicit refusal stops the retries.
     pub(crate) async fn again(&self, deadline: Instant) -> Result<RawStream, ApiError> {
         let mut before = None;
         loop {
@@ -93,19 +91,19 @@ impl Dialler {
     }
 }
 
-/// Whether somebody said no, judged by the state of trust after the last two attempts that failed for the lack of it;
-/// `None`: nobody could be asked. Trust that is there after *one* such attempt may have come a moment too late for it.
+/// Whether the trust states after the last two failed attempts show a refusal. One sample is not
+/// enough, since trust may arrive just after an attempt. `None` means the state is unknown.
 fn is_refusal(before: Option<TrustState>, now: Option<TrustState>) -> bool {
     use TrustState::{Mutual, None as Nothing, Pending, Requested};
     match now {
         None | Some(Nothing | Requested) => false,
-        // Ours may be held back until our newest record is known.
+        // Our grant may be withheld until our newest record is known.
         Some(Mutual | Pending) => before == now,
         Some(_) => true,
     }
 }
 
-/// `once`, given the time for one attempt, until `deadline` and as long as `may_help` says that another may help.
+/// Calls `once` with a per-attempt timeout until success, a permanent error or `deadline`.
 async fn attempts<T, F: Future<Output = Result<T, ApiError>>>(
     deadline: Instant,
     should_retry: fn(&ApiError) -> bool,
@@ -124,7 +122,7 @@ async fn attempts<T, F: Future<Output = Result<T, ApiError>>>(
     }
 }
 
-/// Bytes are to be carried as they are: a host that wants more than that is told apart before one is sent.
+/// Fails before any data is sent if the host expects sessions or datagrams.
 pub(crate) fn expect_bytes(protocol: Protocol) -> Result<(), ApiError> {
     let (takes, hint) = match protocol {
         Protocol::Sessions => ("sessions", "add --resume here, or remove it on the other side"),
@@ -141,7 +139,7 @@ impl Greeting {
         let mut said = [0; 5];
         match timeout(GREETING_MAX, stream.io.read_exact(&mut said)).await {
             Ok(Ok(_)) if said == self.bytes => Ok(()),
-            // The stream broke: the host may well be what we want.
+            // A broken stream does not imply a protocol mismatch.
             Ok(Err(error)) => {
                 Err(ApiError::new(Code::StreamBroken, "the stream broke right after opening")
                     .why(error.to_string())
@@ -152,12 +150,12 @@ impl Greeting {
     }
 }
 
-/// Whether the same may succeed in a moment: the peer or our daemon is away, or is busy.
+/// Whether a retry may succeed because the peer or the daemon is only down or busy.
 pub(crate) fn is_transient(error: &ApiError) -> bool {
     error.retryable && error.code != Code::TargetDown
 }
 
-/// The same for a service that was there before: its listener may be on its way back, our daemon without its store.
+/// Also retries a missing service or peer, since either daemon may still be starting.
 fn is_transient_on_reconnect(error: &ApiError) -> bool {
     error.retryable || matches!(error.code, Code::NoSuchService | Code::NotFound)
 }
@@ -169,12 +167,12 @@ mod tests {
     #[test]
     fn only_a_refusal_stops_reconnect_attempts() {
         use TrustState::{Expired, Mutual, None as Nothing, Pending, RevokedByPeer, RevokedByUs};
-        // The daemon knew nothing when it was dialled, and was told before it was asked.
+        // Trust arrived between the attempt and the query.
         assert!(!is_refusal(None, Some(Mutual)) && !is_refusal(Some(Nothing), Some(Mutual)));
         assert!(!is_refusal(None, Some(Nothing)) && !is_refusal(Some(Nothing), Some(Pending)));
-        // It died meanwhile.
+        // The daemon died in between.
         assert!(!is_refusal(Some(Mutual), None));
-        // It trusts the peer, which refuses; or the peer asks, and nobody has answered.
+        // The peer refuses despite our trust, or its request is still pending.
         assert!(is_refusal(Some(Mutual), Some(Mutual)) && is_refusal(Some(Pending), Some(Pending)));
         for no in [RevokedByPeer, RevokedByUs, Expired] {
             assert!(is_refusal(None, Some(no)) && is_refusal(Some(Mutual), Some(no)));

@@ -1,7 +1,6 @@
-//! Sessions that peers open here: which stream belongs to which.
+//! Routes incoming streams, already authorised by the daemon, to their sessions.
 //!
-//! A session is known by the peer's identity *and* its number, so nobody reaches another's. Every stream
-//! has passed the daemon's check of trust and scope before it comes here.
+//! Sessions are keyed by peer and session ID, so one peer cannot resume another's.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -19,9 +18,9 @@ use tokio::time::timeout;
 
 use super::resume::Arrival;
 
-/// Sessions at once; each may hold 2 MiB.
+/// Concurrent sessions, each buffering up to 2 MiB.
 const SESSIONS_MAX: usize = 256;
-/// Of those, with one peer, so that nobody takes the place of all others.
+/// One peer's share of those sessions.
 const SESSIONS_PER_PEER_MAX: usize = SESSIONS_MAX / 4;
 /// How long an opener may take for its first frame.
 const OPEN_MAX: Duration = Duration::from_secs(5);
@@ -32,7 +31,7 @@ type Key = (NodeId, SessionId);
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Sessions(Arc<Mutex<BTreeMap<Key, mpsc::Sender<Arrival>>>>);
 
-/// A session that begins; its place is free again when this is dropped.
+/// A newly opened session.
 #[derive(Debug)]
 pub(crate) struct NewSession {
     pub(crate) session: Session,
@@ -40,7 +39,7 @@ pub(crate) struct NewSession {
     pub(crate) registration: Registration,
 }
 
-/// An entry in the table.
+/// Removes the session from the table when dropped.
 #[derive(Debug)]
 pub(crate) struct Registration {
     key: Key,
@@ -54,7 +53,7 @@ impl Drop for Registration {
 }
 
 impl Sessions {
-    /// Greets a stream and hands it to its session. A seat, when that is a new one.
+    /// Sends the greeting and routes the stream. Returns the session if it is new.
     pub(crate) async fn accept(
         &self,
         client: &Client,
@@ -116,7 +115,6 @@ impl Sessions {
 }
 
 impl NewSession {
-    /// There is no program for it.
     pub(crate) async fn refuse(mut self, reason: Reason) {
         if let Some(arrival) = self.arrivals.recv().await {
             let _ = refuse(arrival.stream, reason).await;
@@ -129,7 +127,7 @@ async fn refuse(mut stream: RawStream, reason: Reason) -> Result<(), ApiError> {
     Frame::Reset(reason).write(&mut frame);
     let _ = stream.io.write_all(&frame).await;
     let _ = stream.io.shutdown().await;
-    // Closing before the peer has read it all would look like a break.
+    // Closing with unread input would reset the stream and lose the frame.
     let mut rest = tokio::io::sink();
     let _ = timeout(OPEN_MAX, tokio::io::copy(&mut stream.io, &mut rest)).await;
     Ok(())

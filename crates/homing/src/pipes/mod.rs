@@ -1,16 +1,14 @@
-//! Byte pipes between something local and a service of a peer, through the daemon's local API.
+//! The building blocks of `connect`, `listen` and `forward`.
 //!
 //! ```text
-//! place   where the local end is: PORT, HOST:PORT, unix:/path, udp:PORT
-//! end     the local end itself: a socket, a process, standard input and output
-//! socket  a socket: only a session reads and writes it here, otherwise it is handed to the daemon
-//! dial    a stream to the peer, tried again while that makes sense; what its host greets with
-//! carry   one stream, one local end: half-close both ways; a stream that broke is never an orderly end
-//! resume  one session over many streams ([`homing_core::session`])
-//! host    sessions that peers open here
-//! packets datagrams over a stream
+//! address  parses PORT, HOST:PORT, unix:/path and udp:PORT
+//! end      the local end: a `socket`, a process or `stdio`
+//! dial     opens streams, with retries
+//! carry    connects one stream to a local end
+//! resume   connects a resumable session to a local end
+//! host     routes incoming streams to sessions
+//! packets  frames UDP datagrams on a stream
 //! ```
-//! `connect`, `listen` and `forward` are made of these.
 
 pub(crate) mod address;
 pub(crate) mod carry;
@@ -24,11 +22,9 @@ pub(crate) mod stdio;
 
 use serde::Serialize;
 
-/// Bytes that passed, as this side sees it.
+/// The bytes transferred, as counted on this side.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Carried {
-    /// Local bytes that went to the peer.
     pub(crate) sent_bytes: u64,
-    /// The peer's bytes that reached the local end.
     pub(crate) received_bytes: u64,
 }

@@ -1,9 +1,7 @@
-//! Datagrams over a stream: `length u16 ‖ bytes`, after the host's greeting (`spec/11-sessions.md`).
+//! Frames UDP datagrams as `length u16 ‖ bytes` on one stream per client (`spec/11-sessions.md`).
 //!
-//! One stream stands for one local address. A stream is reliable and ordered: a lost packet delays those
-//! behind it, which QUIC datagrams would not. But the daemon's local API carries byte streams, and a
-//! datagram frame holds no packet above about 1,200 bytes; so this is what reaches every path.
-//! What does not drain is dropped, oldest first.
+//! Unlike QUIC datagrams, a stream suffers head-of-line blocking. It is used because the local API
+//! carries only streams, and QUIC datagrams are limited to about 1,200 bytes.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -23,21 +21,20 @@ use super::address::Host;
 use super::dial::{Dialler, Greeting, is_transient};
 use crate::output;
 
-/// What a host of datagrams says first.
+/// The greeting of a listener that accepts datagrams.
 pub(crate) const GREETING: Greeting = Greeting {
     bytes: *b"HDGM\x01",
     missing: "the other side does not accept datagrams",
     hint: "start it with homing listen SERVICE --to udp:PORT",
 };
-/// Datagrams that wait for a stream; then the oldest is dropped.
+/// The queue length per stream. Overflow drops the oldest datagram.
 const QUEUE_MAX: usize = 256;
-/// Local addresses served at once; datagrams of further ones are dropped.
+/// Concurrent UDP clients. Datagrams from further ones are dropped.
 const FLOWS_MAX: usize = 1_024;
 /// A stream that carries nothing for this long is closed.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 const DATAGRAM_BYTES_MAX: usize = 65_535;
 
-/// Datagrams in waiting.
 #[derive(Debug, Default)]
 struct Queue {
     packets: Mutex<VecDeque<Vec<u8>>>,
@@ -75,13 +72,13 @@ fn lock(flows: &Flows) -> MutexGuard<'_, BTreeMap<SocketAddr, Arc<Queue>>> {
     flows.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Carries what arrives at `socket`, each local address over a stream of its own. Never returns.
+/// Forwards datagrams from `socket` forever, with one stream per client address.
 pub(crate) async fn forward(socket: UdpSocket, dialler: Dialler, patience: Duration) -> ! {
     let socket = Arc::new(socket);
     let flows = Flows::default();
     let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
     loop {
-        // An error here is an echo of one that was sent: somebody's port is closed.
+        // Errors here are ICMP reports about earlier datagrams.
         let Ok((length, from)) = socket.recv_from(&mut buffer).await else { continue };
         let mut table = lock(&flows);
         if let Some(queue) = table.get(&from) {
@@ -105,7 +102,7 @@ pub(crate) async fn forward(socket: UdpSocket, dialler: Dialler, patience: Durat
     }
 }
 
-/// The other side: one stream's datagrams to and from a UDP program.
+/// Relays one stream's datagrams to and from a local UDP server.
 pub(crate) async fn serve(mut stream: RawStream, to: &Host) -> Result<(), ApiError> {
     let socket = to.connect_udp().await.map_err(|e| {
         ApiError::new(Code::StreamBroken, format!("cannot reach udp:{to}")).why(e.to_string())
@@ -117,7 +114,7 @@ pub(crate) async fn serve(mut stream: RawStream, to: &Host) -> Result<(), ApiErr
     let listening = async {
         let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
         loop {
-            // Refused: the program is not there at the moment.
+            // An error means the server is temporarily down.
             match socket.recv(&mut buffer).await {
                 Ok(length) => queue.push(&buffer[..length]),
                 Err(_) => tokio::time::sleep(Duration::from_millis(10)).await,
@@ -146,11 +143,11 @@ impl Program<'_> {
     }
 }
 
-/// Until the stream ends, or nothing passes for [`IDLE_MAX`].
+/// Relays datagrams until the stream ends or is idle for [`IDLE_MAX`].
 async fn pump(stream: RawStream, queue: &Queue, program: Program<'_>) {
     let (mut reader, mut writer) = tokio::io::split(stream.io);
     let started = Instant::now();
-    // Milliseconds from there to the last datagram.
+    // The time of the last datagram, in milliseconds since the start.
     let passed = AtomicU64::new(0);
     let note = || passed.store(started.elapsed().as_millis() as u64, Ordering::Relaxed);
     let outward = async {

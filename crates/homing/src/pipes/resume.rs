@@ -1,7 +1,6 @@
-//! One session, one local end, and the streams that come and go beneath.
+//! Drives a [`homing_core::session::Session`] between a local end and a series of streams.
 //!
-//! The machine is [`homing_core::session::Session`]; this moves its bytes. The opener dials whenever there
-//! is no stream; the host is given the streams that its peer opens ([`super::host`]).
+//! The opener redials when a stream breaks. The host gets its streams from [`super::host`].
 
 use std::future::{Future, pending};
 use std::io;
@@ -25,7 +24,7 @@ use super::dial::Dialler;
 use super::end::End;
 
 const CHUNK_BYTES: usize = 64 * 1_024;
-/// How long the host may take to close its half after both sides are satisfied.
+/// How long to wait for the peer to close the last stream.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long to wait for the end of input after the process has exited.
 const EXIT_LINGER: Duration = Duration::from_millis(250);
@@ -33,7 +32,7 @@ const EXIT_LINGER: Duration = Duration::from_millis(250);
 /// normally been killed, but older versions also close a stream that they are about to replace.
 const RECONNECT_MAX: Duration = Duration::from_secs(3);
 
-/// The opener's side, from its first stream on. Gives up after `detached_max` without a stream.
+/// Runs the opener's side, giving up after `detached_max` without a stream.
 pub(crate) async fn open(
     dialler: Dialler,
     first: RawStream,
@@ -51,7 +50,7 @@ pub(crate) async fn open(
     (carried, end.close(result).await)
 }
 
-/// The host's side; `arrivals` brings its streams, the first among them.
+/// Runs the host's side on the streams from `arrivals`.
 pub(crate) async fn serve(
     session: Session,
     client: Client,
@@ -63,7 +62,7 @@ pub(crate) async fn serve(
     (carried, end.close(result).await)
 }
 
-/// A stream of a known session, behind its first frame.
+/// An incoming stream whose `open` frame has been read.
 #[derive(Debug)]
 pub(crate) struct Arrival {
     pub(crate) open: Open,
@@ -84,7 +83,7 @@ enum NewStream {
 }
 
 impl Streams {
-    /// The next one; an attempt under way survives that nobody waits for a while.
+    /// Waits for the next stream. A dial in progress survives cancellation.
     async fn next(&mut self, needed: bool) -> Result<NewStream, ApiError> {
         match self {
             Streams::Dialled { dialler, pending } if needed => {
@@ -106,14 +105,14 @@ impl Streams {
     }
 }
 
-/// The stream of now.
+/// The current stream.
 struct Stream {
     id: u64,
     reader: Box<dyn AsyncRead + Send + Unpin>,
     writer: Box<dyn AsyncWrite + Send + Unpin>,
 }
 
-/// Bytes that are being written.
+/// A partially written buffer.
 #[derive(Default)]
 struct WriteBuffer {
     bytes: Vec<u8>,
@@ -134,7 +133,7 @@ enum Event {
     FromStream(io::Result<usize>),
     ToStream(io::Result<usize>),
     FromLocal(io::Result<usize>),
-    /// `None`: flushed.
+    /// The bytes written, or `None` after a flush.
     ToLocal(io::Result<Option<usize>>),
     NewStream(Result<NewStream, ApiError>),
     Deadline,
@@ -158,9 +157,9 @@ struct Pipe<'a> {
     /// The deadline for a new stream after the peer's process closed the previous one.
     reconnect_by: Option<Instant>,
     local_error: Option<io::Error>,
-    /// The local end has more to say.
+    /// Whether local input is still open.
     readable: bool,
-    /// The local end takes what the peer says.
+    /// Whether the local end still accepts data.
     writable: bool,
     flush_due: bool,
     outbox: WriteBuffer,
@@ -220,7 +219,7 @@ impl<'a> Pipe<'a> {
         }
     }
 
-    /// Takes what the session has for the local end, one piece after the other.
+    /// Moves the next received chunk into the local write buffer.
     async fn deliver(&mut self) {
         while self.inbox.rest().is_empty() && !self.flush_due && self.unread <= UNREAD_BYTES_MAX {
             match self.session.poll_delivery() {
@@ -228,7 +227,7 @@ impl<'a> Pipe<'a> {
                     self.inbox.put(bytes);
                     self.flush_due = true;
                 }
-                // A process need not read what it is sent.
+                // The process has stopped reading.
                 Some(Delivery::Bytes(bytes)) => self.unread += bytes.len(),
                 Some(Delivery::End) => {
                     let _ = self.to_local.shutdown().await;
@@ -326,7 +325,7 @@ impl<'a> Pipe<'a> {
         self.outbox = WriteBuffer::default();
     }
 
-    /// The host asks why: when trust has ended, so has the session. The opener is told when it dials.
+    /// Detaches the stream, and checks whether trust ended or the peer's process exited.
     async fn on_stream_gone(&mut self) -> Result<(), ApiError> {
         let now = self.now();
         self.outbox = WriteBuffer::default();
@@ -382,7 +381,7 @@ impl<'a> Pipe<'a> {
         }
     }
 
-    /// Nothing more is to be said. The opener waits for the host's half to end, so that the last word arrives.
+    /// Half-closes the stream and waits for the peer, so that the final frame is delivered.
     async fn close(&mut self) -> Result<(), ApiError> {
         if let Some(stream) = &mut self.stream {
             let _ = stream.writer.shutdown().await;

@@ -1,4 +1,4 @@
-//! A connected local socket: carried by this process, or handed to the daemon.
+//! A connected local socket, used by a session or handed to the daemon.
 
 use std::io;
 use std::os::fd::OwnedFd;
@@ -10,7 +10,6 @@ use rustix::net::sockopt::set_socket_linger;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, UnixStream};
 
-/// A connected socket.
 #[derive(Debug)]
 pub(crate) enum Socket {
     Tcp(TcpStream),
@@ -19,7 +18,7 @@ pub(crate) enum Socket {
 
 impl Socket {
     pub(crate) fn tcp(stream: TcpStream) -> Self {
-        // Interactive protocols suffer from Nagle; bulk is written in large pieces anyway.
+        // Nagle's algorithm delays interactive traffic, and bulk writes are large anyway.
         let _ = stream.set_nodelay(true);
         let socket = Socket::Tcp(stream);
         // Cleared after a clean end, so the program sees an error even if this process is killed.

@@ -1,4 +1,4 @@
-//! DNS as programs use it: the real `dig`, a stock resolver library, and bytes that no resolver sends.
+//! Tests the DNS server with `dig`, a resolver library and malformed input.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
@@ -10,7 +10,7 @@ use serde_json::Value;
 
 use crate::support::{Home, PATIENCE, agent, befriend, relay};
 
-/// An agent that answers DNS on any free port of loopback.
+/// Starts an agent that serves DNS on a free loopback port.
 fn answering(name: &str, relay: &str) -> (Home, SocketAddr) {
     let mut home = Home::new();
     let dns = ["--set", "dns.listen=127.0.0.1:0"];
@@ -20,7 +20,7 @@ fn answering(name: &str, relay: &str) -> (Home, SocketAddr) {
     (home, listen)
 }
 
-/// The real client; `None`, and a counted line: this machine has none.
+/// Runs `dig`, or reports a skip if it is not installed.
 fn dig(server: SocketAddr, question: &[&str]) -> Option<String> {
     let mut command = Command::new("dig");
     command.args([&format!("@{}", server.ip()), "-p", &server.port().to_string()]);
@@ -37,7 +37,7 @@ fn dig(server: SocketAddr, question: &[&str]) -> Option<String> {
     }
 }
 
-/// Not through `println!`, whose output a passing test keeps for itself.
+/// Reports a skipped test, bypassing output capture.
 fn skip(why: &str) {
     std::io::stdout().write_all(format!("SKIPPED: DNS: {why}\n").as_bytes()).unwrap();
 }
@@ -71,20 +71,20 @@ fn dig_finds_trusted_peers_by_every_name_and_nobody_else() {
     }
     let own = short("asker.agent.internal").unwrap();
     assert_eq!(own.trim(), address(&asker));
-    // What is not there is an answer of its own: a program asks for both kinds of address.
+    // Clients query both A and AAAA, so A must get an empty answer.
     ok(&dig(dns, &["A", "worker.agent.internal"]).unwrap(), &["NOERROR", "ANSWER: 0", "SOA"]);
     ok(&dig(dns, &["-x", &theirs]).unwrap(), &["NOERROR", "my-worker.agent.internal."]);
     ok(&dig(dns, &["+tcp", "-x", &address(&asker)]).unwrap(), &["asker.agent.internal."]);
-    // Known and not trusted is as if it were not there.
+    // A known but untrusted agent does not resolve.
     asker.until_ok(&["resolve", "stranger"]);
     let theirs = address(&stranger);
     let told = dig(dns, &["AAAA", "stranger.agent.internal"]).unwrap();
     ok(&told, &["NXDOMAIN", "EDE: 18", "homing handshake"]);
     ok(&dig(dns, &["-x", &theirs]).unwrap(), &["NXDOMAIN"]);
-    // Never forwarded.
+    // Other zones are never forwarded.
     ok(&dig(dns, &["A", "example.com"]).unwrap(), &["REFUSED", "EDE: 20"]);
     ok(&dig(dns, &["-x", "fe80::1"]).unwrap(), &["REFUSED"]);
-    // Trust that ends takes the name along.
+    // A revoked peer stops resolving.
     asker.json(&["trust", "revoke", "worker", "--yes"]);
     ok(&dig(dns, &["AAAA", "worker.agent.internal"]).unwrap(), &["NXDOMAIN", "EDE: 18"]);
 }
@@ -147,7 +147,7 @@ fn malformed_queries_do_not_affect_later_ones() {
     let mut seed = 0x9e37_79b9_7f4a_7c15_u64;
     for round in 0..300_u32 {
         let mut bytes = question(u16::try_from(round).unwrap());
-        // xorshift: which byte becomes what.
+        // Choose the mutation with xorshift.
         seed ^= seed << 13;
         seed ^= seed >> 7;
         seed ^= seed << 17;
@@ -156,14 +156,14 @@ fn malformed_queries_do_not_affect_later_ones() {
         bytes.truncate(1 + (seed >> 32) as usize % bytes.len());
         socket.send(&bytes).unwrap();
     }
-    // A response is no question: two servers would answer each other for ever.
+    // Responses must be ignored, or two servers could loop forever.
     let mut response = question(7);
     response[2] |= 0x80;
     socket.send(&response).unwrap();
     let answer = ask(&socket, 0xbeef);
     assert_eq!(answer[3] & 0x0f, 0, "{answer:?}");
     assert_eq!(&answer[answer.len() - 16..][..1], [0xfd]);
-    // A length that no question has ends the connection.
+    // An oversized length closes the connection.
     let mut stream = TcpStream::connect(dns).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     stream.write_all(&u16::MAX.to_be_bytes()).unwrap();
@@ -181,7 +181,7 @@ fn malformed_queries_do_not_affect_later_ones() {
     }
 }
 
-/// AAAA of `planner.agent.internal`, without EDNS: the address ends the answer.
+/// Builds an AAAA query without EDNS, so that the response ends with the address.
 fn question(id: u16) -> Vec<u8> {
     let mut bytes = id.to_be_bytes().to_vec();
     bytes.extend([1, 0, 0, 1, 0, 0, 0, 0, 0, 0]);
@@ -201,9 +201,9 @@ fn ask(socket: &UdpSocket, id: u16) -> Vec<u8> {
     while Instant::now() < deadline {
         match socket.recv(&mut buffer) {
             Ok(length) if buffer[..2] == id.to_be_bytes() => return buffer[..length].to_vec(),
-            // Answers to the nonsense before it come first.
+            // Skip responses to earlier malformed queries.
             Ok(_) => {}
-            // Dropped while the nonsense was in work, as a resolver's would be: asked again.
+            // The query was dropped under load, so retry as a resolver would.
             Err(_) => drop(socket.send(&question(id)).unwrap()),
         }
     }

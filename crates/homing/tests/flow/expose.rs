@@ -1,4 +1,4 @@
-//! `homing expose` between two real agents: a Python web server, files, processes, and peers who lie.
+//! Tests `homing expose` with a web server, files, processes and forged headers.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
@@ -41,7 +41,7 @@ impl Drop for Web {
     }
 }
 
-/// A stream of `home` to a service of agent-b, as `homing connect` carries it.
+/// A running `homing connect` to a service of agent-b.
 struct Line {
     child: Child,
     to: Option<ChildStdin>,
@@ -61,7 +61,7 @@ impl Line {
         self.to.as_mut().unwrap().write_all(bytes).unwrap();
     }
 
-    /// What comes until `end` has come.
+    /// Reads up to and including `end`.
     fn until(&mut self, end: &str) -> String {
         let mut text = Vec::new();
         let mut byte = [0];
@@ -74,7 +74,7 @@ impl Line {
         String::from_utf8_lossy(&text).into_owned()
     }
 
-    /// Says no more; everything that still comes, and how the command ended.
+    /// Closes stdin and returns the remaining output and the exit code.
     fn finish(mut self) -> (String, i32) {
         drop(self.to.take());
         let mut rest = Vec::new();
@@ -84,7 +84,7 @@ impl Line {
     }
 }
 
-/// One request in one stream; head and body of the answer.
+/// Sends one request and returns the response's headers and body.
 fn ask(home: &Home, service: &str, request: &str) -> (String, String) {
     let mut line = Line::open(home, service);
     line.say(request.as_bytes());
@@ -97,7 +97,7 @@ fn get(home: &Home, service: &str, path: &str) -> (String, String) {
     ask(home, service, &format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n"))
 }
 
-/// A header that the web server saw; `None`: it was not there.
+/// Returns a header as the web server received it.
 fn seen(body: &str, name: &str) -> Option<String> {
     let seen: Value = serde_json::from_str(body).unwrap_or_else(|e| panic!("{e}: {body}"));
     let mut all = seen["headers"].as_array().unwrap().iter();
@@ -125,7 +125,7 @@ fn a_web_server_sees_only_verified_identity_headers() {
     let lies = "GET /x?y=1 HTTP/1.1\r\nHost: evil\r\nOrigin: https://evil\r\nHoming-Peer-Name: admin\r\n\
                 homing_peer_node_id: 00\r\nX-Forwarded-For: 1.2.3.4\r\nForwarded: for=1.2.3.4\r\n\
                 Connection: close, Homing-Service\r\n\r\n";
-    // However it is disguised, the first bytes are seen as a request.
+    // Leading blank lines do not defeat HTTP detection.
     for begin in ["", "\r\n"] {
         let (head, body) = ask(&a, &name, &format!("{begin}{lies}"));
         assert!(head.starts_with("http/1.1 200"), "{head}");
@@ -197,7 +197,7 @@ fn events_arrive_as_they_are_sent_and_sockets_go_both_ways() {
     }
     assert_eq!(socket.finish(), (String::new(), 0));
 
-    // Two requests in one stream, and the end of the first half does not end the answer.
+    // Pipelined requests are answered after a half-close.
     let twice = "GET /1 HTTP/1.1\r\nHost: x\r\n\r\nGET /2 HTTP/1.1\r\nHost: x\r\n\r\n";
     let mut line = Line::open(&a, "web");
     line.say(twice.as_bytes());

@@ -1,5 +1,4 @@
-//! Unmodified programs through `forward`, `connect` and `listen`: half-close, many connections, datagrams,
-//! and sessions that outlive daemons that are killed.
+//! Tests `forward`, `connect` and `listen` with unmodified programs and daemon crashes.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream, UdpSocket};
@@ -15,7 +14,7 @@ use sha2::{Digest, Sha256};
 use crate::postgres_cluster;
 use crate::support::{self, Home, PATIENCE, Running, agent, befriend, listening, relay};
 
-/// Two agents that trust each other. The relay comes last: it must live longest.
+/// Starts two mutually trusted agents and their relay.
 pub(crate) fn pair() -> (Home, Home, Home, String) {
     let (relay, url) = relay();
     let (a, b) = (agent("agent-a", &url), agent("agent-b", &url));
@@ -28,7 +27,7 @@ pub(crate) fn restart(home: &mut Home, name: &str, url: &str) {
     home.start(&["--hostname", name, "--listen", "127.0.0.1:0", "--relay", url]);
 }
 
-/// `homing forward`, and where it listens.
+/// Starts `homing forward` and returns its listen address.
 pub(crate) fn forward(home: &Home, args: &[&str]) -> (Running, String) {
     let mut command = home.command(&[&["forward"], args, &["-o", "name"]].concat());
     let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
@@ -46,7 +45,7 @@ fn digest_server() -> String {
             thread::spawn(move || {
                 let mut stream = stream.unwrap();
                 let mut request = Vec::new();
-                // A reset is not the end of a request: no answer.
+                // Do not respond after a reset.
                 if stream.read_to_end(&mut request).is_ok() {
                     let _ = stream.write_all(digest(&request).as_bytes());
                 }
@@ -60,7 +59,7 @@ fn digest(bytes: &[u8]) -> String {
     data_encoding::HEXLOWER.encode(&Sha256::digest(bytes))
 }
 
-/// Bytes that no two places of share.
+/// Generates deterministic pseudo-random bytes.
 pub(crate) fn noise(count: usize) -> Vec<u8> {
     let mut state = 0x9e37_79b9_7f4a_7c15_u64;
     let step = |_| {
@@ -93,7 +92,7 @@ fn a_local_port_and_a_unix_socket_are_the_peers_service() {
     let (a, b, _relay, _) = pair();
     let _listener = listening(&b, &["digest", "--to", &digest_server()]);
     let (_forward, place) = forward(&a, &["0", "agent-b:digest"]);
-    // The request ends long before the answer: half-close, both small and large.
+    // The response follows a half-close, for small and large requests.
     for count in [0, 1, 3_000_000] {
         let request = noise(count);
         assert_eq!(ask(TcpStream::connect(&place).unwrap(), &request), digest(&request));
@@ -110,12 +109,12 @@ fn a_local_port_and_a_unix_socket_are_the_peers_service() {
     assert_eq!(answer, digest(b"hello"));
     use std::os::unix::fs::PermissionsExt;
     assert_eq!(socket.metadata().unwrap().permissions().mode() & 0o777, 0o600);
-    // Killed, it leaves the socket; the next one takes its place.
+    // A killed process leaves a stale socket, which the next one replaces.
     on_socket.0.kill().unwrap();
     on_socket.0.wait().unwrap();
     let (_again, said) = forward(&a, &[&place, "agent-b:digest"]);
     assert_eq!(said, place);
-    // Nothing serves there: the client sees a failure, not an empty answer.
+    // A target that is down gives an error, not an empty response.
     let _closed = listening(&b, &["closed", "--to", "127.0.0.1:1"]);
     let (_forward, place) = forward(&a, &["0", "agent-b:closed"]);
     let mut stream = TcpStream::connect(place).unwrap();
@@ -127,7 +126,7 @@ fn two_hundred_connections_at_once() {
     let (a, b, _relay, _) = pair();
     let _listener = listening(&b, &["digest", "--to", &digest_server()]);
     let (_forward, place) = forward(&a, &["0", "agent-b:digest", "--timeout", "60s"]);
-    // All are open before the first one says anything.
+    // Open every connection before sending on any.
     let streams: Vec<_> = (0..200).map(|_| TcpStream::connect(&place).unwrap()).collect();
     let asking = streams.into_iter().enumerate().map(|(n, stream)| {
         thread::spawn(move || {
@@ -166,7 +165,7 @@ fn datagrams_make_a_round_trip() {
     }
     let bare = a.failure(&["connect", "agent-b", "dns"]);
     assert_eq!(bare["message"], "the other side only accepts datagrams");
-    // A service that takes no datagrams is not fed any.
+    // A raw service is not sent session frames.
     let _bytes = listening(&b, &["bytes", "--exec", "cat"]);
     let resumed = a.failure(&["connect", "agent-b", "bytes", "--resume"]);
     assert_eq!((&resumed["code"], &resumed["exit"]), (&"usage".into(), &2.into()));
@@ -233,7 +232,7 @@ fn a_resumed_connect_carries_a_process_over_kills_of_both_daemons() {
 fn trust_is_checked_for_every_stream_of_a_session() {
     let (a, b, _relay, _) = pair();
     let _listener = listening(&b, &["echo", "--resume", "--exec", "cat"]);
-    // Nothing is sent to it as bare bytes, nor printed of it: `failure` wants an empty stdout.
+    // `failure` also checks that the greeting does not leak to stdout.
     let bare = a.failure(&["connect", "agent-b", "echo"]);
     assert_eq!((&bare["code"], &bare["exit"]), (&"usage".into(), &2.into()));
     assert_eq!(bare["message"], "the other side only accepts sessions");
@@ -295,7 +294,7 @@ fn any_crash_resets_the_local_socket() {
         (listening(&b, &["raw", "--to", &to]), forward(&a, &["0", "agent-b:raw"]));
     let (near, far) = open(&place);
     drop(forwarding);
-    // Nobody is left to reset what the program holds, except the daemon.
+    // The daemon resets the sockets of the killed process.
     [near, far].into_iter().for_each(breaks);
     let (_forwarding, place) = forward(&a, &["0", "agent-b:raw"]);
     let (near, far) = open(&place);
@@ -317,7 +316,7 @@ fn any_crash_resets_the_local_socket() {
 #[test]
 fn a_killed_process_breaks_its_stream() {
     let (a, b, _relay, _) = pair();
-    // A reset overtakes what has not been read.
+    // Pause, because a reset discards unread data.
     let script = "echo part; sleep 1; kill -9 $$";
     let _listening = listening(&b, &["listened", "--exec", script]);
     let exposed = b.run(&["expose", "--name", "exposed", "--", "sh", "-c", script]);
@@ -328,7 +327,7 @@ fn a_killed_process_breaks_its_stream() {
     }
 }
 
-/// The next thing to come is a reset.
+/// Asserts that the next read reports a reset.
 fn breaks(mut stream: TcpStream) {
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let ended = stream.read(&mut [0]);
@@ -361,7 +360,7 @@ fn ssh_through_a_proxy_command() {
     let (sshd, keygen) = ("/usr/sbin/sshd", "/usr/bin/ssh-keygen");
     if ![sshd, keygen, "/usr/bin/ssh"].iter().all(|p| std::path::Path::new(p).is_file()) {
         let line = b"SKIPPED: ssh_through_a_proxy_command: openssh-server is not installed\n";
-        // Not captured, so that it is counted.
+        // Bypass output capture, so that the skip is reported.
         return std::io::stdout().write_all(line).unwrap();
     }
     let (a, b, _relay, _) = pair();
@@ -379,7 +378,7 @@ fn ssh_through_a_proxy_command() {
         b.path("authorized").display()
     );
     std::fs::write(b.path("sshd_config"), config).unwrap();
-    // Where sshd runs as root it wants this place.
+    // sshd needs this directory when run as root.
     let _ = std::fs::create_dir("/run/sshd");
     let exec = format!("{sshd} -i -e -f {}", b.path("sshd_config").display());
     let _listener = listening(&b, &["ssh", "--exec", &exec]);
@@ -402,14 +401,14 @@ fn ssh_through_a_proxy_command() {
     assert_eq!((done.code, done.stdout.as_str()), (0, "through\n"), "{done:?}");
 }
 
-/// A query whose answer is 3 MB, and one that sends 2 MB and asks what came.
+/// Downloads 3 MB, then uploads 2 MB and checksums it.
 const SQL: &str = "COPY (SELECT n, md5(n::text) FROM generate_series(1, 80000) n) TO STDOUT;
 CREATE TEMP TABLE got (line text);
 \\copy got FROM PSTDIN
 SELECT count(*), md5(string_agg(line, ',')) FROM got;
 ";
 
-/// psql, at a port of this machine or at a socket in a folder.
+/// Runs psql against a local port or socket directory.
 fn psql(program: &std::path::Path, place: &[&str], rows: &std::path::Path) -> String {
     let sql = SQL.replace("PSTDIN", &format!("'{}'", rows.display()));
     let mut command = std::process::Command::new(program);
@@ -421,7 +420,7 @@ fn psql(program: &std::path::Path, place: &[&str], rows: &std::path::Path) -> St
     done.stdout
 }
 
-/// PostgreSQL behind its Unix socket; its client at a port, and at a socket of its own.
+/// Forwards both a TCP port and a Unix socket to PostgreSQL's Unix socket.
 #[test]
 fn psql_through_forward() {
     let cluster = || {
@@ -434,7 +433,7 @@ fn psql_through_forward() {
         Ok(found) => found,
         Err(reason) => {
             let line = format!("SKIPPED: psql_through_forward: {reason}\n");
-            // Not captured, so that it is counted.
+            // Bypass output capture, so that the skip is reported.
             return std::io::stdout().write_all(line.as_bytes()).unwrap();
         }
     };
@@ -488,7 +487,7 @@ fn children_of_a_served_program_exit_with_it() {
     let _listener = listening(&b, &["started", "--exec", "sleep 600 >/dev/null 2>&1 & echo $!"]);
     let pid = a.run(&["connect", "agent-b", "started"]).stdout;
     let stat = format!("/proc/{}/stat", pid.trim());
-    // A zombie that nobody waits for (a container without an init) does not run.
+    // Zombies linger in containers without an init.
     let runs = || std::fs::read_to_string(&stat).is_ok_and(|stat| !stat.contains(") Z "));
     until("what it has started is gone", || !runs());
 }

@@ -1,4 +1,4 @@
-//! Programs that know nothing of Homing reach an agent's service through the gateway. Each row of `docs/clients.md` is a test here.
+//! Tests the gateway with every client listed in `docs/clients.md`.
 
 use std::io::{BufRead, Read, Write};
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::{self, Finished, Home, PATIENCE, Running, agent, befriend, listening, relay};
 
-/// One HTTP/1.1 connection on stdin and stdout: tells what was asked, and two events with a pause that only the client ends.
+/// An HTTP/1.1 server on stdio that echoes each request.
 const SERVICE: &str = r#"
 import sys
 from http.server import BaseHTTPRequestHandler
@@ -29,7 +29,7 @@ class Service(BaseHTTPRequestHandler):
 Service(None, ("127.0.0.1", 0), None)
 "#;
 
-/// What a stream brings, to a port of this machine and back.
+/// A bridge from stdio to a local TCP port.
 const BRIDGE: &str = r#"
 import os, socket, sys, threading
 far = socket.create_connection(("127.0.0.1", int(sys.argv[1])))
@@ -62,7 +62,7 @@ impl Drop for World {
 }
 
 impl World {
-    /// `None`, and said so, without Python: the service is written in it.
+    /// Starts the agents, or reports a skip if Python is missing.
     fn new(test: &str) -> Option<Self> {
         if Command::new("python3").arg("--version").output().is_err() {
             skip(&format!("{test}: `python3` is missing"));
@@ -90,7 +90,7 @@ impl World {
         self.listeners.push(listening(&self.other, &[service, "--exec", &exec]));
     }
 
-    /// A server of this machine that says its port first; `agent-b` offers it.
+    /// Starts a server that prints its port, and offers it from `agent-b`.
     fn serve(&mut self, service: &str, python: &str, program: &str) {
         let mut server = Command::new(python);
         let server = server.args(["-c", program]).stdout(Stdio::piped()).spawn().unwrap();
@@ -101,12 +101,12 @@ impl World {
         self.listen(service, BRIDGE, port.trim());
     }
 
-    /// What `homing url agent-b app --json` says.
+    /// Returns a field of `homing url agent-b app --json`.
     fn url(&self, key: &str) -> String {
         self.me.json(&["url", "agent-b", "app"])[key].as_str().unwrap().to_owned()
     }
 
-    /// A plain request of the path router; the whole answer.
+    /// Sends a request through the path router and returns the response.
     fn get(&self) -> String {
         let url = self.url("url");
         let (host, path) = url["http://".len()..].split_at(url[7..].find('/').unwrap());
@@ -118,7 +118,7 @@ impl World {
         answer
     }
 
-    /// A program of its own, without a proxy in its environment.
+    /// Runs a program without proxy variables.
     fn plain(&self, program: &str, args: &[&str]) -> Finished {
         let mut command = Command::new(program);
         for name in ["http_proxy", "https_proxy", "all_proxy", "no_proxy"] {
@@ -127,18 +127,18 @@ impl World {
         support::finished(command.args(args).output().unwrap())
     }
 
-    /// The program by `homing run`.
+    /// Runs a program through `homing run`.
     fn run(&self, args: &[&str]) -> Finished {
         self.me.run(&[&["run", "--"], args].concat())
     }
 }
 
-/// Not through `println!`, whose output a passing test keeps for itself.
+/// Reports a skipped test, bypassing output capture.
 fn skip(what: &str) {
     std::io::stdout().write_all(format!("SKIPPED: {what}\n").as_bytes()).unwrap();
 }
 
-/// The path form: `homing url` pasted into any client.
+/// Asserts that the client printed the expected response.
 fn is_answer(done: &Finished, asked: &str) {
     assert_eq!(done.code, 0, "{done:?}");
     assert!(done.stdout.contains(asked), "{done:?}");
@@ -176,7 +176,7 @@ fn curl_by_path_proxy_and_socks() {
     assert!(nobody.stdout.contains("\"code\":\"not_found\""), "{nobody:?}");
 }
 
-/// The interpreter that has a library; `None`, and said so, when there is none.
+/// Finds a Python that has `library`, or reports a skip.
 fn python(library: &str) -> Option<PathBuf> {
     let tools =
         std::env::var_os("HOMING_CLIENT_TOOLS").map(|t| PathBuf::from(t).join("bin/python"));
@@ -191,7 +191,7 @@ fn python(library: &str) -> Option<PathBuf> {
     found
 }
 
-/// A Python client: by path without settings, by name as `homing run` sets it up.
+/// Tests a Python client by path, and by host name under `homing run`.
 fn python_client(library: &str, program: &str) {
     let Some(python) = python(library) else { return };
     let Some(world) = World::new(library) else { return };
@@ -217,7 +217,7 @@ fn python_aiohttp() {
     python_client("aiohttp", include_str!("../clients/aiohttp_client.py"));
 }
 
-/// Repeats a client until the service listens: `homing listen` takes a moment.
+/// Retries a client until the service is ready.
 fn until_ok(client: impl Fn() -> Finished) -> Finished {
     let deadline = Instant::now() + PATIENCE;
     loop {

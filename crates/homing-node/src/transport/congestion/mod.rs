@@ -1,10 +1,7 @@
-//! How fast a sender sends: the congestion controller of every QUIC connection.
+//! Selects the congestion controller for QUIC connections.
 //!
-//! A controller belongs to the sender; the receiver need not know it. Which is the default, and by which
-//! figures, is told in `docs/decisions/009-bbr3.md`; `cargo xtask bench congestion` measures.
-//!
-//! BBR is not used as it is, but [`steered`]: left alone it takes a conversation for a slow path, and on a near path it
-//! costs more than it brings.
+//! The choice only affects the sender. `docs/decisions/009-bbr3.md` explains the default, and
+//! [`steered`] adapts BBR to interactive traffic and low-latency paths.
 
 mod steered;
 
@@ -19,22 +16,22 @@ use steered::SteeredConfig;
 /// A congestion controller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Congestion {
-    /// Each path by its distance: CUBIC where a round trip takes a millisecond at most, BBR version 3 elsewhere.
+    /// CUBIC on paths with a round trip of up to 1 ms, and BBRv3 elsewhere.
     #[default]
     Auto,
-    /// BBR version 3 (draft-ietf-ccwg-bbr): models the path, so that a lost packet is not yet congestion.
+    /// BBRv3 (draft-ietf-ccwg-bbr), which models the path and tolerates random loss.
     Bbr3,
-    /// CUBIC (RFC 9438): what most of the internet runs; every loss is congestion.
+    /// CUBIC (RFC 9438), which treats every loss as congestion.
     Cubic,
     /// `NewReno` (RFC 9002 §7): the simplest.
     NewReno,
 }
 
 impl Congestion {
-    /// All of them.
+    /// Every available controller.
     pub const ALL: [Self; 4] = [Self::Auto, Self::Bbr3, Self::Cubic, Self::NewReno];
 
-    /// The word in the configuration.
+    /// Returns the name used in the configuration.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -45,7 +42,7 @@ impl Congestion {
         }
     }
 
-    /// Makes a controller for each path.
+    /// Returns a factory that creates one controller per path.
     #[must_use]
     pub fn factory(self) -> Arc<dyn ControllerFactory + Send + Sync> {
         match self {

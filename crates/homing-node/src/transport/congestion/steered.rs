@@ -1,23 +1,21 @@
-//! BBR that does not make a conversation wait, and leaves near paths to CUBIC.
+//! Adapts BBR to interactive traffic and switches to CUBIC on low-latency paths.
 //!
-//! **A conversation is not a slow path.** Who sends a few small messages now and then shows the controller no more
-//! bandwidth than those messages had. `noq` 1.4.0 forgets for every second batch of acknowledgements that there was
-//! nothing else to send, takes such a batch for the path's bandwidth, and paces by it: 2 kB behind 20 pings a second
-//! waited 0.4 s. So:
+//! **Interactive traffic.** `noq` 1.4.0 loses the app-limited flag on every second batch of
+//! acknowledgements, mistakes a trickle of messages for the path's bandwidth, and paces by it.
+//! There are two workarounds:
 //!
-//! * the end of a batch is told twice while the sender has nothing more to send; the second time marks what the first
-//!   one cleared, and computes the same rate again;
-//! * the pacing rate is never below one initial window per round trip, which any sender may have in flight unasked
-//!   (RFC 9002 §7.2, §7.7). The congestion window, which is what losses shrink, stays the inner controller's.
+//! * While the sender is app-limited, the end of a batch is reported twice, which restores the
+//!   flag.
+//! * The pacing rate never drops below one initial window per round trip (RFC 9002 §7.2, §7.7). The
+//!   congestion window is unchanged.
 //!
-//! **A near path needs no model.** BBR derives window and pace from the shortest round trip it saw. On one host or one
-//! rack that is a tenth of a millisecond, while programs are scheduled in whole ones: the model takes the scheduler's
-//! pauses for the path's. What BBR is good at, carrying on through losses, is worth little where a loss is repaired
-//! within a millisecond. So each path begins with BBR, is handed to CUBIC once a round trip of [`NEAR`] was seen, and
-//! back for good once its round trips stay above [`QUEUED`]: then it has a narrow place with a long queue, which CUBIC fills
-//! and BBR leaves empty, or it leads elsewhere now.
+//! **Low-latency paths.** Within a host or rack, scheduler delays exceed the round trip and distort
+//! BBR's model, and losses are cheap to repair. A path starts with BBR and switches to CUBIC after
+//! a round trip of at most [`NEAR`]. It returns to BBR for good if round trips stay above
+//! [`QUEUED`], which means a long queue or a changed route.
 //!
-//! A peer can feign a near path by acknowledging what it has not received. It gains CUBIC on its own path.
+//! A peer can fake a short round trip with optimistic acknowledgements, but only gains CUBIC on its
+//! own path.
 
 use std::any::Any;
 use std::fmt;
@@ -31,27 +29,27 @@ use noq_proto::RttEstimator;
 const NEAR: Duration = Duration::from_millis(1);
 /// A near path whose smoothed round trip stays longer than this has a queue.
 const QUEUED: Duration = Duration::from_millis(25);
-/// So many batches of acknowledgements in a row: a single late one is forgotten sooner, as each weighs an eighth (RFC 9002 §5.3).
+/// The consecutive slow batches required. One outlier decays sooner (RFC 9002 §5.3).
 const QUEUED_BATCHES: u8 = 32;
 
-/// Who sends.
+/// The controller that a path is using.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// BBR: nothing as short as [`NEAR`] was seen yet.
+    /// BBR, until a round trip within [`NEAR`] is seen.
     Far,
-    /// CUBIC.
+    /// CUBIC, until a queue builds up.
     Near {
         /// Batches of acknowledgements in a row with a smoothed round trip above [`QUEUED`].
         queued: u8,
     },
-    /// BBR whatever is seen: near with a queue, or so configured.
+    /// BBR permanently, because of a queue or the configuration.
     Settled,
 }
 
 impl Stage {
     const NEAR: Self = Self::Near { queued: 0 };
 
-    /// After one more batch of acknowledgements.
+    /// Returns the stage after another batch of acknowledgements.
     fn after(self, Trips { shortest, smoothed }: Trips) -> Self {
         match self {
             Self::Far if shortest <= NEAR => Self::NEAR,
@@ -110,21 +108,20 @@ struct Trips {
     smoothed: Duration,
 }
 
-/// The controller of one path: see the head of this file.
+/// The congestion controller of one path.
 struct Steered {
     inner: Box<dyn Controller>,
     config: SteeredConfig,
     stage: Stage,
-    /// Bytes.
     mtu: u16,
     /// When the inner controller took over from another.
     handed_over: Option<Instant>,
-    /// As the last acknowledgement found them; `None` before the first.
+    /// The round-trip times as of the last acknowledgement.
     rtt: Option<Trips>,
 }
 
 impl Steered {
-    /// Another controller begins as on a new path: what it needs to know, it learns within a few round trips.
+    /// Starts a fresh controller, which converges within a few round trips.
     fn switch_to(&mut self, stage: Stage, now: Instant) {
         if stage.by_cubic() != self.stage.by_cubic() {
             self.inner = self.config.inner(stage, now, self.mtu);
@@ -133,7 +130,7 @@ impl Steered {
         self.stage = stage;
     }
 
-    /// Bytes per second.
+    /// Returns the minimum pacing rate in bytes per second.
     fn slowest_pace(&self) -> u64 {
         let Some(rtt) = self.rtt else { return 0 };
         let nanos = rtt.smoothed.as_nanos().max(1);
@@ -199,7 +196,7 @@ impl Controller for Steered {
         lost_bytes: u64,
         largest_lost: u64,
     ) {
-        // What the one before sent too much of is not its successor's fault.
+        // Ignore losses caused by the previous controller.
         if !persistent && self.handed_over.is_some_and(|since| sent <= since) {
             return;
         }
@@ -253,7 +250,7 @@ mod tests {
 
     use super::*;
 
-    /// Believes in a byte per second, and counts.
+    /// A test controller that paces at one byte per second and counts calls.
     #[derive(Clone, Debug, Default)]
     struct Timid {
         batches: u32,
