@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use homing_base::cbor::check_deterministic;
 use homing_base::sign1::{self, Domain};
+use homing_base::time::{Timestamp, parse_duration};
 use homing_base::{
     Address, IdentityKey, IpnsName, IpnsRecord, Name, NodeId, Reference, RelayRef, Service, Ticket,
     UnverifiedRecord, UnverifiedStatement, Wall, identity,
@@ -19,6 +20,7 @@ pub const TARGETS: &[Target] = &[
     ("statement_parse", statement_parse),
     ("address_parse", address_parse),
     ("name_parse", name_parse),
+    ("time_parse", time_parse),
     ("identity_json", identity_json),
     ("ticket_parse", ticket_parse),
     ("relay_ref", relay_ref),
@@ -43,6 +45,17 @@ pub fn record_parse(data: &[u8]) {
             Err(RecordError::Signature { .. }) => {}
             Err(error) => panic!("only the signature is left to check: {error}"),
         }
+    }
+}
+
+/// Checks that accepted durations and timestamps survive a round trip.
+pub fn time_parse(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    if let Ok(duration) = parse_duration(&text) {
+        assert_eq!(parse_duration(&format!("{duration:?}")), Ok(duration));
+    }
+    if let Ok(Timestamp { wall, .. }) = text.parse() {
+        assert_eq!(wall.to_string().parse(), Ok(wall));
     }
 }
 

@@ -102,7 +102,7 @@ pub enum AddressParseError {
     #[error("not an IPv6 address")]
     NotIpv6,
     /// An IPv6 address outside `fd00::/8`.
-    #[error("{ip} is not a Homing address: those begin with fd")]
+    #[error("{ip} is not a Homing address: it must start with fd")]
     NotUla {
         /// What was given.
         ip: Ipv6Addr,

@@ -34,7 +34,7 @@ pub fn decode<'b, T: Decode<'b, ()>>(bytes: &'b [u8], bytes_max: usize) -> Resul
 #[non_exhaustive]
 pub enum CborError {
     /// More bytes than this kind of value may have.
-    #[error("{len} bytes, at most {max} are allowed")]
+    #[error("{len} bytes exceeds the limit of {max}")]
     TooLong {
         /// Bytes found.
         len: usize,
@@ -42,19 +42,19 @@ pub enum CborError {
         max: usize,
     },
     /// The bytes end inside a value.
-    #[error("the bytes end inside a value")]
+    #[error("unexpected end of input")]
     Truncated,
     /// Bytes after the value.
-    #[error("{0} bytes follow the value")]
+    #[error("{0} trailing bytes after the value")]
     Trailing(usize),
     /// Valid CBOR that is not the deterministic encoding.
     #[error("not deterministic CBOR: {0}")]
     NotDeterministic(&'static str),
     /// Nested too deep or too many items.
-    #[error("more nesting or items than allowed")]
+    #[error("too deeply nested or too many items")]
     OutOfBounds,
     /// Deterministic CBOR of another shape.
-    #[error("unexpected shape: {0}")]
+    #[error("unexpected structure: {0}")]
     Shape(String),
 }
 
@@ -122,8 +122,8 @@ impl Walk<'_> {
         if major == 7 {
             return match info {
                 20..=21 => Ok((7, 0)),
-                22 => Err(CborError::NotDeterministic("null: leave the key out instead")),
-                _ => Err(CborError::NotDeterministic("floats and simple values are not used")),
+                22 => Err(CborError::NotDeterministic("null is not allowed; omit the key")),
+                _ => Err(CborError::NotDeterministic("floats and simple values are not allowed")),
             };
         }
         let (argument, least) = match info {

@@ -106,15 +106,15 @@ impl Cid {
             let (codec, function) = (CODEC_DAG_PB, HASH_SHA2_256);
             return Ok(Self { version: 0, codec, function, digest: digest.to_vec() });
         }
-        let (version, rest) = varint(bytes).ok_or(CidError("it ends too early"))?;
+        let (version, rest) = varint(bytes).ok_or(CidError("it is truncated"))?;
         if version != 1 {
             return Err(CidError("its version is neither 0 nor 1"));
         }
-        let (codec, rest) = varint(rest).ok_or(CidError("it ends too early"))?;
-        let (function, rest) = varint(rest).ok_or(CidError("it ends too early"))?;
-        let (len, digest) = varint(rest).ok_or(CidError("it ends too early"))?;
+        let (codec, rest) = varint(rest).ok_or(CidError("it is truncated"))?;
+        let (function, rest) = varint(rest).ok_or(CidError("it is truncated"))?;
+        let (len, digest) = varint(rest).ok_or(CidError("it is truncated"))?;
         if len != digest.len() as u64 {
-            return Err(CidError("its digest has another length than it says"));
+            return Err(CidError("the digest does not match its declared length"));
         }
         Self::v1(codec, function, digest)
     }
@@ -139,7 +139,7 @@ impl FromStr for Cid {
     fn from_str(text: &str) -> Result<Self, CidError> {
         let v0 = text.len() == 46 && text.starts_with("Qm");
         let bytes = if v0 { from_base58(text) } else { from_multibase(text) };
-        Self::from_bytes(&bytes.ok_or(CidError("its base is unknown, or a digit is wrong"))?)
+        Self::from_bytes(&bytes.ok_or(CidError("unknown base or invalid digit"))?)
     }
 }
 

@@ -26,10 +26,10 @@ pub struct ContentId(
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ContentIdError {
     /// No CID at all.
-    #[error("a CID of content has 59 characters and begins with bafkr4i")]
+    #[error("a content ID must be 59 characters long and start with bafkr4i")]
     NoCid,
     /// A CID of something else: other codec, hash or version.
-    #[error("only CIDs of version 1, codec raw, hash BLAKE3 name content here")]
+    #[error("only version 1 CIDs with the raw codec and a BLAKE3 hash are supported")]
     Kind,
 }
 

@@ -181,10 +181,10 @@ pub enum DelegationError {
     #[error("not a key delegation: {0}")]
     Encoding(#[from] CborError),
     /// A purpose or a name out of bounds.
-    #[error("the purpose or the name of a delegation is longer than {PURPOSE_BYTES_MAX} bytes")]
+    #[error("the delegation's purpose or name is longer than {PURPOSE_BYTES_MAX} bytes")]
     TooLong,
     /// The signature is not this identity's.
-    #[error("the delegation is not signed by the identity {key} that it names")]
+    #[error("the delegation is not signed by its stated owner, {key}")]
     Signature {
         /// The identity that it names.
         key: PublicKey,

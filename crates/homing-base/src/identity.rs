@@ -128,19 +128,19 @@ pub enum IdentityError {
         got: String,
     },
     /// A key of another algorithm.
-    #[error("its key type is {got:?}, only \"ed25519\" is known")]
+    #[error("unsupported key type {got:?}, expected \"ed25519\"")]
     Type {
         /// What the file says.
         got: String,
     },
     /// A field is missing, unknown, repeated or of the wrong form.
-    #[error("a field is missing, unknown, repeated or of the wrong form")]
+    #[error("a field is missing, unknown, duplicated or malformed")]
     Fields,
     /// The secret is not 64 hexadecimal digits.
     #[error("secret_key is not 64 hexadecimal digits")]
     Secret,
     /// Parts of two identities in one file.
-    #[error("{what} does not belong to secret_key: the file was mixed up")]
+    #[error("{what} does not match secret_key")]
     Swapped {
         /// The field that contradicts the secret.
         what: &'static str,

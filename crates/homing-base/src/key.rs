@@ -98,12 +98,12 @@ macro_rules! key_bytes {
 key_bytes!(
     /// The public half of an identity: 32 bytes of Ed25519 (RFC 8032). Text: 64 lowercase hex.
     PublicKey,
-    "a public key is 64 hexadecimal digits"
+    "a public key must be 64 hexadecimal digits"
 );
 key_bytes!(
     /// The endpoint key of one run of a node ("instance"): drawn at each start, never stored.
     InstanceId,
-    "an instance id is 64 hexadecimal digits"
+    "an instance ID must be 64 hexadecimal digits"
 );
 
 impl PublicKey {

@@ -48,7 +48,7 @@ impl FromStr for MessageId {
 
 /// Text that is no message ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a message ID is 32 hexadecimal digits, this has {chars} characters")]
+#[error("a message ID must be 32 hexadecimal digits, got {chars} characters")]
 pub struct MessageIdError {
     /// Characters found.
     pub chars: usize,
@@ -77,13 +77,13 @@ impl FromStr for Topic {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TopicError {
     /// Empty or too long.
-    #[error("a topic has 1 to {TOPIC_BYTES_MAX} characters, this has {len}")]
+    #[error("a topic must be 1 to {TOPIC_BYTES_MAX} characters long, got {len}")]
     Length {
         /// Characters found.
         len: usize,
     },
     /// A character that no topic has.
-    #[error("a topic has only a-z, 0-9, `.`, `_`, `-` and `/`, this has {found:?}")]
+    #[error("a topic may contain only a-z, 0-9, `.`, `_`, `-` and `/`, found {found:?}")]
     Character {
         /// The first offender.
         found: char,

@@ -140,13 +140,13 @@ impl Service {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LabelError {
     /// Nothing there.
-    #[error("a {what} is not empty")]
+    #[error("a {what} cannot be empty")]
     Empty {
         /// `name` or `service`.
         what: &'static str,
     },
     /// Too long.
-    #[error("a {what} has at most {max} characters, this has {len}")]
+    #[error("a {what} must be at most {max} characters long, got {len}")]
     Long {
         /// `name` or `service`.
         what: &'static str,
@@ -156,7 +156,7 @@ pub enum LabelError {
         max: usize,
     },
     /// A character that no label has.
-    #[error("a {what} has only a-z, 0-9 and inner hyphens, this has {found:?}")]
+    #[error("a {what} may contain only a-z, 0-9 and inner hyphens, found {found:?}")]
     Character {
         /// `name` or `service`.
         what: &'static str,
@@ -164,7 +164,7 @@ pub enum LabelError {
         found: char,
     },
     /// A hyphen first or last.
-    #[error("a {what} neither begins nor ends with a hyphen")]
+    #[error("a {what} cannot start or end with a hyphen")]
     Hyphen {
         /// `name` or `service`.
         what: &'static str,

@@ -88,7 +88,7 @@ impl<'de> serde::Deserialize<'de> for NodeId {
 
 /// Text that is no node ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a node ID is 64 hexadecimal digits, this has {chars} characters")]
+#[error("a node ID must be 64 hexadecimal digits, got {chars} characters")]
 pub struct NodeIdParseError {
     /// Characters found.
     pub chars: usize,

@@ -176,11 +176,11 @@ impl AgentRecord {
         within("services", self.services.len(), SERVICES_MAX)?;
         within("tags", self.tags.len(), TAGS_MAX)?;
         for tag in &self.tags {
-            within("bytes of a tag", tag.len(), TAG_BYTES_MAX)?;
+            within("bytes in a tag", tag.len(), TAG_BYTES_MAX)?;
             printable("a tag", tag)?;
         }
         if let Some(card) = &self.card {
-            within("bytes of the card URL", card.url.len(), CARD_URL_BYTES_MAX)?;
+            within("bytes in the card URL", card.url.len(), CARD_URL_BYTES_MAX)?;
             printable("the card URL", &card.url)?;
         }
         if let Some(relay) = self.relays.iter().find(|r| !r.is_well_formed()) {
@@ -341,7 +341,7 @@ pub enum RecordError {
     #[error("not an agent record: {0}")]
     Encoding(#[from] CborError),
     /// The signature is not this key's.
-    #[error("the signature is not that of key {key}")]
+    #[error("the signature is not valid for key {key}")]
     Signature {
         /// The key the record names.
         key: PublicKey,
@@ -355,7 +355,7 @@ pub enum RecordError {
         got: PublicKey,
     },
     /// No longer true.
-    #[error("the record expired at {expires}, it is {now}")]
+    #[error("the record expired at {expires} (current time: {now})")]
     Expired {
         /// End of its life.
         expires: Wall,
@@ -363,7 +363,7 @@ pub enum RecordError {
         now: Wall,
     },
     /// Issued later than any honest clock allows.
-    #[error("the record was issued at {issued}, it is only {now} here: one of the clocks is wrong")]
+    #[error("the record was issued at {issued}, but the local time is {now}: one of the clocks is wrong")]
     FromTheFuture {
         /// The signer's clock.
         issued: Wall,
@@ -371,7 +371,7 @@ pub enum RecordError {
         now: Wall,
     },
     /// Expires before it was issued, or lives longer than 24 h.
-    #[error("a record lives between 1 ms and 24 h, this one from {issued} to {expires}")]
+    #[error("a record's lifetime must be 1 ms to 24 h, but this one runs from {issued} to {expires}")]
     Lifetime {
         /// Start of its life.
         issued: Wall,
@@ -379,7 +379,7 @@ pub enum RecordError {
         expires: Wall,
     },
     /// Too many of something.
-    #[error("{len} {what}, at most {max} are allowed")]
+    #[error("too many {what}: {len} (at most {max})")]
     Limit {
         /// What there is too much of.
         what: &'static str,
@@ -389,13 +389,13 @@ pub enum RecordError {
         max: usize,
     },
     /// Text that could garble a terminal.
-    #[error("{what} has control characters")]
+    #[error("{what} contains control characters")]
     ControlCharacter {
         /// Which text.
         what: &'static str,
     },
     /// A relay URL that is none.
-    #[error("{url:?} is no relay URL")]
+    #[error("{url:?} is not a valid relay URL")]
     Relay {
         /// The offender, cut to 128 characters.
         url: String,
@@ -454,5 +454,5 @@ pub fn decode_direct<'b, C>(
 ) -> Result<Vec<SocketAddr>, minicbor::decode::Error> {
     let list: Vec<ByteVec> = d.decode_with(ctx)?;
     let parsed: Option<Vec<_>> = list.iter().map(|b| socket_addr_from_bytes(b)).collect();
-    parsed.ok_or_else(|| minicbor::decode::Error::message("an address has 6 or 18 bytes"))
+    parsed.ok_or_else(|| minicbor::decode::Error::message("an address must be 6 or 18 bytes long"))
 }

@@ -83,19 +83,19 @@ impl FromStr for ReferenceName {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReferenceNameError {
     /// Empty or too long.
-    #[error("a reference's name has 1 to {REFERENCE_NAME_BYTES_MAX} characters, this has {len}")]
+    #[error("a reference name must be 1 to {REFERENCE_NAME_BYTES_MAX} characters long, got {len}")]
     Length {
         /// Characters found.
         len: usize,
     },
     /// A character that no name has.
-    #[error("a reference's name has only a-z, 0-9, `.`, `_`, `-` and `/`, this has {found:?}")]
+    #[error("a reference name may contain only a-z, 0-9, `.`, `_`, `-` and `/`, found {found:?}")]
     Character {
         /// The first offender.
         found: char,
     },
     /// An empty word, or one of dots.
-    #[error("between two `/` of a reference's name there is a word, not `.` or `..`")]
+    #[error("a segment of a reference name cannot be empty, `.` or `..`")]
     Word,
 }
 
@@ -130,16 +130,16 @@ pub fn content_path(text: &str) -> Result<String, PathError> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PathError {
     /// Too long.
-    #[error("a value has at most {IPNS_VALUE_BYTES_MAX} bytes, this has {len}")]
+    #[error("a value must be at most {IPNS_VALUE_BYTES_MAX} bytes long, got {len}")]
     Length {
         /// Bytes found.
         len: usize,
     },
     /// It could garble a terminal.
-    #[error("a value has no control characters")]
+    #[error("a value cannot contain control characters")]
     Control,
     /// Neither an identifier nor a path.
-    #[error("a value is a CID (bafy…, Qm…), an IPNS name (k51…) or a path that begins with `/`")]
+    #[error("a value must be a CID (bafy…, Qm…), an IPNS name (k51…) or a path starting with `/`")]
     Neither,
 }
 
@@ -344,19 +344,19 @@ pub enum ReferenceError {
     #[error(transparent)]
     Record(#[from] IpnsError),
     /// The binding is not signed by its owner.
-    #[error("the owner's word about its name is not signed by the owner")]
+    #[error("the name binding is not signed by the owner")]
     Binding,
     /// The binding is about another IPNS name.
-    #[error("the owner's word is about another IPNS name")]
+    #[error("the name binding is for a different IPNS name")]
     OtherName,
     /// It would live longer than [`REFERENCE_LIFETIME_MAX`].
-    #[error("it ends at {ends}: a reference lives 366 days at most")]
+    #[error("the expiry {ends} exceeds the maximum lifetime of 366 days")]
     TooLong {
         /// When it would end.
         ends: Wall,
     },
     /// Issued later than any honest clock allows.
-    #[error("it was signed at {issued}, it is only {now} here: one of the clocks is wrong")]
+    #[error("the reference was signed at {issued}, but the local time is {now}: one of the clocks is wrong")]
     FromTheFuture {
         /// The signer's clock.
         issued: Wall,

@@ -134,7 +134,7 @@ fn parse_port(digits: &str) -> Option<u16> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RelayParseError {
     /// Too long.
-    #[error("a relay URL has at most {max} characters, this has {len}")]
+    #[error("a relay URL must be at most {max} characters long, got {len}")]
     Long {
         /// Characters found.
         len: usize,
@@ -142,10 +142,10 @@ pub enum RelayParseError {
         max: usize,
     },
     /// Neither http nor https.
-    #[error("a relay URL begins with https:// (or http:// on a trusted network)")]
+    #[error("a relay URL must start with https:// (or http:// on a trusted network)")]
     Scheme,
     /// No plain host and port.
-    #[error("a relay URL is https://HOST[:PORT]/ and nothing more before the #")]
+    #[error("a relay URL must have the form https://HOST[:PORT]/, with no path or query")]
     Authority,
     /// Bad certificate pin.
     #[error("sha256= takes the 64 hexadecimal digits that `homing relay serve` prints")]
@@ -154,7 +154,7 @@ pub enum RelayParseError {
     #[error("quic= takes a UDP port")]
     QuicPort,
     /// Something else after the `#`.
-    #[error("after the # come sha256=… and quic=…, once each, this has {part:?}")]
+    #[error("unexpected {part:?} after the #: only sha256=… and quic=… are allowed, once each")]
     Fragment {
         /// The first offender, cut to 128 characters.
         part: String,

@@ -91,7 +91,7 @@ pub fn parse(bytes: &[u8], bytes_max: usize) -> Result<(&[u8], Signature), CborE
     let signature = d.bytes().map_err(shape)?;
     let signature = signature
         .try_into()
-        .map_err(|_| CborError::Shape("an Ed25519 signature has 64 bytes".into()))?;
+        .map_err(|_| CborError::Shape("an Ed25519 signature must be 64 bytes long".into()))?;
     Ok((payload, Signature(signature)))
 }
 

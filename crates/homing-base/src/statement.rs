@@ -172,7 +172,7 @@ impl Statement {
         }
         let reason = self.reason.as_ref().map_or(0, String::len);
         if reason > REASON_BYTES_MAX {
-            let what = "bytes of reason";
+            let what = "bytes in the reason";
             return Err(StatementError::Limit { what, len: reason, max: REASON_BYTES_MAX });
         }
         if self.reason.as_ref().is_some_and(|r| r.chars().any(char::is_control)) {
@@ -293,17 +293,17 @@ pub enum StatementError {
     #[error("not a trust statement: {0}")]
     Encoding(#[from] CborError),
     /// The signature is not this key's.
-    #[error("the signature is not that of key {key}")]
+    #[error("the signature is not valid for key {key}")]
     Signature {
         /// The key the statement names.
         key: PublicKey,
     },
     /// Signed with another key than the one it names.
-    #[error("the statement speaks for another key")]
+    #[error("the statement's issuer does not match the signing key")]
     Key,
     /// Issued later than any honest clock allows.
     #[error(
-        "the statement was issued at {issued}, it is only {now} here: one of the clocks is wrong"
+        "the statement was issued at {issued}, but the local time is {now}: one of the clocks is wrong"
     )]
     FromTheFuture {
         /// The signer's clock.
@@ -312,7 +312,7 @@ pub enum StatementError {
         now: Wall,
     },
     /// Too much of something.
-    #[error("{len} {what}, at most {max} are allowed")]
+    #[error("too many {what}: {len} (at most {max})")]
     Limit {
         /// What there is too much of.
         what: &'static str,
@@ -322,6 +322,6 @@ pub enum StatementError {
         max: usize,
     },
     /// A reason that could garble a terminal.
-    #[error("a reason has no control characters")]
+    #[error("the reason cannot contain control characters")]
     ControlCharacter,
 }

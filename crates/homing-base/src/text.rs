@@ -71,7 +71,7 @@ pub enum EncodingError {
     #[error("it is UTF-16 without a byte-order mark, not UTF-8")]
     Unmarked,
     /// UTF-16 with half a character.
-    #[error("it is UTF-16, and damaged")]
+    #[error("it contains invalid UTF-16")]
     Damaged,
     /// UTF-32.
     #[error("it is UTF-32, not UTF-8")]

@@ -67,7 +67,7 @@ impl FromStr for Ticket {
 #[non_exhaustive]
 pub enum TicketError {
     /// Too long.
-    #[error("a ticket has at most {max} characters, this has {len}")]
+    #[error("a ticket must be at most {max} characters long, got {len}")]
     Long {
         /// Characters found.
         len: usize,
@@ -75,7 +75,7 @@ pub enum TicketError {
         max: usize,
     },
     /// Something else.
-    #[error("a ticket begins with {PREFIX}")]
+    #[error("a ticket must start with {PREFIX}")]
     Prefix,
     /// Damaged.
     #[error("the ticket is damaged: not base32")]
@@ -84,10 +84,10 @@ pub enum TicketError {
     #[error("the ticket is damaged: {0}")]
     Encoding(#[from] CborError),
     /// The record inside is not valid.
-    #[error("the ticket's record: {0}")]
+    #[error("the ticket contains an invalid record: {0}")]
     Record(#[from] RecordError),
     /// Too many addresses.
-    #[error("a ticket has at most {max} addresses")]
+    #[error("a ticket can contain at most {max} addresses")]
     Addresses {
         /// How many are allowed.
         max: usize,

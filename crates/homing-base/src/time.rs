@@ -1,6 +1,9 @@
 //! Time as an argument: deadlines are [`Mono`], a record's expiry is [`Wall`]. The compiler keeps
 //! them apart. Nothing in this crate reads a clock.
 
+mod duration;
+mod timestamp;
+
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::str::FromStr;
@@ -8,6 +11,9 @@ use std::time::Duration;
 
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
+
+pub use duration::{DurationError, parse_duration};
+pub use timestamp::{Timestamp, TimestampError};
 
 /// A point on a monotonic clock, in microseconds since an arbitrary start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -86,7 +92,7 @@ impl FromStr for Wall {
 
 /// Text that is no time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a time is written 2026-11-21T03:00:00Z, in UTC")]
+#[error("expected a UTC time such as 2026-11-21T03:00:00Z")]
 pub struct WallParseError;
 
 /// Both clocks, read once by the shell for one input.

@@ -226,7 +226,7 @@ fn encode_data(content: &IpnsContent, ttl: u64) -> Vec<u8> {
 
 /// The signed document; further fields of other programs are skipped. Second: the TTL in nanoseconds.
 fn decode_data(data: &[u8]) -> Result<(IpnsContent, u64), IpnsError> {
-    const SHAPE: IpnsError = IpnsError::Malformed("its data is no DAG-CBOR document of IPNS");
+    const SHAPE: IpnsError = IpnsError::Malformed("the data field is not valid IPNS DAG-CBOR");
     let shape = |_| SHAPE;
     let mut d = Decoder::new(data);
     let fields = d.map().map_err(shape)?.filter(|n| *n <= FIELDS_MAX).ok_or(SHAPE)?;
@@ -262,13 +262,13 @@ fn decode_data(data: &[u8]) -> Result<(IpnsContent, u64), IpnsError> {
 fn put_once<T>(place: &mut Option<T>, value: T) -> Result<(), IpnsError> {
     match place.replace(value) {
         None => Ok(()),
-        Some(_) => Err(IpnsError::Malformed("its data has a field twice")),
+        Some(_) => Err(IpnsError::Malformed("its data contains a duplicate field")),
     }
 }
 
 /// A foreign field: skipped, unless it is indefinite (DAG-CBOR has nothing like it).
 fn skip(d: &mut Decoder<'_>) -> Result<(), IpnsError> {
-    const SHAPE: IpnsError = IpnsError::Malformed("a further field of its data cannot be read");
+    const SHAPE: IpnsError = IpnsError::Malformed("its data contains an invalid extension field");
     let indefinite = |t: Type| {
         matches!(t, Type::BytesIndef | Type::StringIndef | Type::ArrayIndef | Type::MapIndef)
     };
@@ -322,7 +322,7 @@ fn parse_validity(text: &str) -> Result<(Wall, u32), IpnsError> {
 #[non_exhaustive]
 pub enum IpnsError {
     /// More bytes than a record may have.
-    #[error("{len} bytes, at most {max} are allowed")]
+    #[error("{len} bytes exceeds the limit of {max}")]
     TooLong {
         /// Bytes found.
         len: usize,
@@ -339,25 +339,25 @@ pub enum IpnsError {
     #[error("the record has no signature")]
     Unsigned,
     /// It carries another key than its name's.
-    #[error("the key in the record is not the name's")]
+    #[error("the record's public key does not match the name")]
     Key,
     /// The signature is not that of the name's key.
-    #[error("the signature is not that of {name}")]
+    #[error("the signature is not valid for {name}")]
     Signature {
         /// The name that was asked for.
         name: IpnsName,
     },
     /// A legacy field says something else than the signed data.
-    #[error("the record's old field `{0}` differs from the signed data")]
+    #[error("the legacy field `{0}` differs from the signed data")]
     Legacy(&'static str),
     /// Not an end of life.
-    #[error("validity type {0} is unknown, only 0 (end of life) is in use")]
+    #[error("unsupported validity type {0}, expected 0 (end of life)")]
     ValidityType(u64),
     /// Not a time.
-    #[error("the end of life is no RFC 3339 time in UTC")]
+    #[error("the expiry is not an RFC 3339 time in UTC")]
     Validity,
     /// Its life is over.
-    #[error("the record expired at {ends}, it is {now}")]
+    #[error("the record expired at {ends} (current time: {now})")]
     Expired {
         /// Its end.
         ends: Wall,
@@ -365,7 +365,7 @@ pub enum IpnsError {
         now: Wall,
     },
     /// An older record than the one that is known.
-    #[error("sequence {found} is older than {known}, which is known")]
+    #[error("sequence {found} is older than the known sequence {known}")]
     Stale {
         /// The refused one's.
         found: u64,

@@ -113,15 +113,15 @@ impl serde::Serialize for IpnsName {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     /// Not an identifier at all.
-    #[error("an IPNS name is a CIDv1 in base 36: k51…")]
+    #[error("expected an IPNS name (a base36 CIDv1 starting with k51)")]
     Text,
     /// An identifier of something else.
-    #[error("this identifier has codec {0:#x}, an IPNS name has 0x72 (libp2p-key)")]
+    #[error("the identifier has codec {0:#x}, but an IPNS name requires 0x72 (libp2p-key)")]
     Codec(u64),
     /// A name whose key is not inside it (RSA).
-    #[error("only names that contain their key are read (Ed25519); this one contains a hash")]
+    #[error("the name contains a key hash; only names with an inline Ed25519 key are supported")]
     Hashed,
     /// Another algorithm.
-    #[error("only Ed25519 keys are read")]
+    #[error("only Ed25519 keys are supported")]
     Algorithm,
 }

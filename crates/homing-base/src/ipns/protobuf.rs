@@ -30,7 +30,7 @@ pub(super) struct Entry<'b> {
 
 impl<'b> Entry<'b> {
     pub(super) fn parse(mut rest: &'b [u8]) -> Result<Self, IpnsError> {
-        const SHORT: IpnsError = IpnsError::Malformed("the protobuf ends inside a field");
+        const SHORT: IpnsError = IpnsError::Malformed("truncated protobuf field");
         let mut entry = Self::default();
         while !rest.is_empty() {
             let (tag, after) = varint(rest).ok_or(SHORT)?;
@@ -50,7 +50,7 @@ impl<'b> Entry<'b> {
                 }
                 FIXED_64 => after.get(8..).ok_or(SHORT)?,
                 FIXED_32 => after.get(4..).ok_or(SHORT)?,
-                _ => return Err(IpnsError::Malformed("a protobuf field of an unknown type")),
+                _ => return Err(IpnsError::Malformed("unknown protobuf wire type")),
             };
         }
         Ok(entry)

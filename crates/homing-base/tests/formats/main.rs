@@ -14,5 +14,6 @@ mod relay;
 mod statement;
 mod text;
 mod ticket;
+mod time;
 mod vectors;
 mod vectors_file;

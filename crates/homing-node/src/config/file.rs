@@ -100,6 +100,9 @@ fn value_of(key: &'static Key, item: &Item) -> Result<Value, ConfigError> {
     let value = match key.kind {
         Kind::Text => item.as_str().map(|text| Value::Text(text.to_owned())),
         Kind::Bool => item.as_bool().map(Value::Bool),
+        Kind::Number if item.is_str() && key.name.ends_with("_seconds") => {
+            item.as_str().and_then(|text| key.parse(text))
+        }
         Kind::Number => item.as_integer().and_then(|n| u64::try_from(n).ok()).map(Value::Number),
         Kind::List => item.as_array().and_then(strings).map(Value::List),
     };

@@ -170,6 +170,10 @@ impl Key {
                 "false" | "0" | "no" | "off" => Some(Value::Bool(false)),
                 _ => None,
             },
+            Kind::Number if self.name.ends_with("_seconds") => {
+                let duration = homing_base::time::parse_duration(text).ok()?;
+                (duration.subsec_nanos() == 0).then_some(Value::Number(duration.as_secs()))
+            }
             Kind::Number => text.parse().ok().map(Value::Number),
             Kind::List if self.name == "peers" => {
                 Some(Value::List(crate::spelling::peer_list(text)))

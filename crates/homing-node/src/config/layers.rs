@@ -359,24 +359,11 @@ fn reference_lifetime(text: &str) -> Result<Duration, String> {
     allowed.then_some(lifetime).ok_or_else(|| "expected 30s to 366d".to_owned())
 }
 
-/// `90s`, `15m`, `12h`, `30d`.
+/// Parses a duration between one second and ten years.
 pub(super) fn duration(text: &str) -> Result<Duration, String> {
-    let expected = || "expected a number with s, m, h or d, such as 30d".to_owned();
-    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let number: u64 = digits.parse().map_err(|_| expected())?;
-    let unit = match &text[digits.len()..] {
-        "s" => 1,
-        "m" => 60,
-        "h" => 3_600,
-        "d" => 86_400,
-        _ => return Err(expected()),
-    };
-    match number.checked_mul(unit) {
-        Some(seconds) if (1..=3_650 * 86_400).contains(&seconds) => {
-            Ok(Duration::from_secs(seconds))
-        }
-        _ => Err("expected 1s to 3650d".into()),
-    }
+    let duration = homing_base::time::parse_duration(text).map_err(|e| e.to_string())?;
+    let allowed = (1..=3_650 * 86_400).contains(&duration.as_secs());
+    allowed.then_some(duration).ok_or_else(|| "expected 1s to 3650d".to_owned())
 }
 
 /// Parses a ticket or `[PEER@]HOST:PORT`.

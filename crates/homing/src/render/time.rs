@@ -3,24 +3,8 @@
 use std::time::Duration;
 
 use homing_api::Stamp;
+pub(crate) use homing_base::time::parse_duration;
 use homing_node::clock;
-
-/// `500ms`, `10s`, `5m`, `2h`, `30d`; a bare number is seconds.
-pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let split = text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at(split);
-    let number: f64 =
-        number.parse().map_err(|_| format!("{text:?} is no duration, e.g. 10s or 5m"))?;
-    let seconds = match unit {
-        "ms" => number / 1_000.0,
-        "" | "s" => number,
-        "m" => number * 60.0,
-        "h" => number * 3_600.0,
-        "d" => number * 86_400.0,
-        _ => return Err(format!("{unit:?} is no unit: ms, s, m, h or d")),
-    };
-    Duration::try_from_secs_f64(seconds).map_err(|e| e.to_string())
-}
 
 /// Formats a duration in its largest unit, rounded down, such as `4m`.
 pub(crate) fn short(duration: Duration) -> String {
@@ -80,7 +64,7 @@ mod tests {
         for (text, ms) in cases {
             assert_eq!(parse_duration(text), Ok(Duration::from_millis(ms)), "{text}");
         }
-        for text in ["", "m", "5w", "-3s", "1e9999s", "10 s"] {
+        for text in ["", "m", "5x", "-3s", "1e9999s"] {
             assert!(parse_duration(text).is_err(), "{text}");
         }
     }
