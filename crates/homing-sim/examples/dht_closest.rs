@@ -1,4 +1,5 @@
-//! How long the closest 20 of a table take: `cargo run --release -p homing-sim --example dht_closest`.
+//! Times the selection of the 20 closest contacts: `cargo run --release -p homing-sim --example
+//! dht_closest`.
 
 #![allow(clippy::print_stdout, reason = "a face")]
 
@@ -12,21 +13,21 @@ use homing_sim::dht::value::SimPlace;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
-fn random(chance: &mut ChaCha8Rng) -> NodeId {
+fn random(rng: &mut ChaCha8Rng) -> NodeId {
     let mut id = NodeId([0; 32]);
-    chance.fill_bytes(&mut id.0);
+    rng.fill_bytes(&mut id.0);
     id
 }
 
 fn main() {
-    let mut chance = ChaCha8Rng::from_seed([5; 32]);
+    let mut rng = ChaCha8Rng::from_seed([5; 32]);
     for k in [20, 5_000] {
-        let mut table = Table::new(random(&mut chance), k, false);
+        let mut table = Table::new(random(&mut rng), k, false);
         for handle in 0..5_000 {
-            let contact = Contact { id: random(&mut chance), place: SimPlace { handle, group: 0 } };
+            let contact = Contact { id: random(&mut rng), place: SimPlace { handle, group: 0 } };
             table.admit(&contact, Mono(1));
         }
-        let targets: Vec<_> = (0..1_000).map(|_| random(&mut chance)).collect();
+        let targets: Vec<_> = (0..1_000).map(|_| random(&mut rng)).collect();
         let mut fastest = f64::MAX;
         for _ in 0..20 {
             let start = Instant::now();

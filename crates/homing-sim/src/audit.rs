@@ -1,7 +1,6 @@
-//! Audit logs of a world: leaves in memory, heads and proofs by the real formats, and owners that show two histories.
+//! In-memory audit logs with real checkpoints and proofs, including logs that fork.
 //!
-//! A home keeps its log when its run ends. Entries are not signed one by one: witnesses never see them. Not here:
-//! files (`homing-audit`), what is logged and who witnesses (the core).
+//! Entries are unsigned because witnesses never see them.
 
 use std::time::Duration;
 
@@ -17,7 +16,7 @@ use homing_core::io::{Input, LogNews, LogOrder};
 use crate::run::{AgentIx, RunIx};
 use crate::world::{Event, World};
 
-/// What a write to the log takes.
+/// Latency of a log write.
 const WRITE: Duration = Duration::from_millis(1);
 
 /// The log of one home.
@@ -26,7 +25,7 @@ pub struct AuditLog {
     signer: NoteSigner,
     delegation: Delegation,
     leaves: Vec<Hash>,
-    /// Another history, and to whom it is shown.
+    /// A forked history and the witnesses that are shown it.
     forged: Option<(Vec<Hash>, Vec<NodeId>)>,
 }
 
@@ -113,10 +112,10 @@ impl World {
         }
     }
 
-    /// From now on the owner shows these witnesses another history than everybody else.
+    /// Forks the owner's log and shows the fork to the given witnesses.
     ///
     /// # Panics
-    /// When the agent keeps no log.
+    /// Panics if the agent has no log.
     pub fn forge_log(&mut self, owner: AgentIx, to: &[AgentIx]) {
         let to = to.iter().map(|agent| self.id(*agent)).collect();
         let run = self.run_of(owner);
@@ -124,7 +123,7 @@ impl World {
         log.forged = Some((log.leaves.clone(), to));
     }
 
-    /// Something happens that the agent logs.
+    /// Appends an arbitrary entry to the agent's log.
     pub fn log_something(&mut self, agent: AgentIx) {
         let run = self.run_of(agent);
         let time = self.now_of(run).wall;

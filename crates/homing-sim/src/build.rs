@@ -1,7 +1,7 @@
-//! Building a world: relays, agents, and the start of a run.
+//! Adds hosts, relays and agents to a world and starts them.
 //!
-//! An agent with relays hides its addresses behind two doors; one that serves a relay, or has none,
-//! has one door and publishes them. Not here: what goes wrong later ([`crate::fault`]).
+//! An agent with relays uses two endpoints to hide its addresses. Other agents use one and publish
+//! their addresses.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,24 +16,24 @@ use crate::hostile::Hostile;
 use crate::link::RelayIx;
 use crate::nat::NatKind;
 use crate::network::{HostIx, Socket};
-use crate::run::{AgentIx, Mind, Run, RunIx};
+use crate::run::{AgentIx, Process, Run, RunIx};
 use crate::world::{Event, Identity, Relay, World};
 
-/// Port of the main door of agents that keep one.
+/// Default port of an agent's main endpoint.
 const PORT: u16 = 41_641;
 
 impl World {
-    /// A new host on a network of its own.
+    /// Adds a host on its own network.
     pub fn add_host(&mut self, kind: NatKind) -> HostIx {
-        let region = u8::try_from(self.chance.below(4)).expect("small");
-        let drift_ppm = i64::try_from(self.chance.below(201)).expect("small") - 100;
+        let region = u8::try_from(self.rng.below(4)).expect("small");
+        let drift_ppm = i64::try_from(self.rng.below(201)).expect("small") - 100;
         let site = self.network.add_site(kind);
         self.network.add_host(site, region, HostClock { drift_ppm, ..HostClock::default() })
     }
 
-    /// A new agent on a host; nothing runs yet.
+    /// Adds an agent without starting it.
     pub fn add_agent(&mut self, host: HostIx, relays: &[RelayIx]) -> AgentIx {
-        let key = IdentityKey::from_seed(self.chance.bytes());
+        let key = IdentityKey::from_seed(self.rng.bytes());
         let ix = AgentIx(self.identities.len());
         let node_id = key.node_id();
         self.by_node.insert(node_id, ix);
@@ -52,12 +52,12 @@ impl World {
         ix
     }
 
-    /// A public host whose agent serves a relay; it runs at once.
+    /// Starts a relay on a new public host.
     pub fn add_relay(&mut self) -> RelayIx {
         let host = self.add_host(NatKind::Public);
         let ix = RelayIx(self.relays.len());
         let agent = self.add_agent(host, &[ix]);
-        let pin = Some(self.chance.bytes());
+        let pin = Some(self.rng.bytes());
         let url = format!("https://relay-{}.test:3340/", ix.0);
         self.identities[agent.0].serves = Some(ix);
         self.relays.push(Relay { agent, reference: RelayRef { url, pin, quic_port: None } });
@@ -65,7 +65,7 @@ impl World {
         ix
     }
 
-    /// A new agent on a new host behind `kind`; it runs at once.
+    /// Starts an agent on a new host with the given network type.
     pub fn agent(&mut self, kind: NatKind, relays: &[RelayIx]) -> AgentIx {
         let host = self.add_host(kind);
         let agent = self.add_agent(host, relays);
@@ -73,19 +73,19 @@ impl World {
         agent
     }
 
-    /// The node ID of an agent.
+    /// Returns an agent's node ID.
     #[must_use]
     pub fn id(&self, agent: AgentIx) -> NodeId {
         self.identities[agent.0].node_id
     }
 
-    /// The permanent address of an agent.
+    /// Returns an agent's permanent address.
     #[must_use]
     pub fn address(&self, agent: AgentIx) -> Address {
         Address::of(&self.id(agent))
     }
 
-    /// An agent as a user would name it.
+    /// Returns a reference to an agent for use in commands.
     #[must_use]
     pub fn peer(&self, agent: AgentIx) -> PeerRef {
         PeerRef::NodeId(self.id(agent))
@@ -100,13 +100,13 @@ impl World {
         self.identities[agent.0].run.expect("the agent was started")
     }
 
-    /// The core of the newest run of an agent, while it runs.
+    /// Returns the core of an agent's latest run, if it is running.
     #[must_use]
     pub fn core(&self, agent: AgentIx) -> Option<&Agent> {
         self.runs[self.identities[agent.0].run?.0].core()
     }
 
-    /// What `agent` would give away to be joined through.
+    /// Returns the equivalent of a ticket for an agent.
     #[must_use]
     pub fn ticket(&mut self, agent: AgentIx) -> Option<PeerHint> {
         let record = self.core(agent)?.own_record()?.clone();
@@ -117,13 +117,12 @@ impl World {
         Some(PeerHint::Ticket { record: Box::new(record), direct: ticket.direct })
     }
 
-    /// Starts an agent on its host, with the home that is there.
+    /// Starts an agent on its current host with its existing store.
     pub fn start(&mut self, agent: AgentIx) -> RunIx {
         self.start_on(agent, self.identities[agent.0].host, false)
     }
 
-    /// Starts an agent on any host, with the home that is there; an earlier run elsewhere goes on.
-    /// One home has one daemon: a run that is there already is returned.
+    /// Starts an agent on a host, or returns the run already there. Runs on other hosts continue.
     pub fn start_on(&mut self, agent: AgentIx, host: HostIx, takeover: bool) -> RunIx {
         let here = |run: &Run| run.alive() && run.agent == agent && run.socket.host == host;
         if let Some(there) = self.runs.iter().position(here) {
@@ -150,26 +149,26 @@ impl World {
     }
 
     fn new_run(&mut self, agent: AgentIx, takeover: bool) -> Run {
-        let front = InstanceId(self.chance.bytes());
+        let front = InstanceId(self.rng.bytes());
         let identity = &self.identities[agent.0];
         let one_door = identity.relays.is_empty() || identity.serves.is_some();
-        let main = if one_door { front } else { InstanceId(self.chance.bytes()) };
+        let main = if one_door { front } else { InstanceId(self.rng.bytes()) };
         let settings = self.settings(agent, front, main, takeover);
-        let seed = self.chance.bytes();
+        let seed = self.rng.bytes();
         let identity = &self.identities[agent.0];
         let (host, port, key) = (identity.host, identity.port, identity.key.clone());
         let stored = self.homes.entry((agent, host)).or_default().stored();
         let now = self.network.host(host).clock.now(self.now());
-        let mind = if identity.hostile {
-            Mind::Hostile(Box::new(Hostile::new(key, front)))
+        let process = if identity.hostile {
+            Process::Hostile(Box::new(Hostile::new(key, front)))
         } else {
-            Mind::Agent(Box::new(Agent::new(settings, key, stored, seed, now)))
+            Process::Agent(Box::new(Agent::new(settings, key, stored, seed, now)))
         };
         Run {
             agent,
             node_id: self.id(agent),
             socket: self.free_socket(host, port),
-            mind,
+            process,
             since: self.now(),
             front,
             main,
@@ -226,13 +225,13 @@ impl World {
         }
     }
 
-    /// Connects a run to its relays; each begins to carry packets after some round trips.
+    /// Connects a run to its relays after a handshake delay.
     pub(crate) fn attach(&mut self, run: RunIx, at_least: Duration) {
         let (agent, host) = (self.runs[run.0].agent, self.runs[run.0].socket.host);
         for relay in self.identities[agent.0].relays.clone() {
             let own = self.identities[agent.0].serves == Some(relay);
             let trips = self.network.latency(host, self.relay_host(relay)) * 6;
-            let jitter = Duration::from_micros(self.chance.below(15_000));
+            let jitter = Duration::from_micros(self.rng.below(15_000));
             let delay = if own { Duration::ZERO } else { at_least + trips + jitter };
             let since = self.now().after(delay);
             self.runs[run.0].attached.insert(relay, since);

@@ -1,11 +1,9 @@
-//! What must hold at every moment.
+//! Checks safety invariants throughout a simulation. Liveness is checked in [`crate::converge`].
 //!
-//! * Nothing accepted is taken back ([`crate::disk::Regression`]); nothing is said before it is durable.
-//! * A private agent's addresses reach trusted peers only: in records, candidates, dials and paths.
-//! * A stream is open only while trust covers it; every command is answered once and in time.
+//! * Stored state never regresses, and data is stored before it is sent.
+//! * A private agent's addresses reach only trusted peers.
+//! * Streams stay open only while trusted, and every command gets one timely reply.
 //! * Outputs per input and links per run are bounded.
-//!
-//! What must hold in the end is in [`crate::converge`].
 
 use std::collections::BTreeMap;
 
@@ -20,26 +18,25 @@ use crate::link::LinkIx;
 use crate::run::RunIx;
 use crate::world::{Canary, World};
 
-/// Outputs that one input may cause, beside [`OUTPUTS_PER_LINK_MAX`] for every link.
+/// Maximum outputs per input, in addition to [`OUTPUTS_PER_LINK_MAX`] per link.
 const OUTPUTS_MAX: u64 = 160;
 /// Outputs that one input may cause per link.
 const OUTPUTS_PER_LINK_MAX: u64 = 8;
-/// Links of one run; the core's own bound.
+/// Maximum links per run, matching the core's limit.
 const LINKS_MAX: usize = 1_024;
-/// Links of one run with one other run: the core's bound and those that have not proven themselves yet,
-/// of which many come at once when a partition ends.
+/// Maximum links to one peer, allowing for a burst of unauthenticated links after a partition.
 const LINKS_PER_PEER_MAX: usize = 16;
-/// How late an expiry may be noticed, in seconds; a link is looked at every 0.8 s.
+/// Time allowed to notice an expiry. Links are checked every 0.8 s.
 const EXPIRY_SECONDS_MAX: u32 = 3;
 
-/// Something that must not be.
+/// An invariant violation.
 #[derive(Clone, Debug)]
 pub struct Finding {
-    /// When.
+    /// The time of the violation.
     pub at: WorldTime,
-    /// At which run.
+    /// The run responsible, if any.
     pub run: Option<RunIx>,
-    /// What.
+    /// A description of the violation.
     pub what: String,
 }
 
@@ -52,33 +49,33 @@ impl std::fmt::Display for Finding {
     }
 }
 
-/// The checkers' memory.
+/// The state of the invariant checkers.
 #[derive(Debug, Default)]
 pub struct Checks {
     findings: Vec<Finding>,
     notices: BTreeMap<&'static str, u64>,
-    /// The run that is being drained has written a statement.
+    /// Whether the current input caused a statement to be written.
     pub(crate) trust_touched: bool,
     /// Streams without trust, by index and side, and for how many seconds.
     untrusted: BTreeMap<(usize, usize), u32>,
-    /// Most outputs that one input caused.
+    /// The largest number of outputs from one input.
     pub burst_max: u64,
-    /// Streams let in.
+    /// Number of streams accepted.
     pub authorized: u64,
     /// DHT messages sent.
     pub dht_messages: u64,
-    /// Messages of gossip.
+    /// Gossip messages sent.
     pub gossip_messages: u64,
 }
 
 impl Checks {
-    /// What was found, first things first.
+    /// Returns the violations in chronological order.
     #[must_use]
     pub fn findings(&self) -> &[Finding] {
         &self.findings
     }
 
-    /// How often cores notified of something, by kind.
+    /// Returns the number of notifications of a kind.
     #[must_use]
     pub fn notices(&self, kind: &str) -> u64 {
         self.notices.get(kind).copied().unwrap_or(0)
@@ -105,19 +102,19 @@ impl Checks {
 }
 
 impl World {
-    /// Notes something that must not be; the world stops.
+    /// Records a violation, which stops the simulation.
     pub fn found(&mut self, run: RunIx, what: String) {
         let at = self.now();
         self.checks.findings.push(Finding { at, run: Some(run), what });
     }
 
-    /// Notes something that must not be, at no run in particular.
+    /// Records a violation that is not tied to a run.
     pub fn found_anywhere(&mut self, what: String) {
         let at = self.now();
         self.checks.findings.push(Finding { at, run: None, what });
     }
 
-    /// Whether a run's own store says that it and `peer` trust each other.
+    /// Returns whether a run's store shows mutual trust with `peer`.
     #[must_use]
     pub fn trusts(&self, run: RunIx, peer: NodeId) -> bool {
         let now = self.now_of(run);
@@ -165,13 +162,12 @@ impl World {
             .filter(|(_, _, waiting)| waiting.until < now)
             .collect();
         for (run, request, waiting) in late {
-            let what = format!("{request:?} of {} is not answered in time", waiting.since);
+            let what = format!("{request:?} issued at {} was not answered in time", waiting.since);
             self.found(run, what);
         }
     }
 
-    /// Once a second: no side of a run keeps a stream with a peer that its own store does not trust, for
-    /// longer than a core may need to notice that the time has run out, or that its clock was set.
+    /// Checks that streams close shortly after trust expires or the clock jumps.
     pub(crate) fn check_streams(&mut self) {
         let before = std::mem::take(&mut self.checks.untrusted);
         for (ix, side) in self.untrusted_streams(None) {
@@ -184,7 +180,7 @@ impl World {
         }
     }
 
-    /// At the end of an input that changed trust: not a moment longer.
+    /// Checks that streams close immediately when an input ends trust.
     fn check_streams_of(&mut self, run: RunIx) {
         if let Some((ix, side)) = self.untrusted_streams(Some(run)).first().copied() {
             let peer = self.streams[ix].peers[1 - side];
@@ -192,7 +188,7 @@ impl World {
         }
     }
 
-    /// Open ends of streams, of one run or of all, whose own store does not trust the other end.
+    /// Returns the open stream ends whose peer is not trusted.
     fn untrusted_streams(&self, of: Option<RunIx>) -> Vec<(usize, usize)> {
         let ends = self.streams.iter().enumerate().flat_map(|(ix, _)| [(ix, 0), (ix, 1)]);
         ends.filter(|(ix, side)| {
@@ -221,7 +217,7 @@ impl World {
         if *peer != opener || !self.trusts(run, *peer) || !covered {
             self.found(
                 run,
-                format!("{opener:?} was let in as {peer:?} without trust for {service}"),
+                format!("{opener:?} was admitted as {peer:?} without trust for {service}"),
             );
         }
     }
@@ -264,7 +260,10 @@ impl World {
                 let other = link.ends.iter().find(|end| end.run != run).expect("two runs");
                 let peer = self.runs[other.run.0].node_id;
                 if self.is_private(self.runs[run.0].node_id) && !self.trusts(run, peer) {
-                    self.found(run, format!("direct addresses told to {peer:?} without trust"));
+                    self.found(
+                        run,
+                        format!("direct addresses were sent to the untrusted peer {peer:?}"),
+                    );
                 }
             }
             _ => {}
@@ -276,19 +275,20 @@ impl World {
             return;
         }
         let Some(record) = content(bytes) else {
-            self.found(run, "a record that is none was sent".into());
+            self.found(run, "an invalid record was sent".into());
             return;
         };
         let owner = record.public_key.node_id();
         if self.is_private(owner) && !record.direct.is_empty() {
-            self.found(run, format!("a record shows the addresses of {owner:?}"));
+            self.found(run, format!("a record leaks the addresses of {owner:?}"));
         }
         if owner == self.runs[run.0].node_id {
             self.check_own_record(run, &record, bytes);
         }
     }
 
-    /// An own record is durable before anybody sees it; a superseded run may pass the newer one on.
+    /// Checks that a run stores its record before sending it. A superseded run may forward its
+    /// successor's.
     fn check_own_record(&mut self, run: RunIx, record: &AgentRecord, bytes: &[u8]) {
         let home = (self.runs[run.0].agent, self.runs[run.0].socket.host);
         let durable = self.homes[&home].own.as_ref();
@@ -319,12 +319,11 @@ impl World {
         let Some((to, _)) = self.endpoints.get(endpoint) else { return };
         let peer = self.runs[to.0].node_id;
         if !self.trusts(run, peer) {
-            self.found(run, format!("the main door dials {peer:?}, who is not trusted"));
+            self.found(run, format!("the main endpoint dialled the untrusted peer {peer:?}"));
         }
     }
 
-    /// Whether a run trusts a peer, or did: one that lost the trust while a connection was being made has
-    /// seen the addresses before.
+    /// Returns whether a run has ever trusted a peer, which may then already know its addresses.
     fn ever_trusted(&self, run: RunIx, peer: NodeId) -> bool {
         let state = &self.runs[run.0];
         let disk = &self.homes[&(state.agent, state.socket.host)];
@@ -332,7 +331,7 @@ impl World {
         ours.is_some_and(|ours| ours.kind != StatementKind::Reject)
     }
 
-    /// A punched link shows each side's address to the other.
+    /// Checks that hole punching reveals addresses only to trusted peers.
     pub(crate) fn check_introduction(&mut self, ix: LinkIx) {
         let link = &self.links[ix.0];
         if !link.paths.direct || link.paths.relay.is_none() {
@@ -343,12 +342,12 @@ impl World {
             let peer = self.runs[other.0].node_id;
             let private = self.runs[run.0].two_doors() && self.runs_agent(run);
             if private && self.links[ix.0].alive() && !self.ever_trusted(run, peer) {
-                self.found(run, format!("a direct path shows its address to {peer:?}"));
+                self.found(run, format!("a direct path leaks the address to {peer:?}"));
             }
         }
     }
 
-    /// Plays a core that believes older records.
+    /// Injects the bug of accepting older records.
     pub(crate) fn play_canary(&mut self, run: RunIx, message: &Message) {
         if self.options.canary != Some(Canary::AcceptOlderRecords) {
             return;
@@ -365,13 +364,13 @@ impl World {
                 continue;
             }
             if let Err(regression) = disk.write(vec![Write::Record(record)]) {
-                self.found(run, format!("an accepted thing was taken back: {regression}"));
+                self.found(run, format!("stored state regressed: {regression}"));
             }
         }
     }
 }
 
-/// What a record says; the signature is not looked at, the receivers do that.
+/// Decodes a record without verifying it.
 fn content(bytes: &[u8]) -> Option<AgentRecord> {
     let (payload, _) = sign1::parse(bytes, RECORD_BYTES_MAX).ok()?;
     cbor::decode(payload, RECORD_BYTES_MAX).ok()

@@ -1,28 +1,25 @@
-//! Time: the world's own, and what a host's clocks make of it.
-//!
-//! A host has a monotonic clock that drifts and a wall clock that drifts and is set wrong by `skew`.
-//! The world's time is known to the world alone.
+//! Simulated time, and host clocks with drift and skew. Agents see only their host's clocks.
 
 use std::fmt;
 use std::time::Duration;
 
 use homing_base::{Mono, Now, Wall};
 
-/// World time 0 by a clock that is right: 2026-11-21T03:00:00Z.
+/// The true wall-clock time at the start: 2026-11-21T03:00:00Z.
 pub const EPOCH_MS: u64 = 1_795_230_000_000;
 
-/// A point in the world's time, in microseconds since its beginning.
+/// True simulated time, in microseconds since the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WorldTime(pub u64);
 
 impl WorldTime {
-    /// This point plus `duration`.
+    /// Adds a duration.
     #[must_use]
     pub fn after(self, duration: Duration) -> Self {
         Self(self.0 + u64::try_from(duration.as_micros()).unwrap_or(u64::MAX / 2))
     }
 
-    /// Time since `earlier`; zero if that lies in the future.
+    /// Returns the time since `earlier`, or zero if it is in the future.
     #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_micros(self.0.saturating_sub(earlier.0))
@@ -41,14 +38,14 @@ impl fmt::Display for WorldTime {
 pub struct HostClock {
     /// Wall clock minus true time.
     pub skew_ms: i64,
-    /// How much faster than true time both run, in parts per million.
+    /// The rate error of both clocks, in parts per million.
     pub drift_ppm: i64,
-    /// When the wall clock was last set, right or wrong: nobody tells the agent.
+    /// When the wall clock was last changed. The agent is not notified.
     pub set_at: WorldTime,
 }
 
 impl HostClock {
-    /// Both clocks at world time `at`.
+    /// Reads both clocks at simulated time `at`.
     #[must_use]
     pub fn now(&self, at: WorldTime) -> Now {
         let local = self.local(at);

@@ -1,10 +1,9 @@
-//! What must hold once misfortune is over, within a stated time.
+//! Checks that a world converges once the faults stop.
 //!
-//! * Of each identity one run counts, the newest; every other knows that it is superseded.
-//! * Two agents agree whether they trust each other, their stores agree with their cores, an
-//!   established trust that nobody ended is still there, and an ended one is gone.
-//! * Agents that trust each other are linked, directly where the translators allow it.
-//! * An adversary is trusted by nobody.
+//! * Only the latest run of each identity is active; the others know they are superseded.
+//! * Peers, and their stores, agree on trust. It persists unless revoked or expired.
+//! * Trusted peers are connected, directly if their NATs allow it.
+//! * No agent trusts an attacker.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -17,27 +16,27 @@ use crate::link::LinkIx;
 use crate::run::{AgentIx, RunIx};
 use crate::world::World;
 
-/// Two agents of which one asked the other for trust.
+/// Two agents with a trust request between them.
 #[derive(Clone, Copy, Debug)]
 pub struct Pair {
-    /// Who asked.
+    /// The requesting agent.
     pub a: AgentIx,
-    /// Who was asked.
+    /// The responding agent.
     pub b: AgentIx,
     /// Both stores have held mutual trust at the same time.
     pub established: bool,
-    /// A revocation was answered, or the trust has run out.
+    /// Whether the trust was revoked or has expired.
     pub ended: bool,
 }
 
-/// Peers of the run that counts, by identity.
+/// The peer list of each identity's active run.
 struct Views {
     current: BTreeMap<AgentIx, RunIx>,
     peers: BTreeMap<(RunIx, NodeId), PeerView>,
 }
 
 impl World {
-    /// `a` asks `b` for trust; the world remembers that they are a pair.
+    /// Sends a trust request from `a` to `b` and tracks the pair.
     pub fn befriend(&mut self, a: AgentIx, b: AgentIx) {
         self.befriend_for(a, b, None);
     }
@@ -52,22 +51,22 @@ impl World {
                 self.pairs.push(Pair { a, b, established: false, ended });
             }
         }
-        let run = self.counting(a);
+        let run = self.active(a);
         if self.runs_agent(run) {
             let (peer, reason) = (self.peer(b), Some("work".into()));
             self.command(run, Command::Handshake { peer, reason, services: None, lifetime });
         }
     }
 
-    /// `a` takes its trust in `b` back.
+    /// Revokes `a`'s trust in `b`.
     pub fn revoke(&mut self, a: AgentIx, b: AgentIx) {
-        let run = self.counting(a);
+        let run = self.active(a);
         if !self.runs_agent(run) {
             return;
         }
         let peer = self.peer(b);
         let request = self.command(run, Command::Revoke { peer });
-        // A run that dies while it takes trust back may have written so.
+        // The revocation may have been stored even if the run crashed before replying.
         let answered = self.runs[run.0].answered.get(&request);
         let done = answered.is_none_or(|answered| answered.answer.is_ok());
         let pair = self.pairs.iter_mut().find(|p| (p.a, p.b) == (a, b) || (p.b, p.a) == (a, b));
@@ -77,8 +76,8 @@ impl World {
         }
     }
 
-    /// A revocation raises the floor: consents that the revoking run does not hold, because a twin
-    /// with another store gave them, are void from then on.
+    /// Models the trust floor: a revocation voids grants made by another instance with a different
+    /// store.
     fn void_what_it_does_not_hold(&mut self, a: AgentIx, run: RunIx) {
         let me = self.id(a);
         let disk = &self.homes[&(a, self.runs[run.0].socket.host)];
@@ -89,23 +88,23 @@ impl World {
         }
     }
 
-    /// Whether the core of `a` says that it and `b` trust each other.
+    /// Returns whether `a` considers its trust with `b` mutual.
     #[must_use]
-    pub fn says_mutual(&self, a: AgentIx, b: AgentIx) -> bool {
+    pub fn reports_mutual(&self, a: AgentIx, b: AgentIx) -> bool {
         self.trust_state(a, b) == TrustState::Mutual
     }
 
-    /// Where trust stands as the core of `a` sees it.
+    /// Returns `a`'s view of its trust with `b`.
     #[must_use]
     pub fn trust_state(&self, a: AgentIx, b: AgentIx) -> TrustState {
-        let run = self.counting(a);
+        let run = self.active(a);
         let peer = self.id(b);
         let core = self.runs[run.0].core();
         let peers = core.map(|core| core.peers(self.now_of(run))).unwrap_or_default();
         peers.iter().find(|p| p.node_id == peer).map_or(TrustState::None, |p| p.trust.state)
     }
 
-    /// The whole link between the newest runs of two agents, if there is one; a direct one first.
+    /// Returns an established link between two agents, preferring a direct one.
     #[must_use]
     pub fn linked(&self, a: AgentIx, b: AgentIx) -> Option<LinkIx> {
         self.linked_runs(self.run_of(a), self.run_of(b))
@@ -123,7 +122,7 @@ impl World {
     }
 
     pub(crate) fn watch_pairs(&mut self) {
-        let runs = self.counting_runs();
+        let runs = self.active_runs();
         for i in 0..self.pairs.len() {
             let pair = self.pairs[i];
             let (Some(a), Some(b)) = (runs[pair.a.0], runs[pair.b.0]) else { continue };
@@ -133,8 +132,8 @@ impl World {
         }
     }
 
-    /// For each identity the newest run that goes on and is not superseded.
-    fn counting_runs(&self) -> Vec<Option<RunIx>> {
+    /// Returns each identity's latest run that is alive and not superseded.
+    fn active_runs(&self) -> Vec<Option<RunIx>> {
         let mut runs = vec![None; self.identities.len()];
         for (ix, run) in self.runs.iter().enumerate() {
             if run.core().is_some_and(|core| core.superseded_by().is_none()) {
@@ -144,10 +143,10 @@ impl World {
         runs
     }
 
-    /// Whether everything that must hold in the end holds now.
+    /// Checks all convergence conditions.
     ///
     /// # Errors
-    /// The first thing that does not, for people.
+    /// Describes the first condition that fails.
     pub fn converged(&self) -> Result<(), String> {
         let views = self.views()?;
         for pair in &self.pairs {
@@ -160,12 +159,12 @@ impl World {
         let mut current = BTreeMap::new();
         for ix in (0..self.identities.len()).map(AgentIx) {
             if !self.identities[ix.0].hostile {
-                current.insert(ix, self.counting_run(ix)?);
+                current.insert(ix, self.active_run(ix)?);
             }
         }
         let mut peers = BTreeMap::new();
         for run in current.values().copied() {
-            let core = self.runs[run.0].core().expect("a counting run has a core");
+            let core = self.runs[run.0].core().expect("an active run has a core");
             for view in core.peers(self.now_of(run)) {
                 peers.insert((run, view.node_id), view);
             }
@@ -173,8 +172,8 @@ impl World {
         Ok(Views { current, peers })
     }
 
-    /// The one run of an identity that is not superseded; it must have the newest record.
-    fn counting_run(&self, agent: AgentIx) -> Result<RunIx, String> {
+    /// Returns an identity's only active run, checking that it has the latest record.
+    fn active_run(&self, agent: AgentIx) -> Result<RunIx, String> {
         let runs = (0..self.runs.len()).map(RunIx).filter(|run| self.runs[run.0].agent == agent);
         let live: Vec<_> = runs.filter(|run| self.runs_agent(*run)).collect();
         let sequence = |run: RunIx| {
@@ -185,9 +184,12 @@ impl World {
             let core = self.runs[run.0].core();
             core.is_some_and(|core| core.superseded_by().is_none())
         };
-        let counting: Vec<_> = live.iter().copied().filter(|run| mine(*run)).collect();
-        let [one] = counting[..] else {
-            return Err(format!("agent {} has runs {counting:?} that count", agent.0));
+        let active: Vec<_> = live.iter().copied().filter(|run| mine(*run)).collect();
+        let [one] = active[..] else {
+            return Err(format!(
+                "agent {} should have one active run, but has {active:?}",
+                agent.0
+            ));
         };
         let newest = live.iter().copied().max_by_key(|run| sequence(*run));
         if sequence(one).is_none() || newest.map(sequence) != Some(sequence(one)) {
@@ -206,13 +208,13 @@ impl World {
         let mutual = at_a == TrustState::Mutual;
         let named = format!("agents {} and {} (runs {}, {})", pair.a.0, pair.b.0, a.0, b.0);
         if mutual != (at_b == TrustState::Mutual) {
-            return Err(format!("{named}: trust is half: {at_a:?} and {at_b:?}"));
+            return Err(format!("{named}: trust is one-sided: {at_a:?} and {at_b:?}"));
         }
         if self.trusts(a, ib) != mutual || self.trusts(b, ia) != mutual {
             return Err(format!("{named}: a store disagrees with its core ({at_a:?}, {at_b:?})"));
         }
         if !pair.ended && !mutual {
-            let what = if pair.established { "was lost" } else { "never came" };
+            let what = if pair.established { "was lost" } else { "was never established" };
             return Err(format!("{named}: trust {what}: {at_a:?} and {at_b:?}"));
         }
         let revoked = matches!(at_a, TrustState::RevokedByUs | TrustState::RevokedByPeer);
@@ -237,7 +239,7 @@ impl World {
             return Err(format!("{named}: linked, but not proven on both sides"));
         }
         if self.could_punch(a, b) && !self.links[link.0].paths.direct {
-            return Err(format!("{named}: could be direct and is not"));
+            return Err(format!("{named}: relayed although a direct path is possible"));
         }
         Ok(())
     }
@@ -254,9 +256,9 @@ impl World {
         Ok(())
     }
 
-    /// Demands convergence within `bound`, for a second at least; what is missing becomes a finding.
-    /// Returns how long it took.
-    pub fn demand_convergence(&mut self, bound: Duration) -> Option<Duration> {
+    /// Waits until the world has been converged for a second and returns the time taken. Exceeding
+    /// `bound` is a violation.
+    pub fn require_convergence(&mut self, bound: Duration) -> Option<Duration> {
         let (start, step) = (self.now(), Duration::from_millis(500));
         let mut since = None;
         while self.findings().is_empty() {
@@ -277,14 +279,14 @@ impl World {
         None
     }
 
-    /// Every pair that trusts pings each other, at most `most` pairs; each ping must be answered.
-    pub fn demand_pings(&mut self, most: usize) {
-        let lasting = |p: &Pair| !p.ended && self.says_mutual(p.a, p.b);
+    /// Checks that up to `most` trusted pairs can ping each other.
+    pub fn require_pings(&mut self, most: usize) {
+        let lasting = |p: &Pair| !p.ended && self.reports_mutual(p.a, p.b);
         let pairs: Vec<_> = self.pairs.iter().copied().filter(lasting).collect();
         let timeout = Duration::from_secs(3);
         let mut asked = Vec::new();
         for pair in pairs.into_iter().take(most) {
-            let (run, peer) = (self.counting(pair.a), self.peer(pair.b));
+            let (run, peer) = (self.active(pair.a), self.peer(pair.b));
             asked.push((run, self.command(run, Command::Ping { peer, timeout })));
         }
         let waits = asked.clone();
@@ -302,8 +304,8 @@ impl World {
         }
     }
 
-    /// The run that the user of an agent talks to: the newest that is not superseded.
-    fn counting(&self, agent: AgentIx) -> RunIx {
+    /// Returns the agent's latest run that is not superseded.
+    fn active(&self, agent: AgentIx) -> RunIx {
         let counts = |run: &RunIx| {
             let run = &self.runs[run.0];
             run.agent == agent && run.core().is_some_and(|core| core.superseded_by().is_none())

@@ -1,8 +1,7 @@
-//! Which way a connection takes, and whether it keeps one.
+//! Simulates connection setup and path selection.
 //!
-//! A door dials through a relay at which the target is attached, or straight to an address whose
-//! translators let the packet in; a relayed link between doors with UDP then punches and moves over.
-//! An attempt sends at 0, 1, 3 and 7 s and fails at 10 s. Not here: the messages ([`crate::link`]).
+//! An endpoint dials through the target's relay, or directly if the NATs allow it. Relayed links
+//! then attempt hole punching. Dials are sent at 0, 1, 3 and 7 s and time out at 10 s.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -15,27 +14,23 @@ use crate::network::{HostIx, Network};
 use crate::run::RunIx;
 use crate::world::{Event, World};
 
-/// When the packets of an attempt leave, after its start.
+/// Send times of a dial's packets, relative to its start.
 const RETRIES_MS: [u64; 4] = [0, 1_000, 3_000, 7_000];
-/// When an attempt is given up.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
-/// When a link that found no direct path looks again; as iroh does.
+/// Interval between hole-punching attempts, matching iroh.
 const PUNCH_AGAIN: Duration = Duration::from_secs(5);
-/// How long asking a relay for the record of its node may take when nobody answers.
+/// Timeout for fetching a relay's record.
 const RELAY_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A way to somebody.
 struct Route {
     to: RunIx,
-    /// The target's door.
     door: Door,
-    /// The dialler's door.
     from: Door,
     paths: Paths,
 }
 
 impl World {
-    /// One packet of an attempt.
+    /// Sends one packet of a connection attempt.
     pub(crate) fn attempt(&mut self, run: RunIx, dial: DialId, number: u32) {
         let Some(attempt) = self.runs[run.0].dials.get(&dial).cloned() else { return };
         if self.now().since(attempt.since) >= limit(&attempt.target) {
@@ -52,7 +47,7 @@ impl World {
             self.feed(run, Input::DialFailed { dial, error: DialError::NoAddress });
             return;
         }
-        let lost = self.chance.happens(self.options.loss.bad / 8);
+        let lost = self.rng.happens(self.options.loss.bad / 8);
         match self.route(run, &attempt.target).filter(|_| !lost) {
             Some(route) => self.establish(run, dial, route),
             None => self.attempt_later(run, dial, number, limit(&attempt.target)),
@@ -63,7 +58,7 @@ impl World {
         let since = self.runs[run.0].dials[&dial].since;
         let next = RETRIES_MS.get(number as usize + 1).map(|ms| Duration::from_millis(*ms));
         let at = since.after(next.unwrap_or(limit).min(limit));
-        self.queue.push(at, Event::Attempt(run, dial, number + 1));
+        self.schedule(at, Event::Attempt(run, dial, number + 1));
     }
 
     fn has_address(&self, run: RunIx, target: &DialTarget) -> bool {
@@ -89,7 +84,7 @@ impl World {
                 Some(Route { to, door: Door::Main, from: Door::Main, paths })
             }
             DialTarget::Relay(reference) => {
-                let relay = self.relay_called(reference)?;
+                let relay = self.relay_by_url(reference)?;
                 let to = self.relay_run(relay)?;
                 let reached = to != run && self.reaches_relay(run, relay);
                 let from = if self.runs[run.0].two_doors() { Door::Front } else { Door::Main };
@@ -112,7 +107,7 @@ impl World {
             return None;
         }
         let mine = self.runs[run.0].endpoint(from);
-        let called: Vec<_> = relays.iter().filter_map(|r| self.relay_called(r)).collect();
+        let called: Vec<_> = relays.iter().filter_map(|r| self.relay_by_url(r)).collect();
         let relay = called.into_iter().find(|relay| {
             self.reaches_relay(run, *relay)
                 && self.attached(to, *relay)
@@ -124,7 +119,8 @@ impl World {
         found.then_some(Route { to, door, from, paths: Paths { relay, direct } })
     }
 
-    /// The main door refuses relayed connections of endpoints that nobody admitted.
+    /// Returns whether an endpoint accepts a relayed connection. The main one requires prior
+    /// admission.
     fn accepts_relayed(&self, to: RunIx, door: Door, dialler: InstanceId) -> bool {
         let to = &self.runs[to.0];
         !to.two_doors() || door == Door::Front || to.admitted.contains_key(&dialler)
@@ -134,7 +130,7 @@ impl World {
         !self.runs[run.0].two_doors() || door == Door::Main
     }
 
-    /// Who answers a UDP packet of `run` to `addr`.
+    /// Finds the run that receives a UDP packet sent to `addr`.
     fn direct(&mut self, run: RunIx, addr: SocketAddr) -> Option<RunIx> {
         let (now, from) = (self.now(), self.runs[run.0].socket);
         let (arrived, seen) = self.network.send(now, from, addr)?;
@@ -143,8 +139,7 @@ impl World {
         (back && self.runs[to.0].alive()).then_some(to)
     }
 
-    /// The relay that a reference names.
-    pub(crate) fn relay_called(&self, reference: &RelayRef) -> Option<RelayIx> {
+    pub(crate) fn relay_by_url(&self, reference: &RelayRef) -> Option<RelayIx> {
         self.relays.iter().position(|relay| relay.reference == *reference).map(RelayIx)
     }
 
@@ -181,15 +176,15 @@ impl World {
         let acceptor_up = self.now().after(one_way * 3);
         let lanes = [Lane::opened(acceptor_up), Lane::opened(dialler_up)];
         self.links.push(Link { ends, paths, broken_since: None, lanes });
-        self.queue.push(acceptor_up, Event::LinkUp(ix, 1));
-        if self.chance.happens(self.options.ghosts) {
-            // Only the acceptor ever hears of it: the dialler's attempt goes on.
+        self.schedule(acceptor_up, Event::LinkUp(ix, 1));
+        if self.rng.happens(self.options.ghosts) {
+            // Simulate a half-open connection while the dialler keeps trying.
             self.attempt_later(run, dial, 0, DIAL_TIMEOUT);
             return;
         }
-        self.queue.push(dialler_up, Event::LinkUp(ix, 0));
+        self.schedule(dialler_up, Event::LinkUp(ix, 0));
         if paths.relay.is_some() && !paths.direct && self.may_punch(ix) {
-            self.queue.push(acceptor_up.after(one_way), Event::Punch(ix));
+            self.schedule(acceptor_up.after(one_way), Event::Punch(ix));
         }
     }
 
@@ -203,7 +198,7 @@ impl World {
         self.links[ix.0].ends.iter().all(|end| self.has_udp(end.run, end.door))
     }
 
-    /// A relayed link looks for a direct path; also after an address changed.
+    /// Attempts hole punching on a relayed link.
     pub(crate) fn punch(&mut self, ix: LinkIx) {
         let [a, b] = [0, 1].map(|side| self.links[ix.0].ends[side].run);
         let stands = self.links[ix.0].ends.iter().all(|end| end.open);
@@ -220,13 +215,13 @@ impl World {
         self.inspect(ix);
     }
 
-    /// Whether the networks that two runs live in allow a direct path between them.
+    /// Returns whether two runs' networks allow a direct path.
     pub(crate) fn could_punch(&self, a: RunIx, b: RunIx) -> bool {
         let [a, b] = [a, b].map(|run| self.network.kind(self.runs[run.0].socket.host));
         Network::can_punch(a, b)
     }
 
-    /// Least time over what carries a link.
+    /// Returns the minimum one-way latency over a link's paths.
     pub(crate) fn one_way(&self, a: RunIx, b: RunIx, paths: Paths) -> Duration {
         let [a, b] = [a, b].map(|run| self.runs[run.0].socket.host);
         match paths.relay.filter(|_| !paths.direct) {
@@ -238,7 +233,7 @@ impl World {
         }
     }
 
-    /// Whether frames of this side arrive.
+    /// Returns whether frames from this side can be delivered.
     pub(crate) fn carries(&self, ix: LinkIx, side: usize) -> bool {
         let link = &self.links[ix.0];
         let (from, to) = (link.ends[side].run, link.ends[1 - side].run);
@@ -249,7 +244,7 @@ impl World {
         link.paths.relay.is_some_and(|relay| self.through(from, relay) && self.through(to, relay))
     }
 
-    /// A run that is configured for the relay waits for its attachment; another dials it when needed.
+    /// Returns whether a run can use a relay. Its configured relays must be attached first.
     fn through(&self, run: RunIx, relay: RelayIx) -> bool {
         match self.runs[run.0].attached.get(&relay) {
             Some(since) => *since <= self.now() && self.reaches_relay(run, relay),
@@ -257,7 +252,7 @@ impl World {
         }
     }
 
-    /// Notes since when a link has been without a path.
+    /// Tracks how long a link has had no path.
     pub(crate) fn inspect(&mut self, ix: LinkIx) {
         let alive = self.links[ix.0].ends.iter().all(|end| self.runs[end.run.0].alive());
         let whole = alive && self.carries(ix, 0) && self.carries(ix, 1);
@@ -273,14 +268,13 @@ impl World {
         }
     }
 
-    /// Looks at every link of a run.
     pub(crate) fn inspect_run(&mut self, run: RunIx) {
         for ix in self.runs[run.0].links.values().copied().collect::<Vec<_>>() {
             self.inspect(ix);
         }
     }
 
-    /// Looks at every link: something that carries several has changed.
+    /// Rechecks all links after a network-wide change.
     pub(crate) fn inspect_all(&mut self) {
         for ix in self.live_links.clone() {
             self.inspect(ix);

@@ -1,8 +1,7 @@
-//! One agent home on one host: what survives a crash.
+//! A simulated store that survives crashes.
 //!
-//! A batch is atomic, and durable once it was performed. Because the core's outputs are ordered, the
-//! only interesting crashes lie between two of them, and the world can cut there. Not here: the
-//! real store; `homing-node` keeps the same rows in SQLite.
+//! Batches are atomic and immediately durable, so it is enough to simulate crashes between outputs.
+//! `homing-node` keeps the same rows in SQLite.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -18,13 +17,13 @@ use crate::mailbox::Mailbox;
 /// The durable rows of one agent home.
 #[derive(Clone, Debug, Default)]
 pub struct Disk {
-    /// The own newest record.
+    /// The agent's latest record.
     pub own: Option<Record>,
-    /// Newest known records of others.
+    /// The latest known record of each peer.
     pub records: BTreeMap<NodeId, Record>,
     /// Newest statements by (from, to).
     pub statements: BTreeMap<(NodeId, NodeId), SignedStatement>,
-    /// Pairs of records with one sequence.
+    /// Conflicting records with the same sequence.
     pub evidence: Vec<(Record, Record)>,
     aliases: BTreeMap<Name, NodeId>,
     pins: BTreeMap<Name, NodeId>,
@@ -34,54 +33,54 @@ pub struct Disk {
     gossip: BTreeMap<NodeId, (Record, bool)>,
     /// Messages between agents.
     pub mailbox: Mailbox,
-    /// References, own and others'.
+    /// Published and kept references.
     pub references: StoredReferences,
     heads: BTreeMap<String, Held>,
     /// Evidence of forked audit logs.
     pub forks: Vec<Fork>,
 }
 
-/// A write that takes something back that was already durable.
+/// A write that replaces stored data with an older version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Regression {
-    /// An own record that is not newer than the one before.
+    /// The agent's own record did not advance.
     #[error("own record {got:?} written over {have:?}")]
     OwnRecord {
-        /// Stored.
+        /// The stored sequence.
         have: Seq,
-        /// Written.
+        /// The sequence being written.
         got: Seq,
     },
-    /// A record of another that is older than the stored one.
+    /// A peer's record is older than the stored one.
     #[error("record {got:?} of {peer:?} written over {have:?}")]
     Record {
-        /// Whose.
+        /// The record's owner.
         peer: NodeId,
-        /// Stored.
+        /// The stored sequence.
         have: Seq,
-        /// Written.
+        /// The sequence being written.
         got: Seq,
     },
     /// A statement that is older than the stored one.
     #[error("statement {got:?} of {from:?} about {to:?} written over {have:?}")]
     Statement {
-        /// Who said it.
+        /// The statement's issuer.
         from: NodeId,
-        /// About whom.
+        /// The statement's subject.
         to: NodeId,
-        /// Stored.
+        /// The stored sequence.
         have: Seq,
-        /// Written.
+        /// The sequence being written.
         got: Seq,
     },
 }
 
 impl Disk {
-    /// Performs a batch.
+    /// Applies a batch.
     ///
     /// # Errors
-    /// [`Regression`] when the batch replaces something by an older thing; it is written all the same,
-    /// as a real disk would.
+    /// Returns [`Regression`] if it overwrites newer data. The batch is still applied, as on a real
+    /// disk.
     pub fn write(&mut self, batch: Batch) -> Result<(), Regression> {
         let mut outcome = Ok(());
         for write in batch {
@@ -133,8 +132,8 @@ impl Disk {
         Ok(())
     }
 
-    /// The own record only rises; a run that stands back keeps the newer run's record, which may have
-    /// the same sequence.
+    /// Stores the agent's record. A superseded run stores its successor's, which may have the same
+    /// sequence.
     fn write_own(&mut self, record: Record) -> Result<(), Regression> {
         let got = record.sequence;
         let Some(old) = self.own.replace(record.clone()) else { return Ok(()) };
@@ -163,7 +162,7 @@ impl Disk {
         }
     }
 
-    /// What a new run reads back.
+    /// Returns the state that a new run loads at startup.
     #[must_use]
     pub fn stored(&self) -> Stored {
         Stored {
@@ -183,7 +182,7 @@ impl Disk {
         }
     }
 
-    /// Whether the newest statements here say that `me` and `peer` trust each other.
+    /// Returns whether the stored statements show mutual trust between `me` and `peer`.
     #[must_use]
     pub fn mutual(&self, me: NodeId, peer: NodeId, now: Now) -> bool {
         let consents = |from, to| {

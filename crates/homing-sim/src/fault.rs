@@ -1,7 +1,5 @@
-//! What goes wrong: crashes, moves, cuts, dead relays, wrong clocks; and what puts it right.
-//!
-//! Everything here is what an operator, a cloud or a cable could do. Messages that lie are in
-//! [`crate::hostile`].
+//! Injects and repairs infrastructure faults: crashes, moves, partitions, relay outages and clock
+//! errors. Attacks are in [`crate::hostile`].
 
 use std::time::Duration;
 
@@ -10,10 +8,10 @@ use homing_core::io::Command;
 use crate::link::{Frame, LinkIx, RelayIx};
 use crate::nat::NatKind;
 use crate::network::HostIx;
-use crate::run::{About, AgentIx, Mind, RunIx};
+use crate::run::{AgentIx, CommandKind, Process, RunIx};
 use crate::world::{Event, World};
 
-/// Something to do later.
+/// A deferred action.
 pub struct Plan(pub(crate) Box<dyn FnOnce(&mut World) + Send>);
 
 impl std::fmt::Debug for Plan {
@@ -22,7 +20,7 @@ impl std::fmt::Debug for Plan {
     }
 }
 
-/// What comes along when an agent moves to another host.
+/// The state that an agent keeps when it moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Carry {
     /// The whole home.
@@ -32,17 +30,17 @@ pub enum Carry {
 }
 
 impl World {
-    /// kill −9: the newest run of an agent is gone; nobody is told.
+    /// Kills an agent's latest run without notifying its peers.
     pub fn kill(&mut self, agent: AgentIx) {
         self.kill_run(self.run_of(agent));
     }
 
-    /// kill −9 of one run.
+    /// Kills one run.
     pub fn kill_run(&mut self, run: RunIx) {
         if !self.runs[run.0].alive() {
             return;
         }
-        self.bury(run);
+        self.release_run(run);
         let silent = crate::link::IDLE_TIMEOUT;
         for ix in 0..self.streams.len() {
             for side in [0, 1] {
@@ -60,19 +58,18 @@ impl World {
         }
     }
 
-    /// Whether any run of an agent goes on.
+    /// Returns whether the agent is running on any host.
     #[must_use]
     pub fn any_run(&self, agent: AgentIx) -> bool {
         self.runs.iter().any(|run| run.agent == agent && run.alive())
     }
 
-    /// Starts an agent for the first time or again, after `delay`, unless it runs by then.
+    /// Starts an agent after `delay`, unless it is already running.
     pub fn start_later(&mut self, agent: AgentIx, delay: Duration) {
         self.plan(delay, move |world| world.start_if_down(agent));
     }
 
-    /// Starts an agent on its host unless its newest run goes on; an older one, elsewhere, has given
-    /// way and does not count.
+    /// Starts an agent unless its latest run is alive. Superseded runs are ignored.
     pub fn start_if_down(&mut self, agent: AgentIx) {
         let newest = self.identities[agent.0].run;
         if !newest.is_some_and(|run| self.runs[run.0].alive()) {
@@ -80,7 +77,7 @@ impl World {
         }
     }
 
-    /// The newest run of an agent dies before its nth output from now and starts again.
+    /// Crashes and restarts an agent after the given number of outputs.
     pub fn crash_soon(&mut self, agent: AgentIx, outputs: u64, pause: Duration) {
         let run = self.run_of(agent);
         self.runs[run.0].crash_at = Some(self.runs[run.0].outputs + outputs);
@@ -90,7 +87,7 @@ impl World {
         });
     }
 
-    /// Moves an agent and loses its store, unless a peer of it has lost its own.
+    /// Moves an agent without its store, unless one of its peers was already wiped.
     pub fn wipe_and_move(&mut self, agent: AgentIx, kind: NatKind) {
         let peers = self.pairs.iter().filter_map(|pair| match pair {
             pair if pair.a == agent => Some(pair.b),
@@ -102,12 +99,12 @@ impl World {
             return;
         }
         self.wiped.insert(agent);
-        // What it has taken back and told nobody is lost with the store.
+        // Undelivered revocations are lost with the store.
         self.pairs.retain(|pair| !(pair.ended && (pair.a == agent || pair.b == agent)));
         self.move_to_new_ip(agent, kind, Carry::IdentityOnly);
     }
 
-    /// A relay dies; it comes back after `back`, or when the world heals.
+    /// Kills a relay until `back` has passed or the faults end.
     pub fn kill_relay(&mut self, relay: RelayIx, back: Option<Duration>) {
         let agent = self.relays[relay.0].agent;
         self.kill(agent);
@@ -116,12 +113,12 @@ impl World {
         }
     }
 
-    /// Some hosts cannot send to the rest, or neither to the other, for some time.
+    /// Temporarily partitions the hosts, in one or both directions.
     pub fn partition(&mut self, one_way: bool, seed: u64, length: Duration) {
-        let mut chance = crate::chance::Chance::new(seed);
-        let share = 100 + u32::try_from(chance.below(400)).expect("small");
+        let mut rng = crate::random::Random::new(seed);
+        let share = 100 + u32::try_from(rng.below(400)).expect("small");
         for host in self.network.hosts() {
-            self.network.host_mut(host).island = u8::from(chance.happens(share));
+            self.network.host_mut(host).island = u8::from(rng.happens(share));
         }
         self.block(0, 1);
         if !one_way {
@@ -133,15 +130,15 @@ impl World {
         });
     }
 
-    /// Asks the newest run of an agent to stop; it says goodbye.
+    /// Shuts down an agent's latest run gracefully.
     pub fn stop(&mut self, agent: AgentIx) {
         let run = self.run_of(agent);
         if self.runs_agent(run) {
-            self.command_about(run, Command::Stop, About::Stop);
+            self.command_about(run, Command::Stop, CommandKind::Stop);
         }
     }
 
-    /// The core has said goodbye: the transport closes and the process ends.
+    /// Closes the transport and ends the run after a graceful shutdown.
     pub(crate) fn stopped(&mut self, run: RunIx) {
         if !self.runs[run.0].alive() {
             return;
@@ -154,11 +151,11 @@ impl World {
             self.links[ix.0].ends[side].open = false;
             self.inspect(ix);
         }
-        self.bury(run);
+        self.release_run(run);
     }
 
-    fn bury(&mut self, run: RunIx) {
-        self.runs[run.0].mind = Mind::Over;
+    fn release_run(&mut self, run: RunIx) {
+        self.runs[run.0].process = Process::Exited;
         self.runs[run.0].dials.clear();
         self.runs[run.0].waiting.clear();
         let socket = self.runs[run.0].socket;
@@ -169,7 +166,7 @@ impl World {
         }
     }
 
-    /// The agent's newest run dies now and starts again on the same host after `pause`.
+    /// Kills an agent and restarts it on the same host after `pause`.
     pub fn restart(&mut self, agent: AgentIx, pause: Duration) {
         self.kill(agent);
         self.start_later(agent, pause);
@@ -182,7 +179,7 @@ impl World {
         self.start_on(agent, host, false)
     }
 
-    /// Starts a second run of an agent on a new host while the first goes on.
+    /// Starts a second instance on a new host without stopping the first.
     pub fn start_twin(&mut self, agent: AgentIx, kind: NatKind, takeover: bool) -> RunIx {
         let host = self.new_home(agent, kind, Carry::Home);
         self.start_on(agent, host, takeover)
@@ -200,7 +197,7 @@ impl World {
         host
     }
 
-    /// A live host gets another address, as a laptop does that changes networks.
+    /// Moves a running host to a different network.
     pub fn change_address(&mut self, host: HostIx, kind: NatKind) {
         let site = self.network.add_site(kind);
         self.network.replug(host, site);
@@ -209,7 +206,7 @@ impl World {
             for ix in self.runs[run.0].links.values().copied().collect::<Vec<_>>() {
                 self.links[ix.0].paths.direct = false;
                 self.inspect(ix);
-                let found = Duration::from_millis(300 + self.chance.below(300));
+                let found = Duration::from_millis(300 + self.rng.below(300));
                 self.later(found, Event::Punch(ix));
             }
             self.attach(run, Duration::from_millis(250));
@@ -229,19 +226,19 @@ impl World {
         (0..self.runs.len()).map(RunIx).filter(here)
     }
 
-    /// Pulls a cable, or plugs it back.
+    /// Disconnects or reconnects a host.
     pub fn unplug(&mut self, host: HostIx, out: bool) {
         self.network.host_mut(host).unplugged = out;
         self.paths_changed(self.runs_on(host).collect());
     }
 
-    /// Packets from one island to another vanish from now on.
+    /// Drops all packets from one partition group to another.
     pub fn block(&mut self, from: u8, to: u8) {
         self.network.blocked.insert((from, to));
         self.inspect_all();
     }
 
-    /// Every packet passes again, every cable is plugged in, every clock is right.
+    /// Removes all network and clock faults.
     pub fn heal(&mut self) {
         self.network.blocked.clear();
         for host in self.network.hosts() {
@@ -262,7 +259,7 @@ impl World {
         self.inspect_all();
     }
 
-    /// Sets the wall clock of a host wrong by so much, or right.
+    /// Sets a host's wall-clock error.
     pub fn set_clock(&mut self, host: HostIx, skew_ms: i64) {
         let set_at = self.now();
         let clock = &mut self.network.host_mut(host).clock;
@@ -270,19 +267,19 @@ impl World {
         clock.set_at = set_at;
     }
 
-    /// The relay is gone: what went through it is stuck, its clients find out within seconds.
+    /// Stalls the links through a failed relay and notifies its clients after a delay.
     pub(crate) fn relay_lost(&mut self, relay: RelayIx) {
         self.links_through(relay);
         for run in self.clients_of(relay) {
-            let notices = Duration::from_millis(800 + self.chance.below(1_500));
+            let notices = Duration::from_millis(800 + self.rng.below(1_500));
             self.later(notices, Event::Facts(run));
         }
     }
 
-    /// The relay is back: its clients connect again one by one.
+    /// Reconnects clients to a restarted relay at staggered times.
     pub(crate) fn relay_returns(&mut self, relay: RelayIx) {
         for run in self.clients_of(relay) {
-            let back = Duration::from_millis(100 + self.chance.below(900));
+            let back = Duration::from_millis(100 + self.rng.below(900));
             let at = self.now().after(back);
             let since = self.runs[run.0].attached.entry(relay).or_insert(at);
             *since = (*since).max(at);

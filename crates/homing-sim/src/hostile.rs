@@ -1,8 +1,7 @@
-//! An adversary that speaks the protocol: replays, forgeries, wrong times, foreign keys, floods.
+//! A simulated attacker that replays, forges and floods messages.
 //!
-//! It knows every signed thing that ever crossed a wire ([`Archive`]) and every published instance, and
-//! holds one honest-looking identity of its own. It never asks for trust, so whatever it gets beyond
-//! a stranger's due is a finding. Not here: breaking cryptography.
+//! It has a valid identity and knows every published instance and signed object ([`Archive`]). It
+//! never requests trust, so any access it gains is a bug.
 
 use std::time::Duration;
 
@@ -15,17 +14,17 @@ use homing_core::message::{
     Ask, AskKey, Candidates, EndpointProof, Hello, MESH_VERSION, Network as Measured, TrustSync,
 };
 
-use crate::chance::Chance;
 use crate::link::Frame;
-use crate::run::{Attempt, Mind, RunIx};
+use crate::random::Random;
+use crate::run::{Attempt, Process, RunIx};
 use crate::world::{Event, World};
 
-/// Signed things kept for replay, at most.
+/// Maximum number of signed objects kept for replay.
 const ARCHIVE_MAX: usize = 4_096;
 /// Pause between attacks.
 const PAUSE: Duration = Duration::from_millis(400);
 
-/// Signed things that crossed a wire.
+/// Signed objects captured for replay attacks.
 #[derive(Debug, Default)]
 pub struct Archive {
     records: Vec<Vec<u8>>,
@@ -57,38 +56,38 @@ pub struct Hostile {
 }
 
 impl Hostile {
-    /// An adversary at an endpoint.
+    /// Creates an attacker with the given keys.
     #[must_use]
     pub fn new(key: IdentityKey, instance: InstanceId) -> Self {
         Self { key, instance, sequence: Seq(0) }
     }
 
-    /// A correctly signed record of its own, issued at `wall`.
+    /// Returns a valid record for the attacker, issued at `wall`.
     fn record(&mut self, wall: Wall) -> Vec<u8> {
         self.sequence = self.sequence.next(wall);
         let record = AgentRecord::new(self.key.public(), self.instance, self.sequence, wall);
         record.sign(&self.key).expect("within limits").bytes().to_vec()
     }
 
-    /// One of many ways to open a link wrongly, or rightly.
-    fn hello(&mut self, now: Now, archive: &Archive, chance: &mut Chance) -> Vec<u8> {
+    /// Returns a random opening message, which may be invalid.
+    fn hello(&mut self, now: Now, archive: &Archive, rng: &mut Random) -> Vec<u8> {
         let hour = 3_600_000;
         let mut proof = None;
-        let record = match chance.below(8) {
+        let record = match rng.below(8) {
             0 => self.record(Wall(now.wall.0 - 48 * hour)),
             1 => self.record(Wall(now.wall.0 + hour)),
-            2 => damaged(self.record(now.wall), chance),
-            3 => replayed(&archive.records, chance),
+            2 => damaged(self.record(now.wall), rng),
+            3 => replayed(&archive.records, rng),
             4 => {
                 let endpoint = self.instance;
-                let content = EndpointProof { instance: InstanceId(chance.bytes()), endpoint };
+                let content = EndpointProof { instance: InstanceId(rng.bytes()), endpoint };
                 let payload = cbor::encode(&content);
                 proof = Some(sign1::sign(&self.key, Domain::EndpointProof, &payload));
-                replayed(&archive.records, chance)
+                replayed(&archive.records, rng)
             }
             _ => self.record(now.wall),
         };
-        let public = Some(chance.happens(500));
+        let public = Some(rng.happens(500));
         let hello = Hello {
             version: MESH_VERSION,
             record,
@@ -101,31 +100,31 @@ impl Hostile {
         Message::Hello(hello).encode()
     }
 
-    /// Something that an honest peer would not send.
-    fn attack(&mut self, now: Now, archive: &Archive, chance: &mut Chance) -> Vec<u8> {
-        let some = |list: &[Vec<u8>], chance: &mut Chance| Some(replayed(list, chance));
-        match chance.below(9) {
-            0 => (0..64).map(|_| chance.below(256) as u8).collect(),
+    /// Returns a random malicious message.
+    fn attack(&mut self, now: Now, archive: &Archive, rng: &mut Random) -> Vec<u8> {
+        let some = |list: &[Vec<u8>], rng: &mut Random| Some(replayed(list, rng));
+        match rng.below(9) {
+            0 => (0..64).map(|_| rng.below(256) as u8).collect(),
             1 => vec![0; MESSAGE_BYTES_MAX + 1],
             2 => {
-                let old = (0..8).map(|_| replayed(&archive.records, chance).into());
+                let old = (0..8).map(|_| replayed(&archive.records, rng).into());
                 Message::Records(old.collect()).encode()
             }
             3 => {
-                let forged = damaged(replayed(&archive.records, chance), chance);
+                let forged = damaged(replayed(&archive.records, rng), rng);
                 Message::Records(vec![forged.into(), self.record(now.wall).into()]).encode()
             }
             4 => {
-                let mine = some(&archive.statements, chance);
-                let yours = some(&archive.statements, chance);
+                let mine = some(&archive.statements, rng);
+                let yours = some(&archive.statements, rng);
                 Message::Trust(TrustSync { mine, yours }).encode()
             }
             5 => {
-                let mine = some(&archive.statements, chance).map(|s| damaged(s, chance));
+                let mine = some(&archive.statements, rng).map(|s| damaged(s, rng));
                 Message::Trust(TrustSync { mine, yours: None }).encode()
             }
             6 => Message::Candidates(Candidates {
-                endpoint: InstanceId(chance.bytes()),
+                endpoint: InstanceId(rng.bytes()),
                 proof: None,
                 direct: Vec::new(),
                 relays: Vec::new(),
@@ -135,20 +134,20 @@ impl Hostile {
             .encode(),
             7 => {
                 let key = AskKey::Name("agent-1".parse().expect("a label"));
-                Message::Ask(Ask { id: chance.below(10) as u32, key, errand: Some(true) }).encode()
+                Message::Ask(Ask { id: rng.below(10) as u32, key, errand: Some(true) }).encode()
             }
-            _ => Message::Echo(chance.number()).encode(),
+            _ => Message::Echo(rng.number()).encode(),
         }
     }
 }
 
-fn replayed(list: &[Vec<u8>], chance: &mut Chance) -> Vec<u8> {
-    if list.is_empty() { vec![0xa0] } else { list[chance.index(list.len())].clone() }
+fn replayed(list: &[Vec<u8>], rng: &mut Random) -> Vec<u8> {
+    if list.is_empty() { vec![0xa0] } else { list[rng.index(list.len())].clone() }
 }
 
-fn damaged(mut bytes: Vec<u8>, chance: &mut Chance) -> Vec<u8> {
-    let at = chance.index(bytes.len());
-    bytes[at] ^= 1 << chance.below(8);
+fn damaged(mut bytes: Vec<u8>, rng: &mut Random) -> Vec<u8> {
+    let at = rng.index(bytes.len());
+    bytes[at] ^= 1 << rng.below(8);
     bytes
 }
 
@@ -159,16 +158,16 @@ impl World {
         let agent = self.add_agent(host, relays);
         self.identities[agent.0].hostile = true;
         let run = self.start(agent);
-        self.plan(PAUSE, move |world| world.strike(run));
+        self.plan(PAUSE, move |world| world.dial_victim(run));
         agent
     }
 
-    /// The adversary dials somebody's published instance, again and again.
-    fn strike(&mut self, run: RunIx) {
+    /// Dials a random agent and schedules the next attempt.
+    fn dial_victim(&mut self, run: RunIx) {
         if !self.runs[run.0].alive() {
             return;
         }
-        let victim = self.chance.index(self.identities.len());
+        let victim = self.rng.index(self.identities.len());
         let target = self.identities[victim].run.filter(|to| *to != run).and_then(|to| {
             let record = self.runs[to.0].core()?.own_record()?;
             Some(DialTarget::Endpoint {
@@ -184,38 +183,38 @@ impl World {
             self.runs[run.0].dials.insert(dial, Attempt { target, since });
             self.later(Duration::ZERO, Event::Attempt(run, dial, 0));
         }
-        self.plan(PAUSE, move |world| world.strike(run));
+        self.plan(PAUSE, move |world| world.dial_victim(run));
     }
 
     pub(crate) fn feed_hostile(&mut self, run: RunIx, input: Input) {
         match input {
             Input::LinkUp(up) => {
                 let now = self.now_of(run);
-                let Mind::Hostile(mind) = &mut self.runs[run.0].mind else { return };
-                let hello = mind.hello(now, &self.archive, &mut self.chance);
-                self.throw(run, up.link, hello);
-                for i in 1..=self.chance.below(8) {
+                let Process::Hostile(process) = &mut self.runs[run.0].process else { return };
+                let hello = process.hello(now, &self.archive, &mut self.rng);
+                self.send_raw(run, up.link, hello);
+                for i in 1..=self.rng.below(8) {
                     let delay = Duration::from_millis(i * 120);
-                    self.plan(delay, move |world| world.throw_attack(run, up.link));
+                    self.plan(delay, move |world| world.send_attack(run, up.link));
                 }
             }
             Input::Message { link, message } => {
                 if let Message::Ping(token) = *message {
-                    self.throw(run, link, Message::Pong(token).encode());
+                    self.send_raw(run, link, Message::Pong(token).encode());
                 }
             }
             _ => {}
         }
     }
 
-    fn throw_attack(&mut self, run: RunIx, link: LinkId) {
+    fn send_attack(&mut self, run: RunIx, link: LinkId) {
         let now = self.now_of(run);
-        let Mind::Hostile(mind) = &mut self.runs[run.0].mind else { return };
-        let bytes = mind.attack(now, &self.archive, &mut self.chance);
-        self.throw(run, link, bytes);
+        let Process::Hostile(process) = &mut self.runs[run.0].process else { return };
+        let bytes = process.attack(now, &self.archive, &mut self.rng);
+        self.send_raw(run, link, bytes);
     }
 
-    fn throw(&mut self, run: RunIx, link: LinkId, bytes: Vec<u8>) {
+    fn send_raw(&mut self, run: RunIx, link: LinkId, bytes: Vec<u8>) {
         if let Some(ix) = self.runs[run.0].links.get(&link).copied() {
             self.push_frame(run, ix, Frame::Message(bytes));
         }

@@ -1,26 +1,23 @@
-//! What could happen: seeded worlds of hosts, translators, links, disks and clocks that run the real
-//! core, and the checkers that watch it.
+//! Deterministic simulations that run the real core over simulated networks, disks and clocks.
 //!
 //! ```text
 //! seed ─► swarm / scenario ─► World { network, links, runs (homing_core::Agent), disks } ─► Outcome
 //!                                     │ every input and output
 //!                                     └─► trace hash, checkers
 //! ```
-//! One seed is one history: two runs give equal trace hashes. Reading order: [`world`], [`shell`],
-//! [`dial`], [`link`], [`network`], [`nat`], [`disk`], [`fault`], [`hostile`], [`check`],
-//! [`converge`], [`swarm`]. Not here: hole punching packets (iroh's business; its outcome and its cost
-//! are modelled), real disks, real time.
+//! Start with [`world`] and [`swarm`] for complete agents. [`dht`], [`gossip`] and [`references`]
+//! simulate individual protocols at a larger scale, and [`lab`] backs `homing lab`. The same seed
+//! always gives the same result.
 
-pub mod alarm;
 pub mod audit;
 pub mod build;
-pub mod chance;
 pub mod check;
 pub mod clock;
 pub mod converge;
 pub mod dht;
 pub mod dial;
 pub mod disk;
+pub mod error_log;
 pub mod fault;
 pub mod gossip;
 pub mod hostile;
@@ -29,23 +26,26 @@ pub mod link;
 pub mod mailbox;
 pub mod nat;
 pub mod network;
-mod price;
-pub mod queue;
+pub mod random;
 pub mod references;
+mod resource_usage;
 pub mod run;
 pub mod scenario;
+pub mod scenario_file;
 pub mod shell;
+mod span;
 mod strategies;
 pub mod stream;
 pub mod swarm;
 pub mod sweep;
 pub mod trace;
+mod wheel;
 pub mod world;
 
-pub use chance::Chance;
 pub use clock::WorldTime;
 pub use fault::Carry;
 pub use nat::NatKind;
+pub use random::Random;
 pub use run::{AgentIx, RunIx};
 pub use scenario::Scenario;
 pub use swarm::{Outcome, run};

@@ -1,11 +1,7 @@
-//! Links: reliable, ordered streams of messages between two runs, as QUIC gives them.
+//! Simulates QUIC connections as reliable, ordered message streams.
 //!
-//! ```text
-//! end 0 ══ lane 0→1: frames in order, each later than the one before ══► end 1
-//!       ◄══ lane 1→0 ══
-//! ```
-//! Loss (Gilbert–Elliott) becomes retransmission delay. While no path carries a lane its frames wait;
-//! nobody is told until the transport's idle timeout. Not here: which path there is ([`crate::dial`]).
+//! Packet loss (Gilbert–Elliott) appears as retransmission delay. Without a path, frames queue
+//! silently until the idle timeout.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -13,48 +9,48 @@ use std::time::Duration;
 use homing_base::InstanceId;
 use homing_core::io::{DialId, Door, LinkId};
 
-use crate::chance::Chance;
 use crate::clock::WorldTime;
+use crate::random::Random;
 use crate::run::RunIx;
 
-/// A connection dies this long after its path did; iroh's default.
+/// How long a connection survives without a path, matching iroh's default.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// One of all links of a world.
+/// The index of a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LinkIx(pub usize);
 
 /// One end of a link.
 #[derive(Clone, Copy, Debug)]
 pub struct End {
-    /// Whose.
+    /// The run at this end.
     pub run: RunIx,
-    /// How that run calls the link.
+    /// The link's ID within that run.
     pub id: LinkId,
-    /// Over which of its doors.
+    /// The local endpoint in use.
     pub door: Door,
     /// The endpoint key of that door.
     pub endpoint: InstanceId,
     /// The attempt that led to it.
     pub dial: Option<DialId>,
-    /// The run has been told that the link stands, and not yet that it is gone.
+    /// Whether the run considers the link open.
     pub open: bool,
 }
 
-/// What carries a link.
+/// The paths available to a link.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Paths {
-    /// The relay that both ends use, by the run that serves it.
+    /// The relay that both ends use.
     pub relay: Option<RelayIx>,
     /// UDP packets pass between the two ends.
     pub direct: bool,
 }
 
-/// One of all relays of a world.
+/// The index of a relay.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RelayIx(pub usize);
 
-/// What travels.
+/// A unit of data on a link.
 #[derive(Clone, Debug)]
 pub enum Frame {
     /// An encoded message.
@@ -63,45 +59,45 @@ pub enum Frame {
     Close(String),
 }
 
-/// One direction.
+/// One direction of a link.
 #[derive(Debug, Default)]
 pub struct Lane {
-    /// Frames and when they arrive at the earliest.
+    /// Queued frames with their earliest arrival times.
     pub frames: VecDeque<(WorldTime, Frame)>,
     last_due: WorldTime,
     losing: bool,
 }
 
-/// A connection.
+/// A connection between two runs.
 #[derive(Debug)]
 pub struct Link {
-    /// The dialler first.
+    /// The dialling end, then the accepting end.
     pub ends: [End; 2],
-    /// What carries it now.
+    /// The paths available to a link.
     pub paths: Paths,
-    /// Since when nothing does.
+    /// When the link lost its last path.
     pub broken_since: Option<WorldTime>,
-    /// Frames on their way, by the sending end.
+    /// Frames in flight, indexed by sender.
     pub lanes: [Lane; 2],
 }
 
-/// How a world's links lose packets, in thousandths.
+/// A two-state packet loss model, with probabilities in thousandths.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Loss {
-    /// Good to bad, per message.
+    /// Probability per message of entering the bad state.
     pub worsens: u32,
-    /// Bad to good, per message.
+    /// Probability per message of leaving the bad state.
     pub recovers: u32,
-    /// Lost while good.
+    /// Loss rate in the good state.
     pub good: u32,
-    /// Lost while bad.
+    /// Loss rate in the bad state.
     pub bad: u32,
 }
 
 impl Loss {
-    /// A quiet network.
+    /// No packet loss.
     pub const NONE: Loss = Loss { worsens: 0, recovers: 1_000, good: 0, bad: 0 };
-    /// Wireless on a bad day: 1 % in good times, 40 % in bad ones, which last some twenty packets.
+    /// A poor wireless link: 1 % loss, with bursts of 40 % lasting about twenty packets.
     pub const WIRELESS: Loss = Loss { worsens: 10, recovers: 50, good: 10, bad: 400 };
 }
 
@@ -118,28 +114,28 @@ impl Lane {
         now: WorldTime,
         one_way: Duration,
         loss: Loss,
-        chance: &mut Chance,
+        rng: &mut Random,
         frame: Frame,
     ) -> WorldTime {
-        let jitter = Duration::from_micros(chance.below(one_way.as_micros() as u64 / 8 + 50));
-        let delay = one_way + jitter + self.retransmissions(one_way, loss, chance);
+        let jitter = Duration::from_micros(rng.below(one_way.as_micros() as u64 / 8 + 50));
+        let delay = one_way + jitter + self.retransmissions(one_way, loss, rng);
         let due = now.after(delay).max(WorldTime(self.last_due.0 + 1));
         self.last_due = due;
         self.frames.push_back((due, frame));
         due
     }
 
-    /// Delay by lost packets: probe timeouts (RFC 9002 §6.2) that double.
-    fn retransmissions(&mut self, one_way: Duration, loss: Loss, chance: &mut Chance) -> Duration {
+    /// Samples the retransmission delay, with doubling probe timeouts (RFC 9002 §6.2).
+    fn retransmissions(&mut self, one_way: Duration, loss: Loss, rng: &mut Random) -> Duration {
         if loss.good == 0 && loss.bad == 0 {
             return Duration::ZERO;
         }
         let flips = if self.losing { loss.recovers } else { loss.worsens };
-        self.losing ^= chance.happens(flips);
+        self.losing ^= rng.happens(flips);
         let lost = if self.losing { loss.bad } else { loss.good };
         let mut timeout = one_way * 3 + Duration::from_millis(25);
         let mut delay = Duration::ZERO;
-        while chance.happens(lost) && delay < Duration::from_secs(2) {
+        while rng.happens(lost) && delay < Duration::from_secs(2) {
             delay += timeout;
             timeout *= 2;
         }
@@ -148,13 +144,13 @@ impl Lane {
 }
 
 impl Link {
-    /// Which end is `run`'s `id`.
+    /// Returns the index of the end that `run` knows as `id`.
     #[must_use]
     pub fn side_of(&self, run: RunIx, id: LinkId) -> Option<usize> {
         self.ends.iter().position(|end| end.run == run && end.id == id)
     }
 
-    /// Whether either end still knows the link.
+    /// Returns whether either end is still open.
     #[must_use]
     pub fn alive(&self) -> bool {
         self.ends.iter().any(|end| end.open)
@@ -167,13 +163,13 @@ mod tests {
 
     #[test]
     fn frames_keep_their_order_whatever_is_lost() {
-        let mut chance = Chance::new(1);
+        let mut rng = Random::new(1);
         let mut lane = Lane::opened(WorldTime(0));
         let ms = Duration::from_millis(30);
         let due: Vec<_> = (0..500)
             .map(|i| {
                 let now = WorldTime(i * 1_000);
-                lane.push(now, ms, Loss::WIRELESS, &mut chance, Frame::Message(vec![]))
+                lane.push(now, ms, Loss::WIRELESS, &mut rng, Frame::Message(vec![]))
             })
             .collect();
         assert!(due.windows(2).all(|pair| pair[0] < pair[1]));

@@ -1,18 +1,18 @@
-//! The durable rows of messages between agents, and what must never happen to them.
+//! Simulated storage for messages between agents.
 
 use std::collections::BTreeMap;
 
 use homing_base::{MessageId, NodeId, Topic};
 use homing_core::io::{Incoming, MessageWrite, Outgoing, Seen, StoredMessages};
 
-/// Outbox, inbox, answers, subscriptions; and everything that was ever taken in.
+/// The outbox, inbox, replies and subscriptions, with a history of arrivals.
 #[derive(Clone, Debug, Default)]
 pub struct Mailbox {
     outgoing: BTreeMap<u64, Outgoing>,
     incoming: BTreeMap<u64, Incoming>,
     seen: BTreeMap<(NodeId, MessageId), Seen>,
     subscribers: BTreeMap<(NodeId, Topic), ()>,
-    /// Messages in the order in which they became durable, copies included.
+    /// Received messages in the order they were stored, including duplicates.
     pub arrived: Vec<(NodeId, MessageId)>,
 }
 
@@ -50,7 +50,7 @@ impl Mailbox {
         }
     }
 
-    /// What a new run reads back.
+    /// Returns the state that a new run loads at startup.
     #[must_use]
     pub fn stored(&self) -> StoredMessages {
         StoredMessages {

@@ -1,6 +1,4 @@
-//! `cargo sim`: runs worlds by seed and says whether they held.
-//!
-//! Results go to stdout, the reproduce line of a failure to stderr; exit code 1 when a world failed.
+//! The `cargo sim` command. If a seed fails, it prints how to reproduce it and exits with status 1.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "a face")]
 
@@ -11,12 +9,12 @@ use std::time::Instant;
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
 use homing_sim::dht::{self, StudyArgs};
-use homing_sim::references::{self, Month};
+use homing_sim::references::{self, ReferenceScenario};
 use homing_sim::swarm::{Outcome, run_with};
 use homing_sim::sweep::{FIRST_SEED, sweep};
-use homing_sim::{Canary, Scenario};
+use homing_sim::{Canary, Scenario, gossip, scenario_file};
 
-/// Seeded worlds that run the real core.
+/// Run deterministic simulations of the Homing core.
 #[derive(Parser)]
 #[command(name = "sim", about, version)]
 struct Cli {
@@ -26,9 +24,9 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// One seed of one world: `run scenarios/calm.toml`, `run scenarios/dht/kill.toml`.
+    /// Run one seed of a scenario, such as `scenarios/dht/kill.toml`.
     Run {
-        /// The scenario, a TOML file. One that says `world = "dht"` is a world of DHT nodes.
+        /// The scenario file (TOML); its `world` field selects the simulator.
         file: Option<PathBuf>,
         /// Change a field of a DHT scenario: `--set nodes=500`.
         #[arg(long = "set", value_name = "FIELD=VALUE")]
@@ -45,39 +43,39 @@ enum Command {
         #[arg(long, value_parser = canary)]
         canary: Option<Canary>,
     },
-    /// Many seeds.
+    /// Run many seeds of a scenario.
     Sweep {
-        /// How many.
+        /// The number of seeds.
         #[arg(long, default_value_t = 200)]
         seeds: u64,
         #[command(flatten)]
         world: WorldArgs,
-        /// Threads.
+        /// The number of threads.
         #[arg(long, default_value_t = 2)]
         jobs: usize,
     },
-    /// A month of one reference whose owner is on for an hour a day: who found it, and what was said.
+    /// Simulate a reference whose owner is online one hour a day.
     References {
-        /// The seed.
+        /// The random seed.
         #[arg(long, value_parser = seed, default_value_t = 2_026)]
         seed: u64,
-        /// Trusted peers that keep it alive, each a node of the DHT.
+        /// Number of DHT nodes that act as keepers.
         #[arg(long, default_value_t = 0)]
         keepers: usize,
-        /// Nodes of the DHT that nobody asked.
+        /// Number of other DHT nodes.
         #[arg(long, default_value_t = 12)]
         helpers: usize,
-        /// Share of both that leaves per hour.
+        /// Fraction of nodes that leave per hour.
         #[arg(long, default_value_t = 0.2)]
         turnover: f64,
-        /// Life of a record, in hours.
+        /// Record lifetime in hours.
         #[arg(long, default_value_t = 12)]
         lifetime_hours: u64,
-        /// Length, in days.
+        /// Number of days to simulate.
         #[arg(long, default_value_t = 30)]
         days: u64,
     },
-    /// A family of DHT worlds behind one figure: a table and a plot.
+    /// Run a DHT parameter study and produce a table and plot.
     Study(StudyArgs),
 }
 
@@ -86,7 +84,7 @@ struct WorldArgs {
     /// A built-in scenario, or the path of a TOML file.
     #[arg(long, default_value = "swarm")]
     scenario: String,
-    /// Agents, instead of the scenario's number.
+    /// Override the number of agents.
     #[arg(long)]
     agents: Option<usize>,
     /// Print JSON.
@@ -99,7 +97,7 @@ fn seed(text: &str) -> Result<u64, String> {
         Some(hex) => u64::from_str_radix(hex, 16),
         None => text.parse(),
     };
-    parsed.map_err(|_| "a seed is a number, decimal or 0x…".into())
+    parsed.map_err(|_| "expected a decimal or 0x-prefixed number".into())
 }
 
 fn canary(text: &str) -> Result<Canary, String> {
@@ -107,7 +105,7 @@ fn canary(text: &str) -> Result<Canary, String> {
         "older-records" => Ok(Canary::AcceptOlderRecords),
         "forget-persist" => Ok(Canary::ForgetPersist),
         "keep-streams" => Ok(Canary::KeepStreamsAfterRevoke),
-        _ => Err("there are: older-records, forget-persist, keep-streams".into()),
+        _ => Err("expected older-records, forget-persist or keep-streams".into()),
     }
 }
 
@@ -122,7 +120,7 @@ impl WorldArgs {
             Scenario::named(&self.scenario)?
         };
         if let Some(agents) = self.agents {
-            anyhow::ensure!(agents >= 2, "a world has at least 2 agents");
+            anyhow::ensure!(agents >= 2, "at least 2 agents are required");
             scenario.agents = agents;
         }
         Ok(scenario)
@@ -138,32 +136,28 @@ fn main() -> anyhow::Result<ExitCode> {
         Command::References { seed, keepers, helpers, turnover, lifetime_hours, days } => {
             let lifetime = std::time::Duration::from_secs(lifetime_hours * 3_600);
             let owner_days = days;
-            let month = Month { seed, keepers, helpers, turnover, lifetime, days, owner_days };
-            println!("{:#?}", references::play(month));
+            let scenario =
+                ReferenceScenario { seed, keepers, helpers, turnover, lifetime, days, owner_days };
+            println!("{:#?}", references::play(scenario));
             return Ok(ExitCode::SUCCESS);
         }
         Command::Run { file, changes, seed, mut world, trace, canary } => {
             if let Some(file) = file {
-                let file = dht::located(&file);
+                let file = scenario_file::locate(&file);
                 let text = std::fs::read_to_string(&file)
                     .with_context(|| format!("reading {}", file.display()))?;
-                if dht::is_dht(&text) {
-                    let whole_agents = trace || canary.is_some() || world.agents.is_some();
+                if let Some(kind) = scenario_file::world_kind(&text) {
                     anyhow::ensure!(
-                        !whole_agents,
-                        "--agents, --trace and --canary are for worlds of whole agents; try --set nodes=…"
+                        !trace && canary.is_none() && world.agents.is_none(),
+                        "--agents, --trace and --canary only apply to full-agent scenarios; try --set nodes=N"
                     );
-                    println!("{}", dht::run(&file, &text, &changes, seed, world.json)?);
-                    return Ok(ExitCode::SUCCESS);
-                }
-                if homing_sim::gossip::is_gossip(&text) {
-                    let told = homing_sim::gossip::run(&file, &text, &changes, seed, world.json)?;
-                    println!("{told}");
+                    let report = run_protocol(&kind, &text, &changes, seed, world.json);
+                    println!("{}", report.with_context(|| format!("in {}", file.display()))?);
                     return Ok(ExitCode::SUCCESS);
                 }
                 world.scenario = file.to_string_lossy().into_owned();
             }
-            anyhow::ensure!(changes.is_empty(), "--set is for DHT scenarios");
+            anyhow::ensure!(changes.is_empty(), "--set only applies to DHT and gossip scenarios");
             let (outcome, played) = run_with(&world.scenario()?, seed, canary, trace);
             for line in played.trace.lines() {
                 println!("{line}");
@@ -188,6 +182,22 @@ fn main() -> anyhow::Result<ExitCode> {
     }
     let passed = outcomes.iter().all(Outcome::passed);
     Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Runs a DHT or gossip scenario and returns its report.
+fn run_protocol(
+    kind: &str,
+    text: &str,
+    changes: &[String],
+    seed: u64,
+    json: bool,
+) -> anyhow::Result<String> {
+    use scenario_file::report;
+    match kind {
+        "dht" => Ok(report(&dht::Scenario::parse(text, changes)?, dht::play, seed, json)),
+        "gossip" => Ok(report(&gossip::Scenario::parse(text, changes)?, gossip::play, seed, json)),
+        _ => anyhow::bail!("unknown world {kind:?}; expected dht or gossip"),
+    }
 }
 
 fn show(outcome: &Outcome, json: bool) -> anyhow::Result<()> {

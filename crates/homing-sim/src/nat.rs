@@ -1,11 +1,11 @@
-//! Address translators after RFC 4787: mapping × filtering × expiry, one box per layer.
+//! Simulates NAT mapping, filtering and expiry as described in RFC 4787.
 //!
 //! ```text
 //! inside socket ──outbound──► box (mapping: which outside port?) ──► next layer … ──► internet
 //! inside socket ◄──inbound─── box (filtering: who may answer?)  ◄──
 //! ```
-//! A box decides on packets, so whether two hosts can punch a hole is an outcome, not a table. Not here:
-//! TCP (relays are always reachable over it), hairpinning (none of these boxes does it).
+//! NATs act on individual packets, so the result of hole punching follows from their rules. TCP and
+//! hairpinning are not modelled.
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::time::Duration;
@@ -14,42 +14,42 @@ use serde::Deserialize;
 
 use crate::clock::WorldTime;
 
-/// Which outside port an inside socket gets (RFC 4787 §4.1).
+/// How external ports are assigned (RFC 4787 §4.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mapping {
-    /// One for all destinations.
+    /// The same port is used for all destinations.
     EndpointIndependent,
-    /// Another for each destination address and port ("symmetric").
+    /// Each destination gets a different port (a symmetric NAT).
     AddressAndPortDependent,
 }
 
-/// Whose packets are let in (RFC 4787 §5).
+/// Which inbound packets are accepted (RFC 4787 §5).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Filtering {
-    /// Everybody's.
+    /// Accepts packets from any source.
     EndpointIndependent,
-    /// Those of addresses that were sent to, from any port.
+    /// Accepts packets from any port of a previously contacted address.
     AddressDependent,
-    /// Those of address and port pairs that were sent to.
+    /// Accepts packets only from a previously contacted address and port.
     AddressAndPortDependent,
 }
 
-/// How one box behaves.
+/// The behaviour of one NAT device.
 #[derive(Clone, Copy, Debug)]
 pub struct NatRules {
-    /// See [`Mapping`].
+    /// How external ports are assigned (RFC 4787 §4.1).
     pub mapping: Mapping,
-    /// See [`Filtering`].
+    /// Which inbound packets are accepted (RFC 4787 §5).
     pub filtering: Filtering,
-    /// Life of a mapping and of a permission after the last packet out (RFC 4787 §4.3).
+    /// How long a mapping lasts after the last outbound packet (RFC 4787 §4.3).
     pub expiry: Duration,
 }
 
-/// The networks that hosts live in.
+/// The type of network that a host is on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum NatKind {
-    /// A public address, nothing in between.
+    /// A public address without NAT.
     Public,
     /// Independent mapping, no filter.
     FullCone,
@@ -59,7 +59,7 @@ pub enum NatKind {
     PortRestricted,
     /// Dependent mapping, address and port filter.
     Symmetric,
-    /// A home router behind a carrier's, both port restricted.
+    /// A home router behind a carrier-grade NAT, both port-restricted.
     Cgnat,
     /// A home router behind a symmetric carrier.
     CgnatSymmetric,
@@ -68,7 +68,7 @@ pub enum NatKind {
 }
 
 impl NatKind {
-    /// Every kind.
+    /// All network types.
     pub const ALL: [NatKind; 8] = [
         NatKind::Public,
         NatKind::FullCone,
@@ -80,7 +80,7 @@ impl NatKind {
         NatKind::UdpBlocked,
     ];
 
-    /// The boxes between host and internet, innermost first.
+    /// Returns the NAT devices between the host and the internet, innermost first.
     #[must_use]
     pub fn layers(self) -> Vec<NatRules> {
         use Filtering::{AddressAndPortDependent as Port, AddressDependent as Addr};
@@ -100,20 +100,20 @@ impl NatKind {
         }
     }
 
-    /// Whether UDP leaves the network at all.
+    /// Returns whether outbound UDP is allowed.
     #[must_use]
     pub fn udp(self) -> bool {
         self != NatKind::UdpBlocked
     }
 
-    /// Whether another destination sees another port.
+    /// Returns whether the external port depends on the destination.
     #[must_use]
     pub fn mapping_varies(self) -> bool {
         self.layers().iter().any(|rules| rules.mapping == Mapping::AddressAndPortDependent)
     }
 }
 
-/// One box with its table.
+/// A NAT device and its mapping table.
 #[derive(Clone, Debug)]
 pub struct NatBox {
     rules: NatRules,
@@ -133,13 +133,13 @@ struct Entry {
 }
 
 impl NatBox {
-    /// A box whose outside address is `outside`.
+    /// Creates a NAT with the given external address.
     #[must_use]
     pub fn new(rules: NatRules, outside: Ipv4Addr) -> Self {
         Self { rules, outside, next_port: 20_000, mappings: Vec::new() }
     }
 
-    /// A packet leaves: returns the source that the outside sees.
+    /// Translates an outbound packet and returns its external source address.
     pub fn outbound(&mut self, now: WorldTime, from: SocketAddr, to: SocketAddr) -> SocketAddr {
         let expiry = self.rules.expiry;
         self.mappings.retain(|m| now.since(m.last_out) < expiry);
@@ -163,7 +163,7 @@ impl NatBox {
         self.mappings.len() - 1
     }
 
-    /// A packet arrives at `to` from `from`: returns the inside socket that gets it, if any.
+    /// Returns the internal destination of an inbound packet, or `None` if it is filtered.
     #[must_use]
     pub fn inbound(&self, now: WorldTime, to: SocketAddr, from: SocketAddr) -> Option<SocketAddr> {
         let live = |last: WorldTime| now.since(last) < self.rules.expiry;
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn filters_let_in_what_their_rfc_says() {
+    fn nat_filters_follow_the_rfc() {
         let expectations = [
             (NatKind::FullCone, true, true),
             (NatKind::AddressRestricted, false, true),

@@ -1,11 +1,10 @@
-//! The internet between hosts: sites with their address translators, regions, partitions.
+//! Simulates the network between hosts: sites, NATs, regions and partitions.
 //!
 //! ```text
 //! host (LAN address) ── site: 0, 1 or 2 NAT boxes ── public address ── internet ── …
 //! ```
-//! UDP packets walk through the boxes one by one ([`crate::nat`]); TCP to a public host (a relay)
-//! passes unless a partition forbids it. Hole punching is two hosts sending to each other's candidates
-//! in rounds. Not here: links and their messages ([`crate::link`]).
+//! UDP packets traverse each [`crate::nat`] in turn. TCP to a relay succeeds unless a partition
+//! blocks it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -14,26 +13,26 @@ use std::time::Duration;
 use crate::clock::{HostClock, WorldTime};
 use crate::nat::{NatBox, NatKind};
 
-/// A computer, wherever it is plugged in.
+/// The index of a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HostIx(pub usize);
 
-/// A network that hosts are plugged into.
+/// The index of a local network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SiteIx(pub usize);
 
 /// A bound UDP socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Socket {
-    /// On which host.
+    /// The host that owns the socket.
     pub host: HostIx,
-    /// Which port.
+    /// The local port.
     pub port: u16,
 }
 
-/// Where reflexive addresses are learnt.
+/// The address of the simulated discovery server.
 const DISCOVERY: ([u8; 4], u16) = ([203, 0, 113, 250], 7_842);
-/// Rounds of probes in one attempt to punch; iroh sends more, the outcome settles in three.
+/// Probe rounds per hole-punching attempt. iroh sends more, but three determine the outcome.
 const PUNCH_ROUNDS: usize = 3;
 
 #[derive(Debug)]
@@ -44,35 +43,35 @@ struct Site {
     hosts: u8,
 }
 
-/// One computer.
+/// A simulated computer.
 #[derive(Debug)]
 pub struct Host {
-    /// Where it is plugged in.
+    /// The host's local network.
     pub site: SiteIx,
-    /// Which part of the world; latency grows with the distance.
+    /// The geographic region, which determines latency.
     pub region: u8,
-    /// Its clocks.
+    /// The host's clocks.
     pub clock: HostClock,
-    /// Hosts on different islands may be unable to talk.
+    /// The partition group that the host belongs to.
     pub island: u8,
-    /// The cable is out.
+    /// Whether the host is disconnected.
     pub unplugged: bool,
     ip: Ipv4Addr,
 }
 
-/// All hosts and what lies between them.
+/// The hosts and the networks between them.
 #[derive(Debug, Default)]
 pub struct Network {
     sites: Vec<Site>,
     hosts: Vec<Host>,
     by_public: BTreeMap<Ipv4Addr, SiteIx>,
     by_lan: BTreeMap<(SiteIx, Ipv4Addr), HostIx>,
-    /// Island pairs (from, to) whose packets vanish.
+    /// Partition groups (from, to) between which packets are dropped.
     pub blocked: BTreeSet<(u8, u8)>,
 }
 
 impl Network {
-    /// A new site with a public address and a /24 of its own: what counts neighbourhoods sees none.
+    /// Adds a site with a public address in its own /24, so that subnet limits do not apply.
     pub fn add_site(&mut self, kind: NatKind) -> SiteIx {
         let ix = self.sites.len();
         let number = u32::try_from(ix).expect("sites fit") + 1;
@@ -87,7 +86,7 @@ impl Network {
         SiteIx(ix)
     }
 
-    /// A new host at a site.
+    /// Adds a host to a site.
     pub fn add_host(&mut self, site: SiteIx, region: u8, clock: HostClock) -> HostIx {
         let ix = HostIx(self.hosts.len());
         let ip = self.plug_in(site, ix);
@@ -95,7 +94,7 @@ impl Network {
         ix
     }
 
-    /// Moves a host's cable to another site: it gets a new address.
+    /// Moves a host to another site, giving it a new address.
     pub fn replug(&mut self, host: HostIx, site: SiteIx) {
         let old = (self.hosts[host.0].site, self.hosts[host.0].ip);
         self.by_lan.remove(&old);
@@ -113,40 +112,40 @@ impl Network {
         ip
     }
 
-    /// A host.
+    /// Returns the host at an index.
     #[must_use]
     pub fn host(&self, host: HostIx) -> &Host {
         &self.hosts[host.0]
     }
 
-    /// A host, to change its clock or island.
+    /// Returns a mutable reference to a host.
     pub fn host_mut(&mut self, host: HostIx) -> &mut Host {
         &mut self.hosts[host.0]
     }
 
-    /// Every host.
+    /// Iterates over all hosts.
     pub fn hosts(&self) -> impl Iterator<Item = HostIx> + use<> {
         (0..self.hosts.len()).map(HostIx)
     }
 
-    /// The kind of network that a host is plugged into.
+    /// Returns a host's network type.
     #[must_use]
     pub fn kind(&self, host: HostIx) -> NatKind {
         self.sites[self.hosts[host.0].site.0].kind
     }
 
-    /// The address of a socket as its own host sees it.
+    /// Returns a socket's local address.
     #[must_use]
     pub fn local(&self, socket: Socket) -> SocketAddr {
         SocketAddr::from((self.hosts[socket.host.0].ip, socket.port))
     }
 
-    /// The address of a socket as the outside sees it; opens and refreshes its mapping.
+    /// Returns a socket's external address, creating or refreshing its mapping.
     pub fn reflexive(&mut self, now: WorldTime, socket: Socket) -> Option<SocketAddr> {
         self.leave(now, socket, SocketAddr::from(DISCOVERY))
     }
 
-    /// Where a socket may be reached, as its own node would find out.
+    /// Returns the addresses that a node would discover for this socket.
     pub fn candidates(&mut self, now: WorldTime, socket: Socket) -> Vec<SocketAddr> {
         let local = self.local(socket);
         let mut candidates = vec![local];
@@ -154,7 +153,7 @@ impl Network {
         candidates
     }
 
-    /// Whether packets of `from` get to `to` as far as cables and partitions go.
+    /// Returns whether both hosts are connected and not partitioned from each other.
     #[must_use]
     pub fn passes(&self, from: HostIx, to: HostIx) -> bool {
         let (a, b) = (&self.hosts[from.0], &self.hosts[to.0]);
@@ -162,7 +161,7 @@ impl Network {
         !a.unplugged && !b.unplugged && !apart
     }
 
-    /// One UDP packet: which socket gets it, and what source it sees.
+    /// Routes a UDP packet and returns the receiving socket and the source address it sees.
     pub fn send(
         &mut self,
         now: WorldTime,
@@ -206,7 +205,7 @@ impl Network {
         Some(Socket { host, port: inside.port() })
     }
 
-    /// Two sockets send to each other's candidates in rounds; true when a packet was answered.
+    /// Attempts hole punching between two sockets and returns whether it succeeded.
     pub fn punch(&mut self, now: WorldTime, a: Socket, b: Socket) -> bool {
         let mut known = [self.candidates(now, b), self.candidates(now, a)];
         for _ in 0..PUNCH_ROUNDS {
@@ -226,7 +225,7 @@ impl Network {
         false
     }
 
-    /// Whether two hosts behind networks of these kinds can find a direct path with each other.
+    /// Returns whether hole punching works between these network types.
     #[must_use]
     pub fn can_punch(a: NatKind, b: NatKind) -> bool {
         let open = |kind| {
@@ -237,7 +236,7 @@ impl Network {
         a.udp() && b.udp() && (open(a) || open(b) || !varies)
     }
 
-    /// Least time from host to host.
+    /// Returns the minimum one-way latency between two hosts.
     #[must_use]
     pub fn latency(&self, a: HostIx, b: HostIx) -> Duration {
         let (a, b) = (&self.hosts[a.0], &self.hosts[b.0]);

@@ -1,13 +1,14 @@
-//! Worlds of references: an owner that is mostly away, keepers that come and go, readers that know nobody.
+//! Simulates the availability of a reference whose owner is mostly offline.
 //!
 //! ```text
 //! owner ── note ──► keepers (each a node of the DHT) ◄── Find ── reader
 //!   on for an hour a day         leave and return, 20 % an hour        a fresh one every half hour
 //! ```
-//! Real [`References`] and real [`Dht`] machines with simulated messages, disks and weeks. Links, trust and
-//! NATs are not here: the owner has a link with every keeper that is up.
+//! The simulation runs the real [`References`] and [`Dht`] state machines. Trust and NATs are not
+//! modelled: the owner is connected to every online keeper.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use homing_base::{IdentityKey, Mono, NodeId, Now, Reference, ReferenceName, Wall};
@@ -36,30 +37,30 @@ const OWNER: usize = 0;
 const READER: usize = 1;
 /// How long a keeper stays away.
 const ABSENCE: u64 = 600 * SECOND;
-/// A reader asks so often.
+/// Interval between lookups.
 const SAMPLE: u64 = HOUR / 2;
 
-/// A month of one reference.
+/// Parameters of a reference simulation.
 #[derive(Clone, Copy, Debug)]
-pub struct Month {
-    /// Reproduces it.
+pub struct ReferenceScenario {
+    /// The random seed.
     pub seed: u64,
-    /// Keepers, each a node of the DHT.
+    /// Number of DHT nodes that act as keepers.
     pub keepers: usize,
-    /// Nodes of the DHT that nobody asked to keep anything.
+    /// Number of other DHT nodes.
     pub helpers: usize,
-    /// Share of both that leave per hour.
+    /// Fraction of nodes that leave per hour.
     pub turnover: f64,
     /// How long a record is valid.
     pub lifetime: Duration,
-    /// Length.
+    /// Number of days to simulate.
     pub days: u64,
-    /// The owner comes for an hour on each of the first so many days.
+    /// Number of days on which the owner comes online for an hour.
     pub owner_days: u64,
 }
 
-impl Default for Month {
-    /// A month in which the owner comes for an hour a day, without keepers, among 12 nodes of the DHT.
+impl Default for ReferenceScenario {
+    /// Returns a month-long scenario without keepers.
     fn default() -> Self {
         let lifetime = Duration::from_secs(12 * 3_600);
         let (keepers, helpers, turnover) = (0, 0, 0.2);
@@ -67,32 +68,32 @@ impl Default for Month {
     }
 }
 
-/// What readers found, and what was said.
+/// Lookup results and health warnings from a reference simulation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Seen {
-    /// Readers that asked.
+pub struct Availability {
+    /// Total number of lookups.
     pub asked: u64,
-    /// … and found the newest value.
+    /// Lookups that found the latest version.
     pub newest: u64,
-    /// … and found an older one.
+    /// Lookups that found an older version.
     pub older: u64,
-    /// … and found it expired or nothing.
+    /// Lookups that found nothing or an expired record.
     pub dark: u64,
-    /// … of these, while the last record that the owner signed was valid.
+    /// Lookups that failed while the latest record was still valid.
     pub dark_early: u64,
-    /// Readers that found it although that record had ended.
+    /// Lookups that succeeded after the latest record had expired.
     pub found_late: u64,
-    /// When a reader last found it, in hours since the start.
+    /// The hour of the last successful lookup.
     pub last_found_hour: u64,
-    /// When the last record that the owner signed ended, in hours since the start.
+    /// The hour at which the latest record expired.
     pub ended_hour: u64,
-    /// When a view of the owner first said that nobody else holds it, if one did.
+    /// The hour of the first warning that no other node holds the reference.
     pub alone_hour: Option<u64>,
-    /// When a keeper's view first had less than half of the life left, if one did.
+    /// The hour at which a keeper first saw less than half the lifetime remaining.
     pub expiring_hour: Option<u64>,
-    /// When the owner was first told that it was away and nobody keeps it, if it was.
+    /// The hour of the first warning that the reference has no keepers.
     pub unkept_hour: Option<u64>,
-    /// Departures of keepers.
+    /// Number of times a node left.
     pub departures: u64,
 }
 
@@ -120,7 +121,7 @@ struct Node {
 }
 
 struct World {
-    month: Month,
+    scenario: ReferenceScenario,
     now: u64,
     queue: BTreeMap<(u64, u64), Event>,
     events: u64,
@@ -129,24 +130,28 @@ struct World {
     random: ChaCha8Rng,
     value: u64,
     published_at: u64,
-    /// End of the last record that the owner signed.
     ends: Wall,
-    seen: Seen,
+    seen: Availability,
 }
 
-/// Plays a month.
+/// Runs the simulation to completion.
 #[must_use]
-pub fn play(month: Month) -> Seen {
-    let mut world = World::new(month);
-    world.run();
+pub fn play(scenario: ReferenceScenario) -> Availability {
+    play_until(scenario, &AtomicBool::new(false))
+}
+
+/// Runs the simulation until it finishes or `stop` is set.
+pub(crate) fn play_until(scenario: ReferenceScenario, stop: &AtomicBool) -> Availability {
+    let mut world = World::new(scenario);
+    world.run(stop);
     world.seen
 }
 
 impl World {
-    fn new(month: Month) -> Self {
-        let random = ChaCha8Rng::seed_from_u64(month.seed);
+    fn new(scenario: ReferenceScenario) -> Self {
+        let random = ChaCha8Rng::seed_from_u64(scenario.seed);
         let mut world = Self {
-            month,
+            scenario,
             now: SECOND,
             queue: BTreeMap::new(),
             events: 0,
@@ -156,27 +161,27 @@ impl World {
             value: 0,
             published_at: 0,
             ends: Wall(0),
-            seen: Seen::default(),
+            seen: Availability::default(),
         };
-        let nodes = 2 + month.keepers + month.helpers;
+        let nodes = 2 + scenario.keepers + scenario.helpers;
         for _ in 0..nodes {
             let mut seed = [0; 32];
             world.random.fill_bytes(&mut seed);
             let key = IdentityKey::from_seed(seed);
             world.nodes.push(Node { key, disk: StoredReferences::default(), running: None });
         }
-        // Somebody is there to join through.
+        // Start the reader once there are nodes to join through.
         world.at(60 * SECOND, Event::Arrive { node: READER });
         for node in 2..nodes {
             world.at(3 * SECOND + node as u64 * SECOND, Event::Arrive { node });
         }
-        for day in 0..month.owner_days {
+        for day in 0..scenario.owner_days {
             let from = (day * 24 + 1) * HOUR;
             world.at(from, Event::Arrive { node: OWNER });
             world.at(from + 600 * SECOND, Event::Publish);
             world.at(from + HOUR, Event::Depart { node: OWNER });
         }
-        for sample in 0..(month.days * 24 - 2) * HOUR / SAMPLE {
+        for sample in 0..(scenario.days * 24 - 2) * HOUR / SAMPLE {
             world.at(2 * HOUR + 60 * SECOND + sample * SAMPLE, Event::Sample);
         }
         world
@@ -191,10 +196,10 @@ impl World {
         Now { mono: Mono(self.now), wall: Wall(EPOCH_MS + self.now / 1_000) }
     }
 
-    fn run(&mut self) {
-        let end = self.month.days * 24 * HOUR;
+    fn run(&mut self, stop: &AtomicBool) {
+        let end = self.scenario.days * 24 * HOUR;
         while let Some(((when, _), event)) = self.queue.pop_first() {
-            if when > end {
+            if when > end || stop.load(Ordering::Relaxed) {
                 return;
             }
             self.now = when;
@@ -226,10 +231,8 @@ impl World {
     }
 
     fn keepers(&self) -> std::ops::Range<usize> {
-        2..2 + self.month.keepers
+        2..2 + self.scenario.keepers
     }
-
-    // ---- coming and going
 
     fn arrive(&mut self, node: usize) {
         let (now, me) = (self.time(), self.contact(node));
@@ -238,7 +241,7 @@ impl World {
         self.random.fill_bytes(&mut second);
         let config = Config { ip_caps: false, ..Config::default() };
         let state = &mut self.nodes[node];
-        let settings = ReferenceSettings { lifetime: self.month.lifetime, ..Default::default() };
+        let settings = ReferenceSettings { lifetime: self.scenario.lifetime, ..Default::default() };
         let (key, disk) = (state.key.clone(), state.disk.clone());
         state.running = Some(Running {
             dht: Dht::new(config, me, Self::serves_the_dht(node), first, now),
@@ -253,7 +256,8 @@ impl World {
         self.command(node, None, DhtCommand::Join { seeds });
         self.link(node);
         if Self::serves_the_dht(node) {
-            let session = HOUR as f64 / self.month.turnover * -(1.0 - self.unit()).ln();
+            let session = HOUR as f64 / self.scenario.turnover
+                * -(1.0 - crate::random::unit(&mut self.random)).ln();
             self.at(self.now + session as u64, Event::Depart { node });
         }
     }
@@ -288,12 +292,6 @@ impl World {
             self.at(self.now + ABSENCE, Event::Arrive { node });
         }
     }
-
-    fn unit(&mut self) -> f64 {
-        f64::from(self.random.next_u32()) / (f64::from(u32::MAX) + 1.0)
-    }
-
-    // ---- what machines do
 
     fn dht(&mut self, node: usize, input: DhtInput<SimPlace, Item>) {
         let now = self.time();
@@ -404,7 +402,7 @@ impl World {
         }
     }
 
-    /// 20 to 80 ms.
+    /// Returns a random delay of 20 to 80 ms.
     fn delay(&mut self) -> u64 {
         20_000 + u64::from(self.random.next_u32() % 60_000)
     }
@@ -436,8 +434,6 @@ impl World {
         self.drain(node);
     }
 
-    // ---- what people do
-
     fn publish(&mut self) {
         let now = self.time();
         self.value += 1;
@@ -447,7 +443,7 @@ impl World {
         let publish = ReferenceCommand::Publish {
             name: name(),
             value: format!("/checkpoints/{}", self.value),
-            lifetime: Some(self.month.lifetime),
+            lifetime: Some(self.scenario.lifetime),
             ttl: None,
             keepers: Some(keepers.into_iter().take(16).collect()),
         };
@@ -456,9 +452,9 @@ impl World {
         self.drain(OWNER);
     }
 
-    /// A reader that has never asked before; nobody but the DHT is there to answer.
+    /// Resolves the reference through the DHT with an empty cache.
     fn sample(&mut self) {
-        self.look_at_views();
+        self.check_views();
         let (now, owner) = (self.time(), self.nodes[OWNER].key.node_id());
         let key = self.nodes[READER].key.clone();
         let settings = ReferenceSettings::default();
@@ -491,8 +487,8 @@ impl World {
         }
     }
 
-    /// What the owner's and the keepers' health would say.
-    fn look_at_views(&mut self) {
+    /// Records the health warnings of the owner and keepers.
+    fn check_views(&mut self) {
         let (now, hour) = (self.time(), self.now / HOUR);
         for (i, node) in self.nodes.iter().enumerate() {
             let Some(running) = &node.running else { continue };
@@ -530,69 +526,4 @@ fn reference(item: Item) -> Option<Reference> {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    const DAY: u64 = 24 * 3_600;
-
-    fn month() -> Month {
-        let lifetime = Duration::from_secs(2 * DAY);
-        let month = Month { keepers: 12, lifetime, ..Month::default() };
-        println!("HOMING seed {}", month.seed);
-        month
-    }
-
-    #[test]
-    fn kept_by_peers_it_resolves_to_the_newest_for_a_month_though_its_owner_is_mostly_away() {
-        let seen = play(month());
-        println!("{seen:?}");
-        assert!(seen.asked > 1_400 && seen.departures > 1_000, "{seen:?}");
-        assert_eq!((seen.newest, seen.older, seen.dark), (seen.asked, 0, 0), "{seen:?}");
-    }
-
-    #[test]
-    fn without_keepers_it_is_dark_while_its_owner_is_away_and_its_owner_was_told() {
-        let seen = play(Month { keepers: 0, ..month() });
-        println!("{seen:?}");
-        assert_eq!((seen.dark, seen.newest), (seen.asked, 0), "{seen:?}");
-        assert!(seen.alone_hour.is_some_and(|hour| hour <= 26), "{seen:?}");
-    }
-
-    #[test]
-    fn without_keepers_the_dht_alone_goes_dark_with_each_record_and_its_owner_was_told() {
-        let seen = play(Month { helpers: 12, ..Month::default() });
-        println!("{seen:?}");
-        assert!(seen.newest > 0 && seen.older == 0 && seen.departures > 1_000, "{seen:?}");
-        // The record lives 12 of 24 hours: dark for the rest of each day, and not a moment longer valid.
-        assert!(seen.dark - seen.dark_early > seen.asked / 3, "{seen:?}");
-        assert_eq!(seen.found_late, 0, "{seen:?}");
-        // At the first return it is said, before the second night.
-        assert_eq!(seen.unkept_hour, Some(25), "{seen:?}");
-    }
-
-    #[test]
-    fn without_keepers_an_owner_that_never_returns_had_been_told_before_it_went_dark() {
-        let lifetime = Duration::from_secs(2 * DAY);
-        let seen =
-            play(Month { helpers: 12, lifetime, days: 8, owner_days: 3, ..Month::default() });
-        println!("{seen:?}");
-        assert!(seen.newest > 0 && seen.found_late == 0, "{seen:?}");
-        assert!(seen.last_found_hour <= 50 + 48 && seen.dark > 0, "{seen:?}");
-        assert_eq!(seen.unkept_hour, Some(25), "{seen:?}");
-        // With keepers nothing of the kind is said.
-        let kept =
-            play(Month { keepers: 12, lifetime, days: 8, owner_days: 3, ..Month::default() });
-        assert_eq!((kept.unkept_hour, kept.dark_early), (None, 0), "{kept:?}");
-    }
-
-    #[test]
-    fn when_its_owner_never_returns_keepers_serve_it_to_its_end_and_say_so_before() {
-        let seen = play(Month { days: 8, owner_days: 3, ..month() });
-        println!("{seen:?}");
-        let (found, ended) = (seen.last_found_hour, seen.ended_hour);
-        assert!(seen.dark > 0 && seen.older == 0, "{seen:?}");
-        assert!(found <= ended && ended - found <= 1, "{seen:?}");
-        let said = seen.expiring_hour.expect("a keeper says it");
-        assert!(said + 20 < ended, "{seen:?}");
-    }
-}
+mod tests;

@@ -1,6 +1,4 @@
-//! One run of an agent: the real core, and what its shell would hold beside it.
-//!
-//! Not here: performing outputs ([`crate::shell`]); what the host provides ([`crate::network`]).
+//! The state of one simulated process: an agent's core and its driver.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,150 +12,150 @@ use crate::hostile::Hostile;
 use crate::link::{LinkIx, RelayIx};
 use crate::network::Socket;
 
-/// One identity of a world.
+/// The index of an identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct AgentIx(pub usize);
 
-/// One run of all runs of a world.
+/// The index of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RunIx(pub usize);
 
-/// What decides in a run.
-pub enum Mind {
+/// The program being run.
+pub enum Process {
     /// The real core.
     Agent(Box<Agent>),
     /// An adversary that speaks the protocol.
     Hostile(Box<Hostile>),
     /// The run is over.
-    Over,
+    Exited,
 }
 
-/// A command that waits for its answer.
+/// A command awaiting its reply.
 #[derive(Clone, Copy, Debug)]
-pub struct Waiting {
-    /// When it was given.
+pub struct PendingCommand {
+    /// When the command was issued.
     pub since: WorldTime,
-    /// When it must have been answered.
+    /// The deadline for the reply.
     pub until: WorldTime,
-    /// What it was about, for the checkers.
-    pub about: About,
+    /// The command's type, which determines how its reply is handled.
+    pub about: CommandKind,
 }
 
-/// What a command was, as far as the world must know.
+/// The command's type, which determines how its reply is handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum About {
+pub enum CommandKind {
     /// Any other command.
     Other,
-    /// The shell's question before it lets a stream in.
+    /// Authorises an incoming stream.
     Authorize {
         /// Index of the stream.
         stream: usize,
     },
-    /// The first half of opening a stream.
+    /// Opens an outgoing stream.
     Connect,
-    /// The last command of a run.
+    /// Shuts down the run.
     Stop,
 }
 
 /// An attempt to connect.
 #[derive(Clone, Debug)]
 pub struct Attempt {
-    /// Whom.
+    /// The endpoint being dialled.
     pub target: DialTarget,
-    /// Since when.
+    /// The start time.
     pub since: WorldTime,
 }
 
-/// An answer and when it came.
+/// A command's result and timing.
 #[derive(Clone, Debug)]
-pub struct Answered {
-    /// When the command was given.
+pub struct CommandResult {
+    /// When the command was issued.
     pub asked: WorldTime,
     /// When it was answered.
     pub at: WorldTime,
-    /// The answer.
+    /// The core's reply.
     pub answer: Result<Answer, Failure>,
 }
 
-impl Answered {
-    /// How long it took.
+impl CommandResult {
+    /// Returns the command's latency.
     #[must_use]
     pub fn took(&self) -> Duration {
         self.at.since(self.asked)
     }
 }
 
-/// One run.
+/// One run of an agent, from start to exit.
 pub struct Run {
-    /// Whose.
+    /// The agent's index.
     pub agent: AgentIx,
-    /// Who that is.
+    /// The agent's node ID.
     pub node_id: NodeId,
-    /// Its main door's UDP socket.
+    /// The main endpoint's UDP socket.
     pub socket: Socket,
-    /// What decides.
-    pub mind: Mind,
-    /// When it began.
+    /// The program being run.
+    pub process: Process,
+    /// The start time.
     pub since: WorldTime,
-    /// The front door's key.
+    /// The key of the relay-only endpoint.
     pub front: InstanceId,
-    /// The main door's key; equal to `front` when there is one door.
+    /// The main endpoint's key, equal to `front` if there is only one endpoint.
     pub main: InstanceId,
-    /// It serves the public.
+    /// Whether the node is public.
     pub public: bool,
-    /// Links by the name that the core knows.
+    /// Links by their ID in the core.
     pub links: BTreeMap<LinkId, LinkIx>,
-    /// Attempts under way.
+    /// Connection attempts in progress.
     pub dials: BTreeMap<DialId, Attempt>,
     /// Endpoints that the main door accepts.
     pub admitted: BTreeMap<InstanceId, NodeId>,
-    /// Commands that wait.
-    pub waiting: BTreeMap<RequestId, Waiting>,
+    /// Commands awaiting a reply.
+    pub waiting: BTreeMap<RequestId, PendingCommand>,
     /// Commands that were answered.
-    pub answered: BTreeMap<RequestId, Answered>,
-    /// From when on each relay carries packets to this run.
+    pub answered: BTreeMap<RequestId, CommandResult>,
+    /// The time from which each relay forwards packets to this run.
     pub attached: BTreeMap<RelayIx, WorldTime>,
-    /// When the core will be woken; a later wish of the core does not move it.
+    /// The earliest scheduled wakeup.
     pub wake: WorldTime,
     /// Outputs performed so far.
     pub outputs: u64,
     /// Messages sent so far.
     pub messages: u64,
-    /// Kill the run instead of performing the output of this number.
+    /// The output number at which the run crashes.
     pub crash_at: Option<u64>,
     /// Number of the next link or command.
     pub next_number: u64,
 }
 
 impl Run {
-    /// Whether it has a relay-only door for strangers beside the one with UDP.
+    /// Returns whether the run has a separate relay-only endpoint.
     #[must_use]
     pub fn two_doors(&self) -> bool {
         self.front != self.main
     }
 
-    /// The key of one of its doors.
+    /// Returns the key of one of the run's endpoints.
     #[must_use]
     pub fn endpoint(&self, door: Door) -> InstanceId {
         if door == Door::Front { self.front } else { self.main }
     }
 
-    /// Whether it still runs.
+    /// Returns whether the process is still running.
     #[must_use]
     pub fn alive(&self) -> bool {
-        !matches!(self.mind, Mind::Over)
+        !matches!(self.process, Process::Exited)
     }
 
-    /// The core, while it runs.
+    /// Returns the core, if this is a running agent.
     #[must_use]
     pub fn core(&self) -> Option<&Agent> {
-        match &self.mind {
-            Mind::Agent(agent) => Some(agent),
-            Mind::Hostile(_) | Mind::Over => None,
+        match &self.process {
+            Process::Agent(agent) => Some(agent),
+            Process::Hostile(_) | Process::Exited => None,
         }
     }
 
-    /// A number that this run has not used.
+    /// Allocates an ID for a link or command.
     pub fn fresh_number(&mut self) -> u64 {
         self.next_number += 1;
         self.next_number

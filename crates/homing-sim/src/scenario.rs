@@ -1,57 +1,56 @@
-//! Scenarios: what may go wrong in a world, how often, and how fast it must heal.
+//! Scenarios for the full-agent simulation; see `scenarios/` for examples.
 //!
-//! Built in, or a TOML file with the same fields; see `scenarios/` for examples. A scenario with
-//! `swarm = true` takes a random subset of its faults and networks for each seed: combinations that
-//! nobody thought of appear, and rare ones are not drowned by common ones.
+//! With `swarm = true`, each seed uses a random subset of faults and network types. This explores
+//! unusual combinations and keeps common faults from masking rare ones.
 
 use serde::Deserialize;
 
 use crate::nat::NatKind;
 
-/// One way for things to go wrong.
+/// A type of injected fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Fault {
-    /// kill −9, started again on the same host.
+    /// Kills an agent and restarts it on the same host.
     Kill,
-    /// kill −9 before one of the next outputs is performed, started again.
+    /// Kills an agent between two outputs and restarts it.
     CrashBetweenOutputs,
-    /// A clean stop, started again.
+    /// Stops an agent cleanly and restarts it.
     Stop,
-    /// kill −9, started on another host with its home.
+    /// Kills an agent and restarts it on another host with its store.
     Move,
-    /// kill −9, started on another host with nothing but its identity.
+    /// Kills an agent and restarts it on another host with only its key.
     MoveIdentityOnly,
-    /// A second run with the same key on another host; the first goes on.
+    /// Starts a second instance while the first keeps running.
     Twin,
-    /// A second run that takes over, make before break.
+    /// Starts a second instance that takes over without a gap.
     Takeover,
     /// A relay dies and comes back.
     RelayRestart,
-    /// A relay dies until the end of misfortune.
+    /// A relay stays down until the faults end.
     RelayDeath,
-    /// Half the world cannot talk to the other half for some time.
+    /// Temporarily splits the network in two.
     Partition,
     /// As [`Fault::Partition`], in one direction only.
     OneWay,
     /// A live host gets another address.
     Address,
-    /// A cable is out for some time.
+    /// Temporarily disconnects a host.
     Unplug,
-    /// A clock is some minutes off for some time.
+    /// Temporarily skews a clock by minutes.
     ClockMinutes,
-    /// A clock is an hour off for some time.
+    /// Temporarily skews a clock by an hour.
     ClockHour,
     /// An adversary joins.
     Hostile,
-    /// Trust is taken back.
+    /// Revokes a grant.
     Revoke,
-    /// Trust is given for a short time only.
+    /// Grants trust with a short expiry.
     Expire,
 }
 
 impl Fault {
-    /// Every fault.
+    /// All fault types.
     pub const ALL: [Fault; 18] = [
         Fault::Kill,
         Fault::CrashBetweenOutputs,
@@ -77,42 +76,42 @@ impl Fault {
 /// How links lose packets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Weather {
-    /// Not at all.
+pub enum LossProfile {
+    /// No packet loss.
     Calm,
-    /// As on bad wireless.
+    /// Bursty loss, as on a poor wireless link.
     Wireless,
-    /// One of the two, by seed.
+    /// Either profile, depending on the seed.
     Either,
 }
 
-/// A kind of world.
+/// Parameters of a full-agent simulation.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Scenario {
     /// Its name on the command line.
     pub name: String,
-    /// Agents, beside those that serve relays.
+    /// Number of agents, excluding relays.
     pub agents: usize,
     /// Relays; every agent is configured with two of them.
     pub relays: usize,
     /// Take a random subset of `faults` and `networks` for each seed.
     pub swarm: bool,
-    /// What may go wrong; empty: everything.
+    /// The faults to inject; empty means all.
     pub faults: Vec<Fault>,
     /// Faults per hundred agents.
     pub faults_per_hundred: u32,
-    /// Networks that agents live in; empty: all.
+    /// The network types to use; empty means all.
     pub networks: Vec<NatKind>,
     /// How links lose packets.
-    pub weather: Weather,
+    pub weather: LossProfile,
     /// Agents take part in the DHT.
     pub dht: bool,
     /// Agents take part in gossip.
     pub gossip: bool,
-    /// How long things go wrong, in seconds of the world's time.
+    /// Length of the fault period in simulated seconds.
     pub misfortune_s: u64,
-    /// How long the world may take to heal, in seconds of the world's time.
+    /// Time limit for convergence in simulated seconds.
     pub bound_s: u64,
 }
 
@@ -126,7 +125,7 @@ impl Default for Scenario {
             faults: Vec::new(),
             faults_per_hundred: 30,
             networks: Vec::new(),
-            weather: Weather::Either,
+            weather: LossProfile::Either,
             dht: false,
             gossip: false,
             misfortune_s: 8,
@@ -135,7 +134,6 @@ impl Default for Scenario {
     }
 }
 
-/// Scenarios that come with the program, as TOML.
 const BUILT_IN: [(&str, &str); 6] = [
     ("swarm", include_str!("../../../scenarios/swarm.toml")),
     ("calm", include_str!("../../../scenarios/calm.toml")),
@@ -146,36 +144,37 @@ const BUILT_IN: [(&str, &str); 6] = [
 ];
 
 impl Scenario {
-    /// A scenario by name, or from a TOML file's text.
+    /// Loads a built-in scenario.
     ///
     /// # Errors
-    /// When there is none of that name, or the text is no scenario.
+    /// Fails if the name is unknown.
     pub fn named(name: &str) -> anyhow::Result<Self> {
         let known = || BUILT_IN.map(|(name, _)| name).join(", ");
         let found = BUILT_IN.iter().find(|(known, _)| *known == name);
-        let (_, text) =
-            found.ok_or_else(|| anyhow::anyhow!("no scenario {name:?}; there are: {}", known()))?;
+        let (_, text) = found.ok_or_else(|| {
+            anyhow::anyhow!("unknown scenario {name:?}; expected one of {}", known())
+        })?;
         Self::parse(text)
     }
 
-    /// A scenario from a TOML file's text.
+    /// Parses a scenario.
     ///
     /// # Errors
-    /// When the text is no scenario, or its numbers make no world.
+    /// Fails on invalid TOML or out-of-range values.
     pub fn parse(text: &str) -> anyhow::Result<Self> {
         let scenario: Self = toml::from_str(text)?;
-        anyhow::ensure!(scenario.agents >= 2, "a world has at least 2 agents");
-        anyhow::ensure!((1..=8).contains(&scenario.relays), "a world has 1 to 8 relays");
+        anyhow::ensure!(scenario.agents >= 2, "at least 2 agents are required");
+        anyhow::ensure!((1..=8).contains(&scenario.relays), "relays must be between 1 and 8");
         Ok(scenario)
     }
 
-    /// What may go wrong.
+    /// Returns the enabled faults.
     #[must_use]
     pub fn possible_faults(&self) -> Vec<Fault> {
         if self.faults.is_empty() && self.swarm { Fault::ALL.to_vec() } else { self.faults.clone() }
     }
 
-    /// Networks that agents may live in.
+    /// Returns the enabled network types.
     #[must_use]
     pub fn possible_networks(&self) -> Vec<NatKind> {
         if self.networks.is_empty() { NatKind::ALL.to_vec() } else { self.networks.clone() }

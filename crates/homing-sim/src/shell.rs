@@ -1,7 +1,7 @@
-//! The simulated shell: hands inputs to the core and performs its outputs, in order.
+//! The simulated driver, which feeds inputs to the core and performs its outputs in order.
 //!
-//! A run may be told to die instead of performing its nth output; nothing behind that output happens.
-//! Everything that crosses a link is encoded and decoded, so the codec sees real traffic.
+//! A run can be set to crash at its nth output. Every message is encoded and decoded, so the codec
+//! is exercised too.
 
 use std::time::Duration;
 
@@ -13,29 +13,28 @@ use homing_core::io::{
 use homing_core::message::Network as Measured;
 
 use crate::link::{Frame, LinkIx};
-use crate::run::{About, Answered, Attempt, Mind, RunIx, Waiting};
+use crate::run::{Attempt, CommandKind, CommandResult, PendingCommand, Process, RunIx};
 use crate::world::{Canary, Event, World};
 
-/// Answers may come this much later than the command's own timeout.
+/// Grace period after a command's timeout.
 const ANSWER_GRACE: Duration = Duration::from_millis(250);
-/// Commands without a timeout of their own may look a peer up first.
+/// Deadline for commands without a timeout, long enough to resolve a peer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(6);
-/// From `Expel` to the end of links that the core did not close.
+/// Delay between `Expel` and force-closing the remaining links.
 const EXPEL_GRACE: Duration = Duration::from_secs(2);
 
 impl World {
-    /// One input and everything that follows from it.
     pub(crate) fn feed(&mut self, run: RunIx, input: Input) {
         let now = self.now_of(run);
         self.trace_input(run, &input);
-        match &mut self.runs[run.0].mind {
-            Mind::Agent(agent) => {
+        match &mut self.runs[run.0].process {
+            Process::Agent(agent) => {
                 agent.handle(now, input);
                 self.drain(run);
                 self.schedule_wake(run);
             }
-            Mind::Hostile(_) => self.feed_hostile(run, input),
-            Mind::Over => {}
+            Process::Hostile(_) => self.feed_hostile(run, input),
+            Process::Exited => {}
         }
     }
 
@@ -43,7 +42,7 @@ impl World {
         let mut performed = 0;
         loop {
             let state = &mut self.runs[run.0];
-            let Mind::Agent(agent) = &mut state.mind else { return };
+            let Process::Agent(agent) = &mut state.process else { return };
             let Some(output) = agent.poll_output() else { break };
             if state.crash_at.is_some_and(|at| state.outputs >= at) {
                 self.kill_run(run);
@@ -56,7 +55,6 @@ impl World {
         self.check_burst(run, performed);
     }
 
-    /// Performs one output.
     pub(crate) fn perform(&mut self, run: RunIx, output: Output) {
         if !matches!(output, Output::Send { .. }) {
             self.trace_output(run, &output);
@@ -71,7 +69,7 @@ impl World {
             }
             Output::Close { link, reason } => self.close(run, link, &format!("{reason:?}")),
             Output::Sever { peer } => self.sever(run, peer),
-            // The streams of worlds are all for one service.
+            // All simulated streams use the same service.
             Output::Confine { .. } => {}
             Output::Admit { endpoint, peer } => {
                 self.runs[run.0].admitted.insert(endpoint, peer);
@@ -79,11 +77,11 @@ impl World {
             Output::Expel { endpoint } => self.expel(run, endpoint),
             Output::Reply { request, answer } => self.reply(run, request, answer),
             Output::Notify(notice) => self.notice(run, &notice),
-            // Worlds have no registries.
+            // Registries are not simulated.
             Output::Heard { .. } => {}
             Output::Audit { time, fact } => self.log_fact(run, time, &fact),
             Output::AuditLog(order) => self.order_log(run, order),
-            // Its NATs are passed or not; ports are not modelled.
+            // Port prediction is not simulated.
             Output::Ports(_) => {}
         }
     }
@@ -91,12 +89,12 @@ impl World {
     fn persist(&mut self, run: RunIx, batch: Batch) {
         let home = (self.runs[run.0].agent, self.runs[run.0].socket.host);
         let touches_trust = batch.iter().any(|write| matches!(write, Write::Statement(_)));
-        if self.options.canary == Some(Canary::ForgetPersist) && self.chance.happens(300) {
+        if self.options.canary == Some(Canary::ForgetPersist) && self.rng.happens(300) {
             return;
         }
         let disk = self.homes.get_mut(&home).expect("every run has a home");
         if let Err(regression) = disk.write(batch) {
-            self.found(run, format!("an accepted thing was taken back: {regression}"));
+            self.found(run, format!("stored state regressed: {regression}"));
         }
         self.checks.trust_touched |= touches_trust;
     }
@@ -108,11 +106,11 @@ impl World {
         if before.is_some() {
             self.found(run, format!("{dial:?} was used twice"));
         }
-        let setup = Duration::from_micros(300 + self.chance.below(700));
+        let setup = Duration::from_micros(300 + self.rng.below(700));
         self.later(setup, Event::Attempt(run, dial, 0));
     }
 
-    /// Sends over a link; one that is gone swallows it.
+    /// Sends a message, dropping it if the link has closed.
     fn send(&mut self, run: RunIx, link: LinkId, message: &Message, bytes: Vec<u8>) {
         self.runs[run.0].messages += 1;
         let Some(ix) = self.runs[run.0].links.get(&link).copied() else { return };
@@ -120,7 +118,7 @@ impl World {
         self.push_frame(run, ix, Frame::Message(bytes));
     }
 
-    /// Sends bytes that need not be a message.
+    /// Sends a raw frame, which may be malformed.
     pub(crate) fn push_frame(&mut self, run: RunIx, ix: LinkIx, frame: Frame) {
         let (now, loss) = (self.now(), self.options.loss);
         let [a, b] = [0, 1].map(|side| self.links[ix.0].ends[side].run);
@@ -128,13 +126,13 @@ impl World {
         let link = &mut self.links[ix.0];
         let side = usize::from(link.ends[0].run != run);
         let lane = &mut link.lanes[side];
-        let due = lane.push(now, one_way, loss, &mut self.chance, frame);
+        let due = lane.push(now, one_way, loss, &mut self.rng, frame);
         if lane.frames.len() == 1 {
-            self.queue.push(due, Event::Deliver(ix, side));
+            self.schedule(due, Event::Deliver(ix, side));
         }
     }
 
-    /// Closes a link from this side, after what was sent before.
+    /// Closes a link after its queued frames are delivered.
     pub(crate) fn close(&mut self, run: RunIx, link: LinkId, why: &str) {
         let Some(ix) = self.runs[run.0].links.remove(&link) else { return };
         self.push_frame(run, ix, Frame::Close(why.to_owned()));
@@ -161,7 +159,7 @@ impl World {
         }
     }
 
-    /// A link that the core has not closed itself ends some time after its peer was expelled.
+    /// Force-closes a link to an expelled peer.
     fn cut_expelled(&mut self, run: RunIx, link: LinkId, endpoint: homing_base::InstanceId) {
         if self.runs[run.0].admitted.contains_key(&endpoint) {
             return;
@@ -172,7 +170,6 @@ impl World {
         self.link_down(ix, side, "expelled");
     }
 
-    /// Bytes arrive.
     pub(crate) fn receive(&mut self, run: RunIx, link: LinkId, bytes: &[u8]) {
         let input = match Message::decode(bytes) {
             Ok(message) => {
@@ -184,16 +181,16 @@ impl World {
         self.feed(run, input);
     }
 
-    /// A user of this run wants something.
+    /// Issues a user command to a run.
     pub fn command(&mut self, run: RunIx, command: Command) -> RequestId {
-        self.command_about(run, command, About::Other)
+        self.command_about(run, command, CommandKind::Other)
     }
 
     pub(crate) fn command_about(
         &mut self,
         run: RunIx,
         command: Command,
-        about: About,
+        about: CommandKind,
     ) -> RequestId {
         let since = self.now();
         let limit = match &command {
@@ -209,10 +206,10 @@ impl World {
         let state = &mut self.runs[run.0];
         let request = RequestId(state.fresh_number());
         if !state.alive() {
-            // It died over the command before this one: nobody is there to answer.
+            // The run crashed during the previous command.
             return request;
         }
-        state.waiting.insert(request, Waiting { since, until: since.after(limit), about });
+        state.waiting.insert(request, PendingCommand { since, until: since.after(limit), about });
         self.feed(run, Input::Command { request, command });
         request
     }
@@ -224,18 +221,18 @@ impl World {
             return;
         };
         match (waiting.about, &answer) {
-            (About::Authorize { stream }, answer) => {
+            (CommandKind::Authorize { stream }, answer) => {
                 let yes = answer.is_ok();
                 self.check_authorized(run, stream, answer);
                 self.stream_decided(stream, yes);
             }
-            (About::Connect, Ok(Answer::Connected { peer, target, .. })) => {
+            (CommandKind::Connect, Ok(Answer::Connected { peer, target, .. })) => {
                 self.open_stream(run, *peer, target.clone());
             }
-            (About::Stop, _) => self.plan(Duration::ZERO, move |world| world.stopped(run)),
+            (CommandKind::Stop, _) => self.plan(Duration::ZERO, move |world| world.stopped(run)),
             _ => {}
         }
-        let answered = Answered { asked: waiting.since, at, answer };
+        let answered = CommandResult { asked: waiting.since, at, answer };
         self.runs[run.0].answered.insert(request, answered);
     }
 
@@ -243,17 +240,17 @@ impl World {
         self.checks.count_notice(notice);
         let pending = matches!(notice, Notice::TrustChanged { to: TrustState::Pending, .. });
         if pending && self.options.approve {
-            let thinks = Duration::from_millis(50 + self.chance.below(700));
+            let thinks = Duration::from_millis(50 + self.rng.below(700));
             self.later(thinks, Event::Review(run));
         }
     }
 
-    /// The user of an agent looks at the pending requests and approves them.
+    /// Approves all pending trust requests.
     pub fn review_now(&mut self, agent: crate::run::AgentIx) {
         self.review(self.run_of(agent));
     }
 
-    /// A user approves whatever is pending.
+    /// Approves all pending trust requests.
     pub(crate) fn review(&mut self, run: RunIx) {
         let now = self.now_of(run);
         let Some(core) = self.runs[run.0].core() else { return };
@@ -266,7 +263,7 @@ impl World {
         }
     }
 
-    /// Tells a run what it would have measured by now.
+    /// Reports a run's current reachability to its core.
     pub(crate) fn tell_facts(&mut self, run: RunIx) {
         if !self.runs[run.0].alive() {
             return;
@@ -282,7 +279,7 @@ impl World {
         let configured = &self.identities[agent.0].relays;
         let reached: Vec<_> =
             configured.iter().copied().filter(|relay| self.attached(run, *relay)).collect();
-        // While none answers, those that are configured are the best guess.
+        // Fall back to the configured relays until one responds.
         let first = self.runs[run.0].since.after(Duration::from_millis(20)) > now;
         let named = if reached.is_empty() { configured.clone() } else { reached.clone() };
         let relays = named.iter().map(|r| self.relays[r.0].reference.clone()).collect();

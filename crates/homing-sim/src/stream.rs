@@ -1,9 +1,5 @@
-//! Application streams, as far as trust is concerned: opened, let in or not, severed.
-//!
-//! ```text
-//! opener: Connect ─► Connected{target} ─knock─► acceptor's shell: Authorize ─yes─► open at both ends
-//! ```
-//! Not here: bytes. A stream exists to see whether it ends when trust does.
+//! Simulates the authorisation of application streams, to check that they close when trust ends.
+//! They carry no data.
 
 use std::time::Duration;
 
@@ -11,7 +7,7 @@ use homing_base::{InstanceId, NodeId, Service};
 use homing_core::io::{Command, DialTarget, Door, PeerRef};
 
 use crate::clock::WorldTime;
-use crate::run::{About, RunIx};
+use crate::run::{CommandKind, RunIx};
 use crate::world::{Canary, Event, World};
 
 /// One stream. Side 0 opened it.
@@ -19,7 +15,7 @@ use crate::world::{Canary, Event, World};
 pub struct Stream {
     /// The runs at its ends.
     pub runs: [RunIx; 2],
-    /// The main doors at its ends.
+    /// The endpoint keys at each end.
     pub endpoints: [InstanceId; 2],
     /// The identities at its ends.
     pub peers: [NodeId; 2],
@@ -27,26 +23,25 @@ pub struct Stream {
     pub open: [bool; 2],
     /// The service that it asked for.
     pub service: Service,
-    /// When it was let in.
+    /// When the stream was accepted.
     pub since: Option<WorldTime>,
 }
 
-/// The service that simulated streams use.
 #[must_use]
-pub fn service() -> Service {
+pub(crate) fn service() -> Service {
     "echo".parse().expect("a label")
 }
 
 impl World {
-    /// A user opens a stream to a peer.
+    /// Opens a stream to a peer.
     pub fn connect(&mut self, run: RunIx, peer: NodeId) {
         let timeout = Duration::from_secs(5);
         let peer = PeerRef::NodeId(peer);
         let command = Command::Connect { peer, service: service(), timeout };
-        self.command_about(run, command, About::Connect);
+        self.command_about(run, command, CommandKind::Connect);
     }
 
-    /// Streams that are open at both ends between two identities.
+    /// Counts the fully open streams between two identities.
     #[must_use]
     pub fn open_streams(&self, a: NodeId, b: NodeId) -> usize {
         let between = |s: &&Stream| s.peers == [a, b] || s.peers == [b, a];
@@ -72,8 +67,8 @@ impl World {
         self.later(Duration::from_millis(40), Event::StreamKnock(self.streams.len() - 1));
     }
 
-    /// The acceptor's shell asks before the application sees a byte.
-    pub(crate) fn stream_knock(&mut self, ix: usize) {
+    /// Asks the accepting core to authorise a stream.
+    pub(crate) fn authorize_stream(&mut self, ix: usize) {
         let stream = self.streams[ix].clone();
         let acceptor = stream.runs[1];
         if !self.runs_agent(acceptor) || !self.runs[stream.runs[0].0].alive() {
@@ -81,7 +76,7 @@ impl World {
             return;
         }
         let command = Command::Authorize { endpoint: stream.endpoints[0], service: stream.service };
-        self.command_about(acceptor, command, About::Authorize { stream: ix });
+        self.command_about(acceptor, command, CommandKind::Authorize { stream: ix });
     }
 
     pub(crate) fn stream_decided(&mut self, ix: usize, yes: bool) {
@@ -109,7 +104,7 @@ impl World {
         self.end_streams(run, |stream, side| stream.endpoints[1 - side] == endpoint);
     }
 
-    /// Every stream of a run that is over ends; the other side learns it when its transport does.
+    /// Closes an exited run's streams. Peers notice when their transport does.
     pub(crate) fn end_all_streams(&mut self, run: RunIx) {
         self.end_streams(run, |_, _| true);
     }

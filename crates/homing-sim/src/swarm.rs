@@ -1,8 +1,7 @@
-//! One seed, one world, one verdict: build, befriend, misfortune, heal, demand convergence.
+//! Runs a randomised fault-injection test for one seed.
 //!
-//! ```text
-//! 0–1.2 s start │ 1.2–2.5 s requests │ misfortune: faults from the seed's subset │ heal │ converge │ pings
-//! ```
+//! The agents start and establish trust, then suffer a random subset of faults. Once the faults
+//! stop, they must converge and answer pings.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -10,69 +9,66 @@ use std::time::{Duration, Instant};
 use homing_core::io::{DhtSettings, GossipSettings};
 use serde::Serialize;
 
-use crate::alarm::Alarm;
-use crate::chance::Chance;
+use crate::error_log::ErrorLog;
 use crate::fault::Carry;
 use crate::link::{Loss, RelayIx};
 use crate::nat::NatKind;
-use crate::price::thread_cpu_seconds;
+use crate::random::Random;
+use crate::resource_usage::thread_cpu_seconds;
 use crate::run::AgentIx;
-use crate::scenario::{Fault, Scenario, Weather};
+use crate::scenario::{Fault, LossProfile, Scenario};
 use crate::world::{Canary, World};
 
-/// Messages that one agent may send in an hour: 8 links, each probed every 0.8 s from both sides,
-/// and as much again for everything else.
+/// Hourly message budget: 8 links probed every 0.8 s from both ends, doubled for other traffic.
 const MESSAGES_PER_AGENT_HOUR_MAX: u64 = 8 * 2 * 4_500 * 2;
-/// DHT messages that one run may send: it joins, fills its table and stores its record, and answers as many
-/// others who do.
+/// DHT message budget per run, covering its own join and publish and those of its peers.
 const DHT_MESSAGES_PER_RUN_MAX: u64 = 3_000;
-/// Messages of gossip that one run may send: every run that starts and every relay that changes is a new record,
-/// which goes to each friend and relay, is acknowledged and announced.
+/// Gossip message budget per run. Each restart or relay change sends a new record to every peer.
 const GOSSIP_MESSAGES_PER_RUN_MAX: u64 = 3_000;
-/// When agents have started.
+/// Time by which all agents have started.
 const STARTED: Duration = Duration::from_millis(1_200);
-/// When trust has been asked for.
+/// Time by which all trust requests have been sent.
 const ASKED: Duration = Duration::from_millis(2_500);
-/// Pairs that must answer pings in the end, at most.
+/// Maximum number of pairs in the final ping check.
 const PINGS_MAX: usize = 40;
-/// Why it reads a clock: to tell how fast worlds run. Nothing inside a world sees it.
+/// A real clock, used only to report the simulator's speed.
 type Stopwatch = Instant;
 
-/// What came of a seed.
+/// The result of simulating one seed.
 #[derive(Clone, Debug, Serialize)]
 pub struct Outcome {
-    /// The seed.
+    /// The random seed.
     pub seed: u64,
-    /// The scenario.
+    /// The scenario's name.
     pub scenario: String,
-    /// Agents, without those that serve relays.
+    /// Number of agents, excluding relays.
     pub agents: usize,
-    /// Events that happened.
+    /// Number of simulator events processed.
     pub events: u64,
     /// Messages sent.
     pub messages: u64,
-    /// Length of the history in the world's time.
+    /// Total simulated time.
     pub virtual_ms: u64,
     /// How long the world took to heal.
     pub healed_ms: Option<u64>,
-    /// Pairs that asked for trust, and those that had it on both sides.
+    /// Number of pairs that requested trust, and number that established it.
     pub pairs: (usize, usize),
     /// CPU time in seconds.
     pub cpu_s: f64,
     /// SHA-256 of the history.
     pub trace: String,
-    /// What was found wrong; empty: passed.
+    /// Invariant violations; empty if the run passed.
     pub findings: Vec<String>,
 }
 
 impl Outcome {
-    /// Whether nothing was found.
+    /// Returns whether all invariants held.
     #[must_use]
     pub fn passed(&self) -> bool {
         self.findings.is_empty()
     }
 
-    /// The command that repeats this history.
+    /// Returns the command that reproduces this run.
     #[must_use]
     pub fn reproduce(&self) -> String {
         let Self { seed, scenario, agents, .. } = self;
@@ -86,7 +82,7 @@ pub fn run(scenario: &Scenario, seed: u64) -> Outcome {
     run_with(scenario, seed, None, false).0
 }
 
-/// Runs one seed, with a broken rule or with the history as text.
+/// Runs one seed, optionally injecting a bug or recording a readable trace.
 #[must_use]
 pub fn run_with(
     scenario: &Scenario,
@@ -94,8 +90,8 @@ pub fn run_with(
     canary: Option<Canary>,
     lines: bool,
 ) -> (Outcome, World) {
-    let (alarm, watch, cpu) = (Alarm::default(), Stopwatch::now(), thread_cpu_seconds());
-    let (mut world, healed) = alarm.listen(|| {
+    let (error_log, watch, cpu) = (ErrorLog::default(), Stopwatch::now(), thread_cpu_seconds());
+    let (mut world, healed) = error_log.listen(|| {
         let mut world = World::new(seed);
         if lines {
             world.trace.keep_lines();
@@ -104,7 +100,7 @@ pub fn run_with(
         let healed = Swarm::new(scenario, seed).play(&mut world);
         (world, healed)
     });
-    for error in alarm.take() {
+    for error in error_log.take() {
         world.found_anywhere(format!("error!: {error}"));
     }
     let spent = cpu.zip(thread_cpu_seconds()).map(|(before, after)| after - before);
@@ -129,10 +125,9 @@ fn outcome(scenario: &Scenario, world: &World, healed: Option<Duration>, cpu_s: 
     }
 }
 
-/// The plan of one seed.
 struct Swarm<'s> {
     scenario: &'s Scenario,
-    chance: Chance,
+    rng: Random,
     faults: Vec<Fault>,
     networks: Vec<NatKind>,
     agents: Vec<AgentIx>,
@@ -142,26 +137,26 @@ struct Swarm<'s> {
 
 impl<'s> Swarm<'s> {
     fn new(scenario: &'s Scenario, seed: u64) -> Self {
-        let mut chance = Chance::new(seed ^ 0x5eed_5eed);
+        let mut rng = Random::new(seed ^ 0x5eed_5eed);
         let (faults, networks) = (scenario.possible_faults(), scenario.possible_networks());
         let (faults, networks) = if scenario.swarm {
-            (subset(&faults, &mut chance), subset(&networks, &mut chance))
+            (subset(&faults, &mut rng), subset(&networks, &mut rng))
         } else {
             (faults, networks)
         };
         let (agents, relays, wiped) = (Vec::new(), Vec::new(), BTreeSet::new());
-        Self { scenario, chance, faults, networks, agents, relays, wiped }
+        Self { scenario, rng, faults, networks, agents, relays, wiped }
     }
 
     fn play(mut self, world: &mut World) -> Option<Duration> {
         self.build(world);
         self.befriend(world);
-        self.misfortune(world);
+        self.inject_faults(world);
         world.run_for(ASKED + Duration::from_secs(self.scenario.misfortune_s));
         self.heal(world);
-        let healed = world.demand_convergence(Duration::from_secs(self.scenario.bound_s));
+        let healed = world.require_convergence(Duration::from_secs(self.scenario.bound_s));
         if world.findings().is_empty() {
-            world.demand_pings(PINGS_MAX);
+            world.require_pings(PINGS_MAX);
             self.check_totals(world);
         }
         healed
@@ -169,9 +164,9 @@ impl<'s> Swarm<'s> {
 
     fn build(&mut self, world: &mut World) {
         let wireless = match self.scenario.weather {
-            Weather::Calm => false,
-            Weather::Wireless => true,
-            Weather::Either => self.chance.happens(500),
+            LossProfile::Calm => false,
+            LossProfile::Wireless => true,
+            LossProfile::Either => self.rng.happens(500),
         };
         if wireless {
             world.options.loss = Loss::WIRELESS;
@@ -179,33 +174,33 @@ impl<'s> Swarm<'s> {
         }
         world.options.dht = self.scenario.dht.then(DhtSettings::default);
         world.options.gossip = self.scenario.gossip.then(GossipSettings::default);
-        world.options.echo_close = self.chance.happens(500);
+        world.options.echo_close = self.rng.happens(500);
         self.relays = (0..self.scenario.relays).map(|_| world.add_relay()).collect();
         for _ in 0..self.scenario.agents {
-            let kind = self.chance.pick(&self.networks);
+            let kind = self.rng.pick(&self.networks);
             let host = world.add_host(kind);
-            let first = self.chance.index(self.relays.len());
+            let first = self.rng.index(self.relays.len());
             let second = (first + 1) % self.relays.len();
             let agent = world.add_agent(host, &[self.relays[first], self.relays[second]]);
             self.agents.push(agent);
-            let when = self.chance.between(Duration::ZERO, STARTED / 2);
+            let when = self.rng.between(Duration::ZERO, STARTED / 2);
             world.start_later(agent, when);
         }
     }
 
-    /// Every agent asks one other for trust, every fourth asks two: 2.5 trusted peers on average.
+    /// Sends one trust request per agent and two from every fourth, giving 2.5 peers on average.
     fn befriend(&mut self, world: &mut World) {
         for i in 0..self.agents.len() {
             let asks = 1 + usize::from(i % 4 == 0);
             for _ in 0..asks {
                 let a = self.agents[i];
                 let b = self.another(a);
-                let when = self.chance.between(STARTED, ASKED);
-                let short = self.faults.contains(&Fault::Expire) && self.chance.happens(50);
-                let lifetime = short.then(|| Duration::from_secs(6 + self.chance.below(20)));
+                let when = self.rng.between(STARTED, ASKED);
+                let short = self.faults.contains(&Fault::Expire) && self.rng.happens(50);
+                let lifetime = short.then(|| Duration::from_secs(6 + self.rng.below(20)));
                 world.plan(when, move |world| ask(world, a, b, lifetime, 3));
-                if self.chance.happens(250) {
-                    let open = when + Duration::from_secs(2 + self.chance.below(6));
+                if self.rng.happens(250) {
+                    let open = when + Duration::from_secs(2 + self.rng.below(6));
                     world.plan(open, move |world| open_stream(world, a, b));
                 }
             }
@@ -214,32 +209,32 @@ impl<'s> Swarm<'s> {
 
     fn another(&mut self, not: AgentIx) -> AgentIx {
         loop {
-            let other = self.chance.pick(&self.agents);
+            let other = self.rng.pick(&self.agents);
             if other != not {
                 return other;
             }
         }
     }
 
-    fn misfortune(&mut self, world: &mut World) {
+    fn inject_faults(&mut self, world: &mut World) {
         if self.faults.is_empty() {
             return;
         }
         let length = Duration::from_secs(self.scenario.misfortune_s);
         let count = self.scenario.agents * self.scenario.faults_per_hundred as usize / 100;
         for _ in 0..count {
-            // The first moments too: handshakes are where half-done things would show.
-            let when = self.chance.between(STARTED, ASKED + length);
-            let fault = self.chance.pick(&self.faults);
+            // Include the handshake phase, where partial state is most likely.
+            let when = self.rng.between(STARTED, ASKED + length);
+            let fault = self.rng.pick(&self.faults);
             self.plan_fault(world, when, fault);
         }
     }
 
     fn plan_fault(&mut self, world: &mut World, when: Duration, fault: Fault) {
-        let victim = self.chance.pick(&self.agents);
-        let pause = self.chance.between(Duration::from_millis(50), Duration::from_secs(4));
-        let kind = self.chance.pick(&self.networks);
-        let number = self.chance.number();
+        let victim = self.rng.pick(&self.agents);
+        let pause = self.rng.between(Duration::from_millis(50), Duration::from_secs(4));
+        let kind = self.rng.pick(&self.networks);
+        let number = self.rng.number();
         match fault {
             Fault::MoveIdentityOnly => {
                 if self.may_wipe(victim) {
@@ -247,7 +242,7 @@ impl<'s> Swarm<'s> {
                 }
             }
             Fault::RelayRestart | Fault::RelayDeath => {
-                // The last relay stays, so that a world without any is a scenario of its own.
+                // Keep one relay running. Losing all of them is tested separately.
                 let doomed = &self.relays[..self.relays.len() - 1];
                 if let Some(relay) = doomed.get((number as usize) % doomed.len().max(1)).copied() {
                     let back = (fault == Fault::RelayRestart).then_some(pause);
@@ -262,13 +257,13 @@ impl<'s> Swarm<'s> {
                     }
                 });
             }
-            // Given with the request, see `befriend`.
+            // The expiry is set in `befriend`.
             Fault::Expire => {}
-            _ => world.plan(when, move |w| strike(w, fault, victim, pause, kind, number)),
+            _ => world.plan(when, move |w| apply_fault(w, fault, victim, pause, kind, number)),
         }
     }
 
-    /// Two peers that both lose their stores lose their trust; the world wipes far fewer.
+    /// Limits store wipes, because trust cannot be recovered if both peers lose their stores.
     fn may_wipe(&mut self, victim: AgentIx) -> bool {
         self.wiped.len() < self.agents.len() / 10 && self.wiped.insert(victim)
     }
@@ -285,15 +280,15 @@ impl<'s> Swarm<'s> {
             if world.identities[ix].hostile {
                 continue;
             }
-            let when = self.chance.between(Duration::ZERO, Duration::from_secs(1));
+            let when = self.rng.between(Duration::ZERO, Duration::from_secs(1));
             world.start_later(agent, when);
         }
         world.run_for(Duration::from_secs(1));
-        // Requests that misfortune prevented.
+        // Retry requests that the faults prevented.
         let missing = world.pairs.iter().filter(|pair| !pair.established && !pair.ended);
         let missing: Vec<_> = missing.map(|pair| (pair.a, pair.b)).collect();
         for (a, b) in missing {
-            let when = self.chance.between(Duration::ZERO, Duration::from_secs(1));
+            let when = self.rng.between(Duration::ZERO, Duration::from_secs(1));
             world.plan(when, move |world| ask(world, a, b, None, 12));
         }
     }
@@ -319,16 +314,16 @@ impl<'s> Swarm<'s> {
     }
 }
 
-/// About half of `all`, at least one.
-fn subset<T: Copy>(all: &[T], chance: &mut Chance) -> Vec<T> {
-    let mut some: Vec<T> = all.iter().copied().filter(|_| chance.happens(500)).collect();
+/// Picks a random, non-empty subset of about half the items.
+fn subset<T: Copy>(all: &[T], rng: &mut Random) -> Vec<T> {
+    let mut some: Vec<T> = all.iter().copied().filter(|_| rng.happens(500)).collect();
     if some.is_empty() {
-        some.extend(all.get(chance.index(all.len().max(1))));
+        some.extend(all.get(rng.index(all.len().max(1))));
     }
     some
 }
 
-/// Asks, and asks again when the peer was not found.
+/// Requests trust, retrying if the peer is not found.
 fn ask(world: &mut World, a: AgentIx, b: AgentIx, lifetime: Option<Duration>, more: u32) {
     if !world.any_run(a) {
         world.plan(Duration::from_secs(2), move |w| ask(w, a, b, lifetime, more));
@@ -355,8 +350,7 @@ fn open_stream(world: &mut World, a: AgentIx, b: AgentIx) {
     }
 }
 
-/// Faults of one agent or of the network.
-fn strike(
+fn apply_fault(
     world: &mut World,
     fault: Fault,
     victim: AgentIx,

@@ -1,4 +1,4 @@
-//! Many seeds of one scenario, on several threads; the verdict does not depend on how many.
+//! Runs many seeds of a scenario in parallel. The thread count does not affect the results.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,10 +9,10 @@ use crate::swarm::{Outcome, run};
 /// First seed of sweeps, so that sweeps of any length share their seeds.
 pub const FIRST_SEED: u64 = 0x5eed_0000;
 
-/// Runs `seeds` seeds on `jobs` threads and returns the outcomes by seed.
+/// Runs `seeds` seeds on `jobs` threads and returns the outcomes in order.
 ///
 /// # Panics
-/// When a world panics; the seed is in the message of the thread.
+/// Panics if a simulation panics.
 #[must_use]
 pub fn sweep(scenario: &Scenario, seeds: u64, jobs: usize) -> Vec<Outcome> {
     let next = AtomicU64::new(0);
@@ -26,12 +26,12 @@ pub fn sweep(scenario: &Scenario, seeds: u64, jobs: usize) -> Vec<Outcome> {
                         break;
                     }
                     let outcome = run(scenario, FIRST_SEED + number);
-                    outcomes.lock().expect("no holder panics").push(outcome);
+                    outcomes.lock().expect("the lock is not poisoned").push(outcome);
                 }
             });
         }
     });
-    let mut outcomes = outcomes.into_inner().expect("no holder panics");
+    let mut outcomes = outcomes.into_inner().expect("the lock is not poisoned");
     outcomes.sort_by_key(|outcome: &Outcome| outcome.seed);
     outcomes
 }

@@ -1,7 +1,5 @@
-//! The history of a world as one hash, and as lines for people.
-//!
-//! SHA-256 over every (time, run, kind, bytes) of every input and output: two runs of one seed agree
-//! in every decision or differ here.
+//! Hashes every input and output of a simulation, so that any nondeterminism shows up as a
+//! different trace.
 
 use sha2::{Digest, Sha256};
 
@@ -57,13 +55,13 @@ impl Trace {
         }
     }
 
-    /// The hash of everything so far.
+    /// Returns the hash of all steps so far.
     #[must_use]
     pub fn hash(&self) -> TraceHash {
         TraceHash(self.hasher.clone().finalize().into())
     }
 
-    /// The lines kept so far.
+    /// Returns the recorded lines.
     #[must_use]
     pub fn lines(&self) -> &[String] {
         self.lines.as_deref().unwrap_or_default()

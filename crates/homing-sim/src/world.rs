@@ -1,24 +1,22 @@
-//! The world: hosts, runs and links, and the loop that makes things happen in order.
+//! The state and event loop of the full-agent simulation.
 //!
 //! ```text
 //! queue ─pop─► event ─► input ─► the real core ─► outputs ─► shell ─► new events
 //!                                   │                          │
 //!                                   └──────── trace ───────────┴──► checkers
 //! ```
-//! One seed decides everything. Not here: how hosts are built and moved ([`crate::build`]), what
-//! outputs do ([`crate::shell`]), which route a connection takes ([`crate::dial`]), what must hold
-//! ([`crate::check`]).
+//! [`crate::build`] creates hosts, [`crate::shell`] performs outputs, [`crate::dial`] routes
+//! connections and [`crate::check`] verifies invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use homing_base::{IdentityKey, InstanceId, Name, NodeId, Now, RelayRef};
+use homing_base::{IdentityKey, InstanceId, Mono, Name, NodeId, Now, RelayRef};
 use homing_core::io::{
     DhtSettings, DialId, Door, GossipSettings, Input, LinkUp, LogNews, PeerHint,
 };
 
 use crate::audit::AuditLog;
-use crate::chance::Chance;
 use crate::check::{Checks, Finding};
 use crate::clock::WorldTime;
 use crate::converge::Pair;
@@ -27,39 +25,40 @@ use crate::fault::Plan;
 use crate::hostile::Archive;
 use crate::link::{Frame, Link, LinkIx, Loss, RelayIx};
 use crate::network::{HostIx, Network, Socket};
-use crate::run::{AgentIx, Mind, Run, RunIx};
+use crate::random::Random;
+use crate::run::{AgentIx, Process, Run, RunIx};
 use crate::stream::Stream;
 use crate::trace::Trace;
 
-/// A rule that the world breaks on purpose, to see whether the checkers notice.
+/// A deliberately injected bug, used to test the checkers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Canary {
     /// The store lets an older record replace a newer one.
     AcceptOlderRecords,
-    /// The shell sends before it has written, and a crash comes between.
+    /// The driver sends before persisting, then crashes.
     ForgetPersist,
     /// The shell leaves streams open when trust ends.
     KeepStreamsAfterRevoke,
 }
 
-/// What holds for a whole world.
+/// Settings for the whole simulation.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     /// How links lose packets.
     pub loss: Loss,
     /// Tell the core about a link's end even when the core itself closed it.
     pub echo_close: bool,
-    /// Connections that only the acceptor believes in, per thousand.
+    /// Half-open connections per thousand, which only the acceptor sees.
     pub ghosts: u32,
-    /// Users approve requests by themselves.
+    /// Whether trust requests are approved automatically.
     pub approve: bool,
-    /// Break a rule.
+    /// The bug to inject, if any.
     pub canary: Option<Canary>,
-    /// How agents that start from now on take part in the DHT; `None`: not at all.
+    /// DHT settings for new runs, or `None` to disable the DHT.
     pub dht: Option<DhtSettings>,
-    /// How agents that start from now on take part in gossip; `None`: not at all.
+    /// Gossip settings for new runs, or `None` to disable gossip.
     pub gossip: Option<GossipSettings>,
-    /// Agents that start from now on keep an audit log.
+    /// Whether new runs keep an audit log.
     pub audit: bool,
 }
 
@@ -78,44 +77,44 @@ impl Default for Options {
     }
 }
 
-/// What can be due.
+/// A scheduled event.
 #[derive(Debug)]
 pub enum Event {
     /// A core's deadline.
     Wake(RunIx),
-    /// The frame at the head of a lane, by the sending side.
+    /// Delivers the next frame sent by this side.
     Deliver(LinkIx, usize),
-    /// A connection stands at this side.
+    /// The connection is established on this side.
     LinkUp(LinkIx, usize),
     /// A side learns that its link is gone.
     LinkDown(LinkIx, usize, &'static str),
-    /// A link may have been without a path for too long.
+    /// Checks a link's idle timeout.
     Idle(LinkIx),
-    /// The audit log of a run has something to say.
+    /// A notification from a run's audit log.
     Log(RunIx, Box<LogNews>),
-    /// A link may find a direct path now.
+    /// Attempts hole punching on a link.
     Punch(LinkIx),
-    /// The next packet of an attempt to connect.
+    /// Retransmits a connection attempt.
     Attempt(RunIx, DialId, u32),
     /// A run learns about its own reachability.
     Facts(RunIx),
-    /// Paths of a run may have come back.
+    /// Checks whether a run's paths have recovered.
     Inspect(RunIx),
     /// A stream's first bytes reach the acceptor.
     StreamKnock(usize),
     /// The end of a stream reaches a side.
     StreamEnd(usize, usize),
-    /// A user looks at the pending requests.
+    /// Approves all pending trust requests.
     Review(RunIx),
-    /// Something that a scenario planned.
+    /// An action scheduled by the scenario.
     Plan(Plan),
-    /// Once a second: deadlines of commands, streams.
+    /// Checks command deadlines and streams once a second.
     Tick,
 }
 
-/// One identity and how its owner runs it.
+/// An agent's identity and configuration.
 pub struct Identity {
-    /// The key.
+    /// The identity key.
     pub key: IdentityKey,
     /// Its node ID.
     pub node_id: NodeId,
@@ -127,7 +126,7 @@ pub struct Identity {
     pub serves: Option<RelayIx>,
     /// Peers in its configuration.
     pub hints: Vec<PeerHint>,
-    /// An adversary instead of an agent.
+    /// Whether this agent is an attacker.
     pub hostile: bool,
     /// The newest run that was started.
     pub run: Option<RunIx>,
@@ -137,58 +136,58 @@ pub struct Identity {
     pub port: u16,
 }
 
-/// A relay: forwards packets while the agent that serves it runs.
+/// A relay, which is available while its agent is running.
 pub struct Relay {
-    /// Who serves it.
+    /// The agent that runs the relay.
     pub agent: AgentIx,
-    /// How others refer to it.
+    /// The relay's URL and pin.
     pub reference: RelayRef,
 }
 
-/// A seeded world.
+/// A deterministic simulation of complete agents.
 pub struct World {
-    /// What made it.
+    /// The random seed.
     pub seed: u64,
-    /// What holds in it.
+    /// Settings for the whole simulation.
     pub options: Options,
-    /// Where everything is.
+    /// The hosts and the networks between them.
     pub network: Network,
     /// All identities.
     pub identities: Vec<Identity>,
-    /// All runs, also those that are over.
+    /// All runs, including those that have exited.
     pub runs: Vec<Run>,
-    /// All links, also dead ones.
+    /// All links, including closed ones.
     pub links: Vec<Link>,
     /// All relays.
     pub relays: Vec<Relay>,
     /// All streams.
     pub streams: Vec<Stream>,
-    /// Agent homes.
+    /// The store of each agent on each host.
     pub homes: BTreeMap<(AgentIx, HostIx), Disk>,
-    /// Audit logs of homes.
+    /// The audit log of each agent on each host.
     pub audits: BTreeMap<(AgentIx, HostIx), AuditLog>,
-    /// What must hold, and what did not.
+    /// The invariant checkers and their findings.
     pub checks: Checks,
-    /// The history.
+    /// The trace of all inputs and outputs.
     pub trace: Trace,
-    pub(crate) chance: Chance,
+    pub(crate) rng: Random,
     pub(crate) endpoints: BTreeMap<InstanceId, (RunIx, Door)>,
     pub(crate) sockets: BTreeMap<Socket, RunIx>,
     pub(crate) live_links: BTreeSet<LinkIx>,
     pub(crate) by_node: BTreeMap<NodeId, AgentIx>,
-    /// Signed things seen on the wire, for adversaries to replay.
+    /// Signed objects captured for replay attacks.
     pub(crate) archive: Archive,
     /// Agents that have lost their store once.
     pub(crate) wiped: BTreeSet<AgentIx>,
     /// Pairs that asked for trust.
     pub pairs: Vec<Pair>,
-    pub(crate) queue: crate::queue::Queue<Event>,
+    queue: crate::wheel::Wheel<Event>,
     now: WorldTime,
     events: u64,
 }
 
 impl World {
-    /// An empty world.
+    /// Creates an empty world.
     #[must_use]
     pub fn new(seed: u64) -> Self {
         let mut world = Self {
@@ -204,7 +203,7 @@ impl World {
             audits: BTreeMap::new(),
             checks: Checks::default(),
             trace: Trace::default(),
-            chance: Chance::new(seed),
+            rng: Random::new(seed),
             endpoints: BTreeMap::new(),
             sockets: BTreeMap::new(),
             live_links: BTreeSet::new(),
@@ -212,7 +211,7 @@ impl World {
             archive: Archive::default(),
             pairs: Vec::new(),
             wiped: BTreeSet::new(),
-            queue: crate::queue::Queue::new(),
+            queue: crate::wheel::Wheel::default(),
             now: WorldTime::default(),
             events: 0,
         };
@@ -220,53 +219,54 @@ impl World {
         world
     }
 
-    /// The world's time.
+    /// Returns the current simulated time.
     #[must_use]
     pub fn now(&self) -> WorldTime {
         self.now
     }
 
-    /// Events that have happened.
+    /// Returns the number of events processed.
     #[must_use]
     pub fn events(&self) -> u64 {
         self.events
     }
 
-    /// Both clocks of the host of a run.
+    /// Returns the time on a run's host.
     #[must_use]
     pub fn now_of(&self, run: RunIx) -> Now {
         self.network.host(self.runs[run.0].socket.host).clock.now(self.now)
     }
 
-    /// What a checker found wrong, first things first.
+    /// Returns the invariant violations in chronological order.
     #[must_use]
     pub fn findings(&self) -> &[Finding] {
         self.checks.findings()
     }
 
-    pub(crate) fn later(&mut self, delay: Duration, event: Event) {
-        self.queue.push(self.now.after(delay), event);
+    pub(crate) fn schedule(&mut self, at: WorldTime, event: Event) {
+        self.queue.push(Mono(at.0), event);
     }
 
-    /// Does something later.
+    pub(crate) fn later(&mut self, delay: Duration, event: Event) {
+        self.schedule(self.now.after(delay), event);
+    }
+
+    /// Schedules an action after `delay`.
     pub fn plan(&mut self, delay: Duration, what: impl FnOnce(&mut World) + Send + 'static) {
         self.later(delay, Event::Plan(Plan(Box::new(what))));
     }
 
-    /// Lets time pass, or stops at the first finding.
+    /// Advances time, stopping at the first violation.
     pub fn run_for(&mut self, duration: Duration) {
         let until = self.now.after(duration);
         while self.findings().is_empty() {
-            match self.queue.next_at() {
-                Some(at) if at <= until => self.step(),
-                _ => break,
-            }
+            let Some((at, event)) = self.queue.pop_until(Mono(until.0)) else { break };
+            self.step(WorldTime(at.0), event);
         }
         self.now = self.now.max(until);
     }
 
-    /// Lets time pass until `done` says so, at most `limit`; looks every 10 ms of the world's time.
-    /// Returns whether it was done.
+    /// Advances time in 10 ms steps until `done` holds. Returns `false` if `limit` passes first.
     pub fn run_until(&mut self, limit: Duration, mut done: impl FnMut(&Self) -> bool) -> bool {
         let end = self.now.after(limit);
         while self.findings().is_empty() && self.now < end {
@@ -278,8 +278,7 @@ impl World {
         done(self)
     }
 
-    fn step(&mut self) {
-        let Some((at, event)) = self.queue.pop() else { return };
+    fn step(&mut self, at: WorldTime, event: Event) {
         self.now = at;
         self.events += 1;
         match event {
@@ -293,7 +292,7 @@ impl World {
             Event::Facts(run) => self.tell_facts(run),
             Event::Log(run, news) => self.on_log(run, news),
             Event::Inspect(run) => self.inspect_run(run),
-            Event::StreamKnock(stream) => self.stream_knock(stream),
+            Event::StreamKnock(stream) => self.authorize_stream(stream),
             Event::StreamEnd(stream, side) => self.stream_end(stream, side),
             Event::Review(run) => self.review(run),
             Event::Plan(plan) => (plan.0)(self),
@@ -316,7 +315,7 @@ impl World {
         }
     }
 
-    /// Keeps the earliest wake only: one that comes too early looks again.
+    /// Schedules only the earliest wakeup; an early one reschedules itself.
     pub(crate) fn schedule_wake(&mut self, run: RunIx) {
         let clock = self.network.host(self.runs[run.0].socket.host).clock;
         let state = &mut self.runs[run.0];
@@ -324,7 +323,7 @@ impl World {
         let at = clock.when(due).max(self.now);
         if at.0 < u64::MAX && at < state.wake {
             state.wake = at;
-            self.queue.push(at, Event::Wake(run));
+            self.schedule(at, Event::Wake(run));
         }
     }
 
@@ -362,7 +361,7 @@ impl World {
         }
     }
 
-    /// The head of a lane arrives, unless no path carries it: then the transport tries again.
+    /// Delivers the next frame, or schedules a retry if no path is available.
     fn deliver(&mut self, ix: LinkIx, side: usize) {
         let receiver = self.links[ix.0].ends[1 - side];
         if !receiver.open || !self.runs[receiver.run.0].alive() {
@@ -371,18 +370,18 @@ impl World {
         }
         if !self.carries(ix, side) {
             if !self.runs[self.links[ix.0].ends[side].run.0].alive() {
-                // What was on its way when its sender died is never sent again.
+                // Frames from a crashed sender are never retransmitted.
                 self.links[ix.0].lanes[side].frames.clear();
                 return;
             }
-            let again = Duration::from_millis(150 + self.chance.below(150));
+            let again = Duration::from_millis(150 + self.rng.below(150));
             self.later(again, Event::Deliver(ix, side));
             return;
         }
         let lane = &mut self.links[ix.0].lanes[side];
         let Some((_, frame)) = lane.frames.pop_front() else { return };
-        if let Some((due, _)) = lane.frames.front() {
-            self.queue.push((*due).max(self.now), Event::Deliver(ix, side));
+        if let Some(&(due, _)) = lane.frames.front() {
+            self.schedule(due.max(self.now), Event::Deliver(ix, side));
         }
         match frame {
             Frame::Message(bytes) => self.receive(receiver.run, receiver.id, &bytes),
@@ -394,7 +393,7 @@ impl World {
         let Some(since) = self.links[ix.0].broken_since else { return };
         let end = since.after(crate::link::IDLE_TIMEOUT);
         if end > self.now {
-            self.queue.push(end, Event::Idle(ix));
+            self.schedule(end, Event::Idle(ix));
             return;
         }
         for side in [0, 1] {
@@ -412,9 +411,8 @@ impl World {
         self.later(Duration::from_secs(1), Event::Tick);
     }
 
-    /// Whether a run exists, still runs and is an agent.
     #[must_use]
-    pub fn runs_agent(&self, run: RunIx) -> bool {
-        matches!(self.runs[run.0].mind, Mind::Agent(_))
+    pub(crate) fn runs_agent(&self, run: RunIx) -> bool {
+        matches!(self.runs[run.0].process, Process::Agent(_))
     }
 }

@@ -1,4 +1,4 @@
-//! `homing lab` through the binary: what it refuses, what it repeats, what it keeps when interrupted.
+//! End-to-end tests of `homing lab`: validation, determinism and interruption.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test says so by failing")]
 
@@ -25,7 +25,7 @@ const SMALL: [&str; 10] = [
 ];
 
 #[test]
-fn one_seed_is_one_history_and_another_is_not() {
+fn the_trace_depends_on_the_seed() {
     let home = Home::new();
     let trace = |seed: &str| {
         let answer = home.json(&[&SMALL[..], &["--seed", seed]].concat());
@@ -41,7 +41,7 @@ fn one_seed_is_one_history_and_another_is_not() {
 }
 
 #[test]
-fn what_cannot_be_is_refused_with_a_next_step() {
+fn invalid_arguments_are_rejected_with_a_hint() {
     let home = Home::new();
     let broken = home.path("broken.jsonl");
     let log = "{\"at\":1,\"event\":\"join\",\"agent\":\"a\"}\n{\"at\":2,\"event\":\"join\",\"agent\":\"a\"}\n";
@@ -64,7 +64,7 @@ fn what_cannot_be_is_refused_with_a_next_step() {
         (&["simulate", "--events", "/nonexistent.jsonl"], "not_found", 3, "nonexistent"),
         (&["simulate", unknown], "config_invalid", 10, "line 2"),
         (&["simulate", "--resume", "/nonexistent"], "not_found", 3, "no run"),
-        (&["simulate", "--events", far], "config_invalid", 10, "line 1: 1e308 is no time"),
+        (&["simulate", "--events", far], "config_invalid", 10, "line 1: invalid time 1e308"),
         (&["simulate", "--seeds", "100000000"], "usage", 2, "100000000"),
         (&["simulate", "--seed", "18446744073709551615", "--seeds", "3"], "usage", 2, "--seed"),
         (&["simulate", "--jobs", "0"], "usage", 2, "--jobs"),
@@ -98,7 +98,7 @@ fn what_cannot_be_is_refused_with_a_next_step() {
     assert!(!std::path::Path::new("log.jsonl").exists(), "nothing is written without a daemon");
 }
 
-/// A run that gets a signal once two trials are kept, as it ended.
+/// Signals a run once it has saved two trials and waits for it to exit.
 fn stopped(child: Child, signal: Signal, trials: impl Fn() -> usize) -> Finished {
     let deadline = Instant::now() + PATIENCE;
     while trials() < 2 && Instant::now() < deadline {
@@ -109,7 +109,7 @@ fn stopped(child: Child, signal: Signal, trials: impl Fn() -> usize) -> Finished
 }
 
 #[test]
-fn an_interrupted_run_goes_on_where_it_was() {
+fn an_interrupted_run_resumes() {
     let home = Home::new();
     let dir = home.path("study");
     let dir = dir.to_str().unwrap();
@@ -122,16 +122,19 @@ fn an_interrupted_run_goes_on_where_it_was() {
     let done = stopped(child, Signal::SIGINT, trials);
     assert_eq!((done.code, &done.error()["code"]), (130, &"interrupted".into()), "{done:?}");
     assert!(done.error()["hint"].as_str().unwrap().contains("--resume"), "{done:?}");
+    let results: serde_json::Value = serde_json::from_str(&done.stdout).unwrap();
+    assert_eq!(results["partial"], true);
+    assert_eq!(results["rows"][0]["strategy"], "kademlia");
     let kept = trials();
     assert!((2..180).contains(&kept), "{kept}");
 
-    // What is there is taken as it is: a changed figure shows that nothing is played twice.
+    // Modify a saved trial to prove that resuming does not repeat it.
     let first = home.path("study/trials/kademlia-0.5-1.json");
     let text = std::fs::read_to_string(&first).unwrap();
     let mut trial: serde_json::Value = serde_json::from_str(&text).unwrap();
     trial["figures"]["trace"] = "kept".into();
     std::fs::write(&first, trial.to_string()).unwrap();
-    // Fewer trials suffice to see it go on.
+    // Shorten the run to keep the test fast.
     let request = home.path("study/run.json");
     let text = std::fs::read_to_string(&request).unwrap();
     let mut run: serde_json::Value = serde_json::from_str(&text).unwrap();
@@ -152,7 +155,7 @@ fn an_interrupted_run_goes_on_where_it_was() {
 }
 
 #[test]
-fn a_terminated_run_says_where_it_is_and_goes_when_it_is_done() {
+fn a_terminated_run_can_be_resumed_and_is_then_removed() {
     let home = Home::new();
     let args = [&SMALL[..], &["--seeds", "200", "--jobs", "1", "--json"]].concat();
     let child = home.command(&args).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -179,6 +182,43 @@ fn a_terminated_run_says_where_it_is_and_goes_when_it_is_done() {
 }
 
 #[test]
+fn an_interrupted_plan_prints_a_recommendation_from_the_finished_trials() {
+    let home = Home::new();
+    let dir = home.path("plan");
+    let mut command = home.command(&["lab", "plan", "--agents=20", "--lifetime=2m", "--jobs=1"]);
+    command.arg("--run").arg(&dir).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let trials = || std::fs::read_dir(dir.join("trials")).map_or(0, Iterator::count);
+    let done = stopped(command.spawn().unwrap(), Signal::SIGINT, trials);
+    assert_eq!((done.code, trials()), (130, 2), "the long third trial is abandoned: {done:?}");
+    assert!(done.stdout.contains("Run the DHT") && done.stdout.contains("2 of 6"), "{done:?}");
+}
+
+#[test]
+fn result_tables_fit_80_columns_without_losing_any() {
+    let compare = ["lab", "compare", "--agents=20", "--strategies=kademlia-no-pns", "--turnover=4"];
+    for args in [&SMALL[..], &compare] {
+        let text = Home::new().run(args).stdout;
+        assert!(text.lines().all(|line| line.chars().count() <= 80), "{text}");
+        assert!(homing_sim::lab::table::COLUMNS.iter().all(|name| text.contains(name)), "{text}");
+    }
+}
+
+#[test]
+fn flags_settings_and_scenarios_accept_the_same_durations() {
+    let home = Home::new();
+    let scenario = home.path("fleet.toml");
+    for text in ["1h30m", "1.5h", "90 minutes", "PT1H30M", "5400"] {
+        let config = format!("record_lifetime = {text:?}\ndht.expiry_seconds = {text:?}\n");
+        std::fs::write(home.path("config.toml"), config).unwrap();
+        home.json(&["config", "validate", "--timeout", text]);
+        assert_eq!(home.json(&["config", "get", "dht.expiry_seconds"])["value"], 5_400);
+        std::fs::write(&scenario, format!("agents = 2\nduration = {text:?}")).unwrap();
+        let results = home.json(&["lab", "simulate", scenario.to_str().unwrap()]);
+        assert_eq!(results["scenario"]["duration"], "90m");
+    }
+}
+
+#[test]
 fn figures_that_cannot_be_written_are_an_error() {
     let home = Home::new();
     let full = std::fs::File::options().write(true).open("/dev/full").unwrap();
@@ -189,7 +229,7 @@ fn figures_that_cannot_be_written_are_an_error() {
 }
 
 #[test]
-fn a_log_is_played_to_its_end_and_a_part_is_called_a_part() {
+fn a_partial_replay_is_reported() {
     let home = Home::new();
     let log = home.path("fleet.jsonl");
     let line = |at: u32, agent: u32| {
@@ -233,10 +273,13 @@ fn a_live_fleet_is_recorded_and_its_log_can_be_played() {
     let text = std::fs::read_to_string(&log).unwrap();
     let own = first.node_id();
     assert!(text.contains(&own) && text.contains("\"join\""), "{text}");
-    // Going on adds nothing that is known, and mends a line that was cut off.
+    // Resuming removes the truncated line and adds no duplicates.
     std::fs::write(&log, text.clone() + "{\"at\":\"20").unwrap();
     first.json(&["lab", "record", file, "--for", "1s"]);
     let longer = std::fs::read_to_string(&log).unwrap();
     assert!(longer.starts_with(&text) && longer.ends_with('\n'), "{longer}");
     assert_eq!(longer.matches(&own).count(), 1, "{longer}");
+    std::fs::write(&log, "unrelated notes").unwrap();
+    assert_eq!(first.failure(&["lab", "record", file, "--for", "1s"])["code"], "config_invalid");
+    assert_eq!(std::fs::read_to_string(&log).unwrap(), "unrelated notes");
 }

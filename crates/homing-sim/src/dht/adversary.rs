@@ -1,5 +1,5 @@
-//! Nodes that do not play by the rules. They keep their own tables like everybody (so that they are
-//! found), answer pings honestly (so that they stay), and lie where it hurts.
+//! Malicious DHT nodes. They maintain routing tables and answer pings to stay in the network, but
+//! sabotage lookups and stores.
 
 use homing_base::{NodeId, Wall};
 use homing_core::cluster::Leaf;
@@ -9,31 +9,31 @@ use homing_core::dht::{Body, Contact, Value, Verdict};
 
 use super::value::{Mint, SimPlace};
 
-/// Contacts in a lie.
+/// Number of colluders in a malicious reply.
 const LIE_CONTACTS: usize = 20;
 
-/// What a node does with requests.
+/// How a node responds to requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     /// Follows the protocol.
     Honest,
-    /// Holds nothing back but values: names the closest colluders, says "kept" and drops.
+    /// Returns only colluders, and acknowledges stores without keeping them.
     Liar,
-    /// Like [`Role::Liar`], and shows forged values.
+    /// Behaves like [`Role::Liar`] and also returns forged values.
     Forger,
-    /// Answers truly, after a long while.
+    /// Replies correctly but late.
     Slow,
 }
 
 impl Role {
-    /// Whether it lies.
+    /// Returns whether the role is malicious.
     #[must_use]
     pub fn lies(self) -> bool {
         matches!(self, Role::Liar | Role::Forger)
     }
 }
 
-/// The adversary's nodes, who know each other.
+/// The set of malicious nodes.
 #[derive(Clone, Debug, Default)]
 pub struct Colluders {
     keys: Vec<u64>,
@@ -41,7 +41,7 @@ pub struct Colluders {
 }
 
 impl Colluders {
-    /// One more.
+    /// Registers a malicious node.
     pub fn add(&mut self, contact: &Contact<SimPlace>) {
         let key = id_prefix(&contact.id);
         let at = self.keys.partition_point(|k| *k < key);
@@ -58,7 +58,7 @@ impl Colluders {
         found
     }
 
-    /// The lie, if this request deserves one.
+    /// Returns a malicious reply, or `None` to handle the message honestly.
     #[must_use]
     pub fn answer<V: Mint>(
         &self,
@@ -75,7 +75,7 @@ impl Colluders {
                 Some(Body::Values { values, contacts: self.closest(&slot.key) })
             }
             Body::Store { .. } => Some(Body::Stored { verdict: Verdict::Kept }),
-            // Whoever is listed is called dead, and the cluster much smaller than it is.
+            // Report every listed member as dead and understate the cluster's size.
             Body::Exchange { known, session_s, leaf: Some(leaf), .. } => {
                 let lie = Leaf { depth: leaf.depth.saturating_add(4), members: 1 };
                 let (contacts, doubted, leaf) = (Vec::new(), known.clone(), Some(lie));

@@ -1,4 +1,4 @@
-//! Small worlds in cluster mode: losses, crowds, cuts, liars, a change of mode. The large ones are in `scenarios/dht`.
+//! Small, deterministic DHT simulations. Larger ones are in `scenarios/dht`.
 
 use super::*;
 
@@ -9,7 +9,7 @@ fn played(fields: &str) -> Measured {
     play(&Scenario::parse(&text, &[]).expect("a scenario"), SEED)
 }
 
-/// Lookups begin within 20 s of the loss: the bound for records to be reachable again is 30 s.
+/// Lookups start within 20 s of the failure, and records must be reachable within 30 s.
 #[test]
 fn the_records_of_a_cluster_are_found_within_seconds_of_losing_six_tenths_of_it() {
     let m = played(
@@ -61,7 +61,7 @@ fn clusters_that_were_cut_for_half_an_hour_find_what_both_sides_stored() {
     );
 }
 
-/// Liars forge values, hide them, name each other, call every member dead and tell a depth that is none.
+/// The attackers forge and hide values and misreport neighbours, failures and depths.
 #[test]
 fn a_tenth_of_liars_forges_nothing_and_captures_no_lookup() {
     let m = played(

@@ -1,8 +1,7 @@
-//! What clusters do: which regions of the ID space are divided, and how often that changes.
+//! Measures how often clusters split and merge.
 //!
-//! A *region* is a prefix. It is divided once two thirds of its nodes stand deeper than at it, whole once two
-//! thirds stand at it; a change is a region that becomes divided or whole. Nodes follow their own clocks, so
-//! counting decides here, and only here: no node asks it.
+//! A *region* is an ID prefix. Nodes change depth at different times, so a region counts as split
+//! or merged once two thirds of its nodes agree. The vote is used only for reporting.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
@@ -10,35 +9,35 @@ use std::fmt::{self, Display};
 use homing_core::dht::contact::id_prefix;
 use serde::Serialize;
 
-use super::run::Play;
+use super::run::Runner;
 use super::value::Mint;
 
-/// Deeper regions are not looked at: at most 2^20 clusters.
+/// Maximum depth tracked, enough for 2^20 clusters.
 const DEPTH_MAX: u8 = 20;
-/// Nodes whose view of their cluster is compared with the truth.
+/// Maximum number of nodes sampled per check.
 const VIEWS_MAX: usize = 500;
 
-/// Clusters under churn.
+/// Cluster statistics under churn.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Clusters {
     /// Clusters at the end.
     pub clusters: usize,
-    /// Members of the smallest, of the mean and of the largest cluster.
+    /// The minimum, mean and maximum cluster size.
     pub members: (usize, f64, usize),
-    /// Share of nodes that stand where the majority of their region stands.
+    /// Fraction of nodes that agree with their region's majority on the depth.
     pub agreement: f64,
-    /// How much of their cluster nodes know, and nothing else: the mean of |A∩B| / |A∪B|.
+    /// The mean Jaccard similarity between known and actual cluster members.
     pub likeness: f64,
     /// Joins and leaves.
     pub events: u64,
-    /// Regions that became divided or whole.
+    /// Number of splits and merges.
     pub changes: u64,
-    /// Joins and leaves per change; of all events if nothing changed.
+    /// Joins and leaves per change, or their total if nothing changed.
     pub events_per_change: f64,
-    /// Fewest joins and leaves inside a region between two changes of it; absent without such a pair.
+    /// Fewest joins and leaves between two changes to one region.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub gap_min: Option<u64>,
-    /// Changes of depth over all living nodes: by own count, and following others.
+    /// Depth changes that nodes initiated, and those adopted from peers.
     pub steps: (u64, u64),
 }
 
@@ -82,20 +81,21 @@ fn label(prefix: u64, depth: u8) -> u64 {
 }
 
 impl Regions {
-    /// `lives`: who was born or died since the last time; `depths`: where everybody stands.
-    pub(crate) fn observe(&mut self, lives: &[u64], depths: &[(u64, u8)]) {
-        self.events += lives.len() as u64;
-        for (prefix, depth) in lives.iter().flat_map(|p| (0..=DEPTH_MAX).map(move |d| (*p, d))) {
-            if let Some(region) = self.regions.get_mut(&(depth, label(prefix, depth))) {
-                region.events += 1;
-            }
+    /// Counts a join or leave in every region that contains `prefix`.
+    pub(crate) fn count_event(&mut self, prefix: u64) {
+        self.events += 1;
+        for depth in 0..=DEPTH_MAX {
+            self.regions.entry((depth, label(prefix, depth))).and_modify(|r| r.events += 1);
         }
-        for (at, divided) in stands(depths) {
+    }
+
+    /// Updates the regions from each node's ID prefix and cluster depth.
+    pub(crate) fn observe(&mut self, depths: &[(u64, u8)]) {
+        for (at, divided) in split_states(depths) {
             self.note(at, divided);
         }
     }
 
-    /// Regions that became divided or whole so far.
     pub(crate) fn changes(&self) -> u64 {
         self.changes
     }
@@ -114,8 +114,8 @@ impl Regions {
     }
 }
 
-/// Which regions are divided or whole, where two thirds agree; those within a whole region have no say.
-fn stands(depths: &[(u64, u8)]) -> BTreeMap<(u8, u64), bool> {
+/// Returns whether each region is split, omitting those without a two-thirds majority.
+fn split_states(depths: &[(u64, u8)]) -> BTreeMap<(u8, u64), bool> {
     let mut votes: BTreeMap<(u8, u64), (u32, u32)> = BTreeMap::new();
     for (prefix, depth) in depths {
         for d in 0..=(*depth).min(DEPTH_MAX) {
@@ -131,39 +131,13 @@ fn stands(depths: &[(u64, u8)]) -> BTreeMap<(u8, u64), bool> {
     votes.into_iter().filter_map(clear).collect()
 }
 
-impl<V: Mint> Play<'_, V> {
-    /// Looks where everybody stands now.
-    pub(super) fn watch_clusters(&mut self) {
-        if self.scenario.cluster > 0 && self.scenario.migrations == 0 {
-            let depths = self.depths();
-            let lives = std::mem::take(&mut self.world.lives);
-            self.regions.observe(&lives, &depths);
-        }
-    }
-
-    fn depths(&self) -> Vec<(u64, u8)> {
-        let depth = |h: &u32| {
-            let node = &self.world.nodes[*h as usize];
-            Some((id_prefix(&node.contact.id), node.dht.as_ref()?.leaf()?.depth))
-        };
-        self.world.alive.handles().iter().filter_map(depth).collect()
-    }
-
-    /// Counting begins anew.
-    pub(super) fn reset_clusters(&mut self) {
-        self.watch_clusters();
-        self.regions = Regions::default();
-        self.watch_clusters();
-    }
-
+impl<V: Mint> Runner<'_, V> {
     pub(super) fn clusters(&self) -> Option<Clusters> {
-        if self.scenario.cluster == 0 || self.scenario.migrations > 0 {
-            return None;
-        }
-        let depths = self.depths();
-        let stands = stands(&depths);
+        let regions = self.world.regions.as_ref()?;
+        let depths = self.world.cluster_depths();
+        let split_states = split_states(&depths);
         let whole = |prefix: u64| {
-            (0..=DEPTH_MAX).find(|d| stands.get(&(*d, label(prefix, *d))) == Some(&false))
+            (0..=DEPTH_MAX).find(|d| split_states.get(&(*d, label(prefix, *d))) == Some(&false))
         };
         let mut sizes: BTreeMap<(u8, u64), usize> = BTreeMap::new();
         let mut agreeing = 0;
@@ -172,7 +146,6 @@ impl<V: Mint> Play<'_, V> {
             *sizes.entry((at, label(*prefix, at))).or_default() += 1;
             agreeing += usize::from(at == *depth);
         }
-        let regions = &self.regions;
         let mean = depths.len() as f64 / sizes.len().max(1) as f64;
         let smallest = sizes.values().min().copied().unwrap_or(0);
         let largest = sizes.values().max().copied().unwrap_or(0);
@@ -196,17 +169,17 @@ impl<V: Mint> Play<'_, V> {
             .fold((0, 0), |(own, followed), c| (own + c.splits + c.merges, followed + c.follows))
     }
 
-    /// Compares what some nodes know of their clusters with who lives there.
+    /// The mean Jaccard similarity between known and actual cluster members.
     fn likeness(&self) -> f64 {
         let all = self.world.alive.handles();
         let step = all.len().div_ceil(VIEWS_MAX).max(1);
         let likeness = |h: &u32| {
-            let node = &self.world.nodes[*h as usize];
+            let node = self.world.node(*h);
             let dht = node.dht.as_ref()?;
             let depth = dht.leaf()?.depth;
             let ours = label(id_prefix(&node.contact.id), depth);
             let is_member = |o: &&u32| {
-                let other = &self.world.nodes[**o as usize].contact;
+                let other = &self.world.node(**o).contact;
                 label(id_prefix(&other.id), depth) == ours && *o != h
             };
             let known: Vec<_> = dht.table().entries()[dht.table().members()].iter().collect();

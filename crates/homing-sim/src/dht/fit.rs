@@ -1,4 +1,4 @@
-//! A least-squares line and how much of the spread it explains.
+//! Least-squares linear regression.
 
 /// `y = intercept + slope · x`.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -12,7 +12,7 @@ pub struct Line {
 }
 
 impl Line {
-    /// The line through `points`; `None` if they do not determine one.
+    /// Fits a line, or returns `None` if the points do not determine one.
     #[must_use]
     pub fn through(points: &[(f64, f64)]) -> Option<Self> {
         let n = points.len() as f64;
@@ -32,7 +32,7 @@ impl Line {
         Some(Self { slope, intercept: mean_y - slope * mean_x, r_squared })
     }
 
-    /// The line's y at `x`.
+    /// Evaluates the line at `x`.
     #[must_use]
     pub fn at(&self, x: f64) -> f64 {
         self.intercept + self.slope * x
@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_explains_nothing_of_what_does_not_depend_on_x() {
+    fn uncorrelated_points_have_no_fit() {
         let line = Line::through(&[(0.0, 1.0), (0.0, 3.0), (1.0, 1.0), (1.0, 3.0)]).expect("four");
         assert_eq!((line.slope, line.at(0.5), line.r_squared), (0.0, 2.0, 0.0));
         assert_eq!(Line::through(&[(1.0, 1.0), (1.0, 2.0)]), None);

@@ -1,39 +1,34 @@
-//! Worlds of DHT nodes: thousands of real [`homing_core::dht::Dht`] machines, simulated messages.
+//! Deterministic simulations of thousands of DHT nodes.
 //!
-//! ```text
-//! scenarios/dht/NAME.toml ─► Scenario ─► World (Wheel, Latency, Uplink, Sessions, Colluders) ─► Measured
-//! ```
-//! One seed is one history; counts are exact and may be asserted. Not here: links, NATs, disks and
-//! whole agents, which the other worlds of this crate simulate.
+//! One simulated world serves both the scenarios in `scenarios/dht` and [`crate::lab`]. It runs the
+//! real [`homing_core::dht::Dht`], without connections, disks or the rest of the agent.
 
 pub mod adversary;
-pub mod churn;
-pub mod cli;
+mod attacks;
 pub mod clusters;
 pub mod fit;
-pub mod latency;
 mod losses;
-mod nature;
+pub(crate) mod machine;
 pub mod oracle;
 pub mod plot;
 pub mod report;
 mod run;
 pub mod scenario;
+pub mod sessions;
+pub(crate) mod settings;
 pub mod study;
-mod traffic;
-mod trials;
+pub mod topology;
+mod trace;
+pub(crate) mod traffic;
 pub mod value;
-pub mod wheel;
-pub mod world;
+pub(crate) mod world;
 
 #[cfg(test)]
 mod cluster_tests;
 #[cfg(test)]
 mod tests;
 
-pub use cli::{is_dht, located, run};
 pub use report::Measured;
 pub use run::play;
 pub use scenario::Scenario;
 pub use study::{Study, StudyArgs, study};
-pub use world::World;

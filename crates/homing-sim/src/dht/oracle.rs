@@ -1,10 +1,10 @@
-//! What is true: who is alive, and who is really closest. Only reports and checks may ask.
+//! The true membership of the network, which simulated nodes cannot see.
 
 use homing_base::NodeId;
 use homing_core::dht::contact::id_prefix;
 use homing_core::dht::table::descend;
 
-/// All living nodes, sorted by ID.
+/// All live nodes, sorted by ID.
 #[derive(Clone, Debug, Default)]
 pub struct Oracle {
     keys: Vec<u64>,
@@ -12,25 +12,25 @@ pub struct Oracle {
 }
 
 impl Oracle {
-    /// Living nodes.
+    /// Returns the number of live nodes.
     #[must_use]
     pub fn len(&self) -> usize {
         self.keys.len()
     }
 
-    /// Whether nobody lives.
+    /// Returns whether there are no live nodes.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.keys.is_empty()
     }
 
-    /// Handles of the living, in order of ID.
+    /// Returns the node handles in ID order.
     #[must_use]
     pub fn handles(&self) -> &[u32] {
         &self.handles
     }
 
-    /// A node is born.
+    /// Adds a node.
     pub fn add(&mut self, id: &NodeId, handle: u32) {
         let key = id_prefix(id);
         let at = self.keys.partition_point(|k| *k < key);
@@ -38,7 +38,7 @@ impl Oracle {
         self.handles.insert(at, handle);
     }
 
-    /// A node dies.
+    /// Removes a node.
     pub fn remove(&mut self, id: &NodeId, handle: u32) {
         let key = id_prefix(id);
         let start = self.keys.partition_point(|k| *k < key);
@@ -48,7 +48,7 @@ impl Oracle {
         }
     }
 
-    /// The `n` living nodes closest to `target`, without `except`.
+    /// Returns the `n` nodes closest to `target`, excluding `except`.
     #[must_use]
     pub fn closest(&self, target: &NodeId, n: usize, except: Option<u32>) -> Vec<u32> {
         let mut found = Vec::with_capacity(n);
@@ -61,7 +61,7 @@ impl Oracle {
         found
     }
 
-    /// The `n` living nodes that follow `id` on the ring of IDs.
+    /// Returns the `n` successors of `id` on the ring.
     #[must_use]
     pub fn after(&self, id: &NodeId, n: usize) -> Vec<u32> {
         let start = self.keys.partition_point(|k| *k <= id_prefix(id));

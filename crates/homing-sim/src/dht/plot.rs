@@ -1,5 +1,4 @@
-//! Plots as SVG: axes, ticks, dots and lines, panels side by side. Nothing else is needed here, and so
-//! no plotting library. Equal charts give equal bytes.
+//! A minimal, deterministic SVG renderer for line and scatter plots.
 
 use std::fmt::Write;
 
@@ -11,53 +10,53 @@ const TOP: f64 = 40.0;
 const BOTTOM: f64 = 52.0;
 const COLOURS: [&str; 6] = ["#1b6ca8", "#c0392b", "#27824a", "#8e5ea2", "#b9770e", "#555555"];
 
-/// One axis.
+/// A chart axis.
 #[derive(Clone, Debug)]
 pub struct Axis {
-    /// What it shows, with the unit.
+    /// The label, including the unit.
     pub label: &'static str,
-    /// Logarithmic: every value must be positive.
+    /// Whether the scale is logarithmic, which requires positive values.
     pub log: bool,
-    /// Marked values; none: chosen by the data.
+    /// Tick positions; chosen automatically if empty.
     pub ticks: Vec<f64>,
 }
 
 /// How points are drawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Look {
-    /// Each by itself.
+pub enum Style {
+    /// Unconnected markers.
     Dots,
-    /// Joined.
+    /// A connected line.
     Line,
 }
 
-/// Points of one kind.
+/// A data series.
 #[derive(Clone, Debug)]
 pub struct Series {
-    /// Its name in the legend; empty: it is not listed.
+    /// The legend entry; omitted if empty.
     pub name: String,
-    /// (x, y).
+    /// The (x, y) coordinates.
     pub points: Vec<(f64, f64)>,
-    /// How they are drawn.
-    pub look: Look,
-    /// Which colour, counted from 0.
+    /// The drawing style.
+    pub look: Style,
+    /// An index into the palette.
     pub colour: usize,
 }
 
-/// One panel.
+/// A single chart.
 #[derive(Clone, Debug)]
 pub struct Chart {
-    /// Above it.
+    /// The heading above the chart.
     pub title: String,
-    /// To the right.
+    /// The horizontal axis.
     pub x: Axis,
-    /// Upwards.
+    /// The vertical axis.
     pub y: Axis,
-    /// What it shows.
+    /// The data to plot.
     pub series: Vec<Series>,
 }
 
-/// One panel as a part of a page: no background, in the page's own ink.
+/// Renders a chart for embedding in HTML, using the page's text colour.
 #[must_use]
 pub fn inline(chart: &Chart) -> String {
     let mut out = format!(
@@ -68,7 +67,7 @@ pub fn inline(chart: &Chart) -> String {
     out
 }
 
-/// The panels, side by side, as one SVG document.
+/// Renders charts side by side as an SVG document.
 #[must_use]
 pub fn svg(charts: &[Chart]) -> String {
     let width = WIDTH * charts.len() as f64;
@@ -84,7 +83,6 @@ pub fn svg(charts: &[Chart]) -> String {
     out
 }
 
-/// A value's place on an axis.
 #[derive(Clone, Copy)]
 struct Scale {
     log: bool,
@@ -164,7 +162,7 @@ fn draw(out: &mut String, series: &Series, x: Scale, y: Scale) {
     let colour = COLOURS[series.colour % COLOURS.len()];
     let places = series.points.iter().map(|(px, py)| (x.at(*px), y.at(*py)));
     match series.look {
-        Look::Dots => {
+        Style::Dots => {
             for (px, py) in places {
                 let _ = writeln!(
                     out,
@@ -172,7 +170,7 @@ fn draw(out: &mut String, series: &Series, x: Scale, y: Scale) {
                 );
             }
         }
-        Look::Line => {
+        Style::Line => {
             let path: Vec<_> = places.map(|(px, py)| format!("{px:.1},{py:.1}")).collect();
             let path = path.join(" ");
             let _ = writeln!(
@@ -232,7 +230,7 @@ mod tests {
     #[test]
     fn every_point_is_drawn_inside_its_panel() {
         let points = vec![(100.0, 1.0), (1_000.0, 5.0), (10_000.0, 9.0)];
-        let series = Series { name: "a".into(), points, look: Look::Dots, colour: 0 };
+        let series = Series { name: "a".into(), points, look: Style::Dots, colour: 0 };
         let chart =
             Chart { title: "t".into(), x: axis(true), y: axis(false), series: vec![series] };
         let drawn = svg(&[chart.clone(), chart]);

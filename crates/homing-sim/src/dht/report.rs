@@ -1,4 +1,4 @@
-//! What a scenario measured, for people and for programs.
+//! The results of DHT scenarios, as text and JSON.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::clusters::Clusters;
 
-/// Everything measured; what the scenario did not ask for is absent.
+/// The results of a scenario. Phases that did not run are omitted.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Measured {
     /// Nodes alive at the end.
@@ -18,19 +18,19 @@ pub struct Measured {
     pub events: u64,
     /// Messages sent.
     pub messages: u64,
-    /// All bytes per node and second, from the first birth on.
+    /// Total traffic per node per second.
     pub bytes_per_node_second: f64,
-    /// Network size as the median node estimates it.
+    /// The median estimate of the network size.
     pub size_estimate: f64,
-    /// Contacts of the median node.
+    /// The median routing table size.
     pub contacts: usize,
-    /// FindNode.
+    /// Statistics for node lookups.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub find_node: Option<FindNode>,
-    /// Storing.
+    /// Statistics for stores.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub publish: Option<Publish>,
-    /// FindValue.
+    /// Statistics for value lookups.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub find_value: Option<FindValue>,
     /// Maintenance without commands.
@@ -45,7 +45,7 @@ pub struct Measured {
     /// Maintenance under churn.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub churn_upkeep: Option<Upkeep>,
-    /// Sample by sample under churn.
+    /// The time series during churn.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub samples: Vec<Sample>,
     /// The churn run needed more events than allowed.
@@ -59,34 +59,34 @@ pub struct Measured {
     /// Claims of one name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub claims: Option<Claims>,
-    /// FindValue after a partition, across it.
+    /// Lookups after the partition heals.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub healed: Option<FindValue>,
-    /// Maintenance of everybody while one prefix is churned.
+    /// Network-wide maintenance during targeted churn.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub churned_upkeep: Option<Upkeep>,
     /// FindValue of the record at the churned prefix.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub churned: Option<FindValue>,
-    /// Living owners' records after churn.
+    /// Placement of live agents' records after churn.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub churn_placement: Option<Placement>,
     /// FindValue of a cluster's records right after most of it died.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster_loss: Option<FindValue>,
-    /// FindValue of a record right after all but few of its holders died.
+    /// Lookups of a record just after most of its replicas fail.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub holder_loss: Option<FindValue>,
-    /// That record one repair period later.
+    /// Placement of that record after the repair period.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub holder_repaired: Option<Placement>,
-    /// FindValue while a crowd comes, and for a minute after it.
+    /// Lookups during the join burst and the following minute.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub crowd: Option<FindValue>,
     /// Modes that the network chose itself.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub choices: Vec<Choice>,
-    /// Clusters under churn.
+    /// Cluster statistics under churn.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clusters: Option<Clusters>,
     /// Placement one repair period after a mass event.
@@ -95,7 +95,7 @@ pub struct Measured {
     /// FindValue one repair period after a mass event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub found_repaired: Option<FindValue>,
-    /// The first lookups that found nothing, and what was true then; at most 100.
+    /// Diagnostics for the first 100 failed lookups.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub misses: Vec<Miss>,
 }
@@ -103,31 +103,31 @@ pub struct Measured {
 /// A mode that the network chose.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Choice {
-    /// Simulated seconds since the first birth.
+    /// Simulated seconds since the start.
     pub at_s: f64,
-    /// The mode, as its setting says it.
+    /// The mode in its published form.
     pub mode: String,
 }
 
-/// Where replicas are.
+/// How well records are replicated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Placement {
-    /// Records looked at.
+    /// Number of records checked.
     pub records: usize,
-    /// Mean replicas among the true k closest living nodes.
+    /// Mean number of replicas on the k closest live nodes.
     pub placed: f64,
-    /// The worst of them.
+    /// The lowest replica count of any record.
     pub placed_min: usize,
-    /// Records that no living node holds.
+    /// Records with no replica on the k closest nodes.
     pub lost: usize,
 }
 
-/// What became of the claims of one name.
+/// The outcome of competing claims to a name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Claims {
     /// Honest claimants.
     pub honest: usize,
-    /// Sybils that claimed the name after them.
+    /// Number of Sybil claims to the same name.
     pub flood: usize,
     /// Lookups of the name.
     pub lookups: usize,
@@ -140,7 +140,7 @@ pub struct Claims {
 /// A lookup that found nothing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Miss {
-    /// Seconds since the asker was born.
+    /// Uptime of the requesting node in seconds.
     pub asker_age: f64,
     /// Seconds since the record was last stored.
     pub record_age: f64,
@@ -148,47 +148,47 @@ pub struct Miss {
     pub holders: usize,
     /// Requests sent.
     pub requests: u32,
-    /// Requests without an answer in time.
+    /// Requests that timed out.
     pub timeouts: u32,
-    /// Nodes that said they keep it, when it was stored.
+    /// Nodes that acknowledged the last store.
     pub replicas: usize,
-    /// Whether the node that stored it lives.
+    /// Whether the publisher is still running.
     pub owner_alive: bool,
 }
 
 /// Percentiles of a latency, in milliseconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Latencies {
-    /// Median.
+    /// The 50th percentile.
     pub p50: f64,
-    /// 90 %.
+    /// The 90th percentile.
     pub p90: f64,
-    /// 95 %.
+    /// The 95th percentile.
     pub p95: f64,
-    /// 99 %.
+    /// The 99th percentile.
     pub p99: f64,
 }
 
-/// What so large a share of sorted values is not above; `None`: there are no values.
-pub(crate) fn at_share<T: Copy>(sorted: &[T], share: f64) -> Option<T> {
+/// Returns a quantile of sorted values, or `None` if there are none.
+pub(crate) fn quantile<T: Copy>(sorted: &[T], share: f64) -> Option<T> {
     let index = (sorted.len() as f64 * share) as usize;
     sorted.get(index.min(sorted.len().saturating_sub(1))).copied()
 }
 
 impl Latencies {
-    /// Of these, in any order.
+    /// Computes percentiles from unsorted samples.
     #[must_use]
     pub fn of(mut ms: Vec<f64>) -> Self {
         ms.sort_unstable_by(f64::total_cmp);
-        let at = |share: f64| at_share(&ms, share).unwrap_or(0.0);
+        let at = |share: f64| quantile(&ms, share).unwrap_or(0.0);
         Self { p50: at(0.5), p90: at(0.9), p95: at(0.95), p99: at(0.99) }
     }
 }
 
-/// FindNode operations.
+/// Statistics for node lookups.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct FindNode {
-    /// Operations.
+    /// The number of operations.
     pub count: usize,
     /// Share of the true k closest living nodes in the answer.
     pub recall: f64,
@@ -196,86 +196,124 @@ pub struct FindNode {
     pub closest: f64,
     /// Requests per operation.
     pub requests: f64,
-    /// Mean steps.
+    /// Mean hops per successful lookup.
     pub hops: f64,
-    /// Latency.
+    /// The latency distribution.
     pub latency_ms: Latencies,
 }
 
-/// Put operations.
+/// Statistics for stores.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Publish {
-    /// Operations.
+    /// The number of operations.
     pub count: usize,
-    /// Mean replicas among the true k closest living nodes.
+    /// Mean number of replicas on the k closest live nodes.
     pub placed: f64,
-    /// The worst of them.
+    /// The lowest replica count of any record.
     pub placed_min: usize,
     /// Requests per operation, stores included.
     pub requests: f64,
-    /// Latency.
+    /// The latency distribution.
     pub latency_ms: Latencies,
 }
 
-/// FindValue operations.
+/// Statistics for value lookups.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct FindValue {
-    /// Operations.
+    /// The number of operations.
     pub count: usize,
-    /// Those that found the right value.
+    /// Lookups that found a genuine value.
     pub found: usize,
-    /// Their share.
+    /// The success rate.
     pub success: f64,
-    /// Those that ended with a value that its owner never signed.
+    /// Lookups that returned only forged values.
     pub poisoned: usize,
-    /// Those that found the newest version.
+    /// Lookups that found the latest version.
     pub newest: usize,
-    /// Mean steps of the successful.
+    /// Mean hops per successful lookup.
     pub hops: f64,
     /// Requests per operation.
     pub requests: f64,
     /// Timeouts per operation.
     pub timeouts: f64,
-    /// Share that made a region query.
+    /// Fraction of lookups that needed a region query.
     pub regions: f64,
-    /// Latency of the successful.
+    /// The latency of successful lookups.
     pub latency_ms: Latencies,
 }
 
-/// The price of staying in shape.
+/// The result of one record lookup.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Lookup {
+    pub(crate) owner_alive: bool,
+    pub(crate) found: bool,
+    pub(crate) poisoned: bool,
+    pub(crate) newest: bool,
+    pub(crate) region: bool,
+    pub(crate) hops: u8,
+    pub(crate) requests: u32,
+    pub(crate) timeouts: u32,
+    pub(crate) ms: f64,
+}
+
+impl FindValue {
+    pub(crate) fn of(lookups: &[Lookup]) -> Self {
+        let successful = || lookups.iter().filter(|l| l.found);
+        Self {
+            count: lookups.len(),
+            found: successful().count(),
+            success: mean(lookups.iter().map(|l| l.found)),
+            poisoned: lookups.iter().filter(|l| l.poisoned).count(),
+            newest: lookups.iter().filter(|l| l.newest).count(),
+            hops: mean(successful().map(|l| l.hops)),
+            requests: mean(lookups.iter().map(|l| l.requests)),
+            timeouts: mean(lookups.iter().map(|l| l.timeouts)),
+            regions: mean(lookups.iter().map(|l| l.region)),
+            latency_ms: Latencies::of(successful().map(|l| l.ms).collect()),
+        }
+    }
+}
+
+/// Returns the arithmetic mean, or zero if there are no values.
+pub(crate) fn mean(values: impl IntoIterator<Item = impl Into<f64>>) -> f64 {
+    let (sum, count) = values.into_iter().fold((0.0_f64, 0_u64), |(s, n), v| (s + v.into(), n + 1));
+    sum / count.max(1) as f64
+}
+
+/// Traffic rates per node.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Upkeep {
-    /// Maintenance bytes per node and second.
+    /// Maintenance bytes per node per second.
     pub maintenance_bytes: f64,
-    /// … by kind of exchange ([`homing_core::dht::Body::KINDS`]).
+    /// Maintenance traffic for each of [`homing_core::dht::Body::KINDS`].
     pub by_kind: BTreeMap<&'static str, f64>,
-    /// Bytes of commands per node and second.
+    /// Lookup and store bytes per node per second.
     pub command_bytes: f64,
-    /// Messages per node and second.
+    /// Messages per node per second.
     pub messages: f64,
     /// Messages dropped at full uplinks.
     pub dropped: u64,
 }
 
-/// How fast leafsets become right again.
+/// How quickly leafsets converge.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Convergence {
-    /// Share right just after the event.
+    /// Fraction of correct leafsets immediately after the event.
     pub right_at_once: f64,
-    /// Seconds until 99 % were right; absent: not within the time given.
+    /// Time until 99 % were correct, or `None` if the limit passed first.
     pub seconds: Option<f64>,
     /// Exchange rounds per node by then.
     pub rounds: Option<f64>,
-    /// Share right at the end.
+    /// Fraction of correct leafsets at the end.
     pub right_at_end: f64,
 }
 
-/// Some seconds under churn.
+/// The measurements for one interval of churn.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Sample {
-    /// Their end, in seconds of the churn phase.
+    /// The end of the interval, in seconds since measurement began.
     pub at: f64,
-    /// All bytes per node and second.
+    /// Total traffic per node per second.
     pub bytes: f64,
     /// Dropped messages.
     pub dropped: u64,
@@ -283,16 +321,16 @@ pub struct Sample {
     pub success: f64,
 }
 
-/// What attacks achieved.
+/// The effects of the attack.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Attack {
     /// Forged values sent for storing.
     pub forged_sent: usize,
     /// Forged values that a node keeps.
     pub forged_kept: usize,
-    /// Valid values thrown at one node.
+    /// Number of valid stores used to flood one node.
     pub flood_sent: usize,
-    /// Values that it keeps of them.
+    /// Number of flooded values that the node kept.
     pub flood_kept: usize,
 }
 
@@ -308,100 +346,92 @@ impl Display for Measured {
             "median node: {} contacts, estimates {:.0} nodes",
             self.contacts, self.size_estimate
         )?;
-        if let Some(m) = &self.publish {
-            writeln!(
-                f,
-                "publish     {} × {:.1} requests, replicas at the true k closest {:.2} (worst {}), {}",
-                m.count, m.requests, m.placed, m.placed_min, m.latency_ms
-            )?;
-        }
-        if let Some(m) = &self.attack {
-            writeln!(
-                f,
-                "attack      forged stores {} kept {}, flood {} kept {}",
-                m.forged_sent, m.forged_kept, m.flood_sent, m.flood_kept
-            )?;
-        }
-        if let Some(m) = &self.find_node {
-            writeln!(
-                f,
-                "find node   {} × {:.1} requests, recall {:.4}, closest {:.4}, {:.2} hops, {}",
-                m.count, m.requests, m.recall, m.closest, m.hops, m.latency_ms
-            )?;
-        }
-        if let Some(m) = &self.idle {
-            writeln!(f, "idle        {m}")?;
-        }
-        if let Some(m) = &self.find_value {
-            writeln!(f, "find value  {m}")?;
-        }
-        if let Some(m) = &self.repaired {
-            writeln!(
-                f,
-                "repaired    replicas at the true k closest {:.2} (worst {}), {} of {} records lost",
-                m.placed, m.placed_min, m.lost, m.records
-            )?;
-        }
-        if let Some(m) = &self.found_repaired {
-            writeln!(f, "then found  {m}")?;
-        }
-        if let Some(m) = &self.newcomers {
-            writeln!(f, "newcomers   {m}")?;
-        }
-        if let Some(m) = &self.claims {
-            writeln!(
-                f,
-                "claims      {} honest, {} sybils: {}/{} lookups show all honest, {} claims in a slot",
-                m.honest, m.flood, m.complete, m.lookups, m.held_max
-            )?;
-        }
-        if let Some(m) = &self.healed {
-            writeln!(f, "healed      {m}, newest {}", m.newest)?;
-        }
-        if let Some(m) = &self.churned {
-            writeln!(f, "at prefix   {m}")?;
-        }
-        if let Some(m) = &self.churned_upkeep {
-            writeln!(f, "everywhere  {m}")?;
-        }
-        if let Some(m) = &self.converge {
-            writeln!(f, "converge    {m}")?;
-        }
-        if let Some(m) = &self.cluster_loss {
-            writeln!(f, "of a cluster {m}")?;
-        }
-        if let Some(m) = &self.holder_loss {
-            writeln!(f, "last holders {m}")?;
-        }
-        if let Some(m) = &self.holder_repaired {
-            writeln!(f, "repaired    {:.0} replicas at the true k closest", m.placed)?;
-        }
-        if let Some(m) = &self.crowd {
-            writeln!(f, "in a crowd  {m}")?;
-        }
-        for Choice { at_s, mode } in &self.choices {
-            writeln!(f, "chosen      {mode} after {at_s:.0} s")?;
-        }
-        if let Some(m) = &self.churn {
-            writeln!(f, "under churn {m}")?;
-        }
-        if let Some(m) = &self.churn_placement {
-            writeln!(
-                f,
-                "records     {} of living owners, {:.2} replicas at the true k closest (worst {}), {} lost",
-                m.records, m.placed, m.placed_min, m.lost
-            )?;
-        }
-        if let Some(m) = &self.churn_upkeep {
-            writeln!(f, "upkeep      {m}")?;
-        }
-        if let Some(m) = &self.clusters {
-            writeln!(f, "clusters    {m}")?;
-        }
+        section(f, "publish", self.publish)?;
+        section(f, "attack", self.attack)?;
+        section(f, "find node", self.find_node)?;
+        section(f, "idle", &self.idle)?;
+        section(f, "find value", self.find_value)?;
+        section(f, "repaired", self.repaired)?;
+        section(f, "after repair", self.found_repaired)?;
+        section(f, "newcomers", self.newcomers)?;
+        section(f, "claims", self.claims)?;
+        section(f, "healed", self.healed)?;
+        section(f, "at prefix", self.churned)?;
+        section(f, "everywhere", &self.churned_upkeep)?;
+        section(f, "converge", self.converge)?;
+        section(f, "cluster loss", self.cluster_loss)?;
+        section(f, "replica loss", self.holder_loss)?;
+        section(f, "repaired", self.holder_repaired)?;
+        section(f, "join burst", self.crowd)?;
+        section(f, "mode", &self.choices)?;
+        section(f, "under churn", self.churn)?;
+        section(f, "records", self.churn_placement)?;
+        section(f, "upkeep", &self.churn_upkeep)?;
+        section(f, "clusters", self.clusters)?;
         if self.diverged {
             writeln!(f, "diverged: ended at the limit of events")?;
         }
         Ok(())
+    }
+}
+
+/// Writes one labelled line for each result that is present.
+fn section(
+    f: &mut fmt::Formatter<'_>,
+    label: &str,
+    results: impl IntoIterator<Item = impl Display>,
+) -> fmt::Result {
+    results.into_iter().try_for_each(|result| writeln!(f, "{label:<12} {result}"))
+}
+
+impl Display for Publish {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { count, requests, placed, placed_min, latency_ms } = self;
+        write!(
+            f,
+            "{count} × {requests:.1} requests, {placed:.2} replicas (worst {placed_min}), {latency_ms}"
+        )
+    }
+}
+
+impl Display for Attack {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { forged_sent, forged_kept, flood_sent, flood_kept } = self;
+        write!(f, "stored {forged_kept}/{forged_sent} forged, {flood_kept}/{flood_sent} flooded")
+    }
+}
+
+impl Display for FindNode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { count, requests, recall, closest, hops, latency_ms } = self;
+        write!(
+            f,
+            "{count} × {requests:.1} requests, recall {recall:.4}, closest {closest:.4}, {hops:.2} hops, {latency_ms}"
+        )
+    }
+}
+
+impl Display for Placement {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { records, placed, placed_min, lost } = self;
+        write!(f, "{placed:.2} replicas (worst {placed_min}), {lost} of {records} records lost")
+    }
+}
+
+impl Display for Claims {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { honest, flood, lookups, complete, held_max } = self;
+        write!(
+            f,
+            "{honest} honest, {flood} Sybil: {complete}/{lookups} lookups complete, up to {held_max} per slot"
+        )
+    }
+}
+
+impl Display for Choice {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { at_s, mode } = self;
+        write!(f, "{mode} after {at_s:.0} s")
     }
 }
 
@@ -416,10 +446,11 @@ impl Display for FindValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{}/{} = {:.4}, poisoned {}, {:.2} hops, {:.1} requests, {:.2} timeouts, regions {:.3}, {}",
+            "{}/{} = {:.4}, newest {}, poisoned {}, {:.2} hops, {:.1} requests, {:.2} timeouts, regions {:.3}, {}",
             self.found,
             self.count,
             self.success,
+            self.newest,
             self.poisoned,
             self.hops,
             self.requests,

@@ -1,8 +1,8 @@
-//! A scenario: what kind of world, what happens in it, what is measured. One TOML file each.
+//! DHT scenario files.
 //!
-//! Phases, in order, each only if its fields ask for it: join and settle · sybils · publish · forge and
-//! flood · newcomers · claims · partition · churned prefix · find nodes · idle · kill and join at once ·
-//! find values · repair · converge · a cluster's loss · a record's loss · a crowd · churn with work, migrations.
+//! After the nodes join, the enabled phases run in this order: Sybils, publishing, forgery and
+//! flooding, newcomers, name claims, partition, targeted churn, node lookups, idling, mass failure,
+//! value lookups, repair, convergence, cluster loss, replica loss, join burst, churn.
 
 use std::time::Duration;
 
@@ -11,40 +11,41 @@ use homing_core::cluster::Bounds;
 use homing_core::dht::{Config, Mode};
 use serde::{Deserialize, Serialize};
 
-use super::churn::Sessions;
-use super::latency::{Latency, Uplink};
-use super::world::Nature;
+use super::sessions::Lifetimes;
+use super::settings::Settings;
+use super::topology::{Latency, Topology, Uplink};
+use crate::span::Span;
 
-/// Most nodes that one world may begin with.
+/// Maximum initial number of nodes.
 pub const NODES_MAX: usize = 200_000;
-/// What a file of this kind says about itself.
+/// The value of the `world` field in DHT scenarios.
 pub const WORLD: &str = "dht";
 
 /// A scenario. Unknown fields are errors.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Scenario {
-    /// Always `"dht"`: tells these files from those of worlds of whole agents.
+    /// Selects the simulator; always `"dht"`.
     pub world: String,
-    /// What it shows, for the reader of the report.
+    /// A description for the report.
     pub about: String,
     /// Nodes at the start.
     pub nodes: usize,
     /// Real signed records and keys instead of tokens.
     pub signed: bool,
-    /// Where round trips come from.
+    /// The latency model.
     pub latency: Latency,
     /// Median round trip.
     pub rtt_ms: f64,
-    /// Uplink of every node; absent: unlimited.
+    /// Each node's uplink capacity, or `None` for unlimited.
     pub uplink_bytes_per_second: Option<f64>,
-    /// Longest wait in front of an uplink.
+    /// Maximum queueing delay on an uplink.
     pub uplink_queue_ms: u64,
     /// Joins per second at the start.
     pub join_per_second: f64,
     /// Quiet time after the last join.
     pub settle_seconds: f64,
-    /// Replicas, bucket size, width.
+    /// The replication factor, bucket size and lookup width.
     pub k: usize,
     /// Requests in flight per lookup.
     pub alpha: usize,
@@ -54,63 +55,63 @@ pub struct Scenario {
     pub paths: usize,
     /// Disjoint paths of the lookups before storing.
     pub put_paths: usize,
-    /// Value lookups that find nothing search once more, elsewhere.
+    /// Whether failed lookups are retried on disjoint paths.
     pub second_search: bool,
     /// Proximity neighbour selection.
     pub proximity: bool,
-    /// Region query.
+    /// Whether region queries are enabled.
     pub region_query: bool,
-    /// Caps per /24.
+    /// Whether per-subnet limits apply.
     pub ip_caps: bool,
-    /// Members above which a cluster splits; 0: plain Kademlia.
+    /// The size above which a cluster splits, or 0 for Kademlia.
     pub cluster: u16,
-    /// Reactive instead of periodic recovery, from the start of churn on.
+    /// Whether to switch to reactive recovery when churn starts.
     pub reactive: bool,
-    /// Factor on all churn-dependent intervals.
+    /// Multiplier for all churn-dependent intervals.
     pub pace: f64,
-    /// Session times; absent: nobody leaves by itself.
-    pub churn: Option<Sessions>,
-    /// Their median.
+    /// The distribution of session lengths, or `None` for no churn.
+    pub churn: Option<Lifetimes>,
+    /// The median session length.
     pub median_session_seconds: f64,
     /// Churn before measuring.
     pub churn_warmup_seconds: f64,
     /// Churn while measuring.
     pub churn_seconds: f64,
-    /// Value lookups per node and second during churn.
+    /// The lookup rate during churn.
     pub lookups_per_node_second: f64,
-    /// A world that needs more events has diverged and ends.
+    /// Number of events after which the simulation stops as diverged.
     pub events_max: u64,
     /// Nodes that store their record.
     pub publishers: usize,
     /// FindNode operations.
     pub find_nodes: usize,
-    /// Time without commands in which maintenance is weighed.
+    /// The period over which idle traffic is measured.
     pub idle_seconds: f64,
     /// Share of nodes that die at once.
     pub kill: f64,
     /// Nodes that join at once, as a share of all.
     pub join: f64,
-    /// Share of one cluster that dies at once; the records that lived there are looked for.
+    /// Fraction of one cluster to kill before looking up its records.
     pub kill_cluster: f64,
-    /// All k holders of one record die at once but so many; 0: not done.
+    /// Number of one record's replicas to spare when killing the rest; 0 skips this phase.
     pub spared_holders: usize,
-    /// Nodes that come within [`Scenario::crowd_seconds`], as a multiple of those that are there.
+    /// The size of the join burst, as a multiple of the network size.
     pub crowd: f64,
-    /// How long the crowd comes.
+    /// The duration of the join burst.
     pub crowd_seconds: f64,
-    /// During churn the network chooses its mode itself, by what its oldest node measures.
+    /// Whether the oldest node chooses the mode from the churn it observes.
     pub auto: bool,
-    /// How often the whole network changes its mode during churn; it begins plain, `cluster` says the size.
+    /// Number of mode switches during churn, starting from Kademlia.
     pub migrations: usize,
-    /// Nodes learn of such a change within this time, each at a moment of its own.
+    /// The period over which a mode switch reaches all nodes.
     pub migrate_seconds: f64,
     /// FindValue operations.
     pub finds: usize,
-    /// They begin within this time.
+    /// The period over which the lookups start.
     pub find_window_seconds: f64,
-    /// How long to wait for 99 % of leafsets to be right again.
+    /// Time limit for 99 % of leafsets to converge.
     pub converge_seconds: f64,
-    /// After the values were looked for: time to repair, then placement and lookups once more.
+    /// Time allowed for repair before placement and lookups are measured again.
     pub repair_seconds: f64,
     /// Length of one sample under churn.
     pub sample_seconds: f64,
@@ -118,45 +119,45 @@ pub struct Scenario {
     pub seeds_per_join: usize,
     /// Nodes that join late, through poisoned seeds.
     pub newcomers: usize,
-    /// How many of their seeds lie.
+    /// Number of malicious seeds per newcomer.
     pub poisoned_seeds: usize,
-    /// Share of nodes that answer truly but late.
+    /// Fraction of nodes that reply late.
     pub slow: f64,
-    /// How late.
+    /// The extra delay of slow nodes.
     pub slow_ms: u64,
-    /// Clocks are off by up to this much, either way.
+    /// Maximum clock error in either direction.
     pub skew_seconds: f64,
     /// Honest claimants of one name.
     pub claimants: usize,
-    /// Sybils that claim it, too.
+    /// Number of Sybil claims to the same name.
     pub claim_flood: usize,
-    /// The sybils come first.
+    /// Whether the Sybil claims precede the honest ones.
     pub flood_first: bool,
-    /// How long the world is cut in two halves, which both go on publishing.
+    /// The duration of the partition.
     pub partition_seconds: f64,
-    /// How long after the cut has healed values are looked for.
+    /// Delay between the end of the partition and the lookups.
     pub heal_seconds: f64,
-    /// An adversary's nodes at one prefix at any time.
+    /// Number of concurrent attacker nodes at one prefix.
     pub churners: usize,
-    /// How long each of them lives.
+    /// The session length of those nodes.
     pub churner_seconds: f64,
-    /// How long this goes on.
+    /// The duration of the targeted churn.
     pub churned_seconds: f64,
-    /// Share of nodes that lie.
+    /// Fraction of malicious nodes.
     pub liars: f64,
-    /// They also show forged values.
+    /// Whether malicious nodes return forged values.
     pub liars_forge: bool,
-    /// They all live in one /24.
+    /// Whether all malicious nodes share one /24.
     pub liars_in_one_group: bool,
-    /// Keys that sybils gather around.
+    /// Number of keys under Sybil attack.
     pub sybil_targets: usize,
-    /// Sybils around each.
+    /// Number of Sybil nodes per key.
     pub sybils_per_target: usize,
-    /// First bits that a sybil's ID shares with its target.
+    /// Number of leading bits that an attacker's ID shares with the target.
     pub sybil_bits: usize,
     /// Forged stores per publisher, sent to the nodes closest to its key.
     pub forged_stores: usize,
-    /// Valid stores that one node throws at one other.
+    /// Number of valid stores used to flood one node.
     pub flood_stores: usize,
 }
 
@@ -236,18 +237,12 @@ impl Default for Scenario {
 }
 
 impl Scenario {
-    /// Reads a scenario; each of `changes` is `field=value` and wins over the file.
+    /// Parses a scenario and applies `field=value` overrides.
     ///
     /// # Errors
-    /// When the text is not TOML, a field is unknown or out of bounds.
+    /// Fails on invalid TOML, unknown fields or out-of-range values.
     pub fn parse(text: &str, changes: &[String]) -> Result<Self> {
-        let mut table: toml::Table = text.parse().context("the scenario is not TOML")?;
-        for change in changes {
-            let (field, _) = change.split_once('=').context("a change is field=value")?;
-            let changed: toml::Table =
-                change.parse().with_context(|| format!("the change of {field} is not TOML"))?;
-            table.extend(changed);
-        }
+        let table = crate::scenario_file::parse(text, changes)?;
         let scenario: Self = table.try_into().context("not a DHT scenario")?;
         scenario.check()?;
         Ok(scenario)
@@ -255,19 +250,19 @@ impl Scenario {
 
     fn check(&self) -> Result<()> {
         let share = |what, value: f64| {
-            ensure!((0.0..=1.0).contains(&value), "{what} is a share between 0 and 1, not {value}");
+            ensure!((0.0..=1.0).contains(&value), "{what} must be between 0 and 1, got {value}");
             Ok(())
         };
-        ensure!((2..=NODES_MAX).contains(&self.nodes), "nodes: 2 to {NODES_MAX}");
+        ensure!((2..=NODES_MAX).contains(&self.nodes), "nodes must be between 2 and {NODES_MAX}");
         ensure!(self.world == WORLD, "world is {:?}, not {WORLD:?}", self.world);
         self.config().check()?;
-        ensure!((1..=32).contains(&self.seeds_per_join), "seeds_per_join: 1 to 32");
+        ensure!((1..=32).contains(&self.seeds_per_join), "seeds_per_join must be between 1 and 32");
         ensure!(self.poisoned_seeds <= self.seeds_per_join, "more poisoned seeds than seeds");
         ensure!(self.poisoned_seeds == 0 || self.liars > 0.0, "poisoned_seeds need liars");
         ensure!(self.newcomers == 0 || self.publishers > 0, "newcomers need publishers");
-        ensure!(self.sample_seconds >= 1.0, "sample_seconds: at least 1");
+        ensure!(self.sample_seconds >= 1.0, "sample_seconds must be at least 1");
         ensure!(self.join_per_second > 0.0, "join_per_second must be positive");
-        ensure!(self.rtt_ms >= 2.0, "rtt_ms: at least 2");
+        ensure!(self.rtt_ms >= 2.0, "rtt_ms must be at least 2");
         ensure!(self.churn_seconds == 0.0 || self.churn.is_some(), "churn_seconds needs churn");
         ensure!(self.publishers <= self.nodes, "more publishers than nodes");
         let names = self.claimants + self.claim_flood > 0;
@@ -276,11 +271,11 @@ impl Scenario {
         ensure!(self.kill_cluster == 0.0 || self.cluster > 0, "kill_cluster needs clusters");
         ensure!(
             !self.auto || self.migrations == 0 && self.cluster == 0,
-            "auto chooses the mode itself: no cluster, no migrations"
+            "auto cannot be combined with cluster or migrations"
         );
-        ensure!(self.migrations == 0 || self.cluster > 0, "migrations need clusters to go to");
-        ensure!((0.0..=20.0).contains(&self.crowd), "crowd: at most 20 times the nodes");
-        ensure!(self.crowd_seconds >= 1.0, "crowd_seconds: at least 1");
+        ensure!(self.migrations == 0 || self.cluster > 0, "migrations require a cluster size");
+        ensure!((0.0..=20.0).contains(&self.crowd), "crowd must be between 0 and 20");
+        ensure!(self.crowd_seconds >= 1.0, "crowd_seconds must be at least 1");
         share("kill_cluster", self.kill_cluster)?;
         share("kill", self.kill)?;
         share("liars", self.liars)?;
@@ -305,7 +300,7 @@ impl Scenario {
         }
     }
 
-    /// The mode that `cluster` asks for.
+    /// Returns the mode selected by `cluster`.
     #[must_use]
     pub fn clustered(&self) -> Mode {
         match self.cluster {
@@ -314,22 +309,29 @@ impl Scenario {
         }
     }
 
-    /// The world that the scenario plays in.
-    #[must_use]
-    pub fn nature(&self) -> Nature {
+    pub(crate) fn settings(&self) -> Settings {
         let queue = Duration::from_millis(self.uplink_queue_ms);
-        let median = Duration::from_secs_f64(self.median_session_seconds);
-        Nature {
+        let median = Some(Span::seconds(self.median_session_seconds));
+        let with_median = |sessions: Lifetimes| match sessions.median.or(sessions.mean) {
+            Some(_) => sessions,
+            None => Lifetimes { median, ..sessions },
+        };
+        Settings {
             config: self.config(),
+            topology: Topology {
+                latency: self.latency,
+                rtt_ms: self.rtt_ms,
+                ..Topology::default()
+            },
+            uplink: self.uplink_bytes_per_second.map(|rate| Uplink { rate, queue }),
             seeds: self.seeds_per_join,
+            sessions: self.churn.map(with_median),
+            lookups_per_node_second: self.lookups_per_node_second,
+            publishers: if self.churn_seconds > 0.0 { usize::MAX } else { 0 },
             slow: Duration::from_millis(self.slow_ms),
             skew_ms: (self.skew_seconds * 1e3) as i64,
-            latency: self.latency,
-            rtt_ms: self.rtt_ms,
-            uplink: self.uplink_bytes_per_second.map(|rate| Uplink { rate, queue }),
-            churn: self.churn.map(|c| (c, median)),
-            work_per_node: self.lookups_per_node_second,
-            publish: self.churn_seconds > 0.0,
+            events_max: self.events_max,
+            ..Settings::default()
         }
     }
 }

@@ -1,11 +1,10 @@
-//! Families of scenarios behind one claim each: run, tabulate, fit, plot.
+//! Parameter studies that produce the tables and plots for `docs/figures.md`.
 //!
 //! ```text
 //! convergence  converge-leave.toml, N = 100 … 10,000 at k = 20, k = 5 … 40 at N = 1,000
 //! recovery     recovery.toml, three uplinks, periodic and reactive
 //! pace         churn.toml, intervals from a quarter to eighty times the usual
 //! ```
-//! The table is Markdown for `docs/design/dht.md`, the plot an SVG.
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -13,30 +12,30 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use super::fit::Line;
-use super::plot::{Axis, Chart, Look, Series, svg};
+use super::plot::{Axis, Chart, Series, Style, svg};
 use super::report::Measured;
 use super::{Scenario, play};
 
-/// What can be studied.
+/// The available studies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Study {
-    /// Exchange rounds until 99 % of leafsets are right after 10 % of the nodes left, against N and k
+    /// Convergence after 10 % of nodes leave, for several N and k
     Convergence,
-    /// Reactive against periodic recovery on uplinks of 64 kB/s, 256 kB/s and 1 MB/s
+    /// Reactive versus periodic recovery on three uplink speeds
     Recovery,
-    /// All churn-dependent intervals together, from a quarter to eighty times the usual
+    /// Maintenance intervals from 0.25 to 80 times the default
     Pace,
 }
 
 /// Runs a family of scenarios, prints a table, draws a plot.
 #[derive(Clone, Debug, clap::Args)]
 pub struct StudyArgs {
-    /// Which
+    /// The study to run
     pub study: Study,
-    /// Seeds 1 to this
+    /// Number of seeds per combination
     #[arg(long, default_value_t = 5)]
     pub seeds: u64,
-    /// Where the scenarios are
+    /// Directory of scenario files
     #[arg(long, default_value = "scenarios/dht")]
     pub scenarios: PathBuf,
     /// Write the plot to this SVG file
@@ -44,10 +43,10 @@ pub struct StudyArgs {
     pub plot: Option<PathBuf>,
 }
 
-/// Runs the study; `progress` hears of every run. Returns the table.
+/// Runs a study, reporting each run to `progress`, and returns its table.
 ///
 /// # Errors
-/// When a scenario cannot be read or the plot cannot be written.
+/// Fails if a scenario cannot be read or the plot cannot be written.
 pub fn study(args: &StudyArgs, progress: &mut dyn FnMut(&str)) -> Result<String> {
     let mut runs = Runs { args, progress };
     let (table, charts) = match args.study {
@@ -89,8 +88,6 @@ impl Runs<'_> {
 fn axis(label: &'static str, log: bool, ticks: &[f64]) -> Axis {
     Axis { label, log, ticks: ticks.to_vec() }
 }
-
-// ---- convergence
 
 const SIZES: [usize; 5] = [100, 300, 1_000, 3_000, 10_000];
 const WIDTHS: [usize; 4] = [5, 10, 20, 40];
@@ -160,7 +157,7 @@ fn fitted(
     let mut series = vec![Series {
         name: "one seed".into(),
         points: points.to_vec(),
-        look: Look::Dots,
+        look: Style::Dots,
         colour: 0,
     }];
     if let Some(line) = Line::through(&logs) {
@@ -177,7 +174,7 @@ fn fitted(
             "{:.2} {:+.2} log2 {what}, R² = {:.2}",
             line.intercept, line.slope, line.r_squared
         );
-        series.push(Series { name, points, look: Look::Line, colour: 1 });
+        series.push(Series { name, points, look: Style::Line, colour: 1 });
     }
     Chart {
         title: format!("Rounds after 10 % left, against {what}"),
@@ -186,8 +183,6 @@ fn fitted(
         series,
     }
 }
-
-// ---- recovery
 
 const UPLINKS: [(u64, &str); 3] =
     [(64_000, "64 kB/s"), (256_000, "256 kB/s"), (1_000_000, "1 MB/s")];
@@ -208,7 +203,7 @@ fn recovery(runs: &mut Runs<'_>) -> Result<(String, Vec<Chart>)> {
                 let points = measured.samples.iter().map(|s| (s.at, s.bytes.max(1.0))).collect();
                 let name = if seed == 1 { mode.into() } else { String::new() };
                 let colour = usize::from(reactive);
-                series.push(Series { name, points, look: Look::Line, colour });
+                series.push(Series { name, points, look: Style::Line, colour });
             }
         }
         charts.push(Chart {
@@ -228,7 +223,7 @@ fn recovery_row(table: &mut String, uplink: &str, mode: &str, seed: u64, measure
     let upkeep = measured.churn_upkeep.clone().unwrap_or_default();
     let from = samples.iter().find(|s| s.dropped > 0).map(|s| format!("{:.0} s", s.at));
     let found = measured.churn.unwrap_or_default();
-    let end = if measured.diverged { "ended by the limit of events" } else { "stood" };
+    let end = if measured.diverged { "hit the event limit" } else { "stood" };
     let _ = writeln!(
         table,
         "| {uplink} | {mode} | {seed} | {:.0}, {most:.0}, {:.0} | {} | {} | {} of {} | {end}, {:.0} s |",
@@ -242,10 +237,8 @@ fn recovery_row(table: &mut String, uplink: &str, mode: &str, seed: u64, measure
     );
 }
 
-// ---- pace
-
 const PACES: [f64; 8] = [0.25, 0.5, 1.0, 2.0, 5.0, 10.0, 20.0, 80.0];
-/// Nodes of this study: what is compared are intervals, not sizes.
+/// Network size for the pace study.
 const PACE_NODES: u32 = 300;
 /// The median session of this study, in seconds.
 const PACE_SESSION: u32 = 600;
@@ -295,7 +288,7 @@ fn pace(runs: &mut Runs<'_>) -> Result<(String, Vec<Chart>)> {
         series: vec![Series {
             name: "one seed".into(),
             points: points.clone(),
-            look: Look::Dots,
+            look: Style::Dots,
             colour: 0,
         }],
     };

@@ -1,6 +1,7 @@
-//! Small worlds. Counts are exact per seed; the large ones are in `scenarios/dht`.
+//! Small, deterministic DHT simulations. Larger ones are in `scenarios/dht`.
 
 use super::*;
+use crate::scenario_file::{locate, world_kind};
 
 const SEED: u64 = 7;
 
@@ -71,7 +72,7 @@ fn reactive_recovery_collapses_where_periodic_recovery_drops_nothing() {
 }
 
 #[test]
-fn forged_values_are_kept_by_nobody_and_believed_by_nobody() {
+fn forged_values_are_never_stored_or_returned() {
     let text = "nodes = 120\nsigned = true\nliars = 0.2\nliars_forge = true\npaths = 4\npublishers = 20\n\
                 forged_stores = 20\nflood_stores = 2000\nfinds = 100";
     let m = play(&scenario(text), SEED);
@@ -106,7 +107,7 @@ fn disjoint_paths_find_what_liars_hide() {
 }
 
 #[test]
-fn what_one_path_misses_the_second_search_finds() {
+fn the_second_search_recovers_failed_lookups() {
     let text = "nodes = 400\nliars = 0.2\npublishers = 100\nfinds = 400\nfind_window_seconds = 10";
     let twice = play(&scenario(text), SEED).find_value.expect("asked for");
     let mut once = scenario(text);
@@ -160,9 +161,9 @@ fn two_halves_that_met_again_find_what_both_stored_meanwhile() {
     );
 }
 
-/// The first nodes store at whoever is there; seconds later that is nowhere near.
+/// The first records are stored on nodes that soon stop being the closest.
 #[test]
-fn what_the_first_nodes_stored_is_found_when_the_network_has_grown_a_thousandfold() {
+fn early_records_survive_thousandfold_growth() {
     let text = "nodes = 2000\njoin_per_second = 250\nsettle_seconds = 60\nchurn_seconds = 60\nchurn_warmup_seconds = 60\n\
          median_session_seconds = 1e6\nlookups_per_node_second = 0.01\n[churn]\nmodel = \"exponential\"";
     let m = play(&scenario(text), SEED);
@@ -204,28 +205,27 @@ fn nodes_that_come_and_go_at_one_prefix_hardly_hide_a_record_and_cost_little() {
     let text = "nodes = 200\npublishers = 20\nchurners = 20\nchurned_seconds = 300\nfinds = 100";
     let m = play(&scenario(text), SEED);
     let (found, price) = (m.churned.expect("asked for"), m.churned_upkeep.expect("asked for"));
-    // All k closest are the adversary's, and none of them lives longer than 20 s: some lookups come in
-    // between, 5 of 99 with this seed.
+    // The k closest nodes all belong to the attacker and last 20 s, so a few lookups fail.
     assert!(found.success >= 0.9 && found.poisoned == 0, "{found}");
     assert!(price.maintenance_bytes < 1_500.0, "{price}");
 }
 
 #[test]
-fn a_scenario_is_found_beside_the_dht_folder_and_known_by_what_it_says() {
+fn scenarios_are_located_and_classified() {
     let root = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scenarios");
     for entry in std::fs::read_dir(root.join("dht")).expect("the scenarios") {
         let path = entry.expect("an entry").path();
         let short = root.join(path.file_name().expect("a name"));
-        let text = std::fs::read_to_string(located(&short)).expect("a scenario");
-        assert!(is_dht(&text), "{}", path.display());
+        let text = std::fs::read_to_string(locate(&short)).expect("a scenario");
+        assert_eq!(world_kind(&text).as_deref(), Some("dht"), "{}", path.display());
         scenario(&text);
     }
-    let whole_agents = std::fs::read_to_string(located(&root.join("calm.toml"))).expect("there");
-    assert!(!is_dht(&whole_agents));
+    let whole_agents = std::fs::read_to_string(locate(&root.join("calm.toml"))).expect("there");
+    assert_eq!(world_kind(&whole_agents), None);
 }
 
 #[test]
-fn one_seed_is_one_history() {
+fn a_seed_determines_the_results() {
     let scenario =
         scenario("nodes = 60\npublishers = 10\nfinds = 20\nkill = 0.2\nconverge_seconds = 100");
     assert_eq!(play(&scenario, SEED), play(&scenario, SEED));

@@ -1,8 +1,7 @@
-//! Values and places of simulated nodes.
+//! Records and addresses for simulated nodes.
 //!
-//! [`Token`] stands in for a signed record at 10,000 nodes: 72 bytes, a keyed 64-bit seal instead of
-//! Ed25519. It is checked wherever a record would be, and can be forged badly, which is found out.
-//! Security scenarios use the real [`Record`]; [`Mint`] is what both have in common.
+//! [`Token`] replaces Ed25519 with a 64-bit checksum to keep large simulations fast. Security
+//! scenarios use the real [`Record`]. Both implement [`Mint`].
 
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -13,7 +12,7 @@ use homing_core::dht::value::id_fits;
 use homing_core::dht::{Kind, Place, Slot, Unbelievable, Value};
 use rand_core::Rng;
 
-/// A signed record of an agent with a name, a relay and a few tags, in bytes.
+/// Size of a typical signed record with a name, a relay and a few tags.
 const RECORD_BYTES_TYPICAL: usize = 350;
 /// Instance key and IPv4 address of a contact, in bytes.
 const PLACE_BYTES: usize = 34 + 7;
@@ -24,7 +23,7 @@ const LIFE: Duration = Duration::from_secs(24 * 3_600);
 pub struct SimPlace {
     /// Index of the node in its world.
     pub handle: u32,
-    /// Its IP neighbourhood.
+    /// The node's /24 subnet.
     pub group: u32,
 }
 
@@ -38,32 +37,33 @@ impl Place for SimPlace {
     }
 }
 
-/// Values that a simulation can make, well and badly.
+/// A value that the simulator can sign and forge.
 pub trait Mint: Value {
-    /// What signs.
+    /// The signing key.
     type Key: Clone;
-    /// A fresh key; `near`: the ID shall share its first bits (0 for real keys' sake).
+    /// Generates a random key.
     fn key(random: &mut impl Rng) -> Self::Key;
-    /// A key whose ID shares the first `bits` bits with `near`. Real keys are ground for it.
+    /// Generates a key whose ID shares `bits` leading bits with `near`, by brute force for real
+    /// keys.
     fn key_near(near: &NodeId, bits: usize, random: &mut impl Rng) -> Self::Key;
-    /// The ID of a key.
+    /// Returns a key's node ID.
     fn id(key: &Self::Key) -> NodeId;
-    /// A value signed by `key`.
+    /// Creates a value signed by `key`.
     fn mint(key: &Self::Key, sequence: Seq, wall: Wall) -> Self;
-    /// As [`Mint::mint`], and claims a name.
+    /// Creates a signed value that claims a name.
     fn claim(key: &Self::Key, name: &Name, sequence: Seq, wall: Wall) -> Self;
-    /// What somebody without the key would send in the name of `id`.
+    /// Creates a forgery that fails verification.
     fn forge(id: NodeId, attacker: &Self::Key, wall: Wall) -> Self::Wire;
 }
 
-/// A cheap value: who, which version, from when to when, and a seal.
+/// A simulated record that is cheap to verify.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Token {
     signer: NodeId,
     sequence: Seq,
     issued: Wall,
     expires: Wall,
-    /// The first bytes of the key of the name's slot; zero: claims none.
+    /// The prefix of the claimed name's slot, or zero for no claim.
     claims: u64,
     seal: u64,
 }
@@ -212,8 +212,7 @@ impl Mint for Record {
         record.sign(key).expect("a record with a name is within bounds")
     }
 
-    /// The victim's ID cannot be put under another signature; the closest an attacker gets is a
-    /// record of the victim's key with the signature bytes of another record.
+    /// Returns a record with the maximum sequence and a corrupted signature.
     fn forge(_: NodeId, attacker: &IdentityKey, wall: Wall) -> Self::Wire {
         let mut bytes = Self::mint(attacker, Seq(u64::MAX), wall).bytes().to_vec();
         if let Some(last) = bytes.last_mut() {

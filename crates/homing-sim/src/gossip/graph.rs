@@ -1,32 +1,32 @@
-//! Who is linked with whom.
+//! Topologies for gossip simulations.
 
 use rand_chacha::ChaCha8Rng;
 use rand_core::Rng;
 use serde::{Deserialize, Serialize};
 
-/// The shape of a world.
+/// The network topology.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Graph {
-    /// Each with the next.
+    /// Each node is linked to the next.
     Line,
     /// A binary tree.
     Tree,
     /// A line whose ends are linked.
     Ring,
-    /// Each with some that came before it, as agents join.
+    /// Each node is linked to random earlier nodes.
     Random,
 }
 
-/// A random number below `n`.
-pub fn below(chance: &mut ChaCha8Rng, n: usize) -> usize {
-    usize::try_from(chance.next_u64() % n as u64).expect("below a usize")
+/// Returns a random number below `n`.
+pub fn below(rng: &mut ChaCha8Rng, n: usize) -> usize {
+    usize::try_from(rng.next_u64() % n as u64).expect("below a usize")
 }
 
 impl Graph {
-    /// The links of `nodes` nodes; `links`: those that each node of a random graph begins.
+    /// Returns the graph's edges. In a random graph, each node opens `links` of them.
     #[must_use]
-    pub fn edges(self, nodes: usize, links: usize, chance: &mut ChaCha8Rng) -> Vec<(usize, usize)> {
+    pub fn edges(self, nodes: usize, links: usize, rng: &mut ChaCha8Rng) -> Vec<(usize, usize)> {
         match self {
             Graph::Line => (1..nodes).map(|n| (n - 1, n)).collect(),
             Graph::Tree => (1..nodes).map(|n| ((n - 1) / 2, n)).collect(),
@@ -34,7 +34,7 @@ impl Graph {
             Graph::Random => {
                 let mut edges = Vec::new();
                 for n in 1..nodes {
-                    edges.extend(some_below(n, links, chance).into_iter().map(|other| (other, n)));
+                    edges.extend(some_below(n, links, rng).into_iter().map(|other| (other, n)));
                 }
                 edges
             }
@@ -42,11 +42,11 @@ impl Graph {
     }
 }
 
-/// At most `count` different numbers below `n`.
-pub fn some_below(n: usize, count: usize, chance: &mut ChaCha8Rng) -> Vec<usize> {
+/// Picks up to `count` distinct numbers below `n`.
+pub fn some_below(n: usize, count: usize, rng: &mut ChaCha8Rng) -> Vec<usize> {
     let mut chosen: Vec<usize> = Vec::new();
     while chosen.len() < count.min(n) {
-        let other = below(chance, n);
+        let other = below(rng, n);
         if !chosen.contains(&other) {
             chosen.push(other);
         }

@@ -1,11 +1,9 @@
-//! Worlds of gossiping nodes: real [`homing_core::gossip::Gossip`] machines, simulated links.
+//! Deterministic simulations of [`homing_core::gossip::Gossip`] over fixed topologies.
 //!
 //! ```text
 //! scenarios/gossip/NAME.toml ─► Scenario ─► World (graph, latency, loss, adversaries) ─► Measured
 //! ```
-//! One seed is one history; counts are exact and may be asserted. Not here: how links come about.
 
-pub mod cli;
 pub mod graph;
 pub mod note;
 pub mod report;
@@ -16,7 +14,6 @@ pub mod world;
 #[cfg(test)]
 mod tests;
 
-pub use cli::{is_gossip, run};
 pub use report::Measured;
 pub use run::play;
 pub use scenario::Scenario;

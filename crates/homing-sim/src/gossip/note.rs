@@ -1,7 +1,7 @@
-//! The value of simulated gossip: a seal instead of a signature, shared memory instead of bytes.
+//! A lightweight stand-in for records in gossip simulations.
 //!
-//! A [`Note`] is checked wherever a record would be and can be forged badly, which is found out. It
-//! weighs [`NOTE_BYTES`] on the wire. Real records are gossiped in the tests of the core.
+//! A [`Note`] has a checksum instead of a signature and counts as [`NOTE_BYTES`] on the wire. The
+//! core's tests cover gossip with real records.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -10,12 +10,12 @@ use std::time::Duration;
 use homing_base::{Name, NodeId, Now, Seq, Wall};
 use homing_core::gossip::{Claim, Unbelievable, Value};
 
-/// A signed record of an agent with a name, a relay and a few tags, in bytes.
+/// Size of a typical signed record with a name, a relay and a few tags.
 pub const NOTE_BYTES: usize = 350;
-/// How long a note lives.
+/// The lifetime of a note.
 pub const LIFE: Duration = Duration::from_secs(24 * 3_600);
 
-/// A cheap value.
+/// A simulated record that is cheap to verify.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Note(Arc<Content>);
 
@@ -44,7 +44,7 @@ impl Content {
 }
 
 impl Note {
-    /// A note of `signer`, sealed by it.
+    /// Creates a valid note for `signer`.
     #[must_use]
     pub fn sealed(signer: NodeId, sequence: Seq, expires: Wall, text: u64) -> Self {
         let mut content = Content { signer, sequence, expires, text, seal: 0 };
@@ -52,7 +52,7 @@ impl Note {
         Self(Arc::new(content))
     }
 
-    /// What somebody without the key would send in the name of `signer`.
+    /// Creates a forgery that fails verification.
     #[must_use]
     pub fn forged(signer: NodeId, sequence: Seq, expires: Wall) -> Self {
         Self(Arc::new(Content { signer, sequence, expires, text: 0, seal: 1 }))

@@ -1,4 +1,4 @@
-//! What was measured.
+//! The results of a gossip scenario.
 
 use std::fmt;
 use std::time::Duration;
@@ -6,31 +6,31 @@ use std::time::Duration;
 use homing_core::gossip::Stats;
 use serde::Serialize;
 
-use super::world::{Harm, Traffic};
-use crate::dht::report::at_share;
+use super::world::{AttackStats, Traffic};
+use crate::dht::report::quantile;
 
-/// How long something took to be everywhere, and what it cost.
+/// The time and traffic needed to deliver a set of records.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Spread {
-    /// Pairs of a record and an honest node that were still missing when patience ended.
+    /// Deliveries still outstanding at the time limit.
     pub missing: usize,
-    /// Honest nodes whose table is not exactly right, counted anew.
+    /// Honest nodes whose table is incorrect.
     pub wrong: usize,
-    /// From the event that began it to the last node's last record, in seconds.
+    /// Time until the last delivery.
     pub seconds: f64,
-    /// Per record: from publication to the last node, median, in seconds.
+    /// Median time for a record to reach every node, in seconds.
     pub record_p50: f64,
-    /// … the slowest.
+    /// Longest time for a record to reach every node, in seconds.
     pub record_max: f64,
     /// Bytes per node-second, overhead included.
     pub bytes_per_node_second: f64,
     /// Bytes sent, per record and node.
     pub bytes_per_delivery: f64,
-    /// … pushed, pulled or repeated, announced and asked for, compared.
+    /// Bytes per delivery for pushes, pulls, announcements and reconciliation.
     pub bytes_by_kind: [f64; 4],
 }
 
-/// Nothing changes.
+/// Traffic while no records change.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Idle {
     /// Bytes per node-second, overhead included.
@@ -39,18 +39,18 @@ pub struct Idle {
     pub bytes_per_peer_30s: f64,
 }
 
-/// Late arrivals.
+/// How quickly late joiners catch up.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
 pub struct Join {
-    /// Joiners that have everything.
+    /// Joiners that received every record.
     pub complete: usize,
-    /// Seconds until the last of them had.
+    /// Time until the last joiner caught up.
     pub seconds: f64,
-    /// Rounds that it took the slowest: 1 is the comparison that a new link begins at once.
+    /// Reconciliation rounds needed by the slowest joiner, including the initial one.
     pub rounds_max: u32,
 }
 
-/// Everything that a scenario asked for.
+/// The results of a gossip scenario.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Measured {
     /// Honest nodes at the end.
@@ -59,34 +59,34 @@ pub struct Measured {
     pub links: usize,
     /// Events handled.
     pub events: u64,
-    /// Records published at the start.
+    /// Propagation of the initial records.
     pub publish: Option<Spread>,
-    /// Under attack.
+    /// Propagation during the attack.
     pub attack: Option<Spread>,
-    /// What adversaries achieved.
-    pub harm: Option<Harm>,
-    /// Nothing changes.
+    /// The effects of the attack.
+    pub harm: Option<AttackStats>,
+    /// Traffic while no records change.
     pub idle: Option<Idle>,
-    /// After the partition.
+    /// Propagation after the partition heals.
     pub heal: Option<Spread>,
-    /// Late arrivals.
+    /// How quickly late joiners catch up.
     pub join: Option<Join>,
-    /// What the tree and its repair did, over all honest nodes and the whole time.
+    /// Broadcast-tree counters, summed over honest nodes.
     pub repair: Repair,
 }
 
-/// What the tree and its repair did.
+/// Broadcast-tree counters, summed over honest nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Repair {
-    /// Records that came again.
+    /// Duplicate records received.
     pub duplicates: u64,
-    /// Records sent once more because nobody acknowledged them.
+    /// Records resent for lack of an acknowledgement.
     pub resent: u64,
     /// Links made lazy.
     pub prunes: u64,
     /// Links made eager.
     pub grafts: u64,
-    /// Comparisons begun.
+    /// Reconciliation rounds started.
     pub rounds: u64,
 }
 
@@ -108,7 +108,7 @@ impl Spread {
         traffic: Traffic,
         deliveries: usize,
     ) -> Self {
-        let at = |share: f64| at_share(times, share).map_or(0.0, |time| time.as_secs_f64());
+        let at = |share: f64| quantile(times, share).map_or(0.0, |time| time.as_secs_f64());
         let per_delivery = |bytes: u64| bytes as f64 / deliveries.max(1) as f64;
         let Traffic { push_bytes, records_bytes, have_bytes, ranges_bytes, .. } = traffic;
         Self {
@@ -148,7 +148,7 @@ impl fmt::Display for Measured {
                 writeln!(f, "{what:9} {spread}")?;
             }
         }
-        if let Some(Harm { sent, accepted, mutes, equivocations }) = self.harm {
+        if let Some(AttackStats { sent, accepted, mutes, equivocations }) = self.harm {
             writeln!(
                 f,
                 "harm      {sent} hostile records sent, {accepted} times accepted, {mutes} mutes, {equivocations} \

@@ -1,4 +1,4 @@
-//! Plays a scenario.
+//! Runs gossip scenarios.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ fn seconds(s: f64) -> Duration {
     Duration::from_secs_f64(s)
 }
 
-/// Plays `scenario` with `seed`.
+/// Runs a scenario deterministically with the given seed.
 #[must_use]
 pub fn play(scenario: &Scenario, seed: u64) -> Measured {
     let s = scenario;
@@ -43,7 +43,7 @@ pub fn play(scenario: &Scenario, seed: u64) -> Measured {
     measured
 }
 
-/// Everybody is born and linked; adversaries stand anywhere.
+/// Creates and connects the nodes, placing attackers at random.
 fn settle(world: &mut World, s: &Scenario) {
     let hostile = [
         (Role::Forger, s.forgers),
@@ -55,20 +55,20 @@ fn settle(world: &mut World, s: &Scenario) {
     let mut roles: Vec<Role> = hostile.collect();
     roles.resize(s.nodes, Role::Honest);
     for last in (1..roles.len()).rev() {
-        let other = below(world.chance(), last + 1);
+        let other = below(world.rng(), last + 1);
         roles.swap(last, other);
     }
     let handles: Vec<u32> = roles.into_iter().map(|role| world.birth(role)).collect();
-    for (a, b) in s.graph.edges(s.nodes, s.links, world.chance()) {
+    for (a, b) in s.graph.edges(s.nodes, s.links, world.rng()) {
         world.link(handles[a], handles[b]);
     }
     world.run_for(Duration::from_secs(5));
 }
 
-/// A random honest node among the first `n`, not below `from`.
+/// Picks a random honest node in `from..n`.
 fn honest(world: &mut World, from: usize, n: usize) -> u32 {
     loop {
-        let node = from + below(world.chance(), n - from);
+        let node = from + below(world.rng(), n - from);
         if world.nodes[node].role == Role::Honest {
             return u32::try_from(node).expect("a handle");
         }
@@ -92,7 +92,7 @@ fn spread(world: &mut World, took: Duration, records: usize) -> Spread {
     Spread::of(state, took, &world.times(), traffic, records * world.honest())
 }
 
-/// Half of the records change, so that there is something to replay; then the adversaries act.
+/// Updates half the records so that old versions can be replayed, then starts the attack.
 fn attack(world: &mut World, s: &Scenario) -> Spread {
     world.take_traffic();
     let (signers, pause) = (world.signers(), seconds(1.0 / s.attack_per_second));
@@ -109,7 +109,7 @@ fn attack(world: &mut World, s: &Scenario) -> Spread {
 }
 
 fn idle(world: &mut World, s: &Scenario) -> Idle {
-    // What is still under way is not idleness.
+    // Let in-flight traffic finish first.
     world.run_for(Duration::from_secs(60));
     world.take_traffic();
     world.run_for(seconds(s.idle_seconds));
@@ -143,14 +143,14 @@ fn join(world: &mut World, s: &Scenario) -> Join {
     world.run_for(seconds(s.join_after_seconds));
     let joiners: Vec<u32> = (0..s.joiners).map(|_| world.birth(Role::Honest)).collect();
     for joiner in &joiners {
-        for other in some_below(s.nodes, s.join_links, world.chance()) {
+        for other in some_below(s.nodes, s.join_links, world.rng()) {
             world.link(*joiner, u32::try_from(other).expect("a handle"));
         }
     }
     let took = world.run_until(seconds(s.patience_seconds), |w| w.missing() == 0);
     let all = world.signers().len();
     let complete = joiners.iter().filter(|j| world.nodes[**j as usize].current == all).count();
-    // Every link begins one comparison by itself; only what comes after those is another round.
+    // The initial reconciliations on all links count as one round.
     let rounds = joiners.iter().map(|j| world.nodes[*j as usize].gossip.stats().timed_rounds);
     let rounds_max = 1 + u32::try_from(rounds.max().unwrap_or(0)).unwrap_or(u32::MAX);
     Join { complete, seconds: took.as_secs_f64(), rounds_max }

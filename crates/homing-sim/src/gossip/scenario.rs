@@ -1,7 +1,6 @@
-//! A scenario: what kind of world, what happens in it, what is measured. One TOML file each.
+//! Gossip scenario files.
 //!
-//! Phases, in order, each only if its fields ask for it: link and settle · publish · attack · idle ·
-//! partition and heal · join.
+//! The optional phases run in this order: publish, attack, idle, partition, late joins.
 
 use anyhow::{Context, Result, ensure};
 use homing_core::gossip::limits::{ENTRIES_PUBLIC_MAX, ENTRY_BYTES_PUBLIC_MAX};
@@ -14,51 +13,51 @@ use super::graph::Graph;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Scenario {
-    /// What it shows, for the reader of the report.
+    /// A description for the report.
     pub about: String,
     /// Nodes at the start.
     pub nodes: usize,
-    /// Who is linked with whom.
+    /// The network topology.
     pub graph: Graph,
-    /// Links that each node of a random graph begins.
+    /// Links opened by each node in a random graph.
     pub links: usize,
-    /// One-way latency of a link, between this …
+    /// Minimum one-way latency of a link.
     pub latency_ms_min: u64,
-    /// … and this.
+    /// Maximum one-way latency of a link.
     pub latency_ms_max: u64,
-    /// Share of messages that vanish.
+    /// Fraction of messages lost.
     pub loss: f64,
     /// Records published, by random nodes.
     pub records: usize,
-    /// … within this time.
+    /// The period over which records are published.
     pub publish_seconds: f64,
-    /// How long everything may take to arrive.
+    /// Time limit for delivering all records.
     pub patience_seconds: f64,
-    /// Quiet time in which the cost is measured.
+    /// The period over which idle traffic is measured.
     pub idle_seconds: f64,
-    /// How long both halves cannot talk to each other.
+    /// The duration of the partition.
     pub partition_seconds: f64,
-    /// Records published meanwhile, half on each side.
+    /// Records published during the partition, half on each side.
     pub partition_records: usize,
-    /// Nodes that come last.
+    /// Number of nodes that join late.
     pub joiners: usize,
-    /// … so long after the rest.
+    /// Delay before the late nodes join.
     pub join_after_seconds: f64,
-    /// Links that each of them begins.
+    /// Links opened by each late node.
     pub join_links: usize,
-    /// Entries of a table.
+    /// The capacity of each node's table.
     pub capacity_entries: usize,
-    /// Nodes that push records in others' names.
+    /// Nodes that push forged records.
     pub forgers: usize,
-    /// Nodes that push what they heard long ago.
+    /// Nodes that push outdated records.
     pub replayers: usize,
     /// Nodes that push records of made-up identities.
     pub flooders: usize,
-    /// Nodes that take everything, pass on nothing and claim that nothing differs.
+    /// Nodes that forward nothing and always claim to be in sync.
     pub withholders: usize,
     /// Messages of 32 records that each attacker sends per second over each link.
     pub attack_per_second: f64,
-    /// How long they attack; half of the records change before the replay.
+    /// The duration of the attack. Half the records are updated before the replay.
     pub attack_seconds: f64,
 }
 
@@ -93,18 +92,12 @@ impl Default for Scenario {
 }
 
 impl Scenario {
-    /// Reads a scenario; each of `changes` is `field=value` and wins over the file.
+    /// Parses a scenario and applies `field=value` overrides.
     ///
     /// # Errors
-    /// When the text is not TOML, a field is unknown or out of bounds.
+    /// Fails on invalid TOML, unknown fields or out-of-range values.
     pub fn parse(text: &str, changes: &[String]) -> Result<Self> {
-        let mut table: toml::Table = text.parse().context("the scenario is not TOML")?;
-        for change in changes {
-            let (field, _) = change.split_once('=').context("a change is field=value")?;
-            let changed: toml::Table =
-                change.parse().with_context(|| format!("the change of {field} is not TOML"))?;
-            table.extend(changed);
-        }
+        let mut table = crate::scenario_file::parse(text, changes)?;
         table.remove("world");
         let scenario: Self = table.try_into().context("not a gossip scenario")?;
         scenario.check()?;
@@ -113,20 +106,24 @@ impl Scenario {
 
     fn check(&self) -> Result<()> {
         let hostile = self.forgers + self.replayers + self.flooders + self.withholders;
-        ensure!((2..=100_000).contains(&self.nodes), "nodes: 2 to 100000");
-        ensure!(hostile < self.nodes, "somebody must be honest");
-        ensure!((0.0..1.0).contains(&self.loss), "loss is a share below 1, not {}", self.loss);
-        ensure!(self.links > 0 && self.join_links > 0, "links: at least 1");
+        ensure!((2..=100_000).contains(&self.nodes), "nodes must be between 2 and 100000");
+        ensure!(hostile < self.nodes, "at least one node must be honest");
+        ensure!(
+            (0.0..1.0).contains(&self.loss),
+            "loss must be at least 0 and less than 1, got {}",
+            self.loss
+        );
+        ensure!(self.links > 0 && self.join_links > 0, "links must be at least 1");
         ensure!(
             self.latency_ms_min <= self.latency_ms_max,
             "latency_ms_min is above latency_ms_max"
         );
-        ensure!(self.capacity_entries > 0, "capacity_entries: at least 1");
+        ensure!(self.capacity_entries > 0, "capacity_entries must be at least 1");
         ensure!(self.attack_per_second > 0.0, "attack_per_second must be positive");
         Ok(())
     }
 
-    /// The settings of every node.
+    /// Returns the gossip configuration used by every node.
     #[must_use]
     pub fn config(&self) -> Config {
         let capacity = Capacity { entries: self.capacity_entries, bytes: ENTRY_BYTES_PUBLIC_MAX };

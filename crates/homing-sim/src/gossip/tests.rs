@@ -1,4 +1,4 @@
-//! Small worlds. Counts are exact per seed; the large ones are in `scenarios/gossip`.
+//! Small, deterministic gossip simulations. Larger ones are in `scenarios/gossip`.
 
 use super::*;
 
@@ -30,7 +30,7 @@ fn lost_messages_delay_records_and_lose_none() {
 }
 
 #[test]
-fn who_joins_an_hour_later_has_everything_within_two_rounds() {
+fn a_late_joiner_catches_up_within_two_rounds() {
     for loss in ["0.0", "0.1"] {
         let more = format!("loss = {loss}\njoiners = 3\njoin_after_seconds = 3600");
         let join = small("random", &more).join.expect("asked for");
@@ -50,7 +50,7 @@ fn half_an_hour_of_partition_heals_within_a_minute() {
 }
 
 #[test]
-fn silence_costs_less_than_a_kilobyte_per_peer_in_thirty_seconds() {
+fn an_idle_link_costs_under_a_kilobyte_in_thirty_seconds() {
     for graph in ["line", "random"] {
         let idle = small(graph, "idle_seconds = 900").idle.expect("asked for");
         assert!(idle.bytes_per_peer_30s < 1_024.0, "{graph}: {idle:?}");
@@ -86,20 +86,20 @@ fn a_flood_of_made_up_identities_is_taken_at_a_bounded_pace() {
     let m = small("random", "flooders = 1\nattack_seconds = 30\nattack_per_second = 50");
     let (attack, harm) = (m.attack.expect("asked for"), m.harm.expect("asked for"));
     assert!(harm.sent > 100_000, "{harm:?}");
-    // 300 at once and 15 a second over each of the flooder's links, then everywhere.
+    // The rate limit on each of the flooder's links bounds what spreads.
     assert!(harm.accepted / 39 < harm.sent / 10, "{harm:?}");
     assert_eq!((attack.missing, attack.wrong), (0, 0), "{attack}");
 }
 
 #[test]
-fn what_some_withhold_comes_another_way() {
+fn withheld_records_arrive_through_other_peers() {
     let m = small("random", "withholders = 8\nloss = 0.1");
     let publish = m.publish.expect("asked for");
     assert_eq!((m.honest, publish.missing, publish.wrong), (32, 0, 0), "{publish}");
 }
 
 #[test]
-fn one_seed_is_one_history() {
+fn a_seed_determines_the_results() {
     let scenario = scenario("nodes = 20\nrecords = 20\nloss = 0.1\nidle_seconds = 100");
     assert_eq!(play(&scenario, SEED), play(&scenario, SEED));
     assert_ne!(play(&scenario, SEED), play(&scenario, SEED + 1));

@@ -1,11 +1,10 @@
-//! A world of gossiping nodes.
+//! Simulates gossip and tracks which nodes have each signer's latest record.
 //!
 //! ```text
 //! Wheel ─► Deliver / Wake / Publish / Attack ─► Gossip::handle ─► outputs ─► loss, latency ─► Wheel
 //! ```
-//! A message costs its wire length plus [`OVERHEAD_BYTES`]. A link keeps the order of its messages and loses
-//! those under way when it breaks. The world knows the newest note of every signer and counts who
-//! has it.
+//! A message costs its wire length plus [`OVERHEAD_BYTES`]. Links preserve order and drop messages
+//! in flight when they break.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -20,24 +19,21 @@ use rand_core::{Rng, SeedableRng};
 
 use super::graph::below;
 use super::note::{LIFE, Note};
-use crate::dht::wheel::Wheel;
+use crate::dht::world::{EPOCH_MS, OVERHEAD_BYTES};
+use crate::wheel::Wheel;
 
-/// IP and UDP headers (28), QUIC header, tag and its share of acknowledgements (52).
-pub const OVERHEAD_BYTES: usize = 80;
-const EPOCH_MS: u64 = 1_800_000_000_000;
-
-/// What a node does.
+/// The node's behaviour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// What it should.
+    /// Follows the protocol.
     Honest,
-    /// Pushes records in others' names.
+    /// Pushes forged records.
     Forger,
-    /// Pushes what it heard long ago.
+    /// Pushes outdated records.
     Replayer,
-    /// Pushes records of made-up identities.
+    /// Pushes records for throwaway identities.
     Flooder,
-    /// Takes everything, passes on nothing, claims that nothing differs.
+    /// Forwards nothing and always claims to be in sync.
     Withholder,
 }
 
@@ -48,23 +44,23 @@ enum Event {
     Attack { node: u32 },
 }
 
-/// One node.
+/// A simulated gossip node.
 pub struct Node {
-    /// The machine.
+    /// The gossip state machine.
     pub gossip: Box<Gossip<Note>>,
-    /// Who it is.
+    /// The node's ID.
     pub id: NodeId,
-    /// What it does.
+    /// The node's behaviour.
     pub role: Role,
-    /// Notes that are the newest of their signers, and that it has.
+    /// Number of up-to-date records that the node holds.
     pub current: usize,
-    /// What a replayer has heard first.
+    /// The first record seen from each signer, kept for replay.
     heard: BTreeMap<NodeId, Note>,
     wake: Mono,
 }
 
-/// What is known of one signer's newest note.
-struct Truth {
+/// How far a signer's latest record has spread.
+struct Propagation {
     note: Note,
     holders: usize,
     published: Mono,
@@ -74,71 +70,71 @@ struct Truth {
 #[derive(Clone, Copy)]
 struct Link {
     latency: Duration,
-    /// Counts its ups.
+    /// Incremented each time the link comes up.
     epoch: u32,
     up: bool,
 }
 
-/// Counted traffic of honest nodes.
+/// Traffic counters for honest nodes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, serde::Serialize)]
 pub struct Traffic {
     /// Messages sent.
     pub messages: u64,
     /// Bytes sent, overhead included.
     pub bytes: u64,
-    /// Bytes of messages with records that were pushed.
+    /// Bytes of pushed records.
     pub push_bytes: u64,
-    /// … that were asked for, or sent once more.
+    /// Bytes of requested or resent records.
     pub records_bytes: u64,
-    /// … of announcements and questions.
+    /// Bytes of announcements and requests.
     pub have_bytes: u64,
-    /// … of comparisons.
+    /// Bytes of reconciliation messages.
     pub ranges_bytes: u64,
-    /// Node-seconds.
+    /// Total uptime of all nodes.
     pub node_seconds: f64,
 }
 
-/// What adversaries achieved.
+/// The effects of attacks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, serde::Serialize)]
-pub struct Harm {
+pub struct AttackStats {
     /// Hostile records sent.
     pub sent: u64,
-    /// … accepted by honest nodes, all of them together.
+    /// Malicious records accepted, summed over honest nodes.
     pub accepted: u64,
-    /// Honest nodes that do not listen to somebody any more.
+    /// Number of times a peer was muted.
     pub mutes: u64,
-    /// Honest nodes that were told of an equivocation.
+    /// Number of equivocations reported.
     pub equivocations: u64,
 }
 
-/// A world.
+/// A simulated gossip network.
 pub struct World {
     config: Config,
     loss: f64,
     latency_ms: (u64, u64),
-    chance: ChaCha8Rng,
+    rng: ChaCha8Rng,
     queue: Wheel<Event>,
     now: Mono,
-    /// Everybody, in order of birth.
+    /// All nodes in order of creation.
     pub nodes: Vec<Node>,
     by_id: BTreeMap<NodeId, u32>,
     links: BTreeMap<(u32, u32), Link>,
-    truths: BTreeMap<NodeId, Truth>,
-    /// (signer, node) pairs of the truth that are still missing.
+    truths: BTreeMap<NodeId, Propagation>,
+    /// Number of deliveries still outstanding.
     missing: usize,
     honest: usize,
     /// Traffic since the last [`World::take_traffic`].
     pub traffic: Traffic,
-    /// What adversaries achieved.
-    pub harm: Harm,
-    /// Events handled.
+    /// The effects of attacks.
+    pub harm: AttackStats,
+    /// Number of simulator events processed.
     pub events: u64,
     counted_to: Mono,
     attack: Option<(Mono, Duration)>,
 }
 
 impl World {
-    /// Nobody lives here yet.
+    /// Creates an empty world.
     #[must_use]
     pub fn new(config: Config, loss: f64, latency_ms: (u64, u64), seed: u64) -> Self {
         let mut bytes = [0; 32];
@@ -147,7 +143,7 @@ impl World {
             config,
             loss,
             latency_ms,
-            chance: ChaCha8Rng::from_seed(bytes),
+            rng: ChaCha8Rng::from_seed(bytes),
             queue: Wheel::default(),
             now: Mono(1),
             nodes: Vec::new(),
@@ -157,39 +153,37 @@ impl World {
             missing: 0,
             honest: 0,
             traffic: Traffic::default(),
-            harm: Harm::default(),
+            harm: AttackStats::default(),
             events: 0,
             counted_to: Mono(1),
             attack: None,
         }
     }
 
-    /// The time.
+    /// Returns the current simulated time.
     #[must_use]
     pub fn now(&self) -> Now {
         Now { mono: self.now, wall: Wall(EPOCH_MS + self.now.0 / 1_000) }
     }
 
-    /// The world's chance.
-    pub fn chance(&mut self) -> &mut ChaCha8Rng {
-        &mut self.chance
+    /// Returns the random number generator.
+    pub fn rng(&mut self) -> &mut ChaCha8Rng {
+        &mut self.rng
     }
 
     fn some_id(&mut self) -> NodeId {
         let mut id = NodeId([0; 32]);
-        self.chance.fill_bytes(&mut id.0);
+        self.rng.fill_bytes(&mut id.0);
         id
     }
 
-    // ---- nodes and links
-
-    /// A node is born.
+    /// Adds a node and returns its handle.
     pub fn birth(&mut self, role: Role) -> u32 {
         self.count_time();
         let handle = u32::try_from(self.nodes.len()).expect("fewer than 2^32 nodes");
         let id = self.some_id();
         let mut seed = [0; 32];
-        self.chance.fill_bytes(&mut seed);
+        self.rng.fill_bytes(&mut seed);
         let gossip = Box::new(Gossip::new(self.config, id, seed, self.now()));
         self.by_id.insert(id, handle);
         let (heard, wake) = (BTreeMap::new(), Mono::MAX);
@@ -202,10 +196,10 @@ impl World {
         handle
     }
 
-    /// Two nodes are linked, for the first time or again.
+    /// Connects two nodes.
     pub fn link(&mut self, a: u32, b: u32) {
         let span = self.latency_ms.1 - self.latency_ms.0 + 1;
-        let ms = self.latency_ms.0 + self.chance.next_u64() % span;
+        let ms = self.latency_ms.0 + self.rng.next_u64() % span;
         let fresh = Link { latency: Duration::from_millis(ms), epoch: 0, up: false };
         let link = self.links.entry((a.min(b), a.max(b))).or_insert(fresh);
         if a == b || link.up {
@@ -218,7 +212,7 @@ impl World {
         }
     }
 
-    /// A link breaks.
+    /// Disconnects two nodes.
     pub fn unlink(&mut self, a: u32, b: u32) {
         let Some(link) = self.links.get_mut(&(a.min(b), a.max(b))).filter(|l| l.up) else { return };
         link.up = false;
@@ -228,13 +222,13 @@ impl World {
         }
     }
 
-    /// Links across `border`: from a node below it to one at or above it.
+    /// Returns the links between nodes below `border` and the rest.
     #[must_use]
     pub fn crossing(&self, border: u32) -> Vec<(u32, u32)> {
         self.links.keys().filter(|(a, b)| *a < border && *b >= border).copied().collect()
     }
 
-    /// Links that are up.
+    /// Counts the active links.
     #[must_use]
     pub fn links_up(&self) -> usize {
         self.links.values().filter(|l| l.up).count()
@@ -250,40 +244,38 @@ impl World {
         .collect()
     }
 
-    /// Honest nodes.
+    /// Counts the honest nodes.
     #[must_use]
     pub fn honest(&self) -> usize {
         self.honest
     }
 
-    // ---- notes
-
-    /// `node` publishes a note of a new signer after `delay`.
+    /// Schedules `node` to publish a record for a new signer.
     pub fn publish_later(&mut self, node: u32, delay: Duration) {
         let signer = self.some_id();
         self.publish_note(node, signer, delay);
     }
 
-    /// `node` publishes a newer note of `signer` after `delay`.
+    /// Schedules `node` to publish a new version of `signer`'s record.
     pub fn publish_note(&mut self, node: u32, signer: NodeId, delay: Duration) {
         let wall = self.now().wall.after(delay);
         let note = Note::sealed(signer, Seq(wall.0), wall.after(LIFE), 0);
         self.queue.push(self.now.after(delay), Event::Publish { node, note });
     }
 
-    /// The signers that published something.
+    /// Returns all signers that have published.
     #[must_use]
     pub fn signers(&self) -> Vec<NodeId> {
         self.truths.keys().copied().collect()
     }
 
-    /// Pairs of a signer and an honest node that lacks its newest note.
+    /// Counts the outstanding deliveries to honest nodes.
     #[must_use]
     pub fn missing(&self) -> usize {
         self.missing
     }
 
-    /// From publication to the last honest node, of every note that is everywhere, sorted.
+    /// Returns the sorted propagation times of fully delivered records.
     #[must_use]
     pub fn times(&self) -> Vec<Duration> {
         let times = self.truths.values().filter_map(|t| Some(t.everywhere?.since(t.published)));
@@ -299,7 +291,7 @@ impl World {
         }
         self.missing += honest;
         let (published, everywhere) = (self.now, None);
-        let truth = Truth { note: note.clone(), holders: 0, published, everywhere };
+        let truth = Propagation { note: note.clone(), holders: 0, published, everywhere };
         self.truths.insert(note.signer(), truth);
         self.handle(node, GossipInput::Publish(note.clone()));
         self.on_held(node, &note);
@@ -319,18 +311,18 @@ impl World {
                     truth.everywhere = Some(self.now);
                 }
             }
-            // A note that was the newest when it was sent.
+            // The record was superseded while in flight.
             Some(truth) if note.sequence() < truth.note.sequence() => {}
             _ => self.harm.accepted += 1,
         }
     }
 
-    /// Nodes whose table disagrees with the truth, counted anew. Zero when `missing` is zero.
+    /// Counts nodes with incorrect tables by inspecting them, as a cross-check of `missing`.
     #[must_use]
     pub fn wrong(&self) -> usize {
         let honest = self.nodes.iter().filter(|n| n.role == Role::Honest);
         let right = |n: &&Node| {
-            let holds = |(id, t): (&NodeId, &Truth)| {
+            let holds = |(id, t): (&NodeId, &Propagation)| {
                 n.gossip.table().entry(id).is_some_and(|e| e.value == t.note)
             };
             self.truths.iter().all(holds)
@@ -338,9 +330,7 @@ impl World {
         honest.filter(|n| !right(n)).count()
     }
 
-    // ---- attacks
-
-    /// Adversaries begin, each with a message per `pause` and link, until `duration` is over.
+    /// Makes attackers send a message on each link every `pause` for `duration`.
     pub fn attack_for(&mut self, duration: Duration, pause: Duration) {
         self.attack = Some((self.now.after(duration), pause));
         for node in 0..u32::try_from(self.nodes.len()).expect("fewer than 2^32") {
@@ -358,7 +348,7 @@ impl World {
         self.attack = Some((until, pause));
         for to in self.neighbours(node) {
             let list: Vec<_> = (0..RECORDS_PER_MESSAGE_MAX)
-                .filter_map(|_| self.weapon(node))
+                .filter_map(|_| self.hostile_note(node))
                 .map(|wire| Carried { hops: 1, wire })
                 .collect();
             self.harm.sent += list.len() as u64;
@@ -369,10 +359,10 @@ impl World {
         self.queue.push(self.now.after(pause), Event::Attack { node });
     }
 
-    fn weapon(&mut self, node: u32) -> Option<Note> {
+    fn hostile_note(&mut self, node: u32) -> Option<Note> {
         let wall = self.now().wall;
         let victims = self.signers();
-        let signer = (!victims.is_empty()).then(|| victims[below(&mut self.chance, victims.len())]);
+        let signer = (!victims.is_empty()).then(|| victims[below(&mut self.rng, victims.len())]);
         match self.nodes[node as usize].role {
             Role::Forger => Some(Note::forged(signer?, Seq(wall.0 + 1), wall.after(LIFE))),
             Role::Replayer => self.nodes[node as usize].heard.get(&signer?).cloned(),
@@ -384,14 +374,12 @@ impl World {
         }
     }
 
-    // ---- time
-
-    /// Lets `duration` go by.
+    /// Advances simulated time.
     pub fn run_for(&mut self, duration: Duration) {
         self.run_until(duration, |_| false);
     }
 
-    /// Lets time go by until `done` or `patience` is over; checked whenever something happened.
+    /// Runs until `done` holds or the time limit passes.
     pub fn run_until(&mut self, patience: Duration, done: impl Fn(&Self) -> bool) -> Duration {
         let (begin, until) = (self.now, self.now.after(patience));
         while !done(self) {
@@ -406,7 +394,7 @@ impl World {
         self.now.since(begin)
     }
 
-    /// Traffic since the last call.
+    /// Returns the traffic since the previous call.
     pub fn take_traffic(&mut self) -> Traffic {
         self.count_time();
         std::mem::take(&mut self.traffic)
@@ -502,7 +490,7 @@ impl World {
             *kind += len;
         }
         let Some(link) = self.links.get(&(from.min(to), from.max(to))).copied() else { return };
-        let lost = f64::from(self.chance.next_u32()) < self.loss * f64::from(u32::MAX);
+        let lost = f64::from(self.rng.next_u32()) < self.loss * f64::from(u32::MAX);
         if link.up && !lost {
             let event = Event::Deliver { to, from, epoch: link.epoch, message };
             self.queue.push(self.now.after(link.latency), event);

@@ -1,11 +1,11 @@
-//! A fleet's own log of who came and went, as `homing lab record` writes it.
+//! Parses the logs of joins and leaves written by `homing lab record`.
 //!
 //! ```text
 //! {"at":"2026-11-21T03:00:00.000Z","event":"join","agent":"3a91c277e0…"}      one JSON object per line
 //! {"at":12.5,"event":"leave","agent":"gpu-7"}                                 or seconds since any start
 //! ```
-//! Times do not go back; agents alternate between join and leave; whose first line is a leave was there before
-//! the log began. Unknown fields are ignored, so that logs of other programs can be extended instead of cut.
+//! Events must be in time order, and each agent's joins and leaves must alternate. An agent whose
+//! first event is a leave was online from the start. Unknown fields are ignored.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -13,68 +13,69 @@ use std::io::{BufRead, BufReader, Cursor, Read};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use homing_base::{Wall, text};
+use homing_base::text;
+use homing_base::time::Timestamp;
 use serde::Deserialize;
 
 use super::limits::{
     LOG_AT_SECONDS_MAX, LOG_BYTES_MAX, LOG_LINE_BYTES_MAX, LOG_LINES_MAX, LOG_SECONDS_MAX,
 };
 
-/// Somebody came or went.
+/// A join or leave.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Change {
-    /// After the first line.
+    /// Time since the first event.
     pub at: Duration,
-    /// Which agent, counted from 0.
+    /// The agent's index.
     pub agent: u32,
-    /// Came, or went.
+    /// `true` for a join and `false` for a leave.
     pub joins: bool,
 }
 
-/// A whole log.
+/// A parsed event log.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct EventLog {
-    /// In order of time.
+    /// The events in chronological order.
     pub changes: Vec<Change>,
-    /// Agents that ever lived.
+    /// Number of distinct agents.
     pub agents: usize,
-    /// Those that were there before the first line.
+    /// Agents that were online before the first event.
     pub present: Vec<u32>,
-    /// Most that lived at the same time.
+    /// Peak number of agents online.
     pub most: usize,
 }
 
-/// What is wrong with a log, and where.
+/// An error reading an event log.
 #[derive(Debug, thiserror::Error)]
 pub enum LogError {
-    /// It cannot be read.
-    #[error("{path} cannot be read: {error}")]
+    /// The file cannot be read.
+    #[error("cannot read {path}: {error}")]
     Unreadable {
-        /// Which.
+        /// The path of the log.
         path: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         error: std::io::Error,
     },
-    /// It is too long.
+    /// The log exceeds the size limit.
     #[error("{path} is too large: at most {LOG_LINES_MAX} lines and {LOG_BYTES_MAX} bytes")]
     TooLong {
-        /// Which.
+        /// The path of the log.
         path: PathBuf,
     },
-    /// A line makes no sense.
+    /// A line is invalid.
     #[error("{path}, line {line}: {what}")]
     Line {
-        /// Which.
+        /// The path of the log.
         path: PathBuf,
-        /// Counted from 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// What is wrong.
+        /// A description of the problem.
         what: String,
     },
-    /// Nobody ever came.
+    /// The log has no events.
     #[error("{path} has no events")]
     Empty {
-        /// Which.
+        /// The path of the log.
         path: PathBuf,
     },
 }
@@ -87,7 +88,7 @@ struct Line {
 }
 
 #[derive(Deserialize)]
-#[serde(untagged)]
+#[serde(untagged, expecting = "`at` must be a date or a number of seconds")]
 enum At {
     Text(String),
     Seconds(f64),
@@ -101,16 +102,19 @@ enum Event {
 }
 
 impl At {
-    fn seconds(&self) -> Result<f64, String> {
+    /// Returns the time in seconds, and `false` if it is a date without a time zone.
+    fn parse(&self) -> Result<(f64, bool), String> {
+        let parse =
+            |text: &str| text.parse().map(|t: Timestamp| (t.wall.0 as f64 / 1e3, t.has_zone));
         match self {
-            At::Seconds(s) if (0.0..=LOG_AT_SECONDS_MAX).contains(s) => Ok(*s),
-            At::Seconds(s) => Err(format!("{s:?} is no time: 0 to {LOG_AT_SECONDS_MAX:e} seconds")),
-            At::Text(text) => {
-                let wall: Wall = text.parse().map_err(|_| {
-                    format!("{text:?} is no time: 2026-11-21T03:00:00.000Z, or a number of seconds")
-                })?;
-                Ok(wall.0 as f64 / 1e3)
+            At::Seconds(s) if (0.0..=LOG_AT_SECONDS_MAX).contains(s) => Ok((*s, true)),
+            At::Seconds(s) => {
+                parse(&s.to_string()).map_err(|_| format!("invalid time {s:?}: out of range"))
             }
+            At::Text(text) => parse(text).or_else(|error| match text.trim().parse() {
+                Ok(seconds) => At::Seconds(seconds).parse(),
+                Err(_) => Err(format!("invalid time {text:?}: {error}")),
+            }),
         }
     }
 }
@@ -122,6 +126,7 @@ struct Reader {
     agents: BTreeMap<String, (u32, bool)>,
     first: Option<f64>,
     last: f64,
+    has_zone: Option<bool>,
     up: usize,
 }
 
@@ -130,19 +135,22 @@ impl Reader {
         let line: Line = serde_json::from_str(text).map_err(|e| {
             let what = e.to_string();
             let what = what.split(" at line ").next().unwrap_or(&what).to_owned();
-            format!("not an event ({what}); an event is {{\"at\":…,\"event\":\"join\"|\"leave\",\"agent\":…}}")
+            format!("not an event ({what}); expected {{\"at\":…,\"event\":\"join\"|\"leave\",\"agent\":…}}")
         })?;
         if line.agent.is_empty() {
             return Err("the agent has no name".to_owned());
         }
-        let seconds = line.at.seconds()?;
+        let (seconds, has_zone) = line.at.parse()?;
+        if *self.has_zone.get_or_insert(has_zone) != has_zone {
+            return Err("the log mixes times with and without a time zone".to_owned());
+        }
         let first = *self.first.get_or_insert(seconds);
         let at = seconds - first;
         if at < self.last {
             return Err(format!("time goes back by {:.3} s; sort the log by time", self.last - at));
         }
         if at > LOG_SECONDS_MAX {
-            return Err(format!("{seconds:?} is no time: over 100 years after the first line"));
+            return Err(format!("invalid time {seconds:?}: over 100 years after the first line"));
         }
         self.last = at;
         let joins = line.event == Event::Join;
@@ -156,8 +164,10 @@ impl Reader {
     fn agent(&mut self, name: String, joins: bool) -> Result<u32, String> {
         if let Some((agent, up)) = self.agents.get_mut(&name) {
             if *up == joins {
-                let is = if joins { "joins but is there" } else { "leaves but is not there" };
-                return Err(format!("{name} {is} already; each agent joins and leaves in turn"));
+                let is = if joins { "joined" } else { "left" };
+                return Err(format!(
+                    "{name} has already {is}; an agent's joins and leaves must alternate"
+                ));
             }
             *up = joins;
             return Ok(*agent);
@@ -168,7 +178,7 @@ impl Reader {
         if !joins {
             self.log.present.push(agent);
             self.up += 1;
-            // It was there at every moment so far.
+            // The agent was online from the start, so it also counts towards the earlier peak.
             self.log.most += 1;
         }
         Ok(agent)
@@ -179,7 +189,7 @@ impl EventLog {
     /// Reads the log at `path`.
     ///
     /// # Errors
-    /// [`LogError`]; a broken line is named by its number.
+    /// Returns [`LogError`], with the line number for invalid input.
     pub fn read(path: &Path) -> Result<Self, LogError> {
         let unreadable = |error| LogError::Unreadable { path: path.to_owned(), error };
         let file = File::open(path).map_err(unreadable)?;
@@ -202,7 +212,7 @@ impl EventLog {
                 return Err(LogError::TooLong { path: path.to_owned() });
             }
             let text = text.map_err(|_| at("not UTF-8: save the log as UTF-8".to_owned()))?;
-            // The mark that some editors put before the first line.
+            // Strip the byte-order mark.
             let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
             if text.len() > LOG_LINE_BYTES_MAX {
                 return Err(at(format!("longer than {LOG_LINE_BYTES_MAX} bytes")));
@@ -217,13 +227,13 @@ impl EventLog {
         Ok(reader.log)
     }
 
-    /// From the first line to the last.
+    /// Returns the time between the first and last events.
     #[must_use]
     pub fn length(&self) -> Duration {
         self.changes.last().map_or(Duration::ZERO, |c| c.at)
     }
 
-    /// Leaves per agent-hour, over the whole log.
+    /// Returns the average number of leaves per agent-hour.
     #[must_use]
     pub fn turnover_per_hour(&self) -> f64 {
         let (mut up, mut agent_seconds, mut last, mut leaves) = (self.present.len(), 0.0, 0.0, 0);
@@ -238,7 +248,7 @@ impl EventLog {
     }
 }
 
-/// The text of a file that cannot be read line by line.
+/// Reads and decodes a whole file.
 fn whole(mut file: impl Read) -> std::io::Result<String> {
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;
@@ -270,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_log_is_who_was_there_and_who_came_and_went() {
+    fn a_log_yields_initial_members_and_changes() {
         let log = read(&[
             r#"{"at":100,"event":"leave","agent":"a"}"#,
             r#"{"at":160.5,"event":"join","agent":"b","why":"ignored"}"#,
@@ -288,18 +298,31 @@ mod tests {
     }
 
     #[test]
+    fn timestamps_from_other_programs_are_accepted() {
+        let log = read(&[
+            r#"{"at":"2026-11-21T03:00:00.000000+00:00","event":"join","agent":"a"}"#,
+            r#"{"at":"2026-11-21 04:00:10 +0100 CET","event":"join","agent":"b"}"#,
+            r#"{"at":1795230020000,"event":"join","agent":"c"}"#,
+        ]);
+        let seconds: Vec<_> = log.unwrap().changes.iter().map(|c| c.at.as_secs()).collect();
+        assert_eq!(seconds, [0, 10, 20]);
+    }
+
+    #[test]
     fn a_broken_line_is_named() {
         let good = r#"{"at":100,"event":"join","agent":"a"}"#;
         let cases = [
             ("{}", "missing field"),
+            (r#"{"at":"01/02/2026","event":"leave","agent":"a"}"#, "ambiguous"),
+            (r#"{"at":"2026-11-21 03:00","event":"leave","agent":"a"}"#, "time zone"),
             ("not json", "not an event"),
-            (r#"{"at":101,"event":"join","agent":"a"}"#, "joins but is there already"),
+            (r#"{"at":101,"event":"join","agent":"a"}"#, "has already joined"),
             (r#"{"at":99,"event":"leave","agent":"a"}"#, "time goes back"),
-            (r#"{"at":"yesterday","event":"leave","agent":"a"}"#, "is no time"),
-            (r#"{"at":-5,"event":"leave","agent":"a"}"#, "is no time"),
-            (r#"{"at":1e308,"event":"leave","agent":"a"}"#, "is no time"),
-            (r#"{"at":1.8e19,"event":"leave","agent":"a"}"#, "is no time"),
-            (r#"{"at":4e9,"event":"leave","agent":"a"}"#, "is no time"),
+            (r#"{"at":"yesterday","event":"leave","agent":"a"}"#, "invalid time"),
+            (r#"{"at":-5,"event":"leave","agent":"a"}"#, "invalid time"),
+            (r#"{"at":1e308,"event":"leave","agent":"a"}"#, "invalid time"),
+            (r#"{"at":1.8e19,"event":"leave","agent":"a"}"#, "invalid time"),
+            (r#"{"at":4e9,"event":"leave","agent":"a"}"#, "invalid time"),
             (r#"{"at":101,"event":"left","agent":"a"}"#, "not an event"),
             (r#"{"at":101,"event":"join","agent":""}"#, "no name"),
         ];
@@ -308,6 +331,6 @@ mod tests {
             assert!(error.starts_with("2: ") && error.contains(what), "{line}: {error}");
         }
         let error = read(&[r#"{"at":2e19,"event":"join","agent":"a"}"#]).unwrap_err();
-        assert!(error.starts_with("1: 2e19 is no time"), "{error}");
+        assert!(error.starts_with("1: invalid time 2e19"), "{error}");
     }
 }

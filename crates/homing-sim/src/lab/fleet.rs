@@ -1,18 +1,6 @@
-//! A fleet: what lives in a trial, how it comes and goes, what is measured. One TOML file, or flags.
+//! Lab scenarios, defined by a TOML file or flags and validated before the simulation starts.
 //!
-//! ```toml
-//! name = "spot fleet"
-//! agents = 1000
-//! duration = "30m"
-//! strategy = "kademlia"
-//! sessions = { model = "weibull", shape = 0.5, median = "40m" }
-//! nat = { public = 0.3, mapped = 0.6, symmetric = 0.1 }
-//! [[regions]]
-//! name = "eu"
-//! share = 2
-//! rtt = "15ms"
-//! ```
-//! Everything is checked before anything is simulated. Unknown fields are errors.
+//! See `docs/lab.md` for the fields and `scenarios/lab` for examples.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -26,72 +14,76 @@ use super::limits::{
     AGENT_BYTES, AGENT_SECONDS_MAX, AGENTS_MAX, AGENTS_MIN, DURATION_SECONDS_MAX, FLEET_BYTES_MAX,
     LOOKUPS_PER_MINUTE_MAX, REGIONS_MAX, TEXT_BYTES_MAX,
 };
-pub use super::place::{NatMix, Region, Route};
-use super::sessions::Lifetimes;
-use super::span::Span;
 use super::strategy::Strategy;
+use crate::dht::sessions::Lifetimes;
+use crate::dht::settings::Settings;
+use crate::dht::topology::{Latency, Topology, Uplink};
+pub use crate::dht::topology::{NatMix, Region, Route};
+use crate::span::Span;
 
-/// A scenario of the lab.
+/// The fleet to simulate.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Fleet {
-    /// What the report calls it.
+    /// The title of the report.
     pub name: String,
-    /// A sentence for its reader.
+    /// A description for the report.
     pub about: String,
-    /// Agents; the log's own number if there is a log.
+    /// Number of agents; an event log overrides it.
     pub agents: usize,
-    /// Which strategy they follow.
+    /// The discovery strategy.
     pub strategy: Strategy,
-    /// Members above which a cluster splits, for the cluster strategy.
+    /// The size above which a cluster splits.
     pub cluster_size: u16,
-    /// Replicas, width of lookups, length of successor lists.
+    /// The replication factor and lookup width.
     pub k: usize,
     /// Requests in flight per lookup.
     pub alpha: usize,
-    /// Measured time; [`UNSAID`]: a quarter of an hour, or the whole log if there is one.
+    /// The measurement period. [`UNSPECIFIED`] means 15 minutes or the whole event log.
     pub duration: Span,
-    /// Time under churn before it.
+    /// The period of churn before measurement starts.
     pub warmup: Span,
-    /// How long agents stay; absent: nobody leaves.
+    /// The distribution of session lengths, or `None` for no churn.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sessions: Option<Lifetimes>,
-    /// Instead of `sessions`: the fleet's own log; a path relative to the scenario's folder.
+    /// An event log to replay instead of `sessions`, relative to the scenario file.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub events: Option<PathBuf>,
-    /// Share of the agents that die at once at the end, to see how fast the others find together; 0: none.
+    /// Fraction of agents killed at the end to measure recovery.
     pub reclaim: f64,
-    /// Agents whose record is stored and looked for; absent: all.
+    /// Number of agents that publish a record, or `None` for all.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub records: Option<usize>,
-    /// Lookups per agent and minute.
+    /// Lookups per agent per minute.
     pub lookups_per_minute: f64,
-    /// Median round trip; between regions without a route, the round trip.
+    /// The median round-trip time, also used between regions without a route.
     pub rtt: Span,
-    /// Without regions: agents are points of a square, so that some are near. Otherwise all are equally far.
+    /// Whether latency varies with distance when there are no regions.
     pub plane: bool,
-    /// What a relay adds to a round trip.
+    /// Round-trip time added by a relay.
     pub relay_rtt: Span,
-    /// Share of messages that get lost.
+    /// Fraction of messages lost.
     pub loss: f64,
-    /// Each agent's uplink, with a queue of two seconds; absent: unlimited.
+    /// Each agent's uplink capacity, or `None` for unlimited.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uplink_bytes_per_second: Option<f64>,
-    /// Share of agents that name each other instead of the truth and keep nothing.
+    /// Fraction of servers that collude to misroute lookups and discard records.
     pub adversaries: f64,
-    /// Adversaries show forged records, too.
+    /// Whether adversaries also return forged records.
     pub forge: bool,
-    /// Parts of the world; none: see `plane`.
+    /// Geographic regions, which override `plane`.
     pub regions: Vec<Region>,
-    /// Ways between regions.
+    /// Round-trip times between regions.
     pub routes: Vec<Route>,
-    /// What stands in front of agents.
+    /// The mix of NAT types.
     pub nat: NatMix,
 }
 
-/// A duration that nobody gave; [`Fleet::check`] decides it.
-pub const UNSAID: Span = Span(Duration::MAX);
+/// A placeholder duration that [`Fleet::check`] replaces with the default.
+pub const UNSPECIFIED: Span = Span(Duration::MAX);
 const DURATION_SECONDS: f64 = 900.0;
+const UPLINK_QUEUE: Duration = Duration::from_secs(2);
+const SEEDS_PER_JOIN: usize = 3;
 
 impl Default for Fleet {
     fn default() -> Self {
@@ -104,7 +96,7 @@ impl Default for Fleet {
             cluster_size: Bounds::default().split_above,
             k: config.k,
             alpha: config.alpha,
-            duration: UNSAID,
+            duration: UNSPECIFIED,
             warmup: Span::seconds(300.0),
             sessions: None,
             events: None,
@@ -125,41 +117,41 @@ impl Default for Fleet {
     }
 }
 
-/// Why a scenario cannot be played.
+/// An error loading or validating a scenario.
 #[derive(Debug, thiserror::Error)]
 pub enum FleetError {
     /// The file cannot be read.
-    #[error("{path} cannot be read: {error}")]
+    #[error("cannot read {path}: {error}")]
     Unreadable {
-        /// Which.
+        /// The path of the scenario.
         path: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         error: std::io::Error,
     },
-    /// Not TOML, or not a scenario.
-    #[error("{path} is no scenario: {what}")]
+    /// The file is not a valid scenario.
+    #[error("{path} is not a valid scenario: {what}")]
     NoScenario {
-        /// Which.
+        /// The path of the scenario.
         path: PathBuf,
-        /// What the parser says.
+        /// A description of the problem.
         what: String,
     },
     /// A field is out of bounds, or contradicts another.
     #[error("{field}: {what}")]
     Field {
-        /// Which.
+        /// The field's name.
         field: &'static str,
-        /// What is wrong with it.
+        /// A description of the problem.
         what: String,
     },
-    /// It does not fit into memory.
-    #[error("{agents} agents take up to {needed_mb} MB, {free_mb} MB are free")]
+    /// There is not enough memory for one trial.
+    #[error("{agents} agents need up to {needed_mb} MB, but only {free_mb} MB is free")]
     Memory {
-        /// Agents.
+        /// The number of agents.
         agents: usize,
-        /// What they take.
+        /// The estimated memory requirement.
         needed_mb: u64,
-        /// What there is.
+        /// The available memory.
         free_mb: u64,
     },
     /// The event log is broken.
@@ -184,39 +176,36 @@ impl Fleet {
         }
         let bytes = std::fs::read(path).map_err(unreadable)?;
         let text = homing_base::text::decode(&bytes).map_err(|e| no_scenario(e.to_string()))?;
-        let mut fleet: Self = toml::from_str(&text).map_err(|e| no_scenario(told(&e, &text)))?;
+        let mut fleet: Self =
+            toml::from_str(&text).map_err(|e| no_scenario(describe_error(&e, &text)))?;
         if let (Some(events), Some(folder)) = (&fleet.events, path.parent()) {
             fleet.events = Some(folder.join(events));
         }
         Ok(fleet)
     }
 
-    /// Checks everything, reads the event log if there is one, and decides what was left open.
+    /// Validates the scenario, reads its event log and fills in defaults.
     ///
     /// # Errors
-    /// [`FleetError`], naming the first field that is wrong.
+    /// Returns [`FleetError`] for the first invalid field.
     pub fn check(&mut self) -> Result<Option<EventLog>, FleetError> {
         let both = self.sessions.is_some() && self.events.is_some();
-        ensure(
-            !both,
-            "events",
-            "contradicts sessions: a log says who leaves; give one of the two",
-        )?;
+        ensure(!both, "events", "cannot be combined with sessions")?;
         let log = self.events.as_deref().map(EventLog::read).transpose()?;
         if let Some(log) = &log {
             self.follow(log)?;
-        } else if self.duration == UNSAID {
+        } else if self.duration == UNSPECIFIED {
             self.duration = Span::seconds(DURATION_SECONDS);
         }
         self.check_without_log()?;
         Ok(log)
     }
 
-    /// As [`Fleet::check`], but the log has been read before.
+    /// Validates everything except the event log.
     pub(crate) fn check_without_log(&self) -> Result<(), FleetError> {
         let short = |text: &str| text.len() <= TEXT_BYTES_MAX;
-        ensure(short(&self.name) && !self.name.is_empty(), "name", "1 to 500 bytes")?;
-        ensure(short(&self.about), "about", "at most 500 bytes")?;
+        ensure(short(&self.name) && !self.name.is_empty(), "name", "must be 1 to 500 bytes long")?;
+        ensure(short(&self.about), "about", "must be at most 500 bytes long")?;
         self.check_strategy()?;
         self.check_place()?;
         if let Some(fault) = self.sessions.and_then(|s| s.fault()) {
@@ -225,17 +214,17 @@ impl Fleet {
         self.check_size()
     }
 
-    /// The log decides how many there are and how long it takes.
+    /// Takes the fleet size and duration from the log.
     fn follow(&mut self, log: &EventLog) -> Result<(), FleetError> {
         self.agents = log.most;
         let length = Span((log.length() + Duration::from_secs(1)).max(Duration::from_secs(60)));
         let most = DURATION_SECONDS_MAX.min(AGENT_SECONDS_MAX / log.most.max(1) as f64).floor();
         let most = Span::seconds(most - self.warmup.as_seconds());
         if self.duration > length {
-            let whole = self.duration != UNSAID || length < most;
+            let whole = self.duration != UNSPECIFIED || length < most;
             self.duration = if whole { length } else { most };
         }
-        ensure(log.most >= AGENTS_MIN, "events", "never two agents at the same time in this log")
+        ensure(log.most >= AGENTS_MIN, "events", "the log never has two agents online at once")
     }
 
     fn check_strategy(&self) -> Result<(), FleetError> {
@@ -243,47 +232,66 @@ impl Fleet {
         let k = config.check().map_err(|e| e.to_string());
         k.map_err(|what| FleetError::Field { field: "k, alpha, cluster_size", what })?;
         let reference = self.strategy.is_reference();
-        ensure(!reference, "strategy", "references are compared by `homing lab compare` only")?;
+        ensure(!reference, "strategy", "reference strategies require `homing lab compare`")?;
         let chord = self.strategy == Strategy::Chord && self.forge;
-        ensure(!chord, "forge", "not with chord: records are sealed, its liars keep silent")
+        ensure(!chord, "forge", "not supported with the chord strategy")
     }
 
     fn check_place(&self) -> Result<(), FleetError> {
         let share = |v: f64| (0.0..=1.0).contains(&v);
         let rtt = |s: Span| (0.002..=10.0).contains(&s.as_seconds());
-        ensure(rtt(self.rtt), "rtt", "2ms to 10s")?;
-        ensure(self.relay_rtt.as_seconds() <= 10.0, "relay_rtt", "at most 10s")?;
-        ensure((0.0..=0.5).contains(&self.loss), "loss", "a share between 0 and 0.5")?;
-        ensure(share(self.reclaim) && self.reclaim < 1.0, "reclaim", "a share from 0 to below 1")?;
-        ensure((0.0..=0.5).contains(&self.adversaries), "adversaries", "a share from 0 to 0.5")?;
+        ensure(rtt(self.rtt), "rtt", "must be between 2ms and 10s")?;
+        ensure(self.relay_rtt.as_seconds() <= 10.0, "relay_rtt", "must be at most 10s")?;
+        ensure((0.0..=0.5).contains(&self.loss), "loss", "must be between 0 and 0.5")?;
+        ensure(
+            share(self.reclaim) && self.reclaim < 1.0,
+            "reclaim",
+            "must be at least 0 and less than 1",
+        )?;
+        ensure(
+            (0.0..=0.5).contains(&self.adversaries),
+            "adversaries",
+            "must be between 0 and 0.5",
+        )?;
         ensure(!self.forge || self.adversaries > 0.0, "forge", "needs adversaries")?;
         let uplink = self.uplink_bytes_per_second.is_none_or(|u| (1e3..=1e12).contains(&u));
-        ensure(uplink, "uplink_bytes_per_second", "1000 or more")?;
-        ensure(self.nat.is_sound(), "nat", "shares are not negative, and one is positive")?;
-        ensure(self.regions.len() <= REGIONS_MAX, "regions", format!("at most {REGIONS_MAX}"))?;
+        ensure(uplink, "uplink_bytes_per_second", "must be at least 1000")?;
+        ensure(
+            self.nat.is_valid(),
+            "nat",
+            "shares cannot be negative, and at least one must be positive",
+        )?;
+        ensure(
+            self.regions.len() <= REGIONS_MAX,
+            "regions",
+            format!("at most {REGIONS_MAX} are allowed"),
+        )?;
         for (i, region) in self.regions.iter().enumerate() {
             let sound = region.share > 0.0 && region.share.is_finite() && rtt(region.rtt);
             ensure(
                 sound,
                 "regions",
-                format!("{}: a positive share, an rtt of 2ms to 10s", region.name),
+                format!("{} needs a positive share and an rtt between 2ms and 10s", region.name),
             )?;
             let twice = self.regions[..i].iter().any(|r| r.name == region.name);
-            ensure(!twice, "regions", format!("{} is there twice", region.name))?;
+            ensure(!twice, "regions", format!("{} is listed twice", region.name))?;
         }
         for route in &self.routes {
             let known = |name: &str| self.regions.iter().any(|r| r.name == name);
-            let named = format!("{} to {} is no way between two regions", route.from, route.to);
+            let named = format!(
+                "{} to {} must connect two different, defined regions",
+                route.from, route.to
+            );
             ensure(
                 known(&route.from) && known(&route.to) && route.from != route.to,
                 "routes",
                 named,
             )?;
-            ensure(rtt(route.rtt), "routes", "an rtt of 2ms to 10s")?;
+            ensure(rtt(route.rtt), "routes", "rtt must be between 2ms and 10s")?;
         }
         for (i, route) in self.routes.iter().enumerate() {
             let twice = self.routes[..i].iter().any(|r| r.joins(&route.from, &route.to));
-            let named = format!("{} to {} is there twice", route.from, route.to);
+            let named = format!("{} to {} is listed twice", route.from, route.to);
             ensure(!twice, "routes", named)?;
         }
         Ok(())
@@ -292,27 +300,35 @@ impl Fleet {
     fn check_size(&self) -> Result<(), FleetError> {
         let (n, total) = (self.agents, self.total_seconds());
         let agents = (AGENTS_MIN..=AGENTS_MAX).contains(&n);
-        ensure(agents, "agents", format!("{AGENTS_MIN} to {AGENTS_MAX}, not {n}"))?;
+        ensure(
+            agents,
+            "agents",
+            format!("must be between {AGENTS_MIN} and {AGENTS_MAX}, got {n}"),
+        )?;
         let long = self.duration.as_seconds() >= 30.0 && total <= DURATION_SECONDS_MAX;
-        ensure(long, "duration", "30s or more, and at most a week with the warm-up")?;
+        ensure(long, "duration", "must be between 30s and one week, including the warm-up")?;
         let work = total * n as f64;
         let fits = work <= AGENT_SECONDS_MAX;
         ensure(
             fits,
             "duration",
-            format!("{n} agents for {total:.0} s: days of work; take fewer or less"),
+            format!("simulating {n} agents for {total:.0} s would take days"),
         )?;
         let records = self.records.is_none_or(|r| (1..=n).contains(&r));
-        ensure(records, "records", format!("1 to {n}, the number of agents"))?;
+        ensure(records, "records", format!("must be between 1 and the number of agents ({n})"))?;
         let rate = self.lookups_per_minute;
         let sound = (0.0..=LOOKUPS_PER_MINUTE_MAX).contains(&rate);
-        ensure(sound, "lookups_per_minute", format!("0 to {LOOKUPS_PER_MINUTE_MAX}"))
+        ensure(
+            sound,
+            "lookups_per_minute",
+            format!("must be between 0 and {LOOKUPS_PER_MINUTE_MAX}"),
+        )
     }
 
-    /// Whether `jobs` trials of it fit into `free_bytes` at once.
+    /// Returns how many of `jobs` parallel trials fit in memory.
     ///
     /// # Errors
-    /// [`FleetError::Memory`] when not even one does.
+    /// Returns [`FleetError::Memory`] if none does.
     pub fn jobs_that_fit(&self, jobs: usize, free_bytes: u64) -> Result<usize, FleetError> {
         let each = self.agents as u64 * AGENT_BYTES + (64 << 20);
         match usize::try_from(free_bytes / each).unwrap_or(usize::MAX) {
@@ -325,13 +341,48 @@ impl Fleet {
         }
     }
 
-    /// Warm-up and measured time, in seconds.
+    /// Returns the warm-up plus the measurement period.
     #[must_use]
     pub fn total_seconds(&self) -> f64 {
         self.warmup.as_seconds() + self.duration.as_seconds()
     }
 
-    /// What its nodes run with.
+    pub(crate) fn settings(&self, log: Option<&EventLog>, events_max: u64) -> Settings {
+        Settings {
+            config: self.config(),
+            topology: self.topology(),
+            uplink: self.uplink_bytes_per_second.map(|rate| Uplink { rate, queue: UPLINK_QUEUE }),
+            seeds: SEEDS_PER_JOIN,
+            all_serve: self.nat.public_share() * (self.agents as f64) < self.k as f64,
+            sessions: self.sessions,
+            session_hint: self.session_hint(log),
+            lookups_per_node_second: self.lookups_per_minute / 60.0,
+            publishers: self.records.unwrap_or(usize::MAX),
+            adversaries: self.adversaries,
+            forge: self.forge,
+            events_max,
+            ..Settings::default()
+        }
+    }
+
+    fn topology(&self) -> Topology {
+        let ms = |span: Span| span.as_seconds() * 1e3;
+        let between = |a: &Region, b: &Region| {
+            let route = self.routes.iter().find(|route| route.joins(&a.name, &b.name));
+            ms(if a.name == b.name { a.rtt } else { route.map_or(self.rtt, |route| route.rtt) })
+        };
+        let row = |a| self.regions.iter().map(|b| between(a, b)).collect();
+        Topology {
+            latency: if self.plane { Latency::Plane } else { Latency::Constant },
+            rtt_ms: ms(self.rtt),
+            region_shares: self.regions.iter().map(|region| region.share).collect(),
+            region_rtt_ms: self.regions.iter().map(row).collect(),
+            nat: self.nat,
+            relay_rtt_ms: ms(self.relay_rtt),
+            loss: self.loss,
+        }
+    }
+
     pub(crate) fn config(&self) -> Config {
         let base = Config {
             k: self.k,
@@ -342,7 +393,7 @@ impl Fleet {
         self.strategy.config(base, self.cluster_size)
     }
 
-    /// The median session that nodes have to expect.
+    /// Returns the expected mean session length.
     pub(crate) fn session_hint(&self, log: Option<&EventLog>) -> Duration {
         let of_log = log.map(EventLog::turnover_per_hour).filter(|t| *t > 0.0);
         let seconds = match (of_log, self.sessions) {
@@ -354,8 +405,8 @@ impl Fleet {
     }
 }
 
-/// The parser's words with the line they are about.
-fn told(error: &toml::de::Error, text: &str) -> String {
+/// Formats a TOML error with its line number.
+fn describe_error(error: &toml::de::Error, text: &str) -> String {
     let what = error.message().replace('\n', " ");
     match error.span() {
         Some(span) => {

@@ -1,17 +1,16 @@
-//! Bounds of the lab.
+//! Limits on lab scenarios and input files.
 
-/// Most agents of one trial that live at the same time: 100,000 take some 4 GB.
+/// Maximum number of concurrent agents in a trial.
 pub const AGENTS_MAX: usize = 200_000;
-/// Fewest agents that make a network.
+/// Minimum number of agents in a trial.
 pub const AGENTS_MIN: usize = 2;
-/// What one simulated agent takes at most, in bytes: 38 kB measured at 100,000 agents with a record each, and room
-/// for messages on their way.
+/// Memory budget per simulated agent, including messages in flight.
 pub const AGENT_BYTES: u64 = 60_000;
 /// Longest simulated time of one trial, in seconds: a week.
 pub const DURATION_SECONDS_MAX: f64 = 7.0 * 86_400.0;
-/// Most agents times seconds of one trial: beyond it a trial takes days.
+/// Maximum agent-seconds per trial. Larger trials would take days.
 pub const AGENT_SECONDS_MAX: f64 = 2e9;
-/// Most regions.
+/// Maximum number of regions.
 pub const REGIONS_MAX: usize = 64;
 /// Longest event log, in lines.
 pub const LOG_LINES_MAX: usize = 1_000_000;
@@ -25,17 +24,17 @@ pub const LOG_SECONDS_MAX: f64 = 100.0 * 365.25 * 86_400.0;
 pub const LOG_AT_SECONDS_MAX: f64 = 253_402_300_800.0;
 /// Largest scenario file, in bytes.
 pub const FLEET_BYTES_MAX: u64 = 1 << 20;
-/// Longest name and remark of a scenario, in bytes.
+/// Maximum length of a scenario's name or description.
 pub const TEXT_BYTES_MAX: usize = 500;
-/// Most trials of one run.
+/// Maximum number of trials per run.
 pub const TRIALS_MAX: usize = 5_000;
-/// Events per agent-second above which a network counts as diverged: a sound one needs one to eight.
+/// Event rate above which a trial counts as diverged. A healthy network needs one to eight.
 pub const EVENTS_PER_AGENT_SECOND_MAX: f64 = 30.0;
-/// No trial ends as diverged before it had so many events.
+/// Minimum number of events before a trial can count as diverged.
 pub const EVENTS_MIN: u64 = 5_000_000;
-/// Agents whose neighbours are compared with the truth, per look.
-pub const LOOKED_AT_MAX: usize = 300;
-/// Operations whose state is kept at once: older ones are forgotten as failed.
+/// Maximum number of agents sampled per convergence check.
+pub const SAMPLED_AGENTS_MAX: usize = 300;
+/// Maximum lookup rate per agent.
 pub const LOOKUPS_PER_MINUTE_MAX: f64 = 600.0;
 
 const _: () = assert!(AGENTS_MIN >= 2 && AGENTS_MAX as u64 * AGENT_BYTES < 16 << 30);

@@ -1,11 +1,7 @@
-//! A recommendation: the decision process of a fleet's owner, with measured trials for evidence.
+//! Recommends a strategy and settings for a fleet.
 //!
-//! ```text
-//! agents, lifetime ─► turnover per hour ─► trials of the candidates ─► scores on six criteria ─► weights
-//!   identities or content · audit duty · what must not be needed         ─► strategy, settings, config.toml
-//! ```
-//! Larger fleets are simulated at two smaller sizes; latency, upkeep and hops are continued along log2 N, and the
-//! report says so. A score is 0 to 10 and names its evidence: a trial of this plan, or a fact about the daemon.
+//! Each candidate is simulated and scored from 0 to 10 on six weighted criteria. Large fleets are
+//! simulated at two smaller sizes, and their latency and upkeep are extrapolated over log2 N.
 
 use std::fmt::Write;
 
@@ -13,41 +9,41 @@ use serde::{Deserialize, Serialize};
 
 use super::fleet::Fleet;
 use super::run::Job;
-use super::sessions::{Lifetimes, Model};
-use super::span::Span;
 use super::strategy::Strategy;
 use super::table::{Row, rows};
 use super::trial::Trial;
+use crate::dht::sessions::{Lifetimes, Model};
+use crate::span::Span;
 
-/// Fleets up to this size are simulated as they are.
+/// Largest fleet that is simulated at full size.
 const WHOLE_AGENTS_MAX: usize = 1_000;
-/// Points between two strategies that the trials do not tell apart.
+/// Score difference below which two strategies are tied.
 const TIE: f64 = 0.1;
-/// Larger ones at these sizes.
+/// Sizes at which larger fleets are simulated.
 const SIZES: [usize; 2] = [150, 1_000];
-/// Chance that all k copies of a record are gone before its owner stores it anew.
+/// Acceptable probability of losing all k replicas between republishes.
 const LOSS: f64 = 1e-6;
-/// Shortest and longest interval between two stores, in seconds: what the daemon takes, and its default.
+/// Range of the republish interval in seconds: the daemon's minimum and its default.
 const REPUBLISH: (f64, f64) = (60.0, 3_600.0);
-/// Shortest and longest life of a record, in seconds.
+/// Range of the record lifetime in seconds.
 const RECORD_LIFE: (f64, f64) = (600.0, 86_400.0);
 
-/// What the owner of a fleet says.
+/// The user's description of the fleet and its needs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Wish {
-    /// How many agents.
+pub struct Requirements {
+    /// The number of agents.
     pub agents: usize,
-    /// How long half of them live, at least.
+    /// The median session length.
     pub lifetime: Span,
-    /// The shape of their lives.
+    /// The distribution of session lengths.
     pub model: Model,
-    /// Somebody will ask who was where, when.
+    /// Whether an audit trail is required.
     pub audit: bool,
-    /// What is addressed is content that changes hands, too: checkpoints, artifacts.
+    /// Whether agents share content, such as checkpoints or artifacts.
     pub content: bool,
-    /// No outside service may be needed, such as a chain.
+    /// Whether external services, such as a blockchain, are ruled out.
     pub self_contained: bool,
-    /// How much each criterion counts.
+    /// The weight of each criterion.
     pub weights: Weights,
 }
 
@@ -57,7 +53,7 @@ pub struct Weights(pub [f64; 6]);
 
 /// The six criteria, as `--weights` names them.
 pub const CRITERIA: [&str; 6] = ["churn", "update", "audit", "crypto", "overhead", "versions"];
-const CRITERIA_TOLD: [&str; 6] = [
+const CRITERION_LABELS: [&str; 6] = [
     "churn resistance",
     "updateability",
     "auditability",
@@ -67,31 +63,35 @@ const CRITERIA_TOLD: [&str; 6] = [
 ];
 
 impl Weights {
-    /// Churn and identity count most; with an audit duty, auditability does, too.
+    /// Returns the default weights, which favour churn resistance, identity and, if required,
+    /// auditability.
     #[must_use]
-    pub fn usual(audit: bool) -> Self {
+    pub fn defaults(audit: bool) -> Self {
         Self([5.0, 2.0, if audit { 5.0 } else { 1.0 }, 5.0, 3.0, if audit { 2.0 } else { 1.0 }])
     }
 
-    /// `churn=5,audit=0`: changes some.
+    /// Applies overrides such as `churn=5,audit=0`.
     ///
     /// # Errors
-    /// A sentence, when a criterion is unknown or there twice, or a weight is not 0 to 100.
+    /// Fails if a criterion is unknown or repeated, or a weight is outside 0 to 100.
     pub fn changed(mut self, text: &str) -> Result<Self, String> {
         let mut said = [false; CRITERIA.len()];
         for part in text.split(',').filter(|p| !p.trim().is_empty()) {
             let (name, weight) = part
                 .split_once('=')
-                .ok_or(format!("{part:?}: CRITERION=WEIGHT, such as churn=5"))?;
+                .ok_or(format!("expected CRITERION=WEIGHT, such as churn=5, got {part:?}"))?;
             let at = CRITERIA.iter().position(|c| *c == name.trim());
-            let at = at.ok_or(format!("{name:?} is no criterion: {}", CRITERIA.join(", ")))?;
+            let at = at.ok_or(format!(
+                "unknown criterion {name:?}; expected one of {}",
+                CRITERIA.join(", ")
+            ))?;
             if std::mem::replace(&mut said[at], true) {
-                return Err(format!("{name} is there twice"));
+                return Err(format!("{name} is listed twice"));
             }
             let value: f64 =
-                weight.trim().parse().map_err(|_| format!("{weight:?} is no number"))?;
+                weight.trim().parse().map_err(|_| format!("{weight:?} is not a number"))?;
             if !(0.0..=100.0).contains(&value) {
-                return Err(format!("{name}={weight}: a weight is 0 to 100"));
+                return Err(format!("{name}={weight}: the weight must be between 0 and 100"));
             }
             self.0[at] = value;
         }
@@ -99,95 +99,95 @@ impl Weights {
     }
 }
 
-/// A score and where it comes from.
+/// A strategy's score on one criterion.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Score {
-    /// Which criterion.
+    /// The criterion's name.
     pub criterion: &'static str,
-    /// 0 to 10.
+    /// The score, from 0 to 10.
     pub points: f64,
-    /// Why.
+    /// The reason for the score.
     pub evidence: String,
 }
 
 /// A strategy and its scores.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Candidate {
-    /// Which.
+    /// The discovery strategy.
     pub strategy: Strategy,
     /// Weighted mean of the scores, 0 to 10.
     pub total: f64,
-    /// In the order of [`CRITERIA`].
+    /// The scores, in the order of [`CRITERIA`].
     pub scores: Vec<Score>,
 }
 
-/// What to expect of the recommended strategy at full size.
+/// The predicted performance of the recommended strategy at full size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Expected {
-    /// Share of lookups that fail is below this, with 95 % confidence.
+    /// Upper bound on the lookup failure rate, with 95 % confidence.
     pub failure_below: f64,
     /// Median latency.
     pub latency_p50_ms: f64,
-    /// 95 %.
+    /// The 95th-percentile latency.
     pub latency_p95_ms: f64,
     /// Upkeep per agent-second.
     pub upkeep_bytes: f64,
-    /// Whether latency and upkeep are continued beyond the simulated sizes.
+    /// Whether latency and upkeep are extrapolated.
     pub extrapolated: bool,
 }
 
-/// Settings of the daemon.
+/// The recommended daemon settings.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Settings {
-    /// `dht.mode`.
+    /// The value for `dht.mode`.
     pub mode: &'static str,
-    /// `dht.cluster_size`.
+    /// The value for `dht.cluster_size`.
     pub cluster_size: u16,
-    /// `dht.k`.
+    /// The value for `dht.k`.
     pub k: usize,
-    /// `dht.alpha`.
+    /// The value for `dht.alpha`.
     pub alpha: usize,
-    /// `dht.republish_interval_seconds`.
+    /// The value for `dht.republish_interval_seconds`.
     pub republish_s: u64,
     /// `record_lifetime` and `dht.expiry_seconds`.
     pub record_lifetime_s: u64,
     /// `references.lifetime`, in days.
     pub reference_days: u64,
-    /// `audit.enabled`.
+    /// The value for `audit.enabled`.
     pub audit: bool,
 }
 
-/// A recommendation.
+/// A recommendation and the evidence for it.
 #[derive(Clone, Debug, Serialize)]
 pub struct Advice {
-    /// What was asked.
-    pub wish: Wish,
-    /// Share of the fleet that leaves per hour.
+    /// The user's description of the fleet and its needs.
+    pub wish: Requirements,
+    /// Fraction of nodes that leave per hour.
     pub turnover_per_hour: f64,
-    /// The best strategy for identities; of two that are as good, the default.
+    /// The recommended strategy. The default wins a tie.
     pub strategy: Strategy,
-    /// Best first.
+    /// The candidates, highest score first.
     pub candidates: Vec<Candidate>,
-    /// Of the best strategy.
+    /// The predicted performance of the recommended strategy at full size.
     pub expected: Expected,
-    /// What the daemons should run with.
+    /// The recommended daemon settings.
     pub settings: Settings,
-    /// Trials that were done, of all that were meant to be.
+    /// The numbers of finished and planned trials.
     pub trials: (usize, usize),
     /// The steps of the decision, as sentences.
     pub steps: Vec<String>,
-    /// What the figures do not cover.
+    /// Caveats about the results.
     pub limits: Vec<String>,
 }
 
-impl Wish {
-    /// Their lives.
+impl Requirements {
+    /// Returns the distribution of session lengths.
     #[must_use]
     pub fn lifetimes(&self) -> Lifetimes {
         Lifetimes { model: self.model, shape: None, median: Some(self.lifetime), mean: None }
     }
 
-    /// The fleet that is simulated, at its largest size.
+    /// Returns the largest fleet to simulate.
     #[must_use]
     pub fn fleet(&self) -> Fleet {
         let sizes = self.sizes();
@@ -206,7 +206,7 @@ impl Wish {
         if self.agents <= WHOLE_AGENTS_MAX { vec![self.agents] } else { SIZES.to_vec() }
     }
 
-    /// What is simulated, the most telling first.
+    /// Returns the trials to run, most informative first.
     #[must_use]
     pub fn jobs(&self) -> Vec<Job> {
         let job = |strategy, agents, seed| Job { strategy, turnover: None, agents, seed };
@@ -225,10 +225,10 @@ impl Wish {
         jobs
     }
 
-    /// The recommendation that follows from these trials.
+    /// Derives a recommendation from finished trials.
     ///
     /// # Errors
-    /// A sentence, when the trials of one strategy are missing: there was no time for them.
+    /// Fails if either DHT mode has no trial.
     pub fn advice(&self, trials: &[(Job, Trial)]) -> Result<Advice, String> {
         let rows = rows(trials);
         let turnover = self.lifetimes().turnover_per_hour();
@@ -240,7 +240,7 @@ impl Wish {
                 if strategy.is_reference() {
                     continue;
                 }
-                return Err(format!("no trial of {strategy} was done in time"));
+                return Err(format!("no {strategy} trial finished in time"));
             };
             candidates.push(self.candidate(strategy, largest, expected(self.agents, &mine)));
         }
@@ -274,23 +274,23 @@ impl Wish {
         };
         let nines = (-(failed.max(1e-5)).log10() * 2.0).clamp(0.0, 10.0);
         let of = if reference {
-            "a week of one reference whose owner is there an hour a day"
+            "a simulated week with the owner online one hour a day"
         } else {
             "trials"
         };
         let churn = format!("{} of {} lookups failed in {of}", row.failed, row.lookups);
-        let newest = format!("{:.2} % of what was found was the newest", 100.0 * row.newest);
+        let newest = format!("{:.2} % of results were the latest version", 100.0 * row.newest);
         let (overhead, price) = if reference {
-            (9.0, "few messages of its own; it needs the DHT, whose price comes on top".to_owned())
+            (9.0, "little traffic beyond that of the underlying DHT".to_owned())
         } else {
             let bytes = expected.upkeep_bytes.max(1.0);
             let points = (10.0 - 3.0 * (bytes / 10.0).log10()).clamp(0.0, 10.0);
             (points, format!("{bytes:.0} bytes of upkeep per agent-second"))
         };
         let versions = if reference {
-            (6.0, "sequence numbers, and a history where the audit log is on")
+            (6.0, "sequence numbers, plus a history if the audit log is enabled")
         } else {
-            (2.0, "the newest record only; older ones are refused")
+            (2.0, "only the latest record is kept")
         };
         let points = [
             (nines, churn),
@@ -300,11 +300,11 @@ impl Wish {
                 "the daemon's audit log: a signed Merkle log with witnesses; anchors are optional"
                     .into(),
             ),
-            (10.0, "addresses are keys, every record is signed and checked by every holder".into()),
+            (10.0, "addresses derive from keys, and every replica verifies signatures".into()),
             (overhead, price),
             (versions.0, versions.1.to_owned()),
         ];
-        let scores: Vec<Score> = CRITERIA_TOLD
+        let scores: Vec<Score> = CRITERION_LABELS
             .into_iter()
             .zip(points)
             .map(|(criterion, (points, evidence))| Score { criterion, points, evidence })
@@ -337,32 +337,34 @@ impl Wish {
 
     fn steps(&self, turnover: f64, strategy: Strategy, lead: f64) -> Vec<String> {
         let why = if lead.abs() < TIE {
-            "the trials below do not tell the two modes apart, and it is the default"
+            "it is the default, and the trials show no difference between the modes"
         } else {
-            "the better one in the trials below, by the given weights"
+            "it scored higher with the given weights"
         };
         let mut steps = vec![
             format!(
-                "Churn: half of the agents live less than {}, so {:.*} % of the fleet leaves per hour, {:.0} of {} agents.",
+                "Churn: with a median lifetime of {}, {:.*} % of the fleet leaves per hour ({:.0} of {} agents).",
                 self.lifetime,
                 usize::from(turnover < 0.1),
                 100.0 * turnover,
                 turnover * self.agents as f64,
                 self.agents
             ),
-            format!("Addresses: identities are found through the DHT in {strategy} mode: {why}."),
+            format!("Discovery: use the DHT in {strategy} mode, because {why}."),
         ];
         steps.push(if self.content {
-            "Content: checkpoints and artifacts get references, kept alive by peers (references.keep), since a reference that only its owner renews is dark when the owner is away.".into()
+            "Content: publish checkpoints and artifacts as references, and set references.keep on peers so that they resolve while the owner is offline.".into()
         } else {
-            "Content: none was asked for; references cost nothing until one is published.".into()
+            "Content: not requested. References cost nothing until you publish one.".into()
         });
         steps.push(match (self.audit, self.self_contained) {
-            (true, false) => "Audit: the log is on. Anchor it where your auditor can look: set audit.anchor.kind and its keys.".into(),
-            (true, true) => "Audit: the log is on, with trusted peers as witnesses; no anchor, since nothing outside may be needed.".into(),
-            (false, _) => "Audit: not a duty; the log stays on, it costs a few bytes per change.".into(),
+            (true, false) => "Audit: the log is enabled. Configure audit.anchor to anchor it where your auditor can verify it.".into(),
+            (true, true) => "Audit: the log is enabled, with trusted peers as witnesses. Anchoring is off because it needs an external service.".into(),
+            (false, _) => "Audit: not required. The log stays enabled because it costs little.".into(),
         });
-        steps.push("Infrastructure: the daemons themselves, and one relay of your own if agents sit behind translators.".into());
+        steps.push(
+            "Infrastructure: only the daemons, plus a relay if agents are behind NATs.".into(),
+        );
         steps
     }
 
@@ -370,15 +372,15 @@ impl Wish {
         let mut limits = Vec::new();
         let sizes: Vec<_> = rows.iter().map(|r| r.agents.to_string()).collect();
         if expected.extrapolated {
-            limits.push(format!("Simulated were {} agents; latency and upkeep at {} are continued along log2 N, success is taken as it was at the largest size.", sizes.join(" and "), self.agents));
+            limits.push(format!("The trials simulated {} agents. Latency and upkeep for {} are extrapolated over log2 N; the success rate is assumed to stay the same.", sizes.join(" and "), self.agents));
         }
-        limits.push("Lookups failing less often than once in some thousands are not told apart: more seeds with homing lab compare do.".into());
-        limits.push("Round trips of 80 ms, all agents reachable, nobody lies, no lost packets. Put your regions, NATs and losses into a scenario for homing lab simulate.".into());
+        limits.push("Failure rates below one in a few thousand are too small to compare. Run homing lab compare with more seeds to measure them.".into());
+        limits.push("The trials assume 80 ms round trips and no NATs, packet loss or malicious nodes. Use homing lab simulate to model your own network.".into());
         limits
     }
 }
 
-/// How identities should be found, and by how many points clusters are better.
+/// Returns the winning mode and the score advantage of clusters.
 fn chosen(candidates: &[Candidate]) -> (Strategy, f64) {
     let total = |strategy| candidates.iter().find(|c| c.strategy == strategy).map(|c| c.total);
     let [kademlia, cluster] = [Strategy::Kademlia, Strategy::Cluster].map(total);
@@ -386,7 +388,7 @@ fn chosen(candidates: &[Candidate]) -> (Strategy, f64) {
     (if lead >= TIE { Strategy::Cluster } else { Strategy::Kademlia }, lead)
 }
 
-/// At `agents`, from what was measured at the sizes of `rows`.
+/// Extrapolates the measured rows to a fleet of `agents`.
 fn expected(agents: usize, rows: &[&Row]) -> Expected {
     let (small, large) = match rows {
         [] => return Expected::default(),
@@ -406,7 +408,7 @@ fn expected(agents: usize, rows: &[&Row]) -> Expected {
     };
     let (lookups, failed): (usize, usize) =
         rows.iter().fold((0, 0), |(l, f), r| (l + r.lookups, f + r.failed));
-    // The rule of three, and two standard deviations beyond it.
+    // Add two standard deviations, with the rule of three as a minimum.
     let bound = (failed as f64 + 2.0 * (failed as f64).sqrt()).max(3.0);
     Expected {
         failure_below: (bound / lookups.max(1) as f64).min(1.0),
@@ -418,15 +420,15 @@ fn expected(agents: usize, rows: &[&Row]) -> Expected {
 }
 
 impl Advice {
-    /// One sentence.
+    /// Summarises the recommendation.
     #[must_use]
     pub fn sentence(&self) -> String {
-        let references = if self.wish.content { ", references kept by peers" } else { "" };
-        let audit = if self.wish.audit { ", the audit log on" } else { "" };
-        // Rounded up: nothing takes less than 0 ms.
+        let references = if self.wish.content { ", keep references on peers" } else { "" };
+        let audit = if self.wish.audit { ", enable the audit log" } else { "" };
+        // Round up to avoid reporting "under 0 ms".
         let half = self.expected.latency_p50_ms.ceil().max(1.0);
         format!(
-            "Run the DHT in {} mode (k = {}, α = {}){references}{audit}: fewer than {:.2} % of lookups fail, half take less than {half:.0} ms, {:.0} bytes of upkeep per agent-second.",
+            "Run the DHT in {} mode (k = {}, α = {}){references}{audit}. Expect under {:.2} % failed lookups, a median latency under {half:.0} ms and {:.0} B/s of upkeep per agent.",
             self.settings.mode,
             self.settings.k,
             self.settings.alpha,
@@ -435,19 +437,19 @@ impl Advice {
         )
     }
 
-    /// A `config.toml` that the daemon takes.
+    /// Renders the settings as a `config.toml`.
     #[must_use]
     pub fn config(&self) -> String {
         let s = &self.settings;
         let mut text = format!(
-            "# homing lab plan: {} agents, median life {}, {:.0} % turnover per hour\n",
+            "# homing lab plan: {} agents\n# median lifetime {}, {:.0} % turnover per hour\n",
             self.wish.agents,
             self.wish.lifetime,
             100.0 * self.turnover_per_hour
         );
         let (done, all) = self.trials;
         if done < all {
-            let _ = writeln!(text, "# only {done} of {all} trials were done");
+            let _ = writeln!(text, "# only {done} of {all} trials finished");
         }
         let _ = writeln!(text, "record_lifetime = \"{}s\"\n", s.record_lifetime_s);
         let _ = writeln!(text, "[dht]\nenabled = true\nmode = \"{}\"", s.mode);

@@ -1,5 +1,4 @@
-//! Reports as one HTML file: no scripts, no fonts, nothing fetched from anywhere; light and dark as the reader's
-//! system says. Every text from outside is escaped.
+//! Builds self-contained HTML reports with light and dark themes. All input text is escaped.
 
 use std::fmt::Write;
 
@@ -19,7 +18,7 @@ th,td{padding:.3rem .7rem;text-align:left;border-bottom:1px solid var(--line)}th
 figure{margin:0;background:var(--panel);border-radius:6px;padding:.4rem}svg{width:100%;height:auto}\
 pre{background:var(--panel);padding:.8rem 1rem;overflow-x:auto;font-size:.86rem}";
 
-/// A page that is being written.
+/// An HTML report under construction.
 #[derive(Clone, Debug, Default)]
 pub struct Page {
     title: String,
@@ -27,7 +26,7 @@ pub struct Page {
 }
 
 impl Page {
-    /// Begins one.
+    /// Starts a page with a title and description.
     #[must_use]
     pub fn new(title: &str, about: &str) -> Self {
         let mut page = Self { title: title.to_owned(), body: String::new() };
@@ -36,34 +35,34 @@ impl Page {
         page
     }
 
-    /// The sentence that matters most.
+    /// Adds a highlighted summary.
     pub fn lead(&mut self, text: &str) {
         let _ = writeln!(self.body, "<p class=\"lead\">{}</p>", escaped(text));
     }
 
-    /// A heading.
+    /// Adds a section heading.
     pub fn heading(&mut self, text: &str) {
         let _ = writeln!(self.body, "<h2>{}</h2>", escaped(text));
     }
 
-    /// A paragraph.
+    /// Adds a paragraph.
     pub fn text(&mut self, text: &str) {
         let _ = writeln!(self.body, "<p>{}</p>", escaped(text));
     }
 
-    /// A paragraph of lesser weight; nothing if it is empty.
+    /// Adds a muted note, unless the text is empty.
     pub fn soft(&mut self, text: &str) {
         if !text.is_empty() {
             let _ = writeln!(self.body, "<p class=\"soft\">{}</p>", escaped(text));
         }
     }
 
-    /// Lines as they are.
+    /// Adds preformatted text.
     pub fn code(&mut self, text: &str) {
         let _ = writeln!(self.body, "<pre>{}</pre>", escaped(text));
     }
 
-    /// A table.
+    /// Adds a table.
     pub fn table<S: AsRef<str>>(&mut self, head: &[S], rows: &[Vec<String>]) {
         let long = rows.iter().flatten().any(|cell| cell.chars().count() > 60);
         let class = if long { " class=\"wrap\"" } else { "" };
@@ -79,7 +78,7 @@ impl Page {
         self.body.push_str("</tbody></table></div>\n");
     }
 
-    /// Charts, as many beside each other as fit.
+    /// Adds a responsive grid of charts.
     pub fn charts(&mut self, charts: &[Chart]) {
         self.body.push_str("<div class=\"charts\">\n");
         for chart in charts {
@@ -91,7 +90,7 @@ impl Page {
         self.body.push_str("</div>\n");
     }
 
-    /// The whole document.
+    /// Renders the complete document.
     #[must_use]
     pub fn html(&self) -> String {
         format!(
@@ -105,7 +104,7 @@ impl Page {
     }
 }
 
-/// Text that means nothing to a browser.
+/// Escapes text for use in HTML.
 #[must_use]
 pub fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
@@ -127,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_user_wrote_stays_text() {
+    fn user_text_is_escaped() {
         let evil = "<script>alert(\"1\")</script>&'";
         let mut page = Page::new(evil, evil);
         page.lead(evil);

@@ -1,11 +1,10 @@
-//! A run: many trials over all cores, each kept in a directory as soon as it is done.
+//! Runs trials in parallel and saves each one as it finishes.
 //!
 //! ```text
 //! DIR/run.json                         what was asked for
 //! DIR/trials/kademlia-0.5-7.json       strategy, turnover per hour, seed: one finished trial
 //! ```
-//! A run that was interrupted goes on where it was: finished trials are read, the others are played. A file that
-//! cannot be read is played again. Not here: what the trials mean ([`super::table`], [`super::plan`]).
+//! Resuming a run repeats only the trials whose files are missing or unreadable.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
@@ -21,29 +20,29 @@ use super::fleet::{Fleet, FleetError};
 use super::limits::TRIALS_MAX;
 use super::strategy::Strategy;
 use super::trial::{Figures, Stop, Trial, play};
-use crate::references::{self, Month};
+use crate::references::{self, ReferenceScenario};
 
 /// The version of `run.json`.
 const FORMAT: u32 = 1;
-/// Between two looks at the workers.
-const LOOK: Duration = Duration::from_millis(100);
-/// A week of one reference, kept by so many, valid so long.
+/// Interval between progress checks.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// Length of a reference trial.
 const REFERENCE_DAYS: u64 = 7;
 const REFERENCE_KEEPERS: usize = 12;
 const REFERENCE_LIFETIME: Duration = Duration::from_secs(2 * 86_400);
 
-/// One trial to be played.
+/// The parameters of one trial.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Job {
-    /// Which strategy.
+    /// The discovery strategy.
     pub strategy: Strategy,
-    /// Turnover per hour instead of the fleet's own.
+    /// Overrides the fleet's turnover per hour.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub turnover: Option<f64>,
-    /// Agents instead of the fleet's own.
+    /// Overrides the fleet's size.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub agents: Option<usize>,
-    /// The seed.
+    /// The random seed.
     pub seed: u64,
 }
 
@@ -55,94 +54,86 @@ impl Job {
     }
 }
 
-/// What a run was asked for.
+/// The run's parameters, stored in `run.json`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Request {
     format: u32,
-    /// Which command asked: only it can go on.
+    /// The subcommand that created the run and can resume it.
     pub command: String,
-    /// The fleet.
+    /// The fleet to simulate.
     pub fleet: Fleet,
-    /// Its trials.
+    /// The trials to run.
     pub jobs: Vec<Job>,
     /// SHA-256 of the event log, if there is one.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     log: Option<String>,
-    /// What else the command wants to know when it goes on.
+    /// Additional state that the subcommand needs to resume.
     #[serde(default)]
     pub extra: serde_json::Value,
 }
 
-/// Why a run does not begin, or ends early.
+/// An error creating, opening or executing a run.
 #[derive(Debug, thiserror::Error)]
 pub enum RunError {
-    /// The fleet cannot be played.
+    /// The scenario is invalid.
     #[error(transparent)]
     Fleet(#[from] FleetError),
     /// The directory cannot be used.
     #[error("{path}: {error}")]
     Directory {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
-        /// Why.
+        /// The underlying I/O error.
         error: std::io::Error,
     },
-    /// There is something else in it.
-    #[error("{path} holds another run, or something else")]
+    /// The directory is not empty.
+    #[error("{path} is not empty")]
     Occupied {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
     },
-    /// There is no run in it.
-    #[error("{path} holds no run that can go on: {what}")]
+    /// The directory contains no resumable run.
+    #[error("{path} contains no run to resume: {what}")]
     NoRun {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
-        /// Why not.
+        /// A description of the problem.
         what: String,
     },
-    /// Another command made it.
-    #[error("{path} is a run of homing lab {command}")]
+    /// The run belongs to a different subcommand.
+    #[error("{path} was created by homing lab {command}")]
     OtherCommand {
-        /// Which.
+        /// The affected path.
         path: PathBuf,
-        /// Whose.
+        /// The subcommand that created the run and can resume it.
         command: String,
     },
-    /// Too many or no trials.
-    #[error("{0} trials: 1 to {TRIALS_MAX}")]
+    /// The number of trials is out of range.
+    #[error("a run must have 1 to {TRIALS_MAX} trials, got {0}")]
     Trials(usize),
-    /// It was stopped; what is done is kept.
-    #[error("stopped after {done} of {all} trials")]
-    Stopped {
-        /// Trials that are done.
-        done: usize,
-        /// Trials in all.
-        all: usize,
-    },
 }
 
-/// How far a run is.
+/// The progress of a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Progress {
-    /// Trials that are done.
+    /// Number of finished trials.
     pub done: usize,
-    /// Trials in all.
+    /// Total number of trials.
     pub all: usize,
-    /// Share of all work that is done.
+    /// Fraction of the work completed.
     pub share: f64,
-    /// Estimated rest.
+    /// Estimated time remaining.
     pub left: Option<Duration>,
 }
 
-/// How trials are played.
+/// Options for executing a run.
 #[derive(Debug)]
-pub struct Means<'a> {
-    /// At the same time.
+pub struct RunOptions<'a> {
+    /// Number of trials to run in parallel.
     pub jobs: usize,
     /// Set by Ctrl-C.
     pub stop: &'a AtomicBool,
-    /// No trial begins later; those that did not begin are missing from the result.
+    /// The time after which no new trial starts.
     pub deadline: Option<Instant>,
 }
 
@@ -150,16 +141,16 @@ pub struct Means<'a> {
 #[derive(Debug)]
 pub struct Run {
     dir: PathBuf,
-    /// What was asked for.
+    /// The run's parameters, stored in `run.json`.
     pub request: Request,
     log: Option<EventLog>,
 }
 
 impl Run {
-    /// Checks the fleet and makes the directory, which must be empty or absent.
+    /// Validates the fleet and creates the run directory.
     ///
     /// # Errors
-    /// [`RunError`]; nothing is written when the fleet is wrong.
+    /// Fails without writing anything if the fleet is invalid or the directory is not empty.
     pub fn create(
         dir: &Path,
         command: &str,
@@ -189,10 +180,10 @@ impl Run {
         Ok(Self { dir: dir.to_owned(), request, log })
     }
 
-    /// Opens a run that was interrupted, or is done.
+    /// Opens an existing run.
     ///
     /// # Errors
-    /// [`RunError::NoRun`] when there is none, or its log has changed; [`RunError::OtherCommand`].
+    /// Fails if there is none, its event log has changed or another subcommand created it.
     pub fn open(dir: &Path, command: &str) -> Result<Self, RunError> {
         let no_run = |what: String| RunError::NoRun { path: dir.to_owned(), what };
         let text =
@@ -200,7 +191,7 @@ impl Run {
         let mut request: Request =
             serde_json::from_str(&text).map_err(|e| no_run(format!("run.json: {e}")))?;
         if request.format != FORMAT {
-            return Err(no_run(format!("format {} of run.json", request.format)));
+            return Err(no_run(format!("run.json has the unsupported format {}", request.format)));
         }
         if request.command != command {
             let command = request.command;
@@ -208,19 +199,19 @@ impl Run {
         }
         let log = request.fleet.check()?;
         if request.fleet.events.as_deref().and_then(hash_of) != request.log {
-            return Err(no_run("its event log has changed since".to_owned()));
+            return Err(no_run("its event log has changed".to_owned()));
         }
         std::fs::create_dir_all(dir.join("trials")).map_err(|e| no_run(e.to_string()))?;
         Ok(Self { dir: dir.to_owned(), request, log })
     }
 
-    /// Where it is.
+    /// Returns the run directory.
     #[must_use]
     pub fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// How long the event log is, if there is one; the fleet's duration is what of it is played.
+    /// Returns the full length of the event log, if there is one.
     #[must_use]
     pub fn log_length(&self) -> Option<Duration> {
         self.log.as_ref().map(EventLog::length)
@@ -231,13 +222,14 @@ impl Run {
         serde_json::from_str(&text).ok()
     }
 
-    /// Plays what is not done yet. Trials come back in the order of their jobs.
+    /// Runs the remaining trials and returns the results in job order, including partial ones if
+    /// stopped.
     ///
     /// # Errors
-    /// [`RunError::Stopped`], or when a trial cannot be written.
+    /// Fails if a result cannot be saved.
     pub fn play(
         &self,
-        means: &Means<'_>,
+        options: &RunOptions<'_>,
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Vec<(Job, Trial)>, RunError> {
         let all = &self.request.jobs;
@@ -246,45 +238,41 @@ impl Run {
         let already = all.len() - VecDeque::len(&todo);
         let (queue, results) = (Mutex::new(todo), Mutex::new(done));
         let failure: Mutex<Option<RunError>> = Mutex::new(None);
-        let stops: Vec<Stop> = (0..means.jobs.max(1)).map(|_| Stop::default()).collect();
+        let stops: Vec<Stop> = (0..options.jobs.max(1)).map(|_| Stop::default()).collect();
         let began = Instant::now();
         std::thread::scope(|scope| {
             let workers: Vec<_> = stops
                 .iter()
-                .map(|stop| scope.spawn(|| self.work(means, stop, &queue, &results, &failure)))
+                .map(|stop| scope.spawn(|| self.work(options, stop, &queue, &results, &failure)))
                 .collect();
             while workers.iter().any(|w| !w.is_finished()) {
-                std::thread::sleep(LOOK);
-                if means.stop.load(Ordering::Relaxed) {
+                std::thread::sleep(POLL_INTERVAL);
+                if options.stop.load(Ordering::Relaxed) {
                     stops.iter().for_each(|s| s.now.store(true, Ordering::Relaxed));
                 }
                 let done = lock(&results).iter().flatten().count();
                 let parts = stops.iter().map(|s| s.progress.load(Ordering::Relaxed));
                 let part = f64::from(parts.sum::<u32>()) / 1e3;
-                progress(so_far(done, all.len(), already, part, began.elapsed()));
+                progress(estimate_progress(done, all.len(), already, part, began.elapsed()));
             }
         });
         if let Some(error) = lock(&failure).take() {
             return Err(error);
         }
         let results = std::mem::take(&mut *lock(&results));
-        let done = results.iter().flatten().count();
-        if means.stop.load(Ordering::Relaxed) && done < all.len() {
-            return Err(RunError::Stopped { done, all: all.len() });
-        }
         Ok(all.iter().copied().zip(results).filter_map(|(job, t)| Some((job, t?))).collect())
     }
 
     fn work(
         &self,
-        means: &Means<'_>,
+        options: &RunOptions<'_>,
         stop: &Stop,
         queue: &Mutex<VecDeque<usize>>,
         results: &Mutex<Vec<Option<Trial>>>,
         failure: &Mutex<Option<RunError>>,
     ) {
-        while !means.stop.load(Ordering::Relaxed) && lock(failure).is_none() {
-            if means.deadline.is_some_and(|deadline| Instant::now() > deadline) {
+        while !options.stop.load(Ordering::Relaxed) && lock(failure).is_none() {
+            if options.deadline.is_some_and(|deadline| Instant::now() > deadline) {
                 return;
             }
             let Some(next) = lock(queue).pop_front() else { return };
@@ -293,7 +281,9 @@ impl Run {
             stop.progress.store(0, Ordering::Relaxed);
             let path = self.dir.join("trials").join(job.file());
             let text = serde_json::to_string(&trial).expect("a trial is JSON");
-            if let Err(error) = write(&path, &text) {
+            if !trial.figures.partial
+                && let Err(error) = write(&path, &text)
+            {
                 *lock(failure) = Some(RunError::Directory { path, error });
                 return;
             }
@@ -303,7 +293,8 @@ impl Run {
 
     fn trial(&self, job: &Job, stop: &Stop) -> Option<Trial> {
         if job.strategy.is_reference() {
-            return Some(reference(job, &self.request.fleet));
+            let trial = reference(job, &self.request.fleet, stop);
+            return (!stop.now.load(Ordering::Relaxed)).then_some(trial);
         }
         let fleet = of_job(&self.request.fleet, job);
         let trial = play(&fleet, self.log.as_ref(), job.seed, stop)?;
@@ -311,7 +302,7 @@ impl Run {
     }
 }
 
-/// The fleet as this job wants it.
+/// Applies a job's overrides to the fleet.
 fn of_job(fleet: &Fleet, job: &Job) -> Fleet {
     let sessions = match job.turnover {
         Some(turnover) => Some(fleet.sessions.unwrap_or_default().at_turnover(turnover)),
@@ -322,15 +313,15 @@ fn of_job(fleet: &Fleet, job: &Job) -> Fleet {
     Fleet { strategy: job.strategy, sessions, agents, records, ..fleet.clone() }
 }
 
-/// A week of one reference whose owner is there an hour a day.
-fn reference(job: &Job, fleet: &Fleet) -> Trial {
+/// Simulates a reference for a week, with its owner online one hour a day.
+fn reference(job: &Job, fleet: &Fleet, stop: &Stop) -> Trial {
     let own = fleet.sessions.map_or(0.01, |s| s.turnover_per_hour());
     let turnover = job.turnover.unwrap_or(own).max(0.001);
     let (keepers, helpers) = match job.strategy {
         Strategy::IpnsKept => (REFERENCE_KEEPERS, 0),
         _ => (0, REFERENCE_KEEPERS),
     };
-    let seen = references::play(Month {
+    let scenario = ReferenceScenario {
         seed: job.seed,
         keepers,
         helpers,
@@ -338,7 +329,8 @@ fn reference(job: &Job, fleet: &Fleet) -> Trial {
         lifetime: REFERENCE_LIFETIME,
         days: REFERENCE_DAYS,
         owner_days: REFERENCE_DAYS,
-    });
+    };
+    let seen = references::play_until(scenario, &stop.now);
     let found = (seen.newest + seen.older) as usize;
     let figures = Figures {
         agents: REFERENCE_KEEPERS,
@@ -361,7 +353,13 @@ fn reference(job: &Job, fleet: &Fleet) -> Trial {
     }
 }
 
-fn so_far(done: usize, all: usize, already: usize, part: f64, elapsed: Duration) -> Progress {
+fn estimate_progress(
+    done: usize,
+    all: usize,
+    already: usize,
+    part: f64,
+    elapsed: Duration,
+) -> Progress {
     let share = ((done as f64 + part) / all.max(1) as f64).min(1.0);
     let fresh = done as f64 + part - already as f64;
     let rest = all as f64 - done as f64 - part;
@@ -373,7 +371,7 @@ fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }
 
-/// Whole or not at all.
+/// Writes a file atomically.
 fn write(path: &Path, text: &str) -> std::io::Result<()> {
     let beside = path.with_extension("part");
     std::fs::write(&beside, text)?;

@@ -1,4 +1,4 @@
-//! The strategies that can be set beside each other.
+//! The discovery strategies that the lab can compare.
 
 use std::fmt::{self, Display};
 use std::str::FromStr;
@@ -7,7 +7,7 @@ use homing_core::cluster::Bounds;
 use homing_core::dht::{Config, Mode, Recovery};
 use serde::{Deserialize, Serialize};
 
-/// One way to keep addresses found.
+/// A strategy for keeping records discoverable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Strategy {
@@ -16,20 +16,20 @@ pub enum Strategy {
     Kademlia,
     /// The daemon's default without proximity neighbour selection.
     KademliaNoPns,
-    /// Kademlia that repairs at once whatever fails.
+    /// Kademlia with immediate repair after each failure.
     Reactive,
     /// The daemon's `dht.mode = cluster`.
     Cluster,
     /// A ring with fingers and successor lists, after Stoica et al.
     Chord,
-    /// A reference that nobody but its owner republishes.
+    /// A reference that only its owner republishes.
     Ipns,
     /// A reference that peers keep alive.
     IpnsKept,
 }
 
 impl Strategy {
-    /// All of them, in the order in which tables show them.
+    /// All strategies in display order.
     pub const ALL: [Strategy; 7] = [
         Strategy::Kademlia,
         Strategy::KademliaNoPns,
@@ -40,7 +40,7 @@ impl Strategy {
         Strategy::IpnsKept,
     ];
 
-    /// Its one text form.
+    /// Returns the name used in flags and reports.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -54,13 +54,13 @@ impl Strategy {
         }
     }
 
-    /// Whether it keeps references, whose worlds are weeks of one reference.
+    /// Returns whether the strategy uses the reference simulation.
     #[must_use]
     pub fn is_reference(self) -> bool {
         matches!(self, Strategy::Ipns | Strategy::IpnsKept)
     }
 
-    /// What a node of this strategy runs with; Chord takes `k` only.
+    /// Returns the DHT configuration for this strategy. Chord uses only `k`.
     pub(crate) fn config(self, base: Config, split_above: u16) -> Config {
         let mode = match self {
             Strategy::Cluster => Mode::Cluster(Bounds { split_above }),
@@ -86,7 +86,7 @@ impl FromStr for Strategy {
     fn from_str(text: &str) -> Result<Self, String> {
         Self::ALL.into_iter().find(|s| s.name() == text).ok_or_else(|| {
             let all: Vec<_> = Self::ALL.iter().map(|s| s.name()).collect();
-            format!("{text:?} is no strategy; there are {}", all.join(", "))
+            format!("unknown strategy {text:?}; expected one of {}", all.join(", "))
         })
     }
 }

@@ -1,26 +1,26 @@
-//! Trials put together: means over seeds with 95 % bands, tables, the charts of the report.
+//! Aggregates trials into tables and charts with 95 % confidence intervals.
 
 use serde::Serialize;
 
 use super::run::Job;
 use super::strategy::Strategy;
 use super::trial::Trial;
-use crate::dht::plot::{Axis, Chart, Look, Series};
+use crate::dht::plot::{Axis, Chart, Series, Style};
 
-/// Student's t at 97.5 % for 1 to 9 degrees of freedom; 2.0 and less beyond.
+/// Student's t at 97.5 % for 1 to 9 degrees of freedom. Larger samples use 2.0.
 const STUDENT: [f64; 9] = [12.71, 4.30, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26];
 
 /// A mean over seeds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Mean {
-    /// The mean.
+    /// The sample mean.
     pub mean: f64,
-    /// Half of the width of its 95 % confidence interval; none for one seed, which says nothing about others.
+    /// Half-width of the 95 % confidence interval, or `None` for a single seed.
     pub band: Option<f64>,
 }
 
 impl Mean {
-    /// Of these.
+    /// Computes the mean and its confidence interval.
     #[must_use]
     pub fn of(values: &[f64]) -> Self {
         let n = values.len().max(1) as f64;
@@ -33,7 +33,7 @@ impl Mean {
         Self { mean, band: Some(t * (variance / n).sqrt()) }
     }
 
-    /// Whether the bands tell the two apart.
+    /// Returns whether the confidence intervals are disjoint.
     #[must_use]
     pub fn differs(&self, other: &Self) -> bool {
         let Some((a, b)) = self.band.zip(other.band) else { return false };
@@ -49,30 +49,30 @@ impl std::fmt::Display for Mean {
     }
 }
 
-/// All seeds of one strategy at one turnover and size.
+/// The combined results for one strategy, turnover and fleet size.
 #[derive(Clone, Debug, Serialize)]
 pub struct Row {
-    /// Which strategy.
+    /// The discovery strategy.
     pub strategy: Strategy,
-    /// Turnover per hour that was asked for, or measured.
+    /// The requested turnover per hour, or else the measured one.
     pub turnover: f64,
-    /// Agents that were simulated.
+    /// The number of agents.
     pub agents: usize,
-    /// Seeds.
+    /// The number of seeds.
     pub seeds: usize,
-    /// Lookups in all.
+    /// Total number of lookups.
     pub lookups: usize,
-    /// Those that failed.
+    /// Number of failed lookups.
     pub failed: usize,
-    /// Success; none without lookups.
+    /// The success rate, or `None` if there were no lookups.
     pub success: Option<Mean>,
-    /// Share of found records that were the newest.
+    /// Fraction of successful lookups that found the latest version.
     pub newest: f64,
     /// Median latency.
     pub latency_p50_ms: Mean,
-    /// 95 %.
+    /// The 95th-percentile latency.
     pub latency_p95_ms: Mean,
-    /// Steps.
+    /// Mean hops per successful lookup.
     pub hops: Mean,
     /// Timeouts per lookup.
     pub timeouts: Mean,
@@ -80,17 +80,20 @@ pub struct Row {
     pub upkeep_bytes: Mean,
     /// Joins and leaves per change of topology.
     pub events_per_change: Mean,
-    /// Seconds until 99 % of neighbours were right again; of those seeds where they were.
+    /// Mean time until 99 % of neighbours are known, over the seeds that converged.
     pub converged_seconds: Option<f64>,
-    /// Success right after a share had died.
+    /// The success rate in the 30 s after the mass failure.
     pub shock_success: Option<f64>,
-    /// Records that nobody held.
+    /// Number of live agents whose record has no replica.
     pub records_lost: usize,
     /// Seeds that diverged.
     pub diverged: usize,
+    /// Whether the row is based on interrupted trials.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub partial: bool,
 }
 
-/// One row per strategy, turnover and size, in order of first appearance.
+/// Groups trials by strategy, turnover and size, in order of first appearance.
 #[must_use]
 pub fn rows(trials: &[(Job, Trial)]) -> Vec<Row> {
     let mut keys: Vec<(Strategy, Option<f64>, Option<usize>)> = Vec::new();
@@ -103,7 +106,11 @@ pub fn rows(trials: &[(Job, Trial)]) -> Vec<Row> {
     keys.into_iter()
         .map(|key| {
             let of = |(job, _): &&(Job, Trial)| (job.strategy, job.turnover, job.agents) == key;
-            let trials: Vec<&Trial> = trials.iter().filter(of).map(|(_, t)| t).collect();
+            let mut trials: Vec<&Trial> = trials.iter().filter(of).map(|(_, t)| t).collect();
+            // Interrupted trials would skew the means, so they are only a fallback.
+            if trials.iter().any(|t| !t.figures.partial) {
+                trials.retain(|t| !t.figures.partial);
+            }
             row(key.0, key.1, &trials)
         })
         .collect()
@@ -116,7 +123,8 @@ fn row(strategy: Strategy, turnover: Option<f64>, trials: &[&Trial]) -> Row {
         let of: Vec<f64> = trials.iter().filter(|t| holds(t)).map(|t| f(t)).collect();
         (!of.is_empty()).then(|| Mean::of(&of))
     };
-    // Who looked for nothing did not succeed; who found nothing took no time for it.
+    // Leave trials without lookups out of the success rate, and those without results out of the
+    // latency.
     let looked = |t: &Trial| t.figures.lookups > 0;
     let found_some =
         |f: &dyn Fn(&Trial) -> f64| among(&|t| t.figures.found > 0, f).unwrap_or_default();
@@ -145,10 +153,11 @@ fn row(strategy: Strategy, turnover: Option<f64>, trials: &[&Trial]) -> Row {
         shock_success: optional(&|t| t.figures.shock_success),
         records_lost: sum(&|t| t.figures.records_lost),
         diverged: sum(&|t| usize::from(t.figures.diverged)),
+        partial: trials.iter().any(|t| t.figures.partial),
     }
 }
 
-/// Column heads of [`cells`].
+/// Column headings for [`cells`].
 pub const COLUMNS: [&str; 12] = [
     "strategy",
     "turnover/h",
@@ -164,7 +173,7 @@ pub const COLUMNS: [&str; 12] = [
     "lost",
 ];
 
-/// A row as text, in the order of [`COLUMNS`].
+/// Formats a row in the order of [`COLUMNS`].
 #[must_use]
 pub fn cells(row: &Row) -> Vec<String> {
     let dash = || "–".to_owned();
@@ -180,7 +189,7 @@ pub fn cells(row: &Row) -> Vec<String> {
         row.strategy.to_string(),
         format!("{:.0} %", 100.0 * row.turnover),
         row.agents.to_string(),
-        row.seeds.to_string(),
+        if row.partial { "partial".to_owned() } else { row.seeds.to_string() },
         success + &diverged,
         found(format!("{:.0}", row.latency_p50_ms)),
         found(format!("{:.0}", row.latency_p95_ms)),
@@ -191,8 +200,6 @@ pub fn cells(row: &Row) -> Vec<String> {
         row.records_lost.to_string(),
     ]
 }
-
-// ---- charts
 
 fn axis(label: &'static str, log: bool) -> Axis {
     Axis { label, log, ticks: Vec::new() }
@@ -205,7 +212,7 @@ fn strategies(trials: &[(Job, Trial)]) -> Vec<Strategy> {
     all
 }
 
-/// One line per strategy: the first trial of it, as `points` sees it.
+/// Plots the last trial of each strategy.
 fn first_of_each(
     trials: &[(Job, Trial)],
     points: impl Fn(&Trial) -> Vec<(f64, f64)>,
@@ -217,14 +224,14 @@ fn first_of_each(
             Some(Series {
                 name: strategy.to_string(),
                 points: points(trial),
-                look: Look::Line,
+                look: Style::Line,
                 colour,
             })
         })
         .collect()
 }
 
-/// Dots for seeds over turnover, a line through the means.
+/// Plots each seed against turnover, with a line through the means.
 fn over_turnover(trials: &[(Job, Trial)], y: impl Fn(&Trial) -> Option<f64>) -> Vec<Series> {
     let mut series = Vec::new();
     for (colour, strategy) in strategies(trials).into_iter().enumerate() {
@@ -242,13 +249,13 @@ fn over_turnover(trials: &[(Job, Trial)], y: impl Fn(&Trial) -> Option<f64>) -> 
         }
         means.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
         let name = strategy.to_string();
-        series.push(Series { name, points: means, look: Look::Line, colour });
-        series.push(Series { name: String::new(), points, look: Look::Dots, colour });
+        series.push(Series { name, points: means, look: Style::Line, colour });
+        series.push(Series { name: String::new(), points, look: Style::Dots, colour });
     }
     series
 }
 
-/// The charts of a report, each by itself.
+/// Builds the charts for a report.
 #[must_use]
 pub fn charts(trials: &[(Job, Trial)]) -> Vec<Chart> {
     let turnovers: Vec<_> = trials.iter().filter_map(|(j, _)| j.turnover).collect();
@@ -263,7 +270,7 @@ pub fn charts(trials: &[(Job, Trial)]) -> Vec<Chart> {
     if varied {
         let failed =
             over_turnover(trials, |t| (t.figures.lookups > 0).then_some(100.0 * t.figures.success));
-        add("Lookups that succeed", axis("turnover, % per hour", true), axis("%", false), failed);
+        add("Lookup success", axis("turnover, % per hour", true), axis("%", false), failed);
         let bytes = over_turnover(trials, |t| network(t).then_some(t.figures.upkeep_bytes));
         add(
             "Upkeep",
@@ -278,7 +285,7 @@ pub fn charts(trials: &[(Job, Trial)]) -> Vec<Chart> {
             let samples = t.figures.samples.iter().filter(|_| t.figures.lookups > 0);
             samples.map(|s| (s.at, 100.0 * s.success)).collect()
         });
-        add("Lookups that succeed", axis("seconds", false), axis("%", false), success);
+        add("Lookup success", axis("seconds", false), axis("%", false), success);
         let bytes =
             first_of_each(trials, |t| t.figures.samples.iter().map(|s| (s.at, s.bytes)).collect());
         add("Traffic", axis("seconds", false), axis("bytes per agent-second", false), bytes);
@@ -288,21 +295,16 @@ pub fn charts(trials: &[(Job, Trial)]) -> Vec<Chart> {
         let last = all.len().saturating_sub(1).max(1) as f64;
         all.iter().enumerate().map(|(i, ms)| (*ms, 100.0 * i as f64 / last)).collect()
     });
-    add("Latency of lookups", axis("ms", false), axis("% of lookups are faster", false), cdf);
+    add("Lookup latency", axis("ms", false), axis("percentile", false), cdf);
     let converge = first_of_each(trials, |t| {
         t.figures.convergence.iter().map(|(s, v)| (*s, 100.0 * v)).collect()
     });
     let label = "% of true neighbours known";
-    add(
-        "After a share of the fleet died at once",
-        axis("seconds", false),
-        axis(label, false),
-        converge,
-    );
+    add("Recovery after a mass failure", axis("seconds", false), axis(label, false), converge);
     let changes = first_of_each(trials, |t| {
         t.figures.samples.iter().map(|s| (s.events as f64, s.changes as f64)).collect()
     });
     let x = axis("joins and leaves", false);
-    add("Changes of topology", x, axis("changes", false), changes);
+    add("Topology changes", x, axis("changes", false), changes);
     charts
 }

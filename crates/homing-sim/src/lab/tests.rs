@@ -1,5 +1,8 @@
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+
 use super::fleet::{NatMix, Region, Route};
-use super::run::Job;
+use super::run::{Job, Run, RunOptions};
 use super::table::{Mean, cells, rows};
 use super::trial::{Stop, play};
 use super::{Fleet, Lifetimes, Model, Span, Strategy, Weights};
@@ -25,7 +28,7 @@ fn played(mut fleet: Fleet, seed: u64) -> super::Figures {
 }
 
 #[test]
-fn one_seed_is_one_history() {
+fn a_seed_determines_the_results() {
     for strategy in [Strategy::Kademlia, Strategy::Cluster, Strategy::Chord] {
         let fleet = Fleet { strategy, ..small() };
         let (first, again, other) =
@@ -37,7 +40,7 @@ fn one_seed_is_one_history() {
 }
 
 #[test]
-fn regions_doors_and_loss_cost_time_and_not_records() {
+fn regions_nats_and_loss_add_latency_but_lose_no_records() {
     let region = |name: &str, share| Region { name: name.into(), share, rtt: Span::seconds(0.1) };
     let far = Fleet {
         regions: vec![region("eu", 1.0), region("us", 2.0)],
@@ -53,7 +56,7 @@ fn regions_doors_and_loss_cost_time_and_not_records() {
 }
 
 #[test]
-fn a_log_decides_who_lives() {
+fn an_event_log_controls_membership() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("fleet.jsonl");
     let mut lines = String::new();
@@ -73,7 +76,7 @@ fn a_log_decides_who_lives() {
 }
 
 #[test]
-fn a_log_is_played_to_its_end_unless_somebody_says_less() {
+fn a_log_is_replayed_in_full_by_default() {
     let dir = tempfile::tempdir().unwrap();
     let fleet = |last: f64, duration: &str| {
         let line =
@@ -88,7 +91,7 @@ fn a_log_is_played_to_its_end_unless_somebody_says_less() {
     assert_eq!(fleet(35_999.0, "").unwrap(), "10h");
     assert_eq!(fleet(35_999.0, "duration = \"15m\"").unwrap(), "15m");
     assert_eq!(fleet(35_999.0, "duration = \"2d\"").unwrap(), "10h");
-    // A week with the warm-up is as long as it gets.
+    // The maximum is one week, including the warm-up.
     assert_eq!(fleet(864_000.0, "warmup = \"1h\"").unwrap(), "167h");
     assert!(fleet(864_000.0, "duration = \"8d\"").is_err());
     let mut without = Fleet::default();
@@ -97,7 +100,7 @@ fn a_log_is_played_to_its_end_unless_somebody_says_less() {
 }
 
 #[test]
-fn who_looks_for_nothing_does_not_succeed_and_one_seed_has_no_band() {
+fn missing_lookups_and_single_seeds_leave_cells_empty() {
     let trial = |mut fleet: Fleet| {
         let log = fleet.check().unwrap();
         let trial = play(&fleet, log.as_ref(), 3, &Stop::default()).unwrap();
@@ -113,7 +116,7 @@ fn who_looks_for_nothing_does_not_succeed_and_one_seed_has_no_band() {
 }
 
 #[test]
-fn bands_that_meet_are_no_difference() {
+fn overlapping_intervals_are_not_a_difference() {
     let of = |mean, band| Mean { mean, band: Some(band) };
     assert!(!of(33.0, 6.0).differs(&of(36.0, 9.0)));
     assert!(of(33.0, 1.0).differs(&of(36.0, 1.0)));
@@ -122,28 +125,47 @@ fn bands_that_meet_are_no_difference() {
 }
 
 #[test]
-fn a_weight_is_said_once() {
-    let error = Weights::usual(false).changed("churn=1,churn=2").unwrap_err();
+fn a_repeated_weight_is_rejected() {
+    let error = Weights::defaults(false).changed("churn=1,churn=2").unwrap_err();
     assert!(error.contains("twice"), "{error}");
 }
 
 #[test]
-fn durations_that_are_too_long_are_told_from_no_durations() {
+fn overflow_and_syntax_errors_are_distinguished() {
     let told = |text: &str| text.parse::<Span>().unwrap_err().to_string();
     assert!(told("99999999999d").contains("out of range"));
-    assert!(told("soon").contains("no duration"));
+    assert!(told("soon").contains("expected a number"));
 }
 
 #[test]
 fn a_stopped_trial_has_no_figures() {
     let (mut fleet, stop) = (small(), Stop::default());
     fleet.check().unwrap();
-    stop.now.store(true, std::sync::atomic::Ordering::Relaxed);
+    stop.now.store(true, Relaxed);
     assert_eq!(play(&fleet, None, 1, &stop), None);
 }
 
 #[test]
-fn what_cannot_be_is_refused_before_anything_happens() {
+fn an_interrupted_trial_is_reported_but_not_saved() {
+    let (dir, stop) = (tempfile::tempdir().unwrap(), AtomicBool::new(false));
+    let fleet = Fleet { duration: Span::seconds(500_000.0), ..small() };
+    let job = Job { strategy: fleet.strategy, turnover: None, agents: None, seed: 1 };
+    let run = Run::create(dir.path(), "simulate", fleet, vec![job], ().into()).unwrap();
+    let options = RunOptions { jobs: 1, stop: &stop, deadline: None };
+    let trials = run.play(&options, &mut |p| _ = stop.fetch_or(p.share > 0.001, Relaxed)).unwrap();
+    assert!(trials[0].1.figures.lookups > 100, "{trials:?}");
+    assert_eq!(cells(&rows(&trials)[0])[3], "partial");
+    assert_eq!(std::fs::read_dir(dir.path().join("trials")).unwrap().count(), 0);
+}
+
+#[test]
+fn a_reference_simulation_can_be_interrupted() {
+    let results = crate::references::play_until(Default::default(), &AtomicBool::new(true));
+    assert_eq!(results.asked, 0);
+}
+
+#[test]
+fn invalid_fleets_are_rejected_before_simulating() {
     let region = |name: &str| Region { name: name.into(), share: 1.0, rtt: Span::seconds(0.1) };
     let route =
         |from: &str, to: &str| Route { from: from.into(), to: to.into(), rtt: Span::seconds(0.1) };
@@ -151,14 +173,17 @@ fn what_cannot_be_is_refused_before_anything_happens() {
     let cases: [(Fleet, &str); 8] = [
         (Fleet { agents: 1, ..small() }, "agents"),
         (Fleet { loss: 0.9, ..small() }, "loss"),
-        (Fleet { events: Some("x".into()), ..small() }, "contradicts sessions"),
+        (Fleet { events: Some("x".into()), ..small() }, "combined with sessions"),
         (Fleet { k: 100, ..small() }, "k, alpha"),
-        (Fleet { agents: 200_000, duration: Span::seconds(86_400.0), ..small() }, "days of work"),
+        (
+            Fleet { agents: 200_000, duration: Span::seconds(86_400.0), ..small() },
+            "would take days",
+        ),
         (Fleet { strategy: Strategy::Ipns, ..small() }, "compare"),
         (Fleet { forge: true, ..small() }, "needs adversaries"),
         (
             Fleet { regions: vec![region("eu"), region("us")], routes: twice, ..small() },
-            "us to eu is there twice",
+            "us to eu is listed twice",
         ),
     ];
     for (mut fleet, what) in cases {

@@ -1,9 +1,9 @@
-//! The simulator is tested: a rule that is broken on purpose is found.
+//! Tests that the simulator detects deliberately injected bugs.
 
 use homing_sim::swarm::run_with;
 use homing_sim::{Canary, Scenario};
 
-/// How the first of some seeds fails with a broken rule; none fails without.
+/// Returns the first violation that an injected bug causes.
 fn found(canary: Canary, scenario: &Scenario) -> Option<String> {
     (0..6).find_map(|seed| {
         let (sound, _) = run_with(scenario, seed, None, false);
@@ -20,7 +20,7 @@ fn scenario(name: &str) -> Scenario {
 #[test]
 fn a_store_that_takes_older_records_is_found() {
     let finding = found(Canary::AcceptOlderRecords, &scenario("hostile")).expect("found");
-    assert!(finding.contains("taken back"), "{finding}");
+    assert!(finding.contains("regressed"), "{finding}");
 }
 
 #[test]

@@ -1,11 +1,11 @@
-//! Wrong clocks are noticed, harm nothing for good, and heal.
+//! Tests that clock errors are detected and cause no lasting damage.
 
 use homing_sim::{Carry, NatKind};
 
 use crate::{Expectations, friends, secs, strangers};
 
 #[test]
-fn a_clock_one_hour_off_is_named_and_heals_when_it_is_set_right() {
+fn a_clock_one_hour_off_is_reported_and_recovers_when_corrected() {
     for hours in [1, -1] {
         let mut two = friends(61, NatKind::PortRestricted, NatKind::Public, 1);
         let world = &mut two.world;
@@ -18,9 +18,9 @@ fn a_clock_one_hour_off_is_named_and_heals_when_it_is_set_right() {
             assert!(world.checks.notices("clock_skew") > 0, "somebody is told about the clock");
         }
         world.set_clock(host, 0);
-        world.demand_convergence(secs(60));
+        world.require_convergence(secs(60));
         world.holds();
-        assert!(world.says_mutual(two.a, two.b));
+        assert!(world.reports_mutual(two.a, two.b));
         assert!(world.ping(two.a, two.b).is_ok());
     }
 }
@@ -40,7 +40,7 @@ fn clocks_five_minutes_apart_do_not_matter() {
 }
 
 #[test]
-fn words_given_by_a_clock_one_hour_ahead_are_given_again_when_it_is_set_right() {
+fn future_dated_statements_are_reissued_when_the_clock_is_corrected() {
     for asker in [true, false] {
         let mut two = strangers(63, NatKind::PortRestricted, NatKind::Public, 1);
         let (a, b, world) = (two.a, two.b, &mut two.world);
@@ -49,8 +49,8 @@ fn words_given_by_a_clock_one_hour_ahead_are_given_again_when_it_is_set_right() 
         world.befriend(a, b);
         world.run_for(secs(8));
         world.set_clock(host, 0);
-        world.demand_convergence(secs(45));
+        world.require_convergence(secs(45));
         world.holds();
-        assert!(world.says_mutual(a, b) && world.says_mutual(b, a));
+        assert!(world.reports_mutual(a, b) && world.reports_mutual(b, a));
     }
 }

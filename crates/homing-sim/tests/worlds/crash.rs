@@ -1,11 +1,11 @@
-//! kill −9 between any two outputs of a handshake leaves the old state or the new, never half.
+//! Tests that a crash at any step of a handshake leaves a consistent state.
 
 use homing_core::io::TrustState;
 use homing_sim::{AgentIx, NatKind, RunIx, World};
 
 use crate::{Expectations, Two, ms, secs, strangers};
 
-/// Outputs of both sides from the request on, when nobody dies.
+/// Runs a handshake, optionally crashing one side, and counts the outputs.
 fn handshake(two: &mut Two, dying: Option<(bool, u64)>) -> (RunIx, u64) {
     let Two { world, a, b, .. } = two;
     let (a, b) = (*a, *b);
@@ -29,14 +29,14 @@ fn dies_after(asker: bool, outputs: u64) {
     restart(world, if asker { a } else { b });
     world.run_for(secs(5));
     if died && world.trust_state(a, b) == TrustState::None {
-        // The old state: nothing was durable, so nobody may know of a request.
+        // The request was never stored, so the peer must not have seen it.
         assert_eq!(world.trust_state(b, a), TrustState::None, "asker {asker}, output {outputs}");
         world.befriend(a, b);
     }
-    let mutual = world.run_until(secs(20), |w| w.says_mutual(a, b) && w.says_mutual(b, a));
+    let mutual = world.run_until(secs(20), |w| w.reports_mutual(a, b) && w.reports_mutual(b, a));
     let states = (world.trust_state(a, b), world.trust_state(b, a));
     assert!(mutual, "asker {asker}, output {outputs}: {states:?}");
-    world.demand_convergence(secs(20));
+    world.require_convergence(secs(20));
     world.holds();
 }
 
@@ -60,12 +60,12 @@ fn dies_everywhere(asker: bool) {
 }
 
 #[test]
-fn the_asker_may_die_between_any_two_outputs_of_a_handshake() {
+fn the_requester_may_crash_at_any_step_of_a_handshake() {
     dies_everywhere(true);
 }
 
 #[test]
-fn the_asked_may_die_between_any_two_outputs_of_a_handshake() {
+fn the_responder_may_crash_at_any_step_of_a_handshake() {
     dies_everywhere(false);
 }
 
@@ -82,7 +82,7 @@ fn a_revocation_that_was_answered_survives_the_crash_that_follows() {
         restart(world, a);
         world.run_for(secs(6));
         let states = (world.trust_state(a, b), world.trust_state(b, a));
-        let both = (world.says_mutual(a, b), world.says_mutual(b, a));
+        let both = (world.reports_mutual(a, b), world.reports_mutual(b, a));
         assert_eq!(both, (!durable, !durable), "output {outputs}: {states:?}");
         world.holds();
     }

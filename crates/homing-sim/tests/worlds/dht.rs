@@ -5,7 +5,7 @@ use homing_sim::{AgentIx, Carry, NatKind, World};
 
 use crate::{Expectations, ms, secs};
 
-/// Public agents without any relay; each was given one earlier one as the way in.
+/// Creates public agents without relays, each bootstrapping from an earlier one.
 fn swarm_of(world: &mut World, count: usize) -> Vec<AgentIx> {
     let mut agents: Vec<AgentIx> = Vec::new();
     for i in 0..count {
@@ -31,7 +31,7 @@ fn with_dht(seed: u64) -> World {
     world
 }
 
-/// What `from` finds out about `to`, and in which layer.
+/// Resolves `to` from `from` and reports which layer answered.
 fn resolve(world: &mut World, from: AgentIx, to: AgentIx) -> Result<Resolution, String> {
     let (run, peer) = (world.run_of(from), world.peer(to));
     let request = world.command(run, Command::Resolve { peer, timeout: secs(5) });
@@ -87,7 +87,7 @@ fn a_quarter_may_die_at_once() {
     world.run_for(secs(20));
     let (dead, alive): (Vec<_>, Vec<_>) = agents.iter().partition(|a| a.0 % 4 == 3);
     dead.iter().for_each(|agent| world.kill(*agent));
-    // Somebody who has never spoken with most of them.
+    // A new agent has none of the records cached.
     let fresh = newcomer(&mut world, Some(alive[0]));
     world.run_for(secs(5));
     for to in alive.iter().skip(1).step_by(3) {

@@ -1,12 +1,12 @@
-//! Audit logs and their witnesses: a log that shows two histories is noticed by everybody who saw it.
+//! Tests that witnesses detect a forked audit log.
 
 use homing_core::audit::witness::proves_fork;
 use homing_sim::{AgentIx, NatKind, World};
 
 use crate::{Expectations, ms, secs};
 
-/// Agents that keep logs and trust each other, all of them.
-fn circle(seed: u64, count: usize) -> (World, Vec<AgentIx>) {
+/// Creates mutually trusting agents with audit logs.
+fn trusted_group(seed: u64, count: usize) -> (World, Vec<AgentIx>) {
     let mut world = World::new(seed);
     world.options.audit = true;
     let relay = world.add_relay();
@@ -19,7 +19,7 @@ fn circle(seed: u64, count: usize) -> (World, Vec<AgentIx>) {
         for b in &agents[at + 1..] {
             world.befriend(*a, *b);
             let mutual =
-                world.run_until(secs(30), |w| w.says_mutual(*a, *b) && w.says_mutual(*b, *a));
+                world.run_until(secs(30), |w| w.reports_mutual(*a, *b) && w.reports_mutual(*b, *a));
             assert!(mutual, "seed {seed}: {a:?} and {b:?}");
         }
     }
@@ -35,7 +35,7 @@ fn forks(world: &World, agent: AgentIx) -> usize {
 #[test]
 fn honest_logs_are_never_called_forked() {
     for seed in 700..704 {
-        let (mut world, agents) = circle(seed, 4);
+        let (mut world, agents) = trusted_group(seed, 4);
         for round in 0..20 {
             world.log_something(agents[round % 4]);
             world.run_for(secs(47));
@@ -51,12 +51,12 @@ fn honest_logs_are_never_called_forked() {
 #[test]
 fn a_log_that_forks_is_noticed_by_every_node_that_saw_it() {
     for seed in 710..714 {
-        let (mut world, agents) = circle(seed, 5);
+        let (mut world, agents) = trusted_group(seed, 5);
         let owner = agents[0];
         world.log_something(owner);
         world.run_for(secs(30));
         let before = world.checks.notices("log_forked");
-        // Two of the four witnesses are shown another history from here on.
+        // Show a forked history to two of the four witnesses.
         world.forge_log(owner, &agents[3..]);
         world.log_something(owner);
         let noticed = |w: &World| agents[1..].iter().all(|witness| forks(w, *witness) == 1);
@@ -68,7 +68,7 @@ fn a_log_that_forks_is_noticed_by_every_node_that_saw_it() {
             let (who, _) = proves_fork(fork).expect("both heads are kept, and contradict");
             assert_eq!(who, world.id(owner), "seed {seed}");
         }
-        // Kept over a restart, and told to whoever comes later.
+        // The evidence survives a restart and reaches later peers.
         world.restart(agents[2], secs(1));
         world.run_for(secs(20));
         assert_eq!(forks(&world, agents[2]), 1, "seed {seed}");

@@ -1,4 +1,4 @@
-//! Worlds as sentences: one file per theme, each test a property that a user would state.
+//! Full-agent simulation tests, with one module per topic.
 
 mod canary;
 mod clocks;
@@ -28,7 +28,7 @@ fn ms(n: u64) -> Duration {
     Duration::from_millis(n)
 }
 
-/// Two agents behind the given networks, relays of their own, and trust on both sides.
+/// A world with two agents and their relays.
 struct Two {
     world: World,
     a: AgentIx,
@@ -36,7 +36,7 @@ struct Two {
     relays: Vec<RelayIx>,
 }
 
-/// Two agents and a relay; nothing was asked yet.
+/// Creates two agents with no trust between them.
 fn strangers(seed: u64, a: NatKind, b: NatKind, relays: usize) -> Two {
     let mut world = World::new(seed);
     let relays: Vec<_> = (0..relays).map(|_| world.add_relay()).collect();
@@ -55,7 +55,6 @@ fn friends(seed: u64, a: NatKind, b: NatKind, relays: usize) -> Two {
     two
 }
 
-/// What tests ask of a world beyond its own interface.
 trait Expectations {
     fn demand_convergence_of_friends(&mut self, a: AgentIx, b: AgentIx);
     fn holds(&self);
@@ -65,21 +64,21 @@ trait Expectations {
 
 impl Expectations for World {
     fn demand_convergence_of_friends(&mut self, a: AgentIx, b: AgentIx) {
-        let mutual = self.run_until(secs(20), |w| w.says_mutual(a, b) && w.says_mutual(b, a));
+        let mutual = self.run_until(secs(20), |w| w.reports_mutual(a, b) && w.reports_mutual(b, a));
         self.holds();
         assert!(mutual, "trust: {:?} and {:?}", self.trust_state(a, b), self.trust_state(b, a));
         self.run_for(secs(1));
-        self.demand_convergence(secs(20));
+        self.require_convergence(secs(20));
         self.holds();
     }
 
-    /// Nothing was found wrong.
+    /// Asserts that no invariant was violated.
     fn holds(&self) {
         let findings: Vec<_> = self.findings().iter().map(ToString::to_string).collect();
         assert!(findings.is_empty(), "seed {:#x}: {findings:#?}", self.seed);
     }
 
-    /// A user pings every 100 ms; how long until the first answer.
+    /// Pings every 100 ms and returns the time until the first reply.
     fn first_ping(&mut self, from: AgentIx, to: AgentIx, limit: Duration) -> Option<Duration> {
         let start = self.now();
         let mut asked = Vec::new();

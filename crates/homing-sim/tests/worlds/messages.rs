@@ -1,4 +1,4 @@
-//! Messages between agents that crash, move and lose their links: accepted ones arrive, once, in order.
+//! Tests that accepted messages arrive exactly once and in order despite faults.
 
 use homing_base::{MessageId, NodeId};
 use homing_core::io::{Answer, Command, Draft, MessageCommand, MessageKind, TrustState};
@@ -8,10 +8,10 @@ use homing_sim::{AgentIx, Carry, NatKind, World};
 
 use crate::{Expectations, Two, friends, ms, secs};
 
-/// Chance of a test: splitmix64 (Steele, Lea & Flood, OOPSLA 2014).
-struct Dice(u64);
+/// The SplitMix64 generator (Steele, Lea & Flood, OOPSLA 2014).
+struct SplitMix(u64);
 
-impl Dice {
+impl SplitMix {
     fn below(&mut self, n: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.0;
@@ -25,7 +25,7 @@ fn draft(body: Vec<u8>) -> Draft {
     Draft { kind: MessageKind::Text, body, source: None, lifetime: LIFETIME }
 }
 
-/// The ID of a message that was accepted: its sender's user has been told so.
+/// Sends a message and returns its ID if it was accepted.
 fn send(world: &mut World, from: AgentIx, to: AgentIx, body: Vec<u8>) -> Option<MessageId> {
     let (run, peer) = (world.run_of(from), world.peer(to));
     if !world.runs[run.0].alive() {
@@ -38,7 +38,7 @@ fn send(world: &mut World, from: AgentIx, to: AgentIx, body: Vec<u8>) -> Option<
     }
 }
 
-/// The user of an agent reads what is there.
+/// Drains an agent's inbox.
 fn read(world: &mut World, agent: AgentIx) {
     let run = world.run_of(agent);
     let Some(core) = world.runs[run.0].core() else { return };
@@ -48,20 +48,20 @@ fn read(world: &mut World, agent: AgentIx) {
     }
 }
 
-/// What became durable at `to` of `from`'s messages, in order, copies included.
+/// Returns the messages from `from` that `to` has stored, including duplicates.
 fn arrived(world: &World, from: NodeId, to: AgentIx) -> Vec<MessageId> {
     let host = world.identities[to.0].host;
     let all = &world.homes[&(to, host)].mailbox.arrived;
     all.iter().filter(|(sender, _)| *sender == from).map(|(_, id)| *id).collect()
 }
 
-fn demand(world: &World, from: AgentIx, to: AgentIx, accepted: &[MessageId]) {
+fn assert_delivered(world: &World, from: AgentIx, to: AgentIx, accepted: &[MessageId]) {
     let arrived = arrived(world, world.id(from), to);
     let mut once = arrived.clone();
     once.sort();
     once.dedup();
     assert_eq!(once.len(), arrived.len(), "seed {:#x}: something arrived twice", world.seed);
-    // What was durable but not answered for when the sender died may arrive, too.
+    // A message stored just before the sender crashed may also arrive.
     let known: Vec<_> = arrived.into_iter().filter(|id| accepted.contains(id)).collect();
     assert_eq!(known, accepted, "seed {:#x}: from {from:?} to {to:?}", world.seed);
 }
@@ -71,7 +71,7 @@ fn is_settled(world: &World, agents: [AgentIx; 2]) -> bool {
     agents.into_iter().all(empty)
 }
 
-fn put_right(world: &mut World, agents: [AgentIx; 2]) {
+fn clear_faults(world: &mut World, agents: [AgentIx; 2]) {
     world.heal();
     for agent in agents {
         let run = world.run_of(agent);
@@ -87,47 +87,47 @@ fn put_right(world: &mut World, agents: [AgentIx; 2]) {
     assert!(settled, "seed {:#x}: the outboxes are not empty", world.seed);
 }
 
-/// A minute of everything at once.
-fn trouble(seed: u64) -> usize {
-    let mut dice = Dice(seed);
+/// Exchanges messages during a minute of random faults.
+fn run_with_faults(seed: u64) -> usize {
+    let mut rng = SplitMix(seed);
     let Two { mut world, a, b, .. } = friends(seed, NatKind::PortRestricted, NatKind::Symmetric, 1);
     world.options.loss = Loss::WIRELESS;
     let mut accepted = [Vec::new(), Vec::new()];
     for step in 0..240 {
-        let side = dice.below(2) as usize;
+        let side = rng.below(2) as usize;
         let (from, to) = if side == 0 { (a, b) } else { (b, a) };
-        match dice.below(24) {
-            0 => world.crash_soon(from, 1 + dice.below(12), ms(300)),
+        match rng.below(24) {
+            0 => world.crash_soon(from, 1 + rng.below(12), ms(300)),
             1 => {
                 world.kill(from);
-                world.start_later(from, ms(dice.below(2_000)));
+                world.start_later(from, ms(rng.below(2_000)));
             }
-            2 if step % 3 == 0 => world.partition(dice.below(2) == 0, seed + step, secs(4)),
+            2 if step % 3 == 0 => world.partition(rng.below(2) == 0, seed + step, secs(4)),
             3 if step % 4 == 0 => {
                 world.kill(from);
                 world.move_to_new_ip(from, NatKind::PortRestricted, Carry::Home);
             }
             4..8 => read(&mut world, from),
             _ => {
-                let size = 1 + dice.below(3_000) as usize;
+                let size = 1 + rng.below(3_000) as usize;
                 accepted[side].extend(send(&mut world, from, to, vec![b'x'; size]));
             }
         }
-        world.run_for(ms(dice.below(500)));
+        world.run_for(ms(rng.below(500)));
     }
-    put_right(&mut world, [a, b]);
-    demand(&world, a, b, &accepted[0]);
-    demand(&world, b, a, &accepted[1]);
+    clear_faults(&mut world, [a, b]);
+    assert_delivered(&world, a, b, &accepted[0]);
+    assert_delivered(&world, b, a, &accepted[1]);
     accepted.iter().map(Vec::len).sum()
 }
 
 #[test]
-fn what_was_accepted_arrives_once_and_in_order_whatever_happens() {
-    let sent: usize = (0..12).map(|n| trouble(0x4d41_494c + n)).sum();
+fn accepted_messages_arrive_once_and_in_order_despite_faults() {
+    let sent: usize = (0..12).map(|n| run_with_faults(0x4d41_494c + n)).sum();
     assert!(sent > 600, "only {sent} messages were sent at all");
 }
 
-/// One message, with one side dying before its nth output from then on.
+/// Sends one message and crashes one side after the given number of outputs.
 fn dies_after(sender: bool, outputs: u64) -> u64 {
     let Two { mut world, a, b, .. } = friends(31, NatKind::Public, NatKind::PortRestricted, 1);
     let dying = if sender { a } else { b };
@@ -140,8 +140,8 @@ fn dies_after(sender: bool, outputs: u64) -> u64 {
     world.kill(dying);
     world.run_for(ms(200));
     world.start(dying);
-    put_right(&mut world, [a, b]);
-    demand(&world, a, b, &accepted);
+    clear_faults(&mut world, [a, b]);
+    assert_delivered(&world, a, b, &accepted);
     made
 }
 
@@ -170,7 +170,7 @@ fn after_trust_ended_nothing_more_is_taken() {
 }
 
 #[test]
-fn a_stranger_is_answered_with_no_and_nothing_is_kept() {
+fn an_untrusted_sender_is_rejected_and_nothing_is_stored() {
     let two = crate::strangers(33, NatKind::Public, NatKind::Public, 1);
     let Two { mut world, a, b, .. } = two;
     assert_eq!(send(&mut world, a, b, b"hello".to_vec()), None);

@@ -1,4 +1,4 @@
-//! An address outlives its host.
+//! Tests that agents stay reachable when they move between hosts.
 
 use homing_sim::{Carry, NatKind};
 
@@ -19,8 +19,8 @@ fn an_address_outlives_its_host_eleven_times() {
         assert!(took < secs(2), "move {i}: the first ping took {took:?}");
         times.push(took);
         assert_eq!(world.address(two.b), address);
-        world.demand_convergence(secs(20));
-        assert!(world.says_mutual(two.a, two.b) && world.says_mutual(two.b, two.a));
+        world.require_convergence(secs(20));
+        assert!(world.reports_mutual(two.a, two.b) && world.reports_mutual(two.b, two.a));
         world.holds();
     }
     times.sort();
@@ -62,7 +62,7 @@ fn a_takeover_answers_while_the_old_host_still_runs() {
         world.holds();
         assert!(took.is_some_and(|took| took < ms(500)), "{took:?}");
     }
-    world.demand_convergence(secs(20));
+    world.require_convergence(secs(20));
     world.holds();
     let superseded = world.runs[old.0].core().expect("it drains").superseded_by();
     assert_eq!(superseded, Some(world.runs[new.0].front));

@@ -1,4 +1,4 @@
-//! Strangers and adversaries get a stranger's due: no address, no stream, no belief.
+//! Tests that untrusted peers learn no addresses and cannot open streams.
 
 use homing_core::io::{Command, TrustState};
 use homing_sim::NatKind;
@@ -26,7 +26,7 @@ fn a_stranger_that_asks_learns_no_address() {
 }
 
 #[test]
-fn an_adversary_is_believed_by_nobody() {
+fn an_adversary_is_never_trusted() {
     for seed in 0..8 {
         let mut two = strangers(7_200 + seed, NatKind::PortRestricted, NatKind::Public, 2);
         let world = &mut two.world;
@@ -36,10 +36,10 @@ fn an_adversary_is_believed_by_nobody() {
         }
         world.befriend(two.a, two.b);
         world.run_for(secs(40));
-        world.demand_convergence(secs(20));
-        world.demand_pings(4);
+        world.require_convergence(secs(20));
+        world.require_pings(4);
         world.holds();
-        assert!(world.says_mutual(two.a, two.b));
+        assert!(world.reports_mutual(two.a, two.b));
         assert!(world.checks.notices("misbehaviour") > 0, "somebody noticed");
     }
 }

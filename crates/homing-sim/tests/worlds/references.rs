@@ -1,4 +1,4 @@
-//! References that gossip carries, between whole agents without a DHT and without relays.
+//! Tests that references spread by gossip alone, without a DHT or relays.
 
 use homing_core::Failure;
 use homing_core::io::{Answer, Command, GossipSettings, Layer, ReferenceCommand, ReferenceKey};
@@ -6,7 +6,7 @@ use homing_sim::{AgentIx, NatKind, World};
 
 use crate::{Expectations, secs};
 
-/// Agents in a row; each trusts and knows only its neighbours.
+/// Creates a chain of agents that trust only their neighbours.
 fn row(world: &mut World, count: usize) -> Vec<AgentIx> {
     let mut agents: Vec<AgentIx> = Vec::new();
     for _ in 0..count {
@@ -22,7 +22,8 @@ fn row(world: &mut World, count: usize) -> Vec<AgentIx> {
         agents.push(agent);
     }
     let pairs: Vec<_> = agents.windows(2).map(|pair| (pair[0], pair[1])).collect();
-    let all = |w: &World| pairs.iter().all(|(a, b)| w.says_mutual(*a, *b) && w.says_mutual(*b, *a));
+    let all =
+        |w: &World| pairs.iter().all(|(a, b)| w.reports_mutual(*a, *b) && w.reports_mutual(*b, *a));
     assert!(world.run_until(secs(30), all), "seed {:#x}: trust", world.seed);
     agents
 }
@@ -65,12 +66,12 @@ fn a_reference_and_its_end_reach_an_agent_that_only_gossip_connects_with_the_own
     let (owner, reader) = (agents[0], agents[4]);
     publish(&mut world, owner, "/checkpoints/1");
     world.run_for(secs(3));
-    // The owner is gone, and so is the only one who ever spoke to it.
+    // Stop the owner and its only neighbour.
     world.kill(owner);
     world.kill(agents[1]);
     let (found, layer) = value(resolve(&mut world, reader, owner));
     assert_eq!((found.as_str(), layer), ("/checkpoints/1", Layer::Gossip));
-    // Both return; what happened meanwhile is caught up with, over a link that comes up later.
+    // Both restart and catch up once their link is back.
     world.start(owner);
     world.run_for(secs(2));
     publish(&mut world, owner, "/checkpoints/2");

@@ -1,4 +1,4 @@
-//! Relays die, restart, are missing; translators decide who goes direct.
+//! Tests for relay failures and NAT traversal.
 
 use homing_sim::{Carry, NatKind, World};
 
@@ -13,7 +13,7 @@ fn a_dead_relay_is_replaced_by_the_second_in_seconds() {
     let took = world.first_ping(two.a, two.b, secs(20));
     world.holds();
     assert!(took.is_some_and(|took| took < secs(4)), "{took:?}");
-    // It stays so: two minutes later everything still answers.
+    // The connection must still work two minutes later.
     world.run_for(secs(120));
     assert!(world.ping(two.a, two.b).is_ok());
     world.holds();
@@ -56,7 +56,7 @@ fn without_relay_and_bootstrap_last_addresses_still_connect() {
     let world = &mut two.world;
     world.kill_relay(relay, None);
     world.run_for(secs(5));
-    // b restarts at the same place with a new instance: nobody can tell a but b's old socket.
+    // b restarts on the same address, which is a's only way to find it.
     world.restart(two.b, ms(500));
     world.run_for(ms(600));
     let took = world.first_ping(two.a, two.b, secs(60));

@@ -1,10 +1,10 @@
-//! A seed is a history, and the swarm of the test command.
+//! Tests for determinism and small randomised sweeps.
 
 use homing_sim::sweep::{FIRST_SEED, sweep};
 use homing_sim::{Outcome, Scenario, run};
 
 #[test]
-fn two_runs_of_one_seed_are_one_history() {
+fn two_runs_with_one_seed_have_the_same_trace() {
     let scenario = Scenario { agents: 40, ..Scenario::default() };
     for seed in 0..4 {
         let (one, two) = (run(&scenario, seed), run(&scenario, seed));
@@ -13,7 +13,7 @@ fn two_runs_of_one_seed_are_one_history() {
     assert_ne!(run(&scenario, 1).trace, run(&scenario, 2).trace);
 }
 
-/// The test command sweeps 100 seeds of 200 agents beside this; here is the same in small.
+/// A smaller version of the sweep in `cargo xtask test`.
 #[test]
 fn every_seed_of_a_small_swarm_holds() {
     let scenario = Scenario { agents: 50, ..Scenario::named("swarm").unwrap() };

@@ -1,4 +1,4 @@
-//! Trust outlives every move, and ends when it is ended.
+//! Tests that trust survives moves and ends on revocation or expiry.
 
 use homing_core::io::TrustState;
 use homing_sim::{Carry, NatKind};
@@ -44,14 +44,14 @@ fn an_expired_grant_behaves_as_revoked() {
     let mut two = strangers(33, NatKind::PortRestricted, NatKind::Public, 1);
     let (a, b, world) = (two.a, two.b, &mut two.world);
     world.befriend_for(a, b, Some(secs(8)));
-    assert!(world.run_until(secs(5), |w| w.says_mutual(a, b) && w.says_mutual(b, a)));
+    assert!(world.run_until(secs(5), |w| w.reports_mutual(a, b) && w.reports_mutual(b, a)));
     let ids = (world.id(a), world.id(b));
     world.connect(world.run_of(a), ids.1);
     world.run_for(secs(1));
     assert_eq!(world.open_streams(ids.0, ids.1), 1);
     world.run_for(secs(8));
     assert_eq!(world.open_streams(ids.0, ids.1), 0, "the stream ends with the grant");
-    assert!(!world.says_mutual(a, b) && !world.says_mutual(b, a));
+    assert!(!world.reports_mutual(a, b) && !world.reports_mutual(b, a));
     assert!(world.ping(a, b).is_err());
     world.holds();
 }
@@ -63,10 +63,10 @@ fn an_agent_that_lost_everything_but_its_identity_gets_its_trust_back() {
         let (a, b, world) = (two.a, two.b, &mut two.world);
         let loser = if lost { a } else { b };
         world.move_to_new_ip(loser, NatKind::Public, Carry::IdentityOnly);
-        let back = world.run_until(secs(45), |w| w.says_mutual(a, b) && w.says_mutual(b, a));
+        let back = world.run_until(secs(45), |w| w.reports_mutual(a, b) && w.reports_mutual(b, a));
         world.holds();
         assert!(back, "{:?} and {:?}", world.trust_state(a, b), world.trust_state(b, a));
-        world.demand_convergence(secs(20));
+        world.require_convergence(secs(20));
         world.holds();
         assert!(world.checks.notices("trust_restored") > 0);
     }
@@ -83,8 +83,8 @@ fn a_revoked_peer_is_not_restored_with_the_identity() {
     world.befriend(a, b);
     world.befriend(a, c);
     world.run_for(secs(4));
-    world.demand_convergence(secs(20));
-    // b is away while it is revoked, so only a's newest record can say so.
+    world.require_convergence(secs(20));
+    // b is offline during the revocation, so only a's latest record reflects it.
     world.kill(b);
     world.revoke(a, b);
     world.run_for(secs(4));
@@ -93,9 +93,9 @@ fn a_revoked_peer_is_not_restored_with_the_identity() {
     world.start(b);
     world.run_for(secs(30));
     world.holds();
-    assert!(!world.says_mutual(a, b), "{:?}", world.trust_state(a, b));
-    assert!(world.says_mutual(a, c) && world.says_mutual(c, a));
-    assert!(!world.says_mutual(b, a), "{:?}", world.trust_state(b, a));
+    assert!(!world.reports_mutual(a, b), "{:?}", world.trust_state(a, b));
+    assert!(world.reports_mutual(a, c) && world.reports_mutual(c, a));
+    assert!(!world.reports_mutual(b, a), "{:?}", world.trust_state(b, a));
 }
 
 #[test]
@@ -107,7 +107,7 @@ fn a_request_to_an_agent_that_is_away_reaches_it_when_it_returns() {
     world.befriend(a, b);
     world.run_for(secs(20));
     world.start(b);
-    let mutual = world.run_until(secs(45), |w| w.says_mutual(a, b) && w.says_mutual(b, a));
+    let mutual = world.run_until(secs(45), |w| w.reports_mutual(a, b) && w.reports_mutual(b, a));
     world.holds();
     assert!(mutual, "{:?} and {:?}", world.trust_state(a, b), world.trust_state(b, a));
 }
@@ -134,7 +134,7 @@ fn an_open_request_outlives_the_revocation_of_another_peer_and_the_loss_of_the_s
     let [a, b, c] = [(); 3].map(|()| world.agent(NatKind::PortRestricted, &[relay]));
     world.run_for(secs(2));
     world.befriend(a, b);
-    world.demand_convergence(secs(20));
+    world.require_convergence(secs(20));
     world.options.approve = false;
     world.befriend(a, c);
     world.run_for(secs(2));
@@ -143,10 +143,10 @@ fn an_open_request_outlives_the_revocation_of_another_peer_and_the_loss_of_the_s
     world.options.approve = true;
     world.review_now(c);
     world.run_for(secs(2));
-    assert!(world.says_mutual(a, c) && world.says_mutual(c, a));
+    assert!(world.reports_mutual(a, c) && world.reports_mutual(c, a));
     world.move_to_new_ip(a, NatKind::Public, Carry::IdentityOnly);
-    let back = world.run_until(secs(45), |w| w.says_mutual(a, c) && w.says_mutual(c, a));
+    let back = world.run_until(secs(45), |w| w.reports_mutual(a, c) && w.reports_mutual(c, a));
     world.holds();
     assert!(back, "{:?} and {:?}", world.trust_state(a, c), world.trust_state(c, a));
-    assert!(!world.says_mutual(a, b));
+    assert!(!world.reports_mutual(a, b));
 }

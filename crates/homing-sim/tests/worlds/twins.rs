@@ -1,16 +1,16 @@
-//! One identity on two hosts: the newest record wins, the other stands back.
+//! Tests that the newer of two instances of an identity supersedes the older.
 
 use homing_sim::NatKind;
 
 use crate::{Expectations, friends, secs};
 
 #[test]
-fn of_two_hosts_with_one_key_the_newer_wins_and_the_older_stands_back() {
+fn the_newer_of_two_instances_supersedes_the_older() {
     let mut two = friends(41, NatKind::PortRestricted, NatKind::PortRestricted, 1);
     let world = &mut two.world;
     let old = world.run_of(two.b);
     let new = world.start_twin(two.b, NatKind::Symmetric, false);
-    world.demand_convergence(secs(20));
+    world.require_convergence(secs(20));
     world.holds();
     let superseded = |run: homing_sim::RunIx| world.runs[run.0].core().unwrap().superseded_by();
     assert_eq!(superseded(old), Some(world.runs[new.0].front));
@@ -32,7 +32,7 @@ fn two_runs_that_start_in_one_moment_settle_on_one() {
         world.run_for(secs(1));
         let first = world.start(two.b);
         let second = world.start_twin(two.b, NatKind::Cgnat, false);
-        world.demand_convergence(secs(30));
+        world.require_convergence(secs(30));
         world.holds();
         let stands =
             |run: homing_sim::RunIx| world.runs[run.0].core().unwrap().superseded_by().is_none();
@@ -52,10 +52,10 @@ fn a_home_restored_from_an_old_copy_takes_its_identity_over_again() {
     }
     world.kill(two.b);
     world.homes.insert((two.b, host), copy);
-    // The clock stands an hour back as well: the sequence cannot come from it.
+    // Set the clock back too, so that it cannot supply a higher sequence.
     world.set_clock(host, -300_000);
     world.start(two.b);
-    world.demand_convergence(secs(45));
+    world.require_convergence(secs(45));
     world.holds();
     assert!(world.ping(two.a, two.b).is_ok());
 }

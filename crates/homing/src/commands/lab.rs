@@ -1,17 +1,16 @@
-//! `homing lab`: what a fleet would go through, simulated with the daemon's own code, before it does.
+//! The `homing lab` commands, built on [`homing_sim::lab`]. Only `record` needs a daemon.
 //!
 //! ```text
-//! flags, TOML ─► fleet.rs ─► Fleet ─► course.rs: run directory, progress, Ctrl-C ─► figures ─► simulate · compare · plan
+//! flags, TOML ─► fleet.rs ─► Fleet ─► runner.rs: run directory, progress, Ctrl-C ─► figures ─► simulate · compare · plan
 //! daemons ─► record.rs ─► event log ─► simulate --events
 //! ```
-//! Everything but `record` works without a daemon. Not here: the simulator ([`homing_sim::lab`]).
 
 mod compare;
-mod course;
 mod fleet;
 mod plan;
 mod record;
 mod roster;
+mod runner;
 mod simulate;
 
 use clap::{Args, Subcommand};
@@ -19,7 +18,7 @@ use clap::{Args, Subcommand};
 use super::Outcome;
 use crate::session::Session;
 
-/// Simulate fleets: what churn does to them, which strategy and settings they need
+/// Simulate fleets under churn to choose a strategy and settings
 #[derive(Debug, Args)]
 #[command(
     arg_required_else_help = true,

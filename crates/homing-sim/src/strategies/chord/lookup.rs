@@ -1,20 +1,19 @@
-//! Iterative lookups: ask the next on the way, step back from the dead, then fetch or store.
+//! Iterative Chord lookups, which backtrack around failed nodes.
 
 use homing_base::{Mono, NodeId, Now};
-use homing_core::dht::Class;
+use homing_core::dht::{Class, CommandId, Outcome, Report};
 
 use super::message::Body;
 use super::ring::Peer;
-use super::{Asked, Chord};
+use super::{Chord, RequestKind};
+use crate::dht::machine::Output;
 use crate::dht::value::Token;
-use crate::lab::machine::{Act, Done};
 
-/// Steps after which a lookup has lost its way.
+/// Maximum number of hops per lookup.
 const STEPS_MAX: u32 = 64;
-/// Dead nodes that are named to others.
+/// Maximum number of failed nodes listed in a request.
 const AVOID_MAX: usize = 16;
 
-/// What a lookup is for.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Purpose {
     Join,
@@ -23,10 +22,9 @@ pub(super) enum Purpose {
     Get(NodeId),
 }
 
-/// A lookup under way.
 pub(super) struct Lookup {
     purpose: Purpose,
-    op: Option<u32>,
+    op: Option<CommandId>,
     key: u64,
     began: Mono,
     path: Vec<Peer>,
@@ -40,7 +38,7 @@ pub(super) struct Lookup {
 }
 
 impl Chord {
-    pub(super) fn begin(&mut self, now: Now, purpose: Purpose, op: Option<u32>, key: u64) {
+    pub(super) fn begin(&mut self, now: Now, purpose: Purpose, op: Option<CommandId>, key: u64) {
         let id = self.number();
         let lookup = Lookup {
             purpose,
@@ -60,7 +58,7 @@ impl Chord {
         self.restart(now, id);
     }
 
-    /// From our own knowledge, or through a seed.
+    /// Restarts a lookup from local routing state or a seed.
     fn restart(&mut self, now: Now, id: u32) {
         let Some(lookup) = self.lookups.get(&id) else { return };
         let (key, avoid) = (lookup.key, lookup.avoid.clone());
@@ -89,7 +87,7 @@ impl Chord {
             return self.end(now, id, Vec::new());
         }
         let (class, key, avoid) = (Self::class(lookup), lookup.key, lookup.avoid.clone());
-        self.request(now, peer, Asked::Lookup(id), class, Body::Step { key, avoid });
+        self.request(now, peer, RequestKind::Lookup(id), class, Body::Step { key, avoid });
     }
 
     fn follow(&mut self, now: Now, id: u32, done: bool, peers: Vec<Peer>) {
@@ -102,7 +100,7 @@ impl Chord {
         }
     }
 
-    /// An answer to a step or a fetch, or silence.
+    /// Handles a reply or timeout.
     pub(super) fn on_step(&mut self, now: Now, id: u32, from: Peer, answer: Option<Body>) {
         let Some(lookup) = self.lookups.get_mut(&id) else { return };
         match answer {
@@ -131,7 +129,7 @@ impl Chord {
         }
     }
 
-    /// The nodes that hold the key are known.
+    /// Continues a lookup once the responsible nodes are known.
     fn arrive(&mut self, now: Now, id: u32, peers: Vec<Peer>) {
         let me = self.me;
         let Some(lookup) = self.lookups.get_mut(&id) else { return };
@@ -170,7 +168,13 @@ impl Chord {
                 self.keep(record, now);
                 self.on_stored(now, id, true);
             } else {
-                self.request(now, holder, Asked::Store(id), Class::Command, Body::Store { record });
+                self.request(
+                    now,
+                    holder,
+                    RequestKind::Store(id),
+                    Class::Command,
+                    Body::Store { record },
+                );
             }
         }
     }
@@ -184,7 +188,7 @@ impl Chord {
         }
     }
 
-    /// From the next of those that should hold it.
+    /// Requests the record from the next replica.
     fn fetch(&mut self, now: Now, id: u32) {
         let Some(lookup) = self.lookups.get_mut(&id) else { return };
         let Purpose::Get(agent) = lookup.purpose else { return };
@@ -193,20 +197,25 @@ impl Chord {
             return self.fetch(now, id);
         }
         lookup.requests += 1;
-        self.request(now, holder, Asked::Lookup(id), Class::Command, Body::Fetch { agent });
+        self.request(now, holder, RequestKind::Lookup(id), Class::Command, Body::Fetch { agent });
     }
 
     fn end(&mut self, now: Now, id: u32, found: Vec<Token>) {
         let Some(lookup) = self.lookups.remove(&id) else { return };
         let Some(op) = lookup.op else { return };
-        let done = Done {
-            found,
-            stored: lookup.stored,
-            hops: lookup.hops + 1,
+        let outcome = match lookup.purpose {
+            Purpose::Put(_) => Outcome::Stored { replicas: lookup.stored, asked: self.k },
+            Purpose::Join => Outcome::Joined { contacts: self.successors.len() },
+            _ if found.is_empty() => Outcome::NotFound,
+            _ => Outcome::Values(found),
+        };
+        let report = Report {
+            hops: u8::try_from(lookup.hops + 1).unwrap_or(u8::MAX),
             requests: lookup.requests,
             timeouts: lookup.timeouts,
             elapsed: now.mono.since(lookup.began),
+            ..Report::default()
         };
-        self.out.push_back(Act::Done { op, done });
+        self.out.push_back(Output::Done { id: op, outcome, report });
     }
 }

@@ -1,4 +1,4 @@
-//! What nodes of the ring say to each other, and what it would weigh.
+//! Chord messages and their estimated wire sizes.
 
 use homing_base::NodeId;
 
@@ -6,44 +6,50 @@ use super::ring::Peer;
 use crate::dht::value::Token;
 use homing_core::dht::Value;
 
-/// Request number, kind, framing.
+/// Size of the request number, type and framing.
 const HEAD_BYTES: usize = 8;
-/// ID, instance key, address, framing: as a contact of the daemon's DHT.
+/// Size of a contact, the same as in the daemon's DHT.
 const PEER_BYTES: usize = 76;
-/// A position or an ID.
+/// Size of a ring position or ID.
 const KEY_BYTES: usize = 34;
 
-/// A message.
 #[derive(Clone, Debug)]
 pub(crate) struct Message {
     pub(super) id: u32,
     pub(super) body: Body,
 }
 
-/// What it says.
 #[derive(Clone, Debug)]
 pub(crate) enum Body {
-    /// Who is next on the way to `key`, not counting these.
-    Step { key: u64, avoid: Vec<u32> },
-    /// Done: the nodes that hold it, first the owner. Otherwise whom to ask.
-    Next { done: bool, peers: Vec<Peer> },
-    /// The record of an agent, please.
-    Fetch { agent: NodeId },
-    /// Here it is, or not.
-    Value { record: Option<Token> },
-    /// Keep this.
-    Store { record: Token },
-    /// Kept.
+    /// Requests the next hop towards `key`, excluding the given nodes.
+    Step {
+        key: u64,
+        avoid: Vec<u32>,
+    },
+    /// Returns the replicas, owner first, if `done`, and otherwise the next hop.
+    Next {
+        done: bool,
+        peers: Vec<Peer>,
+    },
+    Fetch {
+        agent: NodeId,
+    },
+    Value {
+        record: Option<Token>,
+    },
+    Store {
+        record: Token,
+    },
     Stored,
-    /// Who is around you?
+    /// Requests a node's predecessor and successors.
     AskLinks,
-    /// These.
-    Links { predecessor: Option<Peer>, successors: Vec<Peer> },
-    /// I may be your predecessor.
+    Links {
+        predecessor: Option<Peer>,
+        successors: Vec<Peer>,
+    },
+    /// Proposes the sender as the recipient's predecessor.
     Notify,
-    /// Are you there?
     Ping,
-    /// Yes.
     Pong,
 }
 

@@ -1,14 +1,13 @@
-//! Chord, for comparison: a ring of nodes with fingers and successor lists.
+//! A minimal Chord implementation for comparison (Stoica et al., SIGCOMM 2001 and ToN 2003).
 //!
 //! ```text
 //!  key ─► successor(key) holds it, and the next k − 1 nodes hold copies
 //!  me: predecessor · k successors · finger i = successor(me + 2^i)
 //!  every interval: stabilise (successor's predecessor and list), refresh one finger, ping the predecessor
 //! ```
-//! After Stoica et al., SIGCOMM 2001 and ToN 2003: iterative lookups, 30 s between two stabilisations; here the
-//! interval is a sixtieth of the mean session if that is shorter, so that churn does not outrun it, and not below 4 s;
-//! a young node begins at one second. Copies go to successors as in DHash. A lookup that meets the dead steps back and
-//! names them. Positions are the first 64 bits of node IDs. Not here: virtual nodes, proximity, defence against liars.
+//! Nodes stabilise 60 times per mean session, within 4 to 30 s; new nodes start at 1 s. Records are
+//! replicated to successors, as in DHash. Positions are the first 64 bits of node IDs. Virtual
+//! nodes, proximity routing and attack defences are omitted.
 
 mod lookup;
 mod message;
@@ -23,46 +22,44 @@ use std::time::Duration;
 
 use homing_base::{Mono, NodeId, Now};
 use homing_core::dht::contact::id_prefix;
-use homing_core::dht::{Class, Contact, Value};
+use homing_core::dht::{Class, CommandId, Contact, DhtCommand, Outcome, Report, Value};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
-use crate::dht::adversary::Colluders;
+use crate::dht::adversary::{Colluders, Role};
+use crate::dht::machine::{Machine, Output};
 use crate::dht::oracle::Oracle;
+use crate::dht::settings::Settings;
 use crate::dht::value::{SimPlace, Token};
-use crate::lab::machine::{Act, Done, Machine, Setup};
 use lookup::{Lookup, Purpose};
 pub(crate) use message::{Body, Message};
 use ring::{Peer, between};
 
 /// Fingers: one per bit of a position.
 const FINGERS: usize = 64;
-/// The published interval, and the shortest.
+/// Minimum and maximum stabilisation interval in seconds.
 const INTERVAL: (f64, f64) = (4.0, 30.0);
-/// Stabilisations per mean session, at least.
+/// Target number of stabilisations per mean session.
 const PER_SESSION: f64 = 60.0;
-/// Intervals grow to their length until a node is so many of them old.
-const YOUTH: u32 = 8;
-/// Owners store their record anew this often in the end.
+/// A new node's interval is its age divided by this factor.
+const AGE_PER_INTERVAL: u32 = 8;
+/// Maximum interval between republishes.
 const REPUBLISH: Duration = Duration::from_secs(3_600);
-/// The first time; then at twice the age each time.
+/// Delay before the first republish; it doubles each time.
 const REPUBLISH_FIRST: Duration = Duration::from_secs(10);
-/// How long an answer may take before anything is known about round trips, at least, and at most.
-const PATIENCE: (f64, f64, f64) = (1.0, 0.1, 5.0);
-/// Most records that one node holds.
+/// Initial, minimum and maximum request timeout.
+const TIMEOUT_SECONDS: (f64, f64, f64) = (1.0, 0.1, 5.0);
 const RECORDS_MAX: usize = 100_000;
 
-/// A request under way.
-struct Flight {
+struct PendingRequest {
     to: Peer,
     sent: Mono,
     deadline: Mono,
-    what: Asked,
+    what: RequestKind,
 }
 
-/// What an answer is for.
 #[derive(Clone, Copy, PartialEq)]
-enum Asked {
+enum RequestKind {
     Lookup(u32),
     Links,
     Predecessor,
@@ -80,7 +77,7 @@ pub(crate) struct Chord {
     next_finger: usize,
     records: BTreeMap<NodeId, Token>,
     own: Option<(Token, Mono)>,
-    flights: BTreeMap<u32, Flight>,
+    pending: BTreeMap<u32, PendingRequest>,
     lookups: BTreeMap<u32, Lookup>,
     next: u32,
     rounds: u32,
@@ -89,20 +86,20 @@ pub(crate) struct Chord {
     deviation: f64,
     born: Mono,
     due: Mono,
-    chance: ChaCha8Rng,
-    out: VecDeque<Act<Message>>,
+    rng: ChaCha8Rng,
+    out: VecDeque<Output<Self>>,
 }
 
 impl Chord {
-    fn request(&mut self, now: Now, to: Peer, what: Asked, class: Class, body: Body) {
+    fn request(&mut self, now: Now, to: Peer, what: RequestKind, class: Class, body: Body) {
         let id = self.number();
-        let deadline = now.mono.after(self.patience());
-        self.flights.insert(id, Flight { to, sent: now.mono, deadline, what });
+        let deadline = now.mono.after(self.timeout());
+        self.pending.insert(id, PendingRequest { to, sent: now.mono, deadline, what });
         self.send(to, class, Message { id, body });
     }
 
     fn send(&mut self, to: Peer, class: Class, message: Message) {
-        self.out.push_back(Act::Send { to: to.handle, class, message });
+        self.out.push_back(Output::Send { to: to.handle, class, message });
     }
 
     fn number(&mut self) -> u32 {
@@ -110,9 +107,9 @@ impl Chord {
         self.next
     }
 
-    /// After RFC 6298, over all peers together.
-    fn patience(&self) -> Duration {
-        let (first, least, most) = PATIENCE;
+    /// Computes one timeout for all peers, following RFC 6298.
+    fn timeout(&self) -> Duration {
+        let (first, least, most) = TIMEOUT_SECONDS;
         let seconds = if self.srtt == 0.0 { first } else { self.srtt + 4.0 * self.deviation };
         Duration::from_secs_f64(seconds.clamp(least, most))
     }
@@ -127,14 +124,16 @@ impl Chord {
     }
 
     fn on_answer(&mut self, now: Now, id: u32, body: Body) {
-        let Some(flight) = self.flights.remove(&id) else { return };
-        self.measured(now.mono.since(flight.sent).as_secs_f64());
-        match (flight.what, body) {
-            (Asked::Lookup(lookup), body) => self.on_step(now, lookup, flight.to, Some(body)),
-            (Asked::Links, Body::Links { predecessor, successors }) => {
-                self.on_links(now, flight.to, predecessor, &successors);
+        let Some(request) = self.pending.remove(&id) else { return };
+        self.measured(now.mono.since(request.sent).as_secs_f64());
+        match (request.what, body) {
+            (RequestKind::Lookup(lookup), body) => {
+                self.on_step(now, lookup, request.to, Some(body))
             }
-            (Asked::Store(lookup), Body::Stored) => self.on_stored(now, lookup, true),
+            (RequestKind::Links, Body::Links { predecessor, successors }) => {
+                self.on_links(now, request.to, predecessor, &successors);
+            }
+            (RequestKind::Store(lookup), Body::Stored) => self.on_stored(now, lookup, true),
             _ => {}
         }
     }
@@ -170,22 +169,22 @@ impl Chord {
         }
     }
 
-    fn on_silence(&mut self, now: Now) {
-        let over = |f: &Flight| f.deadline <= now.mono;
+    fn expire_requests(&mut self, now: Now) {
+        let over = |f: &PendingRequest| f.deadline <= now.mono;
         let late: Vec<u32> =
-            self.flights.iter().filter(|(_, f)| over(f)).map(|(i, _)| *i).collect();
+            self.pending.iter().filter(|(_, f)| over(f)).map(|(i, _)| *i).collect();
         for id in late {
-            let Some(flight) = self.flights.remove(&id) else { continue };
-            self.forget(&flight.to);
-            match flight.what {
-                Asked::Lookup(lookup) => self.on_step(now, lookup, flight.to, None),
-                Asked::Store(lookup) => self.on_stored(now, lookup, false),
-                Asked::Links | Asked::Predecessor => {}
+            let Some(request) = self.pending.remove(&id) else { continue };
+            self.forget(&request.to);
+            match request.what {
+                RequestKind::Lookup(lookup) => self.on_step(now, lookup, request.to, None),
+                RequestKind::Store(lookup) => self.on_stored(now, lookup, false),
+                RequestKind::Links | RequestKind::Predecessor => {}
             }
         }
     }
 
-    /// A node that did not answer leaves every list; periodic upkeep fills the gaps.
+    /// Removes an unresponsive node from all routing state.
     fn forget(&mut self, peer: &Peer) {
         self.successors.retain(|s| s.handle != peer.handle);
         for finger in &mut self.fingers {
@@ -196,17 +195,24 @@ impl Chord {
 }
 
 impl Machine for Chord {
+    type Value = Token;
     type Message = Message;
 
-    fn new(setup: &Setup, me: Contact<SimPlace>, _: bool, seed: [u8; 32], now: Now) -> Self {
-        let mut chance = ChaCha8Rng::from_seed(seed);
+    fn start(
+        settings: &Settings,
+        me: Contact<SimPlace>,
+        _: bool,
+        seed: [u8; 32],
+        now: Now,
+    ) -> Self {
+        let mut rng = ChaCha8Rng::from_seed(seed);
         let (least, most) = INTERVAL;
-        let interval = (setup.session.as_secs_f64() / PER_SESSION).clamp(least, most);
+        let interval = (settings.session_hint.as_secs_f64() / PER_SESSION).clamp(least, most);
         let interval = Duration::from_secs_f64(interval);
-        let first = interval.mul_f64(f64::from(chance.next_u32()) / f64::from(u32::MAX));
+        let first = interval.mul_f64(f64::from(rng.next_u32()) / f64::from(u32::MAX));
         Self {
             me: Peer::of(&me),
-            k: setup.config.k,
+            k: settings.config.k,
             interval,
             predecessor: None,
             successors: Vec::new(),
@@ -214,7 +220,7 @@ impl Machine for Chord {
             next_finger: 0,
             records: BTreeMap::new(),
             own: None,
-            flights: BTreeMap::new(),
+            pending: BTreeMap::new(),
             lookups: BTreeMap::new(),
             next: 0,
             rounds: 0,
@@ -223,34 +229,28 @@ impl Machine for Chord {
             deviation: 0.0,
             born: now.mono,
             due: now.mono.after(first.min(Duration::from_secs(1))),
-            chance,
+            rng,
             out: VecDeque::new(),
         }
     }
 
-    fn join(&mut self, now: Now, op: u32, seeds: Vec<Contact<SimPlace>>) {
-        self.seeds = seeds.iter().map(Peer::of).collect();
-        self.begin(now, Purpose::Join, Some(op), self.me.at.wrapping_add(1));
-    }
-
-    fn publish(&mut self, now: Now, op: u32, record: Token) {
-        self.own = Some((record, now.mono));
-        self.begin(now, Purpose::Put(record), Some(op), id_prefix(&record.signer()));
-    }
-
-    fn find(&mut self, now: Now, op: u32, agent: NodeId) {
-        if let Some(record) = self.holding(&agent, now) {
-            let done = Done {
-                found: vec![record],
-                stored: 0,
-                hops: 0,
-                requests: 0,
-                timeouts: 0,
-                elapsed: Duration::ZERO,
-            };
-            return self.out.push_back(Act::Done { op, done });
+    fn command(&mut self, now: Now, id: CommandId, command: DhtCommand<SimPlace, Token>) {
+        let done = |outcome| Output::Done { id, outcome, report: Report::default() };
+        match command {
+            DhtCommand::Join { seeds } => {
+                self.seeds = seeds.iter().map(Peer::of).collect();
+                self.begin(now, Purpose::Join, Some(id), self.me.at.wrapping_add(1));
+            }
+            DhtCommand::Put { slot, value, .. } => {
+                self.own = Some((value, now.mono));
+                self.begin(now, Purpose::Put(value), Some(id), id_prefix(&slot.key));
+            }
+            DhtCommand::FindValue { slot } => match self.holding(&slot.key, now) {
+                Some(record) => self.out.push_back(done(Outcome::Values(vec![record]))),
+                None => self.begin(now, Purpose::Get(slot.key), Some(id), id_prefix(&slot.key)),
+            },
+            _ => self.out.push_back(done(Outcome::Refused)),
         }
-        self.begin(now, Purpose::Get(agent), Some(op), id_prefix(&agent));
     }
 
     fn receive(&mut self, now: Now, from: Contact<SimPlace>, message: Message) {
@@ -263,23 +263,23 @@ impl Machine for Chord {
     }
 
     fn wake(&mut self, now: Now) {
-        self.on_silence(now);
+        self.expire_requests(now);
         if self.due <= now.mono {
-            let jitter = 0.75 + f64::from(self.chance.next_u32()) / f64::from(u32::MAX) / 2.0;
-            let young = now.mono.since(self.born) / YOUTH;
+            let jitter = 0.75 + f64::from(self.rng.next_u32()) / f64::from(u32::MAX) / 2.0;
+            let young = now.mono.since(self.born) / AGE_PER_INTERVAL;
             let interval = young.clamp(Duration::from_secs(1), self.interval);
             self.due = now.mono.after(interval.mul_f64(jitter));
             self.upkeep(now);
         }
     }
 
-    fn poll(&mut self) -> Option<Act<Message>> {
+    fn poll(&mut self) -> Option<Output<Self>> {
         self.out.pop_front()
     }
 
     fn next_wakeup(&self) -> Option<Mono> {
-        let flights = self.flights.values().map(|f| f.deadline).min();
-        Some(flights.map_or(self.due, |f| f.min(self.due)))
+        let pending = self.pending.values().map(|f| f.deadline).min();
+        Some(pending.map_or(self.due, |f| f.min(self.due)))
     }
 
     fn neighbours(&self) -> Vec<u32> {
@@ -290,11 +290,7 @@ impl Machine for Chord {
         self.holding(agent, now).is_some()
     }
 
-    fn depth(&self) -> Option<u8> {
-        None
-    }
-
-    fn truth(serving: &Oracle, me: &Contact<SimPlace>, k: usize) -> Vec<u32> {
+    fn true_neighbours(serving: &Oracle, me: &Contact<SimPlace>, k: usize) -> Vec<u32> {
         serving.after(&me.id, k)
     }
 
@@ -306,8 +302,8 @@ impl Machine for Chord {
         message.wire_len()
     }
 
-    /// Says that it holds nothing and keeps nothing; names itself as the end of the way.
-    fn lie(message: &Message, _: &Colluders, _: &NodeId, _: bool, _: Now) -> Option<Message> {
+    /// Hides records, discards stores and ends lookups early.
+    fn lie(message: &Message, _: &Colluders, _: Role, _: &NodeId, _: Now) -> Option<Message> {
         let body = match message.body {
             Body::Fetch { .. } => Body::Value { record: None },
             Body::Store { .. } => Body::Stored,
@@ -319,7 +315,7 @@ impl Machine for Chord {
 }
 
 impl Chord {
-    /// The next step towards `key`, as far as this node knows: its successors, if one of them holds the key.
+    /// Returns the next hop towards `key`, or the successors if they are responsible for it.
     fn step(&self, key: u64, avoid: &[u32]) -> Body {
         let sound = |p: &&Peer| !avoid.contains(&p.handle);
         let Some(first) = self.successors.iter().find(sound) else {

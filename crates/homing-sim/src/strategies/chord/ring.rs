@@ -5,12 +5,9 @@ use homing_core::dht::contact::id_prefix;
 
 use crate::dht::value::SimPlace;
 
-/// A node, as others know it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Peer {
-    /// Where on the ring.
     pub(super) at: u64,
-    /// Which node of the world.
     pub(super) handle: u32,
 }
 

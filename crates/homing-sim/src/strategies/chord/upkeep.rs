@@ -7,10 +7,10 @@ use homing_core::dht::{Class, Value};
 use super::lookup::Purpose;
 use super::message::{Body, Message};
 use super::ring::{Peer, between};
-use super::{Asked, Chord, FINGERS, REPUBLISH, REPUBLISH_FIRST};
+use super::{Chord, FINGERS, REPUBLISH, REPUBLISH_FIRST, RequestKind};
 use crate::dht::value::Token;
 
-/// Every so many rounds all successors are sent what they should hold.
+/// Rounds between full replications to all successors.
 const COPY_ROUNDS: u32 = 10;
 /// Fingers refreshed per interval.
 const FINGERS_AT_ONCE: usize = 1;
@@ -20,12 +20,12 @@ impl Chord {
         self.records.retain(|_, record| record.is_current(now));
         match self.successors.first().copied() {
             Some(first) => {
-                self.request(now, first, Asked::Links, Class::Maintenance, Body::AskLinks);
+                self.request(now, first, RequestKind::Links, Class::Maintenance, Body::AskLinks);
             }
             None => self.rejoin(now),
         }
         if let Some(before) = self.predecessor {
-            self.request(now, before, Asked::Predecessor, Class::Maintenance, Body::Ping);
+            self.request(now, before, RequestKind::Predecessor, Class::Maintenance, Body::Ping);
         }
         for _ in 0..FINGERS_AT_ONCE {
             self.refresh_finger(now);
@@ -33,7 +33,7 @@ impl Chord {
         self.republish(now);
     }
 
-    /// Alone: whoever is still known, or a seed, may know the ring.
+    /// Rejoins the ring through a seed or any known node.
     fn rejoin(&mut self, now: Now) {
         let known = self.fingers.iter().flatten().copied().chain(self.predecessor);
         let known: Vec<Peer> = known.collect();
@@ -47,7 +47,7 @@ impl Chord {
 
     fn refresh_finger(&mut self, now: Now) {
         let Some(first) = self.successors.first() else { return };
-        // Fingers that begin before the successor are the successor.
+        // Skip fingers that would point to the successor.
         let gap = first.at.wrapping_sub(self.me.at).max(1);
         let lowest = gap.ilog2() as usize;
         if self.next_finger <= lowest || self.next_finger >= FINGERS {
@@ -58,7 +58,7 @@ impl Chord {
         self.begin(now, Purpose::Finger(i), None, self.me.at.wrapping_add(1 << i));
     }
 
-    /// More often while young: a ring that was still forming may have kept it in the wrong place.
+    /// Republishes the record, more often at first because the ring may still be forming.
     fn republish(&mut self, now: Now) {
         let Some((record, stored)) = self.own else { return };
         let interval = stored.since(self.born).clamp(REPUBLISH_FIRST, REPUBLISH);
@@ -73,7 +73,7 @@ impl Chord {
         self.send(peer, Class::Maintenance, Message { id, body: Body::Notify });
     }
 
-    /// Somebody says that it stands right before us.
+    /// Handles a node that claims to be the predecessor.
     pub(super) fn on_notify(&mut self, now: Now, from: Peer) {
         let nearer = self
             .predecessor
@@ -83,7 +83,7 @@ impl Chord {
         }
         if nearer && from.handle != self.me.handle {
             self.predecessor = Some(from);
-            // What it owns now, it gets from us.
+            // Hand over the records that it is now responsible for.
             let theirs = |t: &&Token| !between(id_prefix(&t.signer()), from.at, self.me.at);
             let records: Vec<Token> = self.records.values().filter(theirs).copied().collect();
             self.copy_to(now, from, &records);
@@ -93,11 +93,11 @@ impl Chord {
     fn copy_to(&mut self, now: Now, to: Peer, records: &[Token]) {
         for record in records {
             let body = Body::Store { record: *record };
-            self.request(now, to, Asked::Predecessor, Class::Maintenance, body);
+            self.request(now, to, RequestKind::Predecessor, Class::Maintenance, body);
         }
     }
 
-    /// The successor's neighbours: take over its list, or the node between us.
+    /// Updates the successor list from the successor's neighbours.
     pub(super) fn on_links(
         &mut self,
         now: Now,
@@ -123,7 +123,7 @@ impl Chord {
         if let Some(first) = self.successors.first().copied() {
             self.notify(first);
         }
-        // New successors get copies of what is ours, and all of them now and then.
+        // Replicate to new successors immediately and to all of them periodically.
         let Some(before) = self.predecessor else { return };
         let ours = |t: &&Token| between(id_prefix(&t.signer()), before.at, me.at);
         let records: Vec<Token> = self.records.values().filter(ours).copied().collect();

@@ -1,4 +1,4 @@
-//! `homing lab compare`: strategies × turnovers × seeds.
+//! `homing lab compare` runs every combination of strategy, turnover and seed.
 
 use std::path::PathBuf;
 
@@ -9,12 +9,12 @@ use homing_sim::lab::table::{COLUMNS, Mean, Row, cells, charts, rows};
 use homing_sim::lab::{Job, Strategy};
 use serde_json::json;
 
-use super::super::{OK, Outcome};
-use super::course::{Done, RunFlags, table};
+use super::super::Outcome;
 use super::fleet::FleetFlags;
+use super::runner::{RunFlags, RunResults, table};
 use crate::session::Session;
 
-/// Set strategies beside each other over a range of churn
+/// Compare discovery strategies at several churn rates
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing lab compare --agents 300 --turnover 5%,20%,100%,400% --html compare.html\n  homing lab compare --strategies kademlia,cluster,chord --seeds 10 --run churn-study\n  homing lab compare --resume churn-study --json"
@@ -24,7 +24,7 @@ pub(crate) struct CompareArgs {
     fleet: FleetFlags,
     #[command(flatten)]
     run: RunFlags,
-    /// Which: kademlia, kademlia-no-pns, reactive, cluster, chord, ipns, ipns-kept
+    /// Strategies to compare: kademlia, kademlia-no-pns, reactive, cluster, chord, ipns, ipns-kept
     #[arg(
         long,
         value_name = "LIST",
@@ -32,38 +32,44 @@ pub(crate) struct CompareArgs {
         default_value = "kademlia,cluster,chord"
     )]
     strategies: Vec<Strategy>,
-    /// Shares of the fleet that leave per hour
+    /// Churn rates, as the share of agents that leave per hour
     #[arg(long, value_name = "LIST", value_delimiter = ',', value_parser = turnover, default_value = "5%,20%,100%,400%")]
     turnover: Vec<f64>,
-    /// Seeds 1 to this for each
+    /// Number of seeds per combination
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u64).range(1..=TRIALS_MAX as u64))]
     seeds: u64,
-    /// Go on with an interrupted run; it knows what it compares
+    /// Resume the interrupted run in this directory
     #[arg(long, value_name = "DIR", conflicts_with_all = ["FleetFlags", "run", "strategies", "turnover", "seeds"])]
     resume: Option<PathBuf>,
 }
 
-/// The largest share without `%`: beyond it somebody meant per cent.
+/// Largest turnover accepted without `%`. Larger values were probably meant as percentages.
 const BARE_SHARE_MAX: f64 = 4.0;
 
-/// `20%` or `0.2`.
+/// Parses a turnover such as `20%` or `0.2`.
 fn turnover(text: &str) -> Result<f64, String> {
     let (number, factor) = match text.strip_suffix('%') {
-        Some(number) => (number, 0.01),
+        Some(number) => (number.trim(), 0.01),
         None => (text, 1.0),
     };
-    let share = number.parse::<f64>().map_err(|_| format!("{text:?} is no share, such as 20%"))?;
+    let share = number
+        .parse::<f64>()
+        .map_err(|_| format!("expected a percentage such as 20%, got {text:?}"))?;
     if factor == 1.0 && share > BARE_SHARE_MAX {
         let meant = 100.0 * share;
         return Err(format!(
-            "write {share}% for {share} in a hundred, {meant}% for {share} times the fleet"
+            "ambiguous value: write {share}%, or {meant}% for {share} times the fleet"
         ));
     }
     let share = (share * factor * 1e6).round() / 1e6;
-    if (0.001..=100.0).contains(&share) { Ok(share) } else { Err("0.1% to 10000%".to_owned()) }
+    if (0.001..=100.0).contains(&share) {
+        Ok(share)
+    } else {
+        Err("must be between 0.1% and 10000%".to_owned())
+    }
 }
 
-/// Each of them once.
+/// Removes duplicates, preserving order.
 fn once<T: Copy + PartialEq>(all: &[T]) -> Vec<T> {
     let mut kept = Vec::new();
     all.iter().for_each(|one| {
@@ -97,7 +103,7 @@ pub(crate) async fn run(session: &Session, args: &CompareArgs) -> Outcome {
             args.fleet.check_compared()?;
             let mut fleet = args.fleet.fleet()?;
             if fleet.events.is_some() {
-                let message = "the scenario's log has one turnover, its own; compare varies it";
+                let message = "compare varies the turnover, so it cannot replay an event log";
                 return Err(homing_api::ApiError::new(homing_api::Code::Usage, message).hint(
                     "homing lab simulate --events FILE --strategy STRATEGY, once per strategy",
                 ));
@@ -105,7 +111,7 @@ pub(crate) async fn run(session: &Session, args: &CompareArgs) -> Outcome {
             if let Some(sessions) = &mut fleet.sessions
                 && sessions.median.or(sessions.mean).is_none()
             {
-                // A shape alone: each trial has its turnover, this is the first.
+                // Use the first turnover for validation; each trial overrides it.
                 *sessions = sessions.at_turnover(args.turnover[0]);
             }
             args.run.begin(session, "compare", (fleet, args.jobs(), json!(null)), None).await?
@@ -115,6 +121,7 @@ pub(crate) async fn run(session: &Session, args: &CompareArgs) -> Outcome {
     rows.sort_by(|a, b| a.turnover.total_cmp(&b.turnover));
     let answer = json!({
         "schema": "homing.lab_comparison/v1",
+        "partial": done.interruption.is_some(),
         "scenario": done.fleet,
         "rows": rows,
         "trials": done.trials.iter().map(|(_, t)| t).collect::<Vec<_>>(),
@@ -122,10 +129,10 @@ pub(crate) async fn run(session: &Session, args: &CompareArgs) -> Outcome {
     let names = || done.trials.iter().map(|(_, t)| t.figures.trace.clone()).collect();
     args.run.report(&done, || page(&done, &rows))?;
     session.out.result(&answer, names, || table(&rows));
-    Ok(OK)
+    done.outcome()
 }
 
-/// Which of these is best, if its band tells it from all others.
+/// Returns the best row if its confidence interval overlaps no other.
 fn best<'a>(
     rows: &[&'a Row],
     figure: impl Fn(&Row) -> Mean,
@@ -139,7 +146,7 @@ fn best<'a>(
     rows.iter().find(wins).copied()
 }
 
-/// Which strategy is best where, as far as the bands tell them apart.
+/// Summarises the significant differences at each turnover.
 fn verdicts(rows: &[Row]) -> Vec<String> {
     let mut turnovers: Vec<f64> = rows.iter().map(|r| r.turnover).collect();
     turnovers.dedup();
@@ -161,26 +168,26 @@ fn verdict(rows: &[Row], turnover: f64) -> Option<String> {
     Some(format!(
         "{} % per hour: {}; {}; {}.",
         (1e6 * turnover).round() / 1e4,
-        said(surest, "finds most", "success"),
+        said(surest, "has the best success rate", "success"),
         said(best(&here, |r| r.latency_p95_ms, low), "is fastest at p95", "p95"),
-        said(best(&here, |r| r.upkeep_bytes, low), "is cheapest", "upkeep"),
+        said(best(&here, |r| r.upkeep_bytes, low), "has the lowest upkeep", "upkeep"),
     ))
 }
 
-fn page(done: &Done, rows: &[Row]) -> Page {
+fn page(done: &RunResults, rows: &[Row]) -> Page {
     let name = format!("Strategies compared: {}", done.fleet.name);
     let mut page = Page::new(&name, &done.fleet.about);
     let verdicts = verdicts(rows);
     if !verdicts.is_empty() {
         page.lead(&verdicts.join(" "));
     }
-    page.heading("Over turnover");
+    page.heading("Results by turnover");
     page.charts(&charts(&done.trials));
-    page.soft("Dots are seeds, lines their means. Courses (latency, convergence, changes) are those of the last turnover and seed. Reference strategies are a week of one reference whose owner is there an hour a day, and have no network figures of their own.");
+    page.soft("Dots show individual seeds and lines show their means. The latency, recovery and topology charts use the last turnover and seed. Reference strategies simulate a week with the owner online one hour a day, and report no network figures.");
     page.heading("Figures");
     page.table(&COLUMNS, &rows.iter().map(cells).collect::<Vec<_>>());
     page.soft(
-        "Means over seeds with 95 % bands; one seed has none, and no verdict. Chord and reactive recovery exist in the lab only.",
+        "Values are means with 95 % confidence intervals. Ranking requires at least two seeds. Chord and reactive recovery exist only in the lab.",
     );
     page.heading("Scenario");
     page.code(&serde_json::to_string_pretty(&done.fleet).expect("a fleet is JSON"));

@@ -1,4 +1,4 @@
-//! A fleet from a scenario file and flags; flags win.
+//! Builds a fleet from a scenario file and the flags that override it.
 
 use std::path::PathBuf;
 
@@ -7,90 +7,92 @@ use homing_api::{ApiError, Code};
 use homing_sim::lab::fleet::{NatMix, Region, Route};
 use homing_sim::lab::{Fleet, Lifetimes, Model, Span, Strategy};
 
-use super::course::told_fleet;
+use super::runner::fleet_error;
 
-/// What the fleet is.
+/// Flags that describe the simulated fleet.
 #[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "The fleet")]
+#[command(next_help_heading = "Fleet")]
 pub(super) struct FleetFlags {
-    /// A scenario file (TOML); flags change its fields
+    /// Scenario file (TOML); flags override its fields
     scenario: Option<PathBuf>,
-    /// Agents at the same time, 2 to 200000 [default: 300]
+    /// Number of concurrent agents, 2 to 200000 [default: 300]
     #[arg(long, value_name = "N", conflicts_with = "events")]
     agents: Option<usize>,
-    /// kademlia, kademlia-no-pns, reactive, cluster or chord [default: kademlia]
+    /// Discovery strategy: kademlia, kademlia-no-pns, reactive, cluster or chord [default:
+    /// kademlia]
     #[arg(long, value_name = "STRATEGY")]
     strategy: Option<Strategy>,
-    /// Measured time, simulated [default: 15m, or all of --events]
+    /// Simulated time to measure [default: 15m, or all of --events]
     #[arg(long, value_name = "TIME")]
     duration: Option<Span>,
-    /// Time before it [default: 5m]
+    /// Simulated time before measuring starts [default: 5m]
     #[arg(long, value_name = "TIME")]
     warmup: Option<Span>,
-    /// Half of the agents live less than this; without it, nobody leaves
+    /// Median agent lifetime [default: no churn]
     #[arg(long, value_name = "TIME", conflicts_with_all = ["mean", "events"])]
     median: Option<Span>,
-    /// Agents live so long on average
+    /// Mean agent lifetime
     #[arg(long, value_name = "TIME", conflicts_with = "events")]
     mean: Option<Span>,
-    /// exponential, weibull, log-normal, pareto or fixed [default: exponential]
+    /// Lifetime distribution: exponential, weibull, log-normal, pareto or fixed [default:
+    /// exponential]
     #[arg(long, value_name = "MODEL", conflicts_with = "events")]
     model: Option<Model>,
-    /// The model's parameter: weibull 0.5, log-normal 1.5, pareto 1.5 unless given
+    /// Shape parameter of the distribution [default: 0.5 for weibull, otherwise 1.5]
     #[arg(long, value_name = "NUMBER", conflicts_with = "events")]
     shape: Option<f64>,
-    /// Your own log of joins and leaves, as `homing lab record` writes it, instead of a model
+    /// Replay joins and leaves from a log written by `homing lab record`
     #[arg(long, value_name = "FILE")]
     events: Option<PathBuf>,
-    /// Agents whose record is stored and looked for [default: all]
+    /// Number of agents that publish a record [default: all]
     #[arg(long, value_name = "N")]
     records: Option<usize>,
-    /// Lookups per agent and minute [default: 1]
+    /// Lookups per agent per minute [default: 1]
     #[arg(long, value_name = "RATE")]
     lookups: Option<f64>,
-    /// A region, such as eu=2:15ms: its share of the agents, the round trip within it; again for more
+    /// Add a region with its share of agents and round-trip time, such as eu=2:15ms; repeatable
     #[arg(long, value_name = "NAME=SHARE:RTT", value_parser = region)]
     region: Vec<Region>,
-    /// A way between two regions, such as eu,us=90ms
+    /// Round-trip time between two regions, such as eu,us=90ms
     #[arg(long, value_name = "FROM,TO=RTT", value_parser = route)]
     route: Vec<Route>,
     /// Median round trip [default: 80ms]
     #[arg(long, value_name = "TIME")]
     rtt: Option<Span>,
-    /// Shares behind translators, such as public=3,mapped=6,symmetric=1
+    /// Mix of NAT types, such as public=3,mapped=6,symmetric=1
     #[arg(long, value_name = "SHARES", value_parser = nat)]
     nat: Option<NatMix>,
-    /// Share of packets that get lost, 0 to 0.5
+    /// Packet loss rate, 0 to 0.5
     #[arg(long, value_name = "SHARE")]
     loss: Option<f64>,
     /// Each agent's uplink in bytes per second [default: unlimited]
     #[arg(long, value_name = "BYTES")]
     uplink: Option<f64>,
-    /// Share of agents that lie, 0 to 0.5
+    /// Fraction of malicious agents, 0 to 0.5
     #[arg(long, value_name = "SHARE")]
     adversaries: Option<f64>,
-    /// Liars show forged records, too
+    /// Make malicious agents return forged records
     #[arg(long)]
     forge: bool,
-    /// Share of the fleet that dies at once at the end; 0: none [default: 0.1]
+    /// Fraction of agents to kill at the end to measure recovery [default: 0.1]
     #[arg(long, value_name = "SHARE")]
     reclaim: Option<f64>,
-    /// Replicas of a record, width of lookups [default: 20]
+    /// Replication factor and lookup width [default: 20]
     #[arg(long, value_name = "N")]
     k: Option<usize>,
     /// Requests in flight per lookup [default: 3]
     #[arg(long, value_name = "N")]
     alpha: Option<usize>,
-    /// Members above which a cluster splits [default: 64]
+    /// Size above which a cluster splits [default: 64]
     #[arg(long, value_name = "N")]
     cluster_size: Option<u16>,
 }
 
 impl FleetFlags {
-    /// The fleet they describe, not checked yet.
+    /// Builds the fleet without validating it.
     pub(super) fn fleet(&self) -> Result<Fleet, ApiError> {
         let mut fleet = match &self.scenario {
-            Some(path) => Fleet::read(path).map_err(|e| told_fleet(&e))?,
+            Some(path) => Fleet::read(path).map_err(|e| fleet_error(&e))?,
             None => Fleet::default(),
         };
         self.check_routes()?;
@@ -111,9 +113,10 @@ impl FleetFlags {
         fleet.routes.retain(|r| !self.route.iter().any(|given| given.joins(&r.from, &r.to)));
         fleet.routes.extend(self.route.iter().cloned());
         if self.rtt.is_some() && !is_rtt_used(&fleet) {
-            let message = "--rtt changes nothing: every way between these regions has its own";
-            return Err(ApiError::new(Code::Usage, message)
-                .hint("leave it out, or leave out the --route that it is to replace"));
+            let message = "--rtt has no effect because every pair of regions has a route";
+            return Err(
+                ApiError::new(Code::Usage, message).hint("remove --rtt or one of the routes")
+            );
         }
         self.sessions(&mut fleet);
         Ok(fleet)
@@ -124,11 +127,11 @@ impl FleetFlags {
         let again =
             |(i, r): &(usize, &Route)| routes[..*i].iter().any(|first| first.joins(&r.from, &r.to));
         let Some((_, route)) = routes.iter().enumerate().find(again) else { return Ok(()) };
-        let message = format!("--route {},{}: this way is there twice", route.from, route.to);
-        Err(ApiError::new(Code::Usage, message).hint("routes are the same both ways; keep one"))
+        let message = format!("--route {},{} is listed twice", route.from, route.to);
+        Err(ApiError::new(Code::Usage, message).hint("routes apply in both directions; remove one"))
     }
 
-    /// `compare` varies what these flags would set.
+    /// Rejects flags for settings that `compare` varies.
     pub(super) fn check_compared(&self) -> Result<(), ApiError> {
         let hint_turnover = "homing lab compare --turnover 20%,100%; --model and --shape are kept";
         let given = [
@@ -143,7 +146,8 @@ impl FleetFlags {
         ];
         match given.into_iter().find(|(_, given, _)| *given) {
             Some((flag, _, hint)) => {
-                let message = format!("{flag} is of no use here: compare varies it");
+                let message =
+                    format!("{flag} cannot be used with compare, which varies this setting");
                 Err(ApiError::new(Code::Usage, message).hint(hint))
             }
             None => Ok(()),
@@ -167,7 +171,7 @@ impl FleetFlags {
     }
 }
 
-/// Without regions it is the median round trip; with regions, that of ways without a route.
+/// Returns whether any pair of agents uses the default round-trip time.
 fn is_rtt_used(fleet: &Fleet) -> bool {
     let regions = &fleet.regions;
     let routed = |a: &Region, b: &Region| fleet.routes.iter().any(|r| r.joins(&a.name, &b.name));
@@ -176,22 +180,22 @@ fn is_rtt_used(fleet: &Fleet) -> bool {
 }
 
 fn span(text: &str) -> Result<Span, String> {
-    text.parse().map_err(|e: homing_sim::lab::span::NoSpan| e.to_string())
+    text.parse::<Span>().map_err(|e| e.to_string())
 }
 
 fn number(text: &str) -> Result<f64, String> {
-    text.parse().map_err(|_| format!("{text:?} is no number"))
+    text.parse().map_err(|_| format!("{text:?} is not a number"))
 }
 
 fn region(text: &str) -> Result<Region, String> {
-    let (name, rest) = text.split_once('=').ok_or("NAME=SHARE:RTT, such as eu=2:15ms")?;
-    let (share, rtt) = rest.split_once(':').ok_or("NAME=SHARE:RTT, such as eu=2:15ms")?;
+    let (name, rest) = text.split_once('=').ok_or("expected NAME=SHARE:RTT, such as eu=2:15ms")?;
+    let (share, rtt) = rest.split_once(':').ok_or("expected NAME=SHARE:RTT, such as eu=2:15ms")?;
     Ok(Region { name: name.to_owned(), share: number(share)?, rtt: span(rtt)? })
 }
 
 fn route(text: &str) -> Result<Route, String> {
-    let (ends, rtt) = text.split_once('=').ok_or("FROM,TO=RTT, such as eu,us=90ms")?;
-    let (from, to) = ends.split_once(',').ok_or("FROM,TO=RTT, such as eu,us=90ms")?;
+    let (ends, rtt) = text.split_once('=').ok_or("expected FROM,TO=RTT, such as eu,us=90ms")?;
+    let (from, to) = ends.split_once(',').ok_or("expected FROM,TO=RTT, such as eu,us=90ms")?;
     Ok(Route { from: from.to_owned(), to: to.to_owned(), rtt: span(rtt)? })
 }
 
@@ -205,10 +209,10 @@ fn nat(text: &str) -> Result<NatMix, String> {
             "public" => mix.public = share,
             "mapped" => mix.mapped = share,
             "symmetric" => mix.symmetric = share,
-            _ => return Err(format!("{name:?}: public, mapped or symmetric")),
+            _ => return Err(format!("expected public, mapped or symmetric, got {name:?}")),
         }
         if said.contains(&name) {
-            return Err(format!("{name} is there twice"));
+            return Err(format!("{name} is listed twice"));
         }
         said.push(name);
     }

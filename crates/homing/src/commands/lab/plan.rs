@@ -1,4 +1,4 @@
-//! `homing lab plan`: which strategy and settings a fleet needs, with evidence.
+//! `homing lab plan` recommends a strategy and settings based on simulations.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -7,55 +7,55 @@ use clap::{Args, ValueEnum};
 use homing_api::{ApiError, Code};
 use homing_sim::lab::report::Page;
 use homing_sim::lab::table::{COLUMNS, cells, charts, rows};
-use homing_sim::lab::{Advice, Job, Model, Span, Trial, Weights, Wish};
+use homing_sim::lab::{Advice, Job, Model, Requirements, Span, Trial, Weights};
 use serde_json::json;
 
-use super::super::{OK, Outcome};
-use super::course::{Done, RunFlags};
+use super::super::Outcome;
+use super::runner::{RunFlags, RunResults, table};
 use crate::args::OutputWord;
 use crate::output::{self, Format};
 use crate::render::Table;
 use crate::session::Session;
 
-/// Largest fleet that is planned for: figures are continued from 1,000 simulated agents.
+/// Largest fleet to which results are extrapolated.
 const AGENTS_MAX: u64 = 10_000_000;
 
-/// Recommend a strategy and settings for a fleet, from short simulations of it
+/// Recommend a strategy and settings for a fleet, based on short simulations
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing lab plan --agents 200 --lifetime 7d\n  homing lab plan --agents 5000 --lifetime 40m --html plan.html\n  homing lab plan --agents 50000 --lifetime 10m --audit -o toml\n  homing lab plan --agents 300 --lifetime 1h --weights churn=5,overhead=5,audit=0"
 )]
 pub(crate) struct PlanArgs {
-    /// How many agents live at the same time
+    /// Number of concurrent agents
     #[arg(long, value_name = "N", required_unless_present = "resume", value_parser = clap::value_parser!(u64).range(2..=AGENTS_MAX))]
     agents: Option<u64>,
-    /// Half of them live less than this
+    /// Median agent lifetime
     #[arg(long, value_name = "TIME", required_unless_present = "resume")]
     lifetime: Option<Span>,
-    /// The shape of their lives: exponential, weibull, log-normal, pareto or fixed
+    /// Lifetime distribution: exponential, weibull, log-normal, pareto or fixed
     #[arg(long, value_name = "MODEL", default_value = "exponential")]
     model: Model,
-    /// Who was where, when, must be proven to somebody
+    /// Require a verifiable audit trail
     #[arg(long)]
     audit: bool,
-    /// Content is addressed, too: checkpoints, artifacts
+    /// Plan for shared content, such as checkpoints and artifacts
     #[arg(long)]
     content: bool,
-    /// Nothing outside the fleet may be needed, such as a chain or a time-stamp authority
+    /// Avoid external services, such as a blockchain or timestamp authority
     #[arg(long)]
     self_contained: bool,
-    /// How much criteria count: churn, update, audit, crypto, overhead, versions, 0 to 100 each
+    /// Weights from 0 to 100 for churn, update, audit, crypto, overhead and versions
     #[arg(long, value_name = "LIST", default_value = "", hide_default_value = true)]
     weights: String,
-    /// No trial begins later than this
+    /// Start no new trials after this long
     #[arg(long, value_name = "TIME", default_value = "90s")]
     budget: Span,
-    /// auto, table, json, jsonl or name; toml: a config.toml for the daemons
+    /// Output format: auto, table, json, jsonl, name, or toml for a config.toml
     #[arg(id = "output", long, short = 'o', value_name = "FORMAT", value_parser = format)]
     output: Option<OutputWord>,
     #[command(flatten)]
     run: RunFlags,
-    /// Go on with an interrupted plan; it knows its fleet
+    /// Resume the interrupted run in this directory
     #[arg(long, value_name = "DIR", conflicts_with_all = ["agents", "lifetime", "model", "audit", "content", "self_contained", "weights", "run"])]
     resume: Option<PathBuf>,
 }
@@ -68,14 +68,16 @@ fn format(text: &str) -> Result<OutputWord, String> {
 }
 
 impl PlanArgs {
-    fn wish(&self) -> Result<Wish, ApiError> {
+    fn wish(&self) -> Result<Requirements, ApiError> {
         let usage = |what: String| ApiError::new(Code::Usage, what).hint("homing lab plan --help");
         let lifetime = self.lifetime.unwrap_or_default();
         if !(60.0..=3.2e8).contains(&lifetime.as_seconds()) {
-            return Err(usage(format!("--lifetime {lifetime}: 1m to 10 years")));
+            return Err(usage(format!(
+                "--lifetime must be between 1m and 10 years, got {lifetime}"
+            )));
         }
-        let weights = Weights::usual(self.audit).changed(&self.weights);
-        Ok(Wish {
+        let weights = Weights::defaults(self.audit).changed(&self.weights);
+        Ok(Requirements {
             agents: usize::try_from(self.agents.unwrap_or_default()).unwrap_or(usize::MAX),
             lifetime,
             model: self.model,
@@ -97,30 +99,47 @@ pub(crate) async fn run(session: &Session, args: &PlanArgs) -> Outcome {
             args.run.begin(session, "plan", asked, Some(Instant::now() + budget)).await?
         }
     };
-    let wish: Wish = serde_json::from_value(done.extra.clone()).map_err(|e| {
-        ApiError::new(Code::ConfigInvalid, format!("run.json: {e}")).hint("make the plan anew")
+    let wish: Requirements = serde_json::from_value(done.extra.clone()).map_err(|e| {
+        ApiError::new(Code::ConfigInvalid, format!("run.json: {e}"))
+            .hint("run the plan again without --resume")
     })?;
-    let advice = wish.advice(&done.trials).map_err(|e| {
-        done.discard();
-        ApiError::new(Code::Timeout, e)
-            .hint("give it more time with --budget, or fewer other programs")
-    })?;
+    let finished: Vec<_> =
+        done.trials.iter().filter(|(_, t)| !t.figures.partial).cloned().collect();
+    let as_toml = matches!(args.output, Some(OutputWord::Toml));
+    let advice = match wish.advice(&finished) {
+        Ok(advice) => advice,
+        Err(_) if done.interruption.is_some() => {
+            // There is too little data for a recommendation, so only show the measurements.
+            let rows = rows(&done.trials);
+            if !rows.is_empty() && !as_toml {
+                let answer =
+                    json!({ "schema": "homing.lab_plan/v1", "partial": true, "simulated": rows });
+                session.out.result(&answer, Vec::new, || table(&rows));
+            }
+            return done.outcome();
+        }
+        Err(error) => {
+            done.discard();
+            return Err(ApiError::new(Code::Timeout, error).hint("allow more time with --budget"));
+        }
+    };
     let (fitting, all) = advice.trials;
     if fitting < all {
-        output::say(&format!("note: {fitting} of {all} trials fit into the budget"));
+        output::say(&format!("note: based on {fitting} of {all} trials"));
     }
     args.run.report(&done, || page(&advice, &done.trials))?;
-    if matches!(args.output, Some(OutputWord::Toml)) {
+    if as_toml {
         output::print(&advice.config());
     } else {
         show(session, &advice, &done);
     }
-    Ok(OK)
+    done.outcome()
 }
 
-fn show(session: &Session, advice: &Advice, done: &Done) {
+fn show(session: &Session, advice: &Advice, done: &RunResults) {
     let answer = json!({
         "schema": "homing.lab_plan/v1",
+        "partial": done.interruption.is_some(),
         "recommendation": advice.sentence(),
         "advice": advice,
         "config": advice.config(),
@@ -155,7 +174,7 @@ fn text(advice: &Advice) -> String {
     }
     text.push_str("\nSettings (homing lab plan … -o toml):\n\n");
     text.push_str(&advice.config().lines().map(|l| format!("  {l}\n")).collect::<String>());
-    text.push_str("\nWhat this does not say:\n");
+    text.push_str("\nLimitations:\n");
     for limit in &advice.limits {
         text.push_str(&format!("- {limit}\n"));
     }
@@ -164,16 +183,17 @@ fn text(advice: &Advice) -> String {
 
 fn page(advice: &Advice, trials: &[(Job, Trial)]) -> Page {
     let wish = &advice.wish;
-    let title = format!("A plan for {} agents that live {}", wish.agents, wish.lifetime);
+    let title =
+        format!("Plan for {} agents with a median lifetime of {}", wish.agents, wish.lifetime);
     let mut page =
-        Page::new(&title, "Made by homing lab plan from simulations of the daemon's own code.");
+        Page::new(&title, "Generated by homing lab plan from simulations of the daemon's code.");
     page.lead(&advice.sentence());
     page.heading("How the decision was made");
     advice.steps.iter().for_each(|step| page.text(step));
     page.heading("Scores");
     let (head, lines) = matrix(advice);
     page.table(&head, &lines);
-    page.soft("0 to 10 each. The strategy is chosen between kademlia and cluster; references come on top, for content.");
+    page.soft("Scores range from 0 to 10. The choice is between kademlia and cluster; references can be added to either.");
     page.heading("Evidence");
     let evidence = |c: &homing_sim::lab::plan::Candidate| {
         let scores = c.scores.iter();
@@ -196,7 +216,7 @@ fn page(advice: &Advice, trials: &[(Job, Trial)]) -> Page {
     page.charts(&charts(trials));
     page.heading("config.toml");
     page.code(&advice.config());
-    page.heading("What this does not say");
+    page.heading("Limitations");
     advice.limits.iter().for_each(|limit| page.text(limit));
     page
 }

@@ -1,11 +1,7 @@
-//! `homing lab record`: joins and leaves of a live fleet, from its daemons, as a log for `simulate --events`.
+//! `homing lab record` logs a live fleet's joins and leaves for `simulate --events`.
 //!
-//! ```text
-//! daemon ── /v1/events: peer_connected ──┐
-//!        ── /v1/dht/peers, every 5 s ────┴─► Roster ─► FILE, one JSON object per line, on disk after every look
-//! ```
-//! The log is continued when it exists; a line that a crash cut off is removed. Daemons may come and go. A
-//! daemon knows all of a fleet of some hundred agents, of a larger one only a part: name several.
+//! It follows each daemon's events and polls its DHT contacts. An existing log is appended to,
+//! after removing any line truncated by a crash.
 
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
@@ -22,38 +18,37 @@ use homing_node::home::Home;
 use serde_json::json;
 
 use super::super::{OK, Outcome};
-use super::course::interrupted;
 use super::roster::{Line, Roster};
+use super::runner::interrupted;
 use crate::output;
 use crate::session::{Session, told};
 
-/// Largest log, as `simulate --events` takes it.
 const LOG_BYTES_MAX: u64 = homing_sim::lab::limits::LOG_BYTES_MAX;
-/// Most daemons that are asked.
+/// Maximum number of daemons to poll.
 const DAEMONS_MAX: usize = 64;
-/// A daemon that does not answer in this time is taken as down.
-const ANSWER: Duration = Duration::from_secs(2);
-/// A contact that answered within this time counts as heard now.
+/// Time after which a daemon counts as unresponsive.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// A contact counts as online if it replied within this time.
 const FRESH: Duration = Duration::from_secs(90);
 
-/// Log who joins and leaves a live fleet, for `homing lab simulate --events`
+/// Record joins and leaves in a live fleet for `homing lab simulate --events`
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing lab record fleet.jsonl\n  homing lab record fleet.jsonl --for 24h\n  homing lab record fleet.jsonl --daemon /srv/agent-a --daemon /srv/agent-b"
 )]
 pub(crate) struct RecordArgs {
-    /// The log; continued if it exists
+    /// Event log to create or append to
     file: PathBuf,
-    /// Homes of daemons to ask [default: this home's]; again for more
+    /// Home directory of a daemon to watch; repeatable [default: this agent]
     #[arg(long, value_name = "HOME")]
     daemon: Vec<PathBuf>,
-    /// Stop after this long; without it, at Ctrl-C
+    /// Stop after this long [default: until Ctrl-C]
     #[arg(long = "for", value_name = "DURATION", value_parser = crate::render::time::parse_duration)]
     length: Option<Duration>,
-    /// Between two looks at the routing tables
+    /// Interval between polls of the routing tables
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = crate::render::time::parse_duration)]
     every: Duration,
-    /// An agent that nobody heard for so long has left
+    /// Record a leave after this long without contact
     #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = crate::render::time::parse_duration)]
     patience: Duration,
 }
@@ -67,20 +62,23 @@ struct Log {
 
 pub(crate) async fn run(session: &Session, args: &RecordArgs) -> Outcome {
     let clients = clients(session, args)?;
-    let silent = silent(&clients).await;
-    if silent.len() == clients.len() {
-        return Err(ApiError::new(Code::DaemonNotRunning, "none of the daemons answers")
-            .hint("homing up, or name running ones with --daemon HOME"));
+    let unresponsive = unresponsive(&clients).await;
+    if unresponsive.len() == clients.len() {
+        return Err(ApiError::new(Code::DaemonNotRunning, "none of the daemons is responding")
+            .hint("homing up, or select a running daemon with --daemon HOME"));
     }
-    for socket in silent {
-        output::say(&format!("note: no daemon answers at {}; it is asked again", socket.display()));
+    for socket in unresponsive {
+        output::say(&format!(
+            "note: the daemon at {} is not responding; will keep trying",
+            socket.display()
+        ));
     }
     let (mut log, up, last) = open(&args.file)?;
     let mut roster = Roster::new(args.patience, up, last, clock::wall());
-    look(&clients, &mut roster, &mut log).await?;
+    poll(&clients, &mut roster, &mut log).await?;
     let daemons = clients.len();
     output::say(&format!(
-        "recording {} agents from {daemons} daemons to {}; Ctrl-C ends it",
+        "recording {} agents from {daemons} daemons to {}; press Ctrl-C to stop",
         roster.len(),
         log.path.display()
     ));
@@ -91,23 +89,24 @@ pub(crate) async fn run(session: &Session, args: &RecordArgs) -> Outcome {
             None => std::future::pending().await,
         }
     };
-    let stopped = interrupted();
-    tokio::pin!(end, stopped);
     let (hear, mut heard) = tokio::sync::mpsc::channel(1_024);
     let listening: Vec<_> =
         clients.iter().map(|client| tokio::spawn(listen(client.clone(), hear.clone()))).collect();
     let mut looks = tokio::time::interval(args.every.max(Duration::from_millis(200)));
     looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let outcome = loop {
-        tokio::select! {
-            () = &mut end => break Ok(()),
-            _ = &mut stopped => break Ok(()),
-            Some(peer) = heard.recv() => {
-                let lines = roster.heard(clock::wall(), &[peer]);
-                if let Err(error) = log.append(&lines) { break Err(error) }
+    let recording = async {
+        loop {
+            tokio::select! {
+                Some(peer) = heard.recv() => log.append(&roster.heard(clock::wall(), &[peer]))?,
+                _ = looks.tick() => poll(&clients, &mut roster, &mut log).await?,
             }
-            _ = looks.tick() => if let Err(error) = look(&clients, &mut roster, &mut log).await { break Err(error) }
         }
+    };
+    // Cancelling is safe because there is no await between updating the roster and the log.
+    let outcome: Result<(), ApiError> = tokio::select! {
+        () = end => Ok(()),
+        _ = interrupted() => Ok(()),
+        failure = recording => failure,
     };
     listening.iter().for_each(tokio::task::JoinHandle::abort);
     outcome?;
@@ -116,7 +115,7 @@ pub(crate) async fn run(session: &Session, args: &RecordArgs) -> Outcome {
     });
     let text = || {
         format!(
-            "{} lines in {}, {} agents up\nplay it: homing lab simulate --events {}\n",
+            "{} lines in {}, {} agents online\nto replay: homing lab simulate --events {}\n",
             log.lines,
             log.path.display(),
             roster.len(),
@@ -132,35 +131,35 @@ fn clients(session: &Session, args: &RecordArgs) -> Result<Vec<Client>, ApiError
         return Ok(vec![session.client()?.clone()]);
     }
     if args.daemon.len() > DAEMONS_MAX {
-        let message = format!("{} daemons: at most {DAEMONS_MAX}", args.daemon.len());
-        return Err(
-            ApiError::new(Code::Usage, message).hint("a few that are up all the time see enough")
-        );
+        let message = format!("too many daemons: {} (at most {DAEMONS_MAX})", args.daemon.len());
+        return Err(ApiError::new(Code::Usage, message).hint("select a few long-running daemons"));
     }
-    // The same home under two names is one daemon.
+    // Deduplicate paths that refer to the same home.
     let homes: BTreeSet<PathBuf> =
         args.daemon.iter().map(|home| home.canonicalize().unwrap_or(home.clone())).collect();
     let client = |home: &PathBuf| Ok(Client::new(Home::at(home).socket().map_err(told)?));
     homes.iter().map(client).collect()
 }
 
-/// The sockets at which nobody answers now.
-async fn silent(clients: &[Client]) -> Vec<&Path> {
-    let mut silent = Vec::new();
+/// Returns the sockets of daemons that do not respond.
+async fn unresponsive(clients: &[Client]) -> Vec<&Path> {
+    let mut unresponsive = Vec::new();
     for client in clients {
-        if !matches!(tokio::time::timeout(ANSWER, client.info()).await, Ok(Ok(_))) {
-            silent.push(client.socket());
+        if !matches!(tokio::time::timeout(REPLY_TIMEOUT, client.info()).await, Ok(Ok(_))) {
+            unresponsive.push(client.socket());
         }
     }
-    silent
+    unresponsive
 }
 
-/// Whom the daemons hear now; `None`: none of them answers.
+/// Returns the agents that the daemons can see, or `None` if no daemon responds.
 async fn ask(clients: &[Client]) -> Option<Vec<NodeId>> {
     let mut seen = BTreeSet::new();
     for client in clients {
         let asked = async { Ok::<_, ApiError>((client.info().await?, client.dht_peers().await?)) };
-        let Ok(Ok((info, peers))) = tokio::time::timeout(ANSWER, asked).await else { continue };
+        let Ok(Ok((info, peers))) = tokio::time::timeout(REPLY_TIMEOUT, asked).await else {
+            continue;
+        };
         seen.insert(info.node_id);
         let now = clock::wall();
         let there = peers.peers.into_iter().filter(|p| {
@@ -171,8 +170,8 @@ async fn ask(clients: &[Client]) -> Option<Vec<NodeId>> {
     (!seen.is_empty()).then(|| seen.into_iter().collect())
 }
 
-/// One look at the fleet, and what follows from it on disk.
-async fn look(clients: &[Client], roster: &mut Roster, log: &mut Log) -> Result<(), ApiError> {
+/// Polls the daemons once and logs any changes.
+async fn poll(clients: &[Client], roster: &mut Roster, log: &mut Log) -> Result<(), ApiError> {
     let seen = ask(clients).await;
     let now = clock::wall();
     let mut lines = roster.heard(now, seen.as_deref().unwrap_or_default());
@@ -180,7 +179,7 @@ async fn look(clients: &[Client], roster: &mut Roster, log: &mut Log) -> Result<
     log.append(&lines)
 }
 
-/// Hears of connections at once; comes back when the daemon does.
+/// Forwards connection events, reconnecting if the daemon restarts.
 async fn listen(client: Client, hear: tokio::sync::mpsc::Sender<NodeId>) {
     loop {
         if let Ok(mut events) = client.events().await {
@@ -193,11 +192,11 @@ async fn listen(client: Client, hear: tokio::sync::mpsc::Sender<NodeId>) {
                 }
             }
         }
-        tokio::time::sleep(ANSWER).await;
+        tokio::time::sleep(REPLY_TIMEOUT).await;
     }
 }
 
-/// Opens the log at its end, without a line that was cut off, and says who was up and when it ended.
+/// Opens the log for appending and returns it with the online agents and last timestamp.
 fn open(path: &Path) -> Result<(Log, Vec<NodeId>, Wall), ApiError> {
     let failed = |e: std::io::Error| {
         let code = if e.kind() == std::io::ErrorKind::PermissionDenied {
@@ -206,7 +205,7 @@ fn open(path: &Path) -> Result<(Log, Vec<NodeId>, Wall), ApiError> {
             Code::NotFound
         };
         ApiError::new(code, format!("{}: {e}", path.display()))
-            .hint("name a file in a directory that exists")
+            .hint("choose a writable file in an existing directory")
     };
     let mut file = OpenOptions::new()
         .read(true)
@@ -220,14 +219,18 @@ fn open(path: &Path) -> Result<(Log, Vec<NodeId>, Wall), ApiError> {
     }
     let bytes = std::fs::read(path).map_err(failed)?;
     let whole = bytes.iter().rposition(|b| *b == b'\n').map_or(0, |at| at + 1);
+    // Only truncate a last line that this command could have written.
+    let is_torn = bytes[whole..].iter().zip(br#"{"at":""#).all(|(a, b)| a == b);
+    let whole = if is_torn { whole } else { bytes.len() };
     let mut up = BTreeSet::new();
     let (mut last, mut lines) = (Wall(0), 0);
     for (nth, text) in bytes[..whole].split_inclusive(|b| *b == b'\n').enumerate() {
         let foreign = || {
             let message =
                 format!("{}, line {}: not written by homing lab record", path.display(), nth + 1);
-            ApiError::new(Code::ConfigInvalid, message).hint("name another file")
+            ApiError::new(Code::ConfigInvalid, message).hint("choose another file")
         };
+        let text = text.strip_suffix(b"\n").ok_or_else(foreign)?;
         let line: Line = serde_json::from_slice(text).map_err(|_| foreign())?;
         let id: NodeId = line.agent.parse().map_err(|_| foreign())?;
         last = last.max(line.at.parse().map_err(|_| foreign())?);
@@ -245,12 +248,12 @@ fn open(path: &Path) -> Result<(Log, Vec<NodeId>, Wall), ApiError> {
 }
 
 fn full(path: &Path) -> ApiError {
-    let message = format!("{} is full: {LOG_BYTES_MAX} bytes", path.display());
-    ApiError::new(Code::DiskFull, message).hint("go on with another file")
+    let message = format!("{} has reached the limit of {LOG_BYTES_MAX} bytes", path.display());
+    ApiError::new(Code::DiskFull, message).hint("continue in a new file")
 }
 
 impl Log {
-    /// On disk when this returns.
+    /// Appends lines and syncs them to disk.
     fn append(&mut self, lines: &[Line]) -> Result<(), ApiError> {
         if lines.is_empty() {
             return Ok(());

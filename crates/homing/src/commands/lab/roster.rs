@@ -1,7 +1,7 @@
-//! Who is there, as several daemons see it, and the lines that follow when it changes.
+//! Turns daemons' observations into join and leave events.
 //!
-//! An agent joins when a daemon hears it, and leaves when none has heard it for the patience. While no daemon
-//! answers nothing is concluded: an outage of the watchers is no outage of the fleet.
+//! An agent joins when any daemon sees it and leaves after `--patience` without contact. No leaves
+//! are recorded while all daemons are unreachable.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,18 +12,16 @@ use serde::{Deserialize, Serialize};
 /// One line of the log.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Line {
-    /// When, RFC 3339.
+    /// The time in RFC 3339 format.
     pub(super) at: String,
     /// `join` or `leave`.
     pub(super) event: String,
-    /// Who.
     pub(super) agent: String,
 }
 
-/// Most agents that are followed.
+/// Maximum number of agents tracked.
 const AGENTS_MAX: usize = 200_000;
 
-/// Who is there.
 #[derive(Debug)]
 pub(super) struct Roster {
     up: BTreeMap<NodeId, Wall>,
@@ -33,9 +31,9 @@ pub(super) struct Roster {
 }
 
 impl Roster {
-    /// With what a log that is continued says: who was up, and when it ended.
+    /// Resumes from the online agents and last timestamp of an existing log.
     pub(super) fn new(patience: Duration, up: Vec<NodeId>, last: Wall, now: Wall) -> Self {
-        // Who was up gets the full patience to be heard again.
+        // Restart the timeout for agents that were online.
         let up = up.into_iter().map(|id| (id, now)).collect();
         Self { up, patience, last, watched: now }
     }
@@ -44,13 +42,13 @@ impl Roster {
         self.up.len()
     }
 
-    /// Times in a log do not go back, whatever the clock does.
+    /// Creates a log line, keeping timestamps monotonic.
     fn line(&mut self, at: Wall, event: &str, agent: &NodeId) -> Line {
         self.last = self.last.max(at);
         Line { at: self.last.to_string(), event: event.to_owned(), agent: agent.to_string() }
     }
 
-    /// These were heard now.
+    /// Marks agents as seen and returns any joins.
     pub(super) fn heard(&mut self, now: Wall, who: &[NodeId]) -> Vec<Line> {
         let mut lines = Vec::new();
         for id in who {
@@ -66,7 +64,7 @@ impl Roster {
         lines
     }
 
-    /// All daemons were asked; `answered`: at least one did.
+    /// Returns the leaves after a poll, provided that at least one daemon answered.
     pub(super) fn looked(&mut self, now: Wall, answered: bool) -> Vec<Line> {
         if !answered {
             return Vec::new();
@@ -74,7 +72,7 @@ impl Roster {
         let blind = now.since(self.watched);
         self.watched = now;
         if blind > self.patience {
-            // Nobody watched for a while: silence in that time says nothing.
+            // Time without observations does not count towards the timeout.
             self.up.values_mut().for_each(|heard| *heard = now);
             return Vec::new();
         }
@@ -120,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn while_nobody_watches_nobody_leaves() {
+    fn no_leaves_are_recorded_while_all_daemons_are_down() {
         let mut roster = Roster::new(PATIENCE, vec![id(1)], at(0), at(0));
         for second in (5..300).step_by(5) {
             assert!(roster.looked(at(second), false).is_empty());

@@ -1,4 +1,4 @@
-//! `homing lab simulate`: one fleet, one strategy, some seeds.
+//! `homing lab simulate` runs one fleet and strategy with one or more seeds.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -11,13 +11,13 @@ use homing_sim::lab::table::{COLUMNS, Row, cells, charts, rows};
 use homing_sim::lab::{Fleet, Job, Span, Trial};
 use serde_json::json;
 
-use super::super::{OK, Outcome};
-use super::course::{Done, RunFlags, seconds, table};
+use super::super::Outcome;
 use super::fleet::FleetFlags;
+use super::runner::{RunFlags, RunResults, seconds, table};
 use crate::output;
 use crate::session::Session;
 
-/// Play a fleet: its churn, regions, NATs, losses and liars, against the daemon's own DHT
+/// Simulate the DHT for a fleet with churn, NATs, packet loss and attackers
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing lab simulate --agents 300 --median 1h\n  homing lab simulate --events fleet.jsonl --html report.html\n  homing lab simulate --agents 500 --mean 30m --region eu=2:15ms --region us=1:20ms --route eu,us=90ms --nat public=3,mapped=6,symmetric=1\n  homing lab simulate --resume run-1 --json"
@@ -27,13 +27,13 @@ pub(crate) struct SimulateArgs {
     fleet: FleetFlags,
     #[command(flatten)]
     run: RunFlags,
-    /// The first seed; equal seeds give equal histories
+    /// First random seed; the same seed gives the same results
     #[arg(long, value_name = "N", default_value_t = 1)]
     seed: u64,
-    /// So many seeds, one trial each
+    /// Number of trials, with consecutive seeds
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=TRIALS_MAX as u64))]
     seeds: u64,
-    /// Go on with an interrupted run; it knows its scenario
+    /// Resume the interrupted run in this directory
     #[arg(long, value_name = "DIR", conflicts_with_all = ["FleetFlags", "run", "seed", "seeds"])]
     resume: Option<PathBuf>,
 }
@@ -45,11 +45,9 @@ pub(crate) async fn run(session: &Session, args: &SimulateArgs) -> Outcome {
             let fleet = args.fleet.fleet()?;
             let job = |seed| Job { strategy: fleet.strategy, turnover: None, agents: None, seed };
             let last = args.seed.checked_add(args.seeds - 1).ok_or_else(|| {
-                let message = format!(
-                    "--seed {} with {} seeds: the last is too large",
-                    args.seed, args.seeds
-                );
-                ApiError::new(Code::Usage, message).hint(format!("seeds go to {}", u64::MAX))
+                let message = format!("--seed {} is too large for {} seeds", args.seed, args.seeds);
+                ApiError::new(Code::Usage, message)
+                    .hint(format!("keep the last seed at or below {}", u64::MAX))
             })?;
             let jobs: Vec<Job> = (args.seed..=last).map(job).collect();
             args.run.begin(session, "simulate", (fleet, jobs, json!(null)), None).await?
@@ -61,6 +59,7 @@ pub(crate) async fn run(session: &Session, args: &SimulateArgs) -> Outcome {
     let rows = rows(&done.trials);
     let answer = json!({
         "schema": "homing.lab_simulation/v1",
+        "partial": done.interruption.is_some(),
         "scenario": done.fleet,
         "summary": rows,
         "trials": done.trials.iter().map(|(_, t)| t).collect::<Vec<_>>(),
@@ -68,15 +67,15 @@ pub(crate) async fn run(session: &Session, args: &SimulateArgs) -> Outcome {
     let names = || done.trials.iter().map(|(_, t)| t.figures.trace.clone()).collect();
     args.run.report(&done, || page(&done, &rows))?;
     session.out.result(&answer, names, || text(&done, &rows));
-    Ok(OK)
+    done.outcome()
 }
 
-fn text(done: &Done, rows: &[Row]) -> String {
-    let mut text = table(rows);
+fn text(done: &RunResults, rows: &[Row]) -> String {
+    let mut text = table(rows) + "\n";
     for (job, trial) in &done.trials {
         let figures = &trial.figures;
         text.push_str(&format!(
-            "seed {}  trace {}\n  {} events in {} of CPU, {:.0} per CPU-second, {} MB at most\n",
+            "seed {}  trace {}\n  {} events in {} of CPU time ({:.0} per second), {} MB peak\n",
             job.seed,
             figures.trace,
             figures.simulator_events,
@@ -90,13 +89,13 @@ fn text(done: &Done, rows: &[Row]) -> String {
     text
 }
 
-/// How much of the log was played, unless it was all of it.
-fn played(done: &Done) -> Option<String> {
+/// Returns a note if only part of the event log was replayed.
+fn played(done: &RunResults) -> Option<String> {
     let (log, played) = (done.log_length?, done.fleet.duration);
     (played.0 < log).then(|| format!("played {played} of {} of the log", Span(log)))
 }
 
-/// What it comes to, in a sentence.
+/// Summarises the results in one sentence.
 fn verdict(fleet: &Fleet, trials: &[(Job, Trial)]) -> String {
     let sum = |f: &dyn Fn(&Trial) -> usize| trials.iter().map(|(_, t)| f(t)).sum::<usize>();
     let (lookups, found) = (sum(&|t| t.figures.lookups), sum(&|t| t.figures.found));
@@ -105,7 +104,7 @@ fn verdict(fleet: &Fleet, trials: &[(Job, Trial)]) -> String {
     let diverged = trials.iter().filter(|(_, t)| t.figures.diverged).count();
     if diverged > 0 {
         return format!(
-            "{diverged} of {} trials diverged: the network does more and more and gets nothing done",
+            "{diverged} of {} trials diverged: traffic exceeded the event limit",
             trials.len()
         );
     }
@@ -120,14 +119,14 @@ fn verdict(fleet: &Fleet, trials: &[(Job, Trial)]) -> String {
     )
 }
 
-fn page(done: &Done, rows: &[Row]) -> Page {
+fn page(done: &RunResults, rows: &[Row]) -> Page {
     let mut page = Page::new(&done.fleet.name, &done.fleet.about);
     page.lead(&verdict(&done.fleet, &done.trials));
     page.soft(&played(done).unwrap_or_default());
     page.heading("Figures");
     page.table(&COLUMNS, &rows.iter().map(cells).collect::<Vec<_>>());
-    page.soft("Means over seeds with 95 % bands, of which one seed has none; upkeep per agent-second; converged: seconds until 99 % of true neighbours are known after a share of the fleet died at once; lost: records of living agents that nobody held.");
-    page.heading("Courses");
+    page.soft("Values are means across seeds, with 95 % confidence intervals. Upkeep is per agent. Converged is the time until 99 % of neighbours are known after a mass failure. Lost counts live agents whose record has no replica.");
+    page.heading("Charts");
     page.charts(&charts(&done.trials));
     page.heading("Scenario");
     page.code(&serde_json::to_string_pretty(&done.fleet).expect("a fleet is JSON"));

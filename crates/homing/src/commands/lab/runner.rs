@@ -1,4 +1,4 @@
-//! How a run goes: its directory, its threads, progress on a terminal, Ctrl-C and SIGTERM, the report, and what its errors mean to a user.
+//! Executes lab runs and handles their directories, progress, signals and reports.
 
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, IsTerminal};
@@ -12,50 +12,54 @@ use homing_api::{ApiError, Code};
 use homing_sim::lab::events::LogError;
 use homing_sim::lab::report::Page;
 use homing_sim::lab::table::{COLUMNS, Row, cells};
-use homing_sim::lab::{Fleet, FleetError, Job, Means, Progress, Run, RunError, Trial};
+use homing_sim::lab::{Fleet, FleetError, Job, Progress, Run, RunError, RunOptions, Trial};
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::super::{OK, Outcome};
 use crate::output;
 use crate::render::{Table, time};
 use crate::session::Session;
 
-/// How a program exits that SIGTERM ended: 128 and the signal's number.
+/// Exit status after SIGTERM: 128 plus the signal number.
 const TERMINATED_EXIT: u8 = 143;
-/// In a run's directory: nobody asked to keep it, and it goes when the run is done.
-const PASSING: &str = "passing";
+/// File that marks a run directory for deletion once the run finishes.
+const TEMPORARY_MARKER: &str = "passing";
 /// Share of the free memory that trials may take.
 const MEMORY_SHARE: f64 = 0.75;
+const TABLE_WIDTH: usize = 80;
+/// Leading columns that identify a row and are repeated in each part of the table.
+const KEY_COLUMNS: usize = 3;
 
-/// How trials are played.
+/// Flags that control how trials are executed.
 #[derive(Clone, Debug, Args)]
-#[command(next_help_heading = "The run")]
+#[command(next_help_heading = "Execution")]
 pub(super) struct RunFlags {
-    /// Keep finished trials in this directory; without it they are kept only if the run is interrupted
+    /// Save finished trials in this directory [default: keep them only if interrupted]
     #[arg(long, value_name = "DIR")]
     run: Option<PathBuf>,
-    /// Trials at the same time [default: one per core]
+    /// Number of parallel trials [default: one per core]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     jobs: Option<u16>,
-    /// Write a report for people: one HTML file that needs nothing else
+    /// Write a self-contained HTML report
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
 }
 
-/// A run that is done.
-pub(super) struct Done {
+pub(super) struct RunResults {
     command: String,
     dir: PathBuf,
-    passing: bool,
-    /// Of the event log, if there is one.
+    temporary: bool,
     pub(super) log_length: Option<Duration>,
     pub(super) fleet: Fleet,
     pub(super) extra: serde_json::Value,
     pub(super) trials: Vec<(Job, Trial)>,
+    /// The error to report after the partial results, if the run was stopped early.
+    pub(super) interruption: Option<ApiError>,
 }
 
 impl RunFlags {
-    /// Where a run is kept, and whether only until it is done.
-    fn place(&self, session: &Session) -> (PathBuf, bool) {
+    /// Returns the run directory and whether it is temporary.
+    fn directory(&self, session: &Session) -> (PathBuf, bool) {
         match &self.run {
             Some(dir) => (dir.clone(), false),
             None => {
@@ -72,47 +76,46 @@ impl RunFlags {
         }
     }
 
-    /// Begins a run and plays it to its end.
+    /// Creates and executes a run.
     pub(super) async fn begin(
         &self,
         session: &Session,
         command: &str,
         (fleet, jobs, extra): (Fleet, Vec<Job>, serde_json::Value),
         deadline: Option<Instant>,
-    ) -> Result<Done, ApiError> {
+    ) -> Result<RunResults, ApiError> {
         self.check()?;
-        let (dir, passing) = self.place(session);
-        let run = Run::create(&dir, command, fleet, jobs, extra).map_err(|e| told(&e))?;
-        if passing {
-            let marked = std::fs::write(dir.join(PASSING), "");
-            marked.map_err(|e| told_io(format!("{}: {e}", dir.display()), &e))?;
+        let (dir, temporary) = self.directory(session);
+        let run = Run::create(&dir, command, fleet, jobs, extra).map_err(|e| run_error(&e))?;
+        if temporary {
+            let marked = std::fs::write(dir.join(TEMPORARY_MARKER), "");
+            marked.map_err(|e| io_error(format!("{}: {e}", dir.display()), &e))?;
         }
-        self.play(session, run, command, passing, deadline).await
+        self.play(session, run, command, temporary, deadline).await
     }
 
-    /// Goes on with a run.
     pub(super) async fn resume(
         &self,
         session: &Session,
         command: &str,
         dir: &Path,
-    ) -> Result<Done, ApiError> {
+    ) -> Result<RunResults, ApiError> {
         self.check()?;
-        let run = Run::open(dir, command).map_err(|e| told(&e))?;
+        let run = Run::open(dir, command).map_err(|e| run_error(&e))?;
         let own = dir.canonicalize().ok().zip(session.home.dir().join("lab").canonicalize().ok());
-        let passing = own.is_some_and(|(dir, lab)| dir.parent() == Some(lab.as_path()))
-            && dir.join(PASSING).is_file();
-        self.play(session, run, command, passing, None).await
+        let temporary = own.is_some_and(|(dir, lab)| dir.parent() == Some(lab.as_path()))
+            && dir.join(TEMPORARY_MARKER).is_file();
+        self.play(session, run, command, temporary, None).await
     }
 
-    /// The report's place is known to be writable before any long work.
+    /// Checks that the report is writable before the simulation starts.
     fn check(&self) -> Result<(), ApiError> {
         let Some(path) = &self.html else { return Ok(()) };
         let new = path.symlink_metadata().is_err();
         let opened = OpenOptions::new().write(true).create(true).truncate(false).open(path);
         opened.map_err(|e| {
             ApiError::new(Code::Usage, format!("--html {}: {e}", path.display()))
-                .hint("name a file that can be written, in a directory that exists")
+                .hint("choose a writable file in an existing directory")
         })?;
         if new {
             let _ = std::fs::remove_file(path);
@@ -120,11 +123,21 @@ impl RunFlags {
         Ok(())
     }
 
-    /// Writes the report, if one is wanted, and lets go of a run that nobody asked to keep.
-    pub(super) fn report(&self, done: &Done, page: impl FnOnce() -> Page) -> Result<(), ApiError> {
+    /// Writes the report, if requested, and cleans up. Fails if the run was stopped without
+    /// results.
+    pub(super) fn report(
+        &self,
+        done: &RunResults,
+        page: impl FnOnce() -> Page,
+    ) -> Result<(), ApiError> {
+        if let Some(error) = &done.interruption
+            && done.trials.is_empty()
+        {
+            return Err(error.clone());
+        }
         if let Some(path) = &self.html {
             std::fs::write(path, page().html()).map_err(|e| {
-                let message = format!("the report {} is not written: {e}", path.display());
+                let message = format!("cannot write the report {}: {e}", path.display());
                 let (command, dir) = (&done.command, done.dir.display());
                 ApiError::new(code_of(&e), message)
                     .hint(format!("homing lab {command} --resume {dir} --html OTHER"))
@@ -140,9 +153,9 @@ impl RunFlags {
         session: &Session,
         run: Run,
         command: &str,
-        passing: bool,
+        temporary: bool,
         deadline: Option<Instant>,
-    ) -> Result<Done, ApiError> {
+    ) -> Result<RunResults, ApiError> {
         let most = run.request.jobs.iter().filter_map(|j| j.agents).max();
         let agents = most.unwrap_or(run.request.fleet.agents);
         let fleet = Fleet { agents, ..run.request.fleet.clone() };
@@ -152,16 +165,16 @@ impl RunFlags {
         let jobs = match fleet.jobs_that_fit(wanted, free) {
             Ok(jobs) => jobs,
             Err(error) => {
-                discard(run.dir(), passing);
-                return Err(told_fleet(&error));
+                discard(run.dir(), temporary);
+                return Err(fleet_error(&error));
             }
         };
         let stop = Arc::new(AtomicBool::new(false));
         let (dir, flag) = (run.dir().to_owned(), stop.clone());
         let terminal = std::io::stderr().is_terminal();
         let playing = tokio::task::spawn_blocking(move || {
-            let means = Means { jobs, stop: &flag, deadline };
-            let played = run.play(&means, &mut |p| {
+            let options = RunOptions { jobs, stop: &flag, deadline };
+            let played = run.play(&options, &mut |p| {
                 if terminal {
                     show(p)
                 }
@@ -175,42 +188,44 @@ impl RunFlags {
             }
         };
         tokio::pin!(playing);
-        let (ending, ended) = tokio::select! {
-            ended = &mut playing => (Code::Interrupted.exit(), ended),
+        let (exit_code, ended) = tokio::select! {
+            ended = &mut playing => (OK, ended),
             exit = interrupted() => { stop.store(true, Ordering::Relaxed); (exit, playing.await) }
             () = timeout => { stop.store(true, Ordering::Relaxed); (Code::Timeout.exit(), playing.await) }
         };
         if terminal {
-            eprint_clear();
+            output::say_over("");
         }
         let (run, played) = ended.map_err(|e| ApiError::new(Code::Internal, e.to_string()))?;
-        match played {
-            Ok(trials) => {
-                let log_length = run.log_length();
-                let Run { request, .. } = run;
-                let (command, fleet, extra) = (request.command, request.fleet, request.extra);
-                Ok(Done { command, dir, passing, log_length, fleet, extra, trials })
-            }
-            Err(RunError::Stopped { done, all }) => {
-                let timed_out = ending == Code::Timeout.exit();
-                let code = if timed_out { Code::Timeout } else { Code::Interrupted };
-                let message = format!("stopped after {done} of {all} trials; what is done is kept");
-                let hint = format!("homing lab {command} --resume {}", dir.display());
-                Err(ApiError { exit: ending, ..ApiError::new(code, message).hint(hint) })
-            }
-            Err(error) => Err(told(&error)),
-        }
+        let trials = played.map_err(|e| run_error(&e))?;
+        let done = trials.iter().filter(|(_, trial)| !trial.figures.partial).count();
+        let all = run.request.jobs.len();
+        let interruption = (exit_code != OK && done < all).then(|| {
+            let code =
+                if exit_code == Code::Timeout.exit() { Code::Timeout } else { Code::Interrupted };
+            let message =
+                format!("stopped after {done} of {all} trials; finished trials are saved");
+            let hint = format!("homing lab {command} --resume {}", dir.display());
+            ApiError { exit: exit_code, ..ApiError::new(code, message).hint(hint) }
+        });
+        let (log_length, request) = (run.log_length(), run.request);
+        let (command, fleet, extra) = (request.command, request.fleet, request.extra);
+        Ok(RunResults { command, dir, temporary, log_length, fleet, extra, trials, interruption })
     }
 }
 
-impl Done {
-    /// Nothing of it is needed any more.
+impl RunResults {
+    /// Deletes a temporary run directory, unless it is needed to resume.
     pub(super) fn discard(&self) {
-        discard(&self.dir, self.passing);
+        discard(&self.dir, self.temporary && self.interruption.is_none());
+    }
+
+    pub(super) fn outcome(self) -> Outcome {
+        self.interruption.map_or(Ok(OK), Err)
     }
 }
 
-/// Somebody wants it to end: Ctrl-C or SIGTERM; the answer is how to exit.
+/// Waits for Ctrl-C or SIGTERM and returns the matching exit status.
 pub(super) async fn interrupted() -> u8 {
     let terminated = async {
         match signal(SignalKind::terminate()) {
@@ -224,9 +239,8 @@ pub(super) async fn interrupted() -> u8 {
     }
 }
 
-/// A run that nobody asked to keep leaves nothing behind.
-fn discard(dir: &Path, passing: bool) {
-    if passing {
+fn discard(dir: &Path, temporary: bool) {
+    if temporary {
         let _ = std::fs::remove_dir_all(dir);
         if let Some(parent) = dir.parent() {
             let _ = std::fs::remove_dir(parent);
@@ -242,11 +256,7 @@ fn show(progress: Progress) {
     output::say_over(&format!("{bar} {:3.0} %  {done} of {all} trials{left}", 100.0 * share));
 }
 
-fn eprint_clear() {
-    output::say_over("");
-}
-
-/// Memory that is free now; plenty where `/proc` is missing.
+/// Returns the available memory, or no limit if `/proc` is missing.
 fn memory_free_bytes() -> u64 {
     let info = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
     let line = info.lines().find_map(|l| l.strip_prefix("MemAvailable:"));
@@ -254,33 +264,48 @@ fn memory_free_bytes() -> u64 {
     kb.map_or(u64::MAX, |kb| kb * 1_024)
 }
 
-/// Rows as a table for people.
+/// Renders the results, split into as many tables as it takes to fit 80 columns.
 pub(super) fn table(rows: &[Row]) -> String {
-    let mut table = Table::new(&COLUMNS);
-    rows.iter().for_each(|row| table.row(cells(row)));
-    table.render()
+    let rows: Vec<_> = rows.iter().map(cells).collect();
+    let width = |&i: &usize| {
+        rows.iter().map(|row| row[i].chars().count()).fold(COLUMNS[i].len(), usize::max)
+    };
+    let mut parts: Vec<Vec<usize>> = Vec::new();
+    for column in KEY_COLUMNS..COLUMNS.len() {
+        let fits = |part: &[usize]| {
+            part.iter().chain([&column]).map(width).sum::<usize>() + 2 * part.len() <= TABLE_WIDTH
+        };
+        match parts.last_mut() {
+            Some(part) if fits(part) => part.push(column),
+            _ => parts.push((0..KEY_COLUMNS).chain([column]).collect()),
+        }
+    }
+    let render = |part: &Vec<usize>| {
+        let mut table = Table::new(&part.iter().map(|&i| COLUMNS[i]).collect::<Vec<_>>());
+        rows.iter().for_each(|row| table.row(part.iter().map(|&i| row[i].clone()).collect()));
+        table.render()
+    };
+    parts.iter().map(render).collect::<Vec<_>>().join("\n")
 }
 
-/// `12.3 s`.
 pub(super) fn seconds(duration: Duration) -> String {
     format!("{:.1} s", duration.as_secs_f64())
 }
 
-/// What a user is told about a fleet that cannot be.
-pub(super) fn told_fleet(error: &FleetError) -> ApiError {
+/// Converts a scenario error into a user-facing error with a hint.
+pub(super) fn fleet_error(error: &FleetError) -> ApiError {
     let message = error.to_string();
     match error {
-        FleetError::Unreadable { error, .. } => told_io(message, error),
+        FleetError::Unreadable { error, .. } => io_error(message, error),
         FleetError::NoScenario { .. } => ApiError::new(Code::ConfigInvalid, message)
-            .hint("the fields of a scenario stand in docs/lab.md; flags need no file"),
-        FleetError::Field { .. } => ApiError::new(Code::Usage, message).hint(
-            "change the flag, or the field of the scenario; homing lab simulate --help lists them",
-        ),
+            .hint("see docs/lab.md for the scenario fields, or use flags instead"),
+        FleetError::Field { .. } => ApiError::new(Code::Usage, message)
+            .hint("correct the flag or scenario field; see homing lab simulate --help"),
         FleetError::Memory { .. } => ApiError::new(Code::Usage, message)
-            .hint("take fewer agents, or a machine with more memory"),
-        FleetError::Log(LogError::Unreadable { error, .. }) => told_io(message, error),
+            .hint("use fewer agents or a machine with more memory"),
+        FleetError::Log(LogError::Unreadable { error, .. }) => io_error(message, error),
         FleetError::Log(_) => ApiError::new(Code::ConfigInvalid, message)
-            .hint("homing lab record writes such a log; its form stands in docs/lab.md"),
+            .hint("see docs/lab.md for the event log format"),
     }
 }
 
@@ -293,24 +318,23 @@ fn code_of(error: &std::io::Error) -> Code {
     }
 }
 
-fn told_io(message: String, error: &std::io::Error) -> ApiError {
+fn io_error(message: String, error: &std::io::Error) -> ApiError {
     ApiError::new(code_of(error), message).hint("check the path")
 }
 
-fn told(error: &RunError) -> ApiError {
+fn run_error(error: &RunError) -> ApiError {
     let message = error.to_string();
     match error {
-        RunError::Fleet(error) => told_fleet(error),
-        RunError::Directory { error, .. } => told_io(message, error),
+        RunError::Fleet(error) => fleet_error(error),
+        RunError::Directory { error, .. } => io_error(message, error),
         RunError::Occupied { .. } => ApiError::new(Code::AlreadyExists, message)
-            .hint("go on with it by --resume DIR, or name another directory"),
+            .hint("continue that run with --resume DIR, or choose another directory"),
         RunError::NoRun { .. } => ApiError::new(Code::NotFound, message)
-            .hint("--resume takes the directory that an interrupted run named"),
+            .hint("pass the directory printed by the interrupted run"),
         RunError::OtherCommand { path, command } => ApiError::new(Code::NotFound, message)
             .hint(format!("homing lab {command} --resume {}", path.display())),
         RunError::Trials(_) => {
-            ApiError::new(Code::Usage, message).hint("fewer strategies, turnovers or seeds")
+            ApiError::new(Code::Usage, message).hint("use fewer strategies, turnovers or seeds")
         }
-        RunError::Stopped { .. } => ApiError::new(Code::Interrupted, message),
     }
 }

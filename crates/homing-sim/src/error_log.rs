@@ -1,7 +1,5 @@
-//! Alarms: any `error!` inside a world fails it.
-//!
-//! A subscriber for the thread that runs the world; it listens to errors only, so the core's other
-//! events cost nothing.
+//! Captures `error!` events, each of which fails the simulation. Other levels are filtered out at
+//! no cost.
 
 use std::fmt::Write as _;
 use std::sync::{Arc, Mutex};
@@ -11,31 +9,31 @@ use tracing::level_filters::LevelFilter;
 use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::{Layer, Registry};
 
-/// Errors heard so far.
+/// The errors logged so far.
 #[derive(Clone, Debug, Default)]
-pub struct Alarm(Arc<Mutex<Vec<String>>>);
+pub struct ErrorLog(Arc<Mutex<Vec<String>>>);
 
-impl Alarm {
-    /// Runs `work` with this alarm listening.
+impl ErrorLog {
+    /// Runs `work` and captures the errors it logs.
     pub fn listen<T>(&self, work: impl FnOnce() -> T) -> T {
-        let ear = Ear(self.clone()).with_filter(LevelFilter::ERROR);
+        let ear = ErrorLayer(self.clone()).with_filter(LevelFilter::ERROR);
         tracing::subscriber::with_default(Registry::default().with(ear), work)
     }
 
-    /// Takes what was heard.
+    /// Drains the captured errors.
     #[must_use]
     pub fn take(&self) -> Vec<String> {
-        std::mem::take(&mut self.0.lock().expect("no holder panics"))
+        std::mem::take(&mut self.0.lock().expect("the lock is not poisoned"))
     }
 }
 
-struct Ear(Alarm);
+struct ErrorLayer(ErrorLog);
 
-impl<S: tracing::Subscriber> Layer<S> for Ear {
+impl<S: tracing::Subscriber> Layer<S> for ErrorLayer {
     fn on_event(&self, event: &tracing::Event<'_>, _: Context<'_, S>) {
         let mut text = Text(event.metadata().target().to_owned());
         event.record(&mut text);
-        self.0.0.lock().expect("no holder panics").push(text.0);
+        self.0.0.lock().expect("the lock is not poisoned").push(text.0);
     }
 }
 
@@ -52,13 +50,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_is_heard_and_a_warning_is_not() {
-        let alarm = Alarm::default();
-        alarm.listen(|| {
+    fn errors_are_captured_and_warnings_are_not() {
+        let error_log = ErrorLog::default();
+        error_log.listen(|| {
             tracing::warn!("odd but working");
             tracing::error!(seq = 7, "broken");
         });
-        let heard = alarm.take();
+        let heard = error_log.take();
         assert_eq!(heard.len(), 1);
         assert!(heard[0].contains("broken") && heard[0].contains("seq=7"), "{heard:?}");
     }

@@ -1,6 +1,6 @@
-//! The event queue: a timing wheel of 1 ms slots, a heap for what lies beyond it.
+//! An event queue: a timing wheel with 1 ms slots, and a heap for distant events.
 //!
-//! Events come out in order of (time, insertion), whatever the slots; so one seed is one history.
+//! Events are ordered by time and then by insertion, which keeps simulations deterministic.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -44,7 +44,7 @@ impl<E> Ord for Item<E> {
 }
 
 /// Pending events.
-pub struct Wheel<E> {
+pub(crate) struct Wheel<E> {
     slots: Vec<Vec<Item<E>>>,
     current: Vec<Item<E>>,
     slot: u64,
@@ -62,7 +62,7 @@ impl<E> Default for Wheel<E> {
 
 impl<E> Wheel<E> {
     /// Adds an event; one in the past happens next.
-    pub fn push(&mut self, at: Mono, event: E) {
+    pub(crate) fn push(&mut self, at: Mono, event: E) {
         self.seq += 1;
         let item = Item { at, seq: self.seq, event };
         if item.slot() <= self.slot {
@@ -83,8 +83,8 @@ impl<E> Wheel<E> {
         }
     }
 
-    /// The next event, unless it comes after `until`.
-    pub fn pop_until(&mut self, until: Mono) -> Option<(Mono, E)> {
+    /// Removes the next event that is due by `until`.
+    pub(crate) fn pop_until(&mut self, until: Mono) -> Option<(Mono, E)> {
         loop {
             match self.current.last() {
                 Some(item) if item.at > until => return None,
@@ -95,7 +95,7 @@ impl<E> Wheel<E> {
         }
     }
 
-    /// On to the next slot that has something, at most to `last`.
+    /// Advances the wheel, skipping idle time but not passing `last`.
     fn turn(&mut self, last: u64) {
         self.slot += 1;
         if self.in_slots == 0 {
@@ -108,7 +108,7 @@ impl<E> Wheel<E> {
             }
         }
         let index = usize::try_from(self.slot % SLOTS).expect("below SLOTS");
-        // The emptied list is let go: a burst must not leave its room behind in every slot.
+        // Free the slot's buffer so that a burst does not hold on to memory.
         self.current = std::mem::take(&mut self.slots[index]);
         self.in_slots -= self.current.len();
         self.current.sort_unstable_by(|a, b| b.cmp(a));

@@ -1,30 +1,34 @@
-//! How long agents stay: a shape and one figure that people know, the median or the mean.
+//! Distributions of session lengths.
 
+use std::f64::consts::{LN_2, TAU};
 use std::time::Duration;
 
 use rand_core::Rng;
 use serde::{Deserialize, Serialize};
 
-use super::span::Span;
-use crate::dht::churn::{FACTORS, Sessions};
+use crate::random::{unit, weighted_index};
+use crate::span::Span;
 
-/// Candidates from which a session under way is drawn, longer ones more often.
+/// Bounds on a session as multiples of the median, so that heavy tails cannot overflow the clock.
+const FACTORS: (f64, f64) = (1e-3, 1e4);
+/// Number of samples used to approximate a length-biased draw.
 const CANDIDATES: usize = 8;
 
-/// The shape of session times.
+/// The family of the distribution.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Model {
-    /// Memoryless.
+    /// Nodes leave at a constant rate.
     #[default]
     Exponential,
-    /// Many short, a few very long; `shape` below 1. Measured in the field: 0.34 to 0.59 (Stutzbach & Rejaie, IMC 2006).
+    /// Mostly short sessions with a long tail. Real networks have a shape of 0.34 to 0.59
+    /// (Stutzbach & Rejaie, IMC 2006).
     Weibull,
     /// `shape` is sigma of the underlying normal.
     LogNormal,
     /// The heaviest tail; `shape` is alpha, above 1.
     Pareto,
-    /// All alike: instances with a fixed lease.
+    /// All sessions are equally long, as with fixed leases.
     Fixed,
 }
 
@@ -39,32 +43,34 @@ impl std::str::FromStr for Model {
             "pareto" => Model::Pareto,
             "fixed" => Model::Fixed,
             _ => {
-                return Err(format!("{text:?}: exponential, weibull, log-normal, pareto or fixed"));
+                return Err(format!(
+                    "unknown model {text:?}; expected exponential, weibull, log-normal, pareto or fixed"
+                ));
             }
         })
     }
 }
 
-/// Session times as a scenario describes them.
+/// A distribution of session lengths, scaled by its median or mean.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Lifetimes {
-    /// Their shape.
+    /// The family of the distribution.
     #[serde(default)]
     pub model: Model,
-    /// The model's parameter: Weibull 0.5, log-normal 1.5, Pareto 1.5 unless given.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The shape parameter; defaults to 0.5 for Weibull and 1.5 otherwise.
+    #[serde(default, skip_serializing_if = "Option::is_none", alias = "sigma")]
     pub shape: Option<f64>,
-    /// Half of all sessions are shorter.
+    /// The median session length.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub median: Option<Span>,
-    /// Instead of the median.
+    /// The mean session length, as an alternative to the median.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mean: Option<Span>,
 }
 
 impl Lifetimes {
-    /// What is wrong with it, as a sentence.
+    /// Describes the first invalid parameter, if any.
     pub(crate) fn fault(&self) -> Option<String> {
         let shape = self.shape();
         let fits = match self.model {
@@ -74,19 +80,21 @@ impl Lifetimes {
         };
         if !fits {
             return Some(match self.model {
-                Model::Exponential | Model::Fixed => "this model has no shape".to_owned(),
-                Model::Pareto => "the shape of pareto is 1.05 to 10".to_owned(),
-                _ => "the shape is 0.2 to 5".to_owned(),
+                Model::Exponential | Model::Fixed => {
+                    "this model takes no shape parameter".to_owned()
+                }
+                Model::Pareto => "the pareto shape must be between 1.05 and 10".to_owned(),
+                _ => "the shape must be between 0.2 and 5".to_owned(),
             });
         }
         let given = match (self.median, self.mean) {
             (Some(span), None) | (None, Some(span)) => span,
-            (None, None) => return Some("say median or mean".to_owned()),
+            (None, None) => return Some("either median or mean is required".to_owned()),
             (Some(_), Some(_)) => {
-                return Some("median and mean contradict each other; say one".into());
+                return Some("median and mean contradict each other; specify only one".into());
             }
         };
-        (given.as_seconds() < 5.0).then(|| format!("sessions of {given} are too short: 5s or more"))
+        (given.as_seconds() < 5.0).then(|| format!("sessions must last at least 5s, got {given}"))
     }
 
     fn shape(&self) -> f64 {
@@ -96,20 +104,19 @@ impl Lifetimes {
         })
     }
 
-    /// Mean over median.
+    /// Returns the ratio of the mean to the median.
     fn mean_factor(&self) -> f64 {
-        let ln2 = std::f64::consts::LN_2;
         let shape = self.shape();
         match self.model {
-            Model::Exponential => 1.0 / ln2,
-            Model::Weibull => gamma(1.0 + 1.0 / shape) / ln2.powf(1.0 / shape),
+            Model::Exponential => 1.0 / LN_2,
+            Model::Weibull => gamma(1.0 + 1.0 / shape) / LN_2.powf(1.0 / shape),
             Model::LogNormal => (shape * shape / 2.0).exp(),
             Model::Pareto => shape / (shape - 1.0) / 2f64.powf(1.0 / shape),
             Model::Fixed => 1.0,
         }
     }
 
-    /// Half of all sessions are shorter, in seconds.
+    /// Returns the median session length.
     #[must_use]
     pub fn median_seconds(&self) -> f64 {
         match (self.median, self.mean) {
@@ -119,58 +126,49 @@ impl Lifetimes {
         }
     }
 
-    /// The mean session, in seconds.
+    /// Returns the mean session length.
     #[must_use]
     pub fn mean_seconds(&self) -> f64 {
         self.mean.map_or_else(|| self.median_seconds() * self.mean_factor(), Span::as_seconds)
     }
 
-    /// Share of the fleet that leaves per hour.
+    /// Returns the fraction of nodes that leave per hour.
     #[must_use]
     pub fn turnover_per_hour(&self) -> f64 {
         3_600.0 / self.mean_seconds()
     }
 
-    /// The same shape at another turnover.
+    /// Rescales the distribution to the given turnover.
     #[must_use]
     pub fn at_turnover(&self, per_hour: f64) -> Self {
         Self { median: None, mean: Some(Span::seconds(3_600.0 / per_hour)), ..*self }
     }
 
-    /// A whole session, of an agent that begins now.
-    pub(crate) fn draw(&self, chance: &mut impl Rng) -> Duration {
-        let (u, v) = (unit(chance), unit(chance));
+    /// Samples the length of a new session.
+    pub(crate) fn draw(&self, rng: &mut impl Rng) -> Duration {
+        let (u, v) = (unit(rng).max(1e-12), unit(rng));
         let shape = self.shape();
         let factor = match self.model {
-            Model::Exponential => Sessions::Exponential.factor(u, v),
-            Model::Weibull => Sessions::Weibull { shape }.factor(u, v),
-            Model::LogNormal => Sessions::LogNormal { sigma: shape }.factor(u, v),
+            Model::Exponential => -u.ln() / LN_2,
+            Model::Weibull => (-u.ln() / LN_2).powf(1.0 / shape),
+            Model::LogNormal => (shape * (-2.0 * u.ln()).sqrt() * (TAU * v).cos()).exp(),
             Model::Pareto => (2.0 * u).powf(-1.0 / shape),
             Model::Fixed => 1.0,
         };
         Duration::from_secs_f64(self.median_seconds() * factor.clamp(FACTORS.0, FACTORS.1))
     }
 
-    /// What is left of a session that somebody who looks at a running fleet meets: long ones are met more often.
-    pub(crate) fn draw_rest(&self, chance: &mut impl Rng) -> Duration {
+    /// Samples the remainder of a session in progress, which is biased towards long sessions.
+    pub(crate) fn draw_remaining(&self, rng: &mut impl Rng) -> Duration {
         if self.model == Model::Exponential {
-            return self.draw(chance);
+            return self.draw(rng);
         }
-        let lengths: Vec<f64> = (0..CANDIDATES).map(|_| self.draw(chance).as_secs_f64()).collect();
-        let mut at = unit(chance) * lengths.iter().sum::<f64>();
-        let met = lengths.iter().find(|length| {
-            at -= **length;
-            at <= 0.0
-        });
-        Duration::from_secs_f64(met.unwrap_or(&lengths[0]) * unit(chance))
+        let lengths: Vec<f64> = (0..CANDIDATES).map(|_| self.draw(rng).as_secs_f64()).collect();
+        Duration::from_secs_f64(lengths[weighted_index(&lengths, rng)] * unit(rng))
     }
 }
 
-fn unit(chance: &mut impl Rng) -> f64 {
-    ((f64::from(chance.next_u32()) + 0.5) / 4_294_967_296.0).clamp(1e-12, 1.0 - 1e-12)
-}
-
-/// The gamma function for x ≥ 1, after Lanczos (g = 7, n = 9; relative error below 1e-13).
+/// Computes the gamma function for x ≥ 1 (Lanczos, g = 7, n = 9; relative error below 1e-13).
 fn gamma(x: f64) -> f64 {
     const COEFFICIENTS: [f64; 8] = [
         676.520_368_121_885_1,
@@ -188,7 +186,7 @@ fn gamma(x: f64) -> f64 {
         .zip(1u8..)
         .fold(0.999_999_999_999_809_9, |sum, (c, i)| sum + c / (x + f64::from(i)));
     let t = x + 7.5;
-    (std::f64::consts::TAU).sqrt() * t.powf(x + 0.5) * (-t).exp() * series
+    TAU.sqrt() * t.powf(x + 0.5) * (-t).exp() * series
 }
 
 #[cfg(test)]
@@ -204,7 +202,7 @@ mod tests {
 
     #[test]
     fn medians_and_means_are_as_promised() {
-        let mut chance = ChaCha8Rng::seed_from_u64(7);
+        let mut rng = ChaCha8Rng::seed_from_u64(7);
         let cases = [
             of(Model::Exponential, None),
             of(Model::Weibull, Some(0.8)),
@@ -214,7 +212,7 @@ mod tests {
         ];
         for lifetimes in cases {
             let mut drawn: Vec<f64> =
-                (0..40_000).map(|_| lifetimes.draw(&mut chance).as_secs_f64()).collect();
+                (0..40_000).map(|_| lifetimes.draw(&mut rng).as_secs_f64()).collect();
             drawn.sort_unstable_by(f64::total_cmp);
             let (median, mean) = (drawn[20_000], drawn.iter().sum::<f64>() / 40_000.0);
             assert!((median / 600.0 - 1.0).abs() < 0.05, "{lifetimes:?}: median {median}");
@@ -226,7 +224,17 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_refused_with_a_reason() {
+    fn half_of_all_sessions_are_shorter_than_the_median() {
+        let mut rng = ChaCha8Rng::seed_from_u64(7);
+        for model in [Model::Exponential, Model::Weibull, Model::LogNormal] {
+            let drawn = (0..10_000).map(|_| of(model, None).draw(&mut rng));
+            let shorter = drawn.filter(|session| session.as_secs() < 600).count();
+            assert!((4_800..5_200).contains(&shorter), "{model:?}: {shorter}");
+        }
+    }
+
+    #[test]
+    fn invalid_lifetimes_are_rejected_with_a_reason() {
         let both = Lifetimes { mean: Some(Span::seconds(9.0)), ..of(Model::Fixed, None) };
         assert!(both.fault().is_some_and(|f| f.contains("contradict")));
         assert!(of(Model::Pareto, Some(0.9)).fault().is_some());

@@ -1,11 +1,10 @@
-//! The history of a trial as one hash: every event and every result, in order.
+//! Hashes the events of a simulation so that runs can be compared.
 
 use sha2::{Digest, Sha256};
 
-/// Hashed in pieces of about this size.
+/// Number of bytes buffered before hashing.
 const PIECE_BYTES: usize = 4_096;
 
-/// What happened so far.
 #[derive(Default)]
 pub(crate) struct Trace {
     hasher: Sha256,
@@ -13,7 +12,7 @@ pub(crate) struct Trace {
 }
 
 impl Trace {
-    /// Something of this kind happened to `a`, by or about `b`, at this microsecond.
+    /// Records an event at node `a`, with detail `b`, at the given microsecond.
     pub(crate) fn note(&mut self, kind: &[u8], a: u32, b: u32, at: u64) {
         self.pending.extend_from_slice(kind);
         self.pending.extend_from_slice(&a.to_be_bytes());
@@ -25,7 +24,6 @@ impl Trace {
         }
     }
 
-    /// The hash of everything so far.
     pub(crate) fn hash(&self) -> String {
         let hash = self.hasher.clone().chain_update(&self.pending).finalize();
         hash.iter().map(|byte| format!("{byte:02x}")).collect()

@@ -1,0 +1,140 @@
+//! The interface between the simulated world and a DHT implementation.
+
+use homing_base::{Mono, NodeId, Now};
+use homing_core::dht::{
+    Class, CommandId, Contact, Dht, DhtCommand, DhtInput, DhtOutput, Message, Mode, Outcome,
+    Report, Slot,
+};
+
+use super::adversary::{Colluders, Role};
+use super::oracle::Oracle;
+use super::settings::Settings;
+use super::value::{Mint, SimPlace};
+
+/// The daemon's DHT, in any of its modes.
+pub(crate) type Kademlia<V> = Dht<SimPlace, V>;
+/// The signing key for a machine's values.
+pub(crate) type Key<M> = <<M as Machine>::Value as Mint>::Key;
+
+pub(crate) enum Output<M: Machine> {
+    Send { to: u32, class: Class, message: M::Message },
+    Done { id: CommandId, outcome: Outcome<SimPlace, M::Value>, report: Report },
+}
+
+/// A DHT node that does no I/O and reads no clock.
+pub(crate) trait Machine: Sized {
+    type Value: Mint;
+    type Message;
+
+    fn start(of: &Settings, me: Contact<SimPlace>, server: bool, seed: [u8; 32], now: Now) -> Self;
+    fn command(&mut self, now: Now, id: CommandId, command: DhtCommand<SimPlace, Self::Value>);
+    fn receive(&mut self, now: Now, from: Contact<SimPlace>, message: Self::Message);
+    fn wake(&mut self, now: Now);
+    fn poll(&mut self) -> Option<Output<Self>>;
+    fn next_wakeup(&self) -> Option<Mono>;
+    /// Returns the handles of the closest nodes in this node's routing state.
+    fn neighbours(&self) -> Vec<u32>;
+    /// Returns the neighbours that a node with perfect knowledge would have.
+    fn true_neighbours(servers: &Oracle, me: &Contact<SimPlace>, k: usize) -> Vec<u32>;
+    /// Returns whether this node stores the agent's record.
+    fn holds(&self, now: Now, agent: &NodeId) -> bool;
+    fn is_answer(message: &Self::Message) -> bool;
+    fn wire_len(message: &Self::Message) -> usize;
+    /// Returns a malicious node's reply, or `None` if it answers this request honestly.
+    fn lie(
+        request: &Self::Message,
+        colluders: &Colluders,
+        role: Role,
+        key: &Key<Self>,
+        now: Now,
+    ) -> Option<Self::Message>;
+
+    /// Returns the message's index in [`homing_core::dht::Body::KINDS`], if it has one.
+    fn kind(_: &Self::Message) -> Option<usize> {
+        None
+    }
+
+    fn cluster_depth(&self) -> Option<u8> {
+        None
+    }
+
+    fn switch_mode(&mut self, _: Now, _: Mode) {}
+}
+
+impl<V: Mint> Machine for Kademlia<V> {
+    type Value = V;
+    type Message = Box<Message<SimPlace, V::Wire>>;
+
+    fn start(of: &Settings, me: Contact<SimPlace>, server: bool, seed: [u8; 32], now: Now) -> Self {
+        Dht::new(of.config.clone(), me, server, seed, now)
+    }
+
+    fn command(&mut self, now: Now, id: CommandId, command: DhtCommand<SimPlace, V>) {
+        self.handle(now, DhtInput::Command { id, command });
+    }
+
+    fn receive(&mut self, now: Now, from: Contact<SimPlace>, message: Self::Message) {
+        self.handle(now, DhtInput::Message { from, message: *message });
+    }
+
+    fn wake(&mut self, now: Now) {
+        self.handle(now, DhtInput::Wakeup);
+    }
+
+    fn poll(&mut self) -> Option<Output<Self>> {
+        std::iter::from_fn(|| self.poll_output()).find_map(|output| match output {
+            DhtOutput::Send { to, message, class } => {
+                Some(Output::Send { to: to.place.handle, class, message: Box::new(message) })
+            }
+            DhtOutput::Done { id, outcome, report } => Some(Output::Done { id, outcome, report }),
+            DhtOutput::Newer { .. } | DhtOutput::Persist { .. } => None,
+        })
+    }
+
+    fn next_wakeup(&self) -> Option<Mono> {
+        Dht::next_wakeup(self)
+    }
+
+    fn neighbours(&self) -> Vec<u32> {
+        self.table().siblings().map(|e| e.contact.place.handle).collect()
+    }
+
+    fn true_neighbours(servers: &Oracle, me: &Contact<SimPlace>, k: usize) -> Vec<u32> {
+        servers.closest(&me.id, k, Some(me.place.handle))
+    }
+
+    fn holds(&self, now: Now, agent: &NodeId) -> bool {
+        self.values().find(&Slot::agent(*agent), now).next().is_some()
+    }
+
+    fn is_answer(message: &Self::Message) -> bool {
+        message.body.is_answer()
+    }
+
+    fn wire_len(message: &Self::Message) -> usize {
+        message.wire_len::<V>()
+    }
+
+    fn lie(
+        request: &Self::Message,
+        colluders: &Colluders,
+        role: Role,
+        key: &V::Key,
+        now: Now,
+    ) -> Option<Self::Message> {
+        let body = colluders.answer::<V>(role, key, &request.body, now.wall)?;
+        Some(Box::new(Message { id: request.id, server: true, body }))
+    }
+
+    fn kind(message: &Self::Message) -> Option<usize> {
+        Some(message.body.kind())
+    }
+
+    fn cluster_depth(&self) -> Option<u8> {
+        self.leaf().map(|leaf| leaf.depth)
+    }
+
+    fn switch_mode(&mut self, now: Now, mode: Mode) {
+        self.set_mode(mode, now);
+    }
+}
