@@ -1,4 +1,4 @@
-//! What stands beside the tests: format, lints, documentation, the tree's own rules, licences.
+//! Checks formatting, lints, documentation, repository conventions and licences.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use crate::run::{self, Run};
 use crate::tally::{Report, Tally};
 use crate::tidy;
 
-/// Runs every check, even after one failed. Whether all were good.
+/// Runs all checks, continuing after failures, and returns whether they passed.
 pub fn all(root: &Path) -> Result<bool> {
     let mut report = Report::default();
     report.part("fmt", || whole(run::cargo(root, &["fmt", "--all", "--check"])));
@@ -16,7 +16,7 @@ pub fn all(root: &Path) -> Result<bool> {
         let args = ["clippy", "--workspace", "--all-targets", "--quiet", "--", "-D", "warnings"];
         whole(run::cargo(root, &args))
     });
-    // With the features that people get: beside tests, those of the tests' dependencies are there too.
+    // Check without tests too, because dev-dependencies enable extra features.
     report
         .part("program", || whole(run::cargo(root, &["check", "--package", "homing", "--quiet"])));
     report.part("rustdoc", || {

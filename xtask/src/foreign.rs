@@ -1,8 +1,7 @@
-//! Programs that others wrote, for tests that must not believe our own: Python environments and Node packages below the
-//! target folder.
+//! Installs pinned third-party Python and Node packages for interoperability tests.
 //!
-//! Each is made once, with pinned versions. Without `python3`, `npm` or a package index the tests that need them say that they
-//! were skipped, and are counted.
+//! They are cached in the target directory. Tests whose tools cannot be installed are reported as
+//! skipped.
 
 use std::ffi::OsString;
 use std::fs;
@@ -10,18 +9,17 @@ use std::path::{Path, PathBuf};
 
 use crate::run;
 
-/// One Python environment and what is in it.
+/// A Python virtual environment and its packages.
 struct Environment {
-    /// What the folder is called.
     name: &'static str,
-    /// Names the folder to the tests.
+    /// The environment variable that passes the directory to tests.
     variable: &'static str,
     packages: &'static [&'static str],
-    /// Files below the environment that say it is whole.
+    /// Files whose presence shows that the installation is complete.
     marks: &'static [&'static str],
 }
 
-/// Against OpenAPI: a schema-driven fuzzer, whose seed means something only with its version, and a client generator.
+/// An OpenAPI client generator and fuzzer. The fuzzer's seed depends on its version.
 const API: Environment = Environment {
     name: "api-tools",
     variable: "HOMING_API_TOOLS",
@@ -58,17 +56,17 @@ const CLIENTS: Environment = Environment {
 
 /// An independent implementation of IPNS, for Node.js.
 const IPNS_PACKAGES: [&str; 2] = ["ipns@10.1.6", "@libp2p/crypto@5"];
-/// Names its folder to the tests.
+/// The environment variable that passes the directory to tests.
 const IPNS_VARIABLE: &str = "HOMING_IPNS_TOOLS";
-/// Names the folder with a Solidity compiler and a development chain to the tests.
+/// The environment variable that locates the Solidity compiler and development chain.
 pub const CHAIN_VARIABLE: &str = "HOMING_CHAIN_TOOLS";
-/// Takes proxies from its environment, for which many systems' is too old.
+/// A Node version recent enough to read proxy settings from the environment.
 const NODE_VERSION: &str = "24.21.0";
 
-/// The tests' environment variables, and what each says.
+/// Environment variables to pass to the tests.
 pub type Tools = Vec<(&'static str, OsString)>;
 
-/// Makes what is missing; what could not be installed is said and not there.
+/// Installs missing tools and reports any that fail.
 pub fn install(root: &Path) -> Tools {
     let mut tools = Tools::new();
     for environment in [API, AGENTS, CLIENTS] {
@@ -80,7 +78,6 @@ pub fn install(root: &Path) -> Tools {
     tools
 }
 
-/// The environment's folder.
 fn install_python(root: &Path, environment: &Environment) -> PathBuf {
     let folder = run::target_dir(root).join(environment.name);
     let is_whole = environment.marks.iter().all(|mark| folder.join(mark).is_file());
@@ -107,7 +104,7 @@ fn install_ipns(root: &Path) -> PathBuf {
     folder
 }
 
-/// The compiler and the chain that `contracts/package-lock.json` pins.
+/// Installs the compiler and chain pinned in `contracts/package-lock.json`.
 pub fn install_chain(root: &Path) -> PathBuf {
     let folder = run::target_dir(root).join("chain-tools");
     let pinned = ["package.json", "package-lock.json"];
@@ -117,11 +114,11 @@ pub fn install_chain(root: &Path) -> PathBuf {
     if (mark.is_file() && pinned.iter().all(is_same)) || !run::is_installed("npm") {
         return folder;
     }
-    // What is there is of another lock, until npm says otherwise.
+    // Treat the installation as stale until npm succeeds.
     let _ = fs::remove_file(&mark);
     let copy = |name: &&str| fs::copy(source(name), folder.join(name)).is_ok();
     if fs::create_dir_all(&folder).is_ok() && pinned.iter().all(copy) {
-        // Not `npm ci`: npm 11 refuses a lock without the optional packages of other systems, whose hashes nobody here has.
+        // `npm ci` in npm 11 rejects a lock file that omits optional packages for other platforms.
         npm(root, &folder, &["--no-save"]);
     } else {
         could_not("the Solidity compiler and the development chain");
@@ -129,7 +126,7 @@ pub fn install_chain(root: &Path) -> PathBuf {
     folder
 }
 
-/// The folder of the program, which is the platform's own package and needs no script; `None` if it does not run here.
+/// Installs Node and returns its directory, or `None` if it does not run here.
 fn install_node(root: &Path) -> Option<PathBuf> {
     let machine = match std::env::consts::ARCH {
         "aarch64" => "arm64",
@@ -148,7 +145,7 @@ fn install_node(root: &Path) -> Option<PathBuf> {
     (is_there() || (run::is_installed("npm") && is_made())).then_some(bin)
 }
 
-/// Installs packages in a folder. No script of theirs is run.
+/// Installs packages without running their scripts.
 fn npm(root: &Path, folder: &Path, packages: &[&str]) {
     let path = folder.to_string_lossy().into_owned();
     let quick = ["--fetch-retries=1", "--fetch-timeout=60000", "--no-audit", "--no-fund"];
@@ -159,10 +156,10 @@ fn npm(root: &Path, folder: &Path, packages: &[&str]) {
 }
 
 fn could_not(install: &str) {
-    println!("could not install {install}: what needs it will be skipped");
+    println!("could not install {install}; tests that need it will be skipped");
 }
 
-/// Where tests look for programs: in this folder before the machine's.
+/// Prepends a directory to `PATH`.
 fn first_in_path(folder: PathBuf) -> Option<OsString> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::join_paths(std::iter::once(folder).chain(std::env::split_paths(&path))).ok()

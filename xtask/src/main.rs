@@ -1,13 +1,7 @@
-//! The project's own commands: `cargo xtask test | ci | tidy | bench`.
+//! Development tasks, run with `cargo xtask`.
 //!
-//! ```text
-//! test    everything that must pass before a change is shared; ends with `N passed, N failed, N skipped`
-//! ci      format, lints, documentation, the tree's own rules, licences; same last line
-//! tidy    only the tree's own rules, each with its reason
-//! bench   numbers from one run on this machine
-//! ```
-//! A thing that cannot run here is printed as skipped, with the reason, and counted; it never passes
-//! silently. Not here: what the tests are. They live beside what they test.
+//! `test` and `ci` end with `N passed, N failed, N skipped`. A check that cannot run on this
+//! machine is reported as skipped, with the reason.
 
 mod bench;
 mod ci;
@@ -15,19 +9,21 @@ mod foreign;
 mod run;
 mod tally;
 mod test;
+mod texts;
 mod tidy;
 
 use std::process::ExitCode;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 
 const USAGE: &str = "\
 usage: cargo xtask <command>
 
-  test [--quick]   the one test command; --quick leaves out the simulator sweep and the NAT lab
-  ci               format, lints, documentation, tidy, licences
-  tidy             the tree's own rules, each with its reason
-  bench [ARGS]     numbers from one run on this machine";
+  test [--quick]     Run all tests; --quick skips the simulator sweep and NAT lab
+  ci                 Check formatting, lints, documentation, tidy and licences
+  tidy               Check the repository's conventions
+  texts [--seed N]   Print 60 random texts for a wording review
+  bench [ARGS]       Run benchmarks on this machine";
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -41,7 +37,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// `Ok(false)`: it ran, and something failed.
+/// Runs a task and returns whether its checks passed.
 fn dispatch(args: &[String]) -> Result<bool> {
     let (command, rest) = args.split_first().map_or(("", args), |(c, r)| (c.as_str(), r));
     let root = run::workspace_root();
@@ -50,6 +46,10 @@ fn dispatch(args: &[String]) -> Result<bool> {
         ("test", [flag]) if flag == "--quick" => test::all(&root, test::Extent::Quick),
         ("ci", []) => ci::all(&root),
         ("tidy", []) => tidy::all(&root),
+        ("texts", []) => texts::print_sample(&root, None),
+        ("texts", [flag, seed]) if flag == "--seed" => {
+            texts::print_sample(&root, Some(seed.parse().context("--seed must be a number")?))
+        }
         ("bench", rest) => bench::all(&root, rest),
         ("help" | "--help" | "-h", _) => {
             println!("{USAGE}");

@@ -1,4 +1,4 @@
-//! Running other programs: one command, its output shown as it comes and kept for counting.
+//! Runs subprocesses, streaming and capturing their output.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -11,24 +11,22 @@ pub fn workspace_root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("xtask is inside the workspace").into()
 }
 
-/// Where cargo puts what it builds: `CARGO_TARGET_DIR` or `target/`.
+/// Returns `CARGO_TARGET_DIR` or the default target directory.
 pub fn target_dir(root: &Path) -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from)
 }
 
-/// A command that is about to run.
 pub struct Run(Command);
 
-/// How a command ended.
-pub struct Ended {
+pub struct Completion {
     /// Exit code 0.
     pub success: bool,
     /// Lines of its standard output.
     pub lines: Vec<String>,
 }
 
-/// A cargo command in the workspace, with the toolchain that runs this program. It does not see what cargo told this program
-/// about itself: build scripts of others look at such variables, and would be run anew for each way of calling cargo.
+/// Prepares a cargo command with the current toolchain. Cargo's per-package variables are removed
+/// because they would make build scripts rerun.
 pub fn cargo(root: &Path, args: &[&str]) -> Run {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut run = Run::new(root, cargo, args);
@@ -41,7 +39,6 @@ pub fn cargo(root: &Path, args: &[&str]) -> Run {
     run
 }
 
-/// Any other command.
 pub fn program(root: &Path, name: &str, args: &[&str]) -> Run {
     Run::new(root, name.into(), args)
 }
@@ -66,22 +63,22 @@ impl Run {
         self
     }
 
-    /// Runs it; its standard output appears as it comes and is returned too.
-    pub fn stream(self) -> Result<Ended> {
+    /// Runs the command, printing and capturing its standard output.
+    pub fn stream(self) -> Result<Completion> {
         self.go(true)
     }
 
-    /// Runs it in silence. Whether it could be started and ended well.
+    /// Runs the command silently and returns whether it succeeded.
     pub fn succeeds(self) -> bool {
         self.quiet().is_ok_and(|ended| ended.success)
     }
 
-    /// Runs it; its standard output is only returned.
-    pub fn quiet(self) -> Result<Ended> {
+    /// Runs the command and captures its standard output.
+    pub fn quiet(self) -> Result<Completion> {
         self.go(false)
     }
 
-    fn go(mut self, show: bool) -> Result<Ended> {
+    fn go(mut self, show: bool) -> Result<Completion> {
         let shown = format!("{:?}", self.0).replace('"', "");
         let mut child =
             self.0.stdout(Stdio::piped()).spawn().with_context(|| format!("starting `{shown}`"))?;
@@ -96,6 +93,6 @@ impl Run {
             lines.push(line);
         }
         let status = child.wait().with_context(|| format!("waiting for `{shown}`"))?;
-        Ok(Ended { success: status.success(), lines })
+        Ok(Completion { success: status.success(), lines })
     }
 }

@@ -1,14 +1,13 @@
-//! Counting: what passed, failed and was skipped, per part and over everything.
+//! Counts passed, failed and skipped tests.
 
 use std::fmt;
 use std::time::Instant;
 
 use anyhow::Result;
 
-use crate::run::Ended;
+use crate::run::Completion;
 
-/// Marks a line by which a running test says that this machine cannot do what it needs:
-/// `SKIPPED: name: reason`. Such a test still passes for libtest and is moved to the skipped here.
+/// Prefix of the line `SKIPPED: name: reason`, which turns a passing test into a skipped one.
 pub const SKIP_MARK: &str = "SKIPPED:";
 
 /// How many passed, failed and were skipped.
@@ -20,13 +19,13 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// One check that passed or failed as a whole.
+    /// Counts a single check.
     pub fn one(good: bool) -> Self {
         Self { passed: usize::from(good), failed: usize::from(!good), skipped: 0 }
     }
 
-    /// The sums of all `test result:` lines, less what said that it skipped.
-    pub fn of_libtest(ended: &Ended) -> Self {
+    /// Sums the `test result:` lines, accounting for tests that skipped themselves.
+    pub fn of_libtest(ended: &Completion) -> Self {
         let mut tally = Self::default();
         for line in &ended.lines {
             tally += of_result_line(line);
@@ -85,7 +84,7 @@ struct Part {
 }
 
 impl Report {
-    /// Runs one part and keeps its count; an error inside it is one failure, not the end.
+    /// Runs and records one stage. An error counts as one failure.
     pub fn part(&mut self, name: &str, work: impl FnOnce() -> Result<Tally>) {
         println!("\n== {name}");
         let start = Instant::now();
@@ -104,7 +103,7 @@ impl Report {
         self.parts.push(Part { name: name.into(), tally, seconds: 0.0, remark: reason.into() });
     }
 
-    /// Prints a line per part and the sum as the last line. Whether nothing failed.
+    /// Prints each stage and the total, and returns whether nothing failed.
     pub fn finish(self) -> bool {
         let mut sum = Tally::default();
         println!("\n== summary");
@@ -122,8 +121,8 @@ impl Report {
 mod tests {
     use super::*;
 
-    fn ended(success: bool, lines: &[&str]) -> Ended {
-        Ended { success, lines: lines.iter().map(|l| (*l).into()).collect() }
+    fn ended(success: bool, lines: &[&str]) -> Completion {
+        Completion { success, lines: lines.iter().map(|l| (*l).into()).collect() }
     }
 
     #[test]
@@ -152,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_program_that_dies_without_a_word_is_a_failure() {
+    fn a_silent_crash_is_a_failure() {
         let run = ended(false, &["test result: ok. 4 passed; 0 failed; 0 ignored"]);
         assert_eq!(Tally::of_libtest(&run), Tally { passed: 4, failed: 1, skipped: 0 });
     }

@@ -1,14 +1,9 @@
-//! The one test command.
+//! `cargo xtask test` builds everything, then runs the workspace tests, simulator sweep and NAT
+//! lab.
 //!
-//! ```text
-//! build       every program and every test, once; meanwhile PostgreSQL, tools of the NAT lab (both where this is root on
-//!             a Debian-like system) and programs that others wrote are installed
-//! workspace   unit, property, flow, corpus and documentation tests of every crate
-//! simulator   100 seeds × 200 agents, by what the workspace tests leave of the processors
-//! lab         real nodes behind real NATs in network namespaces, one test at a time
-//! ```
-//! Flow and lab tests start the program of the same build, which checks overflow and its own assertions. A second, optimised
-//! build would take as long as all tests together.
+//! Third-party tools are installed during the build; system packages require root on a Debian-like
+//! system. All tests use the debug binary, which has overflow checks and assertions. A release
+//! build would double the total time.
 
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -16,14 +11,14 @@ use std::thread;
 use anyhow::{Result, anyhow, ensure};
 
 use crate::foreign::{self, Tools};
-use crate::run::{self, Ended, Run};
+use crate::run::{self, Completion, Run};
 use crate::tally::{Report, Tally};
 use crate::tidy::Workspace;
 
-/// How much is run.
+/// The set of tests to run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Extent {
-    /// Everything.
+    /// All tests.
     Full,
     /// Without the simulator sweep and the lab.
     Quick,
@@ -32,25 +27,25 @@ pub enum Extent {
 /// Seeds and agents per seed of the sweep.
 const SWEEP: [&str; 2] = ["100", "200"];
 const LAB: &str = "homing-lab";
-/// What the lab calls, and the package that has it.
+/// Tools that the NAT lab requires, with their packages.
 const LAB_TOOLS: [(&str, &str); 2] = [("ip", "iproute2"), ("nft", "nftables")];
-/// What some of its scenarios call besides; each says by itself when it is not there.
+/// Optional tools; scenarios that need a missing one are skipped.
 const LAB_CLIENTS: [(&str, &str); 2] = [("ping", "iputils-ping"), ("curl", "curl")];
-/// Where an unmodified SSH server is, and the package that has it.
+/// The path and package of the SSH server.
 const SSHD: (&str, &str) = ("/usr/sbin/sshd", "openssh-server");
-/// An unmodified DNS client, and the package that has it.
+/// The name and package of the DNS client.
 const DIG: (&str, &str) = ("dig", "bind9-dnsutils");
-/// What the registry's second database is started from.
+/// The package needed for the registry's PostgreSQL tests.
 const POSTGRES_PACKAGE: &str = "postgresql";
 /// The connection pooler that the registry is tested behind, and its package.
 const PGBOUNCER: (&str, &str) = ("/usr/sbin/pgbouncer", "pgbouncer");
 
-/// Runs every part that what was built allows, even after one failed. Whether nothing failed.
+/// Runs every stage that was built, continuing after failures, and returns whether all passed.
 pub fn all(root: &Path, extent: Extent) -> Result<bool> {
     let members = Workspace::read(root)?;
     let is_full = extent == Extent::Full;
     let has_lab = members.package(LAB).is_some();
-    let lacking = lacking_packages(&members, is_full && has_lab);
+    let lacking = missing_packages(&members, is_full && has_lab);
     let mut report = Report::default();
     let (mut is_built, mut tools) = (false, Tools::new());
     report.part("build", || {
@@ -76,14 +71,14 @@ pub fn all(root: &Path, extent: Extent) -> Result<bool> {
     Ok(report.finish())
 }
 
-/// What Debian calls the programs that tests need and this machine lacks.
-fn lacking_packages(members: &Workspace, with_lab: bool) -> Vec<&'static str> {
+/// Returns the Debian packages that the tests need but that are not installed.
+fn missing_packages(members: &Workspace, with_lab: bool) -> Vec<&'static str> {
     let mut packages = Vec::new();
     if with_lab {
         packages.extend(missing_tools().iter().map(|(_, package)| *package));
         packages.extend(absent(&LAB_CLIENTS).map(|(_, package)| package));
     }
-    if members.package("homing-registry").is_some() && !postgres_is_there() {
+    if members.package("homing-registry").is_some() && !has_postgres() {
         packages.push(POSTGRES_PACKAGE);
     }
     for (program, package) in [SSHD, PGBOUNCER] {
@@ -95,7 +90,7 @@ fn lacking_packages(members: &Workspace, with_lab: bool) -> Vec<&'static str> {
     packages
 }
 
-/// Compiles while what is missing is installed: one waits for the processors, the other for the network.
+/// Compiles the workspace while installing tools in parallel.
 fn build(root: &Path, packages: &[&str]) -> (Result<bool>, Tools) {
     thread::scope(|scope| {
         let installing = scope.spawn(|| {
@@ -107,19 +102,19 @@ fn build(root: &Path, packages: &[&str]) -> (Result<bool>, Tools) {
     })
 }
 
-/// A program of that build, which lies where this one does.
+/// Returns the path of a binary from the same build as xtask.
 fn built(name: &str) -> Result<PathBuf> {
     let path = std::env::current_exe()?.with_file_name(name);
     ensure!(path.is_file(), "{} was not built", path.display());
     Ok(path)
 }
 
-/// Installs missing tools where that is possible. A lack is reported by the part that needs it.
+/// Installs missing tools if possible. Each stage reports the tools it still lacks.
 fn prepare(root: &Path, packages: &[&str]) {
     if packages.is_empty() || !is_root() || !run::is_installed("apt-get") {
         return;
     }
-    // Without a network this must end soon: the lab is then skipped, not the build delayed.
+    // Fail quickly when offline so that the build is not delayed.
     let quick = ["-q", "-o", "Acquire::Retries=0", "-o", "Acquire::http::Timeout=20"];
     let apt = |args: &[&str]| {
         let args = [&quick[..], args].concat();
@@ -127,12 +122,12 @@ fn prepare(root: &Path, packages: &[&str]) {
     };
     let install = [&["install", "-y", "--no-install-recommends"], packages].concat();
     if !apt(&["update"]) || !apt(&install) {
-        println!("could not install {}: what needs it will be skipped", packages.join(", "));
+        println!("could not install {}; tests that need it will be skipped", packages.join(", "));
     }
 }
 
-/// A server that the tests may use, or binaries from which they start their own; and the client.
-fn postgres_is_there() -> bool {
+/// Returns whether a PostgreSQL client and server are available.
+fn has_postgres() -> bool {
     let named = std::env::var_os("HOMING_TEST_POSTGRES").is_some();
     let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let installed = versions.map(|v| v.path().join("bin/initdb")).any(|initdb| initdb.is_file());
@@ -143,7 +138,7 @@ fn missing_tools() -> Vec<(&'static str, &'static str)> {
     absent(&LAB_TOOLS).collect()
 }
 
-/// Those of these tools that are not installed.
+/// Returns the tools that are not installed.
 fn absent(
     tools: &'static [(&'static str, &'static str)],
 ) -> impl Iterator<Item = (&'static str, &'static str)> {
@@ -167,9 +162,9 @@ fn with(tools: &Tools, run: Run) -> Run {
     tools.iter().fold(run, |run, (name, folder)| run.env(name, folder))
 }
 
-/// In the profile of the tests: already built, two thirds of the speed, and overflow is checked. It steps back for others,
-/// since they measure time.
-fn start_sweep(root: &Path) -> thread::JoinHandle<Result<Ended>> {
+/// Starts the sweep from the debug build, at low priority so that timing-sensitive tests are
+/// unaffected.
+fn start_sweep(root: &Path) -> thread::JoinHandle<Result<Completion>> {
     let root = root.to_owned();
     thread::spawn(move || {
         let sim = built("homing-sim")?.to_string_lossy().into_owned();
@@ -180,8 +175,8 @@ fn start_sweep(root: &Path) -> thread::JoinHandle<Result<Ended>> {
     })
 }
 
-/// The sweep says `200 seeds, 1 failed`; every seed counts as one test.
-fn of_sweep(ended: &Ended) -> Tally {
+/// Parses a summary such as `200 seeds, 1 failed`, counting each seed as a test.
+fn of_sweep(ended: &Completion) -> Tally {
     let counted = ended.lines.iter().find_map(|line| {
         let (seeds, failed) = line.strip_suffix(" failed")?.split_once(" seeds, ")?;
         let (seeds, failed): (usize, usize) = (seeds.parse().ok()?, failed.parse().ok()?);
@@ -198,7 +193,7 @@ fn lab(root: &Path, tools: &Tools, report: &mut Report) {
         return report.skip("NAT lab", &format!("`{tool}` is missing (package {package})"));
     }
     report.part("NAT lab", || {
-        // Of the whole workspace, or the choice of features would have it compiled anew.
+        // Select the whole workspace, because different features would force a rebuild.
         let scenarios = ["test", "--workspace", "--test", "lab", "--no-fail-fast"];
         let args = [&scenarios[..], &["--", "--test-threads=1", "--nocapture"]].concat();
         let lab = run::cargo(root, &args).env("HOMING_BIN", built("homing")?);
@@ -212,7 +207,7 @@ mod tests {
 
     #[test]
     fn the_sweeps_own_count_is_taken_when_it_agrees_with_its_exit() {
-        let ended = |success, line: &str| Ended { success, lines: vec![line.into()] };
+        let ended = |success, line: &str| Completion { success, lines: vec![line.into()] };
         let counted = Tally { passed: 199, failed: 1, skipped: 0 };
         assert_eq!(of_sweep(&ended(false, "200 seeds, 1 failed")), counted);
         assert_eq!(of_sweep(&ended(true, "200 seeds, 1 failed")), Tally::one(false));

@@ -1,4 +1,4 @@
-//! What a user meets: how fast an agent starts, what it weighs, how long a move is felt.
+//! Benchmarks an agent's startup time, memory use and downtime during a move.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -11,7 +11,7 @@ const STARTS: usize = 9;
 const MOVES: usize = 11;
 const IDLE_PEERS: usize = 12;
 
-/// Prints the table.
+/// Runs the benchmark and prints the results.
 pub fn measure(binary: &Path) -> Result<()> {
     in_scratch(|scratch| measure_in(binary, scratch))
 }
@@ -32,7 +32,7 @@ fn serve_relay(relay: &mut Daemon) -> Result<String> {
     relay.spawn(&[&["relay", "serve"], flags.as_slice()].concat())?;
     relay.until_ok(&["info"], Duration::from_secs(10))?;
     let info = relay.json(&["info"])?;
-    let url = info["serving_relay"]["relay"].as_str().context("the relay names its URL")?;
+    let url = info["serving_relay"]["relay"].as_str().context("reading the relay's URL")?;
     Ok(url.to_owned())
 }
 
@@ -75,7 +75,7 @@ fn peer_memory(binary: &Path, scratch: &Path, url: &str) -> Result<()> {
         let name = format!("peer-{i}");
         let mut peer = Daemon::new(binary, scratch, &name)?;
         peer.start(&["--hostname", &name, "--relay", url])?;
-        befriend(&peer, &hub, "hub")?;
+        establish_trust(&peer, &hub, "hub")?;
         peers.push(peer);
     }
     std::thread::sleep(Duration::from_secs(5));
@@ -84,19 +84,18 @@ fn peer_memory(binary: &Path, scratch: &Path, url: &str) -> Result<()> {
     Ok(())
 }
 
-/// The same identity on a fresh home each time, after a `kill -9`: from the new daemon's start to
-/// the first answered ping of a peer that was never reconfigured.
+/// Kills and moves an agent repeatedly, timing each restart until a peer's ping succeeds.
 fn moves(binary: &Path, scratch: &Path, url: &str) -> Result<()> {
     let mut watcher = Daemon::new(binary, scratch, "watcher")?;
     watcher.start(&["--hostname", "watcher", "--relay", url])?;
     let mut mover = Daemon::new(binary, scratch, "mover-0")?;
     mover.start(&["--hostname", "mover", "--relay", url])?;
-    befriend(&mover, &watcher, "watcher")?;
+    establish_trust(&mover, &watcher, "watcher")?;
     watcher.until_ok(&["ping", "mover", "-c", "1"], Duration::from_secs(10))?;
     let mut gaps = Vec::new();
     for i in 1..=MOVES {
         mover.kill()?;
-        let mut next = mover.reborn(scratch, &format!("mover-{i}"))?;
+        let mut next = mover.replace_agent(scratch, &format!("mover-{i}"))?;
         let began = Instant::now();
         next.spawn(&["daemon", "run", "--hostname", "mover", "--relay", url])?;
         watcher.until_ok(&["ping", "mover", "-c", "1"], Duration::from_secs(30))?;
@@ -109,7 +108,7 @@ fn moves(binary: &Path, scratch: &Path, url: &str) -> Result<()> {
 }
 
 /// `asker` asks `owner` for trust, `owner` approves.
-fn befriend(asker: &Daemon, owner: &Daemon, owner_name: &str) -> Result<()> {
+fn establish_trust(asker: &Daemon, owner: &Daemon, owner_name: &str) -> Result<()> {
     asker.until_ok(&["handshake", owner_name], Duration::from_secs(10))?;
     let id = asker.json(&["info"])?["node_id"].as_str().context("a node ID")?.to_owned();
     owner.until_ok(&["approve", &id], Duration::from_secs(10))?;

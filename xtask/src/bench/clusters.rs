@@ -1,12 +1,7 @@
-//! Forty real daemons that follow a network's choice of a DHT mode, while they die and are born.
+//! Benchmarks real daemons switching from Kademlia to clusters and back under churn.
 //!
-//! ```text
-//! N daemons of `dht.mode = auto`; a steady one owns the choice, another asks from outside
-//!   ── four times N an hour: the oldest is killed by signal 9, a new identity is born ──►
-//!   kademlia ── publish ──► cluster/16 ── publish ──► kademlia        lookups all the while
-//! ```
-//! A lookup asks the DHT for the record of a living agent that is older than [`SETTLED`]. It fails if the answer
-//! is not that record. The same without processes is the simulator's `scenarios/dht/migration.toml`.
+//! Lookups run throughout and target live agents older than [`SETTLED`]. The simulated equivalent
+//! is `scenarios/dht/migration.toml`.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -18,23 +13,23 @@ use anyhow::{Context, Result, ensure};
 
 use super::daemon::{Daemon, agents_or, in_scratch};
 
-/// Agents, unless `HOMING_SWARM` says another number.
+/// Default number of agents; `HOMING_SWARM` overrides it.
 pub(super) const AGENTS: usize = 40;
-/// Births and deaths per agent and hour: 400 %.
+/// Replacements per agent per hour.
 pub(super) const TURNOVER: f64 = 4.0;
-/// Under this choice forty agents are three clusters or four.
+/// The setting that splits forty agents into three or four clusters.
 const CLUSTERED: &str = "/homing/dht/cluster/16";
 const PLAIN: &str = "/homing/dht/kademlia";
 /// How long each mode is watched.
 const PHASES: [(&str, &str, Duration); 3] = [
     ("plain", PLAIN, Duration::from_secs(60)),
-    ("to clusters, and in them", CLUSTERED, Duration::from_secs(150)),
-    ("back to plain", PLAIN, Duration::from_secs(90)),
+    ("switch to clusters", CLUSTERED, Duration::from_secs(150)),
+    ("switch back to Kademlia", PLAIN, Duration::from_secs(90)),
 ];
-/// Who is younger is not asked for: its record is on its way.
+/// Minimum age of a lookup target, so that its record has been published.
 pub(super) const SETTLED: Duration = Duration::from_secs(30);
 pub(super) const JOIN_MAX: Duration = Duration::from_secs(120);
-/// Processes that ask at once.
+/// Number of concurrent lookup processes.
 const ASKERS: usize = 2;
 
 struct Agent {
@@ -43,7 +38,6 @@ struct Agent {
     born: Instant,
 }
 
-/// What one phase showed.
 #[derive(Default)]
 struct Count {
     asked: usize,
@@ -51,28 +45,28 @@ struct Count {
     slowest: Duration,
 }
 
-/// Prints what was measured.
+/// Runs the benchmark and prints the results.
 pub fn measure(binary: &Path) -> Result<()> {
     in_scratch(|scratch| measure_in(binary, scratch))
 }
 
 fn measure_in(binary: &Path, scratch: &Path) -> Result<()> {
     let count = agents_or(AGENTS)?;
-    ensure!(count >= 10, "fewer than ten agents are one neighbourhood");
+    ensure!(count >= 10, "at least ten agents are required");
     let began = Instant::now();
     let mut owner = Daemon::new(binary, scratch, "owner")?;
-    // The first start makes its key, which its configuration then names.
+    // Start once to generate the key that the configuration refers to.
     owner.start(&["--listen", "127.0.0.1:0"])?;
     let key = owner.json(&["info"])?["node_id"].as_str().context("an ID")?.to_owned();
     owner.kill()?;
     owner.configure(&config(&key))?;
     owner.start(&["--listen", "127.0.0.1:0"])?;
     let ticket = owner.json(&["info"])?["ticket"].as_str().context("a ticket")?.to_owned();
-    let born = Nursery { binary, scratch, key: &key, ticket: &ticket };
-    let outside = born.birth("outside")?;
+    let born = Spawner { binary, scratch, key: &key, ticket: &ticket };
+    let outside = born.spawn_agent("outside")?;
     let mut agents = VecDeque::new();
     for i in 0..count - 2 {
-        agents.push_back(born.birth(&i.to_string())?);
+        agents.push_back(born.spawn_agent(&i.to_string())?);
     }
     row(&format!("{count} have joined (s)"), began.elapsed().as_secs_f64());
     std::thread::sleep(SETTLED);
@@ -87,9 +81,9 @@ fn measure_in(binary: &Path, scratch: &Path) -> Result<()> {
             "  found (%)",
             100.0 - 100.0 * counted.failed.len() as f64 / counted.asked.max(1) as f64,
         );
-        row("  the slowest, its process included (s)", counted.slowest.as_secs_f64());
+        row("  slowest, including process startup (s)", counted.slowest.as_secs_f64());
         counted.failed.iter().take(5).for_each(|why| println!("    {why}"));
-        row("  agents that work as chosen (%)", 100.0 * following(&agents, choice));
+        row("  agents in the selected mode (%)", 100.0 * following(&agents, choice));
     }
     Ok(())
 }
@@ -98,16 +92,15 @@ fn config(key: &str) -> String {
     format!("[dht]\nmode = \"auto\"\nnetwork_key = \"{key}\"\nserver = \"always\"\n")
 }
 
-/// Where agents come from.
-struct Nursery<'a> {
+struct Spawner<'a> {
     binary: &'a Path,
     scratch: &'a Path,
     key: &'a str,
     ticket: &'a str,
 }
 
-impl Nursery<'_> {
-    fn birth(&self, name: &str) -> Result<Agent> {
+impl Spawner<'_> {
+    fn spawn_agent(&self, name: &str) -> Result<Agent> {
         let mut daemon = Daemon::new(self.binary, self.scratch, name)?;
         daemon.configure(&config(self.key))?;
         let info = daemon.enter(Some(self.ticket), JOIN_MAX)?;
@@ -116,9 +109,9 @@ impl Nursery<'_> {
     }
 }
 
-/// Deaths and births at the turnover, lookups as fast as the askers get answers.
+/// Replaces agents at the turnover rate while running lookups continuously.
 fn churn(
-    born: &Nursery,
+    born: &Spawner,
     outside: &Daemon,
     agents: &mut VecDeque<Agent>,
     length: Duration,
@@ -131,21 +124,21 @@ fn churn(
             let (living, over, count) = (&living, &over, &count);
             scope.spawn(move || ask(outside, nth, living, over, count));
         }
-        let result = live_and_die(born, agents, length, every, &living);
+        let result = run_churn(born, agents, length, every, &living);
         over.store(true, Ordering::Relaxed);
         result
     })?;
-    Ok(count.into_inner().expect("nobody panics with it"))
+    Ok(count.into_inner().expect("the lock is not poisoned"))
 }
 
 fn settled(agents: &VecDeque<Agent>) -> Vec<String> {
-    // The next to die is not asked for: an answer may take as long as it lives.
+    // Skip the oldest agent, which could be killed during the lookup.
     let old = agents.iter().skip(1).filter(|a| a.born.elapsed() > SETTLED);
     old.map(|a| a.id.clone()).collect()
 }
 
-fn live_and_die(
-    born: &Nursery,
+fn run_churn(
+    born: &Spawner,
     agents: &mut VecDeque<Agent>,
     length: Duration,
     every: Duration,
@@ -153,13 +146,13 @@ fn live_and_die(
 ) -> Result<()> {
     let (began, mut deaths) = (Instant::now(), 0);
     while began.elapsed() < length {
-        *living.lock().expect("nobody panics with it") = settled(agents);
+        *living.lock().expect("the lock is not poisoned") = settled(agents);
         std::thread::sleep(every.mul_f64(f64::from(deaths + 1)).saturating_sub(began.elapsed()));
         let mut oldest = agents.pop_front().context("there are agents")?;
         oldest.daemon.kill()?;
         deaths += 1;
         let name = format!("{}-{deaths}", oldest.id);
-        agents.push_back(born.birth(&name[48..])?);
+        agents.push_back(born.spawn_agent(&name[48..])?);
     }
     Ok(())
 }
@@ -176,7 +169,7 @@ fn ask(
             return;
         }
         let id = {
-            let living = living.lock().expect("nobody panics with it");
+            let living = living.lock().expect("the lock is not poisoned");
             living.get(turn * 7 % living.len().max(1)).cloned()
         };
         let Some(id) = id else {
@@ -185,7 +178,7 @@ fn ask(
         };
         let began = Instant::now();
         let found = outside.json(&["dht", "lookup", &id]);
-        let mut count = count.lock().expect("nobody panics with it");
+        let mut count = count.lock().expect("the lock is not poisoned");
         count.asked += 1;
         count.slowest = count.slowest.max(began.elapsed());
         if let Err(error) = found {

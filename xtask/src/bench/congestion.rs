@@ -1,4 +1,4 @@
-//! Congestion controllers of the QUIC stack: the program of `bench/congestion`, which is outside the workspace.
+//! Runs the congestion control benchmark in `bench/congestion`.
 
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use crate::run;
 
 const MANIFEST: &str = "bench/congestion/Cargo.toml";
 
-/// Builds it in release and runs it; `args` are its own.
+/// Builds the benchmark in release mode and runs it with `args`.
 pub fn measure(root: &Path, args: &[String]) -> Result<bool> {
     let target = run::target_dir(root);
     let text = target.display().to_string();

@@ -1,4 +1,4 @@
-//! A daemon under measurement: the release binary with its own home and loopback address.
+//! Runs a release daemon with its own home directory for benchmarks.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -14,7 +14,7 @@ pub struct Daemon {
     child: Option<Child>,
 }
 
-/// Measures in a directory of its own that is gone afterwards. Its path is short: sockets lie below it.
+/// Runs a benchmark in a temporary directory whose path is short enough for Unix sockets.
 pub fn in_scratch(measure: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
     let scratch = std::env::temp_dir().join(format!("hb-{}", std::process::id()));
     std::fs::create_dir_all(&scratch)?;
@@ -23,10 +23,10 @@ pub fn in_scratch(measure: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
     result
 }
 
-/// As many agents as `HOMING_SWARM` says, or `usual`.
+/// Returns the agent count from `HOMING_SWARM`, or the given default.
 pub fn agents_or(usual: usize) -> Result<usize> {
     match std::env::var("HOMING_SWARM") {
-        Ok(text) => text.parse().context("HOMING_SWARM is no number"),
+        Ok(text) => text.parse().context("HOMING_SWARM must be a number"),
         Err(_) => Ok(usual),
     }
 }
@@ -39,12 +39,11 @@ impl Daemon {
         Ok(Self { binary: binary.to_owned(), home, child: None })
     }
 
-    /// Writes its `config.toml`.
     pub fn configure(&self, text: &str) -> Result<()> {
         std::fs::write(self.home.join("config.toml"), text).context("writing the configuration")
     }
 
-    /// Starts `homing ARGS…` in the foreground of a child of ours; returns at once.
+    /// Spawns `homing ARGS…` without waiting for it.
     pub fn spawn(&mut self, args: &[&str]) -> Result<()> {
         let log = std::fs::File::create(self.home.join("run.log"))?;
         let mut command = self.command(args);
@@ -53,17 +52,17 @@ impl Daemon {
         Ok(())
     }
 
-    /// Starts `daemon run` and waits until it is online; how long that took.
+    /// Starts the daemon and returns the time until it is online.
     pub fn start(&mut self, args: &[&str]) -> Result<Duration> {
         let began = Instant::now();
         self.spawn(&[&["daemon", "run"], args].concat())?;
-        // Until its socket is there, the answer is "not running".
+        // Retry, because the command fails until the socket exists.
         self.until_ok(&["wait", "online", "--timeout", "10s"], Duration::from_secs(10))?;
         Ok(began.elapsed())
     }
 
-    /// Starts it on a loopback port of its own, lets it enter a network by the ticket `peer`, waits until it is
-    /// online, `limit` at most, and answers what `homing info` says.
+    /// Starts the daemon on loopback, joins through the ticket `peer` and returns `homing info`
+    /// once online.
     pub fn enter(&mut self, peer: Option<&str>, limit: Duration) -> Result<Value> {
         let mut args = vec!["daemon", "run", "--listen", "127.0.0.1:0"];
         args.extend(peer.iter().flat_map(|ticket| ["--peer", ticket]));
@@ -72,7 +71,6 @@ impl Daemon {
         self.json(&["info"])
     }
 
-    /// `kill -9`.
     pub fn kill(&mut self) -> Result<()> {
         if let Some(mut child) = self.child.take() {
             child.kill()?;
@@ -81,8 +79,8 @@ impl Daemon {
         Ok(())
     }
 
-    /// The same identity in a fresh home: what a new host gets.
-    pub fn reborn(&self, scratch: &Path, name: &str) -> Result<Self> {
+    /// Copies the identity into a new home, as when moving to another host.
+    pub fn replace_agent(&self, scratch: &Path, name: &str) -> Result<Self> {
         let next = Self::new(&self.binary, scratch, name)?;
         std::fs::copy(self.home.join("identity.json"), next.home.join("identity.json"))?;
         Ok(next)
@@ -90,16 +88,16 @@ impl Daemon {
 
     /// Resident memory in bytes (`VmRSS` of the daemon).
     pub fn memory_bytes(&self) -> Result<u64> {
-        let pid = self.child.as_ref().context("no daemon runs")?.id();
+        let pid = self.child.as_ref().context("the daemon is not running")?.id();
         let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
         let line = status.lines().find(|l| l.starts_with("VmRSS:")).context("no VmRSS")?;
-        let kib: u64 = line.split_whitespace().nth(1).context("no number")?.parse()?;
+        let kib: u64 = line.split_whitespace().nth(1).context("expected a number")?.parse()?;
         Ok(kib * 1_024)
     }
 
     /// Processor time used so far, in seconds (`utime` and `stime`; Linux counts in hundredths).
     pub fn cpu_seconds(&self) -> Result<f64> {
-        let pid = self.child.as_ref().context("no daemon runs")?.id();
+        let pid = self.child.as_ref().context("the daemon is not running")?.id();
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
         let fields = stat.rsplit_once(") ").context("no stat")?.1.split_whitespace();
         let ticks: u64 = fields.skip(11).take(2).filter_map(|f| f.parse::<u64>().ok()).sum();
@@ -111,7 +109,7 @@ impl Daemon {
         self.try_json(args)
     }
 
-    /// Repeats a command until it succeeds; how long that took.
+    /// Retries a command until it succeeds and returns the elapsed time.
     pub fn until_ok(&self, args: &[&str], limit: Duration) -> Result<Duration> {
         let began = Instant::now();
         loop {

@@ -1,7 +1,5 @@
-//! Our DHT beside others: the program of `bench/dht`, which is outside the workspace.
-//!
-//! It runs in a network of its own where the machine allows that, so that the kernel's count of datagrams is
-//! its own count.
+//! Runs the DHT comparison in `bench/dht`, in its own network namespace if possible so that
+//! datagram counts are accurate.
 
 use std::path::Path;
 
@@ -12,7 +10,7 @@ use crate::run;
 const MANIFEST: &str = "bench/dht/Cargo.toml";
 const ALONE: [&str; 5] = ["--user", "--map-root-user", "--net", "sh", "-c"];
 
-/// Builds it in release and runs it; `args` are its own.
+/// Builds the benchmark in release mode and runs it with `args`.
 pub fn measure(root: &Path, args: &[String]) -> Result<bool> {
     let target = run::target_dir(root);
     let target_text = target.display().to_string();
@@ -31,8 +29,8 @@ pub fn measure(root: &Path, args: &[String]) -> Result<bool> {
     let program = target.join("release/homing-bench-dht").display().to_string();
     let mut command = vec![program.as_str()];
     command.extend(args.iter().map(String::as_str));
-    if !can_be_alone(root) {
-        println!("no network namespace here: datagrams of other programs are counted too");
+    if !can_isolate(root) {
+        println!("network namespaces are unavailable, so datagram counts include other programs");
         return Ok(run::program(root, command[0], &command[1..]).stream()?.success);
     }
     let script = "ip link set lo up && exec \"$0\" \"$@\"";
@@ -40,7 +38,7 @@ pub fn measure(root: &Path, args: &[String]) -> Result<bool> {
     Ok(run::program(root, "unshare", &alone).stream()?.success)
 }
 
-fn can_be_alone(root: &Path) -> bool {
+fn can_isolate(root: &Path) -> bool {
     let probe: Vec<&str> = ALONE.into_iter().chain(["ip link set lo up"]).collect();
     run::is_installed("unshare")
         && run::is_installed("ip")

@@ -1,12 +1,7 @@
-//! Does the lab foretell what daemons do? Forty of them live, look each other up and die; then the lab plays the log
-//! of who came and went, and both answers stand beside each other.
+//! Compares the lab's predictions with real daemons.
 //!
-//! ```text
-//! N daemons in clusters of 16 ── four times N an hour: the oldest is killed by signal 9, a new one is born ──► log
-//!        each asks the DHT once a minute for another one's record; bytes by their own counters
-//! homing lab simulate --events LOG ── the same strategy, three seeds ──► found, bytes per agent-second
-//! ```
-//! What the daemons count is everything that their DHT sent, so the lab's upkeep and commands are added.
+//! Forty daemons run under churn, and the lab then replays their joins and leaves with three seeds.
+//! The daemons count all DHT traffic, so it is compared with the lab's upkeep plus command traffic.
 
 use std::collections::VecDeque;
 use std::fmt::Write as _;
@@ -33,7 +28,6 @@ struct Agent {
     born: Instant,
 }
 
-/// What the daemons did.
 struct Fleet<'a> {
     binary: &'a Path,
     scratch: &'a Path,
@@ -47,11 +41,11 @@ struct Fleet<'a> {
     found: usize,
 }
 
-/// Prints what was foretold and what came.
+/// Runs the benchmark and prints the results.
 pub fn measure(binary: &Path) -> Result<()> {
     in_scratch(|scratch| {
         let count = agents_or(AGENTS)?;
-        ensure!(count >= 10, "fewer than ten agents are one neighbourhood");
+        ensure!(count >= 10, "at least ten agents are required");
         let mut fleet = Fleet {
             binary,
             scratch,
@@ -67,7 +61,7 @@ pub fn measure(binary: &Path) -> Result<()> {
         fleet.live(count)?;
         let log = scratch.join("log.jsonl");
         std::fs::write(&log, &fleet.log)?;
-        let (success, bytes) = foretold(binary, &log)?;
+        let (success, bytes) = predicted(binary, &log)?;
         let (found, sent) = (
             fleet.found as f64 / fleet.asked.max(1) as f64,
             fleet.bytes as f64 / fleet.agent_seconds,
@@ -75,20 +69,20 @@ pub fn measure(binary: &Path) -> Result<()> {
         println!("{:<44} {:>10} {:>10} {:>8}", "", "daemons", "lab", "ratio");
         row("found", found, success);
         row("bytes sent per agent-second", sent, bytes);
-        println!("{} agents, {} births, {} lookups", count, fleet.births, fleet.asked);
+        println!("{} agents, {} joins, {} lookups", count, fleet.births, fleet.asked);
         Ok(())
     })
 }
 
-fn row(what: &str, came: f64, foretold: f64) {
-    println!("{what:<44} {came:>10.3} {foretold:>10.3} {:>8.2}", came / foretold);
+fn row(what: &str, came: f64, predicted: f64) {
+    println!("{what:<44} {came:>10.3} {predicted:>10.3} {:>8.2}", came / predicted);
 }
 
 impl Fleet<'_> {
     fn live(&mut self, count: usize) -> Result<()> {
-        let ticket = self.birth(None)?;
+        let ticket = self.spawn_agent(None)?;
         for _ in 1..count {
-            self.birth(Some(&ticket))?;
+            self.spawn_agent(Some(&ticket))?;
         }
         let death = Duration::from_secs_f64(3_600.0 / TURNOVER / count as f64);
         let ask = ASKS_EVERY / u32::try_from(count)?;
@@ -98,10 +92,10 @@ impl Fleet<'_> {
             std::thread::sleep(dies.min(asked).saturating_sub(self.began.elapsed()));
             if dies < asked {
                 deaths += 1;
-                // The first one stays: the others were told of it.
+                // Keep the first agent, which is the bootstrap node.
                 let oldest = self.living.remove(1).context("there are agents")?;
                 self.end(oldest)?;
-                self.birth(Some(&ticket))?;
+                self.spawn_agent(Some(&ticket))?;
             } else {
                 asks += 1;
                 self.ask(usize::try_from(asks)?);
@@ -113,8 +107,8 @@ impl Fleet<'_> {
         Ok(())
     }
 
-    /// Answers the ticket of the first.
-    fn birth(&mut self, ticket: Option<&str>) -> Result<String> {
+    /// Starts an agent and returns the bootstrap ticket.
+    fn spawn_agent(&mut self, ticket: Option<&str>) -> Result<String> {
         let name = self.births.to_string();
         let mut daemon = Daemon::new(self.binary, self.scratch, &name)?;
         daemon.configure(CONFIG)?;
@@ -158,8 +152,8 @@ impl Fleet<'_> {
     }
 }
 
-/// What the lab says of the same log: the share that is found, bytes per agent-second.
-fn foretold(binary: &Path, log: &Path) -> Result<(f64, f64)> {
+/// Replays the log and returns the predicted success rate and traffic.
+fn predicted(binary: &Path, log: &Path) -> Result<(f64, f64)> {
     let mut command = Command::new(binary);
     command.args(["lab", "simulate", "--json", "--strategy", "cluster", "--cluster-size", "16"]);
     command.args(["--warmup", "1s", "--rtt", "2ms", "--lookups", "1", "--reclaim", "0"]);

@@ -1,17 +1,9 @@
-//! Numbers from one run on this machine: `cargo xtask bench [streams|agent|registry|gateway|expose|audit|anchor|swarm|clusters|forecast]`, `… bench dht [ARGS]`,
-//! `… bench congestion [SECONDS [ROUNDS]]`.
+//! `cargo xtask bench [NAME…]` runs benchmarks and prints their results.
 //!
-//! `streams` compares a Homing stream with a bare iroh stream and a raw TCP stream in one process;
-//! `registry` asks a registry over HTTP and registers with it, beside a bare axum route in the same process;
-//! `audit` appends to an audit log, proves and reviews it; `anchor` leaves 10,000 updates on a development chain, in both
-//! modes, and tells the gas (only when named: it takes minutes);
-//! `gateway` puts a request through the gateway beside a direct one; `expose` does so through two real daemons;
-//! `agent` measures the release binary as a user meets it: start, memory, the gap of a move; `swarm` runs
-//! fifty daemons in one DHT and kills half of them (only when named); `clusters` lets
-//! forty change the DHT's mode while they die and are born (only when named); `forecast` puts what forty daemons did
-//! beside what the lab says of them (only when named); `dht` puts our DHT beside others and
-//! takes arguments of its own (see `bench/dht`). Not
-//! asserted anywhere: a busy machine must not fail a test. Quote ratios and medians.
+//! The default set is `streams`, `agent`, `audit`, `registry`, `gateway` and `expose`. The slower
+//! `anchor`, `swarm`, `clusters` and `forecast` run only when named, as do `dht [ARGS]` and
+//! `congestion [SECONDS [ROUNDS]]`. Results are never asserted, because they depend on machine
+//! load.
 
 mod agent;
 mod clusters;
@@ -49,8 +41,7 @@ pub fn all(root: &Path, args: &[String]) -> Result<bool> {
         .contains(&a.as_str())
     }) {
         bail!(
-            "no measurement is called `{unknown}`; there are: streams, agent, registry, gateway, expose, audit, anchor, swarm, clusters, forecast, dht, \
-             congestion"
+            "unknown benchmark `{unknown}`; expected streams, agent, registry, gateway, expose, audit, anchor, swarm, clusters, forecast, dht or congestion"
         );
     }
     let wanted = |name: &str| args.is_empty() || args.iter().any(|a| a == name);
@@ -66,12 +57,12 @@ pub fn all(root: &Path, args: &[String]) -> Result<bool> {
         agent::measure(&run::target_dir(root).join("release/homing"))?;
     }
     if wanted("audit") {
-        println!("== audit: one log, a million entries, with what disk and CPU give beside it");
+        println!("== audit: a million entries, compared with raw disk and CPU speed");
         let bench = ["bench", "--quiet", "-p", "homing-audit", "--bench", "log"];
         good &= run::cargo(root, &bench).stream()?.success;
     }
     if args.iter().any(|a| a == "anchor") {
-        println!("== anchor: 10,000 updates on a development chain, gas by its own receipts");
+        println!("== anchor: gas used by 10,000 updates on a development chain");
         good &= anchor(root)?;
     }
     if wanted("registry") {
@@ -108,7 +99,7 @@ pub fn all(root: &Path, args: &[String]) -> Result<bool> {
     }
     if args.iter().any(|a| a == "forecast") {
         println!(
-            "== forecast: forty daemons in clusters at 400 % per hour, and the lab's word on them"
+            "== forecast: forty daemons at 400 % turnover per hour, compared with their simulation"
         );
         good &= run::cargo(root, &["build", "--release", "-p", "homing"]).stream()?.success;
         forecast::measure(&run::target_dir(root).join("release/homing"))?;

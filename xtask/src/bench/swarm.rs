@@ -1,11 +1,7 @@
-//! A DHT of real processes on loopback: how fast they join, what survives signal 9, what idling costs.
+//! Benchmarks a DHT of real daemons on loopback.
 //!
-//! ```text
-//! N daemons, three of them told to the rest ──► all joined ──► idle: memory, traffic
-//!   ──► half of them killed at once: every survivor's record, asked of another survivor
-//!   ──► one restarted with its own store and nobody named, all that it was told of gone
-//! ```
-//! The same with fewer agents, asserted, is in `crates/homing-node/tests/dht`.
+//! It measures joining, idle cost, lookups after half the daemons are killed, and rejoining from
+//! stored contacts. `crates/homing-node/tests/dht` tests the same at a smaller scale.
 
 use std::path::Path;
 use std::sync::Mutex;
@@ -16,11 +12,11 @@ use anyhow::{Context, Result, bail, ensure};
 
 use super::daemon::{Daemon, agents_or, in_scratch};
 
-/// Agents, unless `HOMING_SWARM` says another number.
+/// Default number of agents; `HOMING_SWARM` overrides it.
 const AGENTS: usize = 50;
-/// Those that the others are told of.
+/// Number of bootstrap nodes.
 const BOOTSTRAPS: usize = 3;
-/// Queries at once: each is a process of its own, and the machine is busy enough.
+/// Number of parallel queries, kept low because each is a process.
 const WORKERS: usize = 4;
 const JOIN_MAX: Duration = Duration::from_secs(60);
 const FIND_MAX: Duration = Duration::from_secs(30);
@@ -32,14 +28,14 @@ struct Agent {
     id: String,
 }
 
-/// Prints what was measured.
+/// Runs the benchmark and prints the results.
 pub fn measure(binary: &Path) -> Result<()> {
     in_scratch(|scratch| measure_in(binary, scratch))
 }
 
 fn measure_in(binary: &Path, scratch: &Path) -> Result<()> {
     let count = agents_or(AGENTS)?;
-    ensure!(count > 2 * BOOTSTRAPS, "a swarm has more than {} agents", 2 * BOOTSTRAPS);
+    ensure!(count > 2 * BOOTSTRAPS, "a swarm needs more than {} agents", 2 * BOOTSTRAPS);
     let mut agents = join(binary, scratch, count)?;
     idle(&agents)?;
     let returning = agents.pop().context("there are agents")?;
@@ -82,7 +78,7 @@ fn join(binary: &Path, scratch: &Path, count: usize) -> Result<Vec<Agent>> {
     }
     let worst = everybody_finds_the_next(&agents)?;
     row("each record found in the DHT by another (s)", began.elapsed());
-    row("  the slowest lookup, its process included (s)", worst);
+    row("  slowest lookup, including process startup (s)", worst);
     Ok(agents)
 }
 
@@ -109,11 +105,11 @@ fn idle(agents: &[Agent]) -> Result<()> {
     let mut memory = memory?;
     memory.sort_unstable();
     number("idle: resident memory, median (MB)", memory[memory.len() / 2] as f64 / 1e6);
-    number("idle: resident memory, most (MB)", memory[memory.len() - 1] as f64 / 1e6);
+    number("idle: resident memory, maximum (MB)", memory[memory.len() - 1] as f64 / 1e6);
     Ok(())
 }
 
-/// Every second one goes, with all bootstrap nodes but one.
+/// Kills half the agents, including all but one bootstrap node.
 fn kill_half(agents: &mut Vec<Agent>) -> Result<()> {
     let (mut i, before) = (0, agents.len());
     let began = Instant::now();
@@ -130,7 +126,7 @@ fn kill_half(agents: &mut Vec<Agent>) -> Result<()> {
     );
     let worst = everybody_finds_the_next(agents)?;
     row("every survivor's record found by another after (s)", began.elapsed());
-    row("  the slowest lookup, its process included (s)", worst);
+    row("  slowest lookup, including process startup (s)", worst);
     Ok(())
 }
 
@@ -140,22 +136,22 @@ fn rejoin(agents: &[Agent], mut returning: Agent) -> Result<()> {
     returning.daemon.start(&["--listen", "127.0.0.1:0"])?;
     let wanted = &agents[agents.len() / 2].id;
     find(&returning.daemon, wanted)?;
-    row("restarted with its store alone, finds another after (s)", began.elapsed());
+    row("first lookup after a restart without seeds (s)", began.elapsed());
     find(&agents[0].daemon, &returning.id)?;
     row("  and is found after (s)", began.elapsed());
     Ok(())
 }
 
-/// Each asks the DHT for another's record; the slowest answer.
+/// Has each agent look up the next one and returns the slowest time.
 fn everybody_finds_the_next(agents: &[Agent]) -> Result<Duration> {
     let worst = Mutex::new(Duration::ZERO);
     each(agents, |i, agent| {
         let took = find(&agent.daemon, &agents[(i + 3) % agents.len()].id)?;
-        let mut worst = worst.lock().expect("nobody panics with it");
+        let mut worst = worst.lock().expect("the lock is not poisoned");
         *worst = took.max(*worst);
         Ok(())
     })?;
-    let worst = *worst.lock().expect("nobody panics with it");
+    let worst = *worst.lock().expect("the lock is not poisoned");
     Ok(worst)
 }
 
@@ -172,13 +168,13 @@ fn until(limit: Duration, mut look: impl FnMut() -> Result<bool>) -> Result<()> 
             return Ok(());
         }
         if began.elapsed() > limit {
-            bail!("waited {} s in vain", limit.as_secs());
+            bail!("timed out after {} s", limit.as_secs());
         }
         std::thread::sleep(Duration::from_millis(50));
     }
 }
 
-/// Does something with all of them, [`WORKERS`] at a time.
+/// Applies `work` to every item on [`WORKERS`] threads.
 fn each<T: Sync>(all: &[T], work: impl Fn(usize, &T) -> Result<()> + Sync) -> Result<()> {
     let (next, failure) = (AtomicUsize::new(0), Mutex::new(None));
     std::thread::scope(|scope| {
@@ -188,14 +184,14 @@ fn each<T: Sync>(all: &[T], work: impl Fn(usize, &T) -> Result<()> + Sync) -> Re
                     let i = next.fetch_add(1, Ordering::Relaxed);
                     let Some(one) = all.get(i) else { return };
                     if let Err(error) = work(i, one) {
-                        failure.lock().expect("nobody panics with it").get_or_insert(error);
+                        failure.lock().expect("the lock is not poisoned").get_or_insert(error);
                         return;
                     }
                 }
             });
         }
     });
-    failure.into_inner().expect("nobody panics with it").map_or(Ok(()), Err)
+    failure.into_inner().expect("the lock is not poisoned").map_or(Ok(()), Err)
 }
 
 fn row(what: &str, took: Duration) {

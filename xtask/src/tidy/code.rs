@@ -2,9 +2,9 @@
 
 use super::{File, Tree};
 
-/// Past this a file must say why it is one thing.
+/// Files longer than this must justify their length in the header.
 const LINES_MAX: usize = 600;
-/// A header that says so contains this.
+/// The phrase that marks such a justification.
 const ONE_THING: &str = "one thing";
 
 pub fn own_infrastructure(tree: &Tree) -> Vec<String> {
@@ -13,7 +13,7 @@ pub fn own_infrastructure(tree: &Tree) -> Vec<String> {
     tree.rust("").flat_map(|f| f.mentions(&words)).collect()
 }
 
-pub fn faces_print(tree: &Tree) -> Vec<String> {
+pub fn silent_libraries(tree: &Tree) -> Vec<String> {
     let silent =
         ["crates/homing-base/", "crates/homing-core/", "crates/homing-api/", "crates/homing-node/"];
     let files = silent.iter().flat_map(|folder| tree.rust(folder));
@@ -40,7 +40,7 @@ pub fn words(tree: &Tree) -> Vec<String> {
         concat!("Helper", " {"),
         concat!("fn ", "get_"),
     ];
-    // Names that a trait of the MCP library demands.
+    // These names are required by a trait in the MCP library.
     let demanded = [concat!("fn ", "get_info(&self)"), concat!("fn ", "get_tool(&self, name")];
     let mut findings: Vec<_> =
         tree.rust("").flat_map(|f| f.mentions_but(&banned, &demanded)).collect();
@@ -55,7 +55,6 @@ pub fn module_headers(tree: &Tree) -> Vec<String> {
     bare.map(|f| format!("{}: does not begin with `//!`", f.path)).collect()
 }
 
-/// The leading `//!` block.
 fn header(file: &File) -> String {
     file.text.lines().take_while(|l| l.starts_with("//!")).collect::<Vec<_>>().join(" ")
 }

@@ -1,10 +1,10 @@
-//! Rules between crates and modules: who may know whom.
+//! Rules for dependencies between crates and modules.
 
 use std::collections::BTreeSet;
 
 use super::{File, Tree};
 
-/// Each crate and which of our other crates it may use in the product.
+/// The workspace crates that each crate may depend on.
 const MAY_USE: &[(&str, &[&str])] = &[
     ("homing-base", &[]),
     ("homing-core", &["homing-base"]),
@@ -73,8 +73,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// Modules of homing-core that every protocol may use: the contract and its words.
-/// `cluster` is a rule, not a protocol: the DHT counts by it.
+/// Shared modules that any protocol in homing-core may import. `cluster` holds only the splitting
+/// rule used by the DHT.
 const COMMON_GROUND: &[&str] = &["audit", "cluster", "io", "ip", "limits", "message"];
 
 pub fn one_direction(tree: &Tree) -> Vec<String> {
@@ -95,7 +95,9 @@ pub fn allow_list(tree: &Tree) -> Vec<String> {
     for (name, allowed) in ALLOWED {
         let Some(package) = tree.workspace.package(name) else { continue };
         let others = package.ordinary().filter(|d| !allowed.contains(d));
-        findings.extend(others.map(|d| format!("{name} depends on {d}, which is not on its list")));
+        findings.extend(
+            others.map(|d| format!("{name} depends on {d}, which is not on its allow-list")),
+        );
     }
     findings
 }

@@ -1,8 +1,7 @@
-//! The tree's own rules: what a reader may rely on without reading everything.
+//! Checks repository conventions that the compiler and clippy cannot.
 //!
-//! A [`Rule`] is a name, the reason for it, and a function from the [`Tree`] to what breaks it. Rules
-//! read manifests and source text only; they are heuristics that err towards silence, the compiler and
-//! clippy do the rest. A finding is printed as `path:line: what`, below the reason.
+//! Each [`Rule`] is a heuristic over manifests and source text, and prefers missing a violation to
+//! reporting a false one.
 
 mod code;
 mod crates;
@@ -10,6 +9,7 @@ mod prose;
 #[cfg(test)]
 mod tests;
 mod tree;
+mod wording;
 
 use std::path::Path;
 
@@ -18,7 +18,6 @@ use anyhow::Result;
 use crate::tally::{Report, Tally};
 pub use tree::{File, Tree, Workspace};
 
-/// Something that must hold everywhere.
 struct Rule {
     name: &'static str,
     reason: &'static str,
@@ -28,55 +27,75 @@ struct Rule {
 const RULES: &[Rule] = &[
     Rule {
         name: "one direction",
-        reason: "base ← core ← node ← homing, base ← api ← homing, core ← sim: what is below never knows what is above",
+        reason: "dependencies only point down: base ← core ← node ← homing, base ← api ← homing, core ← sim",
         check: crates::one_direction,
     },
     Rule {
         name: "allow-list",
-        reason: "the ground floor and the core stay small enough to be read whole: a dependency there is argued, not added",
+        reason: "base and core must stay small enough to review, so each dependency needs a justification",
         check: crates::allow_list,
     },
     Rule {
         name: "siblings apart",
-        reason: "protocols in homing-core do not know each other: only agent.rs composes them",
+        reason: "protocols in homing-core must not import each other; only the agent composes them",
         check: crates::siblings_apart,
     },
     Rule {
         name: "one shell",
-        reason: "order is meaning: one file performs the core's outputs, so that Persist stands before Send for everybody",
+        reason: "a single file performs the core's outputs, which guarantees that Persist precedes Send",
         check: crates::one_shell,
     },
     Rule {
         name: "one clock",
-        reason: "time is an argument: one file of homing-node reads it",
+        reason: "only one file in homing-node reads the clock; other code takes the time as an argument",
         check: crates::one_clock,
     },
     Rule {
         name: "own infrastructure",
-        reason: "only what the configuration names is contacted: no vendor's relays, no vendor's DNS",
+        reason: "Homing contacts only configured hosts, never a vendor's relays or DNS",
         check: code::own_infrastructure,
     },
     Rule {
-        name: "faces print",
-        reason: "stdout is an interface and belongs to the faces",
-        check: code::faces_print,
+        name: "silent libraries",
+        reason: "stdout is an interface, so only binaries may write to it",
+        check: code::silent_libraries,
     },
     Rule {
         name: "file length",
-        reason: "past 600 lines look for the seam, or say in the header why the file is one thing",
+        reason: "split files over 600 lines, or explain in the header why the file is one thing",
         check: code::file_length,
     },
     Rule {
         name: "words",
-        reason: "names say what a thing is, and nothing is left for later silently",
+        reason: "vague names and unfinished code are not allowed",
         check: code::words,
     },
     Rule {
         name: "module headers",
-        reason: "the first lines say what a file is and what is not in it",
+        reason: "each file starts with a summary of its purpose",
         check: code::module_headers,
     },
-    Rule { name: "links", reason: "a page leads where it says", check: prose::links },
+    Rule {
+        name: "figures",
+        reason: "copied measurements go stale; link to docs/figures.md instead",
+        check: wording::figures,
+    },
+    Rule {
+        name: "help verbs",
+        reason: "a command's help starts with a capitalised imperative verb",
+        check: wording::help_verbs,
+    },
+    Rule {
+        name: "spelling",
+        reason: "texts use plain, idiomatic English (see STYLE.md)",
+        check: wording::spelling,
+    },
+    Rule {
+        name: "doc comments",
+        reason: "a one-word comment explains nothing",
+        check: wording::doc_comments,
+    },
+    Rule { name: "links", reason: "relative links must resolve", check: prose::links },
     Rule {
         name: "decisions",
         reason: "a decision is cited by its number",
@@ -84,22 +103,22 @@ const RULES: &[Rule] = &[
     },
     Rule {
         name: "changelog",
-        reason: "the reader who must act finds the part that tells what to do",
+        reason: "each release must list the steps needed to upgrade",
         check: prose::changelog,
     },
     Rule {
         name: "reference",
-        reason: "programs match on these words: the page has them all, and none that do not exist",
+        reason: "programs match on these codes, so the reference must be complete and accurate",
         check: prose::reference,
     },
     Rule {
         name: "machine traces",
-        reason: "the tree works anywhere: it names no machine's paths and no registry's hosts",
+        reason: "the repository must not depend on local paths or package registry hosts",
         check: prose::machine_traces,
     },
 ];
 
-/// Checks every rule and prints the closing line. Whether all hold.
+/// Runs all checks, continuing after failures, and returns whether they passed.
 pub fn all(root: &Path) -> Result<bool> {
     let mut report = Report::default();
     report.part("tidy", || check(root));

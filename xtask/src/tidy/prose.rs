@@ -1,27 +1,27 @@
-//! Rules about pages, and about what no file may contain.
+//! Rules for documentation and for machine-specific text.
 
 use std::collections::BTreeMap;
 
 use super::{File, Tree};
 
-/// Parts a release of the changelog may have, in this order.
+/// The allowed changelog sections, in order.
 const CHANGELOG_PARTS: [&str; 4] = ["Added", "Changed", "Fixed", "What you have to do"];
 
-/// Every relative link of every page leads to a file or folder of the tree.
+/// Finds broken relative links.
 pub fn links(tree: &Tree) -> Vec<String> {
     let mut findings = Vec::new();
     for page in tree.files.iter().filter(|f| f.path.ends_with(".md")) {
         for (line, target) in relative_links(page) {
             let path = resolve(&page.path, &target);
             if path.as_deref().is_none_or(|p| !p.is_empty() && !tree.has(p)) {
-                findings.push(format!("{}:{line}: {target} leads nowhere", page.path));
+                findings.push(format!("{}:{line}: broken link to {target}", page.path));
             }
         }
     }
     findings
 }
 
-/// Targets of `](…)` outside code blocks, fragments cut off.
+/// Returns link targets outside code blocks, without fragments.
 fn relative_links(page: &File) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     let mut in_code = false;
@@ -42,7 +42,7 @@ fn relative_links(page: &File) -> Vec<(usize, String)> {
     found
 }
 
-/// `target` as seen from `page`, from the root; `None` when it leaves the tree.
+/// Resolves a link against its page, or returns `None` if it leaves the repository.
 fn resolve(page: &str, target: &str) -> Option<String> {
     let mut parts: Vec<&str> = page.split('/').collect();
     parts.pop();
@@ -56,7 +56,7 @@ fn resolve(page: &str, target: &str) -> Option<String> {
     Some(parts.join("/"))
 }
 
-/// `docs/decisions/NNN-title.md`, each number once, none left out.
+/// Checks that decision records are numbered consecutively.
 pub fn decisions(tree: &Tree) -> Vec<String> {
     let mut numbers: BTreeMap<usize, Vec<&str>> = BTreeMap::new();
     let mut findings = Vec::new();
@@ -70,16 +70,16 @@ pub fn decisions(tree: &Tree) -> Vec<String> {
     }
     for (expected, (number, paths)) in (1..).zip(&numbers) {
         if *number != expected {
-            findings.push(format!("{}: the number before it is missing", paths[0]));
+            findings.push(format!("{}: the previous number is missing", paths[0]));
         }
         if paths.len() > 1 {
-            findings.push(format!("one number for {}", paths.join(" and ")));
+            findings.push(format!("{} have the same number", paths.join(" and ")));
         }
     }
     findings
 }
 
-/// `## version` with known `### parts` in order; every version says what to do.
+/// Checks the order of each release's sections and that it has upgrade steps.
 pub fn changelog(tree: &Tree) -> Vec<String> {
     let Some(file) = tree.files.iter().find(|f| f.path == "CHANGELOG.md") else {
         return vec!["CHANGELOG.md is missing".into()];
@@ -92,12 +92,12 @@ pub fn changelog(tree: &Tree) -> Vec<String> {
             parts.iter().map(|p| CHANGELOG_PARTS.iter().position(|k| k == p)).collect();
         if order.contains(&None) || !order.is_sorted() {
             findings.push(format!(
-                "{version}: the parts are {}, in this order",
+                "{version}: the sections must be {}, in this order",
                 CHANGELOG_PARTS.join(", ")
             ));
         }
         if parts.last() != Some(&CHANGELOG_PARTS[3]) {
-            findings.push(format!("{version}: ends with what the reader has to do"));
+            findings.push(format!("{version}: the upgrade steps must come last"));
         }
     }
     if !file.text.contains("\n## ") {
@@ -106,7 +106,7 @@ pub fn changelog(tree: &Tree) -> Vec<String> {
     findings
 }
 
-/// `docs/events.md` names every condition and error code, and only events that exist.
+/// Checks `docs/events.md` against the conditions, errors and events in the code.
 pub fn reference(tree: &Tree) -> Vec<String> {
     const PAGE: &str = "docs/events.md";
     let text = |path: &str| tree.files.iter().find(|f| f.path == path).map_or("", |f| &f.text);
@@ -123,12 +123,12 @@ pub fn reference(tree: &Tree) -> Vec<String> {
     for row in events.lines().filter(|l| l.starts_with("| `")) {
         let kinds = row.split('|').nth(1).unwrap_or("").split('`').skip(1).step_by(2);
         let gone = kinds.filter(|kind| !source.contains(&format!("\"{kind}\"")));
-        findings.extend(gone.map(|kind| format!("{PAGE}: no event is called {kind}")));
+        findings.extend(gone.map(|kind| format!("{PAGE}: unknown event {kind}")));
     }
     findings
 }
 
-/// Paths of one machine and hosts of package registries.
+/// Finds local paths and package registry hosts.
 pub fn machine_traces(tree: &Tree) -> Vec<String> {
     let traces = [
         concat!("/wo", "rk/"),

@@ -1,7 +1,8 @@
-//! Each rule finds what it is for, and is silent about what is allowed.
+//! Tests that each rule reports violations and accepts valid input.
 
 use super::tree::{Dependency, Package};
 use super::*;
+use crate::texts::{self, HELP_DIR};
 
 fn tree(files: &[(&str, &str)]) -> Tree {
     let file = |(path, text): &(&str, &str)| File { path: (*path).into(), text: (*text).into() };
@@ -64,7 +65,7 @@ fn printing_below_the_faces_is_found() {
     let node =
         ("crates/homing-node/src/lib.rs", "println!();\n#[cfg(test)]\nmod tests {\nprintln!();\n");
     let face = ("crates/homing/src/main.rs", "println!();\n");
-    assert_eq!(code::faces_print(&tree(&[node, face])).len(), 1);
+    assert_eq!(code::silent_libraries(&tree(&[node, face])).len(), 1);
 }
 
 #[test]
@@ -101,14 +102,14 @@ fn the_vendors_infrastructure_is_found() {
 }
 
 #[test]
-fn a_link_into_nothing_is_found() {
+fn a_broken_link_is_found() {
     let page = (
         "docs/a.md",
         "[x](b.md) [y](../c.md#part) [z](https://example.org) [w](#here)\n```\n[c](no)\n```\n",
     );
     let there = [page, ("docs/b.md", ""), ("c.md", "")];
     assert!(prose::links(&tree(&there)).is_empty());
-    assert_eq!(prose::links(&tree(&there[..2])), ["docs/a.md:1: ../c.md leads nowhere"]);
+    assert_eq!(prose::links(&tree(&there[..2])), ["docs/a.md:1: broken link to ../c.md"]);
 }
 
 #[test]
@@ -144,6 +145,64 @@ fn a_code_that_the_reference_lacks_is_found() {
     let bad = page("## x\n## Events\n| `peer_gone` | x |\n## Other\n`usage`\n");
     assert!(prose::reference(&tree(&[health, errors, events, good])).is_empty());
     assert_eq!(prose::reference(&tree(&[health, errors, events, bad])).len(), 2);
+}
+
+#[test]
+fn repeated_measurements_are_found_but_limits_are_not() {
+    let figures = ("docs/figures.md", "| **3,421** | 109 µs | 30 s | 1,024 | 10,000 |");
+    let copy = ("docs/a.md", "# A\n\nIt reaches 3,421 Mbit/s\n(109 µs).");
+    let limits = ("docs/b.md", "109 peers, 30 s, 1,024 or 10,000\n```\n109 µs\n```");
+    assert_eq!(
+        wording::figures(&tree(&[figures, copy, limits])),
+        ["docs/a.md:3: 3,421", "docs/a.md:3: 109 µs"]
+    );
+}
+
+#[test]
+fn help_without_a_verb_is_found() {
+    let count = |help| wording::help_verbs(&tree(&[(&format!("{HELP_DIR}x.txt"), help)])).len();
+    assert_eq!(
+        ["What is set", "Files kept", "Gossip: x", "MCP tools", "show it"].map(count),
+        [1; 5]
+    );
+    assert_eq!(["Show it", "Access it", "Create, list", "Re-sign it"].map(count), [0; 4]);
+}
+
+#[test]
+fn misspellings_and_unidiomatic_phrases_are_found() {
+    let count = |code| wording::spelling(&tree(&[("a/src/b.rs", code)])).len();
+    assert_eq!(
+        ["// Recieve it.", "/// It is\n/// no card.", "f(\"start it \\\n  anew\")"].map(count),
+        [1; 3]
+    );
+    assert_eq!(
+        ["// There is no card.", "// It is no longer the owner.", "// `anew`", "let anew = 1;"]
+            .map(count),
+        [0; 4]
+    );
+}
+
+#[test]
+fn one_word_doc_comments_are_found() {
+    let code = "/// Which.\na: u8,\n/// A wrapped\n/// sentence.\nb: u8,\n";
+    assert_eq!(wording::doc_comments(&tree(&[("a.rs", code)])), ["a.rs:1: Which."]);
+}
+
+#[test]
+fn the_text_sample_is_balanced_and_reproducible() {
+    let page: String = (0..40).map(|n| format!("Paragraph {n}\n\n")).collect();
+    let code: String =
+        (0..40).map(|n| format!("// Note {n}\nf(\"cannot read file {n}\");\n")).collect();
+    let tree = tree(&[(&format!("{HELP_DIR}x.txt"), &page), ("a.md", &page), ("a.rs", &code)]);
+    let sample = texts::sample(&tree, 1);
+    let sizes: Vec<_> = sample.chunk_by(|a, b| a.kind == b.kind).map(<[_]>::len).collect();
+    assert_eq!(sizes, [15; 4]);
+    assert_eq!(sample, texts::sample(&tree, 1));
+    assert_ne!(sample, texts::sample(&tree, 2));
+    for text in sample {
+        let file = tree.files.iter().find(|file| file.path == text.path).unwrap();
+        assert!(file.text.lines().nth(text.line - 1).unwrap().contains(&text.content));
+    }
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! What the rules look at: the files that belong to the repository, and the workspace's manifests.
+//! Loads the repository's files and manifests for the rules.
 
 use std::path::Path;
 
@@ -11,19 +11,16 @@ use crate::run;
 pub struct File {
     /// Relative to the root, with `/`.
     pub path: String,
-    /// The whole text.
     pub text: String,
 }
 
-/// The repository as the rules see it.
 pub struct Tree {
-    /// Every text file that is tracked or would be.
+    /// All text files that git does not ignore.
     pub files: Vec<File>,
-    /// The manifests.
     pub workspace: Workspace,
 }
 
-/// What `cargo metadata` says about the workspace's own crates.
+/// The workspace's crates, from `cargo metadata`.
 #[derive(Deserialize, Default)]
 pub struct Workspace {
     packages: Vec<Package>,
@@ -32,23 +29,21 @@ pub struct Workspace {
 /// One crate of the workspace.
 #[derive(Deserialize)]
 pub struct Package {
-    /// Its name.
     pub name: String,
-    /// What it depends on, all kinds.
+    /// All dependencies, including dev and build ones.
     pub dependencies: Vec<Dependency>,
 }
 
-/// One line of a manifest.
+/// A dependency declared in a manifest.
 #[derive(Deserialize)]
 pub struct Dependency {
-    /// The crate.
     pub name: String,
     /// `dev`, `build`, or nothing for an ordinary one.
     pub kind: Option<String>,
 }
 
 impl Workspace {
-    /// Asks cargo; nothing is downloaded.
+    /// Runs `cargo metadata` offline.
     pub fn read(root: &Path) -> Result<Self> {
         let args = ["metadata", "--format-version", "1", "--no-deps", "--offline"];
         let ended = run::cargo(root, &args).quiet()?;
@@ -56,7 +51,6 @@ impl Workspace {
         serde_json::from_str(&ended.lines.join("\n")).context("reading `cargo metadata`")
     }
 
-    /// The crate of that name.
     pub fn package(&self, name: &str) -> Option<&Package> {
         self.packages.iter().find(|p| p.name == name)
     }
@@ -82,7 +76,7 @@ impl Tree {
         ensure!(listed.success, "`git ls-files` failed: tidy needs a git work tree");
         let mut files = Vec::new();
         for path in listed.lines.into_iter().filter(|p| !p.is_empty()) {
-            // Deleted but still tracked, or not text: nothing to look at.
+            // Skip deleted and binary files.
             if let Ok(text) = std::fs::read_to_string(root.join(&path)) {
                 files.push(File { path, text });
             }
@@ -104,7 +98,7 @@ impl Tree {
 }
 
 impl File {
-    /// Lines with their number (from 1), comments and everything below `#[cfg(test)]` left out.
+    /// Returns numbered lines of code, excluding comments and inline tests.
     pub fn code(&self) -> impl Iterator<Item = (usize, &str)> {
         let end = self.text.find("#[cfg(test)]\nmod tests {").unwrap_or(self.text.len());
         let lines = self.text[..end].lines().enumerate();
@@ -117,12 +111,12 @@ impl File {
         path.contains("/tests/") || path.ends_with("/tests.rs") || path.contains("/benches/")
     }
 
-    /// `path:line: what`, for every line of code that contains one of `words`.
+    /// Reports each line of code that contains one of `words`.
     pub fn mentions(&self, words: &[&str]) -> Vec<String> {
         self.mentions_but(words, &[])
     }
 
-    /// The same, but for lines that contain one of `fine`.
+    /// Works like [`File::mentions`], but skips lines that contain one of `fine`.
     pub fn mentions_but(&self, words: &[&str], fine: &[&str]) -> Vec<String> {
         let hit = |(n, line): (usize, &str)| {
             let word = words.iter().find(|w| line.contains(**w))?;
