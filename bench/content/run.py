@@ -1,14 +1,12 @@
 #!/usr/bin/env python3
-"""One file through `homing fetch` beside the same bytes through a bare stream, between two daemons on this machine.
+"""Compares `homing fetch` with a plain stream between two local daemons.
 
     bench/content/run.py --homing target/release/homing [--mib 1024] [--rounds 3]
 
-Rounds are interleaved: a stream of `homing expose` and `homing forward` that carries the file from memory to nowhere,
-then a fetch of the whole file into an empty store, hashed and verified on both sides and written to the disk. Then one
-fetch is killed half way (kill -9 of the fetching daemon) and run again, and one byte of what the holder has on its disk
-is flipped before a fetch. What is printed: medians, their ratio, what was fetched again, and what was said of the byte.
+Each round streams the file from memory, then fetches it into an empty store with verification and disk writes.
+The script also checks that a killed fetch resumes and that a corrupted byte is detected.
 
-Only processes and folders of its own are touched, and they are ended with it. Linux, Python 3.9.
+Requires Linux and Python 3.9. The script removes everything it creates.
 """
 
 import argparse
@@ -24,6 +22,7 @@ import sys
 import tempfile
 import threading
 import time
+from typing import Any, Sequence
 
 CHUNK = 1 << 20
 
@@ -31,21 +30,21 @@ CHUNK = 1 << 20
 class Daemon:
     """One daemon in a home of its own."""
 
-    def __init__(self, program, home):
+    def __init__(self, program: str, home: str) -> None:
         self.program, self.home, self.process = program, home, None
         self.env = {k: v for k, v in os.environ.items() if not k.startswith("HOMING_")}
         self.env["HOMING_HOME"] = home
 
-    def run(self, *args):
+    def run(self, *args: str) -> subprocess.CompletedProcess[str]:
         return subprocess.run([self.program, *args], env=self.env, capture_output=True, text=True)
 
-    def json(self, *args):
+    def json(self, *args: str) -> Any:
         done = self.run(*args, "--json")
         if done.returncode:
             sys.exit(f"homing {' '.join(args)}: {done.stderr}")
         return json.loads(done.stdout)
 
-    def until(self, *args, seconds=60):
+    def until(self, *args: str, seconds: float = 60) -> Any:
         end = time.monotonic() + seconds
         while (done := self.run(*args, "--json")).returncode:
             if time.monotonic() > end:
@@ -53,7 +52,7 @@ class Daemon:
             time.sleep(0.05)
         return json.loads(done.stdout)
 
-    def start(self, name, peers=()):
+    def start(self, name: str, peers: Sequence[str] = ()) -> None:
         flags = [flag for peer in peers for flag in ("--peer", peer)]
         log = open(os.path.join(self.home, "bench.log"), "a")
         size = ["--set", "content.max_bytes=20000000000"]
@@ -61,15 +60,15 @@ class Daemon:
         self.process = subprocess.Popen([self.program, *args], env=self.env, stdout=log, stderr=log)
         self.until("info")
 
-    def kill(self):
+    def kill(self) -> None:
         if self.process:
             self.process.send_signal(signal.SIGKILL)
             self.process.wait()
             self.process = None
 
 
-def make(path, mib):
-    """A file that does not compress: one random MiB, its number written into it."""
+def make(path: str, mib: int) -> None:
+    """Writes a test file of numbered copies of one random MiB."""
     block = bytearray(os.urandom(CHUNK))
     with open(path, "wb") as file:
         for n in range(mib):
@@ -77,11 +76,11 @@ def make(path, mib):
             file.write(block)
 
 
-def serve(path):
-    """Sends the file to whoever connects; returns the port."""
+def serve(path: str) -> int:
+    """Sends the file to each client and returns the port."""
     listener = socket.create_server(("127.0.0.1", 0))
 
-    def loop():
+    def loop() -> None:
         while True:
             conn, _ = listener.accept()
             with conn, open(path, "rb") as file:
@@ -91,8 +90,8 @@ def serve(path):
     return listener.getsockname()[1]
 
 
-def stream(port, size):
-    """Seconds that the whole file takes through the tunnel."""
+def stream(port: int, size: int) -> float:
+    """Returns the seconds needed to stream the file through the tunnel."""
     view, count, began = bytearray(CHUNK), 0, time.monotonic()
     with socket.create_connection(("127.0.0.1", port)) as conn:
         while n := conn.recv_into(view):
@@ -101,7 +100,7 @@ def stream(port, size):
     return time.monotonic() - began
 
 
-def digest(path):
+def digest(path: str) -> str:
     whole = hashlib.sha256()
     with open(path, "rb") as file:
         while piece := file.read(CHUNK):
@@ -109,12 +108,12 @@ def digest(path):
     return whole.hexdigest()
 
 
-def free_port():
+def free_port() -> int:
     with socket.create_server(("127.0.0.1", 0)) as probe:
         return probe.getsockname()[1]
 
 
-def main():
+def main() -> None:
     options = argparse.ArgumentParser()
     options.add_argument("--homing", required=True)
     options.add_argument("--mib", type=int, default=1024)

@@ -1,11 +1,10 @@
 #!/bin/sh
-# Throughput of the network interface beside a bare Homing stream, and beside yggdrasil where it is installed: one run, the
-# ways taking turns, on one machine with two network namespaces and a cable between them.
+# Compares the TUN interface with a plain Homing stream and, if installed, yggdrasil, between two network namespaces.
 #
 #   sudo bench/tun/run.sh [SECONDS [ROUNDS]]       defaults: 5 s, 3 rounds; HOMING_BIN names the binary
 #
 # Needs root, ip, iperf3, python3. yggdrasil: apt-get install yggdrasil. Prints medians in Mbit/s, ratios, and the
-# round trip of a ping. Removes what it made, whatever happens.
+# round trip of a ping. Always cleans up on exit.
 set -eu
 seconds=${1:-5} rounds=${2:-3}
 root=$(cd "$(dirname "$0")/../.." && pwd)

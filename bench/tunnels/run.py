@@ -1,19 +1,18 @@
 #!/usr/bin/env python3
-"""Homing's streams beside TCP, TLS 1.3, bare iroh and tunnels, between two network namespaces of this machine.
+"""Compares Homing's streams with TCP, TLS 1.3, bare iroh and tunnels, between two network namespaces.
 
     sudo bench/tunnels/run.py --homing target/release/homing [--iroh PROGRAM] [--rounds 7] [--seconds 2] [--ways tcp,iroh]
 
-One run, all ways up at the same time, rounds interleaved: throughput of one TCP connection, then the round trip of 64
-bytes over another. What is printed are medians over rounds and ratios to Homing, those to bare iroh being medians of the
-rounds' own ratios, because a machine's pace changes from one to the next. A way whose program is not installed is skipped
-and said so: wireguard-go, boringtun-cli, yggdrasil, nebula with nebula-cert, openssl (for TLS).
+Interleaved rounds measure the throughput of one TCP connection and a 64-byte round trip. Results are medians.
+Ratios to iroh are computed per round, because the machine's speed varies. These programs are optional:
+wireguard-go, boringtun-cli, yggdrasil, nebula with nebula-cert, openssl (for TLS).
 
 `--iroh` names `target/release/examples/iroh_pipe` (cargo build --release -p homing-node --example iroh_pipe): a local
-TCP port carried over one iroh stream per connection, as `homing forward` and `homing expose` do it. `iroh` is with its own
+TCP port carried over one iroh stream per connection, as `homing forward` and `homing expose` do it. `iroh` uses its default
 congestion controller (CUBIC), `iroh-bbr3` with the stack's BBR; `homing-bbr3` and `homing-cubic` are second pairs of
-daemons with `transport.congestion` set so.
+daemons with that `transport.congestion` setting.
 
-Only namespaces and processes of its own are touched, and they are ended with it. Linux, root, Python 3.9.
+Requires Linux, root and Python 3.9. The script removes everything it creates.
 """
 
 import argparse
@@ -28,6 +27,7 @@ import sys
 import tempfile
 import threading
 import time
+from typing import Any, Callable, Optional
 
 A, B = f"hbench-{os.getpid()}-a", f"hbench-{os.getpid()}-b"
 ADDR = {A: "10.213.0.1", B: "10.213.0.2"}
@@ -38,9 +38,9 @@ PINGS = 300
 
 # The two ends, which run inside the namespaces.
 
-def sink(cert):
+def sink(cert: str) -> None:
     """Counts what it is sent ('T'), or sends back 64 bytes at a time ('P')."""
-    def serve(conn):
+    def serve(conn: socket.socket) -> None:
         with conn:
             kind = conn.recv(1)
             if kind == b"T":
@@ -53,7 +53,7 @@ def sink(cert):
             while kind == b"P" and (said := conn.recv(64)):
                 conn.sendall(said)
 
-    def listen(port, wrap):
+    def listen(port: int, wrap: Callable[..., socket.socket]) -> None:
         listener = socket.create_server(("::", port), family=socket.AF_INET6, dualstack_ipv6=True)
         while True:
             conn, _ = listener.accept()
@@ -69,7 +69,7 @@ def sink(cert):
     listen(SINK, lambda c: c)
 
 
-def exactly(conn, count):
+def exactly(conn: socket.socket, count: int) -> bytes:
     got = b""
     while len(got) < count:
         more = conn.recv(count - len(got))
@@ -78,8 +78,8 @@ def exactly(conn, count):
     return got
 
 
-def client(host, port, tls, seconds, through):
-    def connect():
+def client(host: str, port: int, tls: bool, seconds: float, through: str) -> None:
+    def connect() -> socket.socket:
         conn = socket.create_connection((host, port), timeout=30)
         conn.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if through:
@@ -101,7 +101,7 @@ def client(host, port, tls, seconds, through):
         while time.monotonic() - began < seconds:
             conn.sendall(block)
             sent += CHUNK
-        # The last byte says that it is the last.
+        # A non-zero byte marks the end.
         conn.sendall(b"\x01")
         count = int.from_bytes(exactly(conn, 8), "big")
         assert count == sent + 1, f"{count} of {sent + 1} bytes arrived"
@@ -117,34 +117,32 @@ def client(host, port, tls, seconds, through):
     print(json.dumps({"mbit": rate, "us": statistics.median(times)}))
 
 
-# The stage.
-
 class Stage:
-    def __init__(self, options):
+    def __init__(self, options: argparse.Namespace) -> None:
         self.options = options
         self.dir = tempfile.mkdtemp(prefix="hbench-")
         self.children = []
         self.ways = {}
         self.skipped = {}
 
-    def inside(self, where, *command, **kw):
+    def inside(self, where: str, *command: object, **kw: Any) -> str:
         return subprocess.run(["ip", "netns", "exec", where, *map(str, command)], check=True,
                               capture_output=True, text=True, **kw).stdout
 
-    def start(self, where, *command, env=None):
+    def start(self, where: str, *command: object, env: Optional[dict[str, str]] = None) -> subprocess.Popen[bytes]:
         log = open(os.path.join(self.dir, f"{len(self.children)}.log"), "w")
         child = subprocess.Popen(["ip", "netns", "exec", where, *map(str, command)], stdout=log,
                                  stderr=log, stdin=subprocess.DEVNULL, env={**os.environ, **(env or {})})
         self.children.append(child)
         return child
 
-    def file(self, name, text):
+    def file(self, name: str, text: str) -> str:
         path = os.path.join(self.dir, name)
         with open(path, "w") as out:
             out.write(text)
         return path
 
-    def up(self):
+    def up(self) -> None:
         for name in (A, B):
             subprocess.run(["ip", "netns", "add", name], check=True)
             self.inside(name, "ip", "link", "set", "lo", "up")
@@ -154,7 +152,7 @@ class Stage:
             self.inside(name, "ip", "addr", "add", ADDR[name] + "/24", "dev", "veth0")
             self.inside(name, "ip", "link", "set", "veth0", "up")
 
-    def down(self):
+    def down(self) -> None:
         for child in reversed(self.children):
             child.terminate()
         for child in self.children:
@@ -166,15 +164,13 @@ class Stage:
             subprocess.run(["ip", "netns", "del", name], capture_output=True)
         shutil.rmtree(self.dir, ignore_errors=True)
 
-    def need(self, way, *programs):
+    def need(self, way: str, *programs: str) -> bool:
         missing = [p for p in programs if not shutil.which(p)]
         if missing:
             self.skipped[way] = ", ".join(missing) + " not installed"
         return not missing
 
-    # The ways.
-
-    def tcp(self):
+    def tcp(self) -> None:
         cert = None
         if self.need("tls", "openssl"):
             cert = os.path.join(self.dir, "cert.pem")
@@ -187,17 +183,17 @@ class Stage:
         self.start(B, sys.executable, os.path.abspath(__file__), "--sink", cert or "")
         self.ways["tcp"] = (ADDR[B], SINK)
 
-    def homing(self, way, port, congestion=None):
+    def homing(self, way: str, port: int, congestion: Optional[str] = None) -> None:
         binary = os.path.abspath(self.options.homing)
         homes = {name: os.path.join(self.dir, f"{way}-{name[-1]}") for name in (A, B)}
         settings = {"HOMING_TRANSPORT_CONGESTION": congestion, "HOMING_GATEWAY_ENABLED": "false"}
         settings = settings if congestion else {}
 
-        def run(where, *args):
+        def run(where: str, *args: str) -> str:
             env = {**os.environ, "HOMING_HOME": homes[where]}
             return self.inside(where, binary, *args, env=env)
 
-        def ok(where, *args):
+        def ok(where: str, *args: str) -> str:
             for _ in range(100):
                 try:
                     return run(where, *args)
@@ -223,7 +219,7 @@ class Stage:
             # The same stream without the process that listens for `forward`.
             self.ways["gateway"] = ("127.0.0.1", 7420, "sink.agent-b.agent.internal:80")
 
-    def iroh(self, way, port, *controller):
+    def iroh(self, way: str, port: int, *controller: str) -> None:
         if not self.options.iroh:
             self.skipped[way] = "no --iroh"
             return
@@ -234,7 +230,7 @@ class Stage:
         self.start(A, binary, "open", ADDR[A] + ":0", f"127.0.0.1:{port}", open(place).read(), *controller)
         self.ways[way] = ("127.0.0.1", port)
 
-    def wireguard(self, way, program, net):
+    def wireguard(self, way: str, program: str, net: str) -> None:
         if not self.need(way, program, "wg"):
             return
         keys = {}
@@ -258,7 +254,7 @@ class Stage:
             self.inside(name, "ip", "link", "set", device, "up")
         self.ways[way] = (f"{net}.2", SINK)
 
-    def yggdrasil(self):
+    def yggdrasil(self) -> None:
         if not self.need("yggdrasil", "yggdrasil"):
             return
         there = None
@@ -276,7 +272,7 @@ class Stage:
                                        capture_output=True, text=True).stdout.strip()
         self.ways["yggdrasil"] = (there, SINK)
 
-    def nebula(self):
+    def nebula(self) -> None:
         if not self.need("nebula", "nebula", "nebula-cert"):
             return
         ca = os.path.join(self.dir, "ca")
@@ -299,22 +295,22 @@ class Stage:
             self.start(name, "nebula", "-config", path)
         self.ways["nebula"] = ("10.216.0.2", SINK)
 
-    def measure(self, way):
+    def measure(self, way: str) -> dict[str, float]:
         host, port, *through = self.ways[way]
         told = self.inside(A, sys.executable, os.path.abspath(__file__), "--client", host, port,
                            int(way == "tls"), self.options.seconds, *through)
         return json.loads(told)
 
 
-def until(is_so, limit=30):
+def until(condition: Callable[[], object], limit: float = 30) -> None:
     deadline = time.monotonic() + limit
-    while not is_so():
+    while not condition():
         if time.monotonic() > deadline:
             raise SystemExit("something did not start in time")
         time.sleep(0.1)
 
 
-def retry(action, times=50):
+def retry(action: Callable[[], Any], times: int = 50) -> Any:
     for left in range(times, 0, -1):
         try:
             return action()
@@ -324,7 +320,7 @@ def retry(action, times=50):
             time.sleep(0.2)
 
 
-def table(stage, results):
+def table(stage: Stage, results: dict[str, list[dict[str, float]]]) -> None:
     middle = lambda way, what: statistics.median(r[what] for r in results[way])
     rate, trip = middle("homing", "mbit"), middle("homing", "us")
     print(f"{'way':<12} {'Mbit/s':>9} {'Homing is':>10} {'64 B µs':>9} {'Homing is':>10}")
@@ -340,7 +336,7 @@ def table(stage, results):
         print(f"{way:<12} skipped: {why}")
 
 
-def main():
+def main() -> None:
     if sys.argv[1:2] == ["--sink"]:
         return sink(sys.argv[2])
     if sys.argv[1:2] == ["--client"]:
@@ -375,7 +371,7 @@ def main():
             stage.ways = {way: place for way, place in stage.ways.items() if way in wanted}
         results = {way: [] for way in stage.ways}
         for way in stage.ways:
-            # Whatever a first packet has to set up is set up then.
+            # Warm up the tunnel before measuring.
             retry(lambda: stage.measure(way), 20)
         for _ in range(stage.options.rounds):
             for way in stage.ways:

@@ -1,4 +1,4 @@
-//! Bodies for the decoders of homing-base: bytes in, a verdict out, and what must hold whatever came.
+//! Fuzz targets for homing-base.
 
 use std::fmt::{Debug, Display};
 use std::str::FromStr;
@@ -14,7 +14,7 @@ use homing_base::{Mono, Now, RecordError, StatementError};
 
 use crate::replay::Target;
 
-/// Every target of this file, by the name of its corpus.
+/// The targets in this file, keyed by corpus name.
 pub const TARGETS: &[Target] = &[
     ("record_parse", record_parse),
     ("statement_parse", statement_parse),
@@ -28,7 +28,7 @@ pub const TARGETS: &[Target] = &[
     ("reference_parse", reference_parse),
 ];
 
-/// The bytes as a whole record, and as a payload that an attacker signed with a key of its own.
+/// Parses the input both as a signed record and as a payload signed by an attacker.
 pub fn record_parse(data: &[u8]) {
     let attacker = IdentityKey::from_seed([1; 32]);
     for bytes in [data.to_vec(), sign1::sign(&attacker, Domain::AgentRecord, data)] {
@@ -59,7 +59,7 @@ pub fn time_parse(data: &[u8]) {
     }
 }
 
-/// The bytes as a record of a known name: what is believed reads back as the same.
+/// Checks that accepted IPNS records survive a round trip.
 pub fn ipns_record(data: &[u8]) {
     let key = IdentityKey::from_seed([7; 32]);
     let name = IpnsName::of(key.public());
@@ -67,7 +67,7 @@ pub fn ipns_record(data: &[u8]) {
         assert_eq!(record.bytes(), data);
         assert!(record.precedence(&record).is_eq() && record.signature().len() == 64);
         let _ = (record.ends(), record.value_text());
-        // The same content in our own form is believed, unless ours may not be that long.
+        // The content must verify after re-signing, unless it exceeds our limits.
         if let Ok(again) = (*record).clone().sign(&key) {
             let read = IpnsRecord::verify_expired(again.bytes(), &name).expect("our own record");
             assert_eq!(*read, *record);
@@ -75,7 +75,7 @@ pub fn ipns_record(data: &[u8]) {
     }
 }
 
-/// The bytes as a reference that travels.
+/// Fuzzes the wire format of references.
 pub fn reference_parse(data: &[u8]) {
     let late = Now { mono: Mono(0), wall: Wall(u64::MAX) };
     if let Ok(reference) = Reference::verify_expired(data, late) {
@@ -103,20 +103,20 @@ pub fn statement_parse(data: &[u8]) {
     }
 }
 
-/// Addresses, node IDs and times.
+/// Fuzzes the parsers for addresses, node IDs and times.
 pub fn address_parse(data: &[u8]) {
     one_text_form::<Address>(data);
     one_text_form::<NodeId>(data);
     one_text_form::<Wall>(data);
 }
 
-/// Names and services.
+/// Fuzzes the parsers for names and services.
 pub fn name_parse(data: &[u8]) {
     one_text_form::<Name>(data);
     one_text_form::<Service>(data);
 }
 
-/// Relay references; what text can say is also well formed on the wire.
+/// Checks that any parsed relay URL is also valid on the wire.
 pub fn relay_ref(data: &[u8]) {
     if let Some(relay) = one_text_form::<RelayRef>(data) {
         assert!(relay.is_well_formed(), "{relay}");
@@ -124,12 +124,12 @@ pub fn relay_ref(data: &[u8]) {
     }
 }
 
-/// Tickets.
+/// Fuzzes the ticket parser.
 pub fn ticket_parse(data: &[u8]) {
     one_text_form::<Ticket>(data);
 }
 
-/// `identity.json`: an accepted file gives an identity that writes the same identity.
+/// Checks that accepted identity files survive a round trip.
 pub fn identity_json(data: &[u8]) {
     let Ok(text) = std::str::from_utf8(data) else { return };
     if let Ok(key) = identity::from_json(text) {
@@ -138,7 +138,7 @@ pub fn identity_json(data: &[u8]) {
     }
 }
 
-/// What is read is printed in one form, and that form is read as the same value.
+/// Checks that a parsed value prints as text that parses to the same value.
 fn one_text_form<T>(data: &[u8]) -> Option<T>
 where
     T: FromStr<Err: Debug> + Display + PartialEq + Debug,

@@ -1,4 +1,4 @@
-//! Bodies for the decoders of homing-core.
+//! Fuzz targets for homing-core.
 
 use homing_core::Message;
 use homing_core::dht::wire;
@@ -13,7 +13,7 @@ use homing_core::session::{Delivery, Session};
 
 use crate::replay::Target;
 
-/// Every target of this file, by the name of its corpus.
+/// The targets in this file, keyed by corpus name.
 pub const TARGETS: &[Target] = &[
     ("message_decode", message_decode),
     ("dht_message", dht_message),
@@ -25,8 +25,7 @@ pub const TARGETS: &[Target] = &[
     ("session_frames", session_frames),
 ];
 
-/// Mesh messages and the payload of an endpoint proof: what is read is written back as the same
-/// value, in bytes that are read again.
+/// Checks that mesh messages and endpoint proofs survive a round trip.
 pub fn message_decode(data: &[u8]) {
     if let Ok(message) = Message::decode(data) {
         let bytes = message.encode();
@@ -39,7 +38,7 @@ pub fn message_decode(data: &[u8]) {
     }
 }
 
-/// DHT messages: the same.
+/// Checks that DHT messages survive a round trip.
 pub fn dht_message(data: &[u8]) {
     if let Ok(message) = wire::decode(data) {
         let again = wire::decode(&wire::encode(&message));
@@ -47,7 +46,7 @@ pub fn dht_message(data: &[u8]) {
     }
 }
 
-/// Gossip messages: the same, and the length is known without writing.
+/// Checks the round trip and predicted length of gossip messages.
 pub fn gossip_message(data: &[u8]) {
     if let Ok(message) = gossip::wire::decode(data) {
         let bytes = gossip::wire::encode(&message);
@@ -56,21 +55,21 @@ pub fn gossip_message(data: &[u8]) {
     }
 }
 
-/// What agents say about messages: the same.
+/// Checks that mail messages survive a round trip.
 pub fn mail_message(data: &[u8]) {
     if let Ok(message) = mail::decode(data) {
         assert_eq!(mail::decode(&mail::encode(&message)).as_ref(), Ok(&message));
     }
 }
 
-/// What is said about references: the same.
+/// Checks that reference messages survive a round trip.
 pub fn reference_note(data: &[u8]) {
     if let Ok(note) = note::decode(data) {
         assert_eq!(note::decode(&note::encode(&note)).as_ref(), Ok(&note));
     }
 }
 
-/// What is said about port prediction: the same, and never long.
+/// Checks the round trip and size limit of port prediction messages.
 pub fn port_word(data: &[u8]) {
     if let Ok(word) = Word::decode(data) {
         let bytes = word.encode();
@@ -79,8 +78,8 @@ pub fn port_word(data: &[u8]) {
     }
 }
 
-/// Frames of a session: what is read is written back as the same bytes, however they arrive; and a
-/// host that is fed them ends in order or with a reason, holding no more than it may.
+/// Checks that session frames round-trip however they are split, and that a session receiving them
+/// stays within its limits.
 pub fn session_frames(data: &[u8]) {
     let Some((&piece, data)) = data.split_first() else { return };
     let (mut frames, mut again) = (Frames::default(), Vec::new());

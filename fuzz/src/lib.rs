@@ -1,14 +1,8 @@
-//! Fuzz targets of every decoder, and their corpora.
+//! Fuzz targets for every decoder.
 //!
-//! ```text
-//! src/{base,core,node,registry}.rs   the bodies: plain functions from bytes to nothing that assert what holds
-//! fuzz_targets/NAME.rs        one line each, for cargo-fuzz (nightly): finds new inputs
-//! corpus/NAME/*               committed inputs, replayed on stable by `cargo xtask test`
-//! ```
-//! `cargo +nightly fuzz run NAME` searches; `cargo +nightly fuzz cmin NAME` shrinks the corpus before it
-//! is committed. A crash file goes into the corpus with the fix.
-//!
-//! The bodies are also compiled, by path, into `tests/corpus.rs` of the crate that they exercise.
+//! Run one with `cargo +nightly fuzz run NAME`, and minimise its corpus with `cargo +nightly fuzz
+//! cmin NAME` before committing. Add crashing inputs to the corpus along with the fix. Each crate's
+//! `tests/corpus.rs` replays the corpora on stable Rust.
 
 pub mod base;
 pub mod core;

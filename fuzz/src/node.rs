@@ -1,4 +1,4 @@
-//! Bodies for the decoders of homing-node.
+//! Fuzz targets for homing-node.
 
 #[path = "../../crates/homing/src/json/scan.rs"]
 mod scan;
@@ -8,7 +8,7 @@ use homing_node::transport::stream::{StreamHeader, StreamReply};
 
 use crate::replay::Target;
 
-/// Every target of this file, by the name of its corpus.
+/// The targets in this file, keyed by corpus name.
 pub const TARGETS: &[Target] = &[
     ("config_file", config_file),
     ("json_scan", json_scan),
@@ -30,7 +30,7 @@ pub fn json_scan(data: &[u8]) {
     }
 }
 
-/// `config.toml`: a verdict, twice the same, and the file is as it was.
+/// Checks that loading `config.toml` is deterministic and leaves the file unchanged.
 pub fn config_file(data: &[u8]) {
     let path = std::env::temp_dir().join(format!("homing-fuzz-{}.toml", std::process::id()));
     std::fs::write(&path, data).expect("writing to the temporary directory");
@@ -44,7 +44,7 @@ pub fn config_file(data: &[u8]) {
     std::fs::remove_file(&path).expect("still there");
 }
 
-/// The header of an application stream, and the answer to it.
+/// Fuzzes stream headers and their replies.
 pub fn stream_header(data: &[u8]) {
     if let Ok(header) = StreamHeader::decode(data) {
         let bytes = homing_base::cbor::encode(&header);

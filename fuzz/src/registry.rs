@@ -1,4 +1,4 @@
-//! Bodies for the decoders of homing-registry.
+//! Fuzz targets for homing-registry.
 
 use homing_base::{AgentRecord, IdentityKey, InstanceId, Seq, Wall};
 use homing_registry::cards::canonical;
@@ -12,11 +12,11 @@ use homing_registry::listing::Listing;
 
 use crate::replay::Target;
 
-/// Every target of this file, by the name of its corpus.
+/// The targets in this file, keyed by corpus name.
 pub const TARGETS: &[Target] = &[("card_parse", card_parse), ("ard_filter", ard_filter)];
 
-/// The bytes as a card: kept as they are, bounded as a listing, canonical twice the same, and signed by us
-/// verified, whatever else stands in it. The same bytes as a JWK set.
+/// Checks card parsing, listing limits, canonicalisation and signing, and parses the input as a JWK
+/// set.
 pub fn card_parse(data: &[u8]) {
     let _ = jwks::parse(data);
     let found = lint(data);
@@ -38,7 +38,7 @@ pub fn card_parse(data: &[u8]) {
     let _ = signature::check(&card, &Keys::default());
     if let Ok(signed) = signature::sign(&card, &key) {
         let verdict = signature::check(&signed, &keys);
-        // Only among the first few signatures is ours looked for, and it stands first.
+        // Only the first few signatures are checked, and ours is inserted first.
         assert!(matches!(verdict, Verdict::Verified { .. }), "{verdict:?}");
         assert_eq!(canonical::payload(&signed), payload);
     }

@@ -1,11 +1,11 @@
-//! Replays committed corpora on stable Rust, as ordinary tests: what a fuzzer once found stays found.
+//! Replays the committed fuzz corpora as regression tests on stable Rust.
 
 use std::path::Path;
 
-/// The name of a corpus and the body that its files are fed to.
+/// A corpus name and the function that consumes its files.
 pub type Target = (&'static str, fn(&[u8]));
 
-/// Feeds every file of `fuzz/corpus/<name>/` to its target. A target without files is a mistake.
+/// Feeds each file in `fuzz/corpus/<name>/` to its target, and fails if a corpus is empty.
 #[allow(clippy::disallowed_methods, clippy::print_stdout, reason = "a test, not the core")]
 pub fn replay(corpora: &Path, targets: &[Target]) {
     for (name, target) in targets {
@@ -16,7 +16,7 @@ pub fn replay(corpora: &Path, targets: &[Target]) {
         for entry in entries {
             let path = entry.expect("a readable folder").path();
             let data = std::fs::read(&path).expect("a readable file");
-            // Shown only when the target panics: the file to look at.
+            // Identifies the input if the target panics.
             println!("{}", path.display());
             target(&data);
             count += 1;

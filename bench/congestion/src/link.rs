@@ -1,11 +1,10 @@
-//! A link in userspace: UDP in, and out again later, less what was lost.
+//! Emulates a UDP link in user space, for kernels without `netem`.
 //!
 //! ```text
 //! client ──► [loss] ──► [bottleneck: rate, buffer] ──► [delay] ──► server      and the same way back
 //! ```
-//! Kernels without `netem` have nothing of the kind. Loss is drawn from a seeded generator; the
-//! buffer drops at its tail. Two threads per direction: one takes packets in, one lets them go at their
-//! time, so that the order is kept and no timer of an async runtime coarsens the delay.
+//! Loss is seeded and the buffer is tail-drop. Each direction has a receiving and a sending thread,
+//! which preserves order and avoids coarse async timers.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,23 +16,22 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use socket2::{Domain, Protocol, Socket, Type};
 
-/// Longer than any packet of QUIC.
+/// Buffer size, larger than any QUIC packet.
 const PACKET_BYTES_MAX: usize = 65_536;
-/// What the kernel may keep for a thread that is late.
+/// Socket buffer size, which absorbs scheduling delays.
 const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 
-/// What a link does to packets, each way.
+/// The link's impairments in each direction.
 #[derive(Clone, Copy, Debug)]
 pub struct Conditions {
-    /// One way; half of the round trip.
+    /// The one-way delay.
     pub delay: Duration,
-    /// In thousandths.
     pub loss_permille: u64,
-    /// Bits per second; `None`: as fast as the machine.
+    /// Bits per second, or `None` for unlimited.
     pub rate: Option<f64>,
 }
 
-/// The narrow place, shared by all links that go through it.
+/// A rate-limited queue shared by several links.
 #[derive(Debug)]
 pub struct Bottleneck {
     rate: f64,
@@ -42,12 +40,12 @@ pub struct Bottleneck {
 }
 
 impl Bottleneck {
-    /// `rate` in bits per second; `buffer` as the longest that a packet may wait.
+    /// Creates a bottleneck with a rate in bits per second and a maximum queueing delay.
     pub fn new(rate: f64, buffer: Duration) -> Arc<Self> {
         Arc::new(Self { rate, buffer, free_at: Mutex::new(Instant::now()) })
     }
 
-    /// When a packet of so many bytes has passed; `None`: the buffer was full.
+    /// Returns a packet's departure time, or `None` if the buffer is full.
     fn pass(&self, now: Instant, bytes: usize) -> Option<Instant> {
         let mut free_at = self.free_at.lock().unwrap_or_else(PoisonError::into_inner);
         let begins = (*free_at).max(now);
@@ -61,7 +59,7 @@ impl Bottleneck {
 
 /// A running link; its threads end when it is dropped.
 pub struct Link {
-    /// Where the client sends to.
+    /// The address that the client sends to.
     pub entrance: SocketAddr,
     stop: Arc<AtomicBool>,
 }
@@ -84,9 +82,9 @@ impl Link {
         let entrance = front.local_addr()?;
         let stop = Arc::new(AtomicBool::new(false));
         let client = Arc::new(Mutex::new(None));
-        let there = Way { conditions, bottleneck, seed, stop: stop.clone() };
-        // What comes back is thin: acknowledgements.
-        let back_again = Way { bottleneck: None, seed: seed ^ 1, ..there.clone() };
+        let there = LinkDirection { conditions, bottleneck, seed, stop: stop.clone() };
+        // The return path carries only acknowledgements, so it needs no bottleneck.
+        let back_again = LinkDirection { bottleneck: None, seed: seed ^ 1, ..there.clone() };
         let (learn, known) = (client.clone(), client);
         there.run(front.clone(), back.clone(), move |from| {
             *learn.lock().unwrap_or_else(PoisonError::into_inner) = Some(from);
@@ -97,22 +95,21 @@ impl Link {
     }
 }
 
-/// One direction.
 #[derive(Clone)]
-struct Way {
+struct LinkDirection {
     conditions: Conditions,
     bottleneck: Option<Arc<Bottleneck>>,
     seed: u64,
     stop: Arc<AtomicBool>,
 }
 
-struct Parcel {
+struct DelayedPacket {
     due: Instant,
     to: SocketAddr,
     bytes: Vec<u8>,
 }
 
-impl Way {
+impl LinkDirection {
     fn run(
         self,
         from: Arc<UdpSocket>,
@@ -128,7 +125,7 @@ impl Way {
         mut self,
         from: &UdpSocket,
         target: &dyn Fn(SocketAddr) -> Option<SocketAddr>,
-        out: &Sender<Parcel>,
+        out: &Sender<DelayedPacket>,
     ) {
         let mut buffer = vec![0; PACKET_BYTES_MAX];
         while !self.stop.load(Ordering::Relaxed) {
@@ -144,13 +141,13 @@ impl Way {
                 continue;
             }
             let due = passed + self.conditions.delay;
-            if out.send(Parcel { due, to, bytes: buffer[..length].to_vec() }).is_err() {
+            if out.send(DelayedPacket { due, to, bytes: buffer[..length].to_vec() }).is_err() {
                 return;
             }
         }
     }
 
-    /// `SplitMix64`: equidistributed, and one line.
+    /// Returns the next `SplitMix64` value.
     fn draw(&mut self) -> u64 {
         self.seed = self.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mut z = self.seed;
@@ -160,13 +157,13 @@ impl Way {
     }
 }
 
-fn release(to: &UdpSocket, parcels: &Receiver<Parcel>) {
+fn release(to: &UdpSocket, parcels: &Receiver<DelayedPacket>) {
     while let Ok(parcel) = parcels.recv() {
         let left = parcel.due.saturating_duration_since(Instant::now());
         if !left.is_zero() {
             thread::sleep(left);
         }
-        // A full socket buffer is loss like any other.
+        // Treat a full socket buffer as packet loss.
         let _ = to.send_to(&parcel.bytes, parcel.to);
     }
 }

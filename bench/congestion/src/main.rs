@@ -1,14 +1,13 @@
-//! Congestion controllers over links in userspace ([`link`]): throughput, what a neighbour feels, and
-//! how two share.
+//! Measures the throughput, queueing delay and fairness of the `transport.congestion` controllers
+//! over an emulated [`link`].
 //!
 //! ```text
 //! cargo xtask bench congestion [SECONDS [ROUNDS]]
 //! ```
-//! Both ends and the link are on this machine, so the case without delay measures the machine. Rounds are
-//! interleaved, the table shows medians. Only the sender's controller matters: the client sends. The controllers are the
-//! product's, by their words in `transport.congestion`.
+//! Results are medians of interleaved rounds, with the client sending. The zero-delay case is
+//! limited by the machine.
 
-// A bench is a face: its table is its answer.
+// The benchmark prints its results.
 #![allow(clippy::print_stdout, clippy::unwrap_used)]
 
 #[path = "../../../crates/homing-node/src/transport/congestion/mod.rs"]
@@ -26,16 +25,16 @@ use link::{Bottleneck, Conditions, Link};
 use noq::{Connection, Endpoint};
 
 const CHUNK_BYTES: usize = 64 * 1024;
-/// A home uplink of a good kind.
+/// The speed of a good home uplink.
 const NARROW_BITS_PER_SECOND: f64 = 50e6;
-/// A port of an old switch.
+/// The speed of a Fast Ethernet port.
 const NEAR_BITS_PER_SECOND: f64 = 100e6;
 const LOSS: u64 = 10;
 
 struct Case {
     name: &'static str,
     conditions: Conditions,
-    /// The buffer of the narrow place, where there is one.
+    /// The bottleneck's buffer, if there is a bottleneck.
     buffer: Option<Duration>,
 }
 
@@ -102,7 +101,7 @@ async fn main() {
     shares(seconds, rounds).await;
 }
 
-/// Two senders through one narrow place.
+/// Measures how two senders share a bottleneck.
 async fn shares(seconds: Duration, rounds: u64) {
     println!("\ntwo senders, 50 ms, 50 Mbit/s, buffer 50 ms: Mbit/s of each");
     let pairs = [
@@ -122,7 +121,7 @@ async fn shares(seconds: Duration, rounds: u64) {
     }
 }
 
-/// One sender alone: its rate, and the median round trip of a quiet neighbour on the same narrow place.
+/// Measures one sender's rate and the latency of an idle flow on the same bottleneck.
 async fn alone(case: &Case, one: Congestion, seconds: Duration, round: u64) -> (f64, f64) {
     let narrow = narrow(case);
     let sender = Flow::open(one, case.conditions, narrow.clone(), round * 2).await;
@@ -174,7 +173,7 @@ impl Flow {
         Self { near, far, _keep: (server, client, link) }
     }
 
-    /// Mbit/s received in the last four fifths of the time: the first fifth is the start.
+    /// Returns the throughput in Mbit/s, ignoring the first fifth of the time.
     async fn rate(&self, time: Duration) -> f64 {
         let end = Instant::now() + time;
         let sender = async {

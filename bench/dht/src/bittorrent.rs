@@ -1,8 +1,8 @@
-//! `mainline` as its own testnet: a thread and a UDP socket per node.
+//! Runs `mainline` with one thread and UDP socket per node.
 //!
-//! Not its seeded testnet: nodes without a bootstrap list enter the *target* of every `find_node` into their
-//! table as if it were the asker's ID, and later answers are full of nodes that do not exist. So they
-//! join through the first node, which alone has that habit, and warm up by looking around.
+//! Its seeded testnet is unsuitable: nodes without a bootstrap list store each `find_node` target
+//! as a contact, filling replies with nonexistent nodes. Here all nodes bootstrap from the first,
+//! so only that one is affected.
 
 use std::collections::HashMap;
 use std::time::Instant;
@@ -15,16 +15,14 @@ use mainline::{Id, MutableItem, SigningKey, Testnet};
 
 use crate::work::{self, Contender, Job, Sample};
 
-/// Who asks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Clients {
-    /// Every node in turn, as for all contenders: one that was idle takes up to 50 ms to notice.
+    /// Rotates through all nodes. An idle node takes up to 50 ms to wake.
     All,
-    /// Always the same node: still awake from the last job, its best case.
+    /// Reuses one node that is still awake, which is mainline's best case.
     One,
 }
 
-/// A network of mainline nodes.
 pub struct Bittorrent {
     nodes: Vec<AsyncDht>,
     ids: Vec<Id>,
@@ -34,7 +32,6 @@ pub struct Bittorrent {
 }
 
 impl Bittorrent {
-    /// `count` servers.
     pub fn start(count: usize, clients: Clients) -> Result<Self> {
         let testnet = Testnet::builder(count).seeded(false).build().context("the testnet")?;
         let nodes: Vec<_> = testnet.nodes.into_iter().map(mainline::Dht::as_async).collect();
@@ -74,7 +71,7 @@ impl Bittorrent {
                 let item = &self.items[&n];
                 let client = match self.clients {
                     Clients::All => work::far_client(&self.order(item.target()), n),
-                    // It keeps no list of what it holds itself: it asks the network in any case.
+                    // mainline always queries the network, even for values it holds.
                     Clients::One => self.client(n),
                 };
                 let begun = Instant::now();

@@ -1,10 +1,7 @@
-//! Our core as a daemon runs it: a whole agent per node (store on disk, QUIC endpoint, gossip, timers), embedded
-//! as `homing_node::Node`, everything in one process.
+//! Runs complete agents in one process, with lookups over authenticated QUIC.
 //!
-//! A lookup goes through the agent's command queue, over QUIC connections that stand or are dialled for
-//! it, encrypted, between proven identities. Storing cannot be asked for from outside: an agent
-//! stores its own record when it changes. So there is no `Put` here, and what is looked up are the
-//! records of the members.
+//! Agents store only their own records, so `Put` is unsupported and lookups target the members'
+//! records.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -19,10 +16,9 @@ use tokio::runtime::Runtime;
 use crate::work::{self, Contender, Job, Sample};
 
 const SETTLE: Duration = Duration::from_secs(10);
-const PATIENCE: Duration = Duration::from_secs(180);
+const DEADLINE: Duration = Duration::from_secs(180);
 const TIMEOUT_MS: u64 = 5_000;
 
-/// A network of whole agents.
 pub struct Daemons {
     runtime: Runtime,
     nodes: Vec<Node>,
@@ -33,7 +29,7 @@ pub struct Daemons {
 }
 
 impl Daemons {
-    /// `count` agents that joined through three of them and looked around.
+    /// Starts, connects and warms up `count` nodes.
     pub fn start(count: usize) -> Result<Self> {
         let mut net = Self::launch(count, false)?;
         net.settle()?;
@@ -41,7 +37,7 @@ impl Daemons {
         Ok(net)
     }
 
-    /// `count` agents that know nobody: what an agent weighs without connections.
+    /// Starts `count` unconnected agents, to measure baseline memory.
     pub fn apart(count: usize) -> Result<Self> {
         let net = Self::launch(count, true)?;
         std::thread::sleep(SETTLE);
@@ -71,7 +67,7 @@ impl Daemons {
         Ok(Self { runtime, nodes, ids, index, apart, _homes: homes })
     }
 
-    /// Until everybody knows a third of the network, then a while longer.
+    /// Waits until every node knows a third of the network, plus a settling period.
     fn settle(&self) -> Result<()> {
         let begun = Instant::now();
         for node in &self.nodes {
@@ -81,8 +77,8 @@ impl Daemons {
                     break;
                 }
                 ensure!(
-                    begun.elapsed() < PATIENCE,
-                    "{node:?} knows {} contacts only",
+                    begun.elapsed() < DEADLINE,
+                    "{node:?} has only {} contacts",
                     stats.brief.contacts
                 );
                 std::thread::sleep(Duration::from_millis(50));
@@ -111,7 +107,7 @@ impl Daemons {
         Sample { good: found.len() >= work::K, recall: Some(recall), ..ended }
     }
 
-    /// Of the first client that does not hold the record itself: some do from the time when few were there.
+    /// Looks up a record from a client that has no copy of it.
     async fn first_value(&self, n: u64) -> Sample {
         let key = self.ids[n as usize % self.ids.len()];
         let order = self.order(&key);
@@ -141,7 +137,7 @@ impl Daemons {
     async fn summary(&self) -> Result<String> {
         let (mut contacts, mut links, mut timeouts) = (0, 0, 0);
         for node in &self.nodes {
-            let stats = node.dht_stats().await.context("its numbers")?;
+            let stats = node.dht_stats().await.context("reading the statistics")?;
             contacts += stats.brief.contacts;
             links += stats.links;
             timeouts += stats.traffic.timeouts;

@@ -18,7 +18,7 @@ use crate::work::{self, Contender, Job, Sample};
 
 const FOREVER: Duration = Duration::from_secs(24 * 3_600);
 
-/// What carries the connections.
+/// The underlying transport.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Carrier {
     /// Channels inside the process.
@@ -29,7 +29,7 @@ pub enum Carrier {
 
 type Kad = Swarm<kad::Behaviour<MemoryStore>>;
 
-/// A question to one swarm, and where its answer goes.
+/// A request to a swarm, with its reply channel.
 struct Ask {
     job: Job,
     reply: oneshot::Sender<Answer>,
@@ -42,7 +42,6 @@ struct Answer {
     peers: Vec<PeerId>,
 }
 
-/// A network of swarms.
 pub struct Libp2p {
     runtime: Runtime,
     asks: Vec<mpsc::UnboundedSender<Ask>>,
@@ -52,8 +51,7 @@ pub struct Libp2p {
 }
 
 impl Libp2p {
-    /// `count` servers that know each other's addresses (as far as their tables have room) and made
-    /// their connections.
+    /// Starts, connects and warms up `count` nodes.
     pub fn start(count: usize, carrier: Carrier) -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let connections = std::sync::Arc::default();
@@ -171,7 +169,7 @@ fn config() -> Result<kad::Config> {
     Ok(config)
 }
 
-/// One swarm: takes asks, reports ends.
+/// Drives one swarm, running requests and reporting their results.
 async fn live(
     mut swarm: Kad,
     mut asks: mpsc::UnboundedReceiver<Ask>,
@@ -205,7 +203,7 @@ fn begin(kad: &mut kad::Behaviour<MemoryStore>, job: Job) -> Option<QueryId> {
     match job {
         Job::Find(n) => Some(kad.get_closest_peers(work::bytes_of("target", n).to_vec())),
         Job::Get(n) => Some(kad.get_record(key(n))),
-        // As ours: done when every one of the k has answered.
+        // Wait for all k replicas, as our DHT does.
         Job::Put(n) => kad.put_record(kad::Record::new(key(n), work::payload(n)), Quorum::All).ok(),
     }
 }
@@ -223,7 +221,7 @@ fn on_event(
         }
         QueryResult::PutRecord(stored) => (stored.is_ok(), Vec::new(), true),
         QueryResult::GetRecord(Ok(kad::GetRecordOk::FoundRecord(found))) => {
-            // The first is what was wanted; an application stops here.
+            // Stop at the first value, as an application would.
             if let Some(mut query) = swarm.behaviour_mut().query_mut(&id) {
                 query.finish();
             }
@@ -233,7 +231,7 @@ fn on_event(
     };
     if ends && let Some(reply) = waiting.remove(&id) {
         let requests = stats.num_requests();
-        // Nobody listens any more only when the bench is ending.
+        // The receiver is only dropped at shutdown.
         drop(reply.send(Answer { at: Instant::now(), good, requests, peers }));
     }
 }

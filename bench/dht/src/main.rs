@@ -1,11 +1,11 @@
-//! Our DHT beside `libp2p-kad` and `mainline`: the same jobs, in one process, in interleaved rounds.
+//! Compares our DHT with `libp2p-kad` and `mainline` in interleaved rounds.
 //!
 //! ```text
 //! homing-bench-dht [--nodes 100] [--rounds 5] [--jobs 60] [--only NAME,…]   the tables of docs/figures.md
 //! homing-bench-dht --memory NAME [--nodes 100]                             memory of one contender, alone
 //! ```
-//! The first form starts itself in the second for each contender, so that no memory is another's. What
-//! the numbers mean, and what we do not believe of them, is told in `docs/figures.md`.
+//! Memory is measured in a separate process per implementation. See `docs/figures.md` for results
+//! and caveats.
 
 mod bittorrent;
 mod daemons;
@@ -28,7 +28,7 @@ use ours::Ours;
 use table::{Idle, Results};
 use work::{Contender, Job};
 
-/// In the order of the rounds; the first is what the others are compared with.
+/// The implementations in running order. The first is the baseline.
 const NAMES: [&str; 7] = [
     "ours-udp",
     "ours-udp-alpha3",
@@ -38,26 +38,25 @@ const NAMES: [&str; 7] = [
     "libp2p-memory",
     "libp2p-tcp",
 ];
-/// Weighed, but there is nothing to ask it.
+/// A configuration used only for memory measurements.
 const APART: &str = "ours-quic-unconnected";
 const TASKS: [&str; 4] = ["full lookup", "put", "first value", "full lookup, 8 in parallel"];
 /// The task of [`TASKS`] whose measure is jobs per second.
 const PARALLEL: usize = 3;
-/// A pause in which the process shows what it uses for nothing.
+/// The period over which idle resource use is measured.
 const PAUSE: Duration = Duration::from_secs(2);
 /// Jobs of the memory runs, per kind.
 const MEMORY_JOBS: u64 = 200;
 
 fn main() -> Result<()> {
-    let wishes = Wishes::read(std::env::args().skip(1))?;
-    match &wishes.memory {
-        Some(name) => memory(name, wishes.nodes),
-        None => compare(&wishes),
+    let arguments = Arguments::read(std::env::args().skip(1))?;
+    match &arguments.memory {
+        Some(name) => memory(name, arguments.nodes),
+        None => compare(&arguments),
     }
 }
 
-/// The command line.
-struct Wishes {
+struct Arguments {
     nodes: usize,
     rounds: u64,
     jobs: u64,
@@ -65,26 +64,27 @@ struct Wishes {
     memory: Option<String>,
 }
 
-impl Wishes {
+impl Arguments {
     fn read(mut args: impl Iterator<Item = String>) -> Result<Self> {
-        let mut wishes = Self { nodes: 100, rounds: 5, jobs: 60, only: Vec::new(), memory: None };
+        let mut arguments =
+            Self { nodes: 100, rounds: 5, jobs: 60, only: Vec::new(), memory: None };
         while let Some(flag) = args.next() {
             let value = args.next().with_context(|| format!("{flag} needs a value"))?;
             match flag.as_str() {
-                "--nodes" => wishes.nodes = value.parse()?,
-                "--rounds" => wishes.rounds = value.parse()?,
-                "--jobs" => wishes.jobs = value.parse()?,
-                "--only" => wishes.only = value.split(',').map(str::to_owned).collect(),
-                "--memory" => wishes.memory = Some(value),
+                "--nodes" => arguments.nodes = value.parse()?,
+                "--rounds" => arguments.rounds = value.parse()?,
+                "--jobs" => arguments.jobs = value.parse()?,
+                "--only" => arguments.only = value.split(',').map(str::to_owned).collect(),
+                "--memory" => arguments.memory = Some(value),
                 _ => bail!(
-                    "{flag} is not known; there are --nodes, --rounds, --jobs, --only, --memory"
+                    "unknown flag {flag}; expected --nodes, --rounds, --jobs, --only or --memory"
                 ),
             }
         }
-        if let Some(name) = wishes.only.iter().find(|n| !NAMES.contains(&n.as_str())) {
-            bail!("no contender is called {name}; there are: {}", NAMES.join(", "));
+        if let Some(name) = arguments.only.iter().find(|n| !NAMES.contains(&n.as_str())) {
+            bail!("unknown implementation {name}; expected one of {}", NAMES.join(", "));
         }
-        Ok(wishes)
+        Ok(arguments)
     }
 
     fn wants(&self, name: &str) -> bool {
@@ -102,23 +102,23 @@ fn start(name: &str, nodes: usize) -> Result<Box<dyn Contender>> {
         "mainline-one-client" => Box::new(Bittorrent::start(nodes, Clients::One)?),
         "libp2p-memory" => Box::new(Libp2p::start(nodes, Carrier::Memory)?),
         "libp2p-tcp" => Box::new(Libp2p::start(nodes, Carrier::Tcp)?),
-        _ => bail!("no contender is called {name}; there are: {}", NAMES.join(", ")),
+        _ => bail!("unknown implementation {name}; expected one of {}", NAMES.join(", ")),
     })
 }
 
-/// Speed: everybody in this process, then memory: everybody alone.
-fn compare(wishes: &Wishes) -> Result<()> {
+/// Measures speed in this process, then memory in separate ones.
+fn compare(arguments: &Arguments) -> Result<()> {
     let mut contenders = Vec::new();
-    for (who, name) in NAMES.iter().enumerate().filter(|(_, name)| wishes.wants(name)) {
+    for (who, name) in NAMES.iter().enumerate().filter(|(_, name)| arguments.wants(name)) {
         let begun = Instant::now();
-        let contender = start(name, wishes.nodes).with_context(|| format!("starting {name}"))?;
-        println!("{name}: {} nodes stand and are warm after {:.1?}", wishes.nodes, begun.elapsed());
+        let contender = start(name, arguments.nodes).with_context(|| format!("starting {name}"))?;
+        println!("{name}: {} nodes ready after {:.1?}", arguments.nodes, begun.elapsed());
         contenders.push((who, contender));
     }
     let mut results = Results::default();
-    for round in 0..=wishes.rounds {
+    for round in 0..=arguments.rounds {
         for (who, contender) in &mut contenders {
-            rounds(&mut results, wishes, round, *who, contender.as_mut())?;
+            rounds(&mut results, arguments, round, *who, contender.as_mut())?;
         }
     }
     println!();
@@ -131,8 +131,8 @@ fn compare(wishes: &Wishes) -> Result<()> {
         "\n| contender | kB/node after start | kB/node after {} jobs |\n|---|---|---|",
         3 * MEMORY_JOBS
     );
-    for name in NAMES.iter().chain([&APART]).filter(|name| wishes.wants(name)) {
-        let nodes = wishes.nodes.to_string();
+    for name in NAMES.iter().chain([&APART]).filter(|name| arguments.wants(name)) {
+        let nodes = arguments.nodes.to_string();
         let args = ["--memory", name, "--nodes", nodes.as_str()];
         let status = Command::new(std::env::current_exe()?).args(args).status()?;
         if !status.success() {
@@ -142,10 +142,10 @@ fn compare(wishes: &Wishes) -> Result<()> {
     Ok(())
 }
 
-/// All tasks of one contender in one round; round 0 does not count.
+/// Runs one round of all tasks. Round 0 is a warm-up.
 fn rounds(
     results: &mut Results,
-    wishes: &Wishes,
+    arguments: &Arguments,
     round: u64,
     who: usize,
     contender: &mut dyn Contender,
@@ -154,8 +154,8 @@ fn rounds(
     std::thread::sleep(PAUSE);
     let idle = Idle::of(idle.used()?);
     for task in 0..TASKS.len() {
-        let first = round * wishes.jobs;
-        let jobs: Vec<Job> = (first..first + wishes.jobs)
+        let first = round * arguments.jobs;
+        let jobs: Vec<Job> = (first..first + arguments.jobs)
             .map(|n| match task {
                 0 => Job::Find(n),
                 1 => Job::Put(n),

@@ -1,11 +1,11 @@
-//! Clocks and counters of this process, and medians.
+//! Resource counters and summary statistics.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 use nix::time::{ClockId, clock_gettime};
 
-/// What was used up at one moment.
+/// A snapshot of the process's resource counters.
 #[derive(Clone, Copy, Debug)]
 pub struct Meter {
     at: std::time::Instant,
@@ -13,25 +13,24 @@ pub struct Meter {
     datagrams: u64,
 }
 
-/// What was used between two moments.
+/// Resources used over an interval.
 #[derive(Clone, Copy, Debug)]
-pub struct Used {
+pub struct ResourceUsage {
     pub wall: Duration,
     pub cpu: Duration,
     pub datagrams: u64,
 }
 
 impl Meter {
-    /// Now.
     pub fn read() -> Result<Self> {
         let cpu = Duration::from(clock_gettime(ClockId::CLOCK_PROCESS_CPUTIME_ID)?);
         Ok(Self { at: std::time::Instant::now(), cpu, datagrams: datagrams()? })
     }
 
-    /// Since then.
-    pub fn used(self) -> Result<Used> {
+    /// Returns the usage since this snapshot.
+    pub fn used(self) -> Result<ResourceUsage> {
         let now = Self::read()?;
-        Ok(Used {
+        Ok(ResourceUsage {
             wall: now.at - self.at,
             cpu: now.cpu.saturating_sub(self.cpu),
             datagrams: now.datagrams - self.datagrams,
@@ -39,7 +38,7 @@ impl Meter {
     }
 }
 
-/// UDP datagrams sent in this network namespace (`OutDatagrams`); only ours, if it is our own.
+/// Returns the number of UDP datagrams sent in this network namespace.
 fn datagrams() -> Result<u64> {
     let text = std::fs::read_to_string("/proc/self/net/snmp")?;
     let mut rows = text.lines().filter_map(|l| l.strip_prefix("Udp: "));
@@ -52,17 +51,17 @@ fn datagrams() -> Result<u64> {
 pub fn resident() -> Result<u64> {
     let status = std::fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find(|l| l.starts_with("VmRSS:")).context("no VmRSS")?;
-    let kib: u64 = line.split_whitespace().nth(1).context("no number")?.parse()?;
+    let kib: u64 = line.split_whitespace().nth(1).context("expected a number")?.parse()?;
     Ok(kib * 1_024)
 }
 
-/// The middle of some numbers; not a number, if there are none.
+/// Returns the median, or NaN if there are no values.
 pub fn median(values: &mut [f64]) -> f64 {
     values.sort_by(f64::total_cmp);
     values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
-/// A number with as many digits as it deserves.
+/// Formats a number with a precision suited to its size.
 pub fn short(value: f64) -> String {
     match value.abs() {
         _ if value.is_nan() => "–".to_owned(),

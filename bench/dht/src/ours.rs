@@ -1,13 +1,12 @@
-//! Our core over one plain UDP socket per node, driven by one thread.
+//! Runs the DHT core over one plain UDP socket per node, on a single thread.
 //!
 //! ```text
 //! datagram = node ID (32) ‖ instance (32) ‖ message (spec/08-dht.md)
 //! epoll ──readable──► decode ──► Dht::handle ──► outputs ──► encode, send
 //!       ──timeout = earliest next_wakeup──► Wakeup
 //! ```
-//! The like-for-like of mainline's network: no encryption, no connection, no proof of the sender (in a
-//! daemon the connection proves it). The core and its message format are the product's; only this
-//! loop is the bench's. Not here: QUIC, see `daemons`.
+//! Like mainline, this setup has no encryption, connections or authentication. See `daemons` for
+//! the version over QUIC.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -30,10 +29,9 @@ type Done = (Outcome<Reach, Record>, Report, Instant);
 
 /// ID and instance of the sender.
 const HEAD: usize = 64;
-const PATIENCE: Duration = Duration::from_secs(30);
+const DEADLINE: Duration = Duration::from_secs(30);
 const SETTLE: Duration = Duration::from_secs(5);
 
-/// A network of our nodes.
 pub struct Ours {
     poll: Poll,
     events: Events,
@@ -46,7 +44,7 @@ pub struct Ours {
     done: BTreeMap<CommandId, Done>,
     next_command: u64,
     start: Instant,
-    /// How long nobody turned the loop: the network stands still meanwhile, and its clock too.
+    /// Time spent outside the event loop, which is hidden from the nodes' clocks.
     paused: Duration,
     left: Option<Instant>,
     buffer: Box<[u8; 65_536]>,
@@ -55,12 +53,12 @@ pub struct Ours {
 }
 
 impl Ours {
-    /// `count` nodes that joined through each other and looked around.
+    /// Starts, connects and warms up `count` nodes.
     pub fn start(count: usize, alpha_last: usize) -> Result<Self> {
         let config = Config { k: work::K, alpha: work::ALPHA, alpha_last, ..Config::default() };
         let mut net = Self::bind(count, &config)?;
         for i in 1..count {
-            // One earlier node is the whole introduction.
+            // Bootstrap from a single earlier node.
             let seed = net.nodes[work::client(i as u64, i)].me().clone();
             let id = net.command(i, DhtCommand::Join { seeds: vec![seed] });
             let (outcome, ..) = net.wait(id)?;
@@ -110,13 +108,11 @@ impl Ours {
         })
     }
 
-    // ---- the loop
-
     fn now(&self) -> Now {
         now(self.start.elapsed().saturating_sub(self.paused))
     }
 
-    /// Waits for datagrams or the earliest deadline, then deals with all there is.
+    /// Waits for datagrams or the next deadline and processes everything due.
     fn turn(&mut self, limit: Duration) -> Result<()> {
         let time = self.now().mono;
         let next = self.wakeups.first().map_or(limit, |(at, _)| at.since(time).min(limit));
@@ -180,7 +176,7 @@ impl Ours {
         self.out.extend_from_slice(&me.id.0);
         self.out.extend_from_slice(&me.place.instance.0);
         self.out.extend_from_slice(&wire::encode(message));
-        // A full buffer loses a datagram, as a network does.
+        // Treat a full socket buffer as packet loss.
         self.unsent += u64::from(self.sockets[node].send_to(&self.out, addr).is_err());
     }
 
@@ -197,12 +193,10 @@ impl Ours {
             if let Some(done) = self.done.remove(&id) {
                 return Ok(done);
             }
-            ensure!(begun.elapsed() < PATIENCE, "no end of a command in {PATIENCE:?}");
-            self.turn(PATIENCE)?;
+            ensure!(begun.elapsed() < DEADLINE, "the command timed out after {DEADLINE:?}");
+            self.turn(DEADLINE)?;
         }
     }
-
-    // ---- jobs
 
     fn order(&self, point: &NodeId) -> Vec<usize> {
         let distance = |i: usize| Distance::between(&self.nodes[i].me().id, point);
@@ -249,7 +243,7 @@ impl Ours {
         Sample { elapsed, requests: Some(report.requests), good, recall }
     }
 
-    fn work_off(&mut self, jobs: &[Job], width: usize) -> Result<Vec<Sample>> {
+    fn run_jobs(&mut self, jobs: &[Job], width: usize) -> Result<Vec<Sample>> {
         let (mut todo, mut running, mut samples) = (jobs.iter(), Vec::new(), Vec::new());
         let mut last = Instant::now();
         loop {
@@ -264,8 +258,8 @@ impl Ours {
             let ended: Vec<Pending> =
                 running.extract_if(.., |p| self.done.contains_key(&p.id)).collect();
             if ended.is_empty() {
-                ensure!(last.elapsed() < PATIENCE, "no end of a command in {PATIENCE:?}");
-                self.turn(PATIENCE)?;
+                ensure!(last.elapsed() < DEADLINE, "the command timed out after {DEADLINE:?}");
+                self.turn(DEADLINE)?;
                 continue;
             }
             last = Instant::now();
@@ -276,14 +270,13 @@ impl Ours {
         }
     }
 
-    /// The n-th record: signed by somebody who is no node.
+    /// Returns the nth record, whose owner is not a DHT node.
     fn record(&mut self, n: u64) -> Record {
         let wall = self.now().wall;
         self.records.entry(n).or_insert_with(|| signed(n, wall)).clone()
     }
 }
 
-/// A job under way.
 struct Pending {
     id: CommandId,
     job: Job,
@@ -295,13 +288,13 @@ struct Pending {
 impl Contender for Ours {
     fn run(&mut self, jobs: &[Job], width: usize) -> Result<Vec<Sample>> {
         self.paused += self.left.take().map_or(Duration::ZERO, |left| left.elapsed());
-        // Signing is the owner's work, not the network's.
+        // Sign the records in advance so that signing is not timed.
         for job in jobs {
             if let Job::Put(n) = job {
                 self.record(*n);
             }
         }
-        let samples = self.work_off(jobs, width);
+        let samples = self.run_jobs(jobs, width);
         self.left = Some(Instant::now());
         samples
     }
@@ -323,7 +316,6 @@ impl Contender for Ours {
     }
 }
 
-/// The n-th agent's record.
 fn signed(n: u64, wall: Wall) -> Record {
     let key = IdentityKey::from_seed(work::bytes_of("agent", n));
     let instance = InstanceId(work::bytes_of("agent instance", n));

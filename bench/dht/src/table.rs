@@ -1,9 +1,9 @@
-//! What was measured, round by round, and the tables that people read.
+//! Collects benchmark results and prints them as tables.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::numbers::{Used, median, short};
+use crate::numbers::{ResourceUsage, median, short};
 use crate::work::Sample;
 
 /// One batch of jobs of one contender in one round.
@@ -25,8 +25,15 @@ pub struct Results {
 }
 
 impl Results {
-    /// Adds a batch; `idle` is what the process uses per second when nothing is asked of anybody.
-    pub fn add(&mut self, task: usize, who: usize, samples: &[Sample], used: Used, idle: Idle) {
+    /// Adds a batch, subtracting the idle resource use.
+    pub fn add(
+        &mut self,
+        task: usize,
+        who: usize,
+        samples: &[Sample],
+        used: ResourceUsage,
+        idle: Idle,
+    ) {
         let count = samples.len() as f64;
         let mut times: Vec<f64> = samples.iter().map(|s| s.elapsed.as_secs_f64() * 1e3).collect();
         let requests: Vec<f64> = samples.iter().filter_map(|s| s.requests).map(f64::from).collect();
@@ -46,7 +53,7 @@ impl Results {
         self.recall.entry(who).or_default().extend(samples.iter().filter_map(|s| s.recall));
     }
 
-    /// Prints everything; `first` is the contender that the others are compared with.
+    /// Prints the results relative to the first implementation.
     pub fn print(&self, tasks: &[&str], names: &[&str]) {
         println!(
             "| task | contender | p50 ms [min–max] | ops/s [min–max] | CPU ms/op | requests/op | UDP datagrams/op | failed | time / ours |"
@@ -74,7 +81,7 @@ impl Results {
         }
     }
 
-    /// Time per job (in parallel: between two ends) against the first contender's.
+    /// Returns the time per job relative to the baseline.
     fn ratio(&self, task: usize, who: usize) -> f64 {
         let time = |who| {
             let batches = self.batches.get(&(task, who)).map_or(&[][..], Vec::as_slice);
@@ -86,7 +93,7 @@ impl Results {
     }
 }
 
-/// What the process uses per second when nothing is asked of anybody.
+/// Resource use per second while idle.
 #[derive(Clone, Copy, Debug)]
 pub struct Idle {
     pub cpu: f64,
@@ -94,8 +101,8 @@ pub struct Idle {
 }
 
 impl Idle {
-    /// From a pause.
-    pub fn of(used: Used) -> Self {
+    /// Computes the rates from an idle interval.
+    pub fn of(used: ResourceUsage) -> Self {
         let wall = used.wall.max(Duration::from_millis(1)).as_secs_f64();
         Self { cpu: used.cpu.as_secs_f64() / wall, datagrams: used.datagrams as f64 / wall }
     }

@@ -1,58 +1,57 @@
-//! What every contender does: the same jobs, asked of rotating clients, with a number of them in flight.
+//! The workload shared by all DHT implementations.
 
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use futures::stream::{FuturesUnordered, StreamExt};
 
-/// Replicas and width of a lookup, for all.
+/// The replication factor and lookup width.
 pub const K: usize = 20;
-/// Requests in flight per lookup, for all.
+/// Requests in flight per lookup.
 pub const ALPHA: usize = 3;
-/// Jobs in flight where there are several.
+/// Number of concurrent jobs in the parallel task.
 pub const WIDTH: usize = 8;
-/// Lookups of every node before anything is measured: tables fill, what has to be dialled is dialled.
+/// Warm-up lookups per node, which fill tables and open connections.
 const WARM_UP: u64 = 4;
-/// What mainline and libp2p-kad store.
+/// Size of the values stored in mainline and libp2p-kad.
 pub const VALUE_BYTES: usize = 100;
 
-/// One thing to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Job {
-    /// The k closest nodes to the n-th point.
+    /// Finds the k nodes closest to the nth key.
     Find(u64),
-    /// Store the n-th value; the end is when the store counts as done.
+    /// Stores the nth value.
     Put(u64),
-    /// The first copy of the n-th value, asked by a node that holds none.
+    /// Fetches the nth value from a node that has no copy.
     Get(u64),
 }
 
-/// How a job ended.
+/// The result of one job.
 #[derive(Clone, Copy, Debug)]
 pub struct Sample {
-    /// From asking to the answer.
+    /// The job's latency.
     pub elapsed: Duration,
-    /// Requests sent for it, where the contender counts them.
+    /// Requests sent, if the implementation reports them.
     pub requests: Option<u32>,
-    /// Found, stored: what it was for.
+    /// Whether the job succeeded.
     pub good: bool,
-    /// `Find`: which share of the true k closest is in the answer.
+    /// For `Find`, the fraction of the k closest nodes returned.
     pub recall: Option<f64>,
 }
 
 /// A network of nodes in this process.
 pub trait Contender {
-    /// Does the jobs, `width` at a time.
+    /// Runs the jobs, `width` at a time.
     fn run(&mut self, jobs: &[Job], width: usize) -> Result<Vec<Sample>>;
-    /// Whether it can do such jobs.
+    /// Returns whether the implementation supports this job.
     fn can(&self, _job: Job) -> bool {
         true
     }
-    /// What is worth telling about the network once it stands.
+    /// Describes the state of the network.
     fn remark(&mut self) -> String;
 }
 
-/// 32 bytes that look random and are the same in every run (SplitMix64).
+/// Generates 32 deterministic pseudorandom bytes with SplitMix64.
 pub fn bytes_of(what: &str, n: u64) -> [u8; 32] {
     let mut state = what.bytes().fold(n, |s, b| s.wrapping_mul(31).wrapping_add(u64::from(b)));
     let mut bytes = [0; 32];
@@ -71,12 +70,11 @@ pub fn warm_up(nodes: usize) -> Vec<Job> {
     (0..WARM_UP * nodes as u64).map(|n| Job::Find(1 << 40 | n)).collect()
 }
 
-/// A value without meaning.
 pub fn payload(n: u64) -> Vec<u8> {
     (0..).flat_map(|i| bytes_of("payload", n * 16 + i)).take(VALUE_BYTES).collect()
 }
 
-/// The client of the n-th job: every node in turn.
+/// Selects the client for the nth job, rotating through all nodes.
 pub fn client(n: u64, nodes: usize) -> usize {
     (n.wrapping_mul(37).wrapping_add(11) % nodes as u64) as usize
 }
@@ -117,7 +115,7 @@ pub async fn in_flight<F: Future<Output = Sample>>(
     samples
 }
 
-/// A job that ended now, well or not.
+/// Creates a sample for a job that has just finished.
 pub fn ended(begun: Instant, good: bool) -> Sample {
     Sample { elapsed: begun.elapsed(), requests: None, good, recall: None }
 }

@@ -1,8 +1,7 @@
-//! Addresses: `fd` ‖ first 15 bytes of the node ID, written as an IPv6 address.
+//! Agent addresses: `fd` followed by the first 15 bytes of the node ID.
 //!
-//! A unique local address (RFC 4193 §3), usable in URLs, logs, firewalls and AAAA records. Text is
-//! RFC 5952. An address is a *prefix* of a node ID: finding it is a key lookup, and whoever claims
-//! it must show a key whose hash begins with it.
+//! An address is an IPv6 unique local address (RFC 4193 §3), formatted per RFC 5952. Because it is
+//! a prefix of the node ID, it can be looked up in the DHT and checked against a public key.
 
 use std::fmt;
 use std::net::Ipv6Addr;
@@ -15,7 +14,7 @@ use crate::node_id::NodeId;
 pub struct Address(Ipv6Addr);
 
 impl Address {
-    /// The address of a node ID.
+    /// Derives the address from a node ID.
     #[must_use]
     pub fn of(id: &NodeId) -> Self {
         let mut bytes = [0xfd; 16];
@@ -23,13 +22,13 @@ impl Address {
         Self(Ipv6Addr::from(bytes))
     }
 
-    /// Whether `id` is one of the node IDs that this address abbreviates.
+    /// Returns whether `id` has this address.
     #[must_use]
     pub fn matches(&self, id: &NodeId) -> bool {
         self.0.octets()[1..] == id.0[..15]
     }
 
-    /// The 15 node ID bytes inside.
+    /// Returns the 15-byte node ID prefix.
     #[must_use]
     pub fn prefix(&self) -> [u8; 15] {
         let mut prefix = [0; 15];
@@ -37,7 +36,7 @@ impl Address {
         prefix
     }
 
-    /// The address whose node ID begins with `prefix`.
+    /// Creates an address from a node ID prefix.
     #[must_use]
     pub fn from_prefix(prefix: [u8; 15]) -> Self {
         let mut bytes = [0xfd; 16];
@@ -45,13 +44,13 @@ impl Address {
         Self(Ipv6Addr::from(bytes))
     }
 
-    /// As a plain IPv6 address.
+    /// Converts the address to a plain IPv6 address.
     #[must_use]
     pub fn ip(&self) -> Ipv6Addr {
         self.0
     }
 
-    /// First and last group, for tables: `fd3a:…:d04e`.
+    /// Abbreviates the address for tables, as in `fd3a:…:d04e`.
     #[must_use]
     pub fn fmt_short(&self) -> String {
         let groups = self.0.segments();
@@ -95,16 +94,16 @@ impl<'de> serde::Deserialize<'de> for Address {
     }
 }
 
-/// Text that is no Homing address.
+/// An error parsing an [`Address`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressParseError {
-    /// Not an IPv6 address at all.
+    /// The text is not an IPv6 address.
     #[error("not an IPv6 address")]
     NotIpv6,
     /// An IPv6 address outside `fd00::/8`.
     #[error("{ip} is not a Homing address: it must start with fd")]
     NotUla {
-        /// What was given.
+        /// The rejected address.
         ip: Ipv6Addr,
     },
 }

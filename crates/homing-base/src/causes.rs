@@ -1,8 +1,8 @@
-//! An error and what caused it, on one line.
+//! Formats an error chain on one line.
 
 use std::error::Error;
 
-/// The text of an error and of everything below it: `cannot connect: tls: unknown issuer`.
+/// Joins an error with its sources, as in `cannot connect: tls: unknown issuer`.
 #[must_use]
 pub fn with_causes(error: &dyn Error) -> String {
     let mut text = error.to_string();

@@ -1,11 +1,11 @@
-//! Bounded deterministic CBOR (RFC 8949 §4.2.1): the one door through which bytes become values.
+//! Bounded, deterministic CBOR (RFC 8949 §4.2.1), used to decode all wire formats.
 //!
-//! [`decode`] walks the bytes once before any value is built and refuses whatever another encoder
-//! could have written differently: non-shortest lengths, indefinite lengths, unsorted or duplicate
-//! map keys, floats, null (what is not there is left out), trailing bytes; and whatever is out of bounds: depth, item count, size. So a
-//! value has one encoding, and no decoder allocates by an attacker's number.
+//! [`decode`] validates the input before building a value. It rejects non-minimal or indefinite
+//! lengths, unsorted or duplicate keys, floats, null and trailing bytes, and limits depth, item
+//! count and size. Each value therefore has one encoding, and input cannot force a large
+//! allocation.
 //!
-//! Maps have unsigned integer keys. Unknown keys are allowed everywhere and skipped.
+//! Maps have unsigned integer keys. Unknown keys are skipped.
 
 use minicbor::{Decode, Encode};
 
@@ -29,22 +29,22 @@ pub fn decode<'b, T: Decode<'b, ()>>(bytes: &'b [u8], bytes_max: usize) -> Resul
     minicbor::decode(bytes).map_err(|e| CborError::Shape(e.to_string()))
 }
 
-/// Why bytes are not an acceptable value.
+/// An error decoding CBOR.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CborError {
-    /// More bytes than this kind of value may have.
+    /// The input exceeds the size limit.
     #[error("{len} bytes exceeds the limit of {max}")]
     TooLong {
-        /// Bytes found.
+        /// The actual size in bytes.
         len: usize,
-        /// Bytes allowed.
+        /// The maximum size in bytes.
         max: usize,
     },
-    /// The bytes end inside a value.
+    /// The input ends in the middle of a value.
     #[error("unexpected end of input")]
     Truncated,
-    /// Bytes after the value.
+    /// The input continues after the value.
     #[error("{0} trailing bytes after the value")]
     Trailing(usize),
     /// Valid CBOR that is not the deterministic encoding.
@@ -53,7 +53,7 @@ pub enum CborError {
     /// Nested too deep or too many items.
     #[error("too deeply nested or too many items")]
     OutOfBounds,
-    /// Deterministic CBOR of another shape.
+    /// The CBOR is valid but does not match the expected type.
     #[error("unexpected structure: {0}")]
     Shape(String),
 }
@@ -99,7 +99,7 @@ impl Walk<'_> {
         }
     }
 
-    /// Keys of one map ascend in the bytewise order of their encodings (§4.2.1).
+    /// Checks that map keys are sorted by their encoded bytes (§4.2.1).
     fn map(&mut self, entries: u64, depth: usize) -> Result<(), CborError> {
         let mut previous: Option<&[u8]> = None;
         for _ in 0..entries {
@@ -115,7 +115,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    /// Major type and argument of the next item, shortest form enforced.
+    /// Reads the next item's major type and argument, requiring the shortest encoding.
     fn head(&mut self) -> Result<(u8, u64), CborError> {
         let first = self.skip(1)?[0];
         let (major, info) = (first >> 5, first & 0x1f);

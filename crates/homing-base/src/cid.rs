@@ -1,11 +1,10 @@
-//! Content identifiers: what a reference points to, and the text form of an IPNS name.
+//! Content identifiers, following the multiformats CID and multihash specifications.
 //!
 //! ```text
 //! CIDv1 = varint 1 | varint codec | multihash            CIDv0 = multihash of SHA-256, base 58
 //! multihash = varint function | varint length | digest
 //! ```
-//! After the CID and multihash specifications of the multiformats project. Only the form is checked here,
-//! never whether content exists; unknown codecs and functions are carried along.
+//! Only the syntax is validated. Unknown codecs and hash functions are preserved.
 
 use std::fmt;
 use std::str::FromStr;
@@ -14,17 +13,17 @@ use sha2::{Digest, Sha256};
 
 use crate::multibase::{base32, base58, from_base58, from_multibase};
 
-/// Bytes as they are.
+/// The multicodec code for raw bytes.
 pub const CODEC_RAW: u64 = 0x55;
 /// A UnixFS or other MerkleDAG node.
 pub const CODEC_DAG_PB: u64 = 0x70;
 /// A libp2p public key: an IPNS name.
 pub const CODEC_LIBP2P_KEY: u64 = 0x72;
-/// No hash at all: the digest is the content.
+/// The identity multihash, whose digest is the content itself.
 pub const HASH_IDENTITY: u64 = 0x00;
-/// SHA-256.
+/// The multihash code for SHA-256.
 pub const HASH_SHA2_256: u64 = 0x12;
-/// BLAKE3, 32 bytes.
+/// The multihash code for BLAKE3.
 pub const HASH_BLAKE3: u64 = 0x1e;
 /// Longest digest that is accepted.
 pub const DIGEST_BYTES_MAX: usize = 128;
@@ -39,10 +38,10 @@ pub struct Cid {
 }
 
 impl Cid {
-    /// A version 1 identifier.
+    /// Creates a version 1 CID.
     ///
     /// # Errors
-    /// [`CidError`] when the digest is longer than [`DIGEST_BYTES_MAX`].
+    /// Fails if the digest is longer than [`DIGEST_BYTES_MAX`].
     pub fn v1(codec: u64, function: u64, digest: &[u8]) -> Result<Self, CidError> {
         if digest.len() > DIGEST_BYTES_MAX {
             return Err(CidError("the digest is too long"));
@@ -50,38 +49,38 @@ impl Cid {
         Ok(Self { version: 1, codec, function, digest: digest.to_vec() })
     }
 
-    /// The identifier of raw bytes by their BLAKE3 hash.
+    /// Creates a raw CID from a BLAKE3 hash.
     #[must_use]
     pub fn blake3(hash: [u8; 32]) -> Self {
         Self { version: 1, codec: CODEC_RAW, function: HASH_BLAKE3, digest: hash.to_vec() }
     }
 
-    /// The identifier of raw bytes by their SHA-256 hash.
+    /// Creates a raw CID by hashing `bytes` with SHA-256.
     #[must_use]
     pub fn sha256_of(bytes: &[u8]) -> Self {
         let digest = Sha256::digest(bytes).to_vec();
         Self { version: 1, codec: CODEC_RAW, function: HASH_SHA2_256, digest }
     }
 
-    /// What kind of content: see the `CODEC_` constants.
+    /// Returns the content type; see the `CODEC_` constants.
     #[must_use]
     pub fn codec(&self) -> u64 {
         self.codec
     }
 
-    /// The hash function: see the `HASH_` constants.
+    /// Returns the hash function; see the `HASH_` constants.
     #[must_use]
     pub fn function(&self) -> u64 {
         self.function
     }
 
-    /// The digest.
+    /// Returns the hash digest.
     #[must_use]
     pub fn digest(&self) -> &[u8] {
         &self.digest
     }
 
-    /// The binary form.
+    /// Encodes the CID in binary form.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(self.digest.len() + 8);
@@ -143,7 +142,7 @@ impl FromStr for Cid {
     }
 }
 
-/// Text or bytes that are no content identifier.
+/// An error parsing a [`Cid`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a content identifier: {0}")]
 pub struct CidError(&'static str);
@@ -156,7 +155,7 @@ pub(crate) fn put_varint(bytes: &mut Vec<u8>, mut number: u64) {
     bytes.push(number as u8);
 }
 
-/// An unsigned LEB128 number and what follows it.
+/// Decodes an unsigned LEB128 number and returns it with the remaining input.
 pub(crate) fn varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
     let mut number = 0_u64;
     for (i, byte) in bytes.iter().enumerate().take(10) {
@@ -194,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_identifier_says_why() {
+    fn invalid_identifiers_report_the_cause() {
         for text in ["", "b", "hello", "bafkq", "Qmshort", "bafybeigdyrzt5sfp7udm7hu76uh7y26n"] {
             assert!(text.parse::<Cid>().is_err(), "{text}");
         }

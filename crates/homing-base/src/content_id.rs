@@ -1,11 +1,11 @@
-//! What content is called: the BLAKE3 hash of its bytes, as a CID.
+//! Content IDs: BLAKE3 hashes encoded as CIDs.
 //!
 //! ```text
 //! 01 55 1e 20 ‖ BLAKE3 (32)      CIDv1 · codec raw · multihash blake3 · 32 bytes
 //! bafkr4i…                       in text: `b` and base32, lower case, without padding; 59 characters
 //! ```
-//! Any other CID ([`crate::cid`]) may stand in a reference; content is kept, served and fetched under these only. Format:
-//! `spec/16-content.md`.
+//! A reference can point to any [`crate::cid`], but Homing stores and transfers content only under
+//! these IDs. See `spec/16-content.md`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,26 +15,26 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::cid::{CODEC_RAW, Cid, HASH_BLAKE3};
 
-/// The hash of one file's bytes. Files of one content have one ID, on every machine.
+/// The hash that identifies a file's contents.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ContentId(
-    /// BLAKE3, unkeyed.
+    /// The unkeyed BLAKE3 hash.
     pub [u8; 32],
 );
 
-/// Text or bytes that are no CID of content.
+/// An error parsing a [`ContentId`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ContentIdError {
-    /// No CID at all.
+    /// The input is not a CID.
     #[error("a content ID must be 59 characters long and start with bafkr4i")]
     NoCid,
-    /// A CID of something else: other codec, hash or version.
+    /// The CID has an unsupported codec, hash or version.
     #[error("only version 1 CIDs with the raw codec and a BLAKE3 hash are supported")]
     Kind,
 }
 
 impl ContentId {
-    /// The text's beginning, for tables and logs.
+    /// Abbreviates the ID for tables and logs.
     #[must_use]
     pub fn fmt_short(&self) -> String {
         self.to_string()[..16].to_owned()
@@ -112,7 +112,7 @@ impl<'b, C> Decode<'b, C> for ContentId {
 mod tests {
     use super::*;
 
-    /// BLAKE3 of no bytes, from the test vectors of its authors.
+    /// The hash of empty input, from the official BLAKE3 test vectors.
     const NOTHING: ContentId = ContentId([
         0xaf, 0x13, 0x49, 0xb9, 0xf5, 0xf9, 0xa1, 0xa6, 0xa0, 0x40, 0x4d, 0xea, 0x36, 0xdc, 0xc9,
         0x49, 0x9b, 0xcb, 0x25, 0xc9, 0xad, 0xc1, 0x12, 0xb7, 0xcc, 0x9a, 0x93, 0xca, 0xe4, 0x1f,
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_cid_of_content_is_refused() {
+    fn unsupported_cids_are_rejected() {
         let sha256 = "bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku";
         assert_eq!(sha256.parse::<ContentId>(), Err(ContentIdError::Kind));
         let good = NOTHING.to_string();

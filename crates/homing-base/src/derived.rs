@@ -1,12 +1,12 @@
-//! Keys derived from an identity for one purpose each: an audit log, a cosigner, a reference.
+//! Single-purpose keys derived from an identity.
 //!
 //! ```text
 //! seed = HKDF-SHA-256(ikm: identity's seed, salt: "homing derived key v1", info: purpose)   → Ed25519
 //! ```
-//! Whoever has the identity has them all, on any machine; nobody gets from one of them to the identity
-//! or to another. A derived key signs bytes of foreign formats (signed notes, IPNS), which the identity's
-//! own key never does. That it speaks for the identity is said by a [`Delegation`]: COSE_Sign1, external
-//! AAD "homing key delegation v1", payload `{1 identity, 2 purpose, 3 key, 4 name, 5 issued ms}`.
+//! A derived key reveals nothing about the identity key or other derived keys. It signs third-party
+//! formats (signed notes, IPNS), which the identity key never does. A [`Delegation`] links it to
+//! the identity: COSE_Sign1, external AAD "homing key delegation v1", payload `{1 identity, 2
+//! purpose, 3 key, 4 name, 5 issued ms}`.
 
 use std::fmt;
 
@@ -20,9 +20,9 @@ use crate::key::{IdentityKey, PublicKey, Signature};
 use crate::sign1::{self, Domain};
 use crate::time::Wall;
 
-/// The longest purpose and the longest name of a delegation, in bytes.
+/// Maximum length of a delegation's purpose or name.
 pub const PURPOSE_BYTES_MAX: usize = 256;
-/// A signed delegation, whole.
+/// Maximum size of a signed delegation.
 pub const DELEGATION_BYTES_MAX: usize = 1_000;
 
 /// The secret half of a derived Ed25519 key. Zeroed on drop, never printed.
@@ -30,19 +30,19 @@ pub const DELEGATION_BYTES_MAX: usize = 1_000;
 pub struct DerivedKey(SigningKey);
 
 impl DerivedKey {
-    /// The public half.
+    /// Returns the public key.
     #[must_use]
     pub fn public(&self) -> DerivedPublic {
         DerivedPublic(self.0.verifying_key().to_bytes())
     }
 
-    /// Signs `message` as it is. The format must separate its own domains.
+    /// Signs raw bytes. The caller is responsible for domain separation.
     #[must_use]
     pub fn sign(&self, message: &[u8]) -> Signature {
         Signature(self.0.sign(message).to_bytes())
     }
 
-    /// The key of a 32-byte secret seed (RFC 8032 §5.1.5): published test vectors.
+    /// Creates a key from a secret seed (RFC 8032 §5.1.5), for published test vectors.
     #[must_use]
     pub fn from_seed(seed: [u8; 32]) -> Self {
         Self(SigningKey::from_bytes(&seed))
@@ -61,7 +61,7 @@ impl fmt::Debug for DerivedKey {
 pub struct DerivedPublic(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 32]);
 
 impl DerivedPublic {
-    /// Whether `signature` over `message` is this key's, by the strict rule.
+    /// Strictly verifies `signature` over `message`.
     #[must_use]
     pub fn verifies(&self, message: &[u8], signature: &Signature) -> bool {
         let Ok(key) = VerifyingKey::from_bytes(&self.0) else { return false };
@@ -82,7 +82,7 @@ impl fmt::Debug for DerivedPublic {
 }
 
 impl IdentityKey {
-    /// The key of this identity for `purpose`: the same on every machine that holds the identity.
+    /// Deterministically derives this identity's key for `purpose`.
     #[must_use]
     pub fn derive(&self, purpose: &str) -> DerivedKey {
         let ikm = zeroize::Zeroizing::new(self.to_secret_seed());
@@ -93,7 +93,7 @@ impl IdentityKey {
         DerivedKey(SigningKey::from_bytes(&seed))
     }
 
-    /// A statement that `key` speaks for this identity as `name`, for `purpose`.
+    /// Signs a delegation that lets `key` act as `name` for `purpose`.
     #[must_use]
     pub fn delegate(
         &self,
@@ -114,23 +114,23 @@ impl IdentityKey {
     }
 }
 
-/// What a delegation says.
+/// The payload of a delegation.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct DelegationContent {
-    /// Who says it.
+    /// The delegating identity.
     #[n(1)]
     pub identity: PublicKey,
-    /// What the key is for: `audit log`, `audit cosigner`.
+    /// The key's purpose, such as `audit log` or `audit cosigner`.
     #[n(2)]
     pub purpose: String,
-    /// The key.
+    /// The authorised key.
     #[n(3)]
     pub key: DerivedPublic,
-    /// What the key calls itself: the origin of a log, the name of a cosigner.
+    /// The key's name: a log origin or a cosigner name.
     #[n(4)]
     pub name: String,
-    /// When it was signed, by the signer's clock.
+    /// The signing time according to the signer's clock.
     #[n(5)]
     pub issued: Wall,
 }
@@ -159,7 +159,7 @@ impl Delegation {
         Ok(Self { content, bytes: bytes.to_vec() })
     }
 
-    /// The signed bytes.
+    /// Returns the signed encoding.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
@@ -173,20 +173,20 @@ impl std::ops::Deref for Delegation {
     }
 }
 
-/// Why a delegation is refused.
+/// The reason a delegation was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DelegationError {
-    /// Too long, not deterministic CBOR, or no delegation.
+    /// The CBOR is oversized, non-deterministic or has the wrong structure.
     #[error("not a key delegation: {0}")]
     Encoding(#[from] CborError),
-    /// A purpose or a name out of bounds.
+    /// The purpose or name is too long.
     #[error("the delegation's purpose or name is longer than {PURPOSE_BYTES_MAX} bytes")]
     TooLong,
-    /// The signature is not this identity's.
+    /// The signature is invalid.
     #[error("the delegation is not signed by its stated owner, {key}")]
     Signature {
-        /// The identity that it names.
+        /// The delegating identity.
         key: PublicKey,
     },
 }
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_delegation_says_who_and_cannot_be_changed() {
+    fn a_delegation_identifies_its_owner_and_is_tamper_proof() {
         let identity = IdentityKey::from_seed([7; 32]);
         let key = identity.derive("audit log").public();
         let signed = identity.delegate(key, "audit log", "homing.audit/x", Wall(5));

@@ -1,12 +1,11 @@
-//! `identity.json`: the only state that must not be lost, as text. Reading and writing the file,
-//! and its permissions, are the shell's business.
+//! The format of `identity.json`, which holds an agent's key.
 //!
 //! ```json
 //! {"schema":"homing.identity/v1","type":"ed25519","node_id":"3a91…","address":"fd3a:…",
 //!  "public_key":"<64 hex>","secret_key":"<64 hex>"}
 //! ```
-//! `node_id` and `address` are for the reader's eye and are checked like the rest: a file whose
-//! parts contradict each other was edited or mixed up, and is refused whole.
+//! `node_id` and `address` are included for readability. A file is rejected if any field does not
+//! match the secret key.
 
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -19,7 +18,7 @@ use crate::node_id::NodeId;
 
 /// The schema this version writes.
 pub const IDENTITY_SCHEMA: &str = "homing.identity/v1";
-/// An honest file has some 400 bytes.
+/// Maximum size of an identity file; a typical one is about 400 bytes.
 pub const IDENTITY_FILE_BYTES_MAX: u64 = 4_096;
 
 #[derive(Serialize, Deserialize)]
@@ -40,7 +39,7 @@ impl Drop for IdentityFile {
     }
 }
 
-/// The text of `identity.json` for `key`. Contains the secret.
+/// Serialises `key` as `identity.json`, including the secret.
 #[must_use]
 pub fn to_json(key: &IdentityKey) -> String {
     let file = IdentityFile {
@@ -54,10 +53,10 @@ pub fn to_json(key: &IdentityKey) -> String {
     serde_json::to_string_pretty(&file).expect("plain strings serialise") + "\n"
 }
 
-/// Reads the text of `identity.json`.
+/// Parses the contents of `identity.json`.
 ///
 /// # Errors
-/// See [`IdentityError`]; none of them repeats the secret.
+/// Returns [`IdentityError`], which never includes the secret.
 pub fn from_json(text: &str) -> Result<IdentityKey, IdentityError> {
     if text.trim().is_empty() {
         return Err(IdentityError::Empty);
@@ -88,7 +87,7 @@ pub fn from_json(text: &str) -> Result<IdentityKey, IdentityError> {
     Ok(key)
 }
 
-/// What the file says it is, read without copying the secret.
+/// The schema and key type, parsed without copying the secret.
 #[derive(Deserialize, Default)]
 struct Head {
     schema: Option<Value>,
@@ -106,7 +105,7 @@ fn read_head(text: &str) -> Result<Head, IdentityError> {
     serde_json::from_str(text).map_err(|_| IdentityError::Fields)
 }
 
-/// Why a text is no identity.
+/// An error parsing an identity file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum IdentityError {
@@ -116,21 +115,21 @@ pub enum IdentityError {
     /// Not JSON: usually truncated.
     #[error("not valid JSON at line {line}, column {column}: the file is truncated or damaged")]
     Syntax {
-        /// 1-based.
+        /// The line number, starting at 1.
         line: usize,
-        /// 1-based.
+        /// The column number, starting at 1.
         column: usize,
     },
-    /// JSON, but something else.
+    /// The JSON has a different schema.
     #[error("its schema is {got:?}, expected {IDENTITY_SCHEMA:?}")]
     Schema {
-        /// What the file says.
+        /// The value found in the file.
         got: String,
     },
-    /// A key of another algorithm.
+    /// The key is not an Ed25519 key.
     #[error("unsupported key type {got:?}, expected \"ed25519\"")]
     Type {
-        /// What the file says.
+        /// The value found in the file.
         got: String,
     },
     /// A field is missing, unknown, repeated or of the wrong form.
@@ -139,7 +138,7 @@ pub enum IdentityError {
     /// The secret is not 64 hexadecimal digits.
     #[error("secret_key is not 64 hexadecimal digits")]
     Secret,
-    /// Parts of two identities in one file.
+    /// A field does not match the secret key.
     #[error("{what} does not match secret_key")]
     Swapped {
         /// The field that contradicts the secret.

@@ -1,23 +1,22 @@
-//! Detached JWS (RFC 7515, alg `EdDSA` of RFC 8037 §3.1) by an identity: what agent cards are signed with.
+//! Detached JWS signatures for agent cards (RFC 7515, with `EdDSA` from RFC 8037 §3.1).
 //!
 //! ```text
 //! signed: ASCII( protected ‖ "." ‖ BASE64URL(payload) )        protected: base64url of the header's JSON
 //! ```
-//! Every signing input consists of base64url characters and one dot, and every COSE object of ours begins
-//! with the byte 0x84 ([`crate::sign1`]), so that neither signature passes for the other. Not here: what
-//! the header says and which payload is meant.
+//! A JWS signing input is ASCII, while a [`crate::sign1`] input starts with the byte 0x84, so one
+//! kind of signature cannot be reused as the other.
 
 use data_encoding::BASE64URL_NOPAD;
 
 use crate::key::{IdentityKey, PublicKey, Signature};
 
-/// Signs `payload` under a protected header that is base64url already; `None`: it is not.
+/// Signs `payload`, or returns `None` if the protected header is not base64url.
 #[must_use]
 pub fn sign(key: &IdentityKey, protected: &str, payload: &[u8]) -> Option<Signature> {
     is_base64url(protected).then(|| key.sign(&signing_input(protected, payload)))
 }
 
-/// Whether `signature` is `key`'s over this header and payload.
+/// Verifies a signature over the header and payload.
 #[must_use]
 pub fn verify(key: &PublicKey, protected: &str, payload: &[u8], signature: &Signature) -> bool {
     is_base64url(protected) && key.verifies(&signing_input(protected, payload), signature)
@@ -63,7 +62,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_that_is_no_base64url_is_neither_signed_nor_verified() {
+    fn a_header_must_be_base64url() {
         let key = IdentityKey::from_seed([7; 32]);
         for header in ["", "a.b", "\u{84}", "a=", "a b"] {
             assert_eq!(sign(&key, header, b"x"), None, "{header:?}");

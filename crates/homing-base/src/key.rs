@@ -1,8 +1,8 @@
-//! Keys: the identity's Ed25519 pair, public keys, instance ids and signatures.
+//! Ed25519 keys, instance IDs and signatures.
 //!
-//! Two kinds of public key never mix: [`PublicKey`] says *who* (the identity), [`InstanceId`] says
-//! *where* (one run of a node). Verification is strict (RFC 8032 §5.1.7 plus rejection of
-//! small-order keys), so that one signature is valid everywhere or nowhere.
+//! [`PublicKey`] identifies an agent, and [`InstanceId`] identifies one run of its node.
+//! Verification is strict (RFC 8032 §5.1.7, rejecting small-order keys), so all nodes agree on
+//! which signatures are valid.
 
 use std::fmt;
 use std::str::FromStr;
@@ -18,25 +18,25 @@ use crate::node_id::NodeId;
 pub struct IdentityKey(SigningKey);
 
 impl IdentityKey {
-    /// The key of a 32-byte secret seed (RFC 8032 §5.1.5).
+    /// Creates a key from a 32-byte secret seed (RFC 8032 §5.1.5).
     #[must_use]
     pub fn from_seed(seed: [u8; 32]) -> Self {
         Self(SigningKey::from_bytes(&seed))
     }
 
-    /// The secret seed, for writing `identity.json`. Handle with care.
+    /// Returns the secret seed, for writing `identity.json`.
     #[must_use]
     pub fn to_secret_seed(&self) -> [u8; 32] {
         self.0.to_bytes()
     }
 
-    /// The public half.
+    /// Returns the public key.
     #[must_use]
     pub fn public(&self) -> PublicKey {
         PublicKey(self.0.verifying_key().to_bytes())
     }
 
-    /// The node ID that this key owns.
+    /// Returns the node ID derived from this key.
     #[must_use]
     pub fn node_id(&self) -> NodeId {
         self.public().node_id()
@@ -101,26 +101,26 @@ key_bytes!(
     "a public key must be 64 hexadecimal digits"
 );
 key_bytes!(
-    /// The endpoint key of one run of a node ("instance"): drawn at each start, never stored.
+    /// The endpoint key for one run of a node, generated at startup and never stored.
     InstanceId,
     "an instance ID must be 64 hexadecimal digits"
 );
 
 impl PublicKey {
-    /// The node ID of this key: SHA-256 of its 32 bytes.
+    /// Computes the node ID, which is the SHA-256 of the public key.
     #[must_use]
     pub fn node_id(&self) -> NodeId {
         NodeId::of(self)
     }
 
-    /// Whether `signature` over `message` is this key's, by the strict rule.
+    /// Strictly verifies `signature` over `message`.
     pub(crate) fn verifies(&self, message: &[u8], signature: &Signature) -> bool {
         let Ok(key) = VerifyingKey::from_bytes(&self.0) else { return false };
         key.verify_strict(message, &ed25519_dalek::Signature::from_bytes(&signature.0)).is_ok()
     }
 }
 
-/// Text that is no key.
+/// An error parsing a public key or instance ID.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{0}")]
 pub struct KeyParseError(&'static str);
@@ -135,7 +135,7 @@ impl fmt::Debug for Signature {
     }
 }
 
-/// Exactly 64 hexadecimal digits, either case, to 32 bytes.
+/// Decodes exactly 64 hexadecimal digits in either case.
 pub(crate) fn parse_hex_32(text: &str) -> Option<[u8; 32]> {
     let bytes = data_encoding::HEXLOWER_PERMISSIVE.decode(text.as_bytes()).ok()?;
     bytes.try_into().ok()

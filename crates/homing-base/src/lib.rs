@@ -1,5 +1,5 @@
-//! The ground floor of Homing: ids, keys, addresses, names, signed records, the bounded codec and
-//! every limit. It knows no protocol and does no I/O.
+//! Homing's basic types: IDs, keys, addresses, names, signed records and their encodings. This
+//! crate contains no protocol logic or I/O.
 //!
 //! ```text
 //! identity.json ──► IdentityKey ──► PublicKey ──SHA-256──► NodeId ──first 15 bytes──► Address (fd…)
@@ -7,9 +7,8 @@
 //!                        └─ signs ─► AgentRecord, Statement      (COSE_Sign1 over deterministic CBOR)
 //! bytes from a peer ──► Unverified… ──verify(now)──► verified type ──► the core
 //! ```
-//!
-//! Reading order: [`key`], [`node_id`], [`address`], [`name`], [`message`], [`time`], [`text`], [`cbor`], [`sign1`],
-//! [`record`], [`statement`], [`cid`], [`content_id`], [`ipns`], [`mod@reference`], [`limits`]. The byte formats are normative in `spec/`.
+//! Start with [`key`], [`node_id`] and [`address`], then [`cbor`], [`sign1`] and [`record`]. The
+//! formats are specified in `spec/`.
 //!
 //! ```
 //! use homing_base::{Address, IdentityKey};

@@ -1,62 +1,61 @@
-//! Every number that bounds something, with its unit at the end of its name, its reason, and its
-//! relation to the others asserted at compile time.
+//! Limits of the wire formats. Relations between them are asserted at compile time.
 
 use std::time::Duration;
 
-/// A signed agent record, whole. BEP 44 keeps values below 1 000 bytes; so do we.
+/// Maximum size of a signed agent record, matching the limit in BEP 44.
 pub const RECORD_BYTES_MAX: usize = 1_000;
-/// A signed trust statement, whole.
+/// Maximum size of a signed trust statement.
 pub const STATEMENT_BYTES_MAX: usize = 1_000;
-/// One mesh envelope: 32 records and their frame fit.
+/// Maximum size of a mesh message, with room for 32 records.
 pub const MESSAGE_BYTES_MAX: usize = 64 * 1_024;
-/// Records in one message.
+/// Maximum number of records per message.
 pub const RECORDS_PER_MESSAGE_MAX: usize = 32;
-/// Nesting of any CBOR value we read.
+/// Maximum nesting depth of a CBOR value.
 pub const CBOR_DEPTH_MAX: usize = 8;
-/// Data items in one CBOR value, counted at every depth.
+/// Maximum number of items in a CBOR value, including nested ones.
 pub const CBOR_ITEMS_MAX: usize = 4_096;
 
-/// A DNS label (RFC 1035 §2.3.4).
+/// Maximum length of a name, which is a DNS label (RFC 1035 §2.3.4).
 pub const NAME_BYTES_MAX: usize = 63;
-/// A service name: like the service names of RFC 6335 §5.1, with more room.
+/// Maximum length of a service name, more generous than RFC 6335 §5.1.
 pub const SERVICE_BYTES_MAX: usize = 32;
-/// The topic of an event: a path of a few words.
+/// Maximum length of a topic name.
 pub const TOPIC_BYTES_MAX: usize = 64;
-/// Services in one record or one scope.
+/// Maximum number of services in a record or scope.
 pub const SERVICES_MAX: usize = 16;
-/// Relays in one record.
+/// Maximum number of relays in a record.
 pub const RELAYS_MAX: usize = 4;
-/// A relay URL.
+/// Maximum length of a relay URL.
 pub const RELAY_URL_BYTES_MAX: usize = 128;
-/// Direct addresses in one record, or candidates in one message.
+/// Maximum number of direct addresses in a record or message.
 pub const DIRECT_ADDRESSES_MAX: usize = 16;
-/// Tags in one record.
+/// Maximum number of tags in a record.
 pub const TAGS_MAX: usize = 20;
-/// One tag.
+/// Maximum length of a tag.
 pub const TAG_BYTES_MAX: usize = 32;
-/// The URL of an agent card.
+/// Maximum length of an agent card URL.
 pub const CARD_URL_BYTES_MAX: usize = 256;
-/// The reason that travels with a trust request, in bytes of UTF-8.
+/// Maximum UTF-8 length of the reason in a trust request.
 pub const REASON_BYTES_MAX: usize = 280;
-/// A ticket in text form.
+/// Maximum length of an encoded ticket.
 pub const TICKET_CHARS_MAX: usize = 4_096;
 
-/// An IPNS record, whole (IPNS specification, "Record Size Limit").
+/// Maximum size of an IPNS record (IPNS specification, "Record Size Limit").
 pub const IPNS_BYTES_MAX: usize = 10 * 1_024;
-/// What an IPNS record of ours points to; it is written twice in a record that old readers can read.
+/// Maximum length of a published value, which appears twice in a V1+V2 record.
 pub const IPNS_VALUE_BYTES_MAX: usize = 1_024;
-/// The name of a reference: a path of a few words.
+/// Maximum length of a reference name.
 pub const REFERENCE_NAME_BYTES_MAX: usize = 64;
-/// A signed binding of a reference's name, whole.
+/// Maximum size of a signed binding.
 pub const BINDING_BYTES_MAX: usize = 384;
-/// A reference as it travels: an IPNS record, its key and a binding.
+/// Maximum size of an encoded reference, including its key and binding.
 pub const REFERENCE_BYTES_MAX: usize = IPNS_BYTES_MAX + BINDING_BYTES_MAX + 128;
 
-/// Longest life of a bound reference that is still accepted: a key in another's hands must not sign for ever.
+/// Maximum lifetime of a bound reference, so that a delegate cannot sign a permanent record.
 pub const REFERENCE_LIFETIME_MAX: Duration = Duration::from_secs(366 * 24 * 3_600);
-/// Longest life of an agent record after it was issued.
+/// Maximum lifetime of an agent record.
 pub const RECORD_LIFETIME_MAX: Duration = Duration::from_secs(24 * 3_600);
-/// How far into the future an `issued` may lie: honest clocks drift by seconds, not by this.
+/// How far in the future an `issued` time may be, to allow for clock skew.
 pub const CLOCK_SKEW_MAX: Duration = Duration::from_secs(10 * 60);
 
 const _: () = assert!(RECORD_BYTES_MAX * RECORDS_PER_MESSAGE_MAX + 1_024 < MESSAGE_BYTES_MAX);

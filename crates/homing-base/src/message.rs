@@ -1,5 +1,4 @@
-//! What messages between agents are called: the message ID and the topic. How they travel is the
-//! core's.
+//! Message IDs and topic names.
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,14 +9,13 @@ use minicbor::{Decode, Encode};
 use crate::limits::TOPIC_BYTES_MAX;
 use crate::name::text_form;
 
-/// 16 random bytes that the sender draws; text form 32 lowercase hex digits. Unique together with
-/// the sender's node ID.
+/// A random 16-byte ID, unique per sender and written as 32 lowercase hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(transparent)]
 pub struct MessageId(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 16]);
 
 impl MessageId {
-    /// The first 10 hex digits, for logs and tables.
+    /// Returns the first 10 hex digits, for logs and tables.
     #[must_use]
     pub fn fmt_short(&self) -> String {
         HEXLOWER_PERMISSIVE.encode(&self.0[..5])
@@ -46,15 +44,15 @@ impl FromStr for MessageId {
     }
 }
 
-/// Text that is no message ID.
+/// An error parsing a [`MessageId`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a message ID must be 32 hexadecimal digits, got {chars} characters")]
 pub struct MessageIdError {
-    /// Characters found.
+    /// The length of the input.
     pub chars: usize,
 }
 
-/// What an event is about: 1–64 characters of a–z, 0–9 and `.`, `_`, `-`, `/`. No wildcards.
+/// A topic name of 1–64 characters from a–z, 0–9, `.`, `_`, `-` and `/`, without wildcards.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Topic(String);
 
@@ -73,19 +71,19 @@ impl FromStr for Topic {
     }
 }
 
-/// Text that is no topic.
+/// An error parsing a [`Topic`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TopicError {
-    /// Empty or too long.
+    /// The input is empty or too long.
     #[error("a topic must be 1 to {TOPIC_BYTES_MAX} characters long, got {len}")]
     Length {
-        /// Characters found.
+        /// The length of the input.
         len: usize,
     },
-    /// A character that no topic has.
+    /// The input contains an invalid character.
     #[error("a topic may contain only a-z, 0-9, `.`, `_`, `-` and `/`, found {found:?}")]
     Character {
-        /// The first offender.
+        /// The first invalid character.
         found: char,
     },
 }

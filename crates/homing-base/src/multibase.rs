@@ -1,42 +1,41 @@
-//! Numbers in base 36 and 58, as content identifiers and peer IDs are written.
+//! Multibase encodings for CIDs and peer IDs.
 //!
-//! After the multibase table of the multiformats project: `k` base 36, `z` base 58 (Bitcoin's alphabet),
-//! `b` base 32 without padding, `f` hexadecimal. The quadratic conversions are bounded by
-//! [`TEXT_CHARS_MAX`]. Not here: what the bytes mean ([`crate::cid`]).
+//! The prefixes are `k` (base36), `z` (Bitcoin base58), `b` (unpadded base32) and `f`
+//! (hexadecimal). [`TEXT_CHARS_MAX`] bounds the cost of the quadratic conversions.
 
 use data_encoding::{BASE32_NOPAD, HEXLOWER_PERMISSIVE};
 
-/// Longest text that is decoded: an identifier with a 128-byte digest in base 32 has 215 characters.
+/// Maximum input length. A base32 CID with a 128-byte digest needs 215 characters.
 pub const TEXT_CHARS_MAX: usize = 256;
 
 const BASE36: &[u8] = b"0123456789abcdefghijklmnopqrstuvwxyz";
 const BASE58: &[u8] = b"123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz";
 
-/// `bytes` in lowercase base 36, with its prefix.
+/// Encodes bytes as lowercase base36 with a multibase prefix.
 #[must_use]
 pub fn base36(bytes: &[u8]) -> String {
     format!("k{}", encode(BASE36, bytes))
 }
 
-/// `bytes` in base 58, without prefix: the form of CIDv0 and of peer IDs.
+/// Encodes bytes as unprefixed base58, as used by CIDv0 and peer IDs.
 #[must_use]
 pub fn base58(bytes: &[u8]) -> String {
     encode(BASE58, bytes)
 }
 
-/// `bytes` in lowercase base 32, with its prefix.
+/// Encodes bytes as lowercase base32 with a multibase prefix.
 #[must_use]
 pub fn base32(bytes: &[u8]) -> String {
     format!("b{}", BASE32_NOPAD.encode(bytes).to_ascii_lowercase())
 }
 
-/// The bytes of a text without prefix in base 58.
+/// Decodes unprefixed base58.
 #[must_use]
 pub fn from_base58(text: &str) -> Option<Vec<u8>> {
     decode(BASE58, text)
 }
 
-/// The bytes of a prefixed text. `None`: too long, an unknown prefix, or a digit that the base lacks.
+/// Decodes multibase text, returning `None` if it is invalid or too long.
 #[must_use]
 pub fn from_multibase(text: &str) -> Option<Vec<u8>> {
     let rest = text.get(1..).filter(|_| text.len() <= TEXT_CHARS_MAX)?;
@@ -113,7 +112,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_base_gives_back_what_it_took(bytes in prop::collection::vec(any::<u8>(), 0..100)) {
+        fn every_base_round_trips(bytes in prop::collection::vec(any::<u8>(), 0..100)) {
             prop_assert_eq!(from_multibase(&base36(&bytes)), Some(bytes.clone()));
             prop_assert_eq!(from_multibase(&base32(&bytes)), Some(bytes.clone()));
             prop_assert_eq!(from_base58(&base58(&bytes)), Some(bytes));

@@ -1,15 +1,15 @@
-//! Names: what a human calls an agent (a DNS label), and what an agent calls a service.
+//! Agent names and service names.
 
 use std::str::FromStr;
 
 use crate::limits::{NAME_BYTES_MAX, SERVICE_BYTES_MAX};
 
-/// What every newtype around a checked text has beside its own [`FromStr`]: the text itself, and that text in CBOR and
-/// JSON, read back only through the check.
+/// Implements accessors and serialisation for a string newtype, validating input with its
+/// [`FromStr`].
 macro_rules! text_form {
     ($name:ident) => {
         impl $name {
-            /// The text.
+            /// Returns the value as a string slice.
             #[must_use]
             pub fn as_str(&self) -> &str {
                 &self.0
@@ -103,32 +103,31 @@ label!(
 );
 
 impl Service {
-    /// The built-in service that serves an agent's card to trusted peers, whatever they are trusted for.
+    /// The built-in service that serves the agent card to all trusted peers.
     pub const CARD: &str = "card";
 
-    /// The built-in service from which a peer fetches the files that were sent to it. Whoever is trusted
-    /// reaches it; it has nothing for those to whom nothing was sent.
+    /// The built-in service from which any trusted peer can fetch the files sent to it.
     pub const FILES: &str = "files";
     /// The built-in service that serves content by CID to peers that are trusted for it.
     pub const CONTENT: &str = "content";
-    /// Not a stream: the right to send messages to an agent.
+    /// Permission to send messages to the agent.
     pub const MESSAGE: &str = "message";
-    /// Not a stream: the right to have pings answered.
+    /// Permission to ping the agent.
     pub const PING: &str = "ping";
-    /// Not a stream: the right to subscribe to an agent's topics.
+    /// Permission to subscribe to the agent's topics.
     pub const TOPIC: &str = "topic";
 
-    /// Not for programs: the right to send packets to an agent's network interface.
+    /// Permission to send packets to the agent's network interface.
     pub const TUN: &str = "tun";
 
-    /// Whether every trusted peer may use it, whatever it is trusted for.
+    /// Returns whether every trusted peer may use this service, regardless of scope.
     #[must_use]
     pub fn is_for_all_trusted(&self) -> bool {
         [Self::CARD, Self::FILES].contains(&self.as_str())
     }
 
-    /// Whether it names a right or a built-in service: nothing of the user's is exposed under it, or the
-    /// right to send mail would open it.
+    /// Returns whether the name is built in. Exposing a program under it would let an unrelated
+    /// permission grant access.
     #[must_use]
     pub fn is_reserved(&self) -> bool {
         self.is_for_all_trusted()
@@ -136,37 +135,37 @@ impl Service {
     }
 }
 
-/// Why a text is no label.
+/// An error parsing a name or service.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LabelError {
-    /// Nothing there.
+    /// The input is empty.
     #[error("a {what} cannot be empty")]
     Empty {
-        /// `name` or `service`.
+        /// The kind of label: `name` or `service`.
         what: &'static str,
     },
-    /// Too long.
+    /// The input exceeds the size limit.
     #[error("a {what} must be at most {max} characters long, got {len}")]
     Long {
-        /// `name` or `service`.
+        /// The kind of label: `name` or `service`.
         what: &'static str,
-        /// Characters found.
+        /// The length of the input.
         len: usize,
-        /// Characters allowed.
+        /// The maximum length.
         max: usize,
     },
-    /// A character that no label has.
+    /// The input contains an invalid character.
     #[error("a {what} may contain only a-z, 0-9 and inner hyphens, found {found:?}")]
     Character {
-        /// `name` or `service`.
+        /// The kind of label: `name` or `service`.
         what: &'static str,
-        /// The first offender.
+        /// The first invalid character.
         found: char,
     },
-    /// A hyphen first or last.
+    /// The label starts or ends with a hyphen.
     #[error("a {what} cannot start or end with a hyphen")]
     Hyphen {
-        /// `name` or `service`.
+        /// The kind of label: `name` or `service`.
         what: &'static str,
     },
 }

@@ -1,4 +1,4 @@
-//! Node IDs: SHA-256 of an identity's public key. DHT position and trust key in one.
+//! Node IDs, which identify agents in the DHT and in trust statements.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -10,34 +10,33 @@ use sha2::{Digest, Sha256};
 
 use crate::key::{PublicKey, parse_hex_32};
 
-/// 32 bytes; text form 64 lowercase hex digits, short form the first 10.
+/// The SHA-256 of a public key, written as 64 lowercase hex digits.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Encode, Decode)]
 #[cbor(transparent)]
 pub struct NodeId(#[cbor(n(0), with = "minicbor::bytes")] pub [u8; 32]);
 
 impl NodeId {
-    /// The node ID of a public key.
+    /// Computes the node ID, which is the SHA-256 of the public key.
     #[must_use]
     pub fn of(key: &PublicKey) -> Self {
         Self(Sha256::digest(key.0).into())
     }
 
-    /// The point in ID space of something that is no key, such as a name: SHA-256 of
-    /// `domain ‖ 0 ‖ bytes`.
+    /// Maps other data, such as a name, into the ID space as the SHA-256 of `domain ‖ 0 ‖ bytes`.
     #[must_use]
     pub fn derived(domain: &str, bytes: &[u8]) -> Self {
         let hash = Sha256::new().chain_update(domain).chain_update([0]).chain_update(bytes);
         Self(hash.finalize().into())
     }
 
-    /// The first 10 hex digits, for logs and tables.
+    /// Returns the first 10 hex digits, for logs and tables.
     #[must_use]
     pub fn fmt_short(&self) -> String {
         HEXLOWER.encode(&self.0[..5])
     }
 }
 
-/// By bytes, eight at a time: tables keyed by IDs are walked all day.
+/// Compares eight bytes at a time, because ID comparison is a hot path.
 impl Ord for NodeId {
     fn cmp(&self, other: &Self) -> Ordering {
         let word = |id: &Self, at: usize| {
@@ -86,11 +85,11 @@ impl<'de> serde::Deserialize<'de> for NodeId {
     }
 }
 
-/// Text that is no node ID.
+/// An error parsing a [`NodeId`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a node ID must be 64 hexadecimal digits, got {chars} characters")]
 pub struct NodeIdParseError {
-    /// Characters found.
+    /// The length of the input.
     pub chars: usize,
 }
 

@@ -1,4 +1,4 @@
-//! Agent records: "the newest thing this key has said about where and who it is".
+//! Agent records: signed statements of an agent's current location and metadata.
 //!
 //! ```text
 //! COSE_Sign1, external AAD "homing agent record v1", payload = map {
@@ -7,10 +7,9 @@
 //!   10 card {1 url, 2 sha256}? | 11 tags [tstr] | 12 attestation bstr32? | 13 withdrawn?
 //!   14 trust floor ms? }
 //! ```
-//! At most 1 000 bytes signed. The record names the *instance* (endpoint key of one run), so it is
-//! that instance's delegation: "until `expires`, I am at this instance". Highest sequence wins
-//! everywhere; the same sequence with other bytes is equivocation and the smaller hash is served.
-//! Normative: `spec/02-agent-record.md`. Not here: where records live, who may read them.
+//! A signed record is at most 1,000 bytes and authorises one instance until `expires`. The highest
+//! sequence wins. Two different records with the same sequence are an equivocation, and the one
+//! with the smaller hash is served. See `spec/02-agent-record.md`.
 
 use std::cmp::Ordering;
 use std::net::{IpAddr, SocketAddr};
@@ -33,8 +32,8 @@ use crate::relay::RelayRef;
 use crate::sign1::{self, Domain};
 use crate::time::{Now, Wall};
 
-/// A sequence number. `next = max(previous + 1, unix ms)`: restarts and lost state stay monotone as
-/// long as the clock is roughly right.
+/// A sequence number. Using `max(previous + 1, unix ms)` keeps it increasing even after state is
+/// lost, provided the clock is roughly right.
 #[derive(
     Clone,
     Copy,
@@ -55,7 +54,7 @@ use crate::time::{Now, Wall};
 pub struct Seq(#[n(0)] pub u64);
 
 impl Seq {
-    /// The sequence that follows `self` when signed at `wall`.
+    /// Returns the next sequence for a signature made at `wall`.
     #[must_use]
     pub fn next(self, wall: Wall) -> Seq {
         Seq(self.0.saturating_add(1).max(wall.0))
@@ -66,22 +65,22 @@ impl Seq {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct AgentRecord {
-    /// The identity that speaks.
+    /// The agent's identity key.
     #[n(1)]
     pub public_key: PublicKey,
-    /// The endpoint key at which it is reached until `expires`.
+    /// The endpoint key of the current instance.
     #[n(2)]
     pub instance: InstanceId,
-    /// Newest wins.
+    /// The version number; the highest wins.
     #[n(3)]
     pub sequence: Seq,
-    /// When it was signed, by the signer's clock.
+    /// The signing time according to the signer's clock.
     #[n(4)]
     pub issued: Wall,
-    /// When it stops being true; at most 24 h after `issued`.
+    /// The expiry time, at most 24 h after `issued`.
     #[n(5)]
     pub expires: Wall,
-    /// The name it claims.
+    /// The name that the signer claims.
     #[n(6)]
     pub name: Option<Name>,
     /// Relays at which it is reachable, home relay first.
@@ -93,25 +92,25 @@ pub struct AgentRecord {
     /// Named services it offers, as a hint.
     #[n(9)]
     pub services: Vec<Service>,
-    /// Its agent card.
+    /// The location and hash of the agent card.
     #[n(10)]
     pub card: Option<CardRef>,
-    /// Free words for discovery.
+    /// Free-form tags for discovery.
     #[n(11)]
     pub tags: Vec<String>,
     /// Digest of attestation evidence for this instance.
     #[cbor(n(12), with = "minicbor::bytes")]
     pub attestation: Option<[u8; 32]>,
-    /// A tombstone: the identity is gone until it says otherwise.
+    /// Marks the record as a tombstone, which withdraws the agent until a newer record appears.
     #[n(13)]
     pub withdrawn: Option<bool>,
-    /// Trust statements of this identity issued before this time are void unless it still holds
-    /// them itself; rises with every revocation, so that a restored key restores no revoked peer.
+    /// Invalidates earlier trust statements that the agent no longer holds. Each revocation raises
+    /// it, so restoring a key does not restore revoked peers.
     #[n(14)]
     pub trust_floor: Option<Wall>,
 }
 
-/// Where an agent card is and what it must hash to.
+/// The location and expected hash of an agent card.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct CardRef {
@@ -124,7 +123,7 @@ pub struct CardRef {
 }
 
 impl AgentRecord {
-    /// A record with only the mandatory fields, living the longest it may.
+    /// Creates a record with only the required fields and the maximum lifetime.
     #[must_use]
     pub fn new(public_key: PublicKey, instance: InstanceId, sequence: Seq, wall: Wall) -> Self {
         Self {
@@ -148,8 +147,7 @@ impl AgentRecord {
     /// Signs the record.
     ///
     /// # Errors
-    /// [`RecordError::Key`] when `key` is another identity's; [`RecordError::Limit`] or
-    /// [`RecordError::Encoding`] when the content is out of bounds or the whole is too long.
+    /// Returns [`RecordError`] if `key` does not match or the content exceeds a limit.
     pub fn sign(self, key: &IdentityKey) -> Result<Record, RecordError> {
         if key.public() != self.public_key {
             return Err(RecordError::Key { expected: key.public(), got: self.public_key });
@@ -193,7 +191,7 @@ impl AgentRecord {
     }
 }
 
-/// A record as it came: parsed, nothing believed.
+/// A parsed record whose signature has not been checked.
 #[derive(Clone, Debug)]
 pub struct UnverifiedRecord {
     content: AgentRecord,
@@ -205,8 +203,7 @@ impl UnverifiedRecord {
     /// Parses a signed record.
     ///
     /// # Errors
-    /// [`RecordError::Encoding`] when the bytes are too long or malformed, [`RecordError::Limit`]
-    /// and its siblings when the content is out of bounds.
+    /// Returns [`RecordError`] if it is malformed or exceeds a limit.
     pub fn parse(bytes: &[u8]) -> Result<Self, RecordError> {
         let (payload, signature) = sign1::parse(bytes, RECORD_BYTES_MAX)?;
         let content: AgentRecord = cbor::decode(payload, RECORD_BYTES_MAX)?;
@@ -214,25 +211,25 @@ impl UnverifiedRecord {
         Ok(Self { content, bytes: bytes.to_vec(), signature })
     }
 
-    /// Whose record it says it is; nothing is believed yet.
+    /// Returns the unverified node ID.
     #[must_use]
     pub fn claimed_node_id(&self) -> NodeId {
         self.content.public_key.node_id()
     }
 
-    /// Which sequence it says it has; nothing is believed yet.
+    /// Returns the unverified sequence.
     #[must_use]
     pub fn claimed_sequence(&self) -> Seq {
         self.content.sequence
     }
 
-    /// SHA-256 of its bytes, to recognise what was verified before.
+    /// Returns the SHA-256 of the encoding, used to recognise records that are already verified.
     #[must_use]
     pub fn digest(&self) -> [u8; 32] {
         Sha256::digest(&self.bytes).into()
     }
 
-    /// The only way to obtain a [`Record`] from bytes: signature and lifetime have been checked.
+    /// Verifies the signature and lifetime.
     ///
     /// # Errors
     /// [`RecordError::Signature`], [`RecordError::Expired`] or [`RecordError::FromTheFuture`].
@@ -242,7 +239,7 @@ impl UnverifiedRecord {
         Ok(record)
     }
 
-    /// Checks the signature but not the lifetime: for records that are evidence, not answers.
+    /// Verifies only the signature, for historical records used as evidence.
     ///
     /// # Errors
     /// [`RecordError::Signature`].
@@ -265,31 +262,31 @@ pub struct Record {
 }
 
 impl Record {
-    /// Whose record it is.
+    /// Returns the owner's node ID.
     #[must_use]
     pub fn node_id(&self) -> NodeId {
         self.node_id
     }
 
-    /// The signed bytes, at most 1 000.
+    /// Returns the signed encoding.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// SHA-256 of the signed bytes.
+    /// Returns the SHA-256 of the signed encoding.
     #[must_use]
     pub fn digest(&self) -> [u8; 32] {
         Sha256::digest(&self.bytes).into()
     }
 
-    /// Whether it is a tombstone.
+    /// Returns whether the record is a tombstone.
     #[must_use]
     pub fn is_withdrawn(&self) -> bool {
         self.content.withdrawn == Some(true)
     }
 
-    /// How long it stays true.
+    /// Returns the time until expiry.
     #[must_use]
     pub fn life_left(&self, now: Now) -> Duration {
         self.content.expires.since(now.wall)
@@ -310,14 +307,14 @@ impl Record {
         Ok(())
     }
 
-    /// Which of two records of one identity wins: higher sequence, then smaller digest.
+    /// Orders two records from one identity: the higher sequence wins, then the smaller digest.
     #[must_use]
     pub fn precedence(&self, other: &Record) -> Ordering {
         let by_sequence = self.content.sequence.cmp(&other.content.sequence);
         by_sequence.then_with(|| other.digest().cmp(&self.digest()))
     }
 
-    /// Whether both are signed statements of one identity with one sequence but other bytes.
+    /// Returns whether the records differ but have the same identity and sequence.
     #[must_use]
     pub fn equivocates(&self, other: &Record) -> bool {
         self.node_id == other.node_id
@@ -333,20 +330,20 @@ impl std::ops::Deref for Record {
     }
 }
 
-/// Why a record is refused.
+/// The reason a record was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecordError {
-    /// Too long, not deterministic CBOR, or not a record.
+    /// The CBOR is oversized, non-deterministic or has the wrong structure.
     #[error("not an agent record: {0}")]
     Encoding(#[from] CborError),
-    /// The signature is not this key's.
+    /// The signature is invalid.
     #[error("the signature is not valid for key {key}")]
     Signature {
-        /// The key the record names.
+        /// The claimed signing key.
         key: PublicKey,
     },
-    /// Signed with, or speaking for, another key than expected.
+    /// The record belongs to a different key than expected.
     #[error("the record belongs to key {got}, not to {expected}")]
     Key {
         /// The key that was expected.
@@ -354,57 +351,61 @@ pub enum RecordError {
         /// The key found.
         got: PublicKey,
     },
-    /// No longer true.
+    /// The record has expired.
     #[error("the record expired at {expires} (current time: {now})")]
     Expired {
-        /// End of its life.
+        /// The expiry time.
         expires: Wall,
-        /// The reader's clock.
+        /// The local time at verification.
         now: Wall,
     },
-    /// Issued later than any honest clock allows.
-    #[error("the record was issued at {issued}, but the local time is {now}: one of the clocks is wrong")]
+    /// The signing time is further in the future than clock skew allows.
+    #[error(
+        "the record was issued at {issued}, but the local time is {now}: one of the clocks is wrong"
+    )]
     FromTheFuture {
-        /// The signer's clock.
+        /// The signing time according to the signer's clock.
         issued: Wall,
-        /// The reader's clock.
+        /// The local time at verification.
         now: Wall,
     },
-    /// Expires before it was issued, or lives longer than 24 h.
-    #[error("a record's lifetime must be 1 ms to 24 h, but this one runs from {issued} to {expires}")]
+    /// The lifetime is not positive or exceeds 24 h.
+    #[error(
+        "a record's lifetime must be 1 ms to 24 h, but this one runs from {issued} to {expires}"
+    )]
     Lifetime {
-        /// Start of its life.
+        /// The signing time according to the signer's clock.
         issued: Wall,
-        /// End of its life.
+        /// The expiry time.
         expires: Wall,
     },
-    /// Too many of something.
+    /// A field exceeds its limit.
     #[error("too many {what}: {len} (at most {max})")]
     Limit {
-        /// What there is too much of.
+        /// A description of the field.
         what: &'static str,
-        /// How much was found.
+        /// The actual count.
         len: usize,
-        /// How much is allowed.
+        /// The maximum count.
         max: usize,
     },
-    /// Text that could garble a terminal.
+    /// The text contains control characters, which could garble a terminal.
     #[error("{what} contains control characters")]
     ControlCharacter {
-        /// Which text.
+        /// A description of the field.
         what: &'static str,
     },
-    /// A relay URL that is none.
+    /// A relay URL is invalid.
     #[error("{url:?} is not a valid relay URL")]
     Relay {
-        /// The offender, cut to 128 characters.
+        /// The invalid text, truncated to 128 characters.
         url: String,
     },
 }
 
 type EncodeResult<W> = Result<(), minicbor::encode::Error<<W as minicbor::encode::Write>::Error>>;
 
-/// IP bytes ‖ port, big-endian: 6 bytes for IPv4, 18 for IPv6.
+/// Encodes the IP address and big-endian port in 6 bytes (IPv4) or 18 bytes (IPv6).
 #[must_use]
 pub fn socket_addr_bytes(addr: &SocketAddr) -> Vec<u8> {
     let mut bytes = match addr.ip() {
@@ -428,10 +429,10 @@ pub fn socket_addr_from_bytes(bytes: &[u8]) -> Option<SocketAddr> {
     Some(SocketAddr::new(ip, port))
 }
 
-/// `encode_with` for a list of socket addresses.
+/// Encodes a list of socket addresses as CBOR.
 ///
 /// # Errors
-/// Those of the writer.
+/// Fails if the writer fails.
 pub fn encode_direct<C, W: minicbor::encode::Write>(
     addrs: &[SocketAddr],
     e: &mut minicbor::Encoder<W>,
@@ -444,10 +445,10 @@ pub fn encode_direct<C, W: minicbor::encode::Write>(
     Ok(())
 }
 
-/// `decode_with` for a list of socket addresses.
+/// Decodes a list of socket addresses from CBOR.
 ///
 /// # Errors
-/// When an element is not 6 or 18 bytes.
+/// Fails if an element is not 6 or 18 bytes long.
 pub fn decode_direct<'b, C>(
     d: &mut minicbor::Decoder<'b>,
     ctx: &mut C,

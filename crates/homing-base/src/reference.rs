@@ -1,4 +1,4 @@
-//! References: named pointers of an identity, each an IPNS name with a key of its own.
+//! References: named, mutable pointers, each published under its own IPNS key.
 //!
 //! ```text
 //! secret seed = HKDF-SHA-256(ikm: identity's seed, salt: "homing reference key v1",
@@ -7,9 +7,9 @@
 //!               1 owner: public key | 2 name tstr | 3 IPNS key | 4 sequence | 5 issued ms | 6 withdrawn? }
 //! reference   = map { 1 IPNS key bstr 32 | 2 IPNS record bstr | 3 binding bstr? }           ≤ 10,752 B
 //! ```
-//! A binding says "this IPNS name is my reference NAME", so that a peer can find `agent/NAME` as well as
-//! `k51…`. One without a binding is a plain IPNS record. Normative: `spec/17-references.md`.
-//! Not here: the records ([`crate::ipns`]), when they are signed anew, where they are kept.
+//! A binding ties the IPNS name to an owner and a name, so peers can resolve `agent/NAME` as well
+//! as `k51…`. A reference without one is a plain [`crate::ipns`] record. See
+//! `spec/17-references.md`.
 
 use std::cmp::Ordering;
 use std::str::FromStr;
@@ -32,18 +32,18 @@ use crate::record::Seq;
 use crate::sign1::{self, Domain};
 use crate::time::{Now, Wall};
 
-/// What a withdrawn reference points to: the empty file.
+/// The path of the empty file, which withdrawn references point to.
 pub const EMPTY_PATH: &str = "/ipfs/bafkqaaa";
 
-/// What an owner calls a reference: words of a–z, 0–9, `.`, `_` and `-`, with `/` between them.
+/// A reference name: segments of a–z, 0–9, `.`, `_` and `-`, separated by `/`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ReferenceName(String);
 
 text_form!(ReferenceName);
 
 impl ReferenceName {
-    /// The key of this reference: derived, so that the identity is the only secret to keep. A generation
-    /// is used until the reference is withdrawn.
+    /// Derives the reference's key, so that only the identity needs a backup. The generation
+    /// changes when the reference is withdrawn.
     #[must_use]
     pub fn derive_key(&self, identity: &IdentityKey, generation: u32) -> IdentityKey {
         let ikm = zeroize::Zeroizing::new(identity.to_secret_seed());
@@ -54,7 +54,7 @@ impl ReferenceName {
         IdentityKey::from_seed(*seed)
     }
 
-    /// Where `owner`'s reference of this name is found.
+    /// Returns the DHT key of `owner`'s reference with this name.
     #[must_use]
     pub fn point(&self, owner: &NodeId) -> NodeId {
         NodeId::derived("homing reference v1", &[&owner.0, self.0.as_bytes()].concat())
@@ -79,31 +79,30 @@ impl FromStr for ReferenceName {
     }
 }
 
-/// Text that is no name of a reference.
+/// An error parsing a [`ReferenceName`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReferenceNameError {
-    /// Empty or too long.
+    /// The input is empty or too long.
     #[error("a reference name must be 1 to {REFERENCE_NAME_BYTES_MAX} characters long, got {len}")]
     Length {
-        /// Characters found.
+        /// The length of the input.
         len: usize,
     },
-    /// A character that no name has.
+    /// The input contains an invalid character.
     #[error("a reference name may contain only a-z, 0-9, `.`, `_`, `-` and `/`, found {found:?}")]
     Character {
-        /// The first offender.
+        /// The first invalid character.
         found: char,
     },
-    /// An empty word, or one of dots.
+    /// A segment is empty or consists of dots.
     #[error("a segment of a reference name cannot be empty, `.` or `..`")]
     Word,
 }
 
-/// The content path that a text means: a path as it is, a bare content identifier behind `/ipfs/`, a bare
-/// IPNS name behind `/ipns/`.
+/// Normalises a value to a path, prefixing a bare CID with `/ipfs/` and an IPNS name with `/ipns/`.
 ///
 /// # Errors
-/// [`PathError`] when it is neither.
+/// Returns [`PathError`] if the value is invalid.
 pub fn content_path(text: &str) -> Result<String, PathError> {
     if text.len() > IPNS_VALUE_BYTES_MAX {
         return Err(PathError::Length { len: text.len() });
@@ -126,19 +125,19 @@ pub fn content_path(text: &str) -> Result<String, PathError> {
     Ok(format!("/ipfs/{cid}"))
 }
 
-/// Text that no reference can point to.
+/// An error parsing a reference's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PathError {
-    /// Too long.
+    /// The input exceeds the size limit.
     #[error("a value must be at most {IPNS_VALUE_BYTES_MAX} bytes long, got {len}")]
     Length {
-        /// Bytes found.
+        /// The actual size in bytes.
         len: usize,
     },
-    /// It could garble a terminal.
+    /// The text contains control characters, which could garble a terminal.
     #[error("a value cannot contain control characters")]
     Control,
-    /// Neither an identifier nor a path.
+    /// The value is neither an identifier nor a path.
     #[error("a value must be a CID (bafy…, Qm…), an IPNS name (k51…) or a path starting with `/`")]
     Neither,
 }
@@ -147,22 +146,22 @@ pub enum PathError {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Binding {
-    /// Whose reference.
+    /// The owner's public key.
     #[n(1)]
     pub owner: PublicKey,
-    /// What the owner calls it.
+    /// The name chosen by the owner.
     #[n(2)]
     pub name: ReferenceName,
     /// The key of its IPNS name.
     #[n(3)]
     pub key: PublicKey,
-    /// Highest wins, per owner and name.
+    /// The version number; the highest wins for each owner and name.
     #[n(4)]
     pub sequence: Seq,
-    /// When it was signed, by the signer's clock.
+    /// The signing time according to the signer's clock.
     #[n(5)]
     pub issued: Wall,
-    /// `Some(true)`: the reference is withdrawn for good.
+    /// `Some(true)` if the reference is permanently withdrawn.
     #[n(6)]
     pub withdrawn: Option<bool>,
 }
@@ -171,7 +170,7 @@ impl Binding {
     /// Signs the binding.
     ///
     /// # Panics
-    /// When `key` is another identity's.
+    /// Panics if `key` is not the owner's key.
     #[must_use]
     pub fn sign(self, key: &IdentityKey) -> SignedBinding {
         assert_eq!(key.public(), self.owner, "a binding is signed by its owner");
@@ -188,10 +187,10 @@ pub struct SignedBinding {
 }
 
 impl SignedBinding {
-    /// The only way to obtain a binding from bytes.
+    /// Parses and verifies a binding.
     ///
     /// # Errors
-    /// [`ReferenceError`].
+    /// Returns [`ReferenceError`] if it is invalid.
     pub fn verify(bytes: &[u8], now: Now) -> Result<Self, ReferenceError> {
         let (payload, signature): (_, Signature) = sign1::parse(bytes, BINDING_BYTES_MAX)?;
         let content: Binding = cbor::decode(payload, BINDING_BYTES_MAX)?;
@@ -204,7 +203,7 @@ impl SignedBinding {
         Ok(Self { content, bytes: bytes.to_vec() })
     }
 
-    /// The signed bytes.
+    /// Returns the signed encoding.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
@@ -218,17 +217,17 @@ impl std::ops::Deref for SignedBinding {
     }
 }
 
-/// A reference as it is stored and passed on: verified.
+/// A verified reference.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reference {
-    /// The newest pointer.
+    /// The IPNS record that holds the value.
     pub record: IpnsRecord,
-    /// Whose reference it is and what they call it; `None`: a plain IPNS record.
+    /// The owner and name, or `None` for a plain IPNS record.
     pub binding: Option<SignedBinding>,
 }
 
 impl Reference {
-    /// The bytes that travel.
+    /// Encodes the reference in its wire format.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let binding = self.binding.as_ref().map(|b| b.bytes());
@@ -245,11 +244,10 @@ impl Reference {
         bytes
     }
 
-    /// The only way to obtain a reference from bytes: both signatures, their agreement and the end of life
-    /// are checked.
+    /// Parses a reference and verifies both signatures, their consistency and the expiry.
     ///
     /// # Errors
-    /// [`ReferenceError`].
+    /// Returns [`ReferenceError`] if it is invalid.
     pub fn verify(bytes: &[u8], now: Now) -> Result<Self, ReferenceError> {
         let reference = Self::verify_expired(bytes, now)?;
         let ends = reference.record.ends();
@@ -263,10 +261,10 @@ impl Reference {
         Ok(reference)
     }
 
-    /// As [`Reference::verify`], but it may have ended: for what is read back from the own store.
+    /// Verifies a stored reference, accepting it even if it has expired.
     ///
     /// # Errors
-    /// [`ReferenceError`].
+    /// See [`Reference::verify`].
     pub fn verify_expired(bytes: &[u8], now: Now) -> Result<Self, ReferenceError> {
         let parts: Parts<'_> = cbor::decode(bytes, REFERENCE_BYTES_MAX)?;
         if parts.record.len() > IPNS_BYTES_MAX {
@@ -280,19 +278,19 @@ impl Reference {
         Ok(Self { record, binding })
     }
 
-    /// The same pointer without the word about whose it is.
+    /// Returns a copy without the binding.
     #[must_use]
     pub fn unbound(&self) -> Self {
         Self { record: self.record.clone(), binding: None }
     }
 
-    /// The owner and the name, if it is bound.
+    /// Returns the owner and name, if there is a binding.
     #[must_use]
     pub fn owner(&self) -> Option<(NodeId, &ReferenceName)> {
         self.binding.as_ref().map(|b| (b.owner.node_id(), &b.name))
     }
 
-    /// Where it is found: by owner and name when bound, else by its IPNS name.
+    /// Returns the DHT key, derived from the binding or else from the IPNS name.
     #[must_use]
     pub fn point(&self) -> NodeId {
         match self.owner() {
@@ -301,20 +299,20 @@ impl Reference {
         }
     }
 
-    /// Who signs for its place: the owner when bound, else the IPNS key.
+    /// Returns the ID that controls the DHT slot: the owner or, without a binding, the IPNS key.
     #[must_use]
     pub fn signer(&self) -> NodeId {
         let owner = self.binding.as_ref().map(|b| b.owner);
         owner.unwrap_or(self.record.name().key()).node_id()
     }
 
-    /// Whether its owner has withdrawn it.
+    /// Returns whether the owner has withdrawn the reference.
     #[must_use]
     pub fn is_withdrawn(&self) -> bool {
         self.binding.as_ref().is_some_and(|b| b.withdrawn == Some(true))
     }
 
-    /// Which of two at one place counts: the newer binding, then the newer record.
+    /// Orders two versions by binding, then by record.
     #[must_use]
     pub fn precedence(&self, other: &Self) -> Ordering {
         let bound = |r: &Self| r.binding.as_ref().map(|b| b.sequence);
@@ -333,34 +331,36 @@ struct Parts<'b> {
     binding: Option<&'b [u8]>,
 }
 
-/// Why a reference is refused.
+/// The reason a reference was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReferenceError {
-    /// Too long, not deterministic CBOR, or not a reference.
+    /// The CBOR is oversized, non-deterministic or has the wrong structure.
     #[error("not a reference: {0}")]
     Encoding(#[from] CborError),
-    /// The record is not acceptable.
+    /// The IPNS record is invalid.
     #[error(transparent)]
     Record(#[from] IpnsError),
     /// The binding is not signed by its owner.
     #[error("the name binding is not signed by the owner")]
     Binding,
-    /// The binding is about another IPNS name.
+    /// The binding is for a different IPNS name.
     #[error("the name binding is for a different IPNS name")]
     OtherName,
-    /// It would live longer than [`REFERENCE_LIFETIME_MAX`].
+    /// The lifetime exceeds [`REFERENCE_LIFETIME_MAX`].
     #[error("the expiry {ends} exceeds the maximum lifetime of 366 days")]
     TooLong {
-        /// When it would end.
+        /// The expiry time.
         ends: Wall,
     },
-    /// Issued later than any honest clock allows.
-    #[error("the reference was signed at {issued}, but the local time is {now}: one of the clocks is wrong")]
+    /// The signing time is further in the future than clock skew allows.
+    #[error(
+        "the reference was signed at {issued}, but the local time is {now}: one of the clocks is wrong"
+    )]
     FromTheFuture {
-        /// The signer's clock.
+        /// The signing time according to the signer's clock.
         issued: Wall,
-        /// The reader's clock.
+        /// The local time at verification.
         now: Wall,
     },
 }
@@ -420,7 +420,7 @@ mod tests {
         let reference = Reference { record: content.sign(&key).unwrap(), binding };
         let refused = Reference::verify(&reference.to_bytes(), at(5_000));
         assert!(matches!(refused, Err(ReferenceError::TooLong { .. })), "{refused:?}");
-        // Nobody's binding: how long such a record lives is its signer's business alone.
+        // The lifetime limit does not apply to plain IPNS records.
         let plain = reference.unbound();
         assert_eq!(Reference::verify(&plain.to_bytes(), at(5_000)), Ok(plain));
     }
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn a_binding_of_another_name_or_another_hand_is_refused() {
+    fn a_binding_for_another_name_or_signer_is_rejected() {
         let (a, b) = (reference("a", 1), reference("b", 1));
         let mixed = Reference { record: a.record.clone(), binding: b.binding };
         assert_eq!(Reference::verify(&mixed.to_bytes(), at(1)), Err(ReferenceError::OtherName));
@@ -478,11 +478,11 @@ mod tests {
             let mut flipped = bytes.clone();
             let at_byte = at_byte % bytes.len();
             flipped[at_byte] ^= 1 << bit;
-            // The V1 signature is carried along, never believed: flipping it changes nothing signed.
+            // The V1 signature is never verified, so it can change without affecting the content.
             if let Ok(read) = Reference::verify(&flipped, at(1)) {
                 let original = reference("planner/checkpoint", 3);
                 prop_assert_eq!(&*read.record, &*original.record);
-                // A key that nobody knows hides the binding: what is left is a plain IPNS record.
+                // Corrupting the binding's map key leaves a plain IPNS record.
                 prop_assert!(read.binding.is_none() || read.binding == original.binding);
             }
         }

@@ -1,9 +1,7 @@
-//! Relay references: where a relay is and how to know that it is the right one.
+//! Relay URLs of the form `https://HOST:PORT/#sha256=<64 hex>&quic=<port>`.
 //!
-//! Text form, as `homing relay serve` prints it and `--relay` takes it:
-//! `https://HOST:PORT/#sha256=<64 hex>&quic=<port>`. The fragment pins the SHA-256 of a self-made
-//! certificate (DER) and names the UDP port of QUIC address discovery (default 7842). A relay with a
-//! certificate from a public authority needs no pin.
+//! The fragment pins the SHA-256 of a self-signed certificate (DER) and gives the UDP port for QUIC
+//! address discovery. A relay with a certificate from a public CA needs no pin.
 
 use std::fmt;
 use std::net::Ipv6Addr;
@@ -15,17 +13,17 @@ use minicbor::{Decode, Encode};
 use crate::key::parse_hex_32;
 use crate::limits::RELAY_URL_BYTES_MAX;
 
-/// UDP port of QUIC address discovery unless said otherwise (iroh's default).
+/// Default UDP port for QUIC address discovery, the same as iroh's.
 pub const QUIC_PORT_DEFAULT: u16 = 7842;
 
-/// A relay as configured, published and dialled.
+/// A relay's URL, certificate pin and discovery port.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(map)]
 pub struct RelayRef {
     /// `https://host[:port]/` (or `http://` for a relay without TLS), without fragment.
     #[n(1)]
     pub url: String,
-    /// SHA-256 of the certificate in DER form; `None`: the public authorities decide.
+    /// SHA-256 of the DER certificate, or `None` to verify against public CAs.
     #[cbor(n(2), with = "minicbor::bytes")]
     pub pin: Option<[u8; 32]>,
     /// UDP port of QUIC address discovery; `None`: [`QUIC_PORT_DEFAULT`].
@@ -34,14 +32,14 @@ pub struct RelayRef {
 }
 
 impl RelayRef {
-    /// Host and port, e.g. `198.51.100.7:3340`: what a pin is bound to, and how tables name a relay.
+    /// Returns the host and port, such as `198.51.100.7:3340`, to which the pin applies.
     #[must_use]
     pub fn authority(&self) -> &str {
         let rest = self.url.split_once("://").map_or(self.url.as_str(), |(_, rest)| rest);
         rest.split('/').next().unwrap_or(rest)
     }
 
-    /// Whether the URL has the shape that [`FromStr`] demands; for values that came over the wire.
+    /// Returns whether a URL received from a peer would be accepted by [`FromStr`].
     #[must_use]
     pub fn is_well_formed(&self) -> bool {
         self.to_string().parse().is_ok_and(|parsed: RelayRef| parsed == *self)
@@ -94,7 +92,7 @@ impl<'de> serde::Deserialize<'de> for RelayRef {
     }
 }
 
-/// The URL in lowercase with its final slash.
+/// Validates a URL, lowercases it and adds the trailing slash.
 fn checked_url(url: &str) -> Result<String, RelayParseError> {
     let slash = if url.ends_with('/') { "" } else { "/" };
     let url = format!("{}{slash}", url.to_ascii_lowercase());
@@ -106,7 +104,7 @@ fn checked_url(url: &str) -> Result<String, RelayParseError> {
     if is_authority(authority) { Ok(url) } else { Err(RelayParseError::Authority) }
 }
 
-/// `HOST`, `HOST:PORT`, `[IPV6]` or `[IPV6]:PORT`, nothing else.
+/// Accepts `HOST` or `[IPV6]`, with an optional port.
 fn is_authority(text: &str) -> bool {
     let (host_is_good, port) = match text.strip_prefix('[').and_then(|t| t.split_once(']')) {
         Some((ip, rest)) => (ip.parse::<Ipv6Addr>().is_ok(), rest),
@@ -124,39 +122,39 @@ fn is_authority(text: &str) -> bool {
     host_is_good && port_is_good
 }
 
-/// A port as people and we write it: decimal digits, no sign, not 0.
+/// Parses an unsigned, non-zero decimal port.
 fn parse_port(digits: &str) -> Option<u16> {
     let plain = digits.chars().all(|c| c.is_ascii_digit()) && !digits.starts_with('0');
     digits.parse().ok().filter(|_| plain)
 }
 
-/// Text that is no relay reference.
+/// An error parsing a [`RelayRef`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RelayParseError {
-    /// Too long.
+    /// The input exceeds the size limit.
     #[error("a relay URL must be at most {max} characters long, got {len}")]
     Long {
-        /// Characters found.
+        /// The length of the input.
         len: usize,
-        /// Characters allowed.
+        /// The maximum length.
         max: usize,
     },
-    /// Neither http nor https.
+    /// The scheme is neither http nor https.
     #[error("a relay URL must start with https:// (or http:// on a trusted network)")]
     Scheme,
-    /// No plain host and port.
+    /// The host or port is invalid.
     #[error("a relay URL must have the form https://HOST[:PORT]/, with no path or query")]
     Authority,
-    /// Bad certificate pin.
+    /// The certificate pin is invalid.
     #[error("sha256= takes the 64 hexadecimal digits that `homing relay serve` prints")]
     Pin,
-    /// Bad port.
+    /// The QUIC port is invalid.
     #[error("quic= takes a UDP port")]
     QuicPort,
-    /// Something else after the `#`.
+    /// The fragment has an unknown or repeated parameter.
     #[error("unexpected {part:?} after the #: only sha256=… and quic=… are allowed, once each")]
     Fragment {
-        /// The first offender, cut to 128 characters.
+        /// The invalid text, truncated to 128 characters.
         part: String,
     },
 }

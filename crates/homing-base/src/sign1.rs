@@ -17,24 +17,24 @@ use crate::key::{IdentityKey, PublicKey, Signature};
 const TAG_SIGN1: u64 = 18;
 const PROTECTED: &[u8] = &[0xa1, 0x01, 0x27];
 
-/// What a signature is for; goes into the signed bytes so that no object passes for another.
+/// The purpose of a signature, signed with the payload to prevent reuse in another context.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Domain {
     /// An agent record, version 1.
     AgentRecord,
     /// A trust statement, version 1.
     TrustStatement,
-    /// A main endpoint's delegation by the instance's identity, version 1.
+    /// An identity's authorisation of its main endpoint, version 1.
     EndpointProof,
-    /// An identity's word that an agent is its own, version 1.
+    /// A statement that an identity owns an agent, version 1.
     OwnerProof,
-    /// An agent's sign of life to a registry, version 1.
+    /// A heartbeat sent to a registry, version 1.
     Heartbeat,
-    /// An identity's word that an IPNS name is a reference of its own, version 1.
+    /// A binding of an IPNS name to its owner, version 1.
     ReferenceBinding,
     /// An entry of an audit log, version 1.
     AuditEntry,
-    /// An identity's word that a derived key speaks for it, version 1.
+    /// An identity's authorisation of a derived key, version 1.
     KeyDelegation,
 }
 
@@ -95,7 +95,7 @@ pub fn parse(bytes: &[u8], bytes_max: usize) -> Result<(&[u8], Signature), CborE
     Ok((payload, Signature(signature)))
 }
 
-/// Whether `signature` is `key`'s over `payload` for `domain`.
+/// Verifies a signature over `payload` in the given domain.
 #[must_use]
 pub fn verify(key: &PublicKey, domain: Domain, payload: &[u8], signature: &Signature) -> bool {
     key.verifies(&to_be_signed(domain, payload), signature)

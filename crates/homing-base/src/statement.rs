@@ -1,4 +1,4 @@
-//! Trust statements: what one identity signs about another.
+//! Signed trust statements from one identity about another.
 //!
 //! ```text
 //! COSE_Sign1, external AAD "homing trust statement v1", payload = map {
@@ -6,9 +6,8 @@
 //!   4 sequence | 5 issued ms | 6 expires ms? | 7 services [tstr]? (absent: all) | 8 reason? | 9 name?
 //!   10 requested [tstr]? (empty: all) }
 //! ```
-//! For each ordered pair (from, to) the statement with the highest sequence counts. A request is
-//! also the asker's own consent: when the other side grants, trust is mutual. Normative:
-//! `spec/03-trust.md`.
+//! For each ordered pair, the statement with the highest sequence applies. A request implies the
+//! requester's consent, so granting it makes trust mutual. See `spec/03-trust.md`.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -24,35 +23,35 @@ use crate::record::Seq;
 use crate::sign1::{self, Domain};
 use crate::time::{Now, Wall};
 
-/// What a statement does.
+/// The type of trust statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode)]
 #[cbor(index_only)]
 pub enum StatementKind {
-    /// "I trust you with these services; do you trust me?"
+    /// Grants trust and asks for trust in return.
     #[n(1)]
     Request,
-    /// "I trust you with these services."
+    /// Grants access to the listed services.
     #[n(2)]
     Grant,
-    /// "I do not trust you." The answer to a request.
+    /// Declines a request.
     #[n(3)]
     Reject,
-    /// "I no longer trust you."
+    /// Withdraws earlier trust.
     #[n(4)]
     Revoke,
 }
 
-/// Which services a statement covers.
+/// The services that a statement covers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Scope {
     /// Every service and port.
     All,
-    /// Only these.
+    /// Only the listed services.
     Only(BTreeSet<Service>),
 }
 
 impl Scope {
-    /// Whether `service` is inside.
+    /// Returns whether the scope includes `service`.
     #[must_use]
     pub fn covers(&self, service: &Service) -> bool {
         match self {
@@ -61,7 +60,7 @@ impl Scope {
         }
     }
 
-    /// Whether `service` is open to whoever was granted this: inside it, or for all who are trusted.
+    /// Returns whether `service` is in the scope or open to all trusted peers.
     #[must_use]
     pub fn admits(&self, service: &Service) -> bool {
         service.is_for_all_trusted() || self.covers(service)
@@ -84,37 +83,37 @@ impl fmt::Display for Scope {
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Statement {
-    /// What it does.
+    /// The type of trust statement.
     #[n(1)]
     pub kind: StatementKind,
-    /// Who says it.
+    /// The issuer's public key.
     #[n(2)]
     pub from: PublicKey,
-    /// About whom.
+    /// The subject's node ID.
     #[n(3)]
     pub to: NodeId,
-    /// Newest wins, per (from, to).
+    /// The version number; the highest wins for each issuer and subject.
     #[n(4)]
     pub sequence: Seq,
-    /// When it was signed, by the signer's clock.
+    /// The signing time according to the signer's clock.
     #[n(5)]
     pub issued: Wall,
-    /// When the trust ends; `None`: it does not by itself.
+    /// The expiry time, or `None` if the trust lasts until revoked.
     #[n(6)]
     pub expires: Option<Wall>,
-    /// Services covered; `None`: all.
+    /// The services covered, or `None` for all.
     #[n(7)]
     pub services: Option<Vec<Service>>,
-    /// Why, in the asker's words.
+    /// An explanation from the issuer.
     #[n(8)]
     pub reason: Option<String>,
-    /// What the speaker calls itself.
+    /// The name that the signer claims.
     #[n(9)]
     pub name: Option<Name>,
 }
 
 impl Statement {
-    /// The services as a set.
+    /// Returns the covered services as a [`Scope`].
     #[must_use]
     pub fn scope(&self) -> Scope {
         match &self.services {
@@ -123,7 +122,7 @@ impl Statement {
         }
     }
 
-    /// Whether it says yes (request or grant) and has not expired.
+    /// Returns whether this is an unexpired request or grant.
     #[must_use]
     pub fn consents(&self, now: Now) -> bool {
         let yes = matches!(self.kind, StatementKind::Request | StatementKind::Grant);
@@ -133,8 +132,7 @@ impl Statement {
     /// Signs the statement.
     ///
     /// # Errors
-    /// [`StatementError::Key`] when `key` is another identity's; [`StatementError::Limit`] or
-    /// [`StatementError::Encoding`] when the content is out of bounds.
+    /// Returns [`StatementError`] if `key` does not match or the content exceeds a limit.
     pub fn sign(self, key: &IdentityKey) -> Result<SignedStatement, StatementError> {
         self.sign_requesting(key, None)
     }
@@ -213,7 +211,7 @@ impl AccessRequest {
     }
 }
 
-/// A statement as it came: parsed, nothing believed.
+/// A parsed statement whose signature has not been checked.
 #[derive(Clone, Debug)]
 pub struct UnverifiedStatement {
     content: Statement,
@@ -233,8 +231,8 @@ impl UnverifiedStatement {
         Ok(Self { content, bytes: bytes.to_vec(), signature })
     }
 
-    /// The only way to obtain a [`SignedStatement`] from bytes. Expiry is judged at use, not here:
-    /// an expired statement still outranks an older one.
+    /// Verifies the statement. Expiry is checked on use, because an expired statement still
+    /// supersedes older ones.
     ///
     /// # Errors
     /// [`StatementError::Signature`] or [`StatementError::FromTheFuture`].
@@ -271,7 +269,7 @@ impl SignedStatement {
         }
     }
 
-    /// The signed bytes, at most 1 000.
+    /// Returns the signed encoding.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
@@ -285,43 +283,43 @@ impl std::ops::Deref for SignedStatement {
     }
 }
 
-/// Why a statement is refused.
+/// The reason a statement was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StatementError {
-    /// Too long, not deterministic CBOR, or not a statement.
+    /// The CBOR is oversized, non-deterministic or has the wrong structure.
     #[error("not a trust statement: {0}")]
     Encoding(#[from] CborError),
-    /// The signature is not this key's.
+    /// The signature is invalid.
     #[error("the signature is not valid for key {key}")]
     Signature {
-        /// The key the statement names.
+        /// The claimed signing key.
         key: PublicKey,
     },
-    /// Signed with another key than the one it names.
+    /// The signing key does not match the issuer.
     #[error("the statement's issuer does not match the signing key")]
     Key,
-    /// Issued later than any honest clock allows.
+    /// The signing time is further in the future than clock skew allows.
     #[error(
         "the statement was issued at {issued}, but the local time is {now}: one of the clocks is wrong"
     )]
     FromTheFuture {
-        /// The signer's clock.
+        /// The signing time according to the signer's clock.
         issued: Wall,
-        /// The reader's clock.
+        /// The local time at verification.
         now: Wall,
     },
-    /// Too much of something.
+    /// A field exceeds its limit.
     #[error("too many {what}: {len} (at most {max})")]
     Limit {
-        /// What there is too much of.
+        /// A description of the field.
         what: &'static str,
-        /// How much was found.
+        /// The actual count.
         len: usize,
-        /// How much is allowed.
+        /// The maximum count.
         max: usize,
     },
-    /// A reason that could garble a terminal.
+    /// The text contains control characters, which could garble a terminal.
     #[error("the reason cannot contain control characters")]
     ControlCharacter,
 }

@@ -1,24 +1,19 @@
-//! Text files as people save them: from bytes to text.
+//! Decodes text files by their byte-order mark (Unicode Standard, section 23.8).
 //!
-//! | the file begins with | it is read as |
-//! |---|---|
-//! | `EF BB BF` | UTF-8; Notepad and PowerShell 5 write this mark |
-//! | `FF FE` or `FE FF` | UTF-16; PowerShell's `>` writes it |
-//! | anything else | UTF-8 |
-//!
-//! The marks are those of the Unicode Standard, section 23.8. Opening files is the shell's business.
+//! Notepad and PowerShell 5 write UTF-8 with a mark, and PowerShell's `>` writes UTF-16. Files
+//! without a mark are read as UTF-8.
 
 use std::borrow::Cow;
 
-/// The mark at the beginning of a text, once it is decoded.
+/// The decoded byte-order mark.
 const MARK: char = '\u{feff}';
-/// So many bytes tell whether a file without a mark is UTF-16.
+/// Number of bytes inspected to detect UTF-16 without a byte-order mark.
 const LOOKED_AT_BYTES: usize = 64;
 
-/// Decodes the bytes of a text file; a byte-order mark is not part of the text.
+/// Decodes a text file and strips its byte-order mark.
 ///
 /// # Errors
-/// [`EncodingError`] names the encoding that was found instead, as far as that can be told.
+/// Returns [`EncodingError`] with the likely encoding if it is unsupported.
 pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, EncodingError> {
     match bytes {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err(EncodingError::Utf32),
@@ -29,7 +24,7 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, EncodingError> {
     }
 }
 
-/// Whether a file that begins like this has to be decoded as a whole: it cannot be read line by line.
+/// Returns whether a file is UTF-16 and so must be decoded before it is split into lines.
 #[must_use]
 pub fn is_utf_16(head: &[u8]) -> bool {
     head.starts_with(&[0xff, 0xfe]) || head.starts_with(&[0xfe, 0xff]) || is_unmarked_utf_16(head)
@@ -63,27 +58,27 @@ fn is_unmarked_utf_16(bytes: &[u8]) -> bool {
     !pairs.is_empty() && zeros(0).max(zeros(1)) * 2 > pairs.len()
 }
 
-/// Why bytes are not text.
+/// An error decoding a text file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EncodingError {
-    /// UTF-16, and nothing says in which order its bytes are.
+    /// The file is UTF-16 without a byte-order mark.
     #[error("it is UTF-16 without a byte-order mark, not UTF-8")]
     Unmarked,
-    /// UTF-16 with half a character.
+    /// The file contains an incomplete UTF-16 character.
     #[error("it contains invalid UTF-16")]
     Damaged,
-    /// UTF-32.
+    /// The file is UTF-32.
     #[error("it is UTF-32, not UTF-8")]
     Utf32,
-    /// An older encoding, or not text at all.
+    /// The file is binary or uses a legacy encoding.
     #[error(
         "it is not UTF-8: line {line} has the byte 0x{byte:02x}, as in Latin-1 or Windows-1252"
     )]
     Other {
-        /// Counted from 1.
+        /// The line number, starting at 1.
         line: usize,
-        /// The first byte that does not fit.
+        /// The first invalid byte.
         byte: u8,
     },
 }

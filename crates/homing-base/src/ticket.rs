@@ -1,8 +1,8 @@
-//! Tickets: what another node needs to join or to reach this one at once.
+//! Tickets, which contain everything needed to connect to a node.
 //!
-//! `homing1` ‖ base32 (RFC 4648 §6, lowercase, no padding) of a CBOR map: the signed agent record
-//! and the direct addresses that the record itself does not publish. A ticket is an invitation to
-//! *connect*; it grants nothing. Normative: `spec/05-ticket.md`.
+//! A ticket is `homing1` followed by a CBOR map in lowercase, unpadded base32 (RFC 4648 §6). It
+//! holds the signed record and unpublished direct addresses, and grants no trust. See
+//! `spec/05-ticket.md`.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -17,14 +17,14 @@ use crate::record::{RecordError, UnverifiedRecord};
 
 const PREFIX: &str = "homing1";
 
-/// A node's record and direct addresses, as handed from hand to hand.
+/// A node's record and direct addresses, shared out of band.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
 pub struct Ticket {
     /// A signed agent record, see [`UnverifiedRecord`].
     #[cbor(n(1), with = "minicbor::bytes")]
     pub record: Vec<u8>,
-    /// Where the node listens, most likely first.
+    /// The node's addresses, in order of preference.
     #[cbor(
         n(2),
         encode_with = "crate::record::encode_direct",
@@ -44,7 +44,7 @@ impl FromStr for Ticket {
     type Err = TicketError;
 
     fn from_str(text: &str) -> Result<Self, TicketError> {
-        // Mail programs fold long words.
+        // Mail clients insert line breaks into long strings.
         let text: String = text.chars().filter(|c| !c.is_whitespace()).collect();
         if text.len() > TICKET_CHARS_MAX {
             return Err(TicketError::Long { len: text.len(), max: TICKET_CHARS_MAX });
@@ -62,25 +62,25 @@ impl FromStr for Ticket {
     }
 }
 
-/// Text that is no ticket.
+/// An error parsing a [`Ticket`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TicketError {
-    /// Too long.
+    /// The input exceeds the size limit.
     #[error("a ticket must be at most {max} characters long, got {len}")]
     Long {
-        /// Characters found.
+        /// The length of the input.
         len: usize,
-        /// Characters allowed.
+        /// The maximum length.
         max: usize,
     },
-    /// Something else.
+    /// The `homing1` prefix is missing.
     #[error("a ticket must start with {PREFIX}")]
     Prefix,
-    /// Damaged.
+    /// The text is not valid base32.
     #[error("the ticket is damaged: not base32")]
     Base32,
-    /// Damaged.
+    /// The CBOR is oversized, non-deterministic or has the wrong structure.
     #[error("the ticket is damaged: {0}")]
     Encoding(#[from] CborError),
     /// The record inside is not valid.
@@ -89,7 +89,7 @@ pub enum TicketError {
     /// Too many addresses.
     #[error("a ticket can contain at most {max} addresses")]
     Addresses {
-        /// How many are allowed.
+        /// The maximum count.
         max: usize,
     },
 }

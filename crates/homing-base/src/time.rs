@@ -1,5 +1,5 @@
-//! Time as an argument: deadlines are [`Mono`], a record's expiry is [`Wall`]. The compiler keeps
-//! them apart. Nothing in this crate reads a clock.
+//! Time types and parsers. Deadlines use [`Mono`] and expiry times use [`Wall`], so the two cannot
+//! be confused. This crate never reads a clock.
 
 mod duration;
 mod timestamp;
@@ -20,16 +20,16 @@ pub use timestamp::{Timestamp, TimestampError};
 pub struct Mono(pub u64);
 
 impl Mono {
-    /// The furthest point this clock can name.
+    /// The latest representable time.
     pub const MAX: Mono = Mono(u64::MAX);
 
-    /// This point plus `duration`, saturating.
+    /// Adds a duration, saturating on overflow.
     #[must_use]
     pub fn after(self, duration: Duration) -> Mono {
         Mono(self.0.saturating_add(micros(duration)))
     }
 
-    /// Time elapsed since `earlier`; zero if `earlier` lies in the future.
+    /// Returns the time elapsed since `earlier`, or zero if it is in the future.
     #[must_use]
     pub fn since(self, earlier: Mono) -> Duration {
         Duration::from_micros(self.0.saturating_sub(earlier.0))
@@ -57,13 +57,13 @@ impl Mono {
 pub struct Wall(#[n(0)] pub u64);
 
 impl Wall {
-    /// This time plus `duration`, saturating.
+    /// Adds a duration, saturating on overflow.
     #[must_use]
     pub fn after(self, duration: Duration) -> Wall {
         Wall(self.0.saturating_add(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)))
     }
 
-    /// Time elapsed since `earlier`; zero if `earlier` lies in the future.
+    /// Returns the time elapsed since `earlier`, or zero if it is in the future.
     #[must_use]
     pub fn since(self, earlier: Wall) -> Duration {
         Duration::from_millis(self.0.saturating_sub(earlier.0))
@@ -81,7 +81,7 @@ impl fmt::Display for Wall {
     }
 }
 
-/// RFC 3339 in UTC, the form that [`Wall`] prints; the fraction may be missing or shorter.
+/// Parses strict RFC 3339 in UTC with up to three decimals. Use [`Timestamp`] for user input.
 impl FromStr for Wall {
     type Err = WallParseError;
 
@@ -90,7 +90,7 @@ impl FromStr for Wall {
     }
 }
 
-/// Text that is no time.
+/// An error parsing a [`Wall`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected a UTC time such as 2026-11-21T03:00:00Z")]
 pub struct WallParseError;
@@ -121,7 +121,7 @@ fn civil_from_days(days: u64) -> (u64, u64, u64) {
     (yoe + era * 400 + u64::from(month <= 2), month, day)
 }
 
-/// The inverse; `None` for a date that is not in the calendar.
+/// Converts a date to days since 1970, or returns `None` if it does not exist.
 fn days_from_civil(year: u64, month: u64, day: u64) -> Option<u64> {
     let shifted = year.checked_sub(u64::from(month <= 2))?;
     let (era, yoe) = (shifted / 400, shifted % 400);
@@ -148,7 +148,7 @@ fn parse_rfc_3339(text: &str) -> Option<u64> {
     days.checked_mul(86_400_000)?.checked_add(seconds * 1_000 + ms)
 }
 
-/// Exactly `N` runs of digits, each of an allowed length.
+/// Parses exactly `N` numbers with the given digit counts.
 fn numbers<'t, const N: usize>(
     mut parts: impl Iterator<Item = &'t str>,
     lens: [RangeInclusive<usize>; N],

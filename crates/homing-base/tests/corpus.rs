@@ -8,7 +8,7 @@ mod base;
 mod replay;
 
 #[test]
-fn committed_inputs_keep_their_promises() {
+fn the_fuzz_corpus_passes() {
     let corpora = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus");
     replay::replay(&corpora, base::TARGETS);
 }

@@ -1,14 +1,12 @@
-//! IPNS records: signed, sequenced, expiring pointers, byte for byte as the IPFS project specifies.
+//! IPNS records, as specified at <https://specs.ipfs.tech/ipns/ipns-record/>.
 //!
 //! ```text
 //! record = protobuf IpnsEntry { legacy fields 1–6?, pubKey?, 8 signatureV2, 9 data }     ≤ 10 KiB
 //! data   = DAG-CBOR { "TTL" ns, "Value" bytes, "Sequence", "Validity" RFC 3339 bytes, "ValidityType" 0 }
 //! signatureV2 = Ed25519("ipns-signature:" ‖ data)
 //! ```
-//! Read: V1+V2 and V2-only records of Ed25519 names. Written: V1+V2, so that every reader of the last years
-//! can follow. `signatureV1` is never believed. Which of two counts: [`IpnsRecord::precedence`]. After
-//! <https://specs.ipfs.tech/ipns/ipns-record/>; normative here: `spec/17-references.md`.
-//! Not here: whose reference a name is ([`crate::reference`]), where records live.
+//! Both V1+V2 and V2-only records with Ed25519 names are accepted. Records are written as V1+V2 for
+//! older readers, but `signatureV1` is never trusted. See also `spec/17-references.md`.
 
 mod name;
 mod protobuf;
@@ -28,31 +26,31 @@ use crate::limits::{IPNS_BYTES_MAX, IPNS_VALUE_BYTES_MAX};
 use crate::time::{Now, Wall};
 use protobuf::Entry;
 
-/// Stands before `data` in the signed bytes.
+/// Prefix added to `data` before signing.
 const SIGNED_HEAD: &[u8] = b"ipns-signature:";
-/// The only kind of validity: an end of life.
+/// The only defined validity type: end of life.
 const VALIDITY_EOL: u64 = 0;
-/// Data items that a foreign record's document may nest or list.
+/// Maximum number of items in a third-party record's document.
 const FIELDS_MAX: u64 = 64;
 
-/// What a record says.
+/// The signed content of an IPNS record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IpnsContent {
     /// The content path, such as `/ipfs/bafy…`.
     pub value: Vec<u8>,
-    /// Highest wins.
+    /// The version number; the highest wins.
     pub sequence: u64,
-    /// End of life, as written: RFC 3339 with up to nanoseconds.
+    /// The expiry in RFC 3339 format, with up to nanosecond precision.
     pub validity: String,
-    /// How long a reader may keep it without asking again.
+    /// How long a resolver may cache the record.
     pub ttl: Duration,
 }
 
 impl IpnsContent {
-    /// End of life as a time.
+    /// Parses the expiry.
     ///
     /// # Errors
-    /// [`IpnsError::Validity`] when the text is no time.
+    /// Returns [`IpnsError::Validity`] if it is not a valid time.
     pub fn ends(&self) -> Result<Wall, IpnsError> {
         Ok(parse_validity(&self.validity)?.0)
     }
@@ -96,7 +94,7 @@ impl IpnsContent {
     }
 }
 
-/// The text of a validity, nanoseconds included, as other implementations write it.
+/// Formats an expiry with nanoseconds, as other implementations do.
 #[must_use]
 pub fn validity_text(ends: Wall) -> String {
     ends.to_string().replace('Z', "000000Z")
@@ -111,11 +109,10 @@ pub struct IpnsRecord {
 }
 
 impl IpnsRecord {
-    /// The only way to obtain a record from bytes: size, form, signature of `name`'s key, agreement of the
-    /// legacy fields, and (last) end of life are checked.
+    /// Parses a record and checks its size, signature, legacy fields and, last, its expiry.
     ///
     /// # Errors
-    /// [`IpnsError`], which says what is wrong.
+    /// Returns [`IpnsError`] for the first check that fails.
     pub fn verify(bytes: &[u8], name: &IpnsName, now: Now) -> Result<Self, IpnsError> {
         let record = Self::verify_expired(bytes, name)?;
         let ends = record.content.ends()?;
@@ -125,8 +122,7 @@ impl IpnsRecord {
         Ok(record)
     }
 
-    /// As [`IpnsRecord::verify`], but whether it has ended is the caller's to judge: for what is read back
-    /// from the own store, and for telling people why.
+    /// Verifies a record without checking its expiry, for stored records and diagnostics.
     ///
     /// # Errors
     /// See [`IpnsRecord::verify`].
@@ -161,39 +157,39 @@ impl IpnsRecord {
         Ok(Self { name: *name, content, bytes: bytes.to_vec() })
     }
 
-    /// Whose it is.
+    /// Returns the record's IPNS name.
     #[must_use]
     pub fn name(&self) -> &IpnsName {
         &self.name
     }
 
-    /// The record as signed, at most 10 KiB.
+    /// Returns the signed encoding.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// The signature over the signed document (`signatureV2`).
+    /// Returns the `signatureV2` field.
     #[must_use]
     pub fn signature(&self) -> &[u8] {
         let entry = Entry::parse(&self.bytes).expect("parsed when it was verified or signed");
         entry.signature_v2.unwrap_or_default()
     }
 
-    /// End of life.
+    /// Returns the expiry time.
     #[must_use]
     pub fn ends(&self) -> Wall {
         self.content.ends().expect("checked when it was verified or signed")
     }
 
-    /// The value as text; what is not UTF-8, and control characters, are replaced.
+    /// Returns the value as text, replacing invalid UTF-8 and control characters.
     #[must_use]
     pub fn value_text(&self) -> String {
         let text = String::from_utf8_lossy(&self.content.value);
         text.chars().map(|c| if c.is_control() { '\u{fffd}' } else { c }).collect()
     }
 
-    /// Which of two records of one name counts: higher sequence, then later end, then larger bytes.
+    /// Orders two records for one name by sequence, then expiry, then bytes.
     #[must_use]
     pub fn precedence(&self, other: &Self) -> Ordering {
         let end = |r: &Self| parse_validity(&r.content.validity).unwrap_or_default();
@@ -210,7 +206,7 @@ impl std::ops::Deref for IpnsRecord {
     }
 }
 
-/// DAG-CBOR: keys by length, then by bytes.
+/// Encodes DAG-CBOR, which sorts keys by length and then by bytes.
 fn encode_data(content: &IpnsContent, ttl: u64) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(content.value.len() + 96);
     let mut e = Encoder::new(&mut bytes);
@@ -224,7 +220,7 @@ fn encode_data(content: &IpnsContent, ttl: u64) -> Vec<u8> {
     bytes
 }
 
-/// The signed document; further fields of other programs are skipped. Second: the TTL in nanoseconds.
+/// Decodes the signed document and its TTL in nanoseconds, skipping unknown fields.
 fn decode_data(data: &[u8]) -> Result<(IpnsContent, u64), IpnsError> {
     const SHAPE: IpnsError = IpnsError::Malformed("the data field is not valid IPNS DAG-CBOR");
     let shape = |_| SHAPE;
@@ -266,7 +262,7 @@ fn put_once<T>(place: &mut Option<T>, value: T) -> Result<(), IpnsError> {
     }
 }
 
-/// A foreign field: skipped, unless it is indefinite (DAG-CBOR has nothing like it).
+/// Skips an unknown field, rejecting indefinite lengths, which DAG-CBOR forbids.
 fn skip(d: &mut Decoder<'_>) -> Result<(), IpnsError> {
     const SHAPE: IpnsError = IpnsError::Malformed("its data contains an invalid extension field");
     let indefinite = |t: Type| {
@@ -278,7 +274,7 @@ fn skip(d: &mut Decoder<'_>) -> Result<(), IpnsError> {
     d.skip().map_err(|_| SHAPE)
 }
 
-/// A record that has a value or a V1 signature must say the same in all its old fields.
+/// Checks that the legacy fields match the signed data if a value or V1 signature is present.
 fn check_legacy(entry: &Entry<'_>, content: &IpnsContent, ttl: u64) -> Result<(), IpnsError> {
     let full = |field: Option<&[u8]>| field.is_some_and(|f| !f.is_empty());
     if !full(entry.signature_v1) && !full(entry.value) {
@@ -294,10 +290,10 @@ fn check_legacy(entry: &Entry<'_>, content: &IpnsContent, ttl: u64) -> Result<()
     same.iter().find(|(_, same)| !same).map_or(Ok(()), |(field, _)| Err(IpnsError::Legacy(field)))
 }
 
-/// The year 10,000: RFC 3339 has four digits for a year, and so have the dates of HTTP.
+/// The start of the year 10000, which RFC 3339 and HTTP dates cannot represent.
 const ENDS_MAX: Wall = Wall(253_402_300_800_000);
 
-/// Milliseconds, and nanoseconds beyond them.
+/// Parses an expiry into milliseconds and the remaining nanoseconds.
 fn parse_validity(text: &str) -> Result<(Wall, u32), IpnsError> {
     let (head, fraction) = match text.strip_suffix('Z').ok_or(IpnsError::Validity)?.split_once('.')
     {
@@ -317,59 +313,59 @@ fn parse_validity(text: &str) -> Result<(Wall, u32), IpnsError> {
     Ok((ends, ns % 1_000_000))
 }
 
-/// Why a record is refused.
+/// The reason a record was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum IpnsError {
-    /// More bytes than a record may have.
+    /// The input exceeds the size limit.
     #[error("{len} bytes exceeds the limit of {max}")]
     TooLong {
-        /// Bytes found.
+        /// The actual size in bytes.
         len: usize,
-        /// Bytes allowed.
+        /// The maximum size in bytes.
         max: usize,
     },
-    /// Not a record.
+    /// The record cannot be parsed.
     #[error("not an IPNS record: {0}")]
     Malformed(&'static str),
-    /// Only the old signature, which covers too little.
+    /// The record has only a V1 signature, which does not cover all fields.
     #[error("the record has only the old V1 signature, which is no longer accepted")]
     V1Only,
-    /// No signature at all.
+    /// The record has no signature.
     #[error("the record has no signature")]
     Unsigned,
-    /// It carries another key than its name's.
+    /// The embedded key does not match the name.
     #[error("the record's public key does not match the name")]
     Key,
-    /// The signature is not that of the name's key.
+    /// The signature is invalid.
     #[error("the signature is not valid for {name}")]
     Signature {
-        /// The name that was asked for.
+        /// The requested name.
         name: IpnsName,
     },
-    /// A legacy field says something else than the signed data.
+    /// A legacy field differs from the signed data.
     #[error("the legacy field `{0}` differs from the signed data")]
     Legacy(&'static str),
-    /// Not an end of life.
+    /// The validity type is unsupported.
     #[error("unsupported validity type {0}, expected 0 (end of life)")]
     ValidityType(u64),
-    /// Not a time.
+    /// The expiry cannot be parsed.
     #[error("the expiry is not an RFC 3339 time in UTC")]
     Validity,
-    /// Its life is over.
+    /// The record has expired.
     #[error("the record expired at {ends} (current time: {now})")]
     Expired {
-        /// Its end.
+        /// The expiry time.
         ends: Wall,
-        /// The reader's clock.
+        /// The local time at verification.
         now: Wall,
     },
-    /// An older record than the one that is known.
+    /// A newer record is already known.
     #[error("sequence {found} is older than the known sequence {known}")]
     Stale {
-        /// The refused one's.
+        /// The sequence of the rejected record.
         found: u64,
-        /// The known one's.
+        /// The highest known sequence.
         known: u64,
     },
 }

@@ -1,10 +1,11 @@
-//! IPNS names: an Ed25519 public key as a CIDv1 of codec `libp2p-key` in base 36.
+//! IPNS names: Ed25519 public keys encoded as base36 CIDv1 with the `libp2p-key` codec.
 //!
 //! ```text
 //! multihash = 00 24 | 08 01 12 20 | public key 32       identity hash of PublicKey {Type Ed25519, Data}
 //! name      = "k" base36(01 72 multihash) = k51…        routing key = "/ipns/" multihash
 //! ```
-//! Read in any base of CIDv1, as a bare peer ID (`12D3Koo…`), and behind `/ipns/` or `ipns://`.
+//! The parser also accepts other bases, bare peer IDs (`12D3Koo…`) and the prefixes `/ipns/` and
+//! `ipns://`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -16,7 +17,7 @@ use crate::key::PublicKey;
 use crate::multibase::{base36, from_base58};
 use crate::node_id::NodeId;
 
-/// `PublicKey` protobuf of an Ed25519 key, up to the key.
+/// The protobuf bytes that precede an Ed25519 key in a `PublicKey` message.
 const KEY_HEAD: [u8; 4] = [0x08, 0x01, 0x12, 0x20];
 
 /// The name of a mutable reference: its public key.
@@ -24,19 +25,19 @@ const KEY_HEAD: [u8; 4] = [0x08, 0x01, 0x12, 0x20];
 pub struct IpnsName(PublicKey);
 
 impl IpnsName {
-    /// The name that this key owns.
+    /// Creates the name for a public key.
     #[must_use]
     pub fn of(key: PublicKey) -> Self {
         Self(key)
     }
 
-    /// The key that signs for the name.
+    /// Returns the key that signs this name's records.
     #[must_use]
     pub fn key(&self) -> PublicKey {
         self.0
     }
 
-    /// The serialised public key, as in the `pubKey` field of a record.
+    /// Serialises the key for a record's `pubKey` field.
     #[must_use]
     pub fn key_bytes(&self) -> [u8; 36] {
         let mut bytes = [0; 36];
@@ -45,13 +46,13 @@ impl IpnsName {
         bytes
     }
 
-    /// Where the record is stored by others: `/ipns/` and the binary name.
+    /// Returns the routing key: `/ipns/` followed by the binary name.
     #[must_use]
     pub fn routing_key(&self) -> Vec<u8> {
         [b"/ipns/".as_slice(), &[0x00, 0x24], &self.key_bytes()].concat()
     }
 
-    /// Its position in the ID space: SHA-256 of the routing key.
+    /// Returns the DHT key, which is the SHA-256 of the routing key.
     #[must_use]
     pub fn point(&self) -> NodeId {
         NodeId(Sha256::digest(self.routing_key()).into())
@@ -109,19 +110,19 @@ impl serde::Serialize for IpnsName {
     }
 }
 
-/// Text that is no IPNS name of ours.
+/// An error parsing an [`IpnsName`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
-    /// Not an identifier at all.
+    /// The input is not a CID.
     #[error("expected an IPNS name (a base36 CIDv1 starting with k51)")]
     Text,
-    /// An identifier of something else.
+    /// The codec is not `libp2p-key`.
     #[error("the identifier has codec {0:#x}, but an IPNS name requires 0x72 (libp2p-key)")]
     Codec(u64),
-    /// A name whose key is not inside it (RSA).
+    /// The name contains only a hash of its key, as with RSA.
     #[error("the name contains a key hash; only names with an inline Ed25519 key are supported")]
     Hashed,
-    /// Another algorithm.
+    /// The key is not an Ed25519 key.
     #[error("only Ed25519 keys are supported")]
     Algorithm,
 }

@@ -1,10 +1,10 @@
-//! The outer form of an IPNS record: protobuf `IpnsEntry`, read within bounds.
+//! The protobuf envelope (`IpnsEntry`) of an IPNS record.
 //!
 //! ```text
 //! 1 value | 2 signatureV1 | 3 validityType | 4 validity | 5 sequence | 6 ttl | 7 pubKey
 //! 8 signatureV2 | 9 data                                                (proto2, all optional)
 //! ```
-//! Unknown fields are skipped; of a repeated field the last counts, as in proto2.
+//! As in proto2, unknown fields are skipped and the last value of a duplicate field wins.
 
 use super::IpnsError;
 use crate::cid::{put_varint, varint};
@@ -14,7 +14,7 @@ const FIXED_64: u64 = 1;
 const BYTES: u64 = 2;
 const FIXED_32: u64 = 5;
 
-/// The fields as they came; slices of the record.
+/// The unverified fields, borrowed from the input.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Entry<'b> {
     pub(super) value: Option<&'b [u8]>,
@@ -78,7 +78,7 @@ impl<'b> Entry<'b> {
         *field = Some(bytes);
     }
 
-    /// The bytes, fields in ascending order.
+    /// Encodes the fields in ascending order.
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(512);
         put_bytes(&mut out, 1, self.value);

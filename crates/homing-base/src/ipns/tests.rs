@@ -1,4 +1,4 @@
-//! Records of ours, broken ones, and those that other programs made.
+//! Tests with valid, corrupted and third-party IPNS records.
 
 use proptest::prelude::*;
 
@@ -26,7 +26,7 @@ fn record(sequence: u64) -> IpnsRecord {
     content(sequence).sign(&key()).unwrap()
 }
 
-/// The record with some fields left out or replaced, its data signed anew by nobody.
+/// Modifies a record's fields without signing it again.
 fn altered(change: impl FnOnce(&mut Entry<'_>)) -> Vec<u8> {
     let bytes = record(1).bytes().to_vec();
     let mut entry = Entry::parse(&bytes).unwrap();
@@ -55,7 +55,7 @@ fn a_v2_only_record_is_read() {
 }
 
 #[test]
-fn what_is_wrong_is_refused_with_the_reason() {
+fn invalid_records_report_the_cause() {
     let name = IpnsName::of(key().public());
     let long = vec![0; IPNS_BYTES_MAX + 1];
     assert_eq!(verify(&long), Err(IpnsError::TooLong { len: long.len(), max: IPNS_BYTES_MAX }));
@@ -74,14 +74,11 @@ fn what_is_wrong_is_refused_with_the_reason() {
     let other = IpnsName::of(IdentityKey::from_seed([8; 32]).public());
     let foreign = IpnsRecord::verify(record(1).bytes(), &other, at(0));
     assert_eq!(foreign, Err(IpnsError::Signature { name: other }));
-    assert_eq!(
-        verify(b"\x0a\x05ab"),
-        Err(IpnsError::Malformed("the protobuf ends inside a field"))
-    );
+    assert_eq!(verify(b"\x0a\x05ab"), Err(IpnsError::Malformed("truncated protobuf field")));
 }
 
 #[test]
-fn a_broken_v1_signature_is_no_matter() {
+fn an_invalid_v1_signature_is_ignored() {
     assert!(verify(&altered(|e| e.signature_v1 = Some(&[0; 64]))).is_ok());
 }
 
@@ -122,7 +119,7 @@ fn the_point_is_the_hash_of_the_routing_key() {
 }
 
 #[test]
-fn an_end_of_life_is_a_time() {
+fn validity_must_be_a_timestamp() {
     for bad in ["", "Z", "2026-11-21", "2026-11-21T03:00:00", "2026-11-21T03:00:00.Z", "x.1Z"] {
         assert_eq!(parse_validity(bad), Err(IpnsError::Validity), "{bad}");
     }
@@ -139,7 +136,7 @@ proptest! {
     }
 
     #[test]
-    fn a_flipped_bit_changes_nothing_that_is_believed(byte in 0_usize..400, bit in 0_u8..8) {
+    fn a_flipped_bit_never_changes_verified_content(byte in 0_usize..400, bit in 0_u8..8) {
         let original = record(1);
         let mut bytes = original.bytes().to_vec();
         let byte = byte % bytes.len();

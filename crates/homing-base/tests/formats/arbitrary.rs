@@ -1,4 +1,4 @@
-//! Values of every kind, for properties and for fixed examples.
+//! Fixtures and property-test strategies.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
@@ -17,17 +17,16 @@ use proptest::prelude::*;
 /// 2026-11-21T03:00:00Z: when the fixed examples were signed.
 pub(crate) const ISSUED: Wall = Wall(1_795_230_000_000);
 
-/// Both clocks, `after` past [`ISSUED`].
+/// Returns the time [`ISSUED`] plus `after`.
 pub(crate) fn at(after: Duration) -> Now {
     Now { mono: Mono(0), wall: ISSUED.after(after) }
 }
 
-/// The moment at which the fixed examples were signed.
 pub(crate) fn now() -> Now {
     at(Duration::ZERO)
 }
 
-/// The key whose secret seed is 32 times `byte`.
+/// Returns the key whose seed is `byte` repeated 32 times.
 pub(crate) fn key(byte: u8) -> IdentityKey {
     IdentityKey::from_seed([byte; 32])
 }
@@ -92,7 +91,7 @@ prop_compose! {
 }
 
 prop_compose! {
-    /// Contents within every limit; small enough to fit into 1 000 bytes.
+    /// Generates valid record contents that fit in 1,000 bytes.
     pub(crate) fn contents(key: IdentityKey)(
         instance in any::<[u8; 32]>(),
         sequence in any::<u64>(),
@@ -119,14 +118,12 @@ prop_compose! {
     }
 }
 
-/// Signed records of any identity.
 pub(crate) fn records() -> impl Strategy<Value = Record> {
     keys().prop_flat_map(|key| {
         contents(key.clone()).prop_map(move |content| content.sign(&key).expect("within limits"))
     })
 }
 
-/// Signed statements of any identity about any other.
 pub(crate) fn statements() -> impl Strategy<Value = SignedStatement> {
     let kind = prop_oneof![
         Just(StatementKind::Request),
@@ -153,7 +150,6 @@ pub(crate) fn statements() -> impl Strategy<Value = SignedStatement> {
     })
 }
 
-/// Tickets as nodes make them.
 pub(crate) fn tickets() -> impl Strategy<Value = Ticket> {
     (records(), vec(sockets(), 0..=16))
         .prop_map(|(record, direct)| Ticket { record: record.bytes().to_vec(), direct })

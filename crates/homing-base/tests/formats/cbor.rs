@@ -1,4 +1,4 @@
-//! Deterministic CBOR: every other spelling of a value is refused, and every bound holds.
+//! Tests that non-deterministic and oversized CBOR is rejected.
 
 use homing_base::cbor::{CborError, check_deterministic, decode, encode};
 use homing_base::limits::{CBOR_DEPTH_MAX, CBOR_ITEMS_MAX};
@@ -47,7 +47,7 @@ fn bytes_after_and_bytes_missing_are_refused() {
 
 #[test]
 fn an_attackers_length_costs_nothing() {
-    // Arrays, maps and strings that announce 2^64 - 1 elements and bring none.
+    // Empty arrays, maps and strings that declare 2^64 - 1 elements.
     for major in [0x5b, 0x7b, 0x9b, 0xbb] {
         let mut bytes = vec![major];
         bytes.extend([0xff; 8]);
@@ -81,7 +81,7 @@ fn too_many_bytes_are_refused_before_they_are_read() {
 
 #[test]
 fn an_unknown_key_is_skipped_whatever_it_holds() {
-    // {1: "https://a/", 9: {1: [h'00', true]}}: key 9 is of a later version.
+    // {1: "https://a/", 9: {1: [h'00', true]}}, where key 9 is unknown.
     let url = b"https://a/";
     let head = [&[0xa2, 0x01, 0x6a][..], url].concat();
     let bytes = [&head[..], &[0x09, 0xa1, 0x01, 0x82, 0x41, 0x00, 0xf5]].concat();
@@ -99,19 +99,19 @@ fn a_value_of_another_shape_is_refused() {
 
 proptest! {
     #[test]
-    fn any_bytes_end_in_a_verdict(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
+    fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..300)) {
         let _ = check_deterministic(&bytes);
         let _ = decode::<AgentRecord>(&bytes, 1_000);
     }
 
     #[test]
-    fn what_we_encode_is_deterministic_and_reads_back(content in contents(key(1))) {
+    fn encoding_is_deterministic_and_round_trips(content in contents(key(1))) {
         let bytes = encode(&content);
         prop_assert_eq!(check_deterministic(&bytes), Ok(()));
         prop_assert_eq!(decode::<AgentRecord>(&bytes, 2_000).expect("own encoding"), content);
     }
 
-    /// Whatever is accepted has one spelling: reading and writing gives the same bytes.
+    /// Re-encoding any accepted input gives the same bytes.
     #[test]
     fn accepted_bytes_are_the_only_spelling(
         content in contents(key(1)), at in any::<prop::sample::Index>(), with in any::<u8>(),

@@ -1,5 +1,5 @@
-//! A stock COSE library as an independent witness: it verifies what we sign, and we verify what it
-//! signs. It knows nothing of our code but the domain strings of `spec/02` and `spec/03`.
+//! Cross-checks signatures with an independent COSE library, using only the domain strings from
+//! `spec/02` and `spec/03`.
 
 use coset::{
     CborSerializable, CoseSign1, CoseSign1Builder, HeaderBuilder, TaggedCborSerializable, iana,
@@ -36,7 +36,7 @@ fn signed(payload: Vec<u8>, seed: u8, aad: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn what_a_stock_library_signs_verifies_here() {
+fn signatures_from_a_standard_library_verify() {
     let content = plain(&key(3));
     let bytes = signed(cbor::encode(&content), 3, RECORD_AAD);
     let record = UnverifiedRecord::parse(&bytes).expect("parses").verify(now()).expect("verifies");
@@ -87,7 +87,7 @@ fn headers_that_a_lenient_library_would_pass_are_refused() {
 
 proptest! {
     #[test]
-    fn what_we_sign_verifies_with_a_stock_library(record in records(), statement in statements()) {
+    fn our_signatures_verify_with_a_standard_library(record in records(), statement in statements()) {
         prop_assert!(verifies(record.bytes(), &record.public_key.0, RECORD_AAD));
         prop_assert!(verifies(statement.bytes(), &statement.from.0, STATEMENT_AAD));
         prop_assert!(!verifies(record.bytes(), &record.public_key.0, STATEMENT_AAD));

@@ -1,4 +1,4 @@
-//! IPNS records of another implementation: committed ones, and js-ipns itself, when it is there.
+//! Interoperability tests against recorded IPNS records and, if installed, js-ipns.
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::arbitrary::key;
 
-/// Where `cargo xtask test` puts it.
+/// The variable through which `cargo xtask test` passes the tools directory.
 const TOOLS: &str = "HOMING_IPNS_TOOLS";
 const SCRIPT: &str = include_str!("foreign_ipns.mjs");
 
@@ -57,12 +57,12 @@ fn records_of_another_implementation_are_read_and_tampered_ones_refused() {
                 Err(_) => refused += 1,
             }
         }
-        // All but the V1 signature, which nobody believes.
+        // The V1 signature is never verified, so corrupting it has no effect.
         assert!(refused >= bytes.len() - 70, "{refused} of {}", bytes.len());
     }
 }
 
-/// Not by `println!`, whose output a passing test keeps to itself: then nobody counts it.
+/// Reports a skipped test. This avoids `println!`, whose output the test harness captures.
 fn skip(why: &str) {
     let line = format!("SKIPPED: {why}\n");
     std::io::stdout().write_all(line.as_bytes()).expect("somebody listens");
@@ -106,7 +106,7 @@ fn js_ipns_accepts_our_records_and_we_accept_its() {
     }
 }
 
-/// The reasons that are ours; what boxo said of the same bytes is in the vectors.
+/// Returns the error we expect for a case. The vectors record boxo's result.
 fn reason(name: IpnsName, case: &str) -> Option<IpnsError> {
     let ends = Wall(1_577_836_800_000);
     Some(match case {
@@ -118,7 +118,7 @@ fn reason(name: IpnsName, case: &str) -> Option<IpnsError> {
         | "v1+v2, signatureV2 of other data"
         | "v2 only, tampered data" => IpnsError::Signature { name },
         "v1+v2, expired" => IpnsError::Expired { ends, now: now().wall },
-        // Nobody believes a V1 signature, so a broken one is no matter.
+        // The V1 signature is never verified, so corrupting it has no effect.
         "v1+v2" | "v2 only" | "v1+v2, broken signatureV1" => return None,
         other => panic!("a case that is not known: {other}"),
     })

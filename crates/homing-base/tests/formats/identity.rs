@@ -1,4 +1,4 @@
-//! `identity.json`: one good file, and every way in which it can be damaged.
+//! Tests for valid and damaged identity files.
 
 use homing_base::IdentityKey;
 use homing_base::identity::{IDENTITY_FILE_BYTES_MAX, IdentityError, from_json, to_json};
@@ -6,7 +6,7 @@ use proptest::prelude::*;
 
 use crate::arbitrary::{key, keys};
 
-/// The file of key 7 with one value replaced.
+/// Returns a test identity file with one field replaced.
 fn edited(field: &str, value: serde_json::Value) -> String {
     let mut file: serde_json::Value = serde_json::from_str(&to_json(&key(7))).expect("own file");
     file[field] = value;
@@ -63,7 +63,7 @@ fn a_missing_extra_or_malformed_field_is_refused() {
 }
 
 #[test]
-fn an_array_of_the_right_values_is_no_identity() {
+fn a_json_array_is_not_an_identity() {
     let file: serde_json::Value = serde_json::from_str(&to_json(&key(7))).expect("own file");
     let values: Vec<_> = file.as_object().expect("an object").values().collect();
     let array = serde_json::to_string(&values).expect("json");
@@ -98,7 +98,7 @@ fn no_error_repeats_the_secret() {
 
 proptest! {
     #[test]
-    fn the_file_brings_the_same_key_back(key in keys()) {
+    fn identity_files_round_trip(key in keys()) {
         let text = to_json(&key);
         prop_assert!(text.len() as u64 <= IDENTITY_FILE_BYTES_MAX);
         let back = from_json(&text).expect("own file");

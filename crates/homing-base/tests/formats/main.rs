@@ -1,7 +1,7 @@
-//! The formats of the ground floor, tested from outside: what is written in `spec/`, byte for byte.
+//! Black-box tests of the formats in `spec/`.
 //!
-//! `spec/vectors/*.json` are made by [`vectors`] from fixed keys and compared; `HOMING_BLESS=1`
-//! writes them anew after a deliberate change.
+//! [`vectors`] checks `spec/vectors/*.json`. Set `HOMING_BLESS=1` to regenerate the files after a
+//! deliberate change.
 
 mod arbitrary;
 mod cbor;

@@ -1,4 +1,4 @@
-//! Agent records: limits, order of checks, which of two wins.
+//! Tests for the limits, validation order and precedence of agent records.
 
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -19,12 +19,12 @@ fn sign(content: AgentRecord) -> Result<Record, RecordError> {
     content.sign(&key(3))
 }
 
-/// The same content signed without our own checks, as a malicious peer would.
+/// Signs content without validating it, as a malicious peer would.
 fn forged(content: &AgentRecord) -> Vec<u8> {
     sign1::sign(&key(3), Domain::AgentRecord, &cbor::encode(content))
 }
 
-/// Both doors refuse the content for the same reason: signing it and reading it.
+/// Asserts that signing and parsing reject the content with the same error.
 #[track_caller]
 fn refused_both_ways(edit: impl FnOnce(&mut AgentRecord), expected: &RecordError) {
     let mut content = plain(&key(3));
@@ -51,10 +51,10 @@ fn each_count_has_its_limit() {
     refused_both_ways(|r| r.tags = vec![String::new(); TAGS_MAX + 1], &limit("tags", 21, 20));
     refused_both_ways(
         |r| r.tags = vec!["x".repeat(TAG_BYTES_MAX + 1)],
-        &limit("bytes of a tag", 33, 32),
+        &limit("bytes in a tag", 33, 32),
     );
     let card = CardRef { url: "x".repeat(CARD_URL_BYTES_MAX + 1), sha256: [0; 32] };
-    refused_both_ways(|r| r.card = Some(card), &limit("bytes of the card URL", 257, 256));
+    refused_both_ways(|r| r.card = Some(card), &limit("bytes in the card URL", 257, 256));
 }
 
 #[test]
@@ -70,14 +70,14 @@ fn text_that_could_garble_a_terminal_is_refused() {
 }
 
 #[test]
-fn a_relay_that_is_none_is_refused() {
+fn an_invalid_relay_is_rejected() {
     let url = "https://a/#quic=5".to_owned();
     let relay = RelayRef { url: url.clone(), pin: None, quic_port: None };
     refused_both_ways(|r| r.relays = vec![relay], &RecordError::Relay { url });
 }
 
 #[test]
-fn a_life_is_longer_than_nothing_and_at_most_a_day() {
+fn a_lifetime_must_be_positive_and_at_most_a_day() {
     let too_long = ISSUED.after(RECORD_LIFETIME_MAX + Duration::from_millis(1));
     for expires in [too_long, ISSUED, Wall(0)] {
         let error = RecordError::Lifetime { issued: ISSUED, expires };
@@ -102,14 +102,14 @@ fn a_record_within_every_limit_may_still_be_too_long() {
 fn nobody_signs_for_another_key() {
     let (expected, got) = (key(4).public(), key(3).public());
     assert_eq!(plain(&key(3)).sign(&key(4)), Err(RecordError::Key { expected, got }));
-    // The payload of 3, signed by 4: the signature is not that of the key it names.
+    // Key 4 signs a payload that names key 3.
     let bytes = sign1::sign(&key(4), Domain::AgentRecord, &cbor::encode(&plain(&key(3))));
     let verdict = UnverifiedRecord::parse(&bytes).expect("parses").verify(now());
     assert_eq!(verdict, Err(RecordError::Signature { key: got }));
 }
 
 #[test]
-fn a_record_is_true_from_issue_to_expiry() {
+fn a_record_is_valid_from_issue_to_expiry() {
     let record = sign(plain(&key(3))).expect("signs");
     let verify = |now: Now| UnverifiedRecord::parse(record.bytes()).expect("parses").verify(now);
     let last = at(RECORD_LIFETIME_MAX - Duration::from_millis(1));
@@ -125,7 +125,7 @@ fn a_record_is_true_from_issue_to_expiry() {
 }
 
 #[test]
-fn a_forgery_is_called_a_forgery_even_when_it_is_also_late() {
+fn a_bad_signature_is_reported_before_expiry() {
     let bytes = sign1::sign(&key(4), Domain::AgentRecord, &cbor::encode(&plain(&key(3))));
     let late = at(2 * RECORD_LIFETIME_MAX);
     let verdict = UnverifiedRecord::parse(&bytes).expect("parses").verify(late);
@@ -189,7 +189,7 @@ fn equivocation_needs_one_key_one_sequence_and_two_contents() {
 
 proptest! {
     #[test]
-    fn bytes_bring_the_same_record_back(record in records()) {
+    fn records_round_trip(record in records()) {
         let issued = Now { wall: record.issued, ..now() };
         let back = UnverifiedRecord::parse(record.bytes()).expect("parses").verify(issued);
         prop_assert_eq!(back.expect("verifies"), record);

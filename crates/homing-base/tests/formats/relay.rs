@@ -1,4 +1,4 @@
-//! Relay references: the URL people paste, with its pin.
+//! Tests for parsing relay URLs and their pins.
 
 use homing_base::RelayRef;
 use homing_base::cbor;
@@ -31,7 +31,7 @@ fn pin_and_port_come_after_the_hash() {
 }
 
 #[test]
-fn each_mistake_has_its_own_answer() {
+fn each_mistake_has_a_specific_error() {
     use RelayParseError::{Authority, Fragment, Long, Pin, QuicPort, Scheme};
     for bad in ["", "relay.example", "ftp://a/", "https:/a/", "wss://a/"] {
         assert_eq!(parse(bad), Err(Scheme), "{bad}");
@@ -70,7 +70,7 @@ fn each_mistake_has_its_own_answer() {
 }
 
 #[test]
-fn a_url_from_the_wire_must_be_one_that_text_could_say() {
+fn decoded_urls_are_validated_like_parsed_ones() {
     let of = |url: &str| RelayRef { url: url.into(), pin: None, quic_port: None };
     assert!(of("https://a/").is_well_formed());
     for bad in [
@@ -87,7 +87,7 @@ fn a_url_from_the_wire_must_be_one_that_text_could_say() {
 
 proptest! {
     #[test]
-    fn what_is_printed_is_read_back(relay in relays()) {
+    fn display_output_parses_back(relay in relays()) {
         prop_assert_eq!(relay.to_string().parse(), Ok(relay.clone()));
         prop_assert!(relay.is_well_formed());
     }
@@ -106,7 +106,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_accepted_is_kept_whole(text in "(https?://)?[a-zA-Z0-9.:\\[\\]/#=&-]{0,60}") {
+    fn accepted_input_is_preserved(text in "(https?://)?[a-zA-Z0-9.:\\[\\]/#=&-]{0,60}") {
         if let Ok(relay) = parse(&text) {
             prop_assert!(relay.is_well_formed(), "{text} → {relay}");
         }

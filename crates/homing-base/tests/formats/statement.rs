@@ -1,4 +1,4 @@
-//! Trust statements: limits, order of checks, what consents.
+//! Tests for the limits, validation order and expiry of trust statements.
 
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ fn each_limit_holds_both_ways() {
         |s| s.services = Some(vec![service; SERVICES_MAX + 1]),
         &StatementError::Limit { what, len, max },
     );
-    let (what, len, max) = ("bytes of reason", REASON_BYTES_MAX + 1, REASON_BYTES_MAX);
+    let (what, len, max) = ("bytes in the reason", REASON_BYTES_MAX + 1, REASON_BYTES_MAX);
     refused_both_ways(
         |s| s.reason = Some("x".repeat(REASON_BYTES_MAX + 1)),
         &StatementError::Limit { what, len, max },
@@ -58,7 +58,7 @@ fn services_and_reason_at_their_limits_fit_but_not_with_everything_else() {
 }
 
 #[test]
-fn nobody_speaks_for_another_key() {
+fn the_issuer_must_match_the_signing_key() {
     assert_eq!(grant().sign(&key(4)), Err(StatementError::Key));
     let bytes = sign1::sign(&key(4), Domain::TrustStatement, &cbor::encode(&grant()));
     let verdict = UnverifiedStatement::parse(&bytes).expect("parses").verify(now());
@@ -122,7 +122,7 @@ fn every_single_bit_matters() {
 
 proptest! {
     #[test]
-    fn bytes_bring_the_same_statement_back(statement in statements()) {
+    fn statements_round_trip(statement in statements()) {
         let issued = Now { wall: statement.issued, ..now() };
         let back = UnverifiedStatement::parse(statement.bytes()).expect("parses").verify(issued);
         prop_assert_eq!(back.expect("verifies"), statement);

@@ -1,4 +1,4 @@
-//! One text form per newtype: what is printed is read back, and nothing else means the same.
+//! Tests that each newtype has one canonical text form.
 
 use std::net::Ipv6Addr;
 
@@ -11,7 +11,7 @@ use crate::arbitrary::{key, keys, names, services};
 
 #[test]
 fn the_address_is_a_function_of_the_key() {
-    // Computed with OpenSSL and a SHA-256 that are not ours.
+    // The expected values were computed independently with OpenSSL.
     let id = key(7).node_id();
     assert_eq!(id.to_string(), "fe812c12f3ab4ce6ac5db69ac352f906cb1b11ef43fb33e252ef7ff552263889");
     assert_eq!(Address::of(&id).to_string(), "fdfe:812c:12f3:ab4c:e6ac:5db6:9ac3:52f9");
@@ -65,7 +65,7 @@ fn an_id_is_64_hexadecimal_digits() {
         assert!(bad.parse::<PublicKey>().is_err(), "{bad:?}");
     }
     let error = "ab".parse::<NodeId>().expect_err("short");
-    assert_eq!(error.to_string(), "a node ID is 64 hexadecimal digits, this has 2 characters");
+    assert_eq!(error.to_string(), "a node ID must be 64 hexadecimal digits, got 2 characters");
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn a_sequence_rises_even_when_the_clock_falls_back() {
 
 proptest! {
     #[test]
-    fn what_is_printed_is_read_back(
+    fn display_output_parses_back(
         bytes in any::<[u8; 32]>(), name in names(), service in services(), ms in any::<u64>(),
     ) {
         let id = NodeId(bytes);
@@ -147,8 +147,8 @@ proptest! {
     }
 
     #[test]
-    fn any_text_ends_in_a_verdict(text in "\\PC{0,80}") {
-        // What is read at all is printed in one form, and that form is read as the same value.
+    fn arbitrary_text_never_panics(text in "\\PC{0,80}") {
+        // Any accepted input must survive a round trip.
         if let Ok(name) = text.parse::<Name>() { prop_assert_eq!(name.as_str(), &text); }
         if let Ok(id) = text.parse::<NodeId>() { prop_assert_eq!(id.to_string(), text.to_lowercase()); }
         if let Ok(a) = text.parse::<Address>() { prop_assert_eq!(a.to_string().parse(), Ok(a)); }

@@ -1,4 +1,4 @@
-//! Tickets: what is handed from hand to hand survives the trip or is refused.
+//! Tests for encoding and parsing tickets.
 
 use homing_base::Ticket;
 use homing_base::limits::{DIRECT_ADDRESSES_MAX, TICKET_CHARS_MAX};
@@ -17,7 +17,7 @@ fn refusal(text: &str) -> TicketError {
 }
 
 #[test]
-fn each_mistake_has_its_own_answer() {
+fn each_mistake_has_a_specific_error() {
     let text = ticket().to_string();
     assert_eq!(refusal(""), TicketError::Prefix);
     assert_eq!(refusal(&text[1..]), TicketError::Prefix);
@@ -47,7 +47,7 @@ fn a_ticket_may_be_typed_in_capitals() {
 
 proptest! {
     #[test]
-    fn what_is_printed_is_read_back(ticket in tickets()) {
+    fn display_output_parses_back(ticket in tickets()) {
         let text = ticket.to_string();
         prop_assert!(text.len() <= TICKET_CHARS_MAX);
         prop_assert!(text.chars().all(|c| c.is_ascii_lowercase() || c.is_ascii_digit()));
@@ -63,7 +63,7 @@ proptest! {
         let mut text = good.to_string();
         let at = at.index(text.len());
         text.replace_range(at..=at, &with);
-        // Addresses are hints and not signed; the record is.
+        // Only the record is signed, so the addresses may change.
         if let Ok(read) = text.parse::<Ticket>() { prop_assert_eq!(read.record, good.record); }
     }
 }

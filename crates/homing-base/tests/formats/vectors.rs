@@ -1,4 +1,4 @@
-//! `spec/vectors/*.json`: what any implementation must produce and refuse, from fixed keys.
+//! Generates the valid and invalid test vectors in `spec/vectors` from fixed keys.
 
 use homing_base::cbor::{self, check_deterministic};
 use homing_base::identity;

@@ -1,4 +1,4 @@
-//! Reading, comparing and blessing one file of `spec/vectors/`.
+//! Compares or regenerates a file in `spec/vectors/`.
 
 use std::path::PathBuf;
 
