@@ -319,7 +319,9 @@ impl Chord {
     fn step(&self, key: u64, avoid: &[u32]) -> Body {
         let sound = |p: &&Peer| !avoid.contains(&p.handle);
         let Some(first) = self.successors.iter().find(sound) else {
-            return Body::Next { done: true, peers: vec![self.me] };
+            // A node that is still joining must not claim the whole ring.
+            let seed = self.seeds.iter().find(sound);
+            return Body::Next { done: seed.is_none(), peers: vec![*seed.unwrap_or(&self.me)] };
         };
         if between(key, self.me.at, first.at) {
             let peers = self.successors.iter().filter(sound).copied().collect();

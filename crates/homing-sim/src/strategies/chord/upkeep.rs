@@ -111,6 +111,8 @@ impl Chord {
             |p: &Peer| p.handle != me.handle && p.at != from.at && between(p.at, me.at, from.at);
         if let Some(p) = predecessor.filter(nearer) {
             list.insert(0, p);
+            // Follow up immediately. At one step per interval, a burst of joins takes minutes to settle.
+            self.request(now, p, RequestKind::Links, Class::Maintenance, Body::AskLinks);
         }
         list.extend(theirs.iter().filter(|p| p.handle != me.handle && p.handle != from.handle));
         list.truncate(self.k);
