@@ -182,12 +182,14 @@ pub(super) fn check_words(words: &[String]) -> Outcome<()> {
 
 /// Parses a timestamp from a query string. A missing time or zone means midnight or UTC.
 pub(super) fn timestamp(what: &str, text: &str) -> Outcome<Wall> {
-    let (date, time) = text.trim().split_once(['T', 't', ' ']).unwrap_or((text.trim(), "00:00:00"));
-    // An unescaped `+` in a query string arrives as a space.
-    let time = time.replace(' ', "+");
-    let zone = if time.contains(['Z', 'z', '+', '-']) { "" } else { "Z" };
-    format!("{date}T{time}{zone}").parse().map_err(|_| {
+    let parsed = text.parse::<homing_base::time::Timestamp>().or_else(|error| {
+        // An unescaped `+` in a query string arrives as a space.
+        let (time, offset) = text.trim().rsplit_once(' ').ok_or(error)?;
+        format!("{time}+{offset}").parse().map_err(|_| error)
+    });
+    parsed.map(|parsed| parsed.wall).map_err(|error| {
         Problem::usage(format!("{what} is not a valid timestamp"))
+            .why(error.to_string())
             .hint("use RFC 3339, for example 2026-01-31T12:00:00Z")
             .into()
     })

@@ -145,7 +145,7 @@ async fn an_a2a_endpoint_is_never_listed_as_an_mcp_remote() {
 #[tokio::test]
 async fn query_times_are_accepted_in_common_notations() {
     let server = with_two_agents().await;
-    for time in ["", "T03:00:00Z", "%2003:00:00"] {
+    for time in ["", "T03:00:00Z", "%2003:00:00", "T03:00:00.000001+00:00"] {
         for (year, count) in [(2020, 1), (2999, 0)] {
             let list = server.get(&format!("/v0.1/servers?updated_since={year}-01-02{time}")).await;
             assert_eq!(list.ok(200)["metadata"]["count"], count, "{year} {time}");

@@ -83,7 +83,7 @@ pub enum LogError {
 #[derive(Deserialize)]
 struct Line {
     at: At,
-    event: Event,
+    event: String,
     agent: String,
 }
 
@@ -92,13 +92,6 @@ struct Line {
 enum At {
     Text(String),
     Seconds(f64),
-}
-
-#[derive(Clone, Copy, PartialEq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-enum Event {
-    Join,
-    Leave,
 }
 
 impl At {
@@ -132,7 +125,22 @@ struct Reader {
 
 impl Reader {
     fn take(&mut self, text: &str) -> Result<(), String> {
-        let line: Line = serde_json::from_str(text).map_err(|e| {
+        let text = text.trim();
+        if text.is_empty() || text.starts_with('#') || text.starts_with("//") {
+            return Ok(());
+        }
+        if text.starts_with('[') {
+            return Err(
+                "found a JSON array; convert it to one object per line with jq -c '.[]'".into()
+            );
+        }
+        if text.contains("}\r") {
+            return Err("lines end with a carriage return; save the log with LF or CRLF".into());
+        }
+        if text.len() > LOG_LINE_BYTES_MAX {
+            return Err(format!("longer than {LOG_LINE_BYTES_MAX} bytes"));
+        }
+        let line: Line = serde_json::from_str(text.trim_end_matches(',')).map_err(|e| {
             let what = e.to_string();
             let what = what.split(" at line ").next().unwrap_or(&what).to_owned();
             format!("not an event ({what}); expected {{\"at\":…,\"event\":\"join\"|\"leave\",\"agent\":…}}")
@@ -153,7 +161,11 @@ impl Reader {
             return Err(format!("invalid time {seconds:?}: over 100 years after the first line"));
         }
         self.last = at;
-        let joins = line.event == Event::Join;
+        let joins = match line.event.trim().to_lowercase().as_str() {
+            "join" => true,
+            "leave" => false,
+            other => return Err(format!("{other:?} is not an event; expected join or leave")),
+        };
         let agent = self.agent(line.agent, joins)?;
         self.log.changes.push(Change { at: Duration::from_secs_f64(at), agent, joins });
         self.up = if joins { self.up + 1 } else { self.up - 1 };
@@ -214,12 +226,7 @@ impl EventLog {
             let text = text.map_err(|_| at("not UTF-8: save the log as UTF-8".to_owned()))?;
             // Strip the byte-order mark.
             let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
-            if text.len() > LOG_LINE_BYTES_MAX {
-                return Err(at(format!("longer than {LOG_LINE_BYTES_MAX} bytes")));
-            }
-            if !text.trim().is_empty() {
-                reader.take(text).map_err(at)?;
-            }
+            reader.take(text).map_err(at)?;
         }
         if reader.log.changes.is_empty() {
             return Err(LogError::Empty { path: path.to_owned() });
@@ -302,7 +309,8 @@ mod tests {
         let log = read(&[
             r#"{"at":"2026-11-21T03:00:00.000000+00:00","event":"join","agent":"a"}"#,
             r#"{"at":"2026-11-21 04:00:10 +0100 CET","event":"join","agent":"b"}"#,
-            r#"{"at":1795230020000,"event":"join","agent":"c"}"#,
+            r#"{"at":1795230020000,"event":" JOIN","agent":"c"},"#,
+            "# a comment",
         ]);
         let seconds: Vec<_> = log.unwrap().changes.iter().map(|c| c.at.as_secs()).collect();
         assert_eq!(seconds, [0, 10, 20]);
@@ -315,6 +323,8 @@ mod tests {
             ("{}", "missing field"),
             (r#"{"at":"01/02/2026","event":"leave","agent":"a"}"#, "ambiguous"),
             (r#"{"at":"2026-11-21 03:00","event":"leave","agent":"a"}"#, "time zone"),
+            ("[{}]", "JSON array"),
+            ("{}\r{}", "carriage return"),
             ("not json", "not an event"),
             (r#"{"at":101,"event":"join","agent":"a"}"#, "has already joined"),
             (r#"{"at":99,"event":"leave","agent":"a"}"#, "time goes back"),

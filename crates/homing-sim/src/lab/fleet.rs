@@ -411,7 +411,9 @@ fn describe_error(error: &toml::de::Error, text: &str) -> String {
     match error.span() {
         Some(span) => {
             let line = text[..span.start.min(text.len())].matches('\n').count() + 1;
-            format!("line {line}: {what}")
+            let has_nbsp = text.lines().nth(line - 1).is_some_and(|text| text.contains('\u{a0}'));
+            let note = if has_nbsp { " (the line contains a non-breaking space)" } else { "" };
+            format!("line {line}: {what}{note}")
         }
         None => what,
     }

@@ -17,7 +17,6 @@ use homing_base::Wall;
 use homing_core::audit::limits::TILE_WIDTH;
 use homing_core::audit::note::KeyType;
 use homing_core::audit::{Cosignature, Fact, NoteKey, ProofBundle, TlogProof, UnverifiedEntry};
-use homing_node::clock;
 
 use super::{OK, Outcome};
 use crate::output;
@@ -109,9 +108,9 @@ struct LogArgs {
     /// Show only entries of this kind
     #[arg(long, value_name = "KIND", value_parser = clap::builder::PossibleValuesParser::new(Fact::KINDS))]
     kind: Option<String>,
-    /// Show only entries newer than this, such as 30m, 24h or 7d
-    #[arg(long, value_name = "DURATION", value_parser = time::parse_duration)]
-    since: Option<Duration>,
+    /// Show only entries newer than this, such as 30m, 7d or 2026-11-21 (UTC)
+    #[arg(long, value_name = "TIME", value_parser = time::parse_since)]
+    since: Option<Wall>,
     /// Keep printing new entries as they are logged
     #[arg(long, short)]
     follow: bool,
@@ -207,7 +206,7 @@ async fn history(session: &Session, subject: &str) -> Outcome {
 
 async fn log(session: &Session, args: &LogArgs, subjects: &[String]) -> Outcome {
     let mut reader = reader(session)?;
-    let since = args.since.map(|since| Wall(since_ms(since)));
+    let since = args.since;
     let mut next =
         since.map_or(Ok(0), |since| reader.count_before(since)).map_err(|e| read_error(&e))?;
     let mut found = Vec::new();
@@ -236,10 +235,6 @@ async fn log(session: &Session, args: &LogArgs, subjects: &[String]) -> Outcome 
     }
     view::list(session, found);
     Ok(OK)
-}
-
-fn since_ms(since: Duration) -> u64 {
-    clock::wall().0.saturating_sub(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
 fn wanted(args: &LogArgs, subjects: &[String], since: Option<Wall>, view: &EntryView) -> bool {

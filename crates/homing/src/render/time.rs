@@ -3,8 +3,22 @@
 use std::time::Duration;
 
 use homing_api::Stamp;
+use homing_base::Wall;
 pub(crate) use homing_base::time::parse_duration;
+use homing_base::time::{Timestamp, TimestampError};
 use homing_node::clock;
+
+/// Parses a date, or a duration that is counted back from now. A bare number is a duration.
+pub(crate) fn parse_since(text: &str) -> Result<Wall, String> {
+    match (parse_duration(text), text.parse::<Timestamp>()) {
+        (Ok(age), _) => Ok(Wall(clock::wall().0.saturating_sub(Wall(0).after(age).0))),
+        (_, Ok(date)) => Ok(date.wall),
+        (Err(error), Err(TimestampError::Format)) => {
+            Err(format!("{error}; a date such as 2026-11-21 also works"))
+        }
+        (_, Err(error)) => Err(error.to_string()),
+    }
+}
 
 /// Formats a duration in its largest unit, rounded down, such as `4m`.
 pub(crate) fn short(duration: Duration) -> String {
@@ -56,6 +70,13 @@ pub(crate) fn millis(ms: f64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn since_accepts_a_date_or_an_age() {
+        assert_eq!(parse_since("2026-11-21 04:00+01:00"), Ok(Wall(1_795_230_000_000)));
+        assert_eq!(age(Stamp(parse_since("2 days").unwrap())), "2d");
+        assert!(parse_since("01/02/2026").unwrap_err().contains("ambiguous"));
+    }
 
     #[test]
     fn durations_read_as_people_write_them() {

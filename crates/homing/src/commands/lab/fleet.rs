@@ -95,6 +95,9 @@ impl FleetFlags {
             Some(path) => Fleet::read(path).map_err(|e| fleet_error(&e))?,
             None => Fleet::default(),
         };
+        if self.scenario.is_some() && fleet == Fleet::default() {
+            crate::output::say("note: the scenario file is empty or contains only defaults");
+        }
         self.check_routes()?;
         macro_rules! take {
             ($($flag:ident => $field:ident),*) => { $(if let Some(value) = self.$flag.clone() { fleet.$field = value; })* };

@@ -203,8 +203,7 @@ impl RunFlags {
         let interruption = (exit_code != OK && done < all).then(|| {
             let code =
                 if exit_code == Code::Timeout.exit() { Code::Timeout } else { Code::Interrupted };
-            let message =
-                format!("stopped after {done} of {all} trials; finished trials are saved");
+            let message = format!("stopped after {done} of {all} trials");
             let hint = format!("homing lab {command} --resume {}", dir.display());
             ApiError { exit: exit_code, ..ApiError::new(code, message).hint(hint) }
         });

@@ -113,7 +113,7 @@ fn verdict(fleet: &Fleet, trials: &[(Job, Trial)]) -> String {
         _ => format!("{found} of {lookups} lookups succeeded"),
     };
     format!(
-        "{} agents, {:.0} % turnover per hour: {looked}, {lost} records lost",
+        "{} agents, {:.0} % turnover per hour:\n{looked}, {lost} records lost",
         fleet.agents,
         100.0 * turnover
     )
