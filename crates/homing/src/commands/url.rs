@@ -43,7 +43,7 @@ struct Urls {
 }
 
 pub(crate) async fn run(session: &Session, args: &UrlArgs) -> Outcome {
-    let peer: Peer = args.peer.parse()?;
+    let peer: Peer = homing_node::spelling::peer(&args.peer).parse()?;
     let target = Target { peer, service: args.service.clone() };
     let gateway = gateway(session).await?;
     super::warn_if_unknown(session, &args.peer).await;

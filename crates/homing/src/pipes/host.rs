@@ -73,7 +73,7 @@ impl Sessions {
         let open = open.map_err(|why| {
             ApiError::new(Code::StreamBroken, "the peer did not open a session")
                 .why(why)
-                .hint("it must use homing connect --resume or homing forward --resume")
+                .hint("the peer must add --resume to its connect or forward command")
         })?;
         let key = (incoming.peer.node_id, open.session);
         let known = self.table().get(&key).cloned();
