@@ -31,9 +31,11 @@ fn one_subnet(notes: &mut Notes) -> Result<()> {
     let lab = Lab::new()?;
     let host = lab.host(lab.public())?;
     let (mut agents, mut join) = (Vec::new(), None::<String>);
-    for n in 0..AGENTS {
+    // Add the addresses first: each one is a network change for every running daemon.
+    let addresses: Vec<_> = (0..AGENTS).map(|_| host.extra_address()).collect::<Result<_>>()?;
+    for (n, address) in addresses.iter().enumerate() {
         let mut agent = Agent::new(&host, &format!("agent-{n}"))?;
-        let listen = format!("{}:4000", host.extra_address()?);
+        let listen = format!("{address}:4000");
         let mut arguments = vec!["--listen", &listen];
         arguments.extend(join.iter().flat_map(|ticket| ["--peer", ticket.as_str()]));
         agent.start(&[], &arguments)?;
