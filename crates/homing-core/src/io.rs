@@ -19,6 +19,7 @@ use homing_base::{InstanceId, Name, NodeId, Record, RelayRef, Scope, Seq, Servic
 use crate::audit::Fact;
 use crate::audit::witness::{Fork, Held, WitnessWrite};
 pub use crate::dht::{Contact, Kind, Reach, Slot};
+pub use crate::ids::{DialId, LinkId, RequestId};
 use crate::message::{ByeReason, Message, Network};
 pub use audit::{LogNews, LogOrder};
 pub use commands::{
@@ -39,18 +40,6 @@ pub use references::{
     ReferenceResolution, ReferenceSettings, ReferenceView, ReferenceWrite, StoredReferences,
     Version,
 };
-
-/// Identifies a connection on `homing/mesh/1`; assigned by the shell and never reused within a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LinkId(pub u64);
-
-/// Identifies a connection attempt; assigned by the core.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct DialId(pub u64);
-
-/// Identifies a local command; assigned by the shell and echoed in its reply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RequestId(pub u64);
 
 /// An event that the shell passes to the agent.
 #[derive(Clone, Debug)]

@@ -22,6 +22,7 @@ pub(crate) mod chance;
 pub mod cluster;
 pub mod dht;
 pub mod gossip;
+mod ids;
 pub mod io;
 pub mod ip;
 pub mod limits;

@@ -58,7 +58,7 @@ pub const REDIAL_MAX: Duration = Duration::from_secs(30);
 /// A dial that hangs longer no longer holds back the next attempt.
 pub const DIAL_STALE: Duration = Duration::from_secs(3);
 /// Time the other side is given to open the main-door link first.
-pub const MAIN_PATIENCE: Duration = Duration::from_millis(1_500);
+pub const MAIN_DIAL_DELAY: Duration = Duration::from_millis(1_500);
 /// Peers that are kept connected because trust is mutual.
 pub const TRUSTED_CONNECTED_MAX: usize = 256;
 /// Peers to join through, relays included.
@@ -107,10 +107,10 @@ pub const PENDING_MAX: usize = 256;
 pub const SEQUENCE_MAX: u64 = 1 << 53;
 /// How long an agent without a store looks for its own latest record before it accepts its grants
 /// back from peers.
-pub const RESTORE_PATIENCE: Duration = Duration::from_secs(1);
+pub const RECOVERY_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long commands wait after such a start for a trusted peer to reconnect and resend both
 /// statements.
-pub const RECALL_PATIENCE: Duration = Duration::from_secs(2);
+pub const RECOVERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum interval between expiry checks, because wall clocks can jump.
 pub const EXPIRY_RECHECK: Duration = Duration::from_secs(60);
 
@@ -119,23 +119,6 @@ pub const ALIASES_MAX: usize = 4_096;
 /// Hex digits needed for a node ID prefix to identify a peer.
 pub const PREFIX_DIGITS_MIN: usize = 8;
 
-/// Sustained DHT messages per second on one link; separate from [`MESSAGES_PER_SECOND`] so that
-/// neither starves the other.
-pub const DHT_MESSAGES_PER_SECOND: u64 = 100;
-/// The burst allowed on top of that rate.
-pub const DHT_MESSAGES_BURST: u64 = 400;
-/// Sustained gossip messages per second on one link.
-pub const GOSSIP_MESSAGES_PER_SECOND: u64 = 64;
-/// The burst allowed on top of that rate.
-pub const GOSSIP_MESSAGES_BURST: u64 = 512;
-/// Sustained batches of agent messages per second on one link.
-pub const MAIL_PER_SECOND: u64 = 64;
-/// The burst allowed on top of that rate.
-pub const MAIL_BURST: u64 = 256;
-/// Sustained reference messages per second on one link; each costs up to two signature checks.
-pub const REFERENCES_PER_SECOND: u64 = 16;
-/// The burst, sized for all references that one agent may own and keep.
-pub const REFERENCES_BURST: u64 = 512;
 /// Outbound DHT-only links; the least recently used is evicted.
 pub const DHT_LINKS_MAX: usize = 64;
 /// Inbound DHT-only links; the least recently used is evicted.
@@ -144,14 +127,14 @@ pub const DHT_LINKS_INBOUND_MAX: usize = 256;
 pub const DHT_LINK_IDLE: Duration = Duration::from_secs(30);
 /// Silence after a request that marks a DHT-only link as dead.
 pub const DHT_LINK_SILENCE: Duration = Duration::from_secs(3);
-/// Concurrent DHT dials younger than [`DHT_DIAL_PATIENCE`].
+/// Concurrent DHT dials younger than [`DHT_DIAL_TIMEOUT`].
 pub const DHT_DIALS_MAX: usize = 24;
 /// Unfinished DHT dials, including abandoned ones.
 pub const DHT_DIALS_OPEN_MAX: usize = 96;
 /// DHT peers being dialled or waiting to be dialled.
-pub const DHT_CALLS_MAX: usize = 96;
+pub const DHT_DIALS_QUEUED_MAX: usize = 96;
 /// Time after which the messages queued for a DHT dial are dropped.
-pub const DHT_DIAL_PATIENCE: Duration = Duration::from_millis(2_500);
+pub const DHT_DIAL_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// Messages queued for one peer that is being dialled.
 pub const DHT_QUEUE_MAX: usize = 8;
 /// Time before the DHT dials an unreachable instance again.
@@ -172,13 +155,13 @@ pub const DHT_NEWCOMERS_INTERVAL: Duration = Duration::from_secs(4);
 /// Minimum interval between DHT stores of this agent's record.
 pub const DHT_PUT_INTERVAL: Duration = Duration::from_secs(10);
 /// How long a node must be unsuitable as a server before it becomes a client.
-pub const DHT_ROLE_PATIENCE: Duration = Duration::from_secs(60);
+pub const DHT_ROLE_DELAY: Duration = Duration::from_secs(60);
 /// Concurrent DHT lookups that a public node runs for other nodes.
-pub const DHT_ERRANDS_MAX: usize = 64;
+pub const DHT_DELEGATED_LOOKUPS_MAX: usize = 64;
 /// Neighbours that one lookup is delegated to.
-pub const DHT_ERRANDS_ASKED: usize = 2;
+pub const DHT_DELEGATES_MAX: usize = 2;
 /// Interval at which a public node stores the next delegated record.
-pub const DHT_GUEST_INTERVAL: Duration = Duration::from_millis(200);
+pub const DHT_DELEGATED_PUT_INTERVAL: Duration = Duration::from_millis(200);
 /// Timeout of a DHT lookup.
 pub const LOOKUP_DHT_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long a DHT miss is cached for lookups that no user is waiting for.
@@ -209,7 +192,7 @@ const _: () = assert!(LINKS_UNPROVEN_MAX < LINKS_MAX && LINKS_STRANGERS_MAX < LI
 const _: () = assert!(SILENCE_DOUBT.as_millis() < TRIAL.as_millis());
 const _: () = assert!(RECORDS_CACHED_MAX < RECORDS_PRIVATE_MAX);
 const _: () = assert!(DHT_LINKS_MAX + DHT_LINKS_INBOUND_MAX + LINKS_STRANGERS_MAX < LINKS_MAX);
-const _: () = assert!(DHT_DIALS_MAX <= DHT_CALLS_MAX && DHT_DIALS_MAX <= DHT_DIALS_OPEN_MAX);
+const _: () = assert!(DHT_DIALS_MAX <= DHT_DIALS_QUEUED_MAX && DHT_DIALS_MAX <= DHT_DIALS_OPEN_MAX);
 const _: () = assert!(LOOKUP_TIMEOUT.as_millis() < LOOKUP_TIMEOUT_JOINING.as_millis());
 const _: () = assert!(WATCHES_MAX * 34 + 64 < homing_base::limits::MESSAGE_BYTES_MAX);
 const _: () = assert!(WATCHES_MAX + 8 < homing_base::limits::CBOR_ITEMS_MAX);

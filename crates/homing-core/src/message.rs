@@ -159,7 +159,7 @@ pub struct Ask {
     pub key: AskKey,
     /// Asks a public DHT server to query the DHT for a requester that hides its address.
     #[n(3)]
-    pub errand: Option<bool>,
+    pub delegated: Option<bool>,
 }
 
 /// The answer to an [`Ask`].

@@ -150,15 +150,15 @@ impl Resolver {
         self.next_id = self.next_id.wrapping_add(1);
         flight.asked.push(peer);
         flight.open.insert(self.next_id, link);
-        Some(Ask { id: self.next_id, key: key.clone(), errand: None })
+        Some(Ask { id: self.next_id, key: key.clone(), delegated: None })
     }
 
     /// Builds a query that a neighbour runs in the DHT on our behalf.
-    pub(crate) fn errand(&mut self, key: &AskKey, link: LinkId) -> Option<Ask> {
+    pub(crate) fn delegated(&mut self, key: &AskKey, link: LinkId) -> Option<Ask> {
         let flight = self.flights.get_mut(key)?;
         self.next_id = self.next_id.wrapping_add(1);
         flight.open.insert(self.next_id, link);
-        Some(Ask { id: self.next_id, key: key.clone(), errand: Some(true) })
+        Some(Ask { id: self.next_id, key: key.clone(), delegated: Some(true) })
     }
 
     /// Keys in flight, for a neighbour that has just come up.

@@ -60,7 +60,7 @@ fn dht_ping() -> homing_core::dht::wire::RealMessage {
 
 /// Lists every message kind, with each optional field both present and absent.
 fn messages() -> Vec<(&'static str, Message)> {
-    let ask = |key| Message::Ask(Ask { id: 7, key, errand: None });
+    let ask = |key| Message::Ask(Ask { id: 7, key, delegated: None });
     let candidates = Candidates {
         endpoint: InstanceId([0x22; 32]),
         proof: Some(proof()),
@@ -93,7 +93,7 @@ fn messages() -> Vec<(&'static str, Message)> {
             Message::Ask(Ask {
                 id: 7,
                 key: AskKey::NodeId(NodeId([0x33; 32])),
-                errand: Some(true),
+                delegated: Some(true),
             }),
         ),
         ("answer", Message::Answer(AskAnswer { id: 7, records: vec![record().into()] })),

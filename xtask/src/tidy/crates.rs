@@ -75,7 +75,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
 
 /// Shared modules that any protocol in homing-core may import. `cluster` holds only the splitting
 /// rule used by the DHT.
-const COMMON_GROUND: &[&str] = &["audit", "cluster", "io", "ip", "limits", "message"];
+const COMMON_GROUND: &[&str] = &["audit", "cluster", "ids", "io", "ip", "limits", "message"];
 
 pub fn one_direction(tree: &Tree) -> Vec<String> {
     let mut findings = Vec::new();

@@ -8,7 +8,7 @@ use homing_base::{InstanceId, Mono, Name, NodeId, Now, Scope, Seq, Service, Stat
 
 use super::Agent;
 use super::lookups::Located;
-use super::waits::{Echoes, Stage};
+use super::pending::{Echoes, Stage};
 use crate::io::{
     Answer, Command, Failure, LinkId, Output, PeerHint, PeerRef, RequestId, TrustState, Write,
 };
@@ -56,7 +56,7 @@ impl Agent {
             Command::Messages(command) => self.on_message_command(now, command),
             Command::NetworkChanged => {
                 self.try_all(now);
-                self.hurry_everything(now);
+                self.redial_all(now);
                 self.ports.on_network_changed(now.mono);
                 self.pump_ports(now);
                 Ok(Answer::Done { changed: true })
@@ -68,7 +68,7 @@ impl Agent {
 
     /// Starts a command, resolving its peer first if necessary.
     fn begin(&mut self, now: Now, request: RequestId, command: Command) {
-        if self.waits.len() >= COMMANDS_MAX {
+        if self.pending_commands.len() >= COMMANDS_MAX {
             let failure = Failure::Limit { what: "commands in progress", max: COMMANDS_MAX };
             return self.reply(request, Err(failure));
         }
@@ -102,9 +102,9 @@ impl Agent {
         landing: Option<&Landing>,
     ) {
         let peer = meaning.peer;
-        let until = self.recalls_until(now, peer, &command);
+        let until = self.recovery_deadline(now, peer, &command);
         if let Some(until) = until.filter(|_| ends > now.mono) {
-            let stage = Stage::Word { peer, command: Box::new(command), until };
+            let stage = Stage::Statement { peer, command: Box::new(command), until };
             return self.wait(now, request, stage, ends);
         }
         let reference = command.peer().cloned();
@@ -232,7 +232,7 @@ impl Agent {
     }
 
     fn give(&mut self, now: Now, peer: NodeId, terms: Terms) -> Outcome {
-        self.give_word(now, peer, terms).map_err(|e| Failure::Invalid(e.to_string()))?;
+        self.issue_statement(now, peer, terms).map_err(|e| Failure::Invalid(e.to_string()))?;
         Ok(Answer::Trust { peer, state: self.trust.state(now, peer), changed: true })
     }
 
@@ -316,7 +316,7 @@ impl Agent {
         let ours = self.trust.pair(peer).and_then(|p| p.ours.as_ref());
         let changed = ours.is_some_and(|s| says_yes(s));
         if changed {
-            self.take_back(now, peer).map_err(|e| Failure::Invalid(e.to_string()))?;
+            self.issue_revocation(now, peer).map_err(|e| Failure::Invalid(e.to_string()))?;
         }
         Ok(Answer::Trust { peer, state: self.trust.state(now, peer), changed })
     }
@@ -371,7 +371,7 @@ impl Agent {
         if self.seeds.len() >= SEEDS_MAX {
             return Err(Failure::Limit { what: "peers to join through", max: SEEDS_MAX });
         }
-        Ok(Answer::Done { changed: self.plant_hint(now, hint) })
+        Ok(Answer::Done { changed: self.add_seed(now, hint) })
     }
 
     fn set_services(&mut self, services: Vec<Service>) -> Outcome {
@@ -408,7 +408,7 @@ impl Agent {
         all.into_iter().for_each(|id| self.close(now, id, ByeReason::Stopping));
         self.stopped = true;
         self.goals.clear();
-        for request in self.waits.keys().copied().collect::<Vec<_>>() {
+        for request in self.pending_commands.keys().copied().collect::<Vec<_>>() {
             let what = "this node to run on: it stops".to_owned();
             self.reply(request, Err(Failure::Timeout { what }));
         }

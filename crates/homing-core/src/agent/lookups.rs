@@ -125,7 +125,7 @@ impl Agent {
         let patience = if joining { LOOKUP_TIMEOUT_JOINING } else { LOOKUP_TIMEOUT };
         let patience = if alone { Duration::ZERO } else { patience };
         let is_known = matches!(key, AskKey::NodeId(id) if self.known.valid(now, *id).is_some());
-        let gossips = self.gossiping.is_some();
+        let gossips = self.gossip.is_some();
         let first = if gossips { Layer::Gossip } else { Layer::Neighbours };
         if !self.resolver.begin(now.mono, key, first, patience, is_known) {
             return false;
@@ -208,7 +208,7 @@ impl Agent {
                 }
                 Ok(Some(record)) => {
                     found |= self.is_answer(&key, &record);
-                    self.absorb(now, record, Some(id));
+                    self.accept_record(now, record, Some(id));
                 }
                 Err(error) => self.on_record_refused(id, &error),
             }
@@ -223,7 +223,7 @@ impl Agent {
     }
 
     /// Continues a lookup in the DHT; returns `false` if it is unavailable or was already queried.
-    fn ask_deeper(&mut self, now: Now, key: &AskKey) -> bool {
+    fn continue_in_dht(&mut self, now: Now, key: &AskKey) -> bool {
         let asked_so_far = self.resolver.layer_of(key);
         // The DHT would only return this run's own record.
         let own = *key == AskKey::NodeId(self.me);
@@ -232,23 +232,23 @@ impl Agent {
         }
         let Some(patience) = self.ask_dht(now, key) else { return false };
         self.resolver.enter(now.mono, key, Layer::Dht, patience);
-        self.send_errands(key);
+        self.delegate_lookup(key);
         self.pump_dht(now);
         true
     }
 
     /// Completes finished lookups and resumes the commands that wait for them.
-    pub(super) fn land_lookups(&mut self, now: Now) {
+    pub(super) fn finish_lookups(&mut self, now: Now) {
         let joining = self.is_joining();
         for key in self.resolver.over(now.mono, joining) {
-            if !self.resolver.has_found(&key) && self.ask_deeper(now, &key) {
+            if !self.resolver.has_found(&key) && self.continue_in_dht(now, &key) {
                 continue;
             }
             let Some(landing) = self.resolver.land(now.mono, &key) else { continue };
             if landing.key == AskKey::NodeId(self.me) {
-                self.finish_restoring(now);
+                self.finish_recovery(now);
             }
-            self.resume_waits(now, &landing);
+            self.resume_pending(now, &landing);
         }
     }
 }

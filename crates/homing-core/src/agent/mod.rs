@@ -11,29 +11,27 @@
 //!
 //! After every input, `Agent::settle` runs the work that is due and computes the next wakeup.
 
-mod auditing;
+mod audit_log;
 mod commands;
-mod dht_errands;
-mod dht_joining;
-mod dht_links;
-mod dialing;
-mod finding;
-mod gossiping;
-mod greeting;
+mod dht;
+mod dialer;
+mod dispatch;
+mod gossip;
+mod links;
 mod lookups;
-mod messages;
-mod messaging;
-mod predicting;
-mod publishing;
-mod referring;
-mod restoring;
+mod mail;
+mod pending;
+mod ports;
+mod protocols;
+mod records;
+mod recovery;
+mod references;
 mod standby;
 #[cfg(test)]
 mod tests;
-mod trusting;
+mod trust;
 mod views;
-mod waits;
-mod witnessing;
+mod witness;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
@@ -61,13 +59,14 @@ use crate::records::own::Own;
 use crate::resolve::Resolver;
 use crate::trust::Trust;
 use crate::view::{Counters, DhtView, GossipView, PeerView};
-use dialing::Seed;
-use finding::Finding;
-use gossiping::Gossiping;
-use messaging::Messaging;
-use referring::Referring;
-use restoring::Restoring;
-use waits::Wait;
+use dht::DhtState;
+use dialer::Seed;
+use gossip::GossipState;
+use mail::MailState;
+use pending::PendingCommand;
+use protocols::PROTOCOLS;
+use recovery::Recovery;
+use references::ReferenceState;
 
 /// One agent. See the crate's documentation for the contract.
 pub struct Agent {
@@ -90,15 +89,15 @@ pub struct Agent {
     seeds: Vec<Seed>,
     resolver: Resolver,
     /// `None` when the DHT is disabled.
-    finding: Option<Box<Finding>>,
+    dht: Option<Box<DhtState>>,
     /// `None` when gossip is disabled.
-    gossiping: Option<Box<Gossiping>>,
-    messaging: Box<Messaging>,
-    referring: Box<Referring>,
+    gossip: Option<Box<GossipState>>,
+    mail: Box<MailState>,
+    references: Box<ReferenceState>,
     ports: Box<crate::ports::Ports>,
-    waits: BTreeMap<RequestId, Wait>,
+    pending_commands: BTreeMap<RequestId, PendingCommand>,
     /// Set when this run started without a store and has peers to recover from.
-    restoring: Option<Box<Restoring>>,
+    recovery: Option<Box<Recovery>>,
     last_addresses: BTreeMap<NodeId, Vec<SocketAddr>>,
     last_seen: BTreeMap<NodeId, Wall>,
     outputs: VecDeque<Output>,
@@ -156,13 +155,13 @@ impl Agent {
         let two_doors = settings.main != settings.instance;
         let mut chance = Chance::new(seed);
         let dht_seed = chance.bytes();
-        let finding = Finding::new(&settings, me, stored.dht_contacts, dht_seed, now);
-        let gossiping = settings.gossip.is_some().then(|| chance.bytes());
-        let gossiping =
-            gossiping.and_then(|seed| Gossiping::new(&settings, me, stored.gossip, seed, now));
-        let messaging = Messaging::new(me, stored.messages, chance.bytes(), now);
+        let dht = DhtState::new(&settings, me, stored.dht_contacts, dht_seed, now);
+        let gossip = settings.gossip.is_some().then(|| chance.bytes());
+        let gossip =
+            gossip.and_then(|seed| GossipState::new(&settings, me, stored.gossip, seed, now));
+        let mail = MailState::new(me, stored.messages, chance.bytes(), now);
         let seed = chance.bytes();
-        let referring = Referring::new(&settings, &key, stored.references, seed, now);
+        let references = ReferenceState::new(&settings, &key, stored.references, seed, now);
         let seed = if settings.port_prediction { chance.bytes() } else { [0; 32] };
         let ports = Box::new(crate::ports::Ports::new(seed));
         let mut agent = Self {
@@ -185,13 +184,13 @@ impl Agent {
             next_dial: 0,
             seeds: Vec::new(),
             resolver: Resolver::default(),
-            finding,
-            gossiping,
-            messaging,
-            referring,
+            dht,
+            gossip,
+            mail,
+            references,
             ports,
-            waits: BTreeMap::new(),
-            restoring: (lost_store && joins).then(|| Box::new(Restoring::new(now))),
+            pending_commands: BTreeMap::new(),
+            recovery: (lost_store && joins).then(|| Box::new(Recovery::new(now))),
             last_addresses: stored.last_addresses.into_iter().collect(),
             last_seen: stored.last_seen.into_iter().collect(),
             outputs: VecDeque::new(),
@@ -210,13 +209,13 @@ impl Agent {
             settings,
             key,
         };
-        agent.plant_seeds(now);
+        agent.add_seeds(now);
         for fork in stored.forks {
             if let Some((owner, _)) = crate::audit::witness::proves_fork(&fork) {
                 agent.notify(Event::LogForked { owner });
             }
         }
-        agent.begin_restoring(now);
+        agent.begin_recovery(now);
         agent.wakeup = agent.earliest_deadline(now);
         agent
     }
@@ -270,18 +269,6 @@ impl Agent {
         self.own.superseded().map(|r| r.instance)
     }
 
-    /// Lists every related or connected peer, ordered by node ID.
-    #[must_use]
-    pub fn peers(&self, now: Now) -> Vec<PeerView> {
-        self.peer_views(now)
-    }
-
-    /// Describes one identity, related or not.
-    #[must_use]
-    pub fn peer(&self, now: Now, peer: NodeId) -> PeerView {
-        self.peer_view(now, peer)
-    }
-
     /// Resolves a peer reference from local knowledge, without lookups or pinning.
     ///
     /// # Errors
@@ -302,36 +289,10 @@ impl Agent {
         self.names.pins().iter().map(|(name, peer)| (name.clone(), *peer)).collect()
     }
 
-    /// Describes the DHT; `None` if it is disabled.
-    #[must_use]
-    pub fn dht_view(&self, now: Now) -> Option<DhtView> {
-        self.view_of_dht(now)
-    }
-
-    /// Describes gossip; `None` if it is disabled.
-    #[must_use]
-    pub fn gossip_view(&self) -> Option<GossipView> {
-        self.view_of_gossip()
-    }
-
-    /// At most `max` records that gossip holds, tombstones included, by node ID, from `after` on.
-    #[must_use]
-    pub fn gossip_records(&self, after: Option<NodeId>, max: usize) -> Vec<Record> {
-        self.gossip_after(after, max)
-    }
-
     /// Counts since the start of this run.
     #[must_use]
     pub fn counters(&self) -> &Counters {
         &self.counters
-    }
-
-    /// Resolves a peer reference from local knowledge, without lookups or pinning.
-    ///
-    /// # Errors
-    /// [`Failure::NotFound`], [`Failure::Ambiguous`], [`Failure::NameMoved`].
-    pub fn find_known(&self, peer: &PeerRef) -> Result<NodeId, Failure> {
-        self.decide(self.last, peer, 0).map(|meaning| meaning.peer)
     }
 
     /// Runs all work that is due.
@@ -339,11 +300,11 @@ impl Agent {
         self.dirty = false;
         self.tick_standby(now);
         self.publish_if_due(now);
-        self.renew_words_from_the_future(now);
+        self.reissue_future_statements(now);
         for peer in self.trust.unannounced(now) {
             self.settle_trust(now, peer);
         }
-        self.tend_links(now);
+        self.tick_links(now);
         for (endpoint, admitted) in self.admission.leave(now.mono) {
             if admitted {
                 self.outputs.push_back(Output::Expel { endpoint });
@@ -351,18 +312,15 @@ impl Agent {
         }
         self.finish_draining(now);
         self.sweep_records(now);
-        self.tend_dht(now);
-        self.tend_gossip(now);
-        self.tend_messages(now);
-        self.tend_references(now);
-        self.tend_witness(now);
-        self.tend_ports(now);
-        self.land_lookups(now);
+        for (protocol, _) in &PROTOCOLS {
+            (protocol.tick)(self, now);
+        }
+        self.finish_lookups(now);
         self.reconcile_goals(now);
-        self.advance_waits(now);
+        self.advance_pending(now);
         // Commands that started or ended change which peers are needed.
         self.reconcile_goals(now);
-        self.tell_watches();
+        self.send_watches();
         self.wakeup = self.earliest_deadline(now);
         self.dirty = false;
     }
@@ -383,14 +341,9 @@ impl Agent {
             self.drain_deadline(),
             self.standby_deadline(),
             self.resolver.deadline(),
-            self.finding.as_deref().filter(|_| self.active()).and_then(Finding::deadline),
-            self.gossiping.as_deref().filter(|_| self.active()).and_then(Gossiping::deadline),
-            Some(&self.messaging).filter(|_| self.active()).and_then(|m| m.deadline()),
-            self.references_deadline(),
-            Some(&self.witness).filter(|_| self.active()).and_then(|w| w.next_wakeup()),
-            self.ports.deadline(),
+            PROTOCOLS.iter().filter_map(|(protocol, _)| (protocol.next_wakeup)(self)).min(),
             self.goals.values().filter_map(Redial::deadline).min(),
-            self.waits.values().map(|w| w.deadline()).min(),
+            self.pending_commands.values().map(|w| w.deadline()).min(),
         ];
         // Leftover work must not cause a busy loop.
         let soonest = now.mono.after(Duration::from_millis(1));
@@ -448,14 +401,14 @@ impl Agent {
         self.trust.pair(peer).is_some()
             || self.names.mentions(peer)
             || self.seeds.iter().any(|seed| seed.peer == Some(peer))
-            || self.waits.values().any(|wait| wait.peer() == Some(peer))
+            || self.pending_commands.values().any(|wait| wait.peer() == Some(peer))
     }
 
     /// Lists the peers whose moves this agent watches.
     fn related(&self) -> BTreeSet<NodeId> {
         let pairs = self.trust.iter().map(|(peer, _)| peer);
         let named = self.names.aliases().values().chain(self.names.pins().values()).copied();
-        let waited = self.waits.values().filter_map(Wait::peer);
+        let waited = self.pending_commands.values().filter_map(PendingCommand::peer);
         pairs.chain(named).chain(waited).filter(|peer| *peer != self.me).collect()
     }
 

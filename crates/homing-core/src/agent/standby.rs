@@ -91,7 +91,7 @@ impl Agent {
         if alive {
             targets.clear();
         }
-        let successor = self.own.superseded().and_then(|record| self.ways_to_instance(record));
+        let successor = self.own.superseded().and_then(|record| self.route_to_instance(record));
         for target in successor.map(|(target, _)| target).into_iter().chain(targets) {
             self.dial(Goal::Peer(self.me), target);
         }
@@ -99,13 +99,13 @@ impl Agent {
 
     /// Picks relays and peers whose reply shows that this host's own network works.
     fn control_targets(&mut self, now: Now) -> Vec<DialTarget> {
-        let seeds = (0..self.seeds.len()).flat_map(|index| self.ways_to_seed(now, index));
+        let seeds = (0..self.seeds.len()).flat_map(|index| self.routes_to_seed(now, index));
         let mut routes: Vec<_> = seeds.take(STANDBY_CONTROLS_MAX / 2).collect();
         let mut peers: Vec<_> = self.mutual_peers(now).collect();
         let first = self.chance.token().checked_rem(peers.len() as u64).unwrap_or(0);
         peers.rotate_left(first as usize);
         let room = STANDBY_CONTROLS_MAX - routes.len();
-        routes.extend(peers.into_iter().flat_map(|peer| self.ways_to(now, peer)).take(room));
+        routes.extend(peers.into_iter().flat_map(|peer| self.routes_to(now, peer)).take(room));
         routes.into_iter().map(|(target, _)| target).collect()
     }
 }

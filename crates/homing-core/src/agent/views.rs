@@ -10,14 +10,18 @@ use crate::trust::access::{open_request, services_of};
 use crate::view::{LinkView, PeerView, TrustView};
 
 impl Agent {
-    pub(super) fn peer_views(&self, now: Now) -> Vec<PeerView> {
+    /// Lists every related or connected peer, ordered by node ID.
+    #[must_use]
+    pub fn peers(&self, now: Now) -> Vec<PeerView> {
         let shown = self.links.peers().filter(|peer| self.links.has_lasting(*peer));
         let seeds = self.seeds.iter().filter_map(|seed| seed.peer);
         let all: BTreeSet<NodeId> = self.related().into_iter().chain(shown).chain(seeds).collect();
-        all.into_iter().filter(|peer| *peer != self.me).map(|p| self.peer_view(now, p)).collect()
+        all.into_iter().filter(|peer| *peer != self.me).map(|p| self.peer(now, p)).collect()
     }
 
-    pub(super) fn peer_view(&self, now: Now, peer: NodeId) -> PeerView {
+    /// Describes one identity, related or not.
+    #[must_use]
+    pub fn peer(&self, now: Now, peer: NodeId) -> PeerView {
         let pair = self.trust.pair(peer).cloned().unwrap_or_default();
         PeerView {
             node_id: peer,
@@ -36,6 +40,19 @@ impl Agent {
             undelivered: crate::trust::is_undelivered(now, &pair),
             neighbour: self.is_neighbour(peer),
         }
+    }
+
+    /// Describes one peer if [`Agent::peers`] lists it.
+    #[must_use]
+    pub fn listed_peer(&self, now: Now, peer: NodeId) -> Option<PeerView> {
+        let listed = peer != self.me && (self.links.has_lasting(peer) || self.is_related(peer));
+        listed.then(|| self.peer(now, peer))
+    }
+
+    /// Returns the peer that is authenticated on a link.
+    #[must_use]
+    pub fn peer_on(&self, link: crate::io::LinkId) -> Option<NodeId> {
+        self.links.link(link)?.peer()
     }
 
     fn link_views(&self, peer: NodeId) -> Vec<LinkView> {

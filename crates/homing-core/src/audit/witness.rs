@@ -30,7 +30,7 @@ use super::note::{KeyType, NoteKey, NoteSignature, NoteSigner, SignedNote};
 use super::proof::Consistency;
 use super::watch::Watch;
 use super::{PURPOSE_COSIGNER, PURPOSE_LOG, cosigner_name, is_log_of};
-use crate::io::LinkId;
+use crate::ids::LinkId;
 
 /// How long a log waits for its witnesses at startup.
 pub const ASK_PATIENCE: Duration = Duration::from_secs(10);

@@ -4,8 +4,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 
 use homing_base::InstanceId;
 
-use super::LinkId;
-pub use crate::ports::PortCounts;
+use crate::ids::LinkId;
 
 /// A port prediction instruction for the shell.
 #[derive(Clone, PartialEq, Eq)]
@@ -122,4 +121,15 @@ impl std::fmt::Debug for PortNews {
             PortNews::Ended { attempt } => write!(out, "Ended({attempt:x})"),
         }
     }
+}
+
+/// Counts since the start.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PortCounts {
+    /// Attempts in any role.
+    pub attempts: u64,
+    /// Attempts that found a port pair.
+    pub found: u64,
+    /// Offers of peers that were declined.
+    pub declined: u64,
 }

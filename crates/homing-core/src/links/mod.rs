@@ -22,11 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use homing_base::{InstanceId, Mono, NodeId, Seq};
 
 use crate::io::{DialId, Door, LinkId, LinkUp, Reach};
-use crate::limits::{
-    DHT_MESSAGES_BURST, DHT_MESSAGES_PER_SECOND, GOSSIP_MESSAGES_BURST, GOSSIP_MESSAGES_PER_SECOND,
-    MAIL_BURST, MAIL_PER_SECOND, MESSAGES_BURST, MESSAGES_PER_SECOND, REFERENCES_BURST,
-    REFERENCES_PER_SECOND, STATEMENTS_BURST, STATEMENTS_PER_MINUTE,
-};
+use crate::limits::{MESSAGES_BURST, MESSAGES_PER_SECOND, STATEMENTS_BURST, STATEMENTS_PER_MINUTE};
 use crate::message::{Candidates, TrustSync};
 use liveness::Liveness;
 use rate::Bucket;
@@ -62,17 +58,14 @@ pub(crate) struct Link {
     pub place: Option<Reach>,
     /// The peer's sanitised software version.
     pub software: Option<String>,
-    pub dht_messages: Bucket,
-    pub gossip_messages: Bucket,
-    pub mail: Bucket,
-    /// The rate limit for reference messages.
-    pub references: Bucket,
+    /// The protocols' rate budgets by message kind, created on first use.
+    pub budgets: BTreeMap<&'static str, Bucket>,
     /// Whether the transport reports a relayed path.
     pub relayed: bool,
     /// When the DHT last sent something over it.
     pub dht_sent: Mono,
     /// When the oldest unanswered DHT request was sent.
-    pub dht_waits: Option<Mono>,
+    pub dht_pending_since: Option<Mono>,
 }
 
 /// The facts established by a valid `Hello`.
@@ -120,17 +113,10 @@ impl Link {
             dht: None,
             place: None,
             software: None,
-            dht_messages: Bucket::new(now, DHT_MESSAGES_BURST, DHT_MESSAGES_PER_SECOND * 60),
-            gossip_messages: Bucket::new(
-                now,
-                GOSSIP_MESSAGES_BURST,
-                GOSSIP_MESSAGES_PER_SECOND * 60,
-            ),
-            mail: Bucket::new(now, MAIL_BURST, MAIL_PER_SECOND * 60),
-            references: Bucket::new(now, REFERENCES_BURST, REFERENCES_PER_SECOND * 60),
+            budgets: BTreeMap::new(),
             relayed: false,
             dht_sent: now,
-            dht_waits: None,
+            dht_pending_since: None,
         }
     }
 

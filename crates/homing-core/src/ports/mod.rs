@@ -28,7 +28,7 @@ use homing_base::{InstanceId, Mono, NodeId};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
-use crate::io::{PortNews, PortOrder};
+use crate::io::{PortCounts, PortNews, PortOrder};
 use crate::ip;
 use limits::{
     ANSWER_MAX, ATTEMPTS_PER_HOUR, ATTEMPTS_PER_PEER_AND_HOUR, GOOD_PATH, HOUR, PORT_MIN,
@@ -93,17 +93,6 @@ pub(crate) enum PortsOutput {
     Send(NodeId, Word),
     /// Passes an order to the transport.
     Order(PortOrder),
-}
-
-/// Counts since the start.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PortCounts {
-    /// Attempts in any role.
-    pub attempts: u64,
-    /// Attempts that found a port pair.
-    pub found: u64,
-    /// Offers of peers that were declined.
-    pub declined: u64,
 }
 
 #[derive(Debug)]

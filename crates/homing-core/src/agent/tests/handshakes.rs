@@ -153,7 +153,7 @@ fn a_revocation_is_durable_then_severs_then_is_told() {
 }
 
 #[test]
-fn grants_that_stay_are_signed_anew_above_the_floor() {
+fn remaining_grants_are_reissued_above_the_floor() {
     let mut world = World::fleet(&[1, 2, 3]);
     world.shake_hands(1, 2);
     world.shake_hands(1, 3);
@@ -193,7 +193,7 @@ fn a_crash_after_any_output_leaves_old_or_new_trust_never_half() {
 }
 
 #[test]
-fn an_agent_that_lost_its_store_gets_its_word_back() {
+fn an_agent_that_lost_its_store_gets_its_statements_back() {
     let mut world = World::fleet(&[1, 2]);
     world.shake_hands(1, 2);
     world.kill(1);
@@ -356,7 +356,7 @@ fn a_stranger_may_ask_for_trust_and_for_nothing_else() {
     world.say(1, link, Message::Hello(hello));
     world.log.clear();
     let key = crate::message::AskKey::NodeId(id(2));
-    let ask = crate::message::Ask { id: 1, key, errand: None };
+    let ask = crate::message::Ask { id: 1, key, delegated: None };
     world.say(1, link, Message::Ask(ask));
     world.say(1, link, Message::Watch(vec![id(2)]));
     assert!(world.heard(1, link).is_empty());
@@ -388,7 +388,7 @@ fn a_forged_or_foreign_statement_changes_nothing() {
 }
 
 #[test]
-fn a_word_given_while_the_clock_was_wrong_is_dated_anew_when_it_is_right() {
+fn a_future_dated_statement_is_reissued_once_the_clock_is_correct() {
     let mut world = World::pair();
     world.skew.insert(1, 3_600_000);
     world.command(1, handshake(2)).unwrap();

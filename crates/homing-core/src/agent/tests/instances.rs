@@ -232,7 +232,7 @@ fn draft() -> Draft {
 }
 
 #[test]
-fn who_lost_its_store_hears_again_whom_it_trusts_before_a_command_fails() {
+fn commands_wait_for_trust_recovery_after_a_lost_store() {
     let timeout = millis(1_900);
     for peer in [PeerRef::NodeId(id(2)), name("agent-2")] {
         for after in (0..40).chain([50, 75, 100, 200, 500]) {

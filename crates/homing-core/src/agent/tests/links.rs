@@ -80,7 +80,7 @@ fn a_link_that_never_says_who_it_is_is_closed_after_five_seconds() {
 }
 
 #[test]
-fn nothing_before_the_greeting_counts() {
+fn messages_before_hello_are_ignored() {
     let mut world = World::pair();
     let link = world.stranger(1, world.nodes[&2].settings.instance);
     world.log.clear();
@@ -92,7 +92,7 @@ fn nothing_before_the_greeting_counts() {
 }
 
 #[test]
-fn a_record_greets_only_from_the_instance_it_names() {
+fn a_hello_is_accepted_only_from_the_instance_it_names() {
     let mut world = World::new();
     world.start(1, settings(1, 1));
     let victim = record(5, 1, WALL, world.clock(1).wall);

@@ -1,11 +1,11 @@
 //! Tests of several agents connected in memory.
 
 mod cards;
-mod finding;
-mod gossiping;
+mod dht;
+mod gossip;
 mod handshakes;
 mod instances;
 mod links;
 mod lookups;
-mod predicting;
+mod ports;
 mod world;

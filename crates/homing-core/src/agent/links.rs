@@ -4,6 +4,7 @@ use homing_base::{Now, Record, RecordError};
 use tracing::debug;
 
 use super::Agent;
+use super::protocols::PeerEvent;
 use crate::dht::{DhtInput, Reach};
 use crate::io::{Event, LinkId, LinkUp, Output, Write};
 use crate::limits::{
@@ -33,20 +34,19 @@ impl Agent {
         } else if let Some(newer) = self.own.superseded().cloned() {
             self.on_standby_link(now, up, &newer);
         } else {
-            self.greet(up.link);
+            self.send_hello(up.link);
         }
     }
 
     /// Sends `Hello`, provided this agent already has a record.
-    pub(super) fn greet(&mut self, id: LinkId) {
+    pub(super) fn send_hello(&mut self, id: LinkId) {
         let Some(record) = self.own.record() else { return };
-        let dht = self.dht_word();
+        let dht = self.announced_dht_role();
         let Some(link) = self.links.link(id) else { return };
         let brief = self.is_dht_dial(link);
         let Some(link) = self.links.link_mut(id) else { return };
         link.brief |= brief && link.proven.is_none();
         link.told.record = Some(record.sequence);
-        self.referring.peers_changed();
         let hello = Hello {
             version: MESH_VERSION,
             record: record.bytes().to_vec(),
@@ -57,6 +57,7 @@ impl Agent {
             brief: link.brief.then_some(true).filter(|_| link.dial.is_some()),
         };
         self.send(id, Message::Hello(hello));
+        self.on_peer_event(self.last, PeerEvent::Changed);
     }
 
     pub(super) fn on_hello(&mut self, now: Now, id: LinkId, hello: &Hello) {
@@ -67,8 +68,8 @@ impl Agent {
             if let Some(link) = self.links.link_mut(id) {
                 let stopped = link.dht == Some(true) && hello.dht != Some(true);
                 link.dht = hello.dht;
-                if let (true, Some(peer), Some(finding)) = (stopped, peer, self.finding()) {
-                    finding.tell(DhtInput::PeerGone { peer });
+                if let (true, Some(peer), Some(dht)) = (stopped, peer, self.dht()) {
+                    dht.enqueue(DhtInput::PeerGone { peer });
                 }
             }
             self.on_records(now, id, &[hello.record.clone().into()]);
@@ -87,7 +88,7 @@ impl Agent {
             && self.known.novelty(&record) == Novelty::Older
         {
             let newer = known.bytes().to_vec();
-            self.absorb(now, record, Some(id));
+            self.accept_record(now, record, Some(id));
             self.send(id, Message::Records(vec![newer.into()]));
             return self.close(now, id, ByeReason::Superseded);
         }
@@ -96,7 +97,7 @@ impl Agent {
             let older = known.bytes().to_vec();
             self.send(id, Message::Records(vec![older.into()]));
         }
-        self.absorb(now, record.clone(), Some(id));
+        self.accept_record(now, record.clone(), Some(id));
         if let Some(link) = self.links.link_mut(id) {
             link.brief |= link.dial.is_none() && hello.brief == Some(true);
             link.dht = hello.dht;
@@ -113,7 +114,7 @@ impl Agent {
         }
         if let HelloError::Record(RecordError::FromTheFuture { issued, now: ours }) = error {
             let ahead = i64::try_from(issued.since(*ours).as_millis()).unwrap_or(i64::MAX);
-            self.complain_about_clocks(now, None, Some(-ahead));
+            self.report_clock_skew(now, None, Some(-ahead));
         }
         if error.is_misbehaviour() {
             self.notify(Event::Misbehaviour { link: id, what: error.to_string() });
@@ -148,11 +149,10 @@ impl Agent {
         let proven =
             Proven { peer, instance: record.instance, public, at: now.mono, confirmed: false };
         self.links.prove(id, proven);
-        self.referring.peers_changed();
         self.counters.links_proven += 1;
         self.last_seen.insert(peer, now.wall);
         if let Some(dial) = dial {
-            self.on_dial_landed(dial, peer);
+            self.on_dial_succeeded(dial, peer);
         }
         debug!(peer = %peer.fmt_short(), link = id.0, "link proven");
         if is_first {
@@ -162,15 +162,11 @@ impl Agent {
         if self.admission.note(remote, peer, trusted) {
             self.outputs.push_back(Output::Admit { endpoint: remote, peer });
         }
-        self.tell_own_record(id);
-        self.tell_trust(now, peer);
-        self.tell_candidates(now, peer);
+        self.send_own_record(id);
+        self.send_trust(now, peer);
+        self.send_candidates(now, peer);
         self.ask_new_neighbour(now, id, peer);
-        self.on_dht_link(now, id, peer);
-        self.note_guest(now, peer);
-        self.note_reached(id);
-        self.meet_server(id, peer);
-        self.pump_dht(now);
+        self.on_peer_event(now, PeerEvent::LinkUp { link: id, peer });
         self.drop_duplicates(now, peer);
         self.dirty = true;
     }
@@ -211,7 +207,7 @@ impl Agent {
         let peer = self.links.link(id).and_then(Link::peer);
         debug!(link = id.0, reason = reason.label(), "peer says goodbye");
         if reason == ByeReason::ClockSkew {
-            self.complain_about_clocks(now, peer, None);
+            self.report_clock_skew(now, peer, None);
         }
         self.outputs.push_back(Output::Close { link: id, reason });
         self.drop_link(now, id, reason.label());
@@ -221,7 +217,6 @@ impl Agent {
     pub(super) fn drop_link(&mut self, now: Now, id: LinkId, reason: &str) {
         let Some(link) = self.links.remove(id) else { return };
         self.dirty = true;
-        self.referring.peers_changed();
         let was_shown = !link.brief && link.proven.is_some_and(|p| !self.links.has_lasting(p.peer));
         self.resolver.on_link_gone(id);
         if self.links.iter().all(|other| other.remote != link.remote) {
@@ -229,16 +224,12 @@ impl Agent {
         }
         let Some(proven) = link.proven else {
             if let Some(dial) = link.dial {
-                self.dial_came_to_nothing(now, dial);
+                self.fail_dial(now, dial);
             }
             return;
         };
         let peer = proven.peer;
-        // Messages in flight on it may be lost, even if another link remains.
-        self.witness.peer_down(peer);
-        if self.links.is_connected(peer) {
-            self.referring.forget_link(peer);
-        }
+        self.on_peer_event(now, PeerEvent::LinkDown { peer });
         let stopping = reason == ByeReason::Stopping.label();
         let was_stable = now.mono.since(proven.at) >= LINK_STABLE && !stopping;
         self.on_goal_lost(now, Goal::Main(peer), was_stable);
@@ -276,7 +267,7 @@ impl Agent {
     }
 
     /// Probes silent links and closes dead, unauthenticated and unneeded ones.
-    pub(super) fn tend_links(&mut self, now: Now) {
+    pub(super) fn tick_links(&mut self, now: Now) {
         let count = self.links.lasting();
         let mut unneeded = Vec::new();
         let (mut dead, mut probes, mut late) = (Vec::new(), Vec::new(), Vec::new());

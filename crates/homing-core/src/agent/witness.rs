@@ -6,13 +6,29 @@ use std::collections::BTreeMap;
 use homing_base::{NodeId, Now};
 
 use super::Agent;
+use super::protocols::{PeerEvent, Protocol};
 use crate::audit::Hash;
 use crate::audit::entry::{EvidenceVerdict, Fact};
 use crate::audit::witness::{Fork, Submission, WitnessMessage, WitnessOutput};
 use crate::io::{Answer, Event, LinkId, LogNews, LogOrder, Output, Write};
 use crate::message::Message;
 
+pub(super) const PROTOCOL: Protocol = Protocol {
+    payload: |message| if let Message::Audit(bytes) = message { Some(bytes) } else { None },
+    on_message: Agent::on_witness_message,
+    on_peer: Some(Agent::on_witness_peer),
+    tick: Agent::tick_witness,
+    next_wakeup: |agent| agent.witness.next_wakeup().filter(|_| agent.active()),
+};
+
 impl Agent {
+    fn on_witness_peer(&mut self, _: Now, event: PeerEvent) {
+        // Messages in flight may be lost, even if another link remains.
+        if let PeerEvent::LinkDown { peer } = event {
+            self.witness.peer_down(peer);
+        }
+    }
+
     pub(super) fn on_log_news(&mut self, now: Now, news: LogNews) {
         match news {
             LogNews::Opened { delegation, head } => self.witness.open(now, &delegation, head),
@@ -31,19 +47,19 @@ impl Agent {
         Answer::Cosigned(cosigned)
     }
 
-    pub(super) fn on_audit_word(&mut self, now: Now, id: LinkId, peer: NodeId, bytes: &[u8]) {
+    fn on_witness_message(&mut self, now: Now, id: LinkId, peer: NodeId, bytes: &[u8]) {
         if !self.active() || !self.trust.is_mutual(now, peer) {
             return;
         }
         let Ok(word) = WitnessMessage::decode(bytes) else { return self.on_garbage(now, id) };
-        self.tend_witness(now);
+        self.tick_witness(now);
         let wakeup = self.witness.next_wakeup();
         self.witness.on_message(now, peer, word);
         self.dirty |= self.witness.next_wakeup() != wakeup;
         self.pump_witness(now);
     }
 
-    pub(super) fn tend_witness(&mut self, now: Now) {
+    fn tick_witness(&mut self, now: Now) {
         if !self.active() {
             return;
         }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use homing_base::{InstanceId, MessageId, Mono, NodeId, Now, Scope, Service};
 
 use super::Agent;
+use super::protocols::Protocol;
 use crate::io::{
     Answer, Batch, Draft, Event, Failure, Incoming, LinkId, MessageCommand, MessagesView, Outgoing,
     OutgoingState, StoredMessages, Subscription, Write,
@@ -16,20 +17,28 @@ use crate::message::Message;
 use crate::messages::wire::{self, Mail, Receipt};
 use crate::messages::{Full, Messages, MessagesInput, MessagesOutput, Rights, SendError};
 
+pub(super) const PROTOCOL: Protocol = Protocol {
+    payload: |message| if let Message::Mail(bytes) = message { Some(bytes) } else { None },
+    on_message: Agent::on_mail,
+    on_peer: None,
+    tick: Agent::tick_mail,
+    next_wakeup: |agent| agent.mail.deadline().filter(|_| agent.active()),
+};
+
 /// The agent's messaging state.
-pub(super) struct Messaging {
-    messages: Messages,
+pub(super) struct MailState {
+    machine: Messages,
     /// The peers that the protocol considers connected.
     up: BTreeMap<NodeId, (LinkId, InstanceId)>,
 }
 
-impl Messaging {
+impl MailState {
     pub(super) fn new(me: NodeId, stored: StoredMessages, seed: [u8; 32], now: Now) -> Box<Self> {
-        Box::new(Self { messages: Messages::new(me, seed, stored, now), up: BTreeMap::new() })
+        Box::new(Self { machine: Messages::new(me, seed, stored, now), up: BTreeMap::new() })
     }
 
     pub(super) fn deadline(&self) -> Option<Mono> {
-        self.messages.next_wakeup()
+        self.machine.next_wakeup()
     }
 }
 
@@ -42,23 +51,23 @@ impl Agent {
         Some((link.id, proven.instance))
     }
 
-    pub(super) fn tend_messages(&mut self, now: Now) {
+    fn tick_mail(&mut self, now: Now) {
         if !self.active() {
             return;
         }
         let peers: Vec<NodeId> = self.links.peers().collect();
         let up: BTreeMap<_, _> =
             peers.into_iter().filter_map(|peer| Some((peer, self.mail_link(now, peer)?))).collect();
-        let before = std::mem::replace(&mut self.messaging.up, up.clone());
+        let before = std::mem::replace(&mut self.mail.up, up.clone());
         for peer in before.keys().filter(|peer| !up.contains_key(peer)) {
-            self.messaging.messages.handle(now, MessagesInput::PeerDown { peer: *peer });
+            self.mail.machine.handle(now, MessagesInput::PeerDown { peer: *peer });
         }
         for (peer, place) in up.iter().filter(|(peer, place)| before.get(peer) != Some(place)) {
             let input = MessagesInput::PeerUp { peer: *peer, instance: place.1 };
-            self.messaging.messages.handle(now, input);
+            self.mail.machine.handle(now, input);
         }
-        if self.messaging.deadline().is_some_and(|at| at <= now.mono) {
-            self.messaging.messages.handle(now, MessagesInput::Wakeup);
+        if self.mail.deadline().is_some_and(|at| at <= now.mono) {
+            self.mail.machine.handle(now, MessagesInput::Wakeup);
         }
         self.pump_messages(now);
     }
@@ -74,7 +83,7 @@ impl Agent {
         Rights { trusted, message: covers(Service::MESSAGE), topic: covers(Service::TOPIC) }
     }
 
-    pub(super) fn on_mail(&mut self, now: Now, id: LinkId, peer: NodeId, bytes: &[u8]) {
+    fn on_mail(&mut self, now: Now, id: LinkId, peer: NodeId, bytes: &[u8]) {
         if !self.active() {
             return;
         }
@@ -82,16 +91,16 @@ impl Agent {
             Ok(mail) => mail,
             Err(_) => return self.on_garbage(now, id),
         };
-        if !self.messaging.up.contains_key(&peer) {
+        if !self.mail.up.contains_key(&peer) {
             // The peer may have become eligible since the last tick.
-            self.tend_messages(now);
+            self.tick_mail(now);
         }
         let rights = self.rights_of(now, peer);
         if !rights.trusted {
             self.counters.mail_refused += 1;
             return self.refuse_mail(id, &mail);
         }
-        self.messaging.messages.handle(now, MessagesInput::Mail { from: peer, mail, rights });
+        self.mail.machine.handle(now, MessagesInput::Mail { from: peer, mail, rights });
         self.pump_messages(now);
     }
 
@@ -116,7 +125,7 @@ impl Agent {
         self.check_active()?;
         let service = Service::MESSAGE.parse().expect("a service name");
         self.check_scope(now, peer, &service)?;
-        let sent = self.messaging.messages.send(now, peer, draft);
+        let sent = self.mail.machine.send(now, peer, draft);
         self.pump_messages(now);
         Ok(Answer::Sent { peer, id: sent.map_err(failure)? })
     }
@@ -127,7 +136,7 @@ impl Agent {
         command: MessageCommand,
     ) -> Result<Answer, Failure> {
         self.check_active()?;
-        let messages = &mut self.messaging.messages;
+        let messages = &mut self.mail.machine;
         let full = |full: Full| Failure::Limit { what: full.what, max: full.max };
         let answer = match command {
             MessageCommand::Cancel(id) => Ok(Answer::Done { changed: messages.cancel(id) }),
@@ -147,7 +156,7 @@ impl Agent {
                 let subscribers = messages.subscribers();
                 let mut allowed: Vec<NodeId> = subscribers.into_iter().map(|(p, _)| p).collect();
                 allowed.retain(|peer| self.rights_of(now, *peer).topic);
-                let messages = &mut self.messaging.messages;
+                let messages = &mut self.mail.machine;
                 let told = messages.publish(now, &topic, &body, |peer| allowed.contains(&peer));
                 told.map(|peers| Answer::Published { peers }).map_err(failure)
             }
@@ -158,13 +167,13 @@ impl Agent {
 
     /// Reports whether the store is writable. While it is not, new messages stay with their senders.
     pub fn set_store_writable(&mut self, now: Now, writable: bool) {
-        self.messaging.messages.set_writable(writable);
+        self.mail.machine.set_writable(writable);
         self.pump_messages(now);
     }
 
     fn pump_messages(&mut self, now: Now) {
         let mut batch = Batch::new();
-        while let Some(output) = self.messaging.messages.poll_output() {
+        while let Some(output) = self.mail.machine.poll_output() {
             match output {
                 MessagesOutput::Persist(write) => batch.push(Write::Message(write)),
                 MessagesOutput::Send { to, mail } => {
@@ -181,43 +190,43 @@ impl Agent {
             }
         }
         self.persist(batch);
-        if let Some(at) = self.messaging.deadline() {
+        if let Some(at) = self.mail.deadline() {
             self.wake_by(at);
         }
     }
 
     /// Unread messages, oldest first; files that are not fetched yet included.
     pub fn inbox(&self) -> impl Iterator<Item = &Incoming> {
-        self.messaging.messages.inbox()
+        self.mail.machine.inbox()
     }
 
     /// Messages that are not delivered yet, by peer and age.
     pub fn outbox(&self) -> impl Iterator<Item = (&Outgoing, OutgoingState)> {
-        self.messaging.messages.outbox()
+        self.mail.machine.outbox()
     }
 
     /// One message that is not delivered yet.
     #[must_use]
     pub fn outgoing(&self, id: MessageId) -> Option<(&Outgoing, OutgoingState)> {
-        self.messaging.messages.outgoing(id)
+        self.mail.machine.outgoing(id)
     }
 
     /// Returns this agent's subscriptions.
     #[must_use]
     pub fn subscriptions(&self) -> Vec<Subscription> {
-        self.messaging.messages.subscriptions()
+        self.mail.machine.subscriptions()
     }
 
     /// Returns the peers' subscriptions to this agent's topics.
     #[must_use]
     pub fn subscribers(&self) -> Vec<(NodeId, Subscription)> {
-        self.messaging.messages.subscribers()
+        self.mail.machine.subscribers()
     }
 
     /// Sizes and counts of messages.
     #[must_use]
     pub fn messages_view(&self) -> MessagesView {
-        self.messaging.messages.view()
+        self.mail.machine.view()
     }
 }
 

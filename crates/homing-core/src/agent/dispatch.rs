@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 use homing_base::limits::{DIRECT_ADDRESSES_MAX, RECORDS_PER_MESSAGE_MAX, RELAYS_MAX};
 use homing_base::{NodeId, Now, Service};
 
+use super::protocols::PROTOCOLS;
+use super::protocols::PeerEvent;
 use super::{Agent, MainDoor};
 use crate::io::{Event, LinkId, Output, TrustState, Write};
 use crate::limits::{ANSWER_RECORDS_MAX, WATCHES_MAX};
@@ -18,25 +20,14 @@ impl Agent {
     pub(super) fn on_message(&mut self, now: Now, id: LinkId, message: Message) {
         let Some(link) = self.links.link_mut(id) else { return };
         *self.counters.messages_in.entry(message.kind()).or_default() += 1;
-        if matches!(message, Message::Dht(_)) {
-            if !link.dht_messages.take(now.mono) {
-                self.counters.dht_shed += 1;
-                return;
-            }
-        } else if matches!(message, Message::Gossip(_)) {
-            if !link.gossip_messages.take(now.mono) {
-                self.counters.gossip_shed += 1;
-                return;
-            }
-        } else if matches!(message, Message::Mail(_)) {
-            if !link.mail.take(now.mono) {
-                self.counters.mail_shed += 1;
-                return;
-            }
-        } else if matches!(message, Message::Reference(_)) {
-            if !link.references.take(now.mono) {
-                self.counters.references_shed += 1;
-                return;
+        let routed = PROTOCOLS
+            .iter()
+            .find_map(|(protocol, budget)| Some((protocol, budget, (protocol.payload)(&message)?)));
+        if let Some((_, Some(budget), _)) = routed {
+            let bucket =
+                link.budgets.entry(message.kind()).or_insert_with(|| budget.bucket(now.mono));
+            if !bucket.take(now.mono) {
+                return (budget.shed)(&mut self.counters);
             }
         } else if !link.messages.take(now.mono) {
             self.counters.messages_shed += 1;
@@ -51,6 +42,11 @@ impl Agent {
             self.confirm(now, id);
         }
         let Some(link) = self.links.link(id) else { return };
+        if let (Some((protocol, budget, payload)), Some(peer)) = (routed, link.peer()) {
+            // High-volume protocols schedule their own wakeups instead of settling the agent.
+            self.dirty |= budget.is_none();
+            return (protocol.on_message)(self, now, id, peer, payload);
+        }
         match (message, link.peer()) {
             (Message::Ping(token), _) => self.send(id, Message::Pong(token)),
             (Message::Pong(token), peer) => {
@@ -61,24 +57,20 @@ impl Agent {
                     self.drop_duplicates(now, peer);
                 }
             }
-            (Message::Dht(bytes), Some(peer)) => self.on_dht_message(now, id, peer, &bytes),
-            (Message::Gossip(bytes), Some(peer)) => self.on_gossip_message(now, id, peer, &bytes),
-            (Message::Mail(bytes), Some(peer)) => self.on_mail(now, id, peer, &bytes),
-            (Message::Reference(bytes), Some(peer)) => self.on_note(now, id, peer, &bytes),
             (message, peer) => {
                 self.dirty = true;
-                self.on_substance(now, id, peer, message);
+                self.on_control_message(now, id, peer, message);
             }
         }
     }
 
-    fn on_substance(&mut self, now: Now, id: LinkId, peer: Option<NodeId>, message: Message) {
+    fn on_control_message(&mut self, now: Now, id: LinkId, peer: Option<NodeId>, message: Message) {
         match (message, peer) {
             (Message::Hello(hello), _) => self.on_hello(now, id, &hello),
             (Message::Bye(reason), _) => self.on_bye(now, id, reason),
             (Message::Records(list), _) => {
                 if list.len() > RECORDS_PER_MESSAGE_MAX {
-                    return self.punish(now, id, "too many records in one message");
+                    return self.close_for_violation(now, id, "too many records in one message");
                 }
                 self.on_records(now, id, &list);
             }
@@ -88,13 +80,8 @@ impl Agent {
             (Message::Answer(answer), Some(peer)) => self.on_answer(now, id, peer, &answer),
             (Message::Watch(keys), Some(peer)) => self.on_watch(now, id, peer, keys),
             (Message::Echo(token), Some(peer)) => self.on_echo(now, id, peer, token),
-            (Message::Audit(bytes), Some(peer)) => self.on_audit_word(now, id, peer, &bytes),
-            (Message::Port(bytes), Some(peer)) => self.on_port_word(now, id, peer, &bytes),
             (Message::EchoReply(reply), Some(peer)) => self.on_echo_reply(now, id, peer, reply),
-            (_, None)
-            | (Message::Ping(_) | Message::Pong(_), _)
-            | (Message::Dht(_) | Message::Gossip(_) | Message::Mail(_), _)
-            | (Message::Reference(_), _) => {}
+            _ => {}
         }
     }
 
@@ -108,7 +95,7 @@ impl Agent {
         self.drop_duplicates(now, peer);
     }
 
-    pub(super) fn punish(&mut self, now: Now, id: LinkId, what: &str) {
+    fn close_for_violation(&mut self, now: Now, id: LinkId, what: &str) {
         self.notify(Event::Misbehaviour { link: id, what: what.to_owned() });
         self.close(now, id, ByeReason::Protocol);
     }
@@ -124,14 +111,14 @@ impl Agent {
             || told.relays.len() > RELAYS_MAX
             || !told.relays.iter().all(homing_base::RelayRef::is_well_formed)
         {
-            return self.punish(now, id, "candidates out of bounds");
+            return self.close_for_violation(now, id, "candidates out of bounds");
         }
         let over = self.links.link(id).and_then(|l| l.proven).map(|p| p.instance);
         if over != Some(instance) {
             return;
         }
         if !hello::binds(&key, instance, told.endpoint, told.proof.as_deref()) {
-            return self.punish(now, id, "candidates of a foreign endpoint");
+            return self.close_for_violation(now, id, "candidates of a foreign endpoint");
         }
         if !told.direct.is_empty() && self.last_addresses.get(&peer) != Some(&told.direct) {
             self.persist(vec![Write::LastAddresses { peer, direct: told.direct.clone() }]);
@@ -144,7 +131,7 @@ impl Agent {
         let Candidates { endpoint, direct, relays, network, .. } = told;
         let door = MainDoor { endpoint, direct, relays, network, port_prediction };
         self.candidates.insert(peer, door);
-        self.referring.peers_changed();
+        self.on_peer_event(now, PeerEvent::Changed);
         self.drop_duplicates(now, peer);
     }
 
@@ -153,7 +140,7 @@ impl Agent {
             return;
         }
         let records = self.records_for(now, &ask.key);
-        if records.is_empty() && self.runs_errand(now, id, ask) {
+        if records.is_empty() && self.start_delegated_lookup(now, id, ask) {
             return;
         }
         self.counters.asks_answered += 1;

@@ -7,6 +7,7 @@ use minicbor::bytes::ByteVec;
 use tracing::{debug, info, warn};
 
 use super::Agent;
+use super::protocols::PeerEvent;
 use crate::dht::Reach;
 use crate::io::{EndpointFacts, Event, LinkId, Write};
 use crate::limits::{RECORDS_CACHED_MAX, RECORDS_SWEEP, WATCHES_MAX};
@@ -26,15 +27,15 @@ impl Agent {
         let was_online = self.facts.as_ref().is_some_and(|facts| facts.online);
         if facts.online && !was_online {
             // Whatever failed while we were cut off is worth another try now.
-            self.hurry_everything(now);
+            self.redial_all(now);
         }
         let moved = self.facts.as_ref().is_some_and(|old| has_moved(&old.direct, &facts.direct));
         self.facts = Some(facts);
         self.dirty = true;
-        self.tend_role(now);
+        self.tick_role(now);
         self.publish_if_due(now);
         for peer in self.links.peers().collect::<Vec<_>>() {
-            self.tell_candidates(now, peer);
+            self.send_candidates(now, peer);
         }
         if moved {
             self.try_all(now);
@@ -80,7 +81,7 @@ impl Agent {
         let links = self.links.proven().count();
         for id in ids {
             let is_new = self.links.link(id).is_some_and(|l| l.told.record.is_none());
-            if is_new { self.greet(id) } else { self.tell_own_record(id) }
+            if is_new { self.send_hello(id) } else { self.send_own_record(id) }
         }
         self.publish_in_dht(now);
         self.publish_in_gossip(now);
@@ -90,7 +91,7 @@ impl Agent {
     }
 
     /// Sends our latest record on an authenticated link that has not carried it yet.
-    pub(super) fn tell_own_record(&mut self, id: LinkId) {
+    pub(super) fn send_own_record(&mut self, id: LinkId) {
         let Some(record) = self.own.record() else { return };
         let Some(link) = self.links.link_mut(id).filter(|l| l.proven.is_some()) else { return };
         if link.told.record.is_some_and(|told| told < record.sequence) {
@@ -116,7 +117,7 @@ impl Agent {
                     let peer = record.node_id();
                     let speaker = self.links.link(id).and_then(|l| l.peer()) == Some(peer);
                     if speaker || self.settings.public || self.is_related(peer) {
-                        self.absorb(now, record, Some(id));
+                        self.accept_record(now, record, Some(id));
                     }
                 }
                 Ok(None) => {}
@@ -166,7 +167,7 @@ impl Agent {
     }
 
     /// Stores another identity's verified record if it is the latest, and applies its effects.
-    pub(super) fn absorb(&mut self, now: Now, record: Record, from: Option<LinkId>) {
+    pub(super) fn accept_record(&mut self, now: Now, record: Record, from: Option<LinkId>) {
         let peer = record.node_id();
         if let Some(first) = self.known.equivocation(&record) {
             let second = record.clone();
@@ -188,8 +189,8 @@ impl Agent {
         self.known.keep(record.clone(), durable);
         self.make_room();
         debug!(peer = %peer.fmt_short(), seq = record.sequence.0, "record kept");
-        self.note_place(peer, record.instance, &Reach::of(&record));
-        self.note_guest(now, peer);
+        self.update_location(peer, record.instance, &Reach::of(&record));
+        self.queue_delegated_record(now, peer);
         if old.is_some_and(|old| old.instance != record.instance) {
             self.on_moved(now, &record);
         }
@@ -227,7 +228,7 @@ impl Agent {
         let peer = new.node_id();
         info!(peer = %peer.fmt_short(), seq = new.sequence.0, "peer moved");
         self.candidates.remove(&peer);
-        self.referring.peers_changed();
+        self.on_peer_event(now, PeerEvent::Changed);
         let stands = |endpoint| self.links.iter().any(|link| link.remote == endpoint);
         self.admission.drain(now.mono, peer, new.instance, stands);
         if let Some(pair) = self.trust.pair_mut(peer) {
@@ -281,14 +282,14 @@ impl Agent {
                     let event = format!("superseded at sequence {}", seen.sequence.0);
                     self.audit_instance(now, event, seen.instance);
                     self.notify(Event::Superseded { by: seen.instance });
-                    self.give_way(now, seen);
+                    self.yield_to(now, seen);
                 }
             }
         }
     }
 
     /// Stops publishing and dialling; links with trusted peers may carry streams and stay for a while.
-    fn give_way(&mut self, now: Now, newer: &Record) {
+    fn yield_to(&mut self, now: Now, newer: &Record) {
         self.dirty = true;
         self.goals.clear();
         self.enter_standby(now, newer.instance);
@@ -313,7 +314,7 @@ impl Agent {
     }
 
     /// Sends the list of watched peers to public neighbours.
-    pub(super) fn tell_watches(&mut self) {
+    pub(super) fn send_watches(&mut self) {
         let public = self.links.proven().filter(|(link, proven)| proven.public && !link.brief);
         let ids: Vec<LinkId> = public.map(|(link, _)| link.id).collect();
         if ids.is_empty() || !self.active() {

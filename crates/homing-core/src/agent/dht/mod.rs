@@ -8,17 +8,25 @@
 //! All inputs go through one queue, so an output that causes another input cannot re-enter the
 //! state machine. The order of the resolution layers is in [`super::lookups`].
 
+mod bootstrap;
+mod connections;
+mod convergence;
+mod delegated;
+mod role;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use homing_base::{Mono, NodeId, Now, Record, Wall};
 use tracing::debug;
 
+use self::bootstrap::Bootstrap;
+use self::connections::DialQueue;
+use self::convergence::ConvergenceMeter;
+use self::delegated::DelegatedRecords;
 use super::Agent;
-use super::dht_errands::Guests;
-use super::dht_joining::{Joining, Settling};
-use super::dht_links::Calls;
-use super::waits::Stage;
+use super::pending::Stage;
+use super::protocols::{PeerEvent, Protocol};
 use crate::dht::{
     CommandId, Config, Contact, Dht, DhtCommand, DhtInput, DhtOutput, Distance, Item, Mode,
     Outcome, Reach, Report, Slot, wire,
@@ -33,9 +41,17 @@ use crate::limits::{
 };
 use crate::message::{Ask, AskKey, Message};
 
+pub(super) const PROTOCOL: Protocol = Protocol {
+    payload: |message| if let Message::Dht(bytes) = message { Some(bytes) } else { None },
+    on_message: Agent::on_dht_message,
+    on_peer: Some(Agent::on_dht_peer),
+    tick: Agent::tick_dht,
+    next_wakeup: |agent| agent.dht.as_deref().filter(|_| agent.active())?.deadline(),
+};
+
 /// The purpose of a DHT command, which decides how its result is handled.
 #[derive(Clone, Debug)]
-pub(super) enum Want {
+pub(super) enum Purpose {
     /// Resolves a key as the resolver's last layer.
     Resolve(AskKey),
     /// Answers a user's lookup.
@@ -49,23 +65,23 @@ pub(super) enum Want {
     /// Looks up the latest version of a reference.
     FindReference(Slot),
     /// Answers a neighbour's delegated lookup.
-    Errand { link: LinkId, ask: Ask },
+    Delegated { link: LinkId, ask: Ask },
     /// Discards the result.
     Nothing,
 }
 
 /// This agent's part of the DHT.
-pub(super) struct Finding {
-    pub(super) dht: Dht<Reach, Item>,
-    pub(super) settings: DhtSettings,
-    pub(super) serving: bool,
-    pub(super) calls: Calls,
-    pub(super) joining: Joining,
-    pub(super) settling: Settling,
-    pub(super) guests: Guests,
+pub(super) struct DhtState {
+    pub(super) machine: Dht<Reach, Item>,
+    settings: DhtSettings,
+    serving: bool,
+    dial_queue: DialQueue,
+    bootstrap: Bootstrap,
+    convergence: ConvergenceMeter,
+    delegated: DelegatedRecords,
     inbox: VecDeque<DhtInput<Reach, Item>>,
     pumping: bool,
-    wants: BTreeMap<CommandId, Want>,
+    purposes: BTreeMap<CommandId, Purpose>,
     next_command: u64,
     /// Keys whose lookup is waiting for the join to finish.
     held: Vec<AskKey>,
@@ -76,7 +92,7 @@ pub(super) struct Finding {
     put_last: Option<Mono>,
 }
 
-impl Finding {
+impl DhtState {
     pub(super) fn new(
         settings: &Settings,
         me: NodeId,
@@ -86,18 +102,18 @@ impl Finding {
     ) -> Option<Box<Self>> {
         let chosen = settings.dht?;
         let place = Reach { instance: settings.instance, direct: None, relay: None };
-        let dht = Dht::new(config(&chosen), Contact { id: me, place }, false, seed, now);
+        let machine = Dht::new(config(&chosen), Contact { id: me, place }, false, seed, now);
         Some(Box::new(Self {
-            dht,
+            machine,
             settings: chosen,
             serving: false,
-            calls: Calls::default(),
-            joining: Joining::new(stored),
-            settling: Settling::default(),
-            guests: Guests::default(),
+            dial_queue: DialQueue::default(),
+            bootstrap: Bootstrap::new(stored),
+            convergence: ConvergenceMeter::default(),
+            delegated: DelegatedRecords::default(),
             inbox: VecDeque::new(),
             pumping: false,
-            wants: BTreeMap::new(),
+            purposes: BTreeMap::new(),
             next_command: 0,
             held: Vec::new(),
             misses: BTreeMap::new(),
@@ -107,20 +123,24 @@ impl Finding {
     }
 
     /// Queues an input for [`Agent::pump_dht`].
-    pub(super) fn tell(&mut self, input: DhtInput<Reach, Item>) {
+    pub(super) fn enqueue(&mut self, input: DhtInput<Reach, Item>) {
         self.inbox.push_back(input);
     }
 
     /// Counts the running commands whose purpose matches `is`.
-    pub(super) fn wanting(&self, is: impl Fn(&Want) -> bool) -> usize {
-        self.wants.values().filter(|want| is(want)).count()
+    pub(super) fn running(&self, is: impl Fn(&Purpose) -> bool) -> usize {
+        self.purposes.values().filter(|purpose| is(purpose)).count()
     }
 
-    pub(super) fn want(&mut self, want: Want, command: DhtCommand<Reach, Item>) -> CommandId {
+    pub(super) fn start(
+        &mut self,
+        purpose: Purpose,
+        command: DhtCommand<Reach, Item>,
+    ) -> CommandId {
         self.next_command += 1;
         let id = CommandId(self.next_command);
-        self.wants.insert(id, want);
-        self.tell(DhtInput::Command { id, command });
+        self.purposes.insert(id, purpose);
+        self.enqueue(DhtInput::Command { id, command });
         id
     }
 
@@ -131,8 +151,9 @@ impl Finding {
     }
 
     pub(super) fn deadline(&self) -> Option<Mono> {
-        let own = [self.dht.next_wakeup(), self.calls.deadline(), self.joining.deadline()];
-        own.into_iter().flatten().chain(self.put_at).chain(self.guests.deadline()).min()
+        let own =
+            [self.machine.next_wakeup(), self.dial_queue.deadline(), self.bootstrap.deadline()];
+        own.into_iter().flatten().chain(self.put_at).chain(self.delegated.deadline()).min()
     }
 }
 
@@ -153,29 +174,38 @@ fn config(chosen: &DhtSettings) -> Config {
 }
 
 impl Agent {
+    fn on_dht_peer(&mut self, now: Now, event: PeerEvent) {
+        let PeerEvent::LinkUp { link, peer } = event else { return };
+        self.on_dht_link(now, link, peer);
+        self.queue_delegated_record(now, peer);
+        self.note_reached(link);
+        self.meet_server(link, peer);
+        self.pump_dht(now);
+    }
+
     /// Returns the DHT unless it is disabled or the agent is inactive.
-    pub(super) fn finding(&mut self) -> Option<&mut Finding> {
+    pub(super) fn dht(&mut self) -> Option<&mut DhtState> {
         let active = self.active();
-        self.finding.as_deref_mut().filter(|_| active)
+        self.dht.as_deref_mut().filter(|_| active)
     }
 
     /// Feeds queued inputs to the DHT and performs its outputs until both run out.
     pub(super) fn pump_dht(&mut self, now: Now) {
-        let Some(finding) = self.finding().filter(|f| !f.pumping) else { return };
-        finding.pumping = true;
-        while let Some(finding) = self.finding() {
-            if let Some(output) = finding.dht.poll_output() {
+        let Some(dht) = self.dht().filter(|f| !f.pumping) else { return };
+        dht.pumping = true;
+        while let Some(dht) = self.dht() {
+            if let Some(output) = dht.machine.poll_output() {
                 self.perform_dht(now, output);
-            } else if let Some(input) = finding.inbox.pop_front() {
-                finding.dht.handle(now, input);
+            } else if let Some(input) = dht.inbox.pop_front() {
+                dht.machine.handle(now, input);
             } else {
                 break;
             }
         }
-        if let Some(finding) = self.finding.as_deref_mut() {
-            finding.pumping = false;
-            finding.settling.observe(now.mono, &finding.dht);
-            if let Some(at) = finding.deadline() {
+        if let Some(dht) = self.dht.as_deref_mut() {
+            dht.pumping = false;
+            dht.convergence.observe(now.mono, &dht.machine);
+            if let Some(at) = dht.deadline() {
                 self.wake_by(at);
             }
         }
@@ -183,7 +213,7 @@ impl Agent {
 
     fn perform_dht(&mut self, now: Now, output: DhtOutput<Reach, Item>) {
         match output {
-            DhtOutput::Send { to, message, class } => self.carry_dht(now, to, &message, class),
+            DhtOutput::Send { to, message, class } => self.deliver_dht(now, to, &message, class),
             DhtOutput::Done { id, outcome, report } => self.on_dht_done(now, id, outcome, report),
             DhtOutput::Newer { value: Item::Agent(record), .. } => self.learn_found(now, record),
             DhtOutput::Newer { value: Item::Reference(reference), .. } => {
@@ -193,26 +223,26 @@ impl Agent {
             }
             DhtOutput::Persist { mut contacts } => {
                 contacts.truncate(DHT_CONTACTS_MAX);
-                if let Some(finding) = self.finding() {
-                    finding.joining.stored = contacts.clone();
+                if let Some(dht) = self.dht() {
+                    dht.bootstrap.stored = contacts.clone();
                 }
                 self.persist(vec![Write::DhtContacts(contacts)]);
             }
         }
     }
 
-    pub(super) fn on_dht_message(&mut self, now: Now, id: LinkId, peer: NodeId, bytes: &[u8]) {
+    fn on_dht_message(&mut self, now: Now, id: LinkId, peer: NodeId, bytes: &[u8]) {
         let Some(link) = self.links.link_mut(id) else { return };
-        link.dht_waits = None;
+        link.dht_pending_since = None;
         let from = link.place.clone().map(|place| Contact { id: peer, place });
         let takes_part = link.dht.is_some();
-        let Some(finding) = self.finding().filter(|_| takes_part) else {
+        let Some(dht) = self.dht().filter(|_| takes_part) else {
             self.counters.dht_ignored += 1;
             return;
         };
         match (wire::decode(bytes), from) {
             (Ok(message), Some(from)) => {
-                finding.tell(DhtInput::Message { from, message });
+                dht.enqueue(DhtInput::Message { from, message });
                 self.pump_dht(now);
             }
             _ => {
@@ -222,18 +252,18 @@ impl Agent {
         }
     }
 
-    pub(super) fn tend_dht(&mut self, now: Now) {
-        if self.finding().is_none() || self.own.record().is_none() {
+    fn tick_dht(&mut self, now: Now) {
+        if self.dht().is_none() || self.own.record().is_none() {
             return;
         }
-        self.tend_role(now);
-        self.tend_calls(now);
-        self.tend_joining(now);
+        self.tick_role(now);
+        self.tick_dht_dials(now);
+        self.tick_bootstrap(now);
         self.put_if_due(now);
-        self.put_guests(now);
-        let Some(finding) = self.finding() else { return };
-        if finding.dht.next_wakeup().is_some_and(|at| at <= now.mono) {
-            finding.tell(DhtInput::Wakeup);
+        self.put_delegated_record(now);
+        let Some(dht) = self.dht() else { return };
+        if dht.machine.next_wakeup().is_some_and(|at| at <= now.mono) {
+            dht.enqueue(DhtInput::Wakeup);
         }
         self.pump_dht(now);
         self.trim_dht_links(now);
@@ -241,30 +271,30 @@ impl Agent {
 
     /// Schedules a store of this agent's new record.
     pub(super) fn publish_in_dht(&mut self, now: Now) {
-        if let Some(finding) = self.finding() {
-            finding.put_soon(now.mono);
+        if let Some(dht) = self.dht() {
+            dht.put_soon(now.mono);
         }
     }
 
     fn put_if_due(&mut self, now: Now) {
         let Some(record) = self.own.record().cloned() else { return };
-        let Some(finding) = self.finding() else { return };
-        if finding.put_at.is_none_or(|at| at > now.mono) {
+        let Some(dht) = self.dht() else { return };
+        if dht.put_at.is_none_or(|at| at > now.mono) {
             return;
         }
         // With an empty table the store does nothing; the next join schedules it again.
-        (finding.put_at, finding.put_last) = (None, Some(now.mono));
+        (dht.put_at, dht.put_last) = (None, Some(now.mono));
         let agent = Slot::agent(record.node_id());
         for slot in [Some(agent), record.name.as_ref().map(Slot::name)].into_iter().flatten() {
             let put = DhtCommand::Put { slot, value: record.clone().into(), keep: true };
-            finding.want(Want::Put, put);
+            dht.start(Purpose::Put, put);
         }
     }
 
     /// Notifies the siblings that this node is leaving, before the links close.
     pub(super) fn leave_dht(&mut self, now: Now) {
-        if let Some(finding) = self.finding() {
-            finding.want(Want::Nothing, DhtCommand::Leave);
+        if let Some(dht) = self.dht() {
+            dht.start(Purpose::Nothing, DhtCommand::Leave);
             self.pump_dht(now);
         }
     }
@@ -276,35 +306,35 @@ impl Agent {
         outcome: Outcome<Reach, Item>,
         report: Report,
     ) {
-        let Some(want) = self.finding().and_then(|f| f.wants.remove(&id)) else { return };
+        let Some(purpose) = self.dht().and_then(|f| f.purposes.remove(&id)) else { return };
         self.dirty = true;
-        match want {
-            Want::Resolve(key) => self.on_dht_resolved(now, &key, outcome, &report),
+        match purpose {
+            Purpose::Resolve(key) => self.on_dht_resolved(now, &key, outcome, &report),
             // A command that timed out has already been answered.
-            Want::Lookup { request, key } if self.waits.contains_key(&request) => {
+            Purpose::Lookup { request, key } if self.pending_commands.contains_key(&request) => {
                 self.reply(request, looked_up(&key, outcome, report));
             }
-            Want::Join => self.on_joined(now, &outcome, &report),
-            Want::Put => self.on_put(now, &outcome),
-            Want::Errand { link, ask } => self.on_errand_done(now, link, &ask, outcome),
-            Want::PutReference(slot) => self.on_reference_put(now, slot, &outcome),
-            Want::FindReference(slot) => {
+            Purpose::Join => self.on_joined(now, &outcome, &report),
+            Purpose::Put => self.on_put(now, &outcome),
+            Purpose::Delegated { link, ask } => self.on_delegated_done(now, link, &ask, outcome),
+            Purpose::PutReference(slot) => self.on_reference_put(now, slot, &outcome),
+            Purpose::FindReference(slot) => {
                 let values = match outcome {
                     Outcome::Values(values) => values,
                     _ => Vec::new(),
                 };
                 self.on_reference_found(now, slot, values, &report);
             }
-            Want::Lookup { .. } | Want::Nothing => {}
+            Purpose::Lookup { .. } | Purpose::Nothing => {}
         }
     }
 
     fn on_put(&mut self, now: Now, outcome: &Outcome<Reach, Item>) {
         debug!(?outcome, "own record stored in the DHT");
-        let Some(finding) = self.finding() else { return };
+        let Some(dht) = self.dht() else { return };
         let failed = !matches!(outcome, Outcome::Stored { replicas: 1.., .. });
-        if failed && !finding.dht.table().is_empty() {
-            finding.put_soon(now.mono);
+        if failed && !dht.machine.table().is_empty() {
+            dht.put_soon(now.mono);
         }
     }
 
@@ -331,11 +361,11 @@ impl Agent {
     }
 
     /// Accepts a verified record from the DHT.
-    pub(super) fn learn_found(&mut self, now: Now, record: Record) {
+    fn learn_found(&mut self, now: Now, record: Record) {
         if record.node_id() == self.me {
             self.on_own_seen(now, &record);
         } else {
-            self.absorb(now, record, None);
+            self.accept_record(now, record, None);
         }
     }
 
@@ -345,40 +375,39 @@ impl Agent {
         if !self.may_ask_dht(now, key) {
             return None;
         }
-        let finding = self.finding()?;
-        if finding.dht.table().is_empty() && finding.joining.is_under_way() {
-            finding.held.push(key.clone());
+        let dht = self.dht()?;
+        if dht.machine.table().is_empty() && dht.bootstrap.is_under_way() {
+            dht.held.push(key.clone());
         } else {
-            finding.want(Want::Resolve(key.clone()), DhtCommand::FindValue { slot: slot(key) });
+            dht.start(Purpose::Resolve(key.clone()), DhtCommand::FindValue { slot: slot(key) });
         }
         Some(LOOKUP_DHT_TIMEOUT)
     }
 
     pub(super) fn may_ask_dht(&self, now: Now, key: &AskKey) -> bool {
-        let Some(finding) = self.finding.as_deref().filter(|_| self.active()) else { return false };
-        let joined = !finding.dht.table().is_empty() || finding.joining.is_under_way();
-        let has_network = joined || self.errand_links().next().is_some();
-        let missed =
-            finding.misses.get(key).is_some_and(|at| now.mono.since(*at) < DHT_MISS_MEMORY);
+        let Some(dht) = self.dht.as_deref().filter(|_| self.active()) else { return false };
+        let joined = !dht.machine.table().is_empty() || dht.bootstrap.is_under_way();
+        let has_network = joined || self.delegate_links().next().is_some();
+        let missed = dht.misses.get(key).is_some_and(|at| now.mono.since(*at) < DHT_MISS_MEMORY);
         has_network && (!missed || self.is_awaited(key))
     }
 
     /// Starts the lookups that were waiting for the join.
-    pub(super) fn ask_held(&mut self) {
-        let Some(finding) = self.finding() else { return };
-        for key in std::mem::take(&mut finding.held) {
+    fn ask_held(&mut self) {
+        let Some(dht) = self.dht() else { return };
+        for key in std::mem::take(&mut dht.held) {
             let command = DhtCommand::FindValue { slot: slot(&key) };
-            finding.want(Want::Resolve(key), command);
+            dht.start(Purpose::Resolve(key), command);
         }
     }
 
     fn remember_dht_miss(&mut self, now: Now, key: AskKey) {
-        let Some(finding) = self.finding() else { return };
-        if finding.misses.len() >= MISSES_MAX {
-            finding.misses.retain(|_, at| now.mono.since(*at) < DHT_MISS_MEMORY);
+        let Some(dht) = self.dht() else { return };
+        if dht.misses.len() >= MISSES_MAX {
+            dht.misses.retain(|_, at| now.mono.since(*at) < DHT_MISS_MEMORY);
         }
-        if finding.misses.len() < MISSES_MAX {
-            finding.misses.insert(key, now.mono);
+        if dht.misses.len() < MISSES_MAX {
+            dht.misses.insert(key, now.mono);
         }
     }
 
@@ -390,12 +419,12 @@ impl Agent {
         key: DhtKey,
         timeout: Duration,
     ) {
-        if self.waits.len() >= COMMANDS_MAX {
+        if self.pending_commands.len() >= COMMANDS_MAX {
             let failure = Failure::Limit { what: "commands in progress", max: COMMANDS_MAX };
             return self.reply(request, Err(failure));
         }
         let superseded = self.superseded_by().map(|by| Failure::Superseded { by });
-        let Some(finding) = self.finding() else {
+        let Some(dht) = self.dht() else {
             let off = Failure::Disabled { what: "the DHT" };
             return self.reply(request, Err(superseded.unwrap_or(off)));
         };
@@ -403,24 +432,26 @@ impl Agent {
             Some(slot) => DhtCommand::FindValue { slot },
             None => DhtCommand::FindNode { target: key.point() },
         };
-        finding.want(Want::Lookup { request, key }, command);
+        dht.start(Purpose::Lookup { request, key }, command);
         self.wait(now, request, Stage::DhtLookup, now.mono.after(timeout));
         self.pump_dht(now);
     }
 
     /// Switches between plain Kademlia and cluster mode.
     pub(super) fn set_dht_mode(&mut self, now: Now, mode: Mode) -> Answer {
-        let other = |f: &&mut Finding| f.dht.mode() != mode;
-        let Some(finding) = self.finding.as_deref_mut().filter(other) else {
+        let other = |f: &&mut DhtState| f.machine.mode() != mode;
+        let Some(dht) = self.dht.as_deref_mut().filter(other) else {
             return Answer::Done { changed: false };
         };
-        finding.dht.set_mode(mode, now);
+        dht.machine.set_mode(mode, now);
         Answer::Done { changed: true }
     }
 
-    pub(super) fn view_of_dht(&self, now: Now) -> Option<DhtView> {
-        let finding = self.finding.as_deref()?;
-        let dht = &finding.dht;
+    /// Describes the DHT; `None` if it is disabled.
+    #[must_use]
+    pub fn dht_view(&self, now: Now) -> Option<DhtView> {
+        let dht = self.dht.as_deref()?;
+        let machine = &dht.machine;
         let contact = |entry: &crate::dht::table::Entry<Reach>| DhtContactView {
             contact: entry.contact.clone(),
             bucket: Distance::between(&self.me, &entry.contact.id).common_bits().min(255),
@@ -430,21 +461,21 @@ impl Agent {
             linked: self.links.is_connected(entry.contact.id),
         };
         Some(DhtView {
-            role: finding.settings.role,
-            mode: finding.dht.mode(),
-            serving: finding.serving,
-            joined: !dht.table().is_empty(),
-            contacts: dht.table().entries().iter().map(contact).collect(),
-            network_size: dht.estimates().size(),
-            session: dht.estimates().session(),
-            intervals: dht.intervals(),
-            leaf: dht.leaf(),
-            changes: dht.cluster_changes(),
-            values: dht.values().len(),
-            value_bytes: dht.values().bytes(),
-            stats: dht.stats(),
+            role: dht.settings.role,
+            mode: dht.machine.mode(),
+            serving: dht.serving,
+            joined: !machine.table().is_empty(),
+            contacts: machine.table().entries().iter().map(contact).collect(),
+            network_size: machine.estimates().size(),
+            session: machine.estimates().session(),
+            intervals: machine.intervals(),
+            leaf: machine.leaf(),
+            changes: machine.cluster_changes(),
+            values: machine.values().len(),
+            value_bytes: machine.values().bytes(),
+            stats: machine.stats(),
             links: self.links.iter().filter(|l| l.brief).count(),
-            convergence: finding.settling.view(now.mono, dht),
+            convergence: dht.convergence.view(now.mono, machine),
         })
     }
 }
@@ -498,8 +529,4 @@ fn looked_up(
 
 fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
-}
-
-pub(super) fn envelope(message: &wire::RealMessage) -> Message {
-    Message::Dht(wire::encode(message))
 }

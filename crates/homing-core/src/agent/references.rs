@@ -10,7 +10,8 @@ use std::time::Duration;
 use homing_base::{IdentityKey, IpnsName, Mono, NodeId, Now, Reference, ReferenceName};
 
 use super::Agent;
-use super::finding::{Finding, Want};
+use super::dht::{DhtState, Purpose};
+use super::protocols::{PeerEvent, Protocol};
 use crate::dht::{DhtCommand, Item, Outcome, Reach, Report, Slot};
 use crate::io::{
     Answer, Event, Failure, LinkId, ReferenceCommand, ReferenceEvent, ReferenceKey,
@@ -22,16 +23,24 @@ use crate::references::{
     wire::{self, Note},
 };
 
+pub(super) const PROTOCOL: Protocol = Protocol {
+    payload: |message| if let Message::Reference(bytes) = message { Some(bytes) } else { None },
+    on_message: Agent::on_reference_message,
+    on_peer: Some(Agent::on_reference_peer),
+    tick: Agent::tick_references,
+    next_wakeup: Agent::references_deadline,
+};
+
 /// The agent's reference state.
-pub(super) struct Referring {
-    references: References,
+pub(super) struct ReferenceState {
+    machine: References,
     /// The peers that the protocol considers connected.
     up: BTreeMap<NodeId, (Standing, LinkId)>,
     /// Links, trust or main doors changed since `up` was compared with them.
     stale: bool,
 }
 
-impl Referring {
+impl ReferenceState {
     pub(super) fn new(
         settings: &Settings,
         key: &IdentityKey,
@@ -42,27 +51,27 @@ impl Referring {
         let (gossip, public) = (settings.gossip.is_some(), settings.public);
         let chosen = ReferenceSettings { gossip, ..settings.references };
         let references = References::new(chosen, key.clone(), public, stored, seed, now);
-        Box::new(Self { references, up: BTreeMap::new(), stale: true })
-    }
-
-    /// Notes that a link, trust or a main door has changed.
-    pub(super) fn peers_changed(&mut self) {
-        self.stale = true;
-    }
-
-    /// Forces a full resend to a peer after one of its links closed.
-    pub(super) fn forget_link(&mut self, peer: NodeId) {
-        self.up.remove(&peer);
+        Box::new(Self { machine: references, up: BTreeMap::new(), stale: true })
     }
 
     pub(super) fn deadline(&self) -> Option<Mono> {
-        self.references.next_wakeup()
+        self.machine.next_wakeup()
     }
 }
 
 impl Agent {
+    fn on_reference_peer(&mut self, _: Now, event: PeerEvent) {
+        self.references.stale = true;
+        // Messages in flight may be lost, so everything is resent on the remaining link.
+        if let PeerEvent::LinkDown { peer } = event
+            && self.links.is_connected(peer)
+        {
+            self.references.up.remove(&peer);
+        }
+    }
+
     /// Returns the link for reference messages to `peer`.
-    fn note_link(&self, peer: NodeId) -> Option<LinkId> {
+    fn reference_link(&self, peer: NodeId) -> Option<LinkId> {
         let main = self.candidates.get(&peer).map(|door| door.endpoint);
         let link = self.links.best(peer, main).filter(|l| !l.brief && l.told.record.is_some())?;
         link.proven.map(|_| link.id)
@@ -72,29 +81,29 @@ impl Agent {
         let trusted = self.trust.is_mutual(now, peer);
         let standing = Standing { trusted, public: self.is_neighbour(peer) };
         let matters = self.settings.public || standing != Standing::default();
-        let link = self.note_link(peer).filter(|_| matters)?;
+        let link = self.reference_link(peer).filter(|_| matters)?;
         Some((standing, link))
     }
 
     /// Returns early when nothing is due, because this runs after almost every input.
-    pub(super) fn tend_references(&mut self, now: Now) {
-        let due = self.referring.deadline().is_some_and(|at| at <= now.mono);
-        if !self.active() || !(due || self.referring.stale) {
+    fn tick_references(&mut self, now: Now) {
+        let due = self.references.deadline().is_some_and(|at| at <= now.mono);
+        if !self.active() || !(due || self.references.stale) {
             return;
         }
-        self.tell_references_who_is_up(now);
+        self.sync_reference_peers(now);
         // Before the first record is published there are no peers to announce to.
         if due && self.own.record().is_some() {
-            self.referring.references.handle(now, ReferencesInput::Wakeup);
+            self.references.machine.handle(now, ReferencesInput::Wakeup);
         }
         self.pump_references(now);
     }
 
-    fn tell_references_who_is_up(&mut self, now: Now) {
+    fn sync_reference_peers(&mut self, now: Now) {
         let peers = self.links.peers();
         let up: BTreeMap<_, _> =
             peers.filter_map(|peer| Some((peer, self.standing(now, peer)?))).collect();
-        let Referring { references, up: before, stale } = &mut *self.referring;
+        let ReferenceState { machine: references, up: before, stale } = &mut *self.references;
         for peer in before.keys().filter(|peer| !up.contains_key(peer)) {
             references.handle(now, ReferencesInput::PeerDown { peer: *peer });
         }
@@ -104,7 +113,7 @@ impl Agent {
         (*before, *stale) = (up, false);
     }
 
-    pub(super) fn on_note(&mut self, now: Now, id: LinkId, peer: NodeId, bytes: &[u8]) {
+    fn on_reference_message(&mut self, now: Now, id: LinkId, peer: NodeId, bytes: &[u8]) {
         if !self.active() {
             return;
         }
@@ -112,11 +121,11 @@ impl Agent {
             Ok(note) => note,
             Err(_) => return self.on_garbage(now, id),
         };
-        if !self.referring.up.contains_key(&peer) {
+        if !self.references.up.contains_key(&peer) {
             // The peer may have become eligible since the last tick.
-            self.tell_references_who_is_up(now);
+            self.sync_reference_peers(now);
         }
-        self.referring.references.handle(now, ReferencesInput::Note { from: peer, note });
+        self.references.machine.handle(now, ReferencesInput::Note { from: peer, note });
         self.pump_references(now);
     }
 
@@ -126,7 +135,7 @@ impl Agent {
         command: ReferenceCommand,
     ) -> Result<Answer, Failure> {
         self.check_active()?;
-        let answer = self.referring.references.command(now, command);
+        let answer = self.references.machine.command(now, command);
         self.pump_references(now);
         answer
     }
@@ -141,22 +150,22 @@ impl Agent {
         if let Err(failure) = self.check_active() {
             return self.reply(request, Err(failure));
         }
-        self.referring.references.resolve(now, request, key, timeout);
+        self.references.machine.resolve(now, request, key, timeout);
         self.pump_references(now);
     }
 
     /// Returns the next deadline, once this agent has published its record.
-    pub(super) fn references_deadline(&self) -> Option<Mono> {
+    fn references_deadline(&self) -> Option<Mono> {
         let ready = self.active() && self.own.record().is_some();
-        self.referring.deadline().filter(|_| ready)
+        self.references.deadline().filter(|_| ready)
     }
 
     fn pump_references(&mut self, now: Now) {
-        while let Some(output) = self.referring.references.poll_output() {
+        while let Some(output) = self.references.machine.poll_output() {
             match output {
                 ReferencesOutput::Persist(write) => self.persist(vec![Write::Reference(write)]),
                 ReferencesOutput::Send { to, note } => {
-                    if let Some(link) = self.note_link(to) {
+                    if let Some(link) = self.reference_link(to) {
                         self.send(link, Message::Reference(wire::encode(&note)));
                     }
                 }
@@ -180,25 +189,25 @@ impl Agent {
     /// Stores a reference under its IPNS name and, if it is bound, under its owner and name.
     fn put_reference(&mut self, now: Now, reference: Reference) {
         let slot = Slot::reference(&reference);
-        let joined = |f: &&mut Finding| !f.dht.table().is_empty();
-        let Some(finding) = self.finding().filter(joined) else {
+        let joined = |f: &&mut DhtState| !f.machine.table().is_empty();
+        let Some(dht) = self.dht().filter(joined) else {
             let input = ReferencesInput::Stored { slot, replicas: 0, asked: 0 };
-            return self.referring.references.handle(now, input);
+            return self.references.machine.handle(now, input);
         };
         if reference.binding.is_some() {
             let plain = reference.unbound();
             let at = Slot::reference(&plain);
             let value = Item::Reference(Arc::new(plain));
-            finding.want(Want::Nothing, DhtCommand::Put { slot: at, value, keep: false });
+            dht.start(Purpose::Nothing, DhtCommand::Put { slot: at, value, keep: false });
         }
         let value = Item::Reference(Arc::new(reference));
-        finding.want(Want::PutReference(slot), DhtCommand::Put { slot, value, keep: false });
+        dht.start(Purpose::PutReference(slot), DhtCommand::Put { slot, value, keep: false });
     }
 
     fn find_reference(&mut self, now: Now, slot: Slot) {
-        match self.finding() {
-            Some(finding) => {
-                finding.want(Want::FindReference(slot), DhtCommand::FindValue { slot });
+        match self.dht() {
+            Some(dht) => {
+                dht.start(Purpose::FindReference(slot), DhtCommand::FindValue { slot });
             }
             None => self.on_reference_found(now, slot, Vec::new(), &Report::default()),
         }
@@ -215,7 +224,7 @@ impl Agent {
             _ => (0, 0),
         };
         let input = ReferencesInput::Stored { slot, replicas, asked };
-        self.referring.references.handle(now, input);
+        self.references.machine.handle(now, input);
         self.pump_references(now);
     }
 
@@ -233,20 +242,20 @@ impl Agent {
         let values: Vec<Reference> = values.into_iter().filter_map(reference).collect();
         let (replicas, agreed) = (report.holders, report.agreed);
         let input = ReferencesInput::Found { slot, values, replicas, agreed };
-        self.referring.references.handle(now, input);
+        self.references.machine.handle(now, input);
         self.pump_references(now);
     }
 
     /// References of this identity and those kept for others.
     #[must_use]
     pub fn references(&self, now: Now) -> Vec<ReferenceView> {
-        self.referring.references.views(now)
+        self.references.machine.views(now)
     }
 
     /// Returns the latest known version of a reference, even if it has expired.
     #[must_use]
     pub fn known_reference(&self, key: &ReferenceKey) -> Option<Reference> {
-        self.referring.references.newest(&key.slot())
+        self.references.machine.newest(&key.slot())
     }
 
     /// Whether trust with a peer is mutual.
@@ -258,6 +267,6 @@ impl Agent {
     /// The IPNS name of a reference of ours, published or not.
     #[must_use]
     pub fn ipns_name(&self, name: &ReferenceName) -> IpnsName {
-        self.referring.references.ipns_name(name)
+        self.references.machine.ipns_name(name)
     }
 }

@@ -6,10 +6,19 @@ use std::net::IpAddr;
 use homing_base::{NodeId, Now};
 
 use super::Agent;
+use super::protocols::Protocol;
 use crate::io::{LinkId, Output, PortNews};
 use crate::message::{Message, Network};
 use crate::ports::wire::Word;
 use crate::ports::{Pair, PortsOutput, Role};
+
+pub(super) const PROTOCOL: Protocol = Protocol {
+    payload: |message| if let Message::Port(bytes) = message { Some(bytes) } else { None },
+    on_message: Agent::on_port_message,
+    on_peer: None,
+    tick: Agent::tick_ports,
+    next_wakeup: |agent| agent.ports.deadline(),
+};
 
 impl Agent {
     pub(super) fn on_port_news(&mut self, now: Now, news: PortNews) {
@@ -24,16 +33,16 @@ impl Agent {
         self.pump_ports(now);
     }
 
-    pub(super) fn on_port_word(&mut self, now: Now, id: LinkId, peer: NodeId, bytes: &[u8]) {
+    fn on_port_message(&mut self, now: Now, id: LinkId, peer: NodeId, bytes: &[u8]) {
         let Ok(word) = Word::decode(bytes) else { return self.on_garbage(now, id) };
-        self.tend_ports(now);
+        self.tick_ports(now);
         if self.active() && self.trust.is_mutual(now, peer) {
             self.ports.on_word(now.mono, peer, word);
         }
         self.pump_ports(now);
     }
 
-    pub(super) fn tend_ports(&mut self, now: Now) {
+    fn tick_ports(&mut self, now: Now) {
         let pairs = self.port_pairs(now);
         self.ports.tend(now.mono, pairs);
         self.pump_ports(now);

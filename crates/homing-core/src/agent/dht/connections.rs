@@ -15,12 +15,12 @@ use homing_base::{InstanceId, Mono, NodeId, Now};
 use tracing::debug;
 
 use super::Agent;
-use super::dialing::Try;
-use super::finding::envelope;
+use crate::agent::dialer::Route;
+use crate::agent::protocols::PeerEvent;
 use crate::dht::{Body, Class, Contact, DhtInput, Reach, wire};
 use crate::io::{DialTarget, Door, Event, LinkId};
 use crate::limits::{
-    DHT_CALLS_MAX, DHT_DIAL_PATIENCE, DHT_DIALS_MAX, DHT_DIALS_OPEN_MAX, DHT_LINK_IDLE,
+    DHT_DIAL_TIMEOUT, DHT_DIALS_MAX, DHT_DIALS_OPEN_MAX, DHT_DIALS_QUEUED_MAX, DHT_LINK_IDLE,
     DHT_LINK_SILENCE, DHT_LINKS_INBOUND_MAX, DHT_LINKS_MAX, DHT_QUEUE_MAX, DHT_UNREACHABLE,
     DHT_UNREACHABLE_MAX,
 };
@@ -30,7 +30,7 @@ use crate::message::{ByeReason, Message};
 
 /// A contact to dial and the messages queued for it.
 #[derive(Debug)]
-struct Call {
+struct QueuedDial {
     contact: Contact<Reach>,
     queue: VecDeque<Message>,
     since: Mono,
@@ -40,19 +40,19 @@ struct Call {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Calls {
-    open: BTreeMap<NodeId, Call>,
+pub(super) struct DialQueue {
+    open: BTreeMap<NodeId, QueuedDial>,
     /// Instances that could not be reached a moment ago.
     unreachable: BTreeMap<NodeId, (InstanceId, Mono)>,
 }
 
-impl Calls {
+impl DialQueue {
     fn begun(&self) -> usize {
         self.open.values().filter(|c| c.dials.is_some()).count()
     }
 
     pub(super) fn deadline(&self) -> Option<Mono> {
-        self.open.values().map(|c| c.since.after(DHT_DIAL_PATIENCE)).min()
+        self.open.values().map(|c| c.since.after(DHT_DIAL_TIMEOUT)).min()
     }
 
     fn is_unreachable(&self, now: Mono, contact: &Contact<Reach>) -> bool {
@@ -84,7 +84,7 @@ impl Calls {
 }
 
 impl Agent {
-    pub(super) fn carry_dht(
+    pub(super) fn deliver_dht(
         &mut self,
         now: Now,
         to: Contact<Reach>,
@@ -92,7 +92,7 @@ impl Agent {
         class: Class,
     ) {
         let expects = !message.body.is_answer() && !matches!(message.body, Body::Leaving);
-        let envelope = envelope(message);
+        let envelope = Message::Dht(wire::encode(message));
         if let Some(id) = self.dht_link(to.id) {
             return self.send_dht(now, id, envelope, expects);
         }
@@ -100,7 +100,7 @@ impl Agent {
             self.counters.dht_undelivered += 1;
             return;
         }
-        self.call(now, to, envelope, class);
+        self.queue_dht_dial(now, to, envelope, class);
     }
 
     /// Picks the best link on which the peer has the DHT enabled.
@@ -114,145 +114,150 @@ impl Agent {
         if let Some(link) = self.links.link_mut(id) {
             link.dht_sent = now.mono;
             if expects && link.brief {
-                let since = *link.dht_waits.get_or_insert(now.mono);
+                let since = *link.dht_pending_since.get_or_insert(now.mono);
                 self.wake_by(since.after(DHT_LINK_SILENCE));
             }
         }
         self.send(id, message);
     }
 
-    fn call(&mut self, now: Now, to: Contact<Reach>, message: Message, class: Class) {
+    fn queue_dht_dial(&mut self, now: Now, to: Contact<Reach>, message: Message, class: Class) {
         let takes_no_part = self.links.is_connected(to.id);
-        let Some(finding) = self.finding() else { return };
+        let Some(dht) = self.dht() else { return };
         let peer = to.id;
-        let calls = &mut finding.calls;
-        if let Some(call) = calls.open.get_mut(&peer) {
-            if call.queue.len() < DHT_QUEUE_MAX {
-                call.queue.push_back(message);
-                return finding.tell(DhtInput::Dialling { peer });
+        let dial_queue = &mut dht.dial_queue;
+        if let Some(queued) = dial_queue.open.get_mut(&peer) {
+            if queued.queue.len() < DHT_QUEUE_MAX {
+                queued.queue.push_back(message);
+                return dht.enqueue(DhtInput::Dialling { peer });
             }
             self.counters.dht_undelivered += 1;
             return;
         }
-        let full = calls.open.len() >= DHT_CALLS_MAX;
-        if takes_no_part || full || calls.is_unreachable(now.mono, &to) {
-            finding.tell(DhtInput::PeerGone { peer });
+        let full = dial_queue.open.len() >= DHT_DIALS_QUEUED_MAX;
+        if takes_no_part || full || dial_queue.is_unreachable(now.mono, &to) {
+            dht.enqueue(DhtInput::PeerGone { peer });
             self.counters.dht_undelivered += 1;
             return;
         }
         let queue = VecDeque::from([message]);
-        let call = Call { contact: to, queue, since: now.mono, dials: None, class };
-        calls.open.insert(peer, call);
-        finding.tell(DhtInput::Dialling { peer });
-        self.begin_calls(now);
+        let queued = QueuedDial { contact: to, queue, since: now.mono, dials: None, class };
+        dial_queue.open.insert(peer, queued);
+        dht.enqueue(DhtInput::Dialling { peer });
+        self.start_dht_dials(now);
     }
 
     /// Starts queued dials up to the limits.
-    fn begin_calls(&mut self, now: Now) {
+    fn start_dht_dials(&mut self, now: Now) {
         loop {
             let open = self.dials.values().filter(|g| matches!(g, Goal::Dht(_))).count();
-            let Some(finding) = self.finding() else { return };
-            if finding.calls.begun() >= DHT_DIALS_MAX || open >= DHT_DIALS_OPEN_MAX {
+            let Some(dht) = self.dht() else { return };
+            if dht.dial_queue.begun() >= DHT_DIALS_MAX || open >= DHT_DIALS_OPEN_MAX {
                 return;
             }
-            let Some(peer) = finding.calls.next() else { return };
-            let contact = finding.calls.open[&peer].contact.clone();
-            let ways = self.ways_to_contact(now, &contact);
-            for (target, _) in &ways {
+            let Some(peer) = dht.dial_queue.next() else { return };
+            let contact = dht.dial_queue.open[&peer].contact.clone();
+            let routes = self.routes_to_contact(now, &contact);
+            for (target, _) in &routes {
                 self.dial(Goal::Dht(peer), target.clone());
             }
-            let Some(finding) = self.finding() else { return };
-            if let Some(call) = finding.calls.open.get_mut(&peer) {
-                call.dials = Some(ways.len());
+            let Some(dht) = self.dht() else { return };
+            if let Some(queued) = dht.dial_queue.open.get_mut(&peer) {
+                queued.dials = Some(routes.len());
             }
-            if ways.is_empty() {
-                self.give_up_call(now, peer);
+            if routes.is_empty() {
+                self.abandon_dht_dial(now, peer);
             }
         }
     }
 
     /// Lists the routes to a contact that do not reveal a private address.
-    fn ways_to_contact(&self, now: Now, contact: &Contact<Reach>) -> Vec<Try> {
+    fn routes_to_contact(&self, now: Now, contact: &Contact<Reach>) -> Vec<Route> {
         let place = &contact.place;
         let one_door = self.settings.main == self.settings.instance;
         let hides = !one_door && !self.trust.is_mutual(now, contact.id);
         if let Some(record) = self.known.valid(now, contact.id)
             && record.instance == place.instance
         {
-            let mut ways = self.ways_to(now, contact.id);
-            ways.retain(|(target, _)| !hides || comes_from_front(target));
-            return ways;
+            let mut routes = self.routes_to(now, contact.id);
+            routes.retain(|(target, _)| !hides || comes_from_front(target));
+            return routes;
         }
         let relays: Vec<_> = place.relay.iter().map(|r| r.as_ref().clone()).collect();
         // A private node queries only contacts behind relays; see `delegated`.
         let direct: Vec<_> = place.direct.into_iter().filter(|_| !hides).collect();
-        let mut ways = Vec::new();
+        let mut routes = Vec::new();
         if relays.is_empty() && direct.is_empty() {
-            return ways;
+            return routes;
         }
         let from = if hides { Door::Front } else { Door::Main };
         let endpoint = place.instance;
         let target = DialTarget::Endpoint { endpoint, from, relays, direct: direct.clone() };
-        ways.push((target, "its place in the DHT".to_owned()));
+        routes.push((target, "its place in the DHT".to_owned()));
         // A contact that restarted has a new instance key at the same address.
-        let alone = self.finding.as_deref().is_some_and(|f| f.dht.table().is_empty());
+        let alone = self.dht.as_deref().is_some_and(|f| f.machine.table().is_empty());
         if alone && one_door && !direct.is_empty() {
-            ways.push((DialTarget::Sockets { direct }, "its last address".to_owned()));
+            routes.push((DialTarget::Sockets { direct }, "its last address".to_owned()));
         }
-        ways
+        routes
     }
 
     /// Handles a failed DHT dial.
-    pub(super) fn on_dht_dial_failed(&mut self, now: Now, peer: NodeId) {
-        let Some(finding) = self.finding() else { return };
-        let Some(call) = finding.calls.open.get_mut(&peer) else { return };
-        let left = call.dials.map_or(0, |n| n.saturating_sub(1));
-        call.dials = Some(left);
+    pub(in crate::agent) fn on_dht_dial_failed(&mut self, now: Now, peer: NodeId) {
+        let Some(dht) = self.dht() else { return };
+        let Some(queued) = dht.dial_queue.open.get_mut(&peer) else { return };
+        let left = queued.dials.map_or(0, |n| n.saturating_sub(1));
+        queued.dials = Some(left);
         if left == 0 {
-            self.give_up_call(now, peer);
-            self.begin_calls(now);
+            self.abandon_dht_dial(now, peer);
+            self.start_dht_dials(now);
         }
         self.pump_dht(now);
     }
 
-    fn give_up_call(&mut self, now: Now, peer: NodeId) {
-        let Some(finding) = self.finding() else { return };
-        let Some(call) = finding.calls.open.remove(&peer) else { return };
-        finding.calls.remember_unreachable(now.mono, &call.contact);
-        finding.tell(DhtInput::PeerGone { peer });
-        self.counters.dht_undelivered += call.queue.len() as u64;
+    fn abandon_dht_dial(&mut self, now: Now, peer: NodeId) {
+        let Some(dht) = self.dht() else { return };
+        let Some(queued) = dht.dial_queue.open.remove(&peer) else { return };
+        dht.dial_queue.remember_unreachable(now.mono, &queued.contact);
+        dht.enqueue(DhtInput::PeerGone { peer });
+        self.counters.dht_undelivered += queued.queue.len() as u64;
         debug!(peer = %peer.fmt_short(), "a DHT contact cannot be reached");
     }
 
     /// Abandons overdue dials and starts queued ones.
-    pub(super) fn tend_calls(&mut self, now: Now) {
-        let Some(finding) = self.finding() else { return };
-        let late = |c: &Call| now.mono.since(c.since) >= DHT_DIAL_PATIENCE;
+    pub(super) fn tick_dht_dials(&mut self, now: Now) {
+        let Some(dht) = self.dht() else { return };
+        let late = |c: &QueuedDial| now.mono.since(c.since) >= DHT_DIAL_TIMEOUT;
         let over: Vec<NodeId> =
-            finding.calls.open.iter().filter(|(_, c)| late(c)).map(|(id, _)| *id).collect();
-        over.into_iter().for_each(|peer| self.give_up_call(now, peer));
-        self.begin_calls(now);
+            dht.dial_queue.open.iter().filter(|(_, c)| late(c)).map(|(id, _)| *id).collect();
+        over.into_iter().for_each(|peer| self.abandon_dht_dial(now, peer));
+        self.start_dht_dials(now);
     }
 
     /// Flushes the messages queued for a newly authenticated peer.
     pub(super) fn on_dht_link(&mut self, now: Now, id: LinkId, peer: NodeId) {
         let takes_part = self.links.link(id).is_some_and(|l| l.dht.is_some());
-        let Some(finding) = self.finding() else { return };
-        finding.calls.unreachable.remove(&peer);
-        let Some(call) = finding.calls.open.remove(&peer) else { return };
+        let Some(dht) = self.dht() else { return };
+        dht.dial_queue.unreachable.remove(&peer);
+        let Some(queued) = dht.dial_queue.open.remove(&peer) else { return };
         if !takes_part {
-            finding.tell(DhtInput::PeerGone { peer });
-            self.counters.dht_undelivered += call.queue.len() as u64;
+            dht.enqueue(DhtInput::PeerGone { peer });
+            self.counters.dht_undelivered += queued.queue.len() as u64;
             return;
         }
-        finding.tell(DhtInput::Connected { peer });
-        for message in call.queue {
+        dht.enqueue(DhtInput::Connected { peer });
+        for message in queued.queue {
             self.send_dht(now, id, message, true);
         }
     }
 
     /// Updates a peer's location on its links and in the routing table.
-    pub(super) fn note_place(&mut self, peer: NodeId, instance: InstanceId, place: &Reach) {
+    pub(in crate::agent) fn update_location(
+        &mut self,
+        peer: NodeId,
+        instance: InstanceId,
+        place: &Reach,
+    ) {
         let ids = self.links.ids_of(peer);
         for id in ids {
             let link = self.links.link_mut(id).filter(|l| l.proven.is_some());
@@ -262,20 +267,20 @@ impl Agent {
                 link.place = Some(place.clone());
             }
         }
-        if let Some(finding) = self.finding() {
+        if let Some(dht) = self.dht() {
             let contact = Contact { id: peer, place: place.clone() };
-            finding.tell(DhtInput::Moved { contact });
+            dht.enqueue(DhtInput::Moved { contact });
         }
     }
 
     /// Whether a dial was made for the DHT only.
-    pub(super) fn is_dht_dial(&self, link: &Link) -> bool {
+    pub(in crate::agent) fn is_dht_dial(&self, link: &Link) -> bool {
         let goal = link.dial.and_then(|dial| self.dials.get(&dial));
         matches!(goal, Some(Goal::Dht(_)))
     }
 
     /// Turns brief links into ordinary ones when something else needs their peer.
-    pub(super) fn promote_links(&mut self, now: Now) {
+    pub(in crate::agent) fn promote_links(&mut self, now: Now) {
         let wanted = |link: &&Link| {
             let peer = link.peer().filter(|_| link.brief);
             peer.is_some_and(|p| {
@@ -288,8 +293,8 @@ impl Agent {
             let is_first = !self.links.has_lasting(peer);
             if let Some(link) = self.links.link_mut(id) {
                 link.brief = false;
-                self.referring.peers_changed();
                 link.pulse.forgive(now.mono);
+                self.on_peer_event(now, PeerEvent::Changed);
             }
             if is_first {
                 self.notify(Event::PeerConnected { peer, link: id });
@@ -299,9 +304,9 @@ impl Agent {
     }
 
     /// Returns the time at which a brief link expires.
-    pub(super) fn brief_deadline(link: &Link) -> Mono {
+    pub(in crate::agent) fn brief_deadline(link: &Link) -> Mono {
         let patience = if link.dial.is_some() { DHT_LINK_IDLE } else { 2 * DHT_LINK_IDLE };
-        let silent = link.dht_waits.map_or(Mono::MAX, |at| at.after(DHT_LINK_SILENCE));
+        let silent = link.dht_pending_since.map_or(Mono::MAX, |at| at.after(DHT_LINK_SILENCE));
         link.dht_used().after(patience).min(silent)
     }
 
@@ -313,7 +318,7 @@ impl Agent {
                 .links
                 .iter()
                 .filter(brief)
-                .filter(|l| l.dht_waits.is_none())
+                .filter(|l| l.dht_pending_since.is_none())
                 .map(|l| (l.dht_used(), l.id))
                 .collect();
             if links.len() <= max {

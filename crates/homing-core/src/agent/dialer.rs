@@ -12,7 +12,7 @@ use tracing::debug;
 
 use super::Agent;
 use crate::io::{DialError, DialId, DialTarget, Door, LinkId, Output, PeerHint, PeerRef};
-use crate::limits::{DIALS_MAX, MAIN_PATIENCE, SEEDS_MAX, TRUSTED_CONNECTED_MAX};
+use crate::limits::{DIALS_MAX, MAIN_DIAL_DELAY, SEEDS_MAX, TRUSTED_CONNECTED_MAX};
 use crate::links::redial::{Goal, Redial, backoff};
 use crate::message::AskKey;
 
@@ -31,21 +31,21 @@ enum SeedTarget {
 }
 
 /// A dial target and its description for error messages.
-pub(super) type Try = (DialTarget, String);
+pub(super) type Route = (DialTarget, String);
 
 impl Agent {
-    pub(super) fn plant_seeds(&mut self, now: Now) {
+    pub(super) fn add_seeds(&mut self, now: Now) {
         for relay in self.settings.relays.clone() {
             self.seeds.push(Seed { target: SeedTarget::Relay(relay), peer: None });
         }
         for hint in self.settings.peers.clone() {
-            self.plant_hint(now, hint);
+            self.add_seed(now, hint);
         }
         self.seeds.truncate(SEEDS_MAX);
     }
 
     /// Adds a seed; returns `false` if it already exists.
-    pub(super) fn plant_hint(&mut self, now: Now, hint: PeerHint) -> bool {
+    pub(super) fn add_seed(&mut self, now: Now, hint: PeerHint) -> bool {
         let target = SeedTarget::Hint(hint.clone());
         if self.seeds.iter().any(|seed| seed.target == target) {
             return false;
@@ -60,7 +60,7 @@ impl Agent {
             && record.node_id() != self.me
             && record.check_lifetime(now).is_ok()
         {
-            self.absorb(now, *record, None);
+            self.accept_record(now, *record, None);
         }
         self.dirty = true;
         true
@@ -99,7 +99,7 @@ impl Agent {
         match named {
             PeerRef::NodeId(id) => *id == peer,
             PeerRef::Address(address) => address.matches(&peer),
-            PeerRef::Name(name) => match self.find_known(named) {
+            PeerRef::Name(name) => match self.meaning(self.last, named) {
                 Ok(id) => id == peer,
                 Err(_) => {
                     let record = self.known.record(peer);
@@ -116,7 +116,8 @@ impl Agent {
         }
         let trusted: Vec<NodeId> = self.mutual_peers(now).collect();
         let lasting = trusted.iter().copied().take(TRUSTED_CONNECTED_MAX);
-        let waited = self.waits.values().filter_map(super::waits::Wait::wants_link);
+        let waited =
+            self.pending_commands.values().filter_map(super::pending::PendingCommand::needs_link);
         let peers = lasting.chain(self.trust.undelivered(now)).chain(waited);
         let mut goals: BTreeSet<Goal> =
             peers.filter(|peer| *peer != self.me).map(Goal::Peer).collect();
@@ -150,7 +151,7 @@ impl Agent {
         self.goals.retain(|goal, _| wanted.contains(goal));
         for goal in wanted {
             let patience = match goal {
-                Goal::Main(peer) if self.me > peer => MAIN_PATIENCE,
+                Goal::Main(peer) if self.me > peer => MAIN_DIAL_DELAY,
                 _ => Duration::ZERO,
             };
             let reached = self.is_reached(goal);
@@ -170,22 +171,23 @@ impl Agent {
     }
 
     fn attempt(&mut self, now: Now, goal: Goal) {
-        let mut tries = match goal {
-            Goal::Peer(peer) => self.ways_to(now, peer),
-            Goal::Main(peer) => self.way_to_main(peer).into_iter().collect(),
-            Goal::Seed(index) => self.ways_to_seed(now, index),
+        let mut routes = match goal {
+            Goal::Peer(peer) => self.routes_to(now, peer),
+            Goal::Main(peer) => self.route_to_main(peer).into_iter().collect(),
+            Goal::Seed(index) => self.routes_to_seed(now, index),
             Goal::Dht(_) => Vec::new(),
         };
         let redial = &self.goals[&goal];
-        tries.retain(|(target, _)| !redial.is_flying(target));
+        routes.retain(|(target, _)| !redial.is_flying(target));
         // DHT dials have their own limit, so they never delay trusted peers.
         let flying = self.dials.values().filter(|goal| !matches!(goal, Goal::Dht(_))).count();
-        if flying + tries.len() > DIALS_MAX {
+        if flying + routes.len() > DIALS_MAX {
             let later = now.mono.after(self.chance.jitter(Duration::from_millis(100)));
             return self.with_goal(goal, |redial| redial.put_off(later));
         }
-        let words: Vec<String> = tries.iter().map(|(_, words)| words.clone()).collect();
-        let dials: Vec<_> = tries.into_iter().map(|(target, _)| self.dial(goal, target)).collect();
+        let descriptions: Vec<String> =
+            routes.iter().map(|(_, descriptions)| descriptions.clone()).collect();
+        let dials: Vec<_> = routes.into_iter().map(|(target, _)| self.dial(goal, target)).collect();
         let asked = match goal {
             Goal::Peer(peer) => self.look_up(now, &AskKey::NodeId(peer)),
             _ => false,
@@ -193,7 +195,7 @@ impl Agent {
         let wait = backoff(self.goals[&goal].failures() + 1);
         let wait = self.chance.jitter(wait);
         self.with_goal(goal, |redial| {
-            redial.tried.extend(words);
+            redial.tried.extend(descriptions);
             redial.tried.extend(asked.then(|| "its record, asked of neighbours".to_owned()));
             redial.on_attempt(now.mono, dials, wait);
         });
@@ -216,19 +218,19 @@ impl Agent {
     }
 
     /// Lists all current routes to a peer.
-    pub(super) fn ways_to(&self, now: Now, peer: NodeId) -> Vec<Try> {
+    pub(super) fn routes_to(&self, now: Now, peer: NodeId) -> Vec<Route> {
         let trusted = self.trust.is_mutual(now, peer);
-        let mut ways: Vec<Try> = Vec::new();
-        let main = self.way_to_main(peer).filter(|_| trusted);
+        let mut routes: Vec<Route> = Vec::new();
+        let main = self.route_to_main(peer).filter(|_| trusted);
         let record = self.known.valid(now, peer);
         let same_endpoint = |r: &Record| {
             self.candidates.get(&peer).is_some_and(|c| c.endpoint == r.instance)
                 && self.settings.main == self.settings.instance
         };
         let has_main = main.is_some();
-        ways.extend(main);
+        routes.extend(main);
         if let Some(record) = record.filter(|r| !(has_main && same_endpoint(r))) {
-            ways.extend(self.ways_to_instance(record));
+            routes.extend(self.route_to_instance(record));
         }
         // A peer that restarted without its store has a new endpoint key and will not dial us.
         // Without a relay, the only way to learn that key is to ask at the old addresses.
@@ -236,14 +238,14 @@ impl Agent {
             && self.goals.get(&Goal::Peer(peer)).is_some_and(|redial| redial.failures() > 0);
         let ask_addresses = trusted && (!has_main || restarted);
         if let Some(direct) = self.last_addresses.get(&peer).filter(|_| ask_addresses) {
-            ways.extend(sockets(direct));
+            routes.extend(sockets(direct));
         }
-        ways
+        routes
     }
 
     /// Returns the route to a record's instance, from the front door if a relay can hide our
     /// address.
-    pub(super) fn ways_to_instance(&self, record: &Record) -> Option<Try> {
+    pub(super) fn route_to_instance(&self, record: &Record) -> Option<Route> {
         let short = &record.instance.to_string()[..10];
         let hidden = !record.relays.is_empty() && self.has_relay();
         if record.relays.is_empty() && record.direct.is_empty() {
@@ -276,7 +278,7 @@ impl Agent {
         self.facts.as_ref().is_some_and(|facts| !facts.relays.is_empty())
     }
 
-    fn way_to_main(&self, peer: NodeId) -> Option<Try> {
+    fn route_to_main(&self, peer: NodeId) -> Option<Route> {
         let door = self.candidates.get(&peer)?;
         if door.direct.is_empty() && door.relays.is_empty() {
             return None;
@@ -290,7 +292,7 @@ impl Agent {
         Some((target, format!("its main door at {} addresses", door.direct.len())))
     }
 
-    pub(super) fn ways_to_seed(&self, now: Now, index: usize) -> Vec<Try> {
+    pub(super) fn routes_to_seed(&self, now: Now, index: usize) -> Vec<Route> {
         match &self.seeds[index].target {
             SeedTarget::Relay(relay) => {
                 vec![(DialTarget::Relay(relay.clone()), format!("the relay {}", relay.url))]
@@ -298,8 +300,8 @@ impl Agent {
             SeedTarget::Hint(PeerHint::At { direct, .. }) => sockets(direct).into_iter().collect(),
             SeedTarget::Hint(PeerHint::Ticket { record, direct }) => {
                 let newest = self.known.valid(now, record.node_id());
-                let way = newest.and_then(|r| self.ways_to_instance(r));
-                way.into_iter().chain(sockets(direct)).collect()
+                let route = newest.and_then(|r| self.route_to_instance(r));
+                route.into_iter().chain(sockets(direct)).collect()
             }
         }
     }
@@ -307,10 +309,10 @@ impl Agent {
     pub(super) fn on_dial_failed(&mut self, now: Now, dial: DialId, error: &DialError) {
         debug!(attempt = dial.0, ?error, "dial failed");
         self.counters.dials_failed += 1;
-        self.dial_came_to_nothing(now, dial);
+        self.fail_dial(now, dial);
     }
 
-    pub(super) fn dial_came_to_nothing(&mut self, now: Now, dial: DialId) {
+    pub(super) fn fail_dial(&mut self, now: Now, dial: DialId) {
         self.dirty = true;
         let Some(goal) = self.dials.remove(&dial) else { return };
         if let Goal::Dht(peer) = goal {
@@ -323,7 +325,7 @@ impl Agent {
         }
     }
 
-    pub(super) fn on_dial_landed(&mut self, dial: DialId, peer: NodeId) {
+    pub(super) fn on_dial_succeeded(&mut self, dial: DialId, peer: NodeId) {
         let Some(goal) = self.dials.remove(&dial) else { return };
         self.with_goal(goal, |redial| redial.on_landed(dial));
         if let Goal::Seed(index) = goal {
@@ -350,7 +352,7 @@ impl Agent {
         });
     }
 
-    pub(super) fn hurry_everything(&mut self, now: Now) {
+    pub(super) fn redial_all(&mut self, now: Now) {
         for redial in self.goals.values_mut() {
             redial.doubt_flights();
             redial.hurry(now.mono);
@@ -368,21 +370,22 @@ impl Agent {
     }
 
     /// Whether the peer has no running attempt and no route left to try.
-    pub(super) fn is_hopeless(&self, now: Now, peer: NodeId) -> bool {
+    pub(super) fn is_unroutable(&self, now: Now, peer: NodeId) -> bool {
         let tried = |goal: Goal| self.goals.get(&goal).is_none_or(Redial::is_idle);
         let seeds = self.seeds_of(peer);
         !self.links.is_connected(peer)
             && tried(Goal::Peer(peer))
             && seeds.is_empty()
-            && self.ways_to(now, peer).is_empty()
+            && self.routes_to(now, peer).is_empty()
             && !self.resolver.is_flying(&AskKey::NodeId(peer))
             && !self.is_joining()
             && self.own.record().is_some()
     }
 }
 
-fn sockets(direct: &[SocketAddr]) -> Option<Try> {
-    let words: Vec<String> = direct.iter().map(SocketAddr::to_string).collect();
+fn sockets(direct: &[SocketAddr]) -> Option<Route> {
+    let descriptions: Vec<String> = direct.iter().map(SocketAddr::to_string).collect();
     let target = DialTarget::Sockets { direct: direct.to_vec() };
-    (!direct.is_empty()).then(|| (target, format!("its last addresses {}", words.join(", "))))
+    (!direct.is_empty())
+        .then(|| (target, format!("its last addresses {}", descriptions.join(", "))))
 }

@@ -79,7 +79,7 @@ fn a_name_is_asked_of_neighbours_although_gossip_knows_it_and_nobody_goes_deeper
 }
 
 #[test]
-fn who_comes_late_knows_it_although_its_origin_is_gone() {
+fn a_late_joiner_learns_a_record_whose_origin_is_gone() {
     let mut world = World::new();
     line(&mut world, &[1, 2, 3]);
     world.run_for(secs(2));

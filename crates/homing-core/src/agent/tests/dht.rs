@@ -45,7 +45,7 @@ fn client(world: &mut World, n: u8, through: u8) {
 }
 
 #[test]
-fn whoever_no_neighbour_knows_is_found_by_id_address_and_name() {
+fn an_agent_unknown_to_neighbours_is_found_by_id_address_and_name() {
     let mut world = World::new();
     chain(&mut world, &[1, 2, 3, 4, 5]);
     for (n, through) in [(10, 1), (11, 5), (12, 4), (13, 3)] {
@@ -170,7 +170,7 @@ fn the_first_of_a_network_remembers_who_came_later() {
 }
 
 #[test]
-fn whoever_is_alone_asks_again_those_it_could_not_reach() {
+fn an_isolated_node_retries_unreachable_contacts() {
     let mut world = World::new();
     chain(&mut world, &[1, 2, 3, 4, 5, 6]);
     world.run_for(secs(20));
@@ -328,7 +328,7 @@ fn relayed_nodes_serve_while_there_are_too_few_others() {
 }
 
 #[test]
-fn whoever_hides_its_address_finds_and_is_found_through_its_relay() {
+fn a_private_node_uses_the_dht_through_its_relay() {
     let mut world = World::new();
     let few = DhtSettings { k: 2, alpha: 2, ..DhtSettings::default() };
     let with = |settings: Settings| Settings { dht: Some(few), ..settings };

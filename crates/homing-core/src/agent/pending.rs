@@ -23,7 +23,7 @@ use crate::resolve::Landing;
 
 /// A command in progress.
 #[derive(Clone, Debug)]
-pub(super) struct Wait {
+pub(super) struct PendingCommand {
     pub(super) stage: Stage,
     pub(super) started: Mono,
     /// The command's deadline.
@@ -36,7 +36,7 @@ pub(super) enum Stage {
     /// The resolution of a peer reference.
     Find { reference: PeerRef, command: Box<Command> },
     /// The peer's trust statements, during recovery.
-    Word { peer: NodeId, command: Box<Command>, until: Mono },
+    Statement { peer: NodeId, command: Box<Command>, until: Mono },
     /// A record of the peer.
     Record { peer: NodeId },
     /// The peer's answer to a ping.
@@ -56,10 +56,10 @@ pub(super) struct Echoes {
     refusal: Option<Refusal>,
 }
 
-impl Wait {
+impl PendingCommand {
     pub(super) fn peer(&self) -> Option<NodeId> {
         match &self.stage {
-            Stage::Find { .. } | Stage::Word { .. } | Stage::DhtLookup => None,
+            Stage::Find { .. } | Stage::Statement { .. } | Stage::DhtLookup => None,
             Stage::Record { peer } | Stage::Echo { peer, .. } | Stage::Path { peer, .. } => {
                 Some(*peer)
             }
@@ -67,14 +67,14 @@ impl Wait {
     }
 
     /// Returns the peer that this command needs a link to.
-    pub(super) fn wants_link(&self) -> Option<NodeId> {
+    pub(super) fn needs_link(&self) -> Option<NodeId> {
         self.peer().filter(|_| !matches!(self.stage, Stage::Record { .. }))
     }
 
     pub(super) fn deadline(&self) -> Mono {
         match &self.stage {
             Stage::Echo { echoes, .. } => echoes.again.unwrap_or(Mono::MAX).min(self.ends),
-            Stage::Word { until, .. } => (*until).min(self.ends),
+            Stage::Statement { until, .. } => (*until).min(self.ends),
             _ => self.ends,
         }
     }
@@ -82,26 +82,26 @@ impl Wait {
 
 impl Agent {
     pub(super) fn reply(&mut self, request: RequestId, answer: Result<Answer, Failure>) {
-        self.waits.remove(&request);
+        self.pending_commands.remove(&request);
         self.dirty = true;
         self.outputs.push_back(Output::Reply { request, answer });
     }
 
     pub(super) fn wait(&mut self, now: Now, request: RequestId, stage: Stage, ends: Mono) {
-        let started = self.waits.get(&request).map_or(now.mono, |wait| wait.started);
-        self.waits.insert(request, Wait { stage, started, ends });
+        let started = self.pending_commands.get(&request).map_or(now.mono, |wait| wait.started);
+        self.pending_commands.insert(request, PendingCommand { stage, started, ends });
         self.dirty = true;
     }
 
     /// Resumes the commands that were waiting for a finished lookup.
-    pub(super) fn resume_waits(&mut self, now: Now, landing: &Landing) {
-        let waiting = |wait: &Wait| match &wait.stage {
+    pub(super) fn resume_pending(&mut self, now: Now, landing: &Landing) {
+        let waiting = |wait: &PendingCommand| match &wait.stage {
             Stage::Find { reference, .. } => ask_key(reference) == landing.key,
             Stage::Record { peer } => AskKey::NodeId(*peer) == landing.key,
             _ => false,
         };
-        let resumed: Vec<(RequestId, Wait)> = self
-            .waits
+        let resumed: Vec<(RequestId, PendingCommand)> = self
+            .pending_commands
             .iter()
             .filter(|(_, wait)| waiting(wait))
             .map(|(request, wait)| (*request, wait.clone()))
@@ -117,20 +117,22 @@ impl Agent {
                     }
                 }
                 Stage::Record { peer } => self.finish_record(now, request, peer, Some(landing)),
-                Stage::Word { .. } | Stage::Echo { .. } | Stage::Path { .. } | Stage::DhtLookup => {
-                }
+                Stage::Statement { .. }
+                | Stage::Echo { .. }
+                | Stage::Path { .. }
+                | Stage::DhtLookup => {}
             }
         }
     }
 
     /// Whether a user waits for this lookup.
     pub(super) fn is_awaited(&self, key: &AskKey) -> bool {
-        self.waits.values().any(|wait| match &wait.stage {
+        self.pending_commands.values().any(|wait| match &wait.stage {
             Stage::Find { reference, .. } => ask_key(reference) == *key,
             Stage::Record { peer } | Stage::Echo { peer, .. } | Stage::Path { peer, .. } => {
                 AskKey::NodeId(*peer) == *key
             }
-            Stage::Word { .. } | Stage::DhtLookup => false,
+            Stage::Statement { .. } | Stage::DhtLookup => false,
         })
     }
 
@@ -161,15 +163,15 @@ impl Agent {
     }
 
     /// Advances every pending command as far as possible.
-    pub(super) fn advance_waits(&mut self, now: Now) {
-        self.end_recalls(now);
-        for request in self.waits.keys().copied().collect::<Vec<_>>() {
+    pub(super) fn advance_pending(&mut self, now: Now) {
+        self.resume_after_recovery(now);
+        for request in self.pending_commands.keys().copied().collect::<Vec<_>>() {
             if let Some(by) = self.superseded_by() {
                 self.reply(request, Err(Failure::Superseded { by }));
                 continue;
             }
-            let recalls = |wait: &&Wait| matches!(wait.stage, Stage::Word { .. });
-            let wait = self.waits.get(&request).filter(|wait| !recalls(wait));
+            let recalls = |wait: &&PendingCommand| matches!(wait.stage, Stage::Statement { .. });
+            let wait = self.pending_commands.get(&request).filter(|wait| !recalls(wait));
             let Some(wait) = wait.cloned() else { continue };
             let is_over = wait.ends <= now.mono;
             match wait.stage {
@@ -186,7 +188,7 @@ impl Agent {
                     self.reply(request, Err(Failure::Timeout { what }));
                 }
                 Stage::Find { .. }
-                | Stage::Word { .. }
+                | Stage::Statement { .. }
                 | Stage::Record { .. }
                 | Stage::DhtLookup => {}
                 Stage::Echo { peer, echoes } => {
@@ -228,26 +230,28 @@ impl Agent {
             echoes.sent.insert(token, (link, now.mono));
             echoes.again = Some(now.mono.after(ECHO_REPEAT));
             self.send(link, Message::Echo(token));
-            if let Some(wait) = self.waits.get_mut(&request) {
+            if let Some(wait) = self.pending_commands.get_mut(&request) {
                 wait.stage = Stage::Echo { peer, echoes };
             }
         }
     }
 
     pub(super) fn on_echo_reply(&mut self, now: Now, _: LinkId, peer: NodeId, reply: EchoReply) {
-        let asked = |wait: &Wait| match &wait.stage {
+        let asked = |wait: &PendingCommand| match &wait.stage {
             Stage::Echo { peer: asked, echoes } if *asked == peer => {
                 echoes.sent.get(&reply.token).copied()
             }
             _ => None,
         };
-        let found = self.waits.iter().find_map(|(r, wait)| asked(wait).map(|sent| (*r, sent)));
+        let found =
+            self.pending_commands.iter().find_map(|(r, wait)| asked(wait).map(|sent| (*r, sent)));
         let Some((request, (link, sent))) = found else { return };
         let Some(refusal) = reply.refused else {
             let rtt = now.mono.since(sent);
             return self.reply(request, Ok(Answer::Pinged { peer, rtt, link }));
         };
-        let Some(Wait { stage: Stage::Echo { echoes, .. }, .. }) = self.waits.get_mut(&request)
+        let Some(PendingCommand { stage: Stage::Echo { echoes, .. }, .. }) =
+            self.pending_commands.get_mut(&request)
         else {
             return;
         };
@@ -295,7 +299,7 @@ impl Agent {
         let tried: Vec<String> =
             goal.map(|g| g.tried.iter().cloned().collect()).unwrap_or_default();
         let was_attempted = goal.is_some_and(|g| g.seasoned);
-        if was_attempted && self.is_hopeless(now, peer) {
+        if was_attempted && self.is_unroutable(now, peer) {
             let missing = self.missing_for(peer);
             return self.reply(request, Err(Failure::NoRoute { peer, missing }));
         }

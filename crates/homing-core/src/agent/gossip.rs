@@ -10,6 +10,7 @@ use homing_base::{Address, Mono, NodeId, Now, Record};
 use tracing::debug;
 
 use super::Agent;
+use super::protocols::Protocol;
 use crate::dht::{DhtCommand, Slot};
 use crate::gossip::{Config, Gossip, GossipInput, GossipOutput, wire};
 use crate::io::{
@@ -18,14 +19,22 @@ use crate::io::{
 use crate::limits::ANSWER_RECORDS_MAX;
 use crate::message::{AskKey, Message};
 
+pub(super) const PROTOCOL: Protocol = Protocol {
+    payload: |message| if let Message::Gossip(bytes) = message { Some(bytes) } else { None },
+    on_message: Agent::on_gossip_message,
+    on_peer: None,
+    tick: Agent::tick_gossip,
+    next_wakeup: |agent| agent.gossip.as_deref().filter(|_| agent.active())?.deadline(),
+};
+
 /// This agent's part of gossip.
-pub(super) struct Gossiping {
-    gossip: Gossip<Record>,
+pub(super) struct GossipState {
+    machine: Gossip<Record>,
     /// The peers that the protocol considers connected.
     up: BTreeSet<NodeId>,
 }
 
-impl Gossiping {
+impl GossipState {
     pub(super) fn new(
         settings: &Settings,
         me: NodeId,
@@ -39,24 +48,24 @@ impl Gossiping {
         let config = Config { round, round_restless, ..usual };
         let mut gossip = Gossip::new(config, me, seed, now);
         gossip.restore(now, stored.into_iter().filter(|(record, _)| record.node_id() != me));
-        Some(Box::new(Self { gossip, up: BTreeSet::new() }))
+        Some(Box::new(Self { machine: gossip, up: BTreeSet::new() }))
     }
 
     pub(super) fn deadline(&self) -> Option<Mono> {
-        self.gossip.next_wakeup()
+        self.machine.next_wakeup()
     }
 }
 
 impl Agent {
     /// Returns gossip unless it is disabled or the agent is inactive.
-    fn gossiping(&mut self) -> Option<&mut Gossiping> {
+    fn gossip(&mut self) -> Option<&mut GossipState> {
         let active = self.active();
-        self.gossiping.as_deref_mut().filter(|_| active)
+        self.gossip.as_deref_mut().filter(|_| active)
     }
 
-    fn tell_gossip(&mut self, now: Now, input: GossipInput<Record>) {
-        if let Some(gossiping) = self.gossiping() {
-            gossiping.gossip.handle(now, input);
+    fn feed_gossip(&mut self, now: Now, input: GossipInput<Record>) {
+        if let Some(gossip) = self.gossip() {
+            gossip.machine.handle(now, input);
             self.pump_gossip(now);
         }
     }
@@ -70,39 +79,39 @@ impl Agent {
         (!link.brief && link.told.record.is_some()).then_some(link.id)
     }
 
-    pub(super) fn tend_gossip(&mut self, now: Now) {
-        if self.gossiping().is_none() {
+    fn tick_gossip(&mut self, now: Now) {
+        if self.gossip().is_none() {
             return;
         }
         let peers: Vec<NodeId> = self.links.peers().collect();
         let up: BTreeSet<NodeId> =
             peers.into_iter().filter(|peer| self.gossip_link(now, *peer).is_some()).collect();
-        let Some(gossiping) = self.gossiping() else { return };
-        let before = std::mem::replace(&mut gossiping.up, up.clone());
+        let Some(gossip) = self.gossip() else { return };
+        let before = std::mem::replace(&mut gossip.up, up.clone());
         for peer in before.difference(&up) {
-            gossiping.gossip.handle(now, GossipInput::PeerDown { peer: *peer });
+            gossip.machine.handle(now, GossipInput::PeerDown { peer: *peer });
         }
         for peer in up.difference(&before) {
-            gossiping.gossip.handle(now, GossipInput::PeerUp { peer: *peer });
+            gossip.machine.handle(now, GossipInput::PeerUp { peer: *peer });
         }
-        if gossiping.deadline().is_some_and(|at| at <= now.mono) {
-            gossiping.gossip.handle(now, GossipInput::Wakeup);
+        if gossip.deadline().is_some_and(|at| at <= now.mono) {
+            gossip.machine.handle(now, GossipInput::Wakeup);
         }
         self.pump_gossip(now);
     }
 
-    pub(super) fn on_gossip_message(&mut self, now: Now, id: LinkId, peer: NodeId, bytes: &[u8]) {
-        let is_up = |g: &mut Gossiping| g.up.contains(&peer);
-        if !self.gossiping().is_some_and(is_up) {
+    fn on_gossip_message(&mut self, now: Now, id: LinkId, peer: NodeId, bytes: &[u8]) {
+        let is_up = |g: &mut GossipState| g.up.contains(&peer);
+        if !self.gossip().is_some_and(is_up) {
             // The peer may have become eligible since the last tick.
-            self.tend_gossip(now);
+            self.tick_gossip(now);
         }
-        if !self.gossiping().is_some_and(is_up) {
+        if !self.gossip().is_some_and(is_up) {
             self.counters.gossip_ignored += 1;
             return;
         }
         match wire::decode(bytes) {
-            Ok(message) => self.tell_gossip(now, GossipInput::Message { from: peer, message }),
+            Ok(message) => self.feed_gossip(now, GossipInput::Message { from: peer, message }),
             Err(_) => {
                 self.counters.gossip_shed += 1;
                 self.on_garbage(now, id);
@@ -113,14 +122,14 @@ impl Agent {
     /// Gossips this agent's new record.
     pub(super) fn publish_in_gossip(&mut self, now: Now) {
         if let Some(record) = self.own.record().cloned() {
-            self.tell_gossip(now, GossipInput::Publish(record));
+            self.feed_gossip(now, GossipInput::Publish(record));
         }
     }
 
     /// Spreads a record that this node's registry accepted, by gossip and in the DHT.
     pub(super) fn offer(&mut self, now: Now, record: Record) -> Result<Answer, Failure> {
         record.check_lifetime(now).map_err(|error| Failure::Invalid(error.to_string()))?;
-        if self.gossiping().is_none() && self.finding().is_none() {
+        if self.gossip().is_none() && self.dht().is_none() {
             return Err(Failure::Disabled { what: "gossip and the DHT" });
         }
         let known = self.gossiped(&record.node_id()).is_some_and(|known| *known == record);
@@ -139,10 +148,10 @@ impl Agent {
 
     /// Adds stored entries to the table and deletes the rows of those that it does not keep.
     pub(super) fn restore_gossip(&mut self, now: Now, entries: Vec<(Record, bool)>) -> Answer {
-        let Some(state) = self.gossiping() else { return Answer::Done { changed: false } };
+        let Some(state) = self.gossip() else { return Answer::Done { changed: false } };
         let mut ids: Vec<NodeId> = entries.iter().map(|(record, _)| record.node_id()).collect();
-        state.gossip.restore(now, entries);
-        ids.retain(|id| state.gossip.table().entry(id).is_none());
+        state.machine.restore(now, entries);
+        ids.retain(|id| state.machine.table().entry(id).is_none());
         self.persist(ids.into_iter().map(Write::ForgetGossip).collect());
         self.pump_gossip(now);
         Answer::Done { changed: true }
@@ -151,24 +160,24 @@ impl Agent {
     /// Hands a record to the DHT and to gossip. The caller drains the gossip outputs.
     fn publish_registered(&mut self, now: Now, record: Record) {
         if self.is_related(record.node_id()) {
-            self.absorb(now, record.clone(), None);
+            self.accept_record(now, record.clone(), None);
         }
-        if let Some(finding) = self.finding() {
+        if let Some(dht) = self.dht() {
             let name = record.name.as_ref().map(Slot::name);
             for slot in [Some(Slot::agent(record.node_id())), name].into_iter().flatten() {
                 let put = DhtCommand::Put { slot, value: record.clone().into(), keep: false };
-                finding.want(super::finding::Want::Nothing, put);
+                dht.start(super::dht::Purpose::Nothing, put);
             }
             self.pump_dht(now);
         }
-        if let Some(state) = self.gossiping() {
-            state.gossip.handle(now, GossipInput::Publish(record));
+        if let Some(state) = self.gossip() {
+            state.machine.handle(now, GossipInput::Publish(record));
         }
     }
 
     fn pump_gossip(&mut self, now: Now) {
         let (mut batch, mut messages) = (Batch::new(), Vec::new());
-        while let Some(output) = self.gossiping().and_then(|g| g.gossip.poll_output()) {
+        while let Some(output) = self.gossip().and_then(|g| g.machine.poll_output()) {
             match output {
                 GossipOutput::Persist { value, local } if value.node_id() != self.me => {
                     batch.push(Write::GossipEntry { record: value, local });
@@ -194,7 +203,7 @@ impl Agent {
                 self.send(link, Message::Gossip(wire::encode(&message)));
             }
         }
-        if let Some(at) = self.gossiping.as_deref().and_then(Gossiping::deadline) {
+        if let Some(at) = self.gossip.as_deref().and_then(GossipState::deadline) {
             self.wake_by(at);
         }
     }
@@ -212,7 +221,7 @@ impl Agent {
         sought.retain(|key| self.resolver.is_flying(key) && self.is_answer(key, &record));
         if self.is_related(peer) || !sought.is_empty() {
             sought.iter().for_each(|key| self.resolver.on_gossip(key));
-            self.absorb(now, record, None);
+            self.accept_record(now, record, None);
         }
     }
 
@@ -226,16 +235,16 @@ impl Agent {
     /// Returns the unexpired record of `peer` in the gossip table.
     #[must_use]
     pub fn gossiped(&self, peer: &NodeId) -> Option<&Record> {
-        let entry = self.gossiping.as_deref()?.gossip.table().current(self.last, peer)?;
+        let entry = self.gossip.as_deref()?.machine.table().current(self.last, peer)?;
         Some(&entry.value)
     }
 
     /// Returns the gossiped records that match `key`, without tombstones.
     pub(super) fn gossiped_about(&self, key: &AskKey) -> Vec<Record> {
-        let Some(gossiping) = self.gossiping.as_deref().filter(|_| self.active()) else {
+        let Some(gossip) = self.gossip.as_deref().filter(|_| self.active()) else {
             return Vec::new();
         };
-        let table = gossiping.gossip.table();
+        let table = gossip.machine.table();
         let ids = match key {
             AskKey::NodeId(id) => vec![*id],
             AskKey::Address(prefix) => {
@@ -256,15 +265,17 @@ impl Agent {
         if found {
             self.resolver.on_gossip(key);
         }
-        records.into_iter().for_each(|record| self.absorb(now, record, None));
+        records.into_iter().for_each(|record| self.accept_record(now, record, None));
         found
     }
 
-    pub(super) fn view_of_gossip(&self) -> Option<GossipView> {
-        let gossiping = self.gossiping.as_deref()?;
-        let table = gossiping.gossip.table();
-        let (peers, eager) = gossiping
-            .gossip
+    /// Describes gossip; `None` if it is disabled.
+    #[must_use]
+    pub fn gossip_view(&self) -> Option<GossipView> {
+        let gossip = self.gossip.as_deref()?;
+        let table = gossip.machine.table();
+        let (peers, eager) = gossip
+            .machine
             .peers()
             .fold((0, 0), |(all, eager), (_, is_eager)| (all + 1, eager + usize::from(is_eager)));
         Some(GossipView {
@@ -273,14 +284,16 @@ impl Agent {
             depth: table.depth(),
             peers,
             eager,
-            changed: gossiping.gossip.changed(),
-            stats: *gossiping.gossip.stats(),
+            changed: gossip.machine.changed(),
+            stats: *gossip.machine.stats(),
         })
     }
 
-    pub(super) fn gossip_after(&self, after: Option<NodeId>, max: usize) -> Vec<Record> {
-        let Some(gossiping) = self.gossiping.as_deref() else { return Vec::new() };
-        let all = gossiping.gossip.table().iter_after(after);
+    /// At most `max` records that gossip holds, tombstones included, by node ID, from `after` on.
+    #[must_use]
+    pub fn gossip_records(&self, after: Option<NodeId>, max: usize) -> Vec<Record> {
+        let Some(gossip) = self.gossip.as_deref() else { return Vec::new() };
+        let all = gossip.machine.table().iter_after(after);
         let live = all.filter(|(_, entry)| entry.value.expires > self.last.wall);
         live.take(max).map(|(_, entry)| entry.value.clone()).collect()
     }

@@ -9,6 +9,7 @@ use homing_base::{Mono, NodeId, Now, Seq, StatementError, StatementKind, Wall};
 use tracing::{debug, info};
 
 use super::Agent;
+use super::protocols::PeerEvent;
 use crate::io::{Event, LinkId, Output, TrustState, Write};
 use crate::limits::{CLOCK_EVENT_INTERVAL, REDIAL_MAX, TRUST_REPEAT_FIRST};
 use crate::links::Link;
@@ -32,9 +33,9 @@ impl Agent {
             self.on_statement_refused(now, id, peer, refused);
         }
         self.hold_back(peer, sync, &mut lesson);
-        self.take_lesson(now, peer, lesson);
+        self.apply_trust_sync(now, peer, lesson);
         self.settle_trust(now, peer);
-        self.tell_trust(now, peer);
+        self.send_trust(now, peer);
         if !before && confirmed(&self.trust) {
             // The peer ignored candidates that were sent before it accepted our statement.
             for id in self.links.ids_of(peer) {
@@ -42,11 +43,11 @@ impl Agent {
                     link.told.candidates = None;
                 }
             }
-            self.tell_candidates(now, peer);
+            self.send_candidates(now, peer);
         }
     }
 
-    pub(super) fn take_lesson(&mut self, now: Now, peer: NodeId, lesson: Lesson) {
+    pub(super) fn apply_trust_sync(&mut self, now: Now, peer: NodeId, lesson: Lesson) {
         let Lesson { theirs, restored, void, .. } = lesson;
         let revoked = void.and_then(|void| self.answer_void(now, peer, &void));
         let ours = revoked.or(restored.clone());
@@ -87,12 +88,12 @@ impl Agent {
         debug!(peer = %peer.fmt_short(), ?refused, "statement refused");
         match refused {
             Refused::Invalid(what) => self.notify(Event::Misbehaviour { link: id, what }),
-            Refused::Clock(ms) => self.complain_about_clocks(now, Some(peer), Some(ms)),
+            Refused::Clock(ms) => self.report_clock_skew(now, Some(peer), Some(ms)),
             Refused::Full => {}
         }
     }
 
-    pub(super) fn complain_about_clocks(
+    pub(super) fn report_clock_skew(
         &mut self,
         now: Now,
         peer: Option<NodeId>,
@@ -114,24 +115,24 @@ impl Agent {
             return;
         }
         self.dirty = true;
-        self.referring.peers_changed();
+        self.on_peer_event(now, PeerEvent::Changed);
         self.audit_trust(now, peer, from, to);
         if from == TrustState::Mutual {
-            self.shut_out(peer);
+            self.expel_peer(peer);
         }
         info!(peer = %peer.fmt_short(), ?from, ?to, "trust changed");
         self.notify(Event::TrustChanged { peer, from, to });
         if from == TrustState::Mutual {
-            self.tell_trust(now, peer);
+            self.send_trust(now, peer);
             let links = self.links.ids_of(peer);
             links.into_iter().for_each(|id| self.close(now, id, ByeReason::Idle));
         }
         if to == TrustState::Mutual {
-            self.let_in(now, peer);
+            self.admit_peer(now, peer);
         }
     }
 
-    fn shut_out(&mut self, peer: NodeId) {
+    fn expel_peer(&mut self, peer: NodeId) {
         self.outputs.push_back(Output::Sever { peer });
         for endpoint in self.admission.expel(peer) {
             self.outputs.push_back(Output::Expel { endpoint });
@@ -139,19 +140,19 @@ impl Agent {
         self.candidates.remove(&peer);
     }
 
-    fn let_in(&mut self, now: Now, peer: NodeId) {
+    fn admit_peer(&mut self, now: Now, peer: NodeId) {
         for endpoint in self.admission.admit(peer) {
             self.outputs.push_back(Output::Admit { endpoint, peer });
         }
-        self.tell_trust(now, peer);
-        self.tell_candidates(now, peer);
+        self.send_trust(now, peer);
+        self.send_candidates(now, peer);
         if let Some(goal) = self.goals.get_mut(&Goal::Peer(peer)) {
             goal.hurry(now.mono);
         }
     }
 
     /// Sends both statements on every link that has not carried them yet.
-    pub(super) fn tell_trust(&mut self, now: Now, peer: NodeId) {
+    pub(super) fn send_trust(&mut self, now: Now, peer: NodeId) {
         let sync = self.trust.sync(peer);
         let nothing = sync.mine.is_none() && sync.yours.is_none();
         for id in self.links.ids_of(peer) {
@@ -189,7 +190,7 @@ impl Agent {
 
     /// Sends our main door's addresses to a trusted peer on every link that has not carried them
     /// yet.
-    pub(super) fn tell_candidates(&mut self, now: Now, peer: NodeId) {
+    pub(super) fn send_candidates(&mut self, now: Now, peer: NodeId) {
         if !self.trust.is_mutual(now, peer) || !self.active() || self.own.record().is_none() {
             return;
         }
@@ -223,7 +224,7 @@ impl Agent {
     }
 
     /// Signs, persists and applies a statement about `peer`.
-    pub(super) fn give_word(
+    pub(super) fn issue_statement(
         &mut self,
         now: Now,
         peer: NodeId,
@@ -235,14 +236,18 @@ impl Agent {
         self.persist(batch);
         self.trust.keep_ours(statement);
         self.settle_trust(now, peer);
-        self.tell_trust(now, peer);
+        self.send_trust(now, peer);
         self.dirty = true;
         Ok(())
     }
 
     /// Revokes trust, persisting the revocation, the reissued remaining grants and the record with
     /// the new floor in one batch.
-    pub(super) fn take_back(&mut self, now: Now, peer: NodeId) -> Result<(), StatementError> {
+    pub(super) fn issue_revocation(
+        &mut self,
+        now: Now,
+        peer: NodeId,
+    ) -> Result<(), StatementError> {
         let ours = self.trust.pair(peer).and_then(|p| p.ours.as_ref());
         // The floor must exceed the revoked grant's date, even if a wrong clock put it in the
         // future.
@@ -253,7 +258,7 @@ impl Agent {
         let stay: Vec<NodeId> = self.consents(now).filter(|p| *p != peer).collect();
         let mut statements = vec![revocation];
         for other in &stay {
-            statements.extend(self.sign_anew(now, *other));
+            statements.extend(self.reissue_statement(now, *other));
         }
         self.own.raise_floor(Some(floor));
         let mut batch: Vec<Write> = statements.iter().cloned().map(Write::Statement).collect();
@@ -262,8 +267,8 @@ impl Agent {
         self.persist(batch);
         statements.into_iter().for_each(|s| self.trust.keep_ours(s));
         self.settle_trust(now, peer);
-        self.tell_trust(now, peer);
-        stay.into_iter().for_each(|other| self.tell_trust(now, other));
+        self.send_trust(now, peer);
+        stay.into_iter().for_each(|other| self.send_trust(now, other));
         if let Some(record) = record {
             self.keep_own(now, record);
         }
@@ -272,7 +277,7 @@ impl Agent {
     }
 
     /// Reissues a statement with a new date; a request becomes a grant once trust is mutual.
-    fn sign_anew(&self, now: Now, peer: NodeId) -> Option<SignedStatement> {
+    fn reissue_statement(&self, now: Now, peer: NodeId) -> Option<SignedStatement> {
         let pair = self.trust.pair(peer)?;
         let ours = pair.ours.as_deref()?;
         let mutual = pair.state(now) == TrustState::Mutual;
@@ -293,18 +298,18 @@ impl Agent {
 
     /// Reissues statements signed while the clock was ahead, which peers would reject, keeping
     /// their lifetimes.
-    pub(super) fn renew_words_from_the_future(&mut self, now: Now) {
+    pub(super) fn reissue_future_statements(&mut self, now: Now) {
         if !self.active() {
             return;
         }
         let renewed: Vec<SignedStatement> =
-            self.trust.misdated(now).filter_map(|peer| self.sign_anew(now, peer)).collect();
+            self.trust.misdated(now).filter_map(|peer| self.reissue_statement(now, peer)).collect();
         self.persist(renewed.iter().cloned().map(Write::Statement).collect());
         for statement in renewed {
             let peer = statement.to;
             self.trust.keep_ours(statement);
             self.settle_trust(now, peer);
-            self.tell_trust(now, peer);
+            self.send_trust(now, peer);
         }
     }
 }
