@@ -1,8 +1,7 @@
-//! Starting a node: from a home and a few wishes to a running agent.
+//! Starts a node and wires its roles together.
 //!
-//! Order matters and is this: configuration → home and lock → identity → store → relay role →
-//! sockets → agent → local API. Nothing waits for a relay or a peer; a failure leaves nothing bound
-//! and nothing half-written.
+//! The order is configuration, home and lock, identity, store, relay role, sockets, agent, local
+//! API. Nothing waits for a relay or a peer, and a failure leaves nothing bound or half-written.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -43,7 +42,7 @@ use crate::streams::Streams;
 use crate::transport::{Proxy, Transport, TransportConfig, TransportError, TransportEvent};
 use crate::tun::Interface;
 
-/// How to start a node.
+/// Configures and starts a node.
 ///
 /// ```no_run
 /// # async fn start() -> Result<(), homing_node::StartError> {
@@ -69,32 +68,32 @@ pub struct Builder {
 }
 
 impl Builder {
-    /// Where its files are. Default: what the environment says, see [`Home::locate`].
+    /// Sets the home directory; the default comes from [`Home::locate`].
     #[must_use]
     pub fn home(self, dir: impl Into<PathBuf>) -> Self {
         self.home_at(Home::at(dir))
     }
 
-    /// As [`Builder::home`], with identity file or socket elsewhere.
+    /// Sets a home whose identity file or socket may be elsewhere.
     #[must_use]
     pub fn home_at(self, home: Home) -> Self {
         Self { home: Some(home), ..self }
     }
 
-    /// The name to claim.
+    /// Sets the name to claim.
     #[must_use]
     pub fn name(self, name: impl Into<String>) -> Self {
         self.set("name", name)
     }
 
-    /// One more relay, as `homing relay serve` prints it.
+    /// Adds a relay, in the form that `homing relay serve` prints.
     #[must_use]
     pub fn relay(mut self, relay: impl Into<String>) -> Self {
         self.relays.push(relay.into());
         self
     }
 
-    /// One more peer to join through: a ticket or `ADDRESS@HOST:PORT`.
+    /// Adds a peer to join through: a ticket or `ADDRESS@HOST:PORT`.
     #[must_use]
     pub fn peer(mut self, peer: impl Into<String>) -> Self {
         self.peers.push(peer.into());
@@ -107,33 +106,33 @@ impl Builder {
         self.set("listen", addr.to_string())
     }
 
-    /// Any configuration key, above environment and file.
+    /// Sets any configuration key, overriding the environment and the file.
     #[must_use]
     pub fn set(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.flags.push((key.into(), value.into()));
         self
     }
 
-    /// Whether `HOMING_*` variables count. Default: no, a program that embeds a node decides itself.
+    /// Sets whether `HOMING_*` variables are read; by default they are not.
     #[must_use]
     pub fn environment(self, environment: bool) -> Self {
         Self { environment, ..self }
     }
 
-    /// Take the identity over from an instance that runs elsewhere: publish only once this one
-    /// answers, so that peers lose nothing.
+    /// Takes over from an instance running elsewhere, publishing only once this one is reachable.
     #[must_use]
     pub fn takeover(self, takeover: bool) -> Self {
         Self { takeover, ..self }
     }
 
-    /// Serve no local API: for programs that use the node directly.
+    /// Disables the local API, for programs that call the node directly.
     #[must_use]
     pub fn without_api(self) -> Self {
         Self { no_api: true, ..self }
     }
 
-    /// Starts the node. Returns as soon as it listens; relays and peers come by themselves.
+    /// Starts the node and returns once it is listening; relays and peers connect in the
+    /// background.
     ///
     /// # Errors
     /// See [`StartError`].
@@ -198,7 +197,7 @@ impl Builder {
     }
 }
 
-/// A key file that the configuration names has to be there: only the home's own is made.
+/// Applies the configured key file, which must exist; only the default one is ever generated.
 fn with_configured_identity(home: Home, layers: &Layers) -> Result<Home, StartError> {
     let Some(file) = layers.identity().filter(|_| !home.names_identity()) else {
         return Ok(home);
@@ -210,7 +209,7 @@ fn with_configured_identity(home: Home, layers: &Layers) -> Result<Home, StartEr
     }
 }
 
-/// The identity of a home: read, or made when nothing there ever had one.
+/// Loads the home's identity, or generates one if the home has never had any.
 fn load_or_create(home: &Home) -> Result<IdentityKey, StartError> {
     let path = home.identity();
     match identity_file::load(&path) {
@@ -227,13 +226,13 @@ fn load_or_create(home: &Home) -> Result<IdentityKey, StartError> {
     }
 }
 
-/// The network interface that was asked for; a node without it is not what was meant.
+/// Opens the configured network interface; a failure aborts the start.
 fn open_interface(wanted: &TunConfig, key: &IdentityKey) -> Result<Arc<Interface>, StartError> {
     Interface::open(wanted, Address::of(&key.node_id()))
         .map_err(|source| StartError::Tun { name: wanted.name.clone(), source })
 }
 
-/// What stands before anything runs.
+/// The resources that are acquired before any task runs.
 struct Ground {
     tun: Option<Arc<Interface>>,
     clock: Clock,
@@ -256,7 +255,7 @@ impl Ground {
         let api = socket.map(|path| ApiSocket::bind(&path)).transpose()?;
         let health = Arc::new(Health::default());
         self.first_look(&health);
-        // For those who embed a node a port would be a surprise.
+        // An embedded node must not open a port unasked.
         let gateway = match api {
             Some(_) => GatewayRole::prepare(&self.config.gateway, &health).await,
             None => None,
@@ -384,7 +383,7 @@ impl Ground {
         let wildcards = [IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpAddr::V6(Ipv6Addr::UNSPECIFIED)];
         if let Some(port) = self.contents.last_port {
             let both = wildcards.map(|ip| SocketAddr::new(ip, port));
-            // Without the second there is no IPv6 here.
+            // The second attempt is for hosts without IPv6.
             for listen in [&both[..], &both[..1]] {
                 if let Ok(bound) = Transport::bind(config(listen.to_vec())).await {
                     return Ok(bound);
@@ -394,7 +393,7 @@ impl Ground {
         Transport::bind(config(Vec::new())).await
     }
 
-    /// The configured relays, or a relay's own: a node that carries others can carry itself.
+    /// Returns the configured relays, or this node's own if it is a relay.
     fn relays(&self) -> Vec<homing_base::RelayRef> {
         match &self.relay {
             Some(role) if self.config.relays.is_empty() => vec![role.reference().clone()],
@@ -437,7 +436,7 @@ impl Ground {
         Agent::new(settings, self.key.clone(), stored, seed, self.clock.now())
     }
 
-    /// The roles that the configuration gives this node, or has taken from it since its last run.
+    /// Logs the roles that were enabled or disabled since the last run.
     async fn audit_roles(&self, audit: &AuditRoom) {
         let roles =
             [("relay", self.config.relay.enabled), ("registry", self.config.registry.enabled)];
@@ -445,7 +444,7 @@ impl Ground {
         audit.record_roles(self.clock.now().wall, &on).await;
     }
 
-    /// What is advertised: a registry says that it is one.
+    /// Lists the configured services, including the registry's.
     fn services(&self) -> Vec<Service> {
         let mut services = self.config.services.clone();
         if self.config.registry.enabled && !services.contains(&registry_role::service()) {
@@ -454,7 +453,7 @@ impl Ground {
         services
     }
 
-    /// Conditions that are known before anything ran.
+    /// Raises the health conditions that are known at startup.
     fn first_look(&self, health: &Health) {
         health.set("no_relay", self.relays().is_empty(), String::new);
         let damaged = self.contents.damaged_rows;
@@ -466,7 +465,7 @@ impl Ground {
     }
 }
 
-/// The port that routers and firewalls know: IPv4's where there is one.
+/// Returns the main UDP port, preferring the IPv4 socket's.
 pub(crate) fn udp_port(bound: &[SocketAddr]) -> Option<u16> {
     bound.iter().find(|a| a.is_ipv4()).or(bound.first()).map(SocketAddr::port)
 }
@@ -493,7 +492,7 @@ async fn supervise(
     down.send_replace(true);
 }
 
-/// Why a node does not start.
+/// The reason a node failed to start.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum StartError {
@@ -503,15 +502,15 @@ pub enum StartError {
     /// The configuration is wrong.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The identity cannot be read or made.
+    /// The identity cannot be read or created.
     #[error(transparent)]
     Identity(#[from] IdentityFileError),
-    /// There was an identity here and its file is gone.
+    /// The home belongs to an identity whose key file is missing.
     #[error("{path} is missing, but this home belongs to {owner}")]
     IdentityLost {
         /// Where the file should be.
         path: PathBuf,
-        /// Whose home it is.
+        /// The identity that owns the home.
         owner: NodeId,
     },
     /// The store cannot be used.
@@ -520,18 +519,18 @@ pub enum StartError {
     /// The UDP sockets cannot be bound.
     #[error(transparent)]
     Transport(#[from] TransportError),
-    /// The relay role cannot be taken.
+    /// The relay cannot be started.
     #[error(transparent)]
     Relay(#[from] RelayError),
-    /// The registry role cannot be taken.
+    /// The registry cannot be started.
     #[error(transparent)]
     Registry(#[from] RegistryStartError),
-    /// The network interface cannot be made.
+    /// The network interface cannot be created.
     #[error("the network interface {name} cannot be made")]
     Tun {
         /// Its name.
         name: String,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: std::io::Error,
     },
@@ -540,7 +539,7 @@ pub enum StartError {
     Socket {
         /// The socket.
         path: PathBuf,
-        /// Why.
+        /// The underlying error.
         #[source]
         source: std::io::Error,
     },

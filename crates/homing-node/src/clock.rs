@@ -33,7 +33,7 @@ impl Clock {
         Mono::default().after(boot_time().saturating_sub(self.start))
     }
 
-    /// Returns at `deadline`; never, when there is none.
+    /// Waits until `deadline`, or forever if there is none.
     pub async fn until(&self, deadline: Option<Mono>) {
         match deadline {
             Some(deadline) => tokio::time::sleep(deadline.since(self.mono())).await,
@@ -42,20 +42,21 @@ impl Clock {
     }
 }
 
-/// The wall clock; zero when it stands before 1970.
+/// Reads the wall clock, clamped to 1970.
 #[must_use]
 pub fn wall() -> Wall {
     let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Wall::default().after(elapsed)
 }
 
-/// Time since boot: for conditions that end by themselves.
+/// Returns the time since boot, for health conditions that expire.
 #[must_use]
 pub fn since_boot() -> Mono {
     Mono::default().after(boot_time())
 }
 
-/// Time since boot without the time that the machine slept: what it lacks of [`since_boot`] was sleep.
+/// Returns the time since boot excluding suspend; its difference from [`since_boot`] reveals a
+/// suspend.
 pub(crate) fn awake_since_boot() -> Mono {
     let time = clock_gettime(ClockId::CLOCK_MONOTONIC).map(Duration::from);
     Mono::default().after(time.expect("Linux has a monotonic clock"))

@@ -1,7 +1,6 @@
-//! What a user would notice, as it happens: the core's notices and the transport's, in API form.
+//! Converts events from the core and the transport to API events and broadcasts them.
 //!
-//! A subscriber that falls more than [`BACKLOG_MAX`] events behind is told so (`lagged`) and goes
-//! on with the newest.
+//! A subscriber that falls more than [`BACKLOG_MAX`] events behind gets a `lagged` event.
 
 use homing_api::events::Event as ApiEvent;
 use homing_api::peers::PeerSummary;
@@ -20,7 +19,7 @@ use crate::transport::PathView;
 /// Events kept for slow subscribers.
 pub(crate) const BACKLOG_MAX: usize = 1_024;
 
-/// Everybody who listens.
+/// The broadcast channel for events.
 #[derive(Debug)]
 pub(crate) struct Events {
     sender: broadcast::Sender<ApiEvent>,
@@ -37,12 +36,12 @@ impl Events {
         self.sender.subscribe()
     }
 
-    /// Whether anybody listens; describing peers for nobody is wasted.
+    /// Whether there are subscribers; without any, events need not be built.
     pub(crate) fn is_heard(&self) -> bool {
         self.sender.receiver_count() > 0
     }
 
-    /// A relay stopped answering (`error`) or answers again.
+    /// Reports that a relay went down (with `error`) or came back.
     pub(crate) fn relay(&self, relay: &RelayRef, error: Option<&str>) {
         let name = relay.authority();
         let (kind, message) = match error {
@@ -52,7 +51,7 @@ impl Events {
         self.publish(kind, None, message, json!({"relay": relay.to_string(), "error": error}));
     }
 
-    /// The agent entered the DHT, or nobody of it answers any more.
+    /// Reports that the agent joined the DHT or lost all its contacts.
     pub(crate) fn dht_joined(&self, joined: bool, contacts: usize) {
         let (kind, message) = match joined {
             true => ("dht_joined", format!("in the DHT, with {contacts} contacts")),
@@ -61,7 +60,7 @@ impl Events {
         self.publish(kind, None, message, json!({"contacts": contacts}));
     }
 
-    /// The agent began or ceased to serve the DHT.
+    /// Reports a change between DHT server and client.
     pub(crate) fn dht_role(&self, serving: bool) {
         let role = if serving { "server" } else { "client" };
         let message = format!("this node is now a {role} of the DHT");
@@ -76,7 +75,7 @@ impl Events {
         self.publish("path_changed", Some(peer), message, json!({"path": path}));
     }
 
-    /// Something the core noticed.
+    /// Reports an event from the core.
     pub(crate) fn notice(&self, event: &Event, agent: &Agent, now: Now) {
         if !self.is_heard() {
             return;
@@ -163,7 +162,7 @@ fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> Described {
     }
 }
 
-/// Bodies are for whoever reads the inbox.
+/// Describes a message event without the message body.
 fn describe_message(event: &MessageEvent, who: &dyn Fn(&NodeId) -> PeerSummary) -> Described {
     let about = |kind, peer: &NodeId, say: &str, detail| {
         let peer = who(peer);
@@ -246,7 +245,7 @@ fn describe_general(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> Desc
     }
 }
 
-/// Who a peer is, by what the agent knows.
+/// Looks up a peer's name and address.
 pub(crate) fn summary(agent: &Agent, peer: NodeId, now: Now) -> PeerSummary {
     let view = agent.peers(now).into_iter().find(|view| view.node_id == peer);
     match view {
@@ -255,7 +254,7 @@ pub(crate) fn summary(agent: &Agent, peer: NodeId, now: Now) -> PeerSummary {
     }
 }
 
-/// Who a peer is, by its view.
+/// Extracts a peer's name and address from its view.
 pub(crate) fn summary_of(view: &PeerView) -> PeerSummary {
     PeerSummary {
         name: view.alias.clone().or_else(|| view.name.clone()),

@@ -1,16 +1,7 @@
-//! How it is done: the shell around one agent.
+//! The shell around one agent: transport, storage, roles and the local API.
 //!
-//! ```text
-//!                    ┌──────────── driver (performs the core's outputs, in order) ───────────┐
-//! local API ──► node │  homing-core Agent  ──Persist──► store (SQLite)                        │
-//! listeners ◄── node │                     ──Send/Dial/Close/Admit──► transport (iroh)        │
-//!                    │                     ◄──inputs── transport · clock · commands           │
-//!                    └────────────────────────────────────────────────────────────────────────┘
-//! ```
-//! Reading order: [`node`], [`builder`], `driver`, [`transport`], [`store`], [`home`],
-//! [`identity_file`], [`config`], [`streams`], `operations`, `api`, [`health`], [`clock`].
-//!
-//! Two rules that a test holds: only `driver.rs` performs outputs, only `clock.rs` reads time.
+//! Start with [`node`] and [`builder`]; `docs/design/node.md` has the map. Only `driver.rs`
+//! performs the core's outputs, and only `clock.rs` reads the time.
 
 pub mod anchoring;
 mod api;

@@ -1,7 +1,7 @@
-//! One running agent, for programs that embed it and for every face.
+//! A running agent, as embedding programs and the local API use it.
 //!
-//! All handles of one node are the same node. It runs until [`Node::stop`], or until its store
-//! fails; [`Node::stopped`] says which.
+//! Clones of a [`Node`] share one agent. It runs until [`Node::stop`] or a permanent store failure;
+//! [`Node::stopped`] reports which.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -37,9 +37,9 @@ use crate::tun::Interface;
 
 /// Commands that wait for the driver; then their callers wait.
 pub(crate) const REQUESTS_MAX: usize = 256;
-/// A peer that is there takes or refuses a stream within this; one that does not is offline.
+/// A live peer accepts or refuses a stream within this time; a shorter timeout proves nothing.
 const SILENCE_MIN: Duration = Duration::from_secs(1);
-/// Left of the time to open a stream when the core gives up: it knows best what was tried.
+/// The core times out this much earlier, because its error lists the routes it tried.
 const CORE_AHEAD: Duration = Duration::from_millis(100);
 
 /// A running agent. Cheap to clone.
@@ -48,7 +48,7 @@ pub struct Node {
     pub(crate) shared: Arc<Shared>,
 }
 
-/// What all handles of one node share.
+/// The state shared by all clones of a node.
 pub(crate) struct Shared {
     pub(crate) public_key: PublicKey,
     pub(crate) home: Home,
@@ -60,10 +60,10 @@ pub(crate) struct Shared {
     pub(crate) transport: Transport,
     pub(crate) streams: Arc<Streams>,
     pub(crate) events: Arc<Events>,
-    /// Records that gossip brings.
+    /// Records received by gossip.
     pub(crate) heard: tokio::sync::broadcast::Sender<homing_base::Record>,
     pub(crate) health: Arc<Health>,
-    /// Messages that arrive, and what became of those that were sent.
+    /// Incoming messages and the outcomes of sent ones.
     pub(crate) mailroom: Arc<Mailroom>,
     /// How far behind the log's anchors are.
     pub(crate) anchored: AnchorWatch,
@@ -80,7 +80,7 @@ pub(crate) struct Shared {
     pub(crate) dht_lookups: AtomicU64,
     /// How the agent ended.
     pub(crate) ended: watch::Receiver<Option<Result<(), ApiError>>>,
-    /// Everything is closed: relay, local API, home.
+    /// Set once the relay, the local API and the home are released.
     pub(crate) down: watch::Receiver<bool>,
 }
 
@@ -91,35 +91,35 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
-    /// How to start one.
+    /// Returns a builder for starting a node.
     #[must_use]
     pub fn builder() -> Builder {
         Builder::default()
     }
 
-    /// Its node ID.
+    /// Returns the node ID.
     #[must_use]
     pub fn node_id(&self) -> NodeId {
         self.shared.public_key.node_id()
     }
 
-    /// Its permanent address.
+    /// Returns the permanent address.
     #[must_use]
     pub fn address(&self) -> Address {
         Address::of(&self.node_id())
     }
 
-    /// Where its files are.
+    /// Returns the home directory.
     #[must_use]
     pub fn home(&self) -> &Home {
         &self.shared.home
     }
 
-    /// Opens a stream to a service of a trusted peer. A peer that moved meanwhile is looked up anew
-    /// and tried once more.
+    /// Opens a stream to a service of a trusted peer, retrying once if the peer has moved.
     ///
     /// # Errors
-    /// `peer_not_trusted`, `scope_denied`, `no_such_service`, `peer_offline`, `no_route`, `timeout`.
+    /// `peer_not_trusted`, `scope_denied`, `no_such_service`, `peer_offline`, `no_route`,
+    /// `timeout`.
     pub async fn connect(
         &self,
         peer: &str,
@@ -183,19 +183,18 @@ impl Node {
         self.listen_as(service, Protocol::Bytes)
     }
 
-    /// Exposes a service as [`Node::listen`] does, and tells openers what it speaks.
+    /// Exposes a service like [`Node::listen`] and announces its protocol to callers.
     ///
     /// # Errors
-    /// `usage` when the name is reserved, `already_exists` when something listens on it already.
+    /// `usage` if the name is reserved, `already_exists` if it is in use.
     pub fn listen_as(&self, service: Service, protocol: Protocol) -> Result<Listener, ApiError> {
         self.shared.streams.listen(service, protocol)
     }
 
-    /// Says goodbye to every peer and stops. Returns when everything is closed; the UDP port is free
-    /// again once every handle of this node is dropped.
+    /// Notifies every peer, stops the node and waits until everything is closed.
     ///
     /// # Errors
-    /// What [`Node::stopped`] says.
+    /// The same as [`Node::stopped`].
     pub async fn stop(&self) -> Result<(), ApiError> {
         self.request_stop().await;
         self.stopped().await
@@ -223,14 +222,14 @@ impl Node {
         how.ok().flatten().unwrap_or(Ok(()))
     }
 
-    /// What happens from now on.
+    /// Subscribes to events.
     #[must_use]
     pub fn events(&self) -> tokio::sync::broadcast::Receiver<homing_api::events::Event> {
         self.shared.events.subscribe()
     }
 
-    /// Records that gossip brings from now on, verified. A listener that falls behind is told so
-    /// (`Lagged`) and reads [`Node::gossip_records`] instead.
+    /// Subscribes to verified records from gossip; after `Lagged`, catch up with
+    /// [`Node::gossip_records`].
     #[must_use]
     pub fn records_heard(&self) -> tokio::sync::broadcast::Receiver<homing_base::Record> {
         self.shared.heard.subscribe()
@@ -248,10 +247,10 @@ impl Node {
         self.query(move |agent| agent.gossip_records(after, max)).await
     }
 
-    /// Tells a record that was registered here by gossip, and stores it in the DHT. Whether it was news.
+    /// Spreads a locally registered record by gossip and the DHT, and returns whether it was new.
     ///
     /// # Errors
-    /// When the record has expired, both layers are off, or the agent has ended.
+    /// Fails if the record has expired, both layers are off or the agent has stopped.
     pub async fn offer(&self, record: homing_base::Record) -> Result<bool, ApiError> {
         let what = record.node_id().to_string();
         let answer = self.command(&what, Command::Offer { record: Box::new(record) }).await?;
@@ -314,7 +313,7 @@ impl Node {
     }
 }
 
-/// A peer as a user writes it.
+/// Parses a peer reference typed by a user.
 pub(crate) fn peer_ref(text: &str) -> Result<PeerRef, ApiError> {
     crate::spelling::peer(text).parse().map_err(|e: homing_base::name::LabelError| {
         let shown: String = text.chars().take(80).collect();
@@ -324,7 +323,7 @@ pub(crate) fn peer_ref(text: &str) -> Result<PeerRef, ApiError> {
     })
 }
 
-/// The core answered something that the command does not lead to.
+/// Builds the error for an answer that does not match its command.
 pub(crate) fn unexpected(answer: &Answer) -> ApiError {
     ApiError::new(Code::Internal, format!("unexpected answer: {answer:?}"))
 }

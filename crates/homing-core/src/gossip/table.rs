@@ -130,7 +130,6 @@ impl<V: Value> Table<V> {
         }
     }
 
-    // ---- reading
 
     /// Returns the number of entries.
     #[must_use]

@@ -19,7 +19,7 @@ use crate::dns::DnsRole;
 use crate::gateway_role::GatewayRole;
 use crate::node::Node;
 
-/// The first record follows the first look at the network.
+/// Time allowed for the first record, which needs the first network report.
 const FIRST_RECORD_MAX: Duration = Duration::from_secs(5);
 
 impl Node {
@@ -29,10 +29,10 @@ impl Node {
         Version { schema: Schema::new(), version: VERSION.to_owned(), api_major: API_MAJOR }
     }
 
-    /// Who and where this agent is.
+    /// Describes this agent's identity, addresses and state.
     ///
     /// # Errors
-    /// Only when the node has stopped.
+    /// Fails only if the node has stopped.
     pub async fn info(&self) -> Result<Info, ApiError> {
         let (record, superseded) = self
             .query(|agent| (agent.own_record().cloned(), agent.superseded_by().is_some()))
@@ -74,10 +74,10 @@ impl Node {
         })
     }
 
-    /// What another node needs to reach this one at once; waits for the first record.
+    /// Returns a ticket for connecting to this node, waiting for its first record.
     ///
     /// # Errors
-    /// `timeout` when there is no record after five seconds.
+    /// `timeout` if there is no record after five seconds.
     pub async fn ticket(&self) -> Result<String, ApiError> {
         let deadline = self.now().mono.after(FIRST_RECORD_MAX);
         while self.now().mono < deadline {
@@ -137,7 +137,7 @@ impl Node {
         })
     }
 
-    /// Conditions that last, worst first.
+    /// Lists the current health conditions, worst first.
     #[must_use]
     pub fn health(&self) -> Vec<HealthItem> {
         crate::identity_file::update_health(&self.shared.health, &self.shared.home.identity());

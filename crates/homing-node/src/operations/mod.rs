@@ -1,5 +1,4 @@
-//! What a face can ask of a node, in API types: HTTP, the command line and embedding programs use
-//! the same methods of [`Node`]. No face has private powers.
+//! The node's operations in API types; the HTTP API, the CLI and embedding programs all use these.
 
 mod agent;
 mod content;
@@ -26,7 +25,7 @@ use crate::events::summary_of;
 use crate::node::{Node, Shared};
 use crate::paths::{self, Circumstances, Reason};
 
-/// Where trust stands, in API form.
+/// Converts a trust state to its API form.
 pub(crate) fn state_of(state: TrustState) -> ApiTrustState {
     match state {
         TrustState::None => ApiTrustState::None,
@@ -41,7 +40,7 @@ pub(crate) fn state_of(state: TrustState) -> ApiTrustState {
     }
 }
 
-/// Trust in brief.
+/// Summarises the trust with a peer.
 fn trust_facts(trust: &TrustView) -> TrustFacts {
     let says_yes =
         |s: &&SignedStatement| matches!(s.kind, StatementKind::Request | StatementKind::Grant);
@@ -90,7 +89,7 @@ fn status_of(shared: &Shared, peer: &PeerView, now: Now) -> PeerStatus {
     }
 }
 
-/// A path with the reason why it is what it is.
+/// Adds the reason to a path.
 fn explained(shared: &Shared, peer: &PeerView, now: Now, path: Path) -> Path {
     let reason = match path.kind {
         PathKind::Direct if paths::is_predicted(&path) => Some(Reason::predicted()),
@@ -103,13 +102,13 @@ fn explained(shared: &Shared, peer: &PeerView, now: Now, path: Path) -> Path {
 
 /// Why a peer's path is not direct; `None` when it is.
 fn reason(shared: &Shared, peer: &PeerView, now: Now) -> Option<Reason> {
-    // Relay nodes and passers-by: nobody asked for a direct path with them.
+    // No direct path is expected with relay nodes and unrelated peers.
     let is_related = peer.trust.state != TrustState::None;
     let reason = reason_if_asked(shared, peer, now);
     reason.filter(|reason| is_related || reason.code == OFFLINE)
 }
 
-/// The same also for those whom nobody expects to be reached directly.
+/// Explains an indirect path, even for an unrelated peer.
 fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now) -> Option<Reason> {
     let best = paths::best(peer, &shared.transport);
     let label = summary_of(peer).label();
@@ -163,7 +162,7 @@ impl Node {
         self.shared.clock.now()
     }
 
-    /// Who a peer is.
+    /// Looks up a peer's name and address.
     pub(crate) async fn summary(&self, peer: NodeId) -> Result<PeerSummary, homing_api::ApiError> {
         let now = self.now();
         self.query(move |agent| crate::events::summary(agent, peer, now)).await

@@ -129,10 +129,10 @@ impl Node {
         })
     }
 
-    /// Joins through one more peer.
+    /// Adds a peer to join through.
     ///
     /// # Errors
-    /// `usage` when the text is neither ticket nor place.
+    /// `usage` if the text is neither a ticket nor an address.
     pub async fn add_peer(&self, request: AddPeerRequest) -> Result<Done, ApiError> {
         let text = request.peer.trim().to_owned();
         // A host name is looked up, which blocks.
@@ -146,10 +146,10 @@ impl Node {
         self.done("the peer", Command::AddPeer(hint)).await
     }
 
-    /// What names mean here: aliases, pins and the names of trusted peers.
+    /// Lists aliases, pins and the names of trusted peers.
     ///
     /// # Errors
-    /// Only when the node has stopped.
+    /// Fails only if the node has stopped.
     pub async fn aliases(&self) -> Result<Aliases, ApiError> {
         let now = self.now();
         let names = self
@@ -174,7 +174,7 @@ impl Node {
         Ok(Aliases { schema: Schema::new(), names })
     }
 
-    /// `error` about `what`, with the known name that was probably meant.
+    /// Adds a "did you mean" hint if a known name resembles `what`.
     pub(crate) async fn with_nearest_name(
         &self,
         what: &str,
@@ -195,7 +195,7 @@ impl Node {
         })
     }
 
-    /// Calls a peer by a local name, or stops doing so.
+    /// Sets or removes a local name for a peer.
     ///
     /// # Errors
     /// `not_found`, `ambiguous_name`.
@@ -231,7 +231,7 @@ pub(super) fn within(timeout_ms: u64) -> Result<Duration, ApiError> {
     }
 }
 
-/// Everybody in the routing table.
+/// Collects the node IDs in the routing table.
 fn ids(view: DhtView) -> BTreeSet<NodeId> {
     view.contacts.iter().map(|entry| entry.contact.id).collect()
 }

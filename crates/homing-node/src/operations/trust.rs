@@ -35,10 +35,10 @@ impl Node {
         self.trust_command(&peer, command).await
     }
 
-    /// Says yes to a request.
+    /// Approves a request.
     ///
     /// # Errors
-    /// `not_found` when there is no request of this peer.
+    /// `not_found` if the peer has no pending request.
     pub async fn approve(&self, request: ApproveRequest) -> Result<TrustChange, ApiError> {
         let ApproveRequest { peer, services, lifetime_s } = request;
         let lifetime = lifetime_s.map(Duration::from_secs).or(self.shared.config.trust.lifetime);
@@ -46,15 +46,15 @@ impl Node {
         self.trust_command(&peer, command).await
     }
 
-    /// Says no to a request.
+    /// Rejects a request.
     ///
     /// # Errors
-    /// `not_found` when there is no request of this peer.
+    /// `not_found` if the peer has no pending request.
     pub async fn reject(&self, peer: &str) -> Result<TrustChange, ApiError> {
         self.trust_command(peer, Command::Reject { peer: peer_ref(peer)? }).await
     }
 
-    /// Takes trust back. When this returns, every stream with the peer is closed.
+    /// Revokes trust and closes every stream with the peer before returning.
     ///
     /// # Errors
     /// `not_found`.
@@ -101,10 +101,10 @@ impl Node {
         Ok(Pending { schema: Schema::new(), requests })
     }
 
-    /// Where trust stands with everybody.
+    /// Lists the trust state of every peer.
     ///
     /// # Errors
-    /// Only when the node has stopped.
+    /// Fails only if the node has stopped.
     pub async fn trust_list(&self) -> Result<TrustList, ApiError> {
         let views = self.views().await?;
         let said = |v: &&PeerView| v.trust.ours.is_some() || v.trust.theirs.is_some();
@@ -112,7 +112,7 @@ impl Node {
         Ok(TrustList { schema: Schema::new(), entries })
     }
 
-    /// Where trust stands with one peer.
+    /// Returns the trust state of one peer.
     ///
     /// # Errors
     /// `not_found`, `ambiguous_name`.
@@ -129,7 +129,7 @@ impl Node {
         let mut events = self.events();
         let mutual = async {
             while self.view(peer).await?.trust.state != TrustState::Mutual {
-                // Every change is an event; the clock is for those that were missed.
+                // Every change raises an event; the timeout covers missed ones.
                 let _ = tokio::time::timeout(TRUST_POLL, events.recv()).await;
             }
             Ok(())
@@ -151,7 +151,7 @@ impl Node {
         self.query(move |agent| agent.peers(now)).await
     }
 
-    /// One peer, by what is known here.
+    /// Finds one peer from local knowledge.
     pub(super) async fn view(&self, what: &str) -> Result<PeerView, ApiError> {
         let (now, reference) = (self.now(), peer_ref(what)?);
         let found = self
