@@ -19,24 +19,29 @@ use tracing::{info, warn};
 use crate::VERSION;
 use crate::api::{self, ApiSocket};
 use crate::audit::AuditRoom;
+use crate::cards::Cards;
 use crate::clock::Clock;
 use crate::config::{Config, ConfigError, Layers, Setting, TunConfig};
 use crate::content::Content;
 use crate::dht_watch::DhtWatch;
+use crate::dialer::Dialer;
 use crate::dns::DnsRole;
 use crate::driver::{Driver, HEARD_MAX};
 use crate::events::Events;
 use crate::exposure::Exposures;
+use crate::files::Files;
 use crate::gateway_role::GatewayRole;
+use crate::handle::{AgentHandle, ExitStatus, Request};
 use crate::health::Health;
 use crate::home::{Home, HomeError, HomeLock};
 use crate::identity_file::{self, IdentityFileError};
 use crate::mailroom::Mailroom;
-use crate::node::{Node, REQUESTS_MAX, Shared};
+use crate::node::{Node, Shared};
 use crate::reference_watch::ReferenceWatch;
-use crate::registry_role::{self, RegistryRole, RegistryStartError};
+use crate::registry_role::{self, RegistryRole, RegistryStartError, Updates};
 use crate::relay::RelayError;
 use crate::relay_role::RelayRole;
+pub use crate::start_error::StartError;
 use crate::store::{Contents, Deferred, Store, StoreError};
 use crate::streams::Streams;
 use crate::transport::{Proxy, Transport, TransportConfig, TransportError, TransportEvent};
@@ -65,6 +70,14 @@ pub struct Builder {
     environment: bool,
     takeover: bool,
     no_api: bool,
+}
+
+impl Node {
+    /// Returns a builder for starting a node.
+    #[must_use]
+    pub fn builder() -> Builder {
+        Builder::default()
+    }
 }
 
 impl Builder {
@@ -149,7 +162,7 @@ impl Builder {
         home.ensure()?;
         let lock = home.lock()?;
         let key = load_or_create(&home)?;
-        layers.check_owner(&config, key.node_id())?;
+        layers.check_owner(&config.dht, key.node_id())?;
         let (store, contents) = Store::open(&home.database(), key.node_id(), clock.now())?;
         let relay = match config.relay.enabled {
             true => Some(RelayRole::start(&config.relay, &home, key.node_id()).await?),
@@ -163,7 +176,7 @@ impl Builder {
             true => Some(open_interface(&config.tun, &key)?),
             false => None,
         };
-        let ground = Ground {
+        let resources = Resources {
             tun,
             clock,
             home,
@@ -178,7 +191,7 @@ impl Builder {
             takeover: self.takeover,
         };
         let metrics = layers.metrics_listen()?;
-        ground.run(lock, socket).await.inspect(|node| node.serve_metrics(metrics))
+        resources.run(lock, socket).await.inspect(|node| node.serve_metrics(metrics))
     }
 
     fn layers(&self, home: &Home) -> Result<Layers, ConfigError> {
@@ -233,7 +246,7 @@ fn open_interface(wanted: &TunConfig, key: &IdentityKey) -> Result<Arc<Interface
 }
 
 /// The resources that are acquired before any task runs.
-struct Ground {
+struct Resources {
     tun: Option<Arc<Interface>>,
     clock: Clock,
     home: Home,
@@ -248,13 +261,13 @@ struct Ground {
     takeover: bool,
 }
 
-impl Ground {
+impl Resources {
     async fn run(mut self, lock: HomeLock, socket: Option<PathBuf>) -> Result<Node, StartError> {
         let (transport, wire) = self.bind().await?;
         self.remember_port(&transport).await;
         let api = socket.map(|path| ApiSocket::bind(&path)).transpose()?;
         let health = Arc::new(Health::default());
-        self.first_look(&health);
+        self.initial_health(&health);
         // An embedded node must not open a port unasked.
         let gateway = match api {
             Some(_) => GatewayRole::prepare(&self.config.gateway, &health).await,
@@ -262,10 +275,11 @@ impl Ground {
         };
         let (gateway, port) = gateway.unzip();
         let (dns, dns_sockets) = DnsRole::prepare(&self.config.dns, &health).await.unzip();
-        let (requests, queue) = mpsc::channel(REQUESTS_MAX);
-        let streams = Streams::new(requests.clone());
+        let (agent, queue, ended_sender) = AgentHandle::new(self.key.node_id(), self.clock);
+        let streams = Streams::new(agent.clone());
+        let dialer = Dialer::new(agent.clone(), transport.clone(), streams.clone(), health.clone());
         let events = Arc::new(Events::default());
-        let mailroom = Arc::new(Mailroom::default());
+        let mailroom = Arc::new(Mailroom::new(agent.clone()));
         let audit = AuditRoom::open(
             self.home.audit(),
             &self.config.audit,
@@ -276,7 +290,7 @@ impl Ground {
         self.audit_roles(&audit).await;
         let relay = self.relay.take().map(Arc::new);
         let (registry, prepared) = self.registry.take().unzip();
-        let (ended_sender, ended) = watch::channel(None);
+        let services = self.services();
         let (down_sender, down) = watch::channel(false);
         let heard = tokio::sync::broadcast::Sender::new(HEARD_MAX);
         let driver = Driver {
@@ -300,14 +314,19 @@ impl Ground {
             store_counts: self.store.counts(),
             store: self.store,
         };
-        let exposures = Exposures::load(&self.home);
-        let content = Content::open(self.home.dir(), self.config.content.max_bytes);
-        let stopped = {
-            let mut ended = ended.clone();
-            async move { drop(ended.wait_for(Option::is_some).await) }
-        };
+        let exposures = Arc::new(Exposures::load(
+            &self.home,
+            services,
+            agent.clone(),
+            streams.clone(),
+            health.clone(),
+        ));
+        let cards =
+            Cards { agent: agent.clone(), path: self.home.card(), exposures: exposures.clone() };
+        let max_bytes = self.config.content.max_bytes;
+        let content = Content::open(self.home.dir(), max_bytes, dialer.clone(), health.clone());
         let anchored =
-            crate::anchoring::spawn(&self.config, &self.home, self.clock, &health, stopped);
+            crate::anchoring::spawn(&self.config, &self.home, self.clock, &health, agent.ended());
         crate::audit::witnesses::spawn(&driver.audit, &self.settings);
         let shared = Shared {
             public_key: self.key.public(),
@@ -316,7 +335,9 @@ impl Ground {
             settings: self.settings,
             clock: self.clock,
             started: self.clock.now().wall,
-            requests,
+            agent,
+            dialer,
+            cards,
             transport,
             streams,
             events,
@@ -333,34 +354,25 @@ impl Ground {
             exposures,
             content,
             dht_lookups: AtomicU64::default(),
-            ended,
             down,
         };
         let node = Node { shared: Arc::new(shared) };
-        tokio::spawn(node.clone().serve_cards());
-        tokio::spawn(node.clone().serve_files());
-        tokio::spawn(node.clone().fetch_files());
+        let Shared { agent, dialer, streams, health, events, heard, .. } = &*node.shared;
+        start_services(&node.shared);
         tokio::spawn(node.clone().keep_configured());
-        tokio::spawn(node.clone().follow_dht_setting());
-        tokio::spawn(node.clone().decide_dht_mode());
-        if node.shared.config.content.serve {
-            tokio::spawn(node.clone().serve_content());
-        }
-        let (database, requests) = (node.shared.home.database(), node.shared.requests.clone());
-        let gossip_restored = tokio::spawn(crate::gossip_restore::run(database, requests));
+        let gossip_restored =
+            tokio::spawn(crate::gossip_restore::run(node.home().database(), agent.clone()));
         if let (Some(role), Some(prepared)) = (&node.shared.registry, prepared) {
-            drop(prepared.serve(&node, role, gossip_restored));
+            let updates = Updates { heard: heard.subscribe(), events: events.subscribe() };
+            drop(prepared.serve(dialer, streams, health.clone(), updates, role, gossip_restored));
         }
         if let (Some(role), Some(port)) = (node.shared.gateway, port) {
-            role.serve(&node, port);
-        }
-        if let Some(interface) = &node.shared.tun {
-            interface.serve(&node);
+            role.serve(dialer, port);
         }
         if let (Some(role), Some(sockets)) = (node.shared.dns, dns_sockets) {
-            role.serve(&node, sockets);
+            role.serve(agent, sockets);
         }
-        node.restore_exposures();
+        node.shared.exposures.restore();
         let serving = api.map(|socket| api::serve(node.clone(), socket));
         tokio::spawn(supervise(driver, queue, wire, serving, (lock, down_sender), ended_sender));
         Ok(node)
@@ -454,7 +466,7 @@ impl Ground {
     }
 
     /// Raises the health conditions that are known at startup.
-    fn first_look(&self, health: &Health) {
+    fn initial_health(&self, health: &Health) {
         health.set("no_relay", self.relays().is_empty(), String::new);
         let damaged = self.contents.damaged_rows;
         health.set("store_damaged", damaged > 0, || format!("{damaged} rows were damaged"));
@@ -462,6 +474,34 @@ impl Ground {
         let elsewhere = identity.parent() != Some(dir) || identity.is_symlink();
         let noted = dir.join("key-backed-up").exists();
         health.set("key_not_backed_up", !elsewhere && !noted, String::new);
+    }
+}
+
+/// Starts the built-in services and the tasks that manage the DHT mode.
+fn start_services(shared: &Shared) {
+    let Shared { agent, dialer, streams, health, config, .. } = shared;
+    tokio::spawn(shared.cards.clone().serve(streams.clone()));
+    let files = Files {
+        dialer: dialer.clone(),
+        mailroom: shared.mailroom.clone(),
+        health: health.clone(),
+        home: shared.home.dir().to_owned(),
+        config: config.messages.clone(),
+    };
+    tokio::spawn(files.clone().serve(streams.clone()));
+    tokio::spawn(files.download());
+    if config.content.serve {
+        tokio::spawn(shared.content.clone().serve(streams.clone()));
+    }
+    if let Some(interface) = &shared.tun {
+        let ports = shared.transport.bound().iter().map(SocketAddr::port).collect();
+        interface.serve(dialer, streams, health.clone(), ports);
+    }
+    if let Some(owner) = config.dht.network_key {
+        agent.spawn(crate::dht_setting::run(agent.clone(), owner));
+    }
+    if let Some(delay) = config.dht.decide_after {
+        agent.spawn(crate::dht_choice::run(agent.clone(), delay));
     }
 }
 
@@ -473,11 +513,11 @@ pub(crate) fn udp_port(bound: &[SocketAddr]) -> Option<u16> {
 /// Runs the driver to its end, then takes everything down in order: API, relay, lock.
 async fn supervise(
     driver: Driver,
-    queue: mpsc::Receiver<crate::driver::Request>,
+    queue: mpsc::Receiver<Request>,
     wire: mpsc::Receiver<TransportEvent>,
     serving: Option<api::Serving>,
     (lock, down): (HomeLock, watch::Sender<bool>),
-    ended: watch::Sender<Option<Result<(), ApiError>>>,
+    ended: watch::Sender<ExitStatus>,
 ) {
     let relay = driver.relay.clone();
     let how = driver.run(queue, wire).await;
@@ -490,57 +530,4 @@ async fn supervise(
     }
     drop(lock);
     down.send_replace(true);
-}
-
-/// The reason a node failed to start.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum StartError {
-    /// The home cannot be used, or another daemon uses it.
-    #[error(transparent)]
-    Home(#[from] HomeError),
-    /// The configuration is wrong.
-    #[error(transparent)]
-    Config(#[from] ConfigError),
-    /// The identity cannot be read or created.
-    #[error(transparent)]
-    Identity(#[from] IdentityFileError),
-    /// The home belongs to an identity whose key file is missing.
-    #[error("{path} is missing, but this home belongs to {owner}")]
-    IdentityLost {
-        /// Where the file should be.
-        path: PathBuf,
-        /// The identity that owns the home.
-        owner: NodeId,
-    },
-    /// The store cannot be used.
-    #[error(transparent)]
-    Store(#[from] StoreError),
-    /// The UDP sockets cannot be bound.
-    #[error(transparent)]
-    Transport(#[from] TransportError),
-    /// The relay cannot be started.
-    #[error(transparent)]
-    Relay(#[from] RelayError),
-    /// The registry cannot be started.
-    #[error(transparent)]
-    Registry(#[from] RegistryStartError),
-    /// The network interface cannot be created.
-    #[error("the network interface {name} cannot be made")]
-    Tun {
-        /// Its name.
-        name: String,
-        /// The underlying error.
-        #[source]
-        source: std::io::Error,
-    },
-    /// The socket of the local API cannot be bound.
-    #[error("cannot listen on {path}")]
-    Socket {
-        /// The socket.
-        path: PathBuf,
-        /// The underlying error.
-        #[source]
-        source: std::io::Error,
-    },
 }

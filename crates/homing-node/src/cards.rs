@@ -11,6 +11,7 @@
 use std::convert::Infallible;
 use std::io::{self, Write};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use data_encoding::HEXLOWER;
@@ -30,8 +31,9 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use sha2::{Digest, Sha256};
 use tracing::{debug, warn};
 
-use crate::node::{Node, unexpected};
-use crate::streams::Stream;
+use crate::exposure::Exposures;
+use crate::handle::{AgentHandle, unexpected};
+use crate::streams::{Stream, Streams};
 
 /// The path of a card without a public URL (A2A 1.0 §8.2).
 const TUNNEL_PATH: &str = "/.well-known/agent-card.json";
@@ -42,17 +44,22 @@ const STREAM_TIMEOUT: Duration = Duration::from_secs(60);
 /// Streams served at once; further ones wait in the listener's backlog.
 const STREAMS_MAX: usize = 16;
 
-impl Node {
-    /// Publishes or withdraws a card, and waits for the record to reflect the change.
-    ///
-    /// # Errors
-    /// `usage` if the card is too large or not a JSON object, or if the URL is invalid.
-    pub async fn publish_card(&self, request: PublishCardRequest) -> Result<Done, ApiError> {
+/// Publishes and serves this agent's card.
+#[derive(Clone)]
+pub(crate) struct Cards {
+    pub(crate) agent: AgentHandle,
+    pub(crate) path: PathBuf,
+    /// The source of the service list, which is served next to the card.
+    pub(crate) exposures: Arc<Exposures>,
+}
+
+impl Cards {
+    pub(crate) async fn publish_card(&self, request: PublishCardRequest) -> Result<Done, ApiError> {
         let card = match &request.text {
             None => None,
             Some(text) => Some(card_ref(text, request.url)?),
         };
-        let before = self.query(|agent| agent.own_card().cloned()).await?;
+        let before = self.agent.query(|agent| agent.own_card().cloned()).await?;
         // This order ensures that the file exists while the record refers to it.
         if card.is_some() {
             self.write_card(request.text).await?;
@@ -62,16 +69,12 @@ impl Node {
             self.write_card(None).await?;
         }
         let changed = before != card;
-        crate::own_record::wait_until(self, move |record| record.card == card).await;
+        crate::own_record::wait_until(&self.agent, move |record| record.card == card).await;
         Ok(Done { schema: Schema::new(), changed })
     }
 
-    /// Returns the published card.
-    ///
-    /// # Errors
-    /// `not_found` if there is none.
-    pub async fn published_card(&self) -> Result<PublishedCard, ApiError> {
-        let named = self.query(|agent| agent.own_card().cloned()).await?;
+    pub(crate) async fn published_card(&self) -> Result<PublishedCard, ApiError> {
+        let named = self.agent.query(|agent| agent.own_card().cloned()).await?;
         let (Some(card), Some(text)) = (named, self.read_card().await) else {
             return Err(ApiError::new(Code::NotFound, "this agent has not published a card")
                 .hint("homing card init, then homing card publish agent-card.json"));
@@ -81,26 +84,26 @@ impl Node {
     }
 
     /// Adds the stored card to the record and serves it until the node stops.
-    pub(crate) async fn serve_cards(self) {
+    pub(crate) async fn serve(self, streams: Arc<Streams>) {
         self.recall_card().await;
         let service = Service::CARD.parse().expect("a service name");
-        let mut listener = match self.shared.streams.listen_built_in(service, Protocol::Bytes) {
+        let mut listener = match streams.listen_built_in(service, Protocol::Bytes) {
             Ok(listener) => listener,
             Err(error) => return warn!(%error, "cannot serve the agent card"),
         };
-        let slots = std::sync::Arc::new(tokio::sync::Semaphore::new(STREAMS_MAX));
+        let slots = Arc::new(tokio::sync::Semaphore::new(STREAMS_MAX));
         while let Some(stream) = listener.accept().await {
             let slot = slots.clone().acquire_owned().await.expect("never closed");
-            let node = self.clone();
+            let cards = self.clone();
             tokio::spawn(async move {
-                let _ = tokio::time::timeout(STREAM_TIMEOUT, serve(node, stream)).await;
+                let _ = tokio::time::timeout(STREAM_TIMEOUT, serve(cards, stream)).await;
                 drop(slot);
             });
         }
     }
 
     async fn recall_card(&self) {
-        let Ok(named) = self.query(|agent| agent.own_card().cloned()).await else { return };
+        let Ok(named) = self.agent.query(|agent| agent.own_card().cloned()).await else { return };
         let found = self.read_card().await.and_then(|text| card_ref(&text, None).ok());
         let card = match (found, named) {
             (Some(found), Some(named)) if found.sha256 == named.sha256 => Some(named),
@@ -112,14 +115,14 @@ impl Node {
     }
 
     async fn name_card(&self, card: Option<CardRef>) -> Result<(), ApiError> {
-        match self.command("the card", Command::SetCard(card)).await? {
+        match self.agent.command("the card", Command::SetCard(card)).await? {
             Answer::Done { .. } => Ok(()),
             other => Err(unexpected(&other)),
         }
     }
 
     async fn read_card(&self) -> Option<String> {
-        let path = self.home().card();
+        let path = self.path.clone();
         tokio::task::spawn_blocking(move || {
             let bytes = std::fs::metadata(&path).ok()?.len();
             let text = (bytes <= CARD_BYTES_MAX as u64).then(|| std::fs::read_to_string(&path));
@@ -130,7 +133,7 @@ impl Node {
     }
 
     async fn write_card(&self, text: Option<String>) -> Result<(), ApiError> {
-        let path = self.home().card();
+        let path = self.path.clone();
         let shown = path.display().to_string();
         let written = tokio::task::spawn_blocking(move || match text {
             Some(text) => write(path, text.as_bytes()),
@@ -180,17 +183,17 @@ fn card_ref(text: &str, url: Option<String>) -> Result<CardRef, ApiError> {
     Ok(CardRef { url, sha256: Sha256::digest(text.as_bytes()).into() })
 }
 
-async fn serve(node: Node, stream: Stream) {
+async fn serve(cards: Cards, stream: Stream) {
     let peer = stream.peer();
     let (http, ours) = tokio::io::duplex(16 * 1_024);
     let (from_http, to_http) = tokio::io::split(ours);
     let answer = service_fn(move |request: Request<Incoming>| {
-        let node = node.clone();
+        let cards = cards.clone();
         async move {
             if let Some(wanted) = crate::service_list::requested(request.uri().path()) {
-                return Ok(Response::new(node.service_list(peer, &wanted).await.into()));
+                return Ok(Response::new(cards.exposures.service_list(peer, &wanted).await.into()));
             }
-            Ok::<_, Infallible>(answer(&node, &request).await)
+            Ok::<_, Infallible>(answer(&cards, &request).await)
         }
     });
     let mut server = hyper::server::conn::http1::Builder::new();
@@ -202,12 +205,12 @@ async fn serve(node: Node, stream: Stream) {
     debug!(peer = %peer.fmt_short(), ok = served.is_ok() && carried.is_ok(), "card served");
 }
 
-async fn answer(node: &Node, request: &Request<Incoming>) -> Response<Full<Bytes>> {
+async fn answer(cards: &Cards, request: &Request<Incoming>) -> Response<Full<Bytes>> {
     let respond = |status| Response::builder().status(status);
     let body = |text: String| Full::new(Bytes::from(text));
     let built = if !matches!(*request.method(), Method::GET | Method::HEAD) {
         respond(StatusCode::METHOD_NOT_ALLOWED).header(ALLOW, "GET, HEAD").body(body(String::new()))
-    } else if let Some(text) = node.read_card().await {
+    } else if let Some(text) = cards.read_card().await {
         let etag = format!("\"{}\"", HEXLOWER.encode(&Sha256::digest(text.as_bytes())));
         let known = request.headers().get(IF_NONE_MATCH).is_some_and(|v| v == etag.as_str());
         let (status, text) = match known {

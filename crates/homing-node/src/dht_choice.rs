@@ -6,40 +6,36 @@
 use std::time::Duration;
 
 use homing_api::references::PublishReference;
+use homing_core::Command;
 use homing_core::dht::setting::{Advisor, Measured, SETTING_NAME};
+use homing_core::io::ReferenceCommand;
 
-use crate::node::Node;
+use crate::handle::AgentHandle;
 
 /// The sampling interval, shortened if the configured hold time is short.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
 
-impl Node {
-    /// Runs the mode selection until shutdown, if it is enabled.
-    pub(crate) async fn decide_dht_mode(self) {
-        let Some(patience) = self.shared.config.dht.decide_after else { return };
-        let mut advisor = Advisor::new(patience);
-        loop {
-            tokio::select! {
-                _ = self.ended() => return,
-                () = tokio::time::sleep(LOOK_EVERY.min(patience / 2)) => {}
-            }
-            self.look_at_churn(&mut advisor).await;
-        }
+/// Runs the mode selection until shutdown, if it is enabled.
+pub(crate) async fn run(agent: AgentHandle, patience: Duration) {
+    let mut advisor = Advisor::new(patience);
+    loop {
+        tokio::time::sleep(LOOK_EVERY.min(patience / 2)).await;
+        look_at_churn(&agent, &mut advisor).await;
     }
+}
 
-    async fn look_at_churn(&self, advisor: &mut Advisor) {
-        let Ok((Some(view), _)) = self.dht_numbers().await else { return };
-        let now = self.shared.clock.mono();
-        let (size, session) = (view.network_size, view.session);
-        let measured = Measured { size, session, deaths: view.stats.evicted };
-        let Some(mode) = advisor.observe(&measured, view.mode, now) else { return };
-        let (value, session_s) = (mode.setting(), session.as_secs());
-        tracing::info!(%value, size, session_s, "selected the network's DHT mode");
-        let name = SETTING_NAME.to_owned();
-        let request =
-            PublishReference { name, value, lifetime_s: None, ttl_s: None, keepers: None };
-        if let Err(error) = self.publish_reference(request).await {
-            tracing::warn!(%error, "failed to publish the DHT mode");
-        }
+async fn look_at_churn(agent: &AgentHandle, advisor: &mut Advisor) {
+    let now = agent.now();
+    let Ok(Some(view)) = agent.query(move |agent| agent.dht_view(now)).await else { return };
+    let (size, session) = (view.network_size, view.session);
+    let measured = Measured { size, session, deaths: view.stats.evicted };
+    let Some(mode) = advisor.observe(&measured, view.mode, now.mono) else { return };
+    let (value, session_s) = (mode.setting(), session.as_secs());
+    tracing::info!(%value, size, session_s, "selected the network's DHT mode");
+    let name = SETTING_NAME.parse().expect("a valid reference name");
+    let request =
+        ReferenceCommand::Publish { name, value, lifetime: None, ttl: None, keepers: None };
+    if let Err(error) = agent.command(SETTING_NAME, Command::Reference(request)).await {
+        tracing::warn!(%error, "failed to publish the DHT mode");
     }
 }

@@ -11,13 +11,13 @@
 use std::time::Duration;
 
 use homing_api::ApiError;
-use homing_base::Reference;
-use homing_core::Command;
+use homing_base::{NodeId, Reference};
 use homing_core::dht::Mode;
 use homing_core::dht::setting::SETTING_NAME;
 use homing_core::io::{ReferenceCommand, ReferenceKey};
+use homing_core::{Answer, Command};
 
-use crate::node::Node;
+use crate::handle::AgentHandle;
 
 /// The polling interval. It grows in large networks to keep the load on the replicas constant.
 const LOOK_EVERY: Duration = Duration::from_secs(60);
@@ -30,68 +30,76 @@ const LOOK_MAX: Duration = Duration::from_secs(10);
 /// The network size above which polling slows down.
 const FEW: f64 = 10_000.0;
 
-impl Node {
-    /// Follows the network's mode until shutdown, if that is enabled.
-    pub(crate) async fn follow_dht_setting(self) {
-        let Some(owner) = self.shared.config.dht.network_key else { return };
-        let name = SETTING_NAME.parse().expect("a name of a reference");
-        let key = ReferenceKey::Bound { owner, name };
-        let (mut adopted, mut kept, mut looks) = (None, owner == self.node_id(), 0);
-        while let Ok(pause) = self.setting_pause(looks, adopted.is_some()).await {
-            let known = match looks {
-                // Start with the stored copy, which needs no network.
-                0 => self.known_setting(&key).await,
-                _ => self.newest_setting(&key).await,
-            };
-            if let Ok(Some(reference)) = &known {
-                self.adopt(reference, &mut adopted).await;
-                let keep = ReferenceCommand::Keep { key: key.clone(), keep: true };
-                kept = kept || self.command(SETTING_NAME, Command::Reference(keep)).await.is_ok();
-            }
-            looks += 1;
-            tokio::select! {
-                _ = self.ended() => return,
-                () = tokio::time::sleep(if looks == 1 { Duration::ZERO } else { pause }) => {}
-            }
+/// Follows the network's mode until shutdown, if that is enabled.
+pub(crate) async fn run(agent: AgentHandle, owner: NodeId) {
+    let name = SETTING_NAME.parse().expect("a name of a reference");
+    let key = ReferenceKey::Bound { owner, name };
+    let (mut adopted, mut kept, mut looks) = (None, owner == agent.node_id, 0);
+    while let Ok(pause) = setting_pause(&agent, looks, adopted.is_some()).await {
+        let known = match looks {
+            // Start with the stored copy, which needs no network.
+            0 => known_setting(&agent, &key).await,
+            _ => newest_setting(&agent, &key).await,
+        };
+        if let Ok(Some(reference)) = &known {
+            adopt(&agent, reference, &mut adopted).await;
+            let keep = ReferenceCommand::Keep { key: key.clone(), keep: true };
+            kept = kept || agent.command(SETTING_NAME, Command::Reference(keep)).await.is_ok();
         }
+        looks += 1;
+        tokio::time::sleep(if looks == 1 { Duration::ZERO } else { pause }).await;
     }
+}
 
-    async fn setting_pause(&self, looks: u32, adopted: bool) -> Result<Duration, ApiError> {
-        if !adopted && looks < FIRST_LOOKS {
-            return Ok(LOOK_EVERY_AT_FIRST);
+async fn setting_pause(
+    agent: &AgentHandle,
+    looks: u32,
+    adopted: bool,
+) -> Result<Duration, ApiError> {
+    if !adopted && looks < FIRST_LOOKS {
+        return Ok(LOOK_EVERY_AT_FIRST);
+    }
+    let now = agent.now();
+    let nodes = agent.query(move |agent| agent.dht_view(now)?.network_size).await?.unwrap_or(0.0);
+    // Spread the polls by up to a quarter of the interval, based on the node ID.
+    let phase = f64::from(agent.node_id.0[0]) / 1_024.0;
+    Ok(LOOK_EVERY.mul_f64((nodes / FEW).clamp(1.0, 60.0) + phase))
+}
+
+async fn known_setting(
+    agent: &AgentHandle,
+    key: &ReferenceKey,
+) -> Result<Option<Reference>, ApiError> {
+    let key = key.clone();
+    agent.query(move |agent| agent.known_reference(&key)).await
+}
+
+async fn newest_setting(
+    agent: &AgentHandle,
+    key: &ReferenceKey,
+) -> Result<Option<Reference>, ApiError> {
+    let command = Command::ResolveReference { key: key.clone(), timeout: LOOK_MAX };
+    Ok(match agent.raw_command(command).await? {
+        Ok(Answer::ReferenceResolved(found)) => Some(found.reference),
+        _ => None,
+    })
+}
+
+/// Applies a setting if it is newer than the last one.
+async fn adopt(agent: &AgentHandle, reference: &Reference, adopted: &mut Option<u64>) {
+    let sequence = reference.record.sequence;
+    if adopted.is_some_and(|last| sequence <= last) {
+        return;
+    }
+    let value = reference.record.value_text();
+    *adopted = Some(sequence);
+    match Mode::from_setting(&value) {
+        Some(mode) => {
+            tracing::info!(%value, sequence, "received the network's DHT mode");
+            let _ = agent.command(SETTING_NAME, Command::DhtMode(mode)).await;
         }
-        let nodes = self.dht_numbers().await?.0.and_then(|view| view.network_size).unwrap_or(0.0);
-        // Spread the polls by up to a quarter of the interval, based on the node ID.
-        let phase = f64::from(self.node_id().0[0]) / 1_024.0;
-        Ok(LOOK_EVERY.mul_f64((nodes / FEW).clamp(1.0, 60.0) + phase))
-    }
-
-    async fn known_setting(&self, key: &ReferenceKey) -> Result<Option<Reference>, ApiError> {
-        let key = key.clone();
-        self.query(move |agent| agent.known_reference(&key)).await
-    }
-
-    async fn newest_setting(&self, key: &ReferenceKey) -> Result<Option<Reference>, ApiError> {
-        let found = self.newest_reference(SETTING_NAME, key.clone(), LOOK_MAX).await;
-        Ok(found.ok().map(|found| found.reference))
-    }
-
-    /// Applies a setting if it is newer than the last one.
-    async fn adopt(&self, reference: &Reference, adopted: &mut Option<u64>) {
-        let sequence = reference.record.sequence;
-        if adopted.is_some_and(|last| sequence <= last) {
-            return;
-        }
-        let value = reference.record.value_text();
-        *adopted = Some(sequence);
-        match Mode::from_setting(&value) {
-            Some(mode) => {
-                tracing::info!(%value, sequence, "received the network's DHT mode");
-                let _ = self.command(SETTING_NAME, Command::DhtMode(mode)).await;
-            }
-            None => {
-                tracing::warn!(%value, "this version does not support the network's DHT mode")
-            }
+        None => {
+            tracing::warn!(%value, "this version does not support the network's DHT mode")
         }
     }
 }

@@ -19,6 +19,7 @@ use crate::audit::AuditRoom;
 use crate::clock::Clock;
 use crate::dht_watch::DhtWatch;
 use crate::events::Events;
+use crate::handle::Request;
 use crate::health::Health;
 use crate::mailroom::Mailroom;
 use crate::reference_watch::ReferenceWatch;
@@ -26,14 +27,6 @@ use crate::relay_role::RelayRole;
 use crate::store::{Deferred, Outage, Store, StoreCounts, StoreError, needs_store, remedy};
 use crate::streams::Streams;
 use crate::transport::{Transport, TransportEvent, Via};
-
-/// A request to the agent from the API or a role.
-pub(crate) enum Request {
-    /// A command that may change state.
-    Command(Command, oneshot::Sender<Result<Answer, Failure>>),
-    /// A read-only query.
-    Query(Box<dyn FnOnce(&Agent) + Send>),
-}
 
 /// A caller that is waiting for the result of a command.
 pub(crate) struct PendingReply {
@@ -234,9 +227,9 @@ impl Driver {
         if !self.events.is_heard() {
             return;
         }
-        let peers = self.agent.peers(self.clock.now());
-        let of_link = |p: &&homing_core::view::PeerView| p.links.iter().any(|l| l.link == link);
-        if let (Some(peer), Some(path)) = (peers.iter().find(of_link), self.transport.path(link)) {
+        let peer =
+            self.agent.peer_on(link).and_then(|p| self.agent.listed_peer(self.clock.now(), p));
+        if let (Some(peer), Some(path)) = (&peer, self.transport.path(link)) {
             self.events.path(peer, &path);
         }
     }

@@ -4,16 +4,16 @@
 
 use homing_api::events::Event as ApiEvent;
 use homing_api::peers::PeerSummary;
+use homing_api::trust::TrustState as ApiTrustState;
 use homing_api::{Schema, Stamp};
 use homing_base::{Address, NodeId, Now, RelayRef};
 use homing_core::Agent;
-use homing_core::io::{Event, MessageEvent, ReferenceEvent};
+use homing_core::io::{Event, MessageEvent, ReferenceEvent, TrustState};
 use homing_core::view::PeerView;
 use serde_json::{Map, Value, json};
 use tokio::sync::broadcast;
 
 use crate::clock;
-use crate::operations::state_of;
 use crate::transport::PathView;
 
 /// Events kept for slow subscribers.
@@ -247,7 +247,7 @@ fn describe_general(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> Desc
 
 /// Looks up a peer's name and address.
 pub(crate) fn summary(agent: &Agent, peer: NodeId, now: Now) -> PeerSummary {
-    let view = agent.peers(now).into_iter().find(|view| view.node_id == peer);
+    let view = agent.listed_peer(now, peer);
     match view {
         Some(view) => summary_of(&view),
         None => PeerSummary { name: None, address: Address::of(&peer), node_id: peer },
@@ -260,5 +260,20 @@ pub(crate) fn summary_of(view: &PeerView) -> PeerSummary {
         name: view.alias.clone().or_else(|| view.name.clone()),
         address: Address::of(&view.node_id),
         node_id: view.node_id,
+    }
+}
+
+/// Converts a trust state to its API form.
+pub(crate) fn state_of(state: TrustState) -> ApiTrustState {
+    match state {
+        TrustState::None => ApiTrustState::None,
+        TrustState::Requested => ApiTrustState::Requested,
+        TrustState::Pending => ApiTrustState::Pending,
+        TrustState::Mutual => ApiTrustState::Mutual,
+        TrustState::Expired => ApiTrustState::Expired,
+        TrustState::RejectedByUs => ApiTrustState::RejectedByUs,
+        TrustState::RejectedByPeer => ApiTrustState::RejectedByPeer,
+        TrustState::RevokedByUs => ApiTrustState::RevokedByUs,
+        TrustState::RevokedByPeer => ApiTrustState::RevokedByPeer,
     }
 }

@@ -17,8 +17,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
 
 use crate::config::GatewayConfig;
+use crate::dialer::Dialer;
 use crate::health::Health;
-use crate::node::{Node, Shared};
 use crate::problem;
 use crate::streams::Stream;
 
@@ -63,12 +63,11 @@ impl GatewayRole {
     }
 
     /// Serves until the node stops.
-    pub(crate) fn serve(self, node: &Node, listener: TcpListener) {
-        let mesh = Arc::new(NodeMesh(Arc::downgrade(&node.shared)));
+    pub(crate) fn serve(self, dialer: &Dialer, listener: TcpListener) {
+        let mesh = Arc::new(dialer.clone());
         let settings = Settings { mesh_only: self.mesh_only };
-        let mut ended = node.shared.ended.clone();
+        let until_end = dialer.agent.ended();
         tokio::spawn(async move {
-            let until_end = async move { drop(ended.wait_for(Option::is_some).await) };
             if let Err(error) = homing_gateway::serve(listener, mesh, settings, until_end).await {
                 tracing::warn!(%error, "the gateway stopped");
             }
@@ -87,15 +86,11 @@ async fn bind(addr: SocketAddr) -> io::Result<(SocketAddr, TcpListener)> {
     Ok((listener.local_addr()?, listener))
 }
 
-/// Opens streams for the gateway without keeping the node alive.
-struct NodeMesh(Weak<Shared>);
-
 #[async_trait]
-impl Mesh for NodeMesh {
+impl Mesh for Dialer {
     async fn open(&self, target: &Target) -> Result<Box<dyn MeshStream>, ApiError> {
-        let node = self.0.upgrade().map(|shared| Node { shared }).ok_or_else(problem::stopping)?;
         let stream =
-            node.connect_for_user(&target.peer.to_string(), &target.service, OPEN_MAX).await?;
+            self.connect_for_user(&target.peer.to_string(), &target.service, OPEN_MAX).await?;
         Ok(Box::new(Trusted { severed: Some(Box::pin(stream.severed())), stream }))
     }
 }

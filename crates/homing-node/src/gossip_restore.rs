@@ -10,7 +10,7 @@ use homing_core::Command;
 use rusqlite::{Connection, OpenFlags};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::driver::Request;
+use crate::handle::AgentHandle;
 
 /// Rows loaded before the agent starts: the whole table of a node that is not public.
 pub(crate) const STARTUP_ROWS_MAX: usize = homing_core::gossip::limits::ENTRIES_PRIVATE_MAX;
@@ -20,7 +20,7 @@ const PAGE_ROWS: u32 = 256;
 type Page = Vec<(Record, bool)>;
 
 /// Restores the table, or returns early when the agent stops.
-pub(crate) async fn run(database: PathBuf, requests: mpsc::Sender<Request>) {
+pub(crate) async fn run(database: PathBuf, agent: AgentHandle) {
     let (sender, mut pages) = mpsc::channel(1);
     tokio::task::spawn_blocking(move || {
         if let Err(error) = read(&database, &sender) {
@@ -28,9 +28,7 @@ pub(crate) async fn run(database: PathBuf, requests: mpsc::Sender<Request>) {
         }
     });
     while let Some(page) = pages.recv().await {
-        let (reply, done) = oneshot::channel();
-        let request = Request::Command(Command::RestoreGossip(page), reply);
-        if requests.send(request).await.is_err() || done.await.is_err() {
+        if agent.raw_command(Command::RestoreGossip(page)).await.is_err() {
             return;
         }
     }

@@ -15,7 +15,7 @@ use homing_core::view::DhtView;
 
 use crate::clock;
 use crate::disk::Disk;
-use crate::transport::health::RelayHealth;
+use crate::transport::relay_status::RelayHealth;
 
 /// The definition of a health condition.
 #[derive(Clone, Copy, Debug)]

@@ -14,7 +14,7 @@ use homing_core::{Agent, Command};
 use tokio::runtime::Handle;
 use tokio::sync::broadcast::{self, error::RecvError};
 
-use crate::node::Node;
+use crate::handle::AgentHandle;
 
 /// How many messages a follower may lag.
 const ARRIVALS_MAX: usize = 1_024;
@@ -34,6 +34,7 @@ pub(crate) struct Outcome {
 /// Message state shared by the driver, the API and file transfers.
 #[derive(Debug)]
 pub(crate) struct Mailroom {
+    agent: AgentHandle,
     arrivals: broadcast::Sender<Arc<Incoming>>,
     /// Wakes the download task.
     pub(crate) offered: tokio::sync::Notify,
@@ -53,17 +54,23 @@ struct State {
     asked: BTreeSet<(NodeId, MessageId)>,
 }
 
-impl Default for Mailroom {
-    fn default() -> Self {
+impl Mailroom {
+    pub(crate) fn new(agent: AgentHandle) -> Self {
         Self {
+            agent,
             arrivals: broadcast::Sender::new(ARRIVALS_MAX),
             offered: tokio::sync::Notify::new(),
             state: Mutex::default(),
         }
     }
-}
 
-impl Mailroom {
+    /// Tells the core which topics have followers now.
+    async fn sync_topics(&self) -> Result<(), ApiError> {
+        let topics = self.state().followers.keys().cloned().collect();
+        self.agent.command("the topics", Command::Messages(MessageCommand::Listen(topics))).await?;
+        Ok(())
+    }
+
     pub(crate) fn on_event(&self, event: &MessageEvent) {
         match event {
             // Sending fails if there are no followers.
@@ -154,7 +161,7 @@ impl InboxFilter {
 
 /// A stream of the current inbox followed by new messages.
 pub(crate) struct Follower {
-    node: Node,
+    mailroom: Arc<Mailroom>,
     filter: InboxFilter,
     arrivals: broadcast::Receiver<Arc<Incoming>>,
     ready: VecDeque<Incoming>,
@@ -165,16 +172,19 @@ pub(crate) struct Follower {
 
 impl Follower {
     /// Starts following the inbox without missing concurrent arrivals.
-    pub(crate) async fn begin(node: &Node, filter: InboxFilter) -> Result<Self, ApiError> {
+    pub(crate) async fn begin(
+        mailroom: &Arc<Mailroom>,
+        filter: InboxFilter,
+    ) -> Result<Self, ApiError> {
         let listening = match filter.topic.clone() {
-            Some(topic) => Some(TopicGuard::begin(node, topic).await?),
+            Some(topic) => Some(TopicGuard::begin(mailroom, topic).await?),
             None => None,
         };
-        let reading = filter.topic.is_none().then(|| ReaderGuard::begin(node, filter.from));
+        let reading = filter.topic.is_none().then(|| ReaderGuard::begin(mailroom, filter.from));
         let mut follower = Self {
-            node: node.clone(),
+            mailroom: mailroom.clone(),
             filter,
-            arrivals: node.shared.mailroom.arrivals.subscribe(),
+            arrivals: mailroom.arrivals.subscribe(),
             ready: VecDeque::new(),
             shown: BTreeSet::new(),
             _listening: listening,
@@ -192,7 +202,7 @@ impl Follower {
             }
             let arrived = tokio::select! {
                 arrived = self.arrivals.recv() => arrived,
-                _ = self.node.ended() => return None,
+                _ = self.mailroom.agent.ended() => return None,
             };
             match arrived {
                 Ok(message) => {
@@ -211,7 +221,7 @@ impl Follower {
 
     async fn read_inbox(&mut self) -> Result<(), ApiError> {
         let filter = self.filter.clone();
-        let unread = self.node.query(move |agent| filter.unread(agent)).await?;
+        let unread = self.mailroom.agent.query(move |agent| filter.unread(agent)).await?;
         let numbers: BTreeSet<u64> = unread.iter().map(|message| message.number).collect();
         let news = unread.into_iter().filter(|message| !self.shown.contains(&message.number));
         self.ready.extend(news);
@@ -222,21 +232,21 @@ impl Follower {
 
 /// Marks all offered files as requested until it is dropped.
 struct ReaderGuard {
-    node: Node,
+    mailroom: Arc<Mailroom>,
     from: Option<NodeId>,
 }
 
 impl ReaderGuard {
-    fn begin(node: &Node, from: Option<NodeId>) -> Self {
-        *node.shared.mailroom.state().readers.entry(from).or_default() += 1;
-        node.shared.mailroom.offered.notify_one();
-        Self { node: node.clone(), from }
+    fn begin(mailroom: &Arc<Mailroom>, from: Option<NodeId>) -> Self {
+        *mailroom.state().readers.entry(from).or_default() += 1;
+        mailroom.offered.notify_one();
+        Self { mailroom: mailroom.clone(), from }
     }
 }
 
 impl Drop for ReaderGuard {
     fn drop(&mut self) {
-        let mut state = self.node.shared.mailroom.state();
+        let mut state = self.mailroom.state();
         if let Some(count) = state.readers.get_mut(&self.from) {
             *count -= 1;
             if *count == 0 {
@@ -248,41 +258,32 @@ impl Drop for ReaderGuard {
 
 /// Keeps a topic subscribed until it is dropped.
 struct TopicGuard {
-    node: Node,
+    mailroom: Arc<Mailroom>,
     topic: Topic,
     /// Allows the guard to be dropped outside the runtime.
     runtime: Handle,
 }
 
 impl TopicGuard {
-    async fn begin(node: &Node, topic: Topic) -> Result<Self, ApiError> {
-        *node.shared.mailroom.state().followers.entry(topic.clone()).or_default() += 1;
-        let listening = Self { node: node.clone(), topic, runtime: Handle::current() };
-        listening.node.sync_topics().await?;
+    async fn begin(mailroom: &Arc<Mailroom>, topic: Topic) -> Result<Self, ApiError> {
+        *mailroom.state().followers.entry(topic.clone()).or_default() += 1;
+        let listening = Self { mailroom: mailroom.clone(), topic, runtime: Handle::current() };
+        listening.mailroom.sync_topics().await?;
         Ok(listening)
     }
 }
 
 impl Drop for TopicGuard {
     fn drop(&mut self) {
-        let mailroom = &self.node.shared.mailroom;
+        let mailroom = &self.mailroom;
         let mut state = mailroom.state();
         if let Some(count) = state.followers.get_mut(&self.topic) {
             *count -= 1;
             if *count == 0 {
                 state.followers.remove(&self.topic);
-                let node = self.node.clone();
-                self.runtime.spawn(async move { drop(node.sync_topics().await) });
+                let mailroom = self.mailroom.clone();
+                self.runtime.spawn(async move { drop(mailroom.sync_topics().await) });
             }
         }
-    }
-}
-
-impl Node {
-    /// Tells the core which topics have followers now.
-    async fn sync_topics(&self) -> Result<(), ApiError> {
-        let topics = self.shared.mailroom.state().followers.keys().cloned().collect();
-        self.command("the topics", Command::Messages(MessageCommand::Listen(topics))).await?;
-        Ok(())
     }
 }

@@ -15,15 +15,16 @@ use homing_core::{Agent, Answer, Command, Failure};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::anchoring::AnchorWatch;
-use crate::builder::Builder;
+use crate::cards::Cards;
 use crate::clock::Clock;
 use crate::config::{Config, Setting};
 use crate::content::Content;
+use crate::dialer::Dialer;
 use crate::dns::DnsRole;
-use crate::driver::Request;
 use crate::events::Events;
 use crate::exposure::Exposures;
 use crate::gateway_role::GatewayRole;
+use crate::handle::AgentHandle;
 use crate::health::Health;
 use crate::home::Home;
 use crate::mailroom::Mailroom;
@@ -34,13 +35,6 @@ use crate::store::StoreCounts;
 use crate::streams::{Listener, Stream, Streams};
 use crate::transport::{StreamError, StreamHeader, Transport};
 use crate::tun::Interface;
-
-/// Commands that wait for the driver; then their callers wait.
-pub(crate) const REQUESTS_MAX: usize = 256;
-/// A live peer accepts or refuses a stream within this time; a shorter timeout proves nothing.
-const SILENCE_MIN: Duration = Duration::from_secs(1);
-/// The core times out this much earlier, because its error lists the routes it tried.
-const CORE_AHEAD: Duration = Duration::from_millis(100);
 
 /// A running agent. Cheap to clone.
 #[derive(Clone)]
@@ -56,7 +50,8 @@ pub(crate) struct Shared {
     pub(crate) settings: Vec<Setting>,
     pub(crate) clock: Clock,
     pub(crate) started: Wall,
-    pub(crate) requests: mpsc::Sender<Request>,
+    pub(crate) agent: AgentHandle,
+    pub(crate) dialer: Dialer,
     pub(crate) transport: Transport,
     pub(crate) streams: Arc<Streams>,
     pub(crate) events: Arc<Events>,
@@ -73,13 +68,12 @@ pub(crate) struct Shared {
     pub(crate) gateway: Option<GatewayRole>,
     pub(crate) dns: Option<DnsRole>,
     pub(crate) tun: Option<Arc<Interface>>,
-    pub(crate) exposures: Exposures,
+    pub(crate) exposures: Arc<Exposures>,
+    pub(crate) cards: Cards,
     /// Files kept under their hash.
     pub(crate) content: Arc<Content>,
     /// DHT lookups that the local user asked for.
     pub(crate) dht_lookups: AtomicU64,
-    /// How the agent ended.
-    pub(crate) ended: watch::Receiver<Option<Result<(), ApiError>>>,
     /// Set once the relay, the local API and the home are released.
     pub(crate) down: watch::Receiver<bool>,
 }
@@ -91,12 +85,6 @@ impl std::fmt::Debug for Node {
 }
 
 impl Node {
-    /// Returns a builder for starting a node.
-    #[must_use]
-    pub fn builder() -> Builder {
-        Builder::default()
-    }
-
     /// Returns the node ID.
     #[must_use]
     pub fn node_id(&self) -> NodeId {
@@ -126,53 +114,7 @@ impl Node {
         service: &Service,
         timeout: Duration,
     ) -> Result<Stream, ApiError> {
-        let within = tokio::time::timeout(timeout, self.connect_twice(peer, service, timeout));
-        within.await.unwrap_or_else(|_| match timeout < SILENCE_MIN {
-            true => Err(problem::too_hasty(peer)),
-            false => Err(problem::silent(peer, timeout)),
-        })
-    }
-
-    async fn connect_twice(
-        &self,
-        peer: &str,
-        service: &Service,
-        timeout: Duration,
-    ) -> Result<Stream, ApiError> {
-        let first = match self.connect_once(peer, service, timeout).await? {
-            Err(StreamError::Refused(refusal)) => return Err(problem::of_refusal(peer, refusal)),
-            Err(StreamError::Reset(cause)) => return Err(cause.error()),
-            Err(_) => self.connect_once(peer, service, timeout).await?,
-            opened => opened,
-        };
-        first.map_err(|e| problem::of_stream(peer, &e))
-    }
-
-    async fn connect_once(
-        &self,
-        peer: &str,
-        service: &Service,
-        timeout: Duration,
-    ) -> Result<Result<Stream, StreamError>, ApiError> {
-        let timeout = timeout.saturating_sub(CORE_AHEAD);
-        let command = Command::Connect { peer: peer_ref(peer)?, service: service.clone(), timeout };
-        let (peer, target) = match self.command(peer, command).await? {
-            Answer::Connected { peer, target, .. } => (peer, target),
-            other => return Err(unexpected(&other)),
-        };
-        Ok(self.open(peer, &target, service).await)
-    }
-
-    async fn open(
-        &self,
-        peer: NodeId,
-        target: &DialTarget,
-        service: &Service,
-    ) -> Result<Stream, StreamError> {
-        let header = StreamHeader { service: service.clone() };
-        let opened = self.shared.transport.open_stream(target, header).await?;
-        self.shared.streams.counts.opened.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-        Ok(self.shared.streams.register(peer, service.clone(), opened, false))
+        self.shared.dialer.connect(peer, service, timeout).await
     }
 
     /// Exposes a service to the peers trusted for it, until the listener is dropped.
@@ -196,13 +138,8 @@ impl Node {
     /// # Errors
     /// The same as [`Node::stopped`].
     pub async fn stop(&self) -> Result<(), ApiError> {
-        self.request_stop().await;
+        self.shared.agent.request_stop().await;
         self.stopped().await
-    }
-
-    pub(crate) async fn request_stop(&self) {
-        let (reply, _) = oneshot::channel();
-        let _ = self.shared.requests.send(Request::Command(Command::Stop, reply)).await;
     }
 
     /// Waits until the node has stopped, for whatever reason.
@@ -212,14 +149,7 @@ impl Node {
     pub async fn stopped(&self) -> Result<(), ApiError> {
         let mut down = self.shared.down.clone();
         let _ = down.wait_for(|down| *down).await;
-        self.ended().await
-    }
-
-    /// Waits until the agent has ended; the rest is being closed then.
-    pub(crate) async fn ended(&self) -> Result<(), ApiError> {
-        let mut ended = self.shared.ended.clone();
-        let how = ended.wait_for(Option::is_some).await.map(|how| how.clone());
-        how.ok().flatten().unwrap_or(Ok(()))
+        self.shared.agent.failure().map_or(Ok(()), Err)
     }
 
     /// Subscribes to events.
@@ -257,73 +187,14 @@ impl Node {
         Ok(matches!(answer, Answer::Done { changed: true }))
     }
 
-    /// Asks the core for something about `what`.
     pub(crate) async fn command(&self, what: &str, command: Command) -> Result<Answer, ApiError> {
-        let failure = match self.raw_command(command).await? {
-            Ok(answer) => return Ok(answer),
-            Err(failure) => failure,
-        };
-        let error = problem::of_failure(what, &failure, self.shared.clock.now().wall);
-        let error = match self.shared.health.text_of("clock_skew") {
-            Some(skew) => problem::with_wrong_clock(error, &failure, &skew),
-            None => error,
-        };
-        let transport = &self.shared.transport;
-        let error = match transport.facts().online {
-            true => error,
-            false => problem::with_dead_relays(error, &failure, &transport.relays()),
-        };
-        match failure {
-            Failure::NotFound { .. } => Err(self.with_nearest_name(what, error).await?),
-            _ => Err(error),
-        }
+        self.shared.dialer.command(what, command).await
     }
 
-    pub(crate) async fn raw_command(
-        &self,
-        command: Command,
-    ) -> Result<Result<Answer, Failure>, ApiError> {
-        let (reply, answer) = oneshot::channel();
-        let sent = self.shared.requests.send(Request::Command(command, reply)).await;
-        match sent {
-            Ok(()) => answer.await.map_err(|_| self.end()),
-            Err(_) => Err(self.end()),
-        }
-    }
-
-    /// Looks at the core's state.
     pub(crate) async fn query<T: Send + 'static>(
         &self,
-        look: impl FnOnce(&Agent) -> T + Send + 'static,
+        read: impl FnOnce(&Agent) -> T + Send + 'static,
     ) -> Result<T, ApiError> {
-        let (reply, answer) = oneshot::channel();
-        let request = Request::Query(Box::new(move |agent| {
-            let _ = reply.send(look(agent));
-        }));
-        self.shared.requests.send(request).await.map_err(|_| self.end())?;
-        answer.await.map_err(|_| self.end())
+        self.shared.agent.query(read).await
     }
-
-    /// Why there is no answer any more.
-    fn end(&self) -> ApiError {
-        match &*self.shared.ended.borrow() {
-            Some(Err(error)) => error.clone(),
-            _ => problem::stopping(),
-        }
-    }
-}
-
-/// Parses a peer reference typed by a user.
-pub(crate) fn peer_ref(text: &str) -> Result<PeerRef, ApiError> {
-    crate::spelling::peer(text).parse().map_err(|e: homing_base::name::LabelError| {
-        let shown: String = text.chars().take(80).collect();
-        ApiError::new(Code::Usage, format!("{shown:?} is no name, address or node ID"))
-            .why(e.to_string())
-            .hint("a name such as my-agent, an address beginning with fd, or 64 hex digits")
-    })
-}
-
-/// Builds the error for an answer that does not match its command.
-pub(crate) fn unexpected(answer: &Answer) -> ApiError {
-    ApiError::new(Code::Internal, format!("unexpected answer: {answer:?}"))
 }

@@ -3,12 +3,11 @@
 use std::time::Duration;
 
 use homing_api::references::ReferenceState;
-use homing_base::{Mono, Now};
+use homing_base::{Mono, Now, Wall};
 use homing_core::Agent;
 use homing_core::io::ReferenceView;
 
 use crate::health::Health;
-use crate::operations::references::state_of;
 
 /// The interval between checks, each of which copies all reference views.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -54,4 +53,23 @@ fn list(views: &[&ReferenceView], now: Now) -> String {
         text.push(format!("and {} more", views.len() - NAMED_MAX));
     }
     text.join("; ")
+}
+
+/// Derives a reference's state from the copies that other nodes hold.
+pub(crate) fn state_of(view: &ReferenceView, now: Wall) -> ReferenceState {
+    let Some(reference) = &view.reference else { return ReferenceState::Unknown };
+    let remaining = view.remaining(now);
+    if view.is_withdrawn() {
+        ReferenceState::Withdrawn
+    } else if view.settling {
+        ReferenceState::Announcing
+    } else if reference.record.ends() <= now {
+        ReferenceState::Expired
+    } else if view.outside.is_none() {
+        ReferenceState::Alone
+    } else if remaining < view.lifetime / 2 {
+        ReferenceState::Expiring
+    } else {
+        ReferenceState::Ok
+    }
 }

@@ -100,7 +100,8 @@ impl Tree {
 impl File {
     /// Returns numbered lines of code, excluding comments and inline tests.
     pub fn code(&self) -> impl Iterator<Item = (usize, &str)> {
-        let end = self.text.find("#[cfg(test)]\nmod tests {").unwrap_or(self.text.len());
+        let starts = ["#[cfg(test)]\nmod tests {", "#[cfg(test)]\npub(super) mod tests {"];
+        let end = starts.iter().find_map(|start| self.text.find(start)).unwrap_or(self.text.len());
         let lines = self.text[..end].lines().enumerate();
         lines.filter(|(_, l)| !l.trim_start().starts_with("//")).map(|(n, l)| (n + 1, l))
     }

@@ -130,7 +130,6 @@ impl<V: Value> Table<V> {
         }
     }
 
-
     /// Returns the number of entries.
     #[must_use]
     pub fn len(&self) -> usize {

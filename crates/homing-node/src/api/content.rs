@@ -6,14 +6,13 @@ use axum::Router;
 use axum::extract::State;
 use axum::response::Response;
 use axum::routing::{get, post};
-use futures_util::FutureExt;
-use futures_util::stream;
+use futures_util::{FutureExt, stream};
 use homing_api::content::{AddedContent, ContentList, FetchRequest};
 use homing_api::{agent, operations as op};
 
 use super::answer::{Answer, Failed, body, json};
-use super::router::{ApiState, Body, Here};
 use super::sse::{event, respond};
+use super::state::{ApiState, Body, Here};
 
 /// The interval between progress events.
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
@@ -51,7 +50,7 @@ async fn fetch(State(s): Here, bytes: Body) -> Result<Response, Failed> {
         loop {
             let ended = tokio::select! {
                 ended = &mut fetching => ended,
-                how = node.ended() => Err(how.err().unwrap_or_else(crate::problem::stopping)),
+                () = node.shared.agent.ended() => Err(node.shared.agent.failure().unwrap_or_else(crate::problem::stopping)),
                 _ = every.tick() => {
                     let progress = node.progress_of(cid).await.ok();
                     if progress == told || progress.as_ref().is_none_or(|p| p.size_bytes == 0) {

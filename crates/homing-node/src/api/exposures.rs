@@ -10,8 +10,8 @@ use homing_api::exposures::{Exposed, Services, UnexposeRequest};
 use homing_api::operations as op;
 
 use super::answer::{Answer, Failed, body, json};
-use super::router::{ApiState, Body, Here};
 use super::sse;
+use super::state::{ApiState, Body, Here};
 use crate::own_record;
 
 pub(super) fn routes() -> Router<ApiState> {
@@ -29,7 +29,8 @@ async fn expose(State(s): Here, bytes: Body) -> Answer<Exposed> {
     let exposed = s.node.expose(body(bytes)?).await?;
     if exposed.service.listed {
         let name = exposed.service.name.clone();
-        own_record::wait_until(&s.node, move |record| record.services.contains(&name)).await;
+        own_record::wait_until(&s.node.shared.agent, move |record| record.services.contains(&name))
+            .await;
     }
     json(Ok(exposed))
 }
@@ -37,7 +38,10 @@ async fn expose(State(s): Here, bytes: Body) -> Answer<Exposed> {
 async fn unexpose(State(s): Here, bytes: Body) -> Answer<Done> {
     let request: UnexposeRequest = body(bytes)?;
     let done = s.node.unexpose(&request.name).await?;
-    own_record::wait_until(&s.node, move |record| !record.services.contains(&request.name)).await;
+    own_record::wait_until(&s.node.shared.agent, move |record| {
+        !record.services.contains(&request.name)
+    })
+    .await;
     json(Ok(done))
 }
 
@@ -49,7 +53,7 @@ async fn expose_held(State(s): Here, bytes: Body) -> Result<Response, Failed> {
         match first {
             Some(first) => Some((first, (None, held, s))),
             None => {
-                s.node.ended().await.ok();
+                s.node.shared.agent.ended().await;
                 None
             }
         }

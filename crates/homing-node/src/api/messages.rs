@@ -14,8 +14,8 @@ use homing_base::{MessageId, Topic};
 use serde::Deserialize;
 
 use super::answer::{Answer, Failed, body, json};
-use super::router::{ApiState, Body, Here};
 use super::sse::{event, respond};
+use super::state::{ApiState, Body, Here};
 
 pub(super) fn routes() -> Router<ApiState> {
     Router::new()

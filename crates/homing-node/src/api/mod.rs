@@ -10,6 +10,7 @@
 //! has full control.
 
 mod answer;
+mod caller;
 mod content;
 mod exposures;
 mod messages;
@@ -17,6 +18,7 @@ mod references;
 mod router;
 mod serve;
 mod sse;
+mod state;
 mod upgrade;
 
 use std::io;
@@ -27,8 +29,9 @@ use std::time::Duration;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinHandle;
 
-use crate::builder::StartError;
 use crate::node::Node;
+use crate::start_error::StartError;
+pub(crate) use caller::Caller;
 
 /// How long open requests may take to end when the node stops.
 const DRAIN_MAX: Duration = Duration::from_millis(300);
@@ -64,25 +67,6 @@ fn remove_stale(path: &Path) -> io::Result<()> {
     }
 }
 
-/// The user at the other end of a connection.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Caller {
-    /// The user ID, if the kernel reports one.
-    uid: Option<u32>,
-}
-
-impl Caller {
-    fn of(stream: &UnixStream) -> Self {
-        Self { uid: stream.peer_cred().ok().map(|cred| cred.uid()) }
-    }
-
-    /// Returns whether the caller is the daemon's own user or root.
-    fn is_authorized(self) -> bool {
-        let own = nix::unistd::geteuid().as_raw();
-        self.uid.is_some_and(|uid| uid == own || uid == 0)
-    }
-}
-
 /// The running server.
 #[derive(Debug)]
 pub(crate) struct Serving {
@@ -95,7 +79,7 @@ pub(crate) fn serve(node: Node, socket: ApiSocket) -> Serving {
     let ApiSocket { listener, path } = socket;
     let router = router::router(node.clone());
     let task = tokio::spawn(async move {
-        let until_end = async move { drop(node.ended().await) };
+        let until_end = async move { drop(node.shared.agent.ended().await) };
         serve::serve(listener, router, until_end).await;
     });
     Serving { task, path }

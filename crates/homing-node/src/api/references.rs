@@ -12,7 +12,7 @@ use homing_api::{ApiError, Code, agent, operations as op};
 use serde::Deserialize;
 
 use super::answer::{Answer, body, json};
-use super::router::{ApiState, Body, Here};
+use super::state::{ApiState, Body, Here};
 
 pub(super) fn routes() -> Router<ApiState> {
     Router::new()

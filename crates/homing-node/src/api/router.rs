@@ -19,21 +19,12 @@ use homing_api::{
 use serde::Deserialize;
 
 use super::answer::{Answer, Failed, body, json};
-use super::{Caller, content, exposures, messages, references, sse, upgrade};
+use super::caller::Caller;
+use super::state::{ApiState, Body, Here};
+use super::{content, exposures, messages, references, sse, upgrade};
 use crate::VERSION;
 use crate::node::Node;
 use crate::streams::Stream;
-
-/// The state shared by all handlers.
-#[derive(Clone, Debug)]
-pub(super) struct ApiState {
-    pub(super) node: Node,
-    /// Incoming streams that no caller has accepted yet.
-    pub(super) waiting: Arc<Mutex<BTreeMap<u64, Stream>>>,
-}
-
-pub(super) type Body = Result<Bytes, BytesRejection>;
-pub(super) type Here = State<ApiState>;
 
 pub(super) fn router(node: Node) -> Router {
     let state = ApiState { node, waiting: Arc::default() };
@@ -238,7 +229,8 @@ async fn metrics(State(s): Here) -> Result<Response, Failed> {
 
 /// Responds once peers are notified and the agent has stopped; the process then exits.
 async fn stop(State(s): Here) -> Answer<agent::Done> {
-    s.node.request_stop().await;
-    s.node.ended().await?;
+    s.node.shared.agent.request_stop().await;
+    s.node.shared.agent.ended().await;
+    s.node.shared.agent.failure().map_or(Ok(()), Err)?;
     json(Ok(agent::Done { schema: Schema::new(), changed: true }))
 }

@@ -22,7 +22,7 @@ use tokio::net::UnixListener;
 use tokio::sync::{Semaphore, watch};
 use tower_service::Service;
 
-use super::Caller;
+use super::caller::Caller;
 
 /// Concurrent connections, excluding upgraded ones; further ones wait in the kernel's backlog.
 const CONNECTIONS_MAX: usize = 8_192;

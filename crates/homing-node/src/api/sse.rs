@@ -16,7 +16,7 @@ use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
 use super::answer::{Failed, body};
-use super::router::ApiState;
+use super::state::ApiState;
 use crate::events::lagged;
 use crate::streams::Listener;
 
@@ -44,7 +44,7 @@ pub(super) async fn events(State(state): State<ApiState>) -> Response {
     respond(stream::unfold(feed, |(mut feed, state)| async move {
         let next = tokio::select! {
             next = next_event(&mut feed) => next?,
-            _ = state.node.ended() => return None,
+            () = state.node.shared.agent.ended() => return None,
         };
         Some((event(&next.kind, &next), (feed, state)))
     }))

@@ -27,7 +27,7 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use super::answer::{Answer, Failed};
-use super::router::ApiState;
+use super::state::ApiState;
 use crate::local::Local;
 use crate::node::Node;
 use crate::reset::ResetCause;
@@ -62,7 +62,7 @@ pub(super) async fn connect(
     })?;
     let timeout = wanted.timeout_ms.unwrap_or(TIMEOUT_DEFAULT_MS).min(TIMEOUT_MS_MAX);
     let timeout = Duration::from_millis(timeout);
-    let stream = state.node.connect_for_user(&wanted.peer, &service, timeout).await?;
+    let stream = state.node.shared.dialer.connect_for_user(&wanted.peer, &service, timeout).await?;
     Ok(carry(switch, stream, &state.node))
 }
 

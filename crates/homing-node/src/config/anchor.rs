@@ -10,8 +10,9 @@ use homing_core::audit::NoteKey;
 use homing_core::audit::limits::EXTERNAL_WITNESSES_MAX;
 use homing_core::audit::note::KeyType;
 
-use super::layers::duration;
-use super::{ConfigError, Layers, Setting, Value};
+use super::error::ConfigError;
+use super::layers::{Layers, duration};
+use super::value::{Setting, Value};
 
 const WITNESSES: &str = "audit.witnesses";
 

@@ -9,7 +9,9 @@ use homing_core::dht::Mode;
 use homing_core::dht::limits::{ALPHA_LAST, K, K_MAX, K_MIN};
 use homing_core::io::{DhtRole, DhtSettings};
 
-use super::{Config, ConfigError, Layers};
+use super::error::ConfigError;
+use super::layers::Layers;
+use super::model::Config;
 
 /// A shorter interval would flood the network.
 const REPUBLISH_SECONDS_MIN: u64 = 60;
@@ -78,6 +80,16 @@ impl DhtServer {
 }
 
 impl Layers {
+    /// Rejects `dht.decide` unless this agent holds the key that signs the choice.
+    pub(crate) fn check_owner(&self, dht: &DhtConfig, me: NodeId) -> Result<(), ConfigError> {
+        match (dht.decide_after, dht.network_key) {
+            (Some(_), Some(owner)) if owner != me => {
+                Err(self.refuse(DECIDE, format!("{NETWORK_KEY} is not this agent's ID, {me}")))
+            }
+            _ => Ok(()),
+        }
+    }
+
     pub(super) fn dht(&self) -> Result<DhtConfig, ConfigError> {
         let k = self.number("dht.k", K_MIN as u64, K_MAX as u64)?;
         let republish = self.number(REPUBLISH, REPUBLISH_SECONDS_MIN, EXPIRY_SECONDS_MAX)?;
@@ -119,16 +131,6 @@ impl Layers {
             )),
             (Form::Auto, key) => Ok(key),
             (_, _) => Ok(None),
-        }
-    }
-
-    /// Rejects `dht.decide` unless this agent holds the key that signs the choice.
-    pub(crate) fn check_owner(&self, config: &Config, me: NodeId) -> Result<(), ConfigError> {
-        match (config.dht.decide_after, config.dht.network_key) {
-            (Some(_), Some(owner)) if owner != me => {
-                Err(self.refuse(DECIDE, format!("{NETWORK_KEY} is not this agent's ID, {me}")))
-            }
-            _ => Ok(()),
         }
     }
 

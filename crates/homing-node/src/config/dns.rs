@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use super::layers::parsed;
-use super::{ConfigError, Layers};
+use super::error::ConfigError;
+use super::layers::{Layers, parsed};
 
 /// The DNS server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

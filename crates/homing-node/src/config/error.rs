@@ -4,7 +4,9 @@ use std::path::PathBuf;
 
 use homing_base::text::EncodingError;
 
-use super::layers::Origin;
+use super::keys;
+use super::keys::Key;
+use super::value::{Origin, cut};
 use crate::text_file::TextFileError;
 
 /// A failure to read or change the configuration. The file is left unchanged.
@@ -93,4 +95,8 @@ impl From<TextFileError> for ConfigError {
             TextFileError::Encoding { path, source } => Self::Encoding { path, source },
         }
     }
+}
+
+pub(super) fn unknown(name: &str) -> ConfigError {
+    ConfigError::UnknownKey { key: cut(name), nearest: Key::nearest(name), place: None }
 }

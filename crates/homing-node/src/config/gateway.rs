@@ -2,7 +2,8 @@
 
 use std::net::SocketAddr;
 
-use super::{ConfigError, Layers};
+use super::error::ConfigError;
+use super::layers::Layers;
 
 /// The `[gateway]` settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! The name, type, default and description of every configuration key.
 
-use super::layers::Value;
+use super::value::Value;
 
 /// The type of a setting's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

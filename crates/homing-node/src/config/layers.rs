@@ -11,71 +11,15 @@ use homing_base::limits::RECORD_LIFETIME_MAX;
 use homing_base::record::UnverifiedRecord;
 use homing_core::io::PeerHint;
 
+use super::error::{ConfigError, unknown};
 use super::keys::{KEYS, Key};
-use super::{
-    AuditConfig, Config, ConfigError, ContentConfig, GossipConfig, LogConfig, MessagesConfig,
-    ReferencesConfig, RelayAccess, RelayConfig, TrustConfig, file,
+use super::model::{
+    AuditConfig, Config, ContentConfig, GossipConfig, LogConfig, MessagesConfig, ReferencesConfig,
+    RelayAccess, RelayConfig, TrustConfig,
 };
+use super::value::{Origin, Setting, Value, cut};
+use super::{file, reader};
 use crate::spelling;
-
-/// A typed value that has not been validated yet.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Value {
-    /// A string.
-    Text(String),
-    /// A Boolean value.
-    Bool(bool),
-    /// A number.
-    Number(u64),
-    /// A list of strings.
-    List(Vec<String>),
-}
-
-impl fmt::Display for Value {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Value::Text(text) => f.write_str(text),
-            Value::Bool(value) => value.fmt(f),
-            Value::Number(value) => value.fmt(f),
-            Value::List(list) => f.write_str(&list.join(",")),
-        }
-    }
-}
-
-/// Where a value comes from.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Origin {
-    /// The built-in default.
-    Default,
-    /// The configuration file.
-    File,
-    /// An environment variable.
-    Environment(String),
-    /// A flag, either given now or saved by `homing up`.
-    Flag,
-}
-
-impl fmt::Display for Origin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Origin::Default => f.write_str("default"),
-            Origin::File => f.write_str("file"),
-            Origin::Environment(variable) => write!(f, "env {variable}"),
-            Origin::Flag => f.write_str("flag"),
-        }
-    }
-}
-
-/// A key with its effective value.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Setting {
-    /// The name of the setting.
-    pub key: &'static str,
-    /// The value, or `None` if it is unset.
-    pub value: Option<Value>,
-    /// Where the value comes from.
-    pub origin: Origin,
-}
 
 /// Values by key, each with its origin; later layers replace earlier ones.
 #[derive(Clone, Debug, Default)]
@@ -93,7 +37,7 @@ impl Layers {
         environment: impl Iterator<Item = (String, String)>,
     ) -> Result<Self, ConfigError> {
         let mut layers = Self::default();
-        for (key, value) in file::read(path)? {
+        for (key, value) in reader::read(path)? {
             layers.values.insert(key.name, (value, Origin::File));
         }
         let environment: BTreeMap<String, String> = environment.collect();
@@ -161,75 +105,6 @@ impl Layers {
     #[must_use]
     pub fn identity(&self) -> Option<PathBuf> {
         self.optional("identity").ok().flatten()
-    }
-
-    /// Validates all values and builds the configuration.
-    ///
-    /// # Errors
-    /// [`ConfigError::Value`] for the first invalid value.
-    pub fn resolve(&self) -> Result<Config, ConfigError> {
-        self.metrics_listen()?;
-        Ok(Config {
-            name: self.maybe("name", spelling::name)?,
-            listen: self.optional("listen")?,
-            relays: self.list("relays", parsed)?,
-            peers: self.list("peers", peer_hint)?,
-            publish_addresses: self.bool("publish_addresses"),
-            services: self.list("services", parsed)?,
-            congestion: self.one("transport.congestion", parsed)?,
-            port_prediction: self.bool("transport.port_prediction"),
-            record_lifetime: self.one("record_lifetime", record_lifetime)?,
-            log: LogConfig { level: self.one("log.level", log_level)? },
-            relay: self.relay()?,
-            dht: self.dht()?,
-            registry: self.registry()?,
-            gateway: self.gateway()?,
-            audit: AuditConfig {
-                enabled: self.bool("audit.enabled"),
-                bytes_max: self.number("audit.bytes_max", 1 << 20, 1 << 50)?,
-            },
-            dns: self.dns()?,
-            tun: self.tun()?,
-            anchor: self.anchor()?,
-            gossip: GossipConfig { enabled: self.bool("gossip.enabled") },
-            messages: MessagesConfig {
-                file_bytes_max: self.number("messages.file_bytes_max", 0, 1 << 50)?,
-                unasked_bytes_max: self.number("messages.unasked_bytes_max", 0, 1 << 50)?,
-            },
-            references: ReferencesConfig {
-                lifetime: self.one("references.lifetime", reference_lifetime)?,
-                keep: self.list("references.keep", |text: &str| Ok(text.to_owned()))?,
-                keep_for_trusted: self.bool("references.keep_for_trusted"),
-            },
-            content: ContentConfig {
-                serve: self.bool("content.serve"),
-                max_bytes: self.number("content.max_bytes", 0, 1 << 50)?,
-            },
-            trust: TrustConfig { lifetime: self.maybe("trust.lifetime", duration)? },
-        })
-    }
-
-    fn relay(&self) -> Result<RelayConfig, ConfigError> {
-        let relay = RelayConfig {
-            enabled: self.bool("relay.enabled"),
-            listen: self.one("relay.listen", parsed)?,
-            quic_port: self.number("relay.quic_port", 0, u16::MAX.into())? as u16,
-            cert: self.optional("relay.cert")?,
-            key: self.optional("relay.key")?,
-            hostname: self.maybe("relay.hostname", host)?,
-            access: self.one("relay.access", access)?,
-            allow: self.list("relay.allow", parsed)?,
-            rate_limit_bytes_per_second: self.number(
-                "relay.rate_limit_bytes_per_second",
-                0,
-                u32::MAX.into(),
-            )? as u32,
-        };
-        match (&relay.cert, &relay.key) {
-            (Some(_), None) => Err(self.refuse("relay.cert", "it needs relay.key too")),
-            (None, Some(_)) => Err(self.refuse("relay.key", "it needs relay.cert too")),
-            _ => Ok(relay),
-        }
     }
 
     pub(super) fn value(&self, name: &'static str) -> Option<Value> {
@@ -310,53 +185,8 @@ impl Layers {
     }
 }
 
-pub(super) fn unknown(name: &str) -> ConfigError {
-    ConfigError::UnknownKey { key: cut(name), nearest: Key::nearest(name), place: None }
-}
-
-pub(super) fn cut(text: &str) -> String {
-    text.chars().take(200).collect()
-}
-
 pub(super) fn parsed<T: FromStr<Err: fmt::Display>>(text: &str) -> Result<T, String> {
     text.parse().map_err(|e: T::Err| e.to_string())
-}
-
-fn host(text: &str) -> Result<String, String> {
-    let plain = |c: char| c.is_ascii_alphanumeric() || ".-:".contains(c);
-    match text.chars().find(|c| !plain(*c)) {
-        None => Ok(text.to_owned()),
-        Some(c) => Err(format!("a host name or IP address cannot contain {c:?}")),
-    }
-}
-
-fn access(text: &str) -> Result<RelayAccess, String> {
-    match text {
-        "open" => Ok(RelayAccess::Open),
-        "allow" => Ok(RelayAccess::Allow),
-        _ => Err("expected open or allow".into()),
-    }
-}
-
-fn log_level(text: &str) -> Result<String, String> {
-    let directives: Result<tracing_subscriber::EnvFilter, _> = text.parse();
-    directives.map(|_| text.to_owned()).map_err(|e| e.to_string())
-}
-
-fn record_lifetime(text: &str) -> Result<Duration, String> {
-    let lifetime = duration(text)?;
-    match lifetime {
-        l if l < Duration::from_secs(60) => Err("the lifetime must be at least 1m".into()),
-        l if l > RECORD_LIFETIME_MAX => Err("the lifetime must be at most 24h".into()),
-        l => Ok(l),
-    }
-}
-
-fn reference_lifetime(text: &str) -> Result<Duration, String> {
-    use homing_core::references::limits::{LIFETIME_MAX, LIFETIME_MIN};
-    let lifetime = duration(text)?;
-    let allowed = (LIFETIME_MIN..=LIFETIME_MAX).contains(&lifetime);
-    allowed.then_some(lifetime).ok_or_else(|| "expected 30s to 366d".to_owned())
 }
 
 /// Parses a duration between one second and ten years.

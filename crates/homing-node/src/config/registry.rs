@@ -9,8 +9,8 @@ use homing_registry::cards::guard::AllowedNetwork as CardNetwork;
 use homing_registry::http::AddressRange;
 use url::Url;
 
-use super::layers::parsed;
-use super::{ConfigError, Layers};
+use super::error::ConfigError;
+use super::layers::{Layers, parsed};
 
 /// Settings of the registry role.
 #[derive(Clone, Debug, PartialEq)]

@@ -7,8 +7,11 @@ use std::path::PathBuf;
 
 use toml_edit::DocumentMut;
 
+use super::error::ConfigError;
 use super::keys::Key;
-use super::{ConfigError, Layers, Origin, Value, file, peer_hint};
+use super::layers::{Layers, peer_hint};
+use super::value::{Origin, Value};
+use super::{file, reader};
 use crate::home::Home;
 
 /// The number of saved peers. The oldest is dropped first.
@@ -30,7 +33,7 @@ impl SavedFlags {
     /// See [`ConfigError`].
     pub fn read(home: &Home) -> Result<Self, ConfigError> {
         let path = home.saved_flags();
-        Ok(Self { values: file::read(&path)?, path })
+        Ok(Self { values: reader::read(&path)?, path })
     }
 
     /// Forgets every flag except the location of the key, even if the file is damaged.
@@ -39,7 +42,7 @@ impl SavedFlags {
     /// [`ConfigError::Write`].
     pub fn reset(home: &Home) -> Result<(), ConfigError> {
         let path = home.saved_flags();
-        let mut values = file::read(&path).unwrap_or_default();
+        let mut values = reader::read(&path).unwrap_or_default();
         values.retain(|(key, _)| key.name == "identity");
         Self { path, values }.write()
     }

@@ -1,6 +1,7 @@
 //! The `[tun]` settings, explained in `docs/tun.md`.
 
-use super::{ConfigError, Layers};
+use super::error::ConfigError;
+use super::layers::Layers;
 
 /// Linux's `IFNAMSIZ` minus the terminating NUL.
 const NAME_BYTES_MAX: usize = 15;

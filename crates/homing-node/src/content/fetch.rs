@@ -32,7 +32,6 @@ use super::tree::{GROUP_BYTES, bytes_in, geometry, groups, last_group, ranges};
 use super::wire::{BUSY, NOT_HERE, Reply, Request, read_frame, write_frame};
 use super::{Content, blocking};
 use crate::clock::Clock;
-use crate::node::Node;
 use crate::streams::Stream;
 
 #[derive(Clone, Debug)]
@@ -103,30 +102,33 @@ impl Download {
 
 /// A download in progress.
 struct Fetch<'a> {
-    node: &'a Node,
+    role: &'a Arc<Content>,
     download: Arc<Download>,
     wanted: FetchSpec,
     partial: Option<Partial>,
     done: Done,
 }
 
-impl Node {
+impl Content {
     pub(crate) fn fetch_progress(&self, cid: ContentId) -> Progress {
-        *self.shared.content.download(cid).progress.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.download(cid).progress.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Downloads and verifies content. Dropping the future keeps the partial download.
     ///
     /// # Errors
     /// `not_found`, `content_invalid`, `limit_reached`, `disk_full`, or a connection error.
-    pub(crate) async fn fetch_content(&self, wanted: FetchSpec) -> Result<Done, ApiError> {
-        let content = &self.shared.content;
+    pub(crate) async fn fetch_content(
+        self: &Arc<Self>,
+        wanted: FetchSpec,
+    ) -> Result<Done, ApiError> {
+        let content = self;
         let download = content.download(wanted.cid);
         let _gate = download.gate.lock().await;
         let _permit = content.fetching.acquire().await.expect("never closed");
         download.set(|progress| *progress = Progress::default());
         let mut fetch = Fetch {
-            node: self,
+            role: self,
             download: download.clone(),
             wanted,
             partial: None,
@@ -145,9 +147,9 @@ impl Node {
     }
 
     /// Lists the candidates in order: named peers, connected trusted peers, other trusted peers.
-    async fn holders(&self, named: &[String]) -> Result<Vec<String>, ApiError> {
-        let now = self.shared.clock.now();
-        let mut peers = self.query(move |agent| agent.peers(now)).await?;
+    async fn holders(self: &Arc<Self>, named: &[String]) -> Result<Vec<String>, ApiError> {
+        let now = self.dialer.agent.clock.now();
+        let mut peers = self.dialer.agent.query(move |agent| agent.peers(now)).await?;
         peers.retain(|peer| peer.trust.state == TrustState::Mutual);
         peers.sort_by_key(|peer| (peer.links.is_empty(), std::cmp::Reverse(peer.last_seen)));
         let mut holders = Vec::new();
@@ -170,7 +172,7 @@ impl Fetch<'_> {
     /// Returns the size if the content is stored and intact. A corrupt copy becomes a partial
     /// download.
     async fn here(&self) -> Result<Option<u64>, ApiError> {
-        let (content, cid) = (self.node.shared.content.clone(), self.wanted.cid);
+        let (content, cid) = (self.role.clone(), self.wanted.cid);
         let looked = blocking(move || match content.store.whole(cid)? {
             Some(tree) => Ok(Some((tree.pairs.tree.size(), tree.missing()?.is_empty()))),
             None => Ok(None),
@@ -178,7 +180,7 @@ impl Fetch<'_> {
         match looked.await.map_err(|e| failed("the content cannot be read", &e))? {
             Some((size, true)) => Ok(Some(size)),
             Some((_, false)) => {
-                super::on_damaged(self.node, cid).await;
+                super::on_damaged(self.role, cid).await;
                 Ok(None)
             }
             None => Ok(None),
@@ -186,9 +188,9 @@ impl Fetch<'_> {
     }
 
     async fn ask_holders(&mut self) -> Result<(), ApiError> {
-        let mut holders = self.node.holders(&self.wanted.from).await?;
+        let mut holders = self.role.holders(&self.wanted.from).await?;
         let mut notes: BTreeMap<String, FetchError> = BTreeMap::new();
-        let clock = self.node.shared.clock;
+        let clock = self.role.dialer.agent.clock;
         let (mut last_byte, mut wait) = (clock.mono(), Duration::from_millis(250));
         loop {
             let before = self.done.fetched;
@@ -218,7 +220,7 @@ impl Fetch<'_> {
 
     /// Gets everything that is missing from one holder.
     async fn ask(&mut self, holder: &str) -> Result<(), FetchError> {
-        self.node.shared.content.counts.asked.add(1);
+        self.role.counts.asked.add(1);
         let (mut stream, size) =
             self.open(holder, &Request { cid: self.wanted.cid, groups: None }).await?;
         let peer = stream.peer();
@@ -245,7 +247,7 @@ impl Fetch<'_> {
             kept.lock().unwrap_or_else(PoisonError::into_inner).push(item);
             Ok(())
         };
-        receive(self.node.shared.clock, stream, (cid, size), &last, keep).await?;
+        receive(self.role.dialer.agent.clock, stream, (cid, size), &last, keep).await?;
         // From here on the size is proven.
         let items = std::mem::take(&mut *items.lock().unwrap_or_else(PoisonError::into_inner));
         let peer = stream.peer();
@@ -258,13 +260,13 @@ impl Fetch<'_> {
             self.groups(&mut stream, peer, &wanted).await?;
         }
         let Some(partial) = self.partial.take() else { return Ok(()) };
-        let content = self.node.shared.content.clone();
+        let content = self.role.clone();
         let settled = tokio::task::spawn_blocking(move || content.store.commit(cid, &partial.tree));
         settled
             .await
             .map_err(|e| FetchError::Fatal(super::read_error(&e)))?
             .map_err(FetchError::Fatal)?;
-        self.node.note_damage(cid, false);
+        self.role.note_damage(cid, false);
         Ok(())
     }
 
@@ -280,7 +282,7 @@ impl Fetch<'_> {
         }
         self.check_size(size)?;
         self.done.size = size;
-        let (content, cid) = (self.node.shared.content.clone(), self.wanted.cid);
+        let (content, cid) = (self.role.clone(), self.wanted.cid);
         let opened = tokio::task::spawn_blocking(move || content.store.partial(cid, size)).await;
         let mut partial = opened.map_err(|e| super::read_error(&e))??;
         let mut sink = partial.sink().map_err(|e| failed("cannot store the content", &e))?;
@@ -330,7 +332,7 @@ impl Fetch<'_> {
             }
             Ok(())
         };
-        let (clock, content) = (self.node.shared.clock, (self.wanted.cid, size));
+        let (clock, content) = (self.role.dialer.agent.clock, (self.wanted.cid, size));
         let came = receive(clock, stream, content, wanted, keep).await;
         let before = bytes_in(&partial.missing, size);
         let reached = reached.load(Ordering::Acquire);
@@ -347,7 +349,7 @@ impl Fetch<'_> {
     /// Sends a request and returns the stream with the size that the holder claims.
     async fn open(&self, holder: &str, request: &Request) -> Result<(Stream, u64), FetchError> {
         let service: Service = Service::CONTENT.parse().expect("a service name");
-        let connected = self.node.connect(holder, &service, CONNECT_TIMEOUT).await;
+        let connected = self.role.dialer.connect(holder, &service, CONNECT_TIMEOUT).await;
         let mut stream = connected.map_err(|error| match error.retryable {
             true => FetchError::Interrupted(error.message),
             false => FetchError::Unavailable(error.code, error.message),
@@ -427,7 +429,9 @@ impl Fetch<'_> {
 
     async fn label(&self, holder: &str) -> String {
         match holder.parse() {
-            Ok(id) => self.node.summary(id).await.map_or(holder.to_owned(), |s| s.label()),
+            Ok(id) => {
+                self.role.dialer.agent.summary(id).await.map_or(holder.to_owned(), |s| s.label())
+            }
             Err(_) => holder.to_owned(),
         }
     }

@@ -24,20 +24,21 @@ use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use homing_api::ApiError;
 use homing_api::content::{ContentItem, ContentList};
-use homing_api::{Code, Schema};
+use homing_api::{ApiError, Code, Schema};
 use homing_base::ContentId;
 use tokio::sync::Semaphore;
 use tracing::warn;
 
 use self::fetch::Download;
 pub(crate) use self::fetch::FetchSpec;
-use crate::node::Node;
+use crate::dialer::Dialer;
+use crate::health::Health;
 
 /// A node's content store and active transfers.
-#[derive(Debug)]
 pub(crate) struct Content {
+    dialer: Dialer,
+    health: Arc<Health>,
     store: store::Store,
     downloads: Mutex<BTreeMap<ContentId, Arc<Download>>>,
     fetching: Semaphore,
@@ -48,8 +49,15 @@ pub(crate) struct Content {
 
 impl Content {
     /// Opens the content store of a home with a quota of `max_bytes`.
-    pub(crate) fn open(home: &Path, max_bytes: u64) -> Arc<Self> {
+    pub(crate) fn open(
+        home: &Path,
+        max_bytes: u64,
+        dialer: Dialer,
+        health: Arc<Health>,
+    ) -> Arc<Self> {
         Arc::new(Self {
+            dialer,
+            health,
             store: store::Store::open(home, max_bytes),
             downloads: Mutex::default(),
             fetching: Semaphore::new(limits::FETCHED_MAX),
@@ -64,17 +72,15 @@ impl Content {
         let serving = limits::SERVED_MAX - self.serving.available_permits();
         (serving, limits::FETCHED_MAX - self.fetching.available_permits())
     }
-}
 
-impl Node {
     /// Stores a copy of a file and returns its CID, its size and whether it is new. Stops if
     /// dropped.
     pub(crate) async fn keep_content(
-        &self,
+        self: &Arc<Self>,
         path: String,
     ) -> Result<(ContentId, u64, bool), ApiError> {
         let wanted = Arc::new(());
-        let (still, content) = (Arc::downgrade(&wanted), self.shared.content.clone());
+        let (still, content) = (Arc::downgrade(&wanted), self.clone());
         let added = tokio::task::spawn_blocking(move || content.store.add(&path, &still)).await;
         drop(wanted);
         let added = added.map_err(|e| read_error(&e))??;
@@ -83,26 +89,26 @@ impl Node {
     }
 
     pub(crate) fn content_path(&self, cid: ContentId) -> std::path::PathBuf {
-        self.shared.content.store.path(cid)
+        self.store.path(cid)
     }
 
-    pub(crate) async fn kept_content(&self) -> Result<ContentList, ApiError> {
-        let content = self.shared.content.clone();
+    pub(crate) async fn kept_content(self: &Arc<Self>) -> Result<ContentList, ApiError> {
+        let content = self.clone();
         let listed = blocking(move || Ok((content.store.list()?, content.store.used_bytes()?)));
         let (items, used_bytes): (Vec<ContentItem>, u64) =
             listed.await.map_err(|e| read_error(&e))?;
-        let max_bytes = self.shared.content.store.max_bytes();
+        let max_bytes = self.store.max_bytes();
         Ok(ContentList { schema: Schema::new(), items, used_bytes, max_bytes })
     }
 
     /// Removes content and returns whether it was stored.
-    pub(crate) async fn drop_content(&self, cid: ContentId) -> Result<bool, ApiError> {
-        let download = self.shared.content.download(cid);
+    pub(crate) async fn drop_content(self: &Arc<Self>, cid: ContentId) -> Result<bool, ApiError> {
+        let download = self.download(cid);
         let _gate = download.gate.try_lock().map_err(|_| {
             ApiError::new(Code::AlreadyExists, "this content is being downloaded")
                 .hint("stop the download first")
         })?;
-        let content = self.shared.content.clone();
+        let content = self.clone();
         let removed =
             blocking(move || content.store.remove(cid)).await.map_err(|e| read_error(&e))?;
         self.note_damage(cid, false);
@@ -110,22 +116,21 @@ impl Node {
     }
 
     fn note_damage(&self, cid: ContentId, is_damaged: bool) {
-        let mut damaged =
-            self.shared.content.damaged.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut damaged = self.damaged.lock().unwrap_or_else(PoisonError::into_inner);
         match is_damaged {
             true => damaged.insert(cid),
             false => damaged.remove(&cid),
         };
         let text = || damaged.iter().map(ContentId::to_string).collect::<Vec<_>>().join(", ");
-        self.shared.health.set("content_damaged", !damaged.is_empty(), text);
+        self.health.set("content_damaged", !damaged.is_empty(), text);
     }
 }
 
 /// Stops serving corrupt content and raises a health condition.
-async fn on_damaged(node: &Node, cid: ContentId) {
+async fn on_damaged(role: &Arc<Content>, cid: ContentId) {
     warn!(%cid, "stored content is corrupt and no longer served");
-    node.note_damage(cid, true);
-    let content = node.shared.content.clone();
+    role.note_damage(cid, true);
+    let content = role.clone();
     if let Err(error) = blocking(move || content.store.demote(cid)).await {
         warn!(%cid, %error, "damaged content could not be set aside");
     }

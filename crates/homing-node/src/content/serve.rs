@@ -4,6 +4,7 @@
 //! stream is reset before that group and the file is marked partial.
 
 use std::io::{self, ErrorKind, Write};
+use std::sync::Arc;
 
 use bao_tree::io::EncodeError;
 use homing_api::streams::Protocol;
@@ -12,31 +13,31 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
+use super::Content;
 use super::limits::{IDLE_TIMEOUT, SERVED_PER_PEER};
 use super::pipe::{PipeWriter, pipe};
 use super::tree::{Tree, groups};
 use super::wire::{BUSY, NOT_HERE, Reply, Request, read_frame, write_frame};
-use crate::node::Node;
 use crate::shares::Shares;
-use crate::streams::Stream;
+use crate::streams::{Stream, Streams};
 
-impl Node {
+impl Content {
     /// Serves content until the node stops.
-    pub(crate) async fn serve_content(self) {
+    pub(crate) async fn serve(self: Arc<Self>, streams: Arc<Streams>) {
         let service = Service::CONTENT.parse().expect("a service name");
-        let mut listener = match self.shared.streams.listen_built_in(service, Protocol::Bytes) {
+        let mut listener = match streams.listen_built_in(service, Protocol::Bytes) {
             Ok(listener) => listener,
             Err(error) => return warn!(%error, "cannot start the content service"),
         };
-        let slots = self.shared.content.serving.clone();
+        let slots = self.serving.clone();
         let shares = Shares::of(SERVED_PER_PEER);
         while let Some(mut stream) = listener.accept().await {
             let permit = shares.take(stream.peer()).zip(slots.clone().try_acquire_owned().ok());
-            let node = self.clone();
+            let role = self.clone();
             tokio::spawn(async move {
                 let (peer, severed) = (stream.peer().fmt_short(), stream.severed());
                 let served = tokio::select! {
-                    served = serve(&node, &mut stream, permit.is_some()) => served,
+                    served = serve(&role, &mut stream, permit.is_some()) => served,
                     () = severed => Err(io::Error::other("trust has ended")),
                 };
                 if let Err(error) = served {
@@ -49,16 +50,16 @@ impl Node {
     }
 }
 
-async fn serve(node: &Node, stream: &mut Stream, has_permit: bool) -> io::Result<()> {
+async fn serve(role: &Arc<Content>, stream: &mut Stream, has_permit: bool) -> io::Result<()> {
     let frame = timeout(IDLE_TIMEOUT, read_frame(stream)).await??;
     let request = Request::decode(&frame.unwrap_or_default()).map_err(io::Error::other)?;
     let whole = match has_permit {
         true => {
-            let (content, cid) = (node.shared.content.clone(), request.cid);
+            let (content, cid) = (role.clone(), request.cid);
             super::blocking(move || content.store.whole(cid)).await?
         }
         false => {
-            node.shared.content.counts.busy.add(1);
+            role.counts.busy.add(1);
             return refuse(stream, BUSY).await;
         }
     };
@@ -67,8 +68,8 @@ async fn serve(node: &Node, stream: &mut Stream, has_permit: bool) -> io::Result
     let wanted = request.wanted(groups(size));
     let wanted = wanted.ok_or_else(|| io::Error::other("the requested range is invalid"))?;
     write_frame(stream, &Reply::yes(size)).await?;
-    node.shared.content.counts.served.add(1);
-    send(node, stream, request.cid, tree, wanted).await?;
+    role.counts.served.add(1);
+    send(role, stream, request.cid, tree, wanted).await?;
     finish(stream).await
 }
 
@@ -79,7 +80,7 @@ async fn refuse(stream: &mut Stream, why: u32) -> io::Result<()> {
 
 /// Sends groups with their proofs, verifying them on a blocking thread.
 async fn send(
-    node: &Node,
+    role: &Arc<Content>,
     stream: &mut Stream,
     cid: ContentId,
     tree: Tree,
@@ -94,13 +95,13 @@ async fn send(
     while let Some(piece) = made.recv().await {
         let bytes = piece.len() as u64;
         timeout(IDLE_TIMEOUT, stream.write_piece(piece)).await??;
-        node.shared.content.counts.served_bytes.add(bytes);
+        role.counts.served_bytes.add(bytes);
     }
     match encoding.await.map_err(io::Error::other)? {
         Ok(()) => Ok(()),
         Err(error) => {
             if is_damage(&error) {
-                super::on_damaged(node, cid).await;
+                super::on_damaged(role, cid).await;
             }
             Err(error.into())
         }

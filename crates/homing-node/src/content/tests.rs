@@ -148,7 +148,7 @@ async fn a_holder_that_lies_is_named_and_another_one_completes_it() {
     assert_eq!(error.code, Code::ContentInvalid, "{error:?}");
     let why = error.why.unwrap();
     assert!(why.contains("liar: it sent wrong"), "{why}");
-    assert!(!node.content_path(cid).exists());
+    assert!(!node.shared.content.content_path(cid).exists());
 
     let honest_home = tempfile::tempdir().unwrap();
     let honest = start(&honest_home, "honest", "log.level", "info").await;
@@ -187,11 +187,13 @@ async fn every_lie_about_size_and_length_is_caught_before_anything_is_kept() {
 async fn an_answer_that_is_too_short_or_too_long_never_becomes_content() {
     let (_home, node, cid, fetched) = fetch_from_liar(Lie::More).await;
     assert_eq!(fetched.unwrap_err().code, Code::ContentInvalid);
-    assert!(!node.content_path(cid).exists());
+    assert!(!node.shared.content.content_path(cid).exists());
     // Each retry delivers half of the remainder.
     let (_home, node, cid, fetched) = fetch_from_liar(Lie::Less).await;
     match fetched {
-        Ok(()) => assert!(std::fs::read(node.content_path(cid)).unwrap() == content()),
+        Ok(()) => {
+            assert!(std::fs::read(node.shared.content.content_path(cid)).unwrap() == content())
+        }
         Err(error) => assert_eq!(error.code, Code::Timeout, "{error:?}"),
     }
 }

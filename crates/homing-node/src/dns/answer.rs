@@ -21,7 +21,7 @@ use homing_core::io::{Failure, PeerRef, TrustState};
 use super::limits::{NEGATIVE_TTL_S, REASON_CHARS_MAX, RESOLVE_MAX, TTL_S_MAX, UDP_BYTES_MAX};
 use super::zone::{Asked, BY_ADDRESS, Zone, asked};
 use crate::config::DnsScope;
-use crate::node::Node;
+use crate::handle::AgentHandle;
 
 /// Extended errors of RFC 8914 §4.
 const OTHER: u16 = 0;
@@ -73,7 +73,7 @@ struct Found {
 /// Resolves agent names within the configured scope.
 #[derive(Clone)]
 pub(super) struct Responder {
-    pub(super) node: Node,
+    pub(super) agent: AgentHandle,
     pub(super) scope: DnsScope,
 }
 
@@ -162,12 +162,12 @@ impl Responder {
             // Resolve unknown peers over the network, which caches their record.
             let command =
                 homing_core::Command::Resolve { peer: peer.clone(), timeout: RESOLVE_MAX };
-            let _ = self.node.raw_command(command).await;
+            let _ = self.agent.raw_command(command).await;
         }
-        let now = self.node.shared.clock.now();
+        let now = self.agent.now();
         let scope = self.scope;
         let look = move |agent: &Agent| look(agent, now, &peer, scope, zone);
-        match self.node.query(look).await {
+        match self.agent.query(look).await {
             Ok(found) => found,
             Err(error) => {
                 Err(Reply::of(ResponseCode::ServFail, None).why(OTHER, error.to_string()))

@@ -18,8 +18,8 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::config::{DnsConfig, DnsScope};
+use crate::handle::AgentHandle;
 use crate::health::Health;
-use crate::node::{Node, Shared};
 use answer::Responder;
 
 /// The daemon's DNS server.
@@ -52,19 +52,17 @@ impl DnsRole {
     }
 
     /// Serves until the node stops.
-    pub(crate) fn serve(self, node: &Node, sockets: Sockets) {
+    pub(crate) fn serve(self, agent: &AgentHandle, sockets: Sockets) {
         let handler = Arc::new(Handler {
-            node: Arc::downgrade(&node.shared),
+            agent: agent.clone(),
             scope: self.scope,
             places: Arc::new(Semaphore::new(limits::QUESTIONS_MAX)),
             pace: Mutex::default(),
         });
-        let mut ended = node.shared.ended.clone();
-        tokio::spawn(async move {
+        agent.spawn(async move {
             tokio::select! {
                 () = handler.clone().datagrams(Arc::new(sockets.udp)) => {}
                 () = handler.connections(sockets.tcp) => {}
-                _ = ended.wait_for(Option::is_some) => {}
             }
         });
     }
@@ -86,7 +84,7 @@ struct RateWindow {
 
 /// The query handler. Open connections do not keep the node alive.
 struct Handler {
-    node: Weak<Shared>,
+    agent: AgentHandle,
     scope: DnsScope,
     places: Arc<Semaphore>,
     pace: Mutex<RateWindow>,
@@ -151,15 +149,14 @@ impl Handler {
     }
 
     async fn answer(&self, question: &[u8], over_udp: bool) -> Option<Vec<u8>> {
-        let node = self.node.upgrade().map(|shared| Node { shared })?;
-        if !self.within_rate_limit(&node) {
+        if !self.within_rate_limit() {
             return None;
         }
-        Responder { node, scope: self.scope }.answer(question, over_udp).await
+        Responder { agent: self.agent.clone(), scope: self.scope }.answer(question, over_udp).await
     }
 
-    fn within_rate_limit(&self, node: &Node) -> bool {
-        let second = node.shared.clock.mono().0 / 1_000_000;
+    fn within_rate_limit(&self) -> bool {
+        let second = self.agent.clock.mono().0 / 1_000_000;
         let mut pace = self.pace.lock().unwrap_or_else(PoisonError::into_inner);
         if pace.second != second {
             *pace = RateWindow { second, questions: 0 };

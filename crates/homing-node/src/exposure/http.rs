@@ -14,13 +14,13 @@ use hyper::{Request, Response, StatusCode, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tracing::debug;
 
+use super::context::{Content, Visit};
 use super::directory::{self, FileBody};
 use super::first::First;
 use super::headers;
 use super::limits::{HEADER_BYTES_MAX, HEADER_TIMEOUT, HTTP2_PING, REQUESTS_MAX};
 use super::opened::Opened;
 use super::problem::problem;
-use super::{Content, Visit};
 
 type Body = Either<super::announced::UpstreamBody, FileBody>;
 

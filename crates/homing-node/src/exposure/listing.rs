@@ -1,8 +1,7 @@
 //! Renders a sorted directory listing of the entries that can be fetched.
 
-use std::fs;
-use std::io;
 use std::path::Path;
+use std::{fs, io};
 
 use homing_api::client::percent_encode;
 

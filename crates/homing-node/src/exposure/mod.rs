@@ -11,6 +11,7 @@
 
 mod announced;
 mod connector;
+mod context;
 mod directory;
 mod file;
 mod first;
@@ -23,6 +24,8 @@ mod problem;
 mod process;
 mod proxy;
 mod serve;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -41,15 +44,22 @@ use tokio::runtime::Handle;
 use tracing::{info, warn};
 
 use self::file::Entry;
-use self::serve::{Content, Running, Visit};
+use crate::handle::AgentHandle;
+use crate::health::Health;
 use crate::home::Home;
-use crate::node::Node;
-use crate::streams::Stream;
+use crate::streams::{Stream, Streams};
 use crate::{registry_role, service_list};
+use context::{Content, Host, Visit};
+use serve::Running;
 
 /// The table of exposed services.
 #[derive(Debug)]
 pub(crate) struct Exposures {
+    agent: AgentHandle,
+    streams: Arc<Streams>,
+    health: Arc<Health>,
+    /// The services that the record lists regardless of what is exposed.
+    configured: Vec<Service>,
     path: PathBuf,
     table: Mutex<BTreeMap<Service, Exposure>>,
     /// The error that makes the file unusable, which blocks changes.
@@ -77,7 +87,7 @@ impl Exposure {
 /// A service that is exposed until this is dropped.
 #[derive(Debug)]
 pub struct HeldExposure {
-    node: Node,
+    exposures: Arc<Exposures>,
     name: Service,
     hold: u64,
     /// Allows the guard to be dropped outside the runtime.
@@ -86,16 +96,22 @@ pub struct HeldExposure {
 
 impl Drop for HeldExposure {
     fn drop(&mut self) {
-        let (node, name, hold) = (self.node.clone(), self.name.clone(), self.hold);
+        let (exposures, name, hold) = (self.exposures.clone(), self.name.clone(), self.hold);
         self.runtime.spawn(async move {
-            node.release(&name, hold).await;
+            exposures.release(&name, hold).await;
         });
     }
 }
 
 impl Exposures {
     /// Loads the stored services without starting them.
-    pub(crate) fn load(home: &Home) -> Self {
+    pub(crate) fn load(
+        home: &Home,
+        configured: Vec<Service>,
+        agent: AgentHandle,
+        streams: Arc<Streams>,
+        health: Arc<Health>,
+    ) -> Self {
         let path = home.services();
         let read = file::read(&path);
         let not_yet = || Err(ApiError::new(Code::Internal, "the node is still starting"));
@@ -107,7 +123,17 @@ impl Exposures {
             |entry: Entry| (entry.name.clone(), Exposure { entry, hold: None, running: not_yet() });
         let table = Mutex::new(entries.into_iter().map(exposure).collect());
         let next_hold = AtomicU64::new(0);
-        Self { path, table, damaged, next_hold, changing: tokio::sync::Mutex::default() }
+        Self {
+            agent,
+            streams,
+            health,
+            configured,
+            path,
+            table,
+            damaged,
+            next_hold,
+            changing: tokio::sync::Mutex::default(),
+        }
     }
 
     /// Returns the listed services, oldest first.
@@ -134,66 +160,50 @@ impl Exposures {
     fn table(&self) -> std::sync::MutexGuard<'_, BTreeMap<Service, Exposure>> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
 
-impl Node {
-    /// Exposes a program, socket or directory until it is removed. The call is idempotent.
-    ///
-    /// # Errors
-    /// `usage` for an invalid target, `already_exists` if the name is taken, `limit_reached`,
-    /// `config_invalid` if `services.json` is damaged, or `disk_full`.
-    pub async fn expose(&self, request: ExposeRequest) -> Result<Exposed, ApiError> {
+    pub(crate) async fn expose(&self, request: ExposeRequest) -> Result<Exposed, ApiError> {
         let entry = self.checked(request)?;
-        let exposures = &self.shared.exposures;
-        let _changing = exposures.changing.lock().await;
-        exposures.usable()?;
+        let _changing = self.changing.lock().await;
+        self.usable()?;
         if let Some(view) = self.existing(&entry)? {
             return Ok(Exposed { schema: Schema::new(), changed: false, service: view });
         }
-        let running = Running::start(self, &entry)?;
-        if let Err(error) = exposures.save(Some(&entry), None) {
-            running.stop(self).await;
+        let running = Running::start(&self.agent, &self.streams, &entry)?;
+        if let Err(error) = self.save(Some(&entry), None) {
+            running.stop(&self.streams).await;
             return Err(error);
         }
         Ok(self.insert(entry, None, running).await)
     }
 
-    /// Exposes a service until the returned guard is dropped.
-    ///
-    /// # Errors
-    /// Those of [`Node::expose`], and `already_exists` even for an identical service.
-    pub async fn expose_held(
-        &self,
+    pub(crate) async fn expose_held(
+        self: &Arc<Self>,
         request: ExposeRequest,
     ) -> Result<(Exposed, HeldExposure), ApiError> {
         let entry = self.checked(request)?;
-        let _changing = self.shared.exposures.changing.lock().await;
+        let _changing = self.changing.lock().await;
         if self.existing(&entry)?.is_some() {
             return Err(taken(&entry.name));
         }
-        let (running, name) = (Running::start(self, &entry)?, entry.name.clone());
-        let hold = self.shared.exposures.next_hold.fetch_add(1, Ordering::Relaxed);
+        let (running, name) =
+            (Running::start(&self.agent, &self.streams, &entry)?, entry.name.clone());
+        let hold = self.next_hold.fetch_add(1, Ordering::Relaxed);
         // Create the guard first, so that a cancelled call cleans up.
-        let held = HeldExposure { node: self.clone(), name, hold, runtime: Handle::current() };
+        let held = HeldExposure { exposures: self.clone(), name, hold, runtime: Handle::current() };
         let exposed = self.insert(entry, Some(hold), running).await;
         Ok((exposed, held))
     }
 
-    /// Removes a service and resets its streams.
-    ///
-    /// # Errors
-    /// `not_found`; or `disk_full` or `permission_denied`, in which case the service remains.
-    pub async fn unexpose(&self, name: &Service) -> Result<Done, ApiError> {
-        let exposures = &self.shared.exposures;
-        exposures.usable()?;
-        let _changing = exposures.changing.lock().await;
-        let kept = exposures.table().get(name).map(Exposure::kept);
+    pub(crate) async fn unexpose(&self, name: &Service) -> Result<Done, ApiError> {
+        self.usable()?;
+        let _changing = self.changing.lock().await;
+        let kept = self.table().get(name).map(Exposure::kept);
         let kept = kept.ok_or_else(|| {
             ApiError::new(Code::NotFound, format!("nothing is exposed as {name}"))
                 .hint("homing expose list")
         })?;
         if kept {
-            exposures.save(None, Some(name))?;
+            self.save(None, Some(name))?;
         }
         self.withdraw(name).await;
         Ok(Done { schema: Schema::new(), changed: true })
@@ -201,42 +211,37 @@ impl Node {
 
     /// Removes a guard's service, unless a newer one has taken its name.
     async fn release(&self, name: &Service, hold: u64) {
-        let exposures = &self.shared.exposures;
-        let _changing = exposures.changing.lock().await;
-        let held = exposures.table().get(name).is_some_and(|e| e.hold == Some(hold));
+        let _changing = self.changing.lock().await;
+        let held = self.table().get(name).is_some_and(|e| e.hold == Some(hold));
         if held {
             self.withdraw(name).await;
         }
     }
 
     async fn withdraw(&self, name: &Service) {
-        let removed = self.shared.exposures.table().remove(name);
+        let removed = self.table().remove(name);
         if let Some(Exposure { running: Ok(running), .. }) = removed {
-            running.stop(self).await;
+            running.stop(&self.streams).await;
         }
         info!(service = %name, "service removed");
         self.publish_services().await;
     }
 
-    /// Lists the exposed services by name.
-    ///
-    /// # Errors
-    /// `config_invalid` if `services.json` is damaged.
-    pub fn services(&self) -> Result<Services, ApiError> {
-        self.shared.exposures.usable()?;
+    pub(crate) fn services(&self) -> Result<Services, ApiError> {
+        self.usable()?;
         let advertised = self.advertised();
-        let table = self.shared.exposures.table();
+        let table = self.table();
         let services = table.values().map(|exposure| view(exposure, &advertised)).collect();
         Ok(Services { schema: Schema::new(), services })
     }
 
     /// Returns the services that `peer` may use, as a JSON array. See [`crate::service_list`].
     pub(crate) async fn service_list(&self, peer: NodeId, wanted: &Service) -> String {
-        let now = self.shared.clock.now();
-        let grant = self.query(move |agent| agent.peer(now, peer).trust.ours).await;
+        let now = self.agent.now();
+        let grant = self.agent.query(move |agent| agent.peer(now, peer).trust.ours).await;
         let scope = grant.ok().flatten().map(|grant| grant.scope());
-        let mut services = self.shared.streams.services();
-        let table = self.shared.exposures.table();
+        let mut services = self.streams.services();
+        let table = self.table();
         services.retain(|name| {
             let hidden = name.is_reserved() || table.get(name).is_some_and(|e| e.entry.unlisted);
             (name == wanted || !hidden) && scope.as_ref().is_some_and(|scope| scope.admits(name))
@@ -244,32 +249,10 @@ impl Node {
         serde_json::json!(services).to_string()
     }
 
-    /// Works like [`Node::connect`], but a `no_such_service` error lists the available services.
-    pub(crate) async fn connect_for_user(
-        &self,
-        peer: &str,
-        service: &Service,
-        timeout: Duration,
-    ) -> Result<Stream, ApiError> {
-        let mut error = match self.connect(peer, service, timeout).await {
-            Err(error) if error.code == Code::NoSuchService => error,
-            other => return other,
-        };
-        let card = Service::CARD.parse().expect("a valid service name");
-        if let Ok(stream) = self.connect(peer, &card, service_list::TIMEOUT).await
-            && let Some(services) = service_list::fetch(stream, service).await
-        {
-            error = error.why(service_list::describe(&services));
-        }
-        Err(error)
-    }
-
     /// Returns the services for the agent record: configured, registry and exposed.
     pub(crate) fn advertised(&self) -> Vec<Service> {
-        let shared = &self.shared;
-        let registry = shared.config.registry.enabled.then(registry_role::service);
-        let mut services = shared.config.services.clone();
-        for service in registry.into_iter().chain(shared.exposures.listed()) {
+        let mut services = self.configured.clone();
+        for service in self.listed() {
             if !services.contains(&service) {
                 services.push(service);
             }
@@ -279,37 +262,35 @@ impl Node {
     }
 
     /// Starts every stored service.
-    pub(crate) fn restore_exposures(&self) {
-        let exposures = &self.shared.exposures;
-        let entries: Vec<_> = exposures.table().values().map(|e| e.entry.clone()).collect();
+    pub(crate) fn restore(self: &Arc<Self>) {
+        let entries: Vec<_> = self.table().values().map(|e| e.entry.clone()).collect();
         let mut failed = Vec::new();
         for entry in &entries {
-            let running = Running::start(self, entry);
+            let running = Running::start(&self.agent, &self.streams, entry);
             if let Err(error) = &running {
                 warn!(service = %entry.name, %error, "a service is not exposed");
                 failed.push(format!("{}: {error}", entry.name));
             }
-            if let Some(exposure) = exposures.table().get_mut(&entry.name) {
+            if let Some(exposure) = self.table().get_mut(&entry.name) {
                 exposure.running = running;
             }
         }
         failed.extend(
-            exposures
-                .damaged
+            self.damaged
                 .iter()
                 .map(|error| format!("{error}: {}", error.why.as_deref().unwrap_or_default())),
         );
-        self.shared.health.set("services_not_exposed", !failed.is_empty(), || failed.join("; "));
+        self.health.set("services_not_exposed", !failed.is_empty(), || failed.join("; "));
         if !entries.is_empty() {
-            let node = self.clone();
-            tokio::spawn(async move { node.publish_services().await });
+            let exposures = self.clone();
+            tokio::spawn(async move { exposures.publish_services().await });
         }
     }
 
     /// Updates the agent record. A failure is retried at the next change or start.
     async fn publish_services(&self) {
         let command = Command::SetServices(self.advertised());
-        if let Err(error) = self.command("the services", command).await {
+        if let Err(error) = self.agent.command("the services", command).await {
             warn!(%error, "cannot list the services in the agent record");
         }
     }
@@ -323,14 +304,14 @@ impl Node {
             ApiError::new(Code::Usage, format!("cannot derive a service name from {target}"))
                 .hint("add --name SERVICE")
         })?;
-        let since = Stamp(self.shared.clock.now().wall);
+        let since = Stamp(self.agent.now().wall);
         Ok(Entry { name, target, mode, keep_host, unlisted, since })
     }
 
     /// Returns the running service that is identical to `entry`, if any.
     fn existing(&self, entry: &Entry) -> Result<Option<ServiceView>, ApiError> {
         let advertised = self.advertised();
-        let table = self.shared.exposures.table();
+        let table = self.table();
         match table.get(&entry.name) {
             None if table.len() >= limits::SERVICES_MAX => {
                 let message = format!("{} services are already exposed", limits::SERVICES_MAX);
@@ -348,10 +329,10 @@ impl Node {
         let name = entry.name.clone();
         info!(service = %name, target = %entry.target, "exposed");
         let exposure = Exposure { entry, hold, running: Ok(running) };
-        self.shared.exposures.table().insert(name.clone(), exposure);
+        self.table().insert(name.clone(), exposure);
         self.publish_services().await;
         let advertised = self.advertised();
-        let table = self.shared.exposures.table();
+        let table = self.table();
         let service = table.get(&name).map(|exposure| view(exposure, &advertised));
         let service = service.expect("nobody else changes the table now");
         Exposed { schema: Schema::new(), changed: true, service }
@@ -432,14 +413,4 @@ fn fits(target: &Target, mode: Mode) -> Result<(), ApiError> {
         (Target::Directory { .. }, Mode::Tcp) => wrong("--tcp cannot be used with a directory"),
         _ => Ok(()),
     }
-}
-
-/// The state shared by all streams of a service.
-#[derive(Debug)]
-struct Host {
-    node: Node,
-    entry: Entry,
-    content: Content,
-    /// The IDs of the open streams.
-    open: Arc<Mutex<std::collections::BTreeSet<u64>>>,
 }

@@ -12,7 +12,7 @@ use tokio::process::{ChildStderr, Command};
 use tokio::sync::Semaphore;
 use tracing::{debug, info, warn};
 
-use super::Visit;
+use super::context::Visit;
 use super::limits::{
     PROCESS_END_TIMEOUT, PROCESSES_MAX, PROCESSES_PER_PEER_MAX, STDERR_LINE_BYTES_MAX,
     STDERR_LINES_MAX,

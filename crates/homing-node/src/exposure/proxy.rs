@@ -26,13 +26,14 @@ use url::Url;
 
 use super::announced::{AnnouncedPaths, UpstreamBody};
 use super::connector::{Connector, TargetAddress};
+use super::context::Visit;
 use super::first::PREFACE;
+use super::headers;
 use super::limits::{
     CONNECT_TIMEOUT, CONNECTIONS_MAX, HTTP2_PING, HTTP2_PROBE_TTL, IDLE_CONNECTIONS_MAX,
     IDLE_TIMEOUT, REQUESTS_PER_PEER_MAX,
 };
 use super::problem::problem;
-use super::{Visit, headers};
 use crate::shares::Shares;
 
 /// A request body with identity fields removed from its trailers.
@@ -216,7 +217,7 @@ impl Proxy {
         if grpc {
             return Ok(true);
         }
-        let now = visit.host.node.shared.clock.mono();
+        let now = visit.host.agent.clock.mono();
         // Hold the lock during the probe, so that concurrent requests share it.
         let mut known = self.speaks_http2.lock().await;
         if let Some((speaks, until)) = *known

@@ -17,37 +17,21 @@ use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use super::connector::{TargetAddress, TargetConnection};
+use super::context::{Content, Host, Permits, Visit};
 use super::file::Entry;
 use super::first::First;
 use super::headers::Identity;
 use super::limits::{HEADER_TIMEOUT, IDLE_MAX, SILENCE, STREAMS_MAX, STREAMS_PER_PEER_MAX};
 use super::opened::Opened;
 use super::proxy::{Ended, Proxy};
-use super::{Host, http, process, protocol};
-use crate::node::Node;
+use super::{http, process, protocol};
+use crate::handle::AgentHandle;
 use crate::reset::ResetCause;
 use crate::shares::{Share, Shares};
-use crate::streams::{Listener, Stream};
+use crate::streams::{Listener, Stream, Streams};
 
 const DOWN: &str = "the exposed program is not responding";
 const IDLE: &str = "the stream was idle for a day";
-
-/// The backend of a service.
-pub(super) enum Content {
-    Proxy(Box<Proxy>),
-    Directory(PathBuf),
-    Command { argv: Vec<String>, cwd: Option<PathBuf> },
-}
-
-impl fmt::Debug for Content {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Content::Proxy(_) => "Proxy",
-            Content::Directory(_) => "Directory",
-            Content::Command { .. } => "Command",
-        })
-    }
-}
 
 /// A running service.
 #[derive(Debug)]
@@ -62,7 +46,11 @@ impl Running {
     ///
     /// # Errors
     /// `already_exists` if the name is in use, or `usage` for an invalid target.
-    pub(super) fn start(node: &Node, entry: &Entry) -> Result<Self, ApiError> {
+    pub(super) fn start(
+        agent: &AgentHandle,
+        streams: &Arc<Streams>,
+        entry: &Entry,
+    ) -> Result<Self, ApiError> {
         let content = match (&entry.target, Proxy::new(&entry.target, entry.keep_host)?) {
             (_, Some(proxy)) => Content::Proxy(Box::new(proxy)),
             (Target::Command { argv, cwd }, _) => {
@@ -73,10 +61,16 @@ impl Running {
                 return Err(ApiError::new(Code::Internal, format!("{target} has no server")));
             }
         };
-        let listener = node.listen_as(entry.name.clone(), protocol(entry))?;
+        let listener = streams.listen(entry.name.clone(), protocol(entry))?;
         let open = Arc::new(Mutex::default());
         let (stop, stopped) = watch::channel(false);
-        let host = Host { node: node.clone(), entry: entry.clone(), content, open: open.clone() };
+        let host = Host {
+            agent: agent.clone(),
+            streams: streams.clone(),
+            entry: entry.clone(),
+            content,
+            open: open.clone(),
+        };
         let accepting = tokio::spawn(accept(listener, Arc::new(host), stopped));
         Ok(Self { stop, accepting, open })
     }
@@ -87,14 +81,14 @@ impl Running {
     }
 
     /// Stops accepting and resets the open streams.
-    pub(super) async fn stop(self, node: &Node) {
+    pub(super) async fn stop(self, streams: &Streams) {
         self.stop.send_replace(true);
         // The name is released when the accept task ends.
         drop(self.accepting.await);
         let open = std::mem::take(&mut *self.open.lock().unwrap_or_else(PoisonError::into_inner));
         for id in open {
             let error = ApiError::new(Code::StreamBroken, "the service is no longer exposed");
-            node.shared.streams.cut(id, ResetCause::Withdrawn, error);
+            streams.cut(id, ResetCause::Withdrawn, error);
         }
     }
 }
@@ -119,46 +113,10 @@ async fn accept(mut listener: Listener, host: Arc<Host>, mut stopped: watch::Rec
     }
 }
 
-/// A stream's permits under the per-service and per-peer limits.
-type Permits = (OwnedSemaphorePermit, Share);
-
-/// The context of one incoming stream, held while it is served.
-pub(super) struct Visit {
-    pub(super) host: Arc<Host>,
-    pub(super) peer: NodeId,
-    pub(super) summary: PeerSummary,
-    identity: Identity,
-    ended: Ended,
-    id: u64,
-    _permit: Permits,
-}
-
-impl Visit {
-    pub(super) fn identity(&self) -> &Identity {
-        &self.identity
-    }
-
-    /// Resolves when trust ends or the service is removed.
-    pub(super) fn ended(&self) -> Ended {
-        self.ended.clone()
-    }
-
-    /// Breaks the stream.
-    pub(super) fn cut(&self, why: ApiError) {
-        self.host.node.shared.streams.cut(self.id, ResetCause::Aborted, why);
-    }
-}
-
-impl Drop for Visit {
-    fn drop(&mut self) {
-        self.host.open.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.id);
-    }
-}
-
 async fn serve(host: Arc<Host>, stream: Stream, place: Permits) {
     let (peer, id) = (stream.peer(), stream.id());
     host.open.lock().unwrap_or_else(PoisonError::into_inner).insert(id);
-    let Ok(summary) = host.node.summary(peer).await else { return stream.abort() };
+    let Ok(summary) = host.agent.summary(peer).await else { return stream.abort() };
     let visit = Arc::new(Visit {
         peer,
         identity: Identity::new(&summary, &host.entry.name),

@@ -20,11 +20,10 @@ use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
 use super::inbox_dir::InboxDir;
-use super::{ANSWER_BYTES, ANSWER_CHANGED, CHUNK_BYTES, FETCHED_MAX, GIVE_UP, IDLE_TIMEOUT};
+use super::{ANSWER_BYTES, ANSWER_CHANGED, CHUNK_BYTES, FETCHED_MAX, Files, GIVE_UP, IDLE_TIMEOUT};
 use crate::health::Health;
 #[cfg(doc)]
 use crate::mailroom::Mailroom;
-use crate::node::Node;
 
 /// How often pending offers are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -64,19 +63,19 @@ struct Attempts {
     blocked: Option<String>,
 }
 
-impl Node {
+impl Files {
     /// Fetches files until the node stops.
-    pub(crate) async fn fetch_files(self) {
+    pub(crate) async fn download(self) {
         let mut attempts: BTreeMap<Key, Attempts> = BTreeMap::new();
         let mut running: JoinSet<Outcome> = JoinSet::new();
         let mut fetching: BTreeMap<Id, Key> = BTreeMap::new();
         loop {
-            let Ok(mut offers) = self.query(offers).await else { return };
-            let unasked = self.shared.config.messages.unasked_bytes_max;
+            let Ok(mut offers) = self.dialer.agent.query(offers).await else { return };
+            let unasked = self.config.unasked_bytes_max;
             let offered = offers.len();
-            self.shared.mailroom.keep_wanted(&mut offers, unasked);
+            self.mailroom.keep_wanted(&mut offers, unasked);
             attempts.retain(|key, a| a.running || offers.iter().any(|o| key_of(o) == *key));
-            report(&self.shared.health, &attempts, offered - offers.len());
+            report(&self.health, &attempts, offered - offers.len());
             for offer in &offers {
                 if running.len() >= FETCHED_MAX {
                     break;
@@ -85,13 +84,13 @@ impl Node {
                     continue;
                 }
                 let attempt = attempts.entry(key_of(offer)).or_default();
-                if attempt.retry_at > self.shared.clock.mono() {
+                if attempt.retry_at > self.dialer.agent.clock.mono() {
                     continue;
                 }
                 attempt.running = true;
-                let (node, key, offer) = (self.clone(), key_of(offer), offer.clone());
+                let (files, key, offer) = (self.clone(), key_of(offer), offer.clone());
                 let was_blocked = attempt.blocked.is_some();
-                let task = running.spawn(async move { fetch(&node, &offer, was_blocked).await });
+                let task = running.spawn(async move { fetch(&files, &offer, was_blocked).await });
                 fetching.insert(task.id(), key);
             }
             let idle = offers.is_empty() && running.is_empty();
@@ -102,9 +101,9 @@ impl Node {
                         self.on_fetched(key, ended, attempts.entry(key).or_default()).await;
                     }
                 }
-                () = self.shared.mailroom.offered.notified() => {}
+                () = self.mailroom.offered.notified() => {}
                 () = tokio::time::sleep(POLL_INTERVAL), if !idle => {}
-                _ = self.ended() => return,
+                _ = self.dialer.agent.ended() => return,
             }
         }
     }
@@ -120,14 +119,14 @@ impl Node {
                     warn!(peer = %from.fmt_short(), %error, "cannot save an incoming file");
                 }
                 attempt.blocked = Some(format!("file from {}: {error}", from.fmt_short()));
-                attempt.retry_at = self.shared.clock.mono().after(BLOCKED_RETRY);
+                attempt.retry_at = self.dialer.agent.clock.mono().after(BLOCKED_RETRY);
                 return self.report_download((from, id), Err(Verdict::Full)).await;
             }
             Outcome::Interrupted { why, progress } => {
                 debug!(peer = %from.fmt_short(), error = %why, "download interrupted");
                 attempt.failures = if progress { 0 } else { attempt.failures + 1 };
                 let wait = Duration::from_secs(1 << attempt.failures.min(6)).min(RETRY_MAX);
-                attempt.retry_at = self.shared.clock.mono().after(wait);
+                attempt.retry_at = self.dialer.agent.clock.mono().after(wait);
                 return;
             }
         };
@@ -138,7 +137,7 @@ impl Node {
     /// Passes the state of a download to the core, which informs the sender.
     async fn report_download(&self, (from, id): Key, outcome: Result<String, Verdict>) {
         let command = Command::Messages(MessageCommand::Fetched { from, id, outcome });
-        if let Err(error) = self.command("the file", command).await {
+        if let Err(error) = self.dialer.agent.command("the file", command).await {
             warn!(%error, "cannot record the state of a download");
         }
     }
@@ -166,17 +165,17 @@ fn offers(agent: &Agent) -> Vec<Incoming> {
     agent.inbox().filter(|message| !message.is_complete()).cloned().collect()
 }
 
-async fn fetch(node: &Node, message: &Incoming, was_blocked: bool) -> Outcome {
+async fn fetch(files: &Files, message: &Incoming, was_blocked: bool) -> Outcome {
     let Some(offer) = file_offer(&message.parcel.body) else {
         return Outcome::Failed(Verdict::Corrupt);
     };
-    if offer.size > node.shared.config.messages.file_bytes_max {
+    if offer.size > files.config.file_bytes_max {
         return Outcome::Failed(Verdict::TooLarge);
     }
-    if node.shared.clock.now().wall.since(message.received) > GIVE_UP {
+    if files.dialer.agent.clock.now().wall.since(message.received) > GIVE_UP {
         return Outcome::Failed(Verdict::GaveUp);
     }
-    let home = node.home().dir().to_owned();
+    let home = files.home.clone();
     let ((from, id), size) = (key_of(message), offer.size);
     let opened = blocking(move || {
         let inbox_dir = InboxDir::open(&home)?;
@@ -189,11 +188,11 @@ async fn fetch(node: &Node, message: &Incoming, was_blocked: bool) -> Outcome {
     };
     if was_blocked {
         // Ending this attempt clears the condition on both sides before a long download starts.
-        node.report_download((from, id), Err(Verdict::Accepted)).await;
+        files.report_download((from, id), Err(Verdict::Accepted)).await;
         return interrupted(&"the download was blocked", true);
     }
     let mut progress = false;
-    match attempt(node, message, &offer, &inbox_dir, &mut progress).await {
+    match attempt(files, message, &offer, &inbox_dir, &mut progress).await {
         Ok(ended) => ended,
         Err(error) if error.raw_os_error().is_some() => Outcome::Blocked(error),
         Err(error) => interrupted(&error, progress),
@@ -205,7 +204,7 @@ fn interrupted(why: &dyn std::fmt::Display, progress: bool) -> Outcome {
 }
 
 async fn attempt(
-    node: &Node,
+    files: &Files,
     message: &Incoming,
     offer: &FileOffer,
     inbox_dir: &Arc<InboxDir>,
@@ -217,7 +216,7 @@ async fn attempt(
     let mut at = start;
     if at < size {
         let service = Service::FILES.parse().expect("a service name");
-        let connected = node.connect(&from.to_string(), &service, CONNECT_TIMEOUT).await;
+        let connected = files.dialer.connect(&from.to_string(), &service, CONNECT_TIMEOUT).await;
         let mut stream = connected.map_err(io::Error::other)?;
         let request = [&id.0[..], &at.to_be_bytes()].concat();
         stream.write_all(&request).await?;
@@ -229,7 +228,7 @@ async fn attempt(
         }
         let mut to = tokio::fs::File::from_std(file.try_clone()?);
         let mut buffer = vec![0; CHUNK_BYTES];
-        let clock = node.shared.clock;
+        let clock = files.dialer.agent.clock;
         let mut pace = (clock.mono().after(PACE), at + PACE_BYTES);
         while at < size {
             let most = usize::try_from(size - at).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);

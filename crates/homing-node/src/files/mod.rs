@@ -28,6 +28,11 @@ use homing_core::messages::limits::FILE_NAME_BYTES_MAX;
 use nix::fcntl::OFlag;
 use sha2::{Digest, Sha256};
 
+use crate::config::MessagesConfig;
+use crate::dialer::Dialer;
+use crate::health::Health;
+use crate::mailroom::Mailroom;
+
 pub(crate) use inbox_dir::current_path;
 
 /// The I/O buffer size.
@@ -53,6 +58,16 @@ const ANSWER_BYTES: u8 = 0;
 const ANSWER_UNKNOWN: u8 = 1;
 /// The file has changed since it was offered.
 const ANSWER_CHANGED: u8 = 2;
+
+/// Serves the files that this agent offered and downloads those offered to it.
+#[derive(Clone)]
+pub(crate) struct Files {
+    pub(crate) dialer: Dialer,
+    pub(crate) mailroom: Arc<Mailroom>,
+    pub(crate) health: Arc<Health>,
+    pub(crate) home: std::path::PathBuf,
+    pub(crate) config: MessagesConfig,
+}
 
 /// Hashes a file and returns its encoded offer and source. Dropping the future stops the read.
 ///

@@ -15,18 +15,17 @@ use tokio::time::timeout;
 use tracing::{debug, info, warn};
 
 use super::{
-    ANSWER_BYTES, ANSWER_CHANGED, ANSWER_UNKNOWN, CHUNK_BYTES, IDLE_TIMEOUT, REQUEST_BYTES,
+    ANSWER_BYTES, ANSWER_CHANGED, ANSWER_UNKNOWN, CHUNK_BYTES, Files, IDLE_TIMEOUT, REQUEST_BYTES,
     SERVED_MAX, SERVED_PER_PEER, modified_ns,
 };
-use crate::node::Node;
 use crate::shares::Shares;
-use crate::streams::Stream;
+use crate::streams::{Stream, Streams};
 
-impl Node {
+impl Files {
     /// Serves files until the node stops.
-    pub(crate) async fn serve_files(self) {
+    pub(crate) async fn serve(self, streams: Arc<Streams>) {
         let service = Service::FILES.parse().expect("a service name");
-        let mut listener = match self.shared.streams.listen_built_in(service, Protocol::Bytes) {
+        let mut listener = match streams.listen_built_in(service, Protocol::Bytes) {
             Ok(listener) => listener,
             Err(error) => return warn!(%error, "cannot start the file service"),
         };
@@ -36,10 +35,10 @@ impl Node {
             // Drop requests over the per-peer limit; the peer retries.
             let Some(share) = shares.take(stream.peer()) else { continue };
             let slot = slots.clone().acquire_owned().await.expect("never closed");
-            let node = self.clone();
+            let files = self.clone();
             tokio::spawn(async move {
                 let peer = stream.peer().fmt_short();
-                if let Err(error) = serve(&node, stream).await {
+                if let Err(error) = serve(&files, stream).await {
                     debug!(%peer, %error, "file upload interrupted");
                 }
                 drop((slot, share));
@@ -60,17 +59,17 @@ impl Node {
             offer.filter(|_| is_file).zip(message.source.clone())
         };
         // A stopping daemon must not answer "unknown": the receiver would discard the file.
-        self.query(inspect).await.map_err(std::io::Error::other)
+        self.dialer.agent.query(inspect).await.map_err(std::io::Error::other)
     }
 }
 
-async fn serve(node: &Node, mut stream: Stream) -> std::io::Result<()> {
+async fn serve(files: &Files, mut stream: Stream) -> std::io::Result<()> {
     let mut request = [0; REQUEST_BYTES];
     timeout(IDLE_TIMEOUT, stream.read_exact(&mut request)).await??;
     let (id, offset) = request.split_at(16);
     let id = MessageId(id.try_into().expect("16 bytes"));
     let offset = u64::from_be_bytes(offset.try_into().expect("8 bytes"));
-    let Some((offer, source)) = node.sent_file(stream.peer(), id).await? else {
+    let Some((offer, source)) = files.sent_file(stream.peer(), id).await? else {
         return answer(stream, ANSWER_UNKNOWN).await;
     };
     let Some(mut file) = unchanged(&offer, &source).await.filter(|_| offset <= offer.size) else {
@@ -89,7 +88,7 @@ async fn serve(node: &Node, mut stream: Stream) -> std::io::Result<()> {
         }
         timeout(IDLE_TIMEOUT, stream.write_all(&buffer[..read])).await??;
         at += read as u64;
-        node.shared.mailroom.note_fetched(id, at);
+        files.mailroom.note_fetched(id, at);
     }
     finish(stream).await
 }

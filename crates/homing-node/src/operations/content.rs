@@ -22,7 +22,7 @@ impl Node {
     /// # Errors
     /// `usage` if it is not a regular file; `limit_reached` or `disk_full` if it does not fit.
     pub async fn add_content(&self, request: AddContentRequest) -> Result<AddedContent, ApiError> {
-        let (cid, size_bytes, changed) = self.keep_content(request.path).await?;
+        let (cid, size_bytes, changed) = self.shared.content.keep_content(request.path).await?;
         Ok(AddedContent { schema: Schema::new(), cid, size_bytes, changed })
     }
 
@@ -31,7 +31,7 @@ impl Node {
     /// # Errors
     /// If the disk cannot be read.
     pub async fn content(&self) -> Result<ContentList, ApiError> {
-        self.kept_content().await
+        self.shared.content.kept_content().await
     }
 
     /// Removes stored content.
@@ -39,7 +39,7 @@ impl Node {
     /// # Errors
     /// `already_exists` while it is being downloaded.
     pub async fn remove_content(&self, request: RemoveContentRequest) -> Result<Done, ApiError> {
-        let changed = self.drop_content(request.cid).await?;
+        let changed = self.shared.content.drop_content(request.cid).await?;
         Ok(Done { schema: Schema::new(), changed })
     }
 
@@ -78,13 +78,13 @@ impl Node {
         let (cid, likely) = self.content_meant(&request.what).await?;
         let from = [request.from, likely].concat();
         let wanted = FetchSpec { cid, from, size_max: request.max_size_bytes };
-        let done = self.fetch_content(wanted).await?;
+        let done = self.shared.content.fetch_content(wanted).await?;
         let elapsed = self.shared.clock.mono().since(begun);
         Ok(Fetched {
             schema: Schema::new(),
             cid,
             size_bytes: done.size,
-            path: self.content_path(cid).to_string_lossy().into_owned(),
+            path: self.shared.content.content_path(cid).to_string_lossy().into_owned(),
             fetched_bytes: done.fetched,
             from: self.summaries(&done.from).await?,
             blamed: self.summaries(&done.blamed).await?,
@@ -95,7 +95,7 @@ impl Node {
 
     /// Returns the download progress of `cid`.
     pub(crate) async fn progress_of(&self, cid: ContentId) -> Result<FetchProgress, ApiError> {
-        let progress = self.fetch_progress(cid);
+        let progress = self.shared.content.fetch_progress(cid);
         let from = match progress.from {
             Some(peer) => Some(self.summary(peer).await?),
             None => None,

@@ -18,7 +18,8 @@ use homing_core::{Answer, Command};
 use super::millis;
 use super::peers::within;
 use crate::events::summary;
-use crate::node::{Node, peer_ref, unexpected};
+use crate::handle::{peer_ref, unexpected};
+use crate::node::Node;
 use crate::problem;
 
 impl Node {

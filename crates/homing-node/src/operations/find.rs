@@ -49,12 +49,12 @@ impl Node {
     /// Builds an index of the agent's known records for a single search.
     async fn temporary_index(&self, dir: &Path) -> Result<Registry, ApiError> {
         let storage = SqliteStorage::open(dir.join("index.db")).map_err(|e| failed(&e))?;
-        let network = Arc::new(NodeNetwork::of(self));
+        let network = Arc::new(NodeNetwork::new(&self.shared.dialer));
         let cards = Fetcher::new(FetcherConfig::default());
         let settings =
             Settings { peers: self.shared.config.registry.peers.clone(), ..Settings::default() };
         let registry = Registry::new(Arc::new(storage), network, cards, settings);
-        registry.index(registry_role::known(self).await).await;
+        registry.index(registry_role::known(&self.shared.agent).await).await;
         Ok(registry)
     }
 }

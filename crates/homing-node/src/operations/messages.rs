@@ -18,8 +18,9 @@ use homing_core::messages::limits::{LIFETIME, LIFETIME_MAX};
 use homing_core::messages::wire::file_offer;
 use homing_core::{Agent, Answer, Command};
 
+use crate::handle::{peer_ref, unexpected};
 use crate::mailroom::{Follower, InboxFilter};
-use crate::node::{Node, peer_ref, unexpected};
+use crate::node::Node;
 
 /// The maximum number of messages per acknowledgement.
 const ACK_MAX: usize = 1_024;
@@ -188,7 +189,7 @@ impl Node {
         topic: Option<Topic>,
     ) -> Result<Follower, ApiError> {
         let from = self.sender(from).await?;
-        Follower::begin(self, InboxFilter { from, topic }).await
+        Follower::begin(&self.shared.mailroom, InboxFilter { from, topic }).await
     }
 
     /// Publishes an event to a topic's subscribers.
@@ -261,7 +262,8 @@ impl Node {
     async fn sender(&self, from: Option<&str>) -> Result<Option<NodeId>, ApiError> {
         let Some(text) = from else { return Ok(None) };
         let reference = peer_ref(text)?;
-        let found = self.query(move |agent| agent.find_known(&reference)).await?;
+        let now = self.now();
+        let found = self.query(move |agent| agent.meaning(now, &reference)).await?;
         let now = self.now().wall;
         found.map(Some).map_err(|failure| crate::problem::of_failure(text, &failure, now))
     }

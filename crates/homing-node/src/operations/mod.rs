@@ -6,9 +6,11 @@ mod dht;
 mod find;
 mod gossip;
 mod messages;
+mod metrics;
 mod network;
 mod peers;
-pub(crate) mod references;
+mod references;
+mod services;
 mod trust;
 
 use homing_api::Stamp;
@@ -21,24 +23,9 @@ use homing_core::Agent;
 use homing_core::io::TrustState;
 use homing_core::view::{PeerView, TrustView};
 
-use crate::events::summary_of;
+use crate::events::{state_of, summary_of};
 use crate::node::{Node, Shared};
 use crate::paths::{self, Circumstances, Reason};
-
-/// Converts a trust state to its API form.
-pub(crate) fn state_of(state: TrustState) -> ApiTrustState {
-    match state {
-        TrustState::None => ApiTrustState::None,
-        TrustState::Requested => ApiTrustState::Requested,
-        TrustState::Pending => ApiTrustState::Pending,
-        TrustState::Mutual => ApiTrustState::Mutual,
-        TrustState::Expired => ApiTrustState::Expired,
-        TrustState::RejectedByUs => ApiTrustState::RejectedByUs,
-        TrustState::RejectedByPeer => ApiTrustState::RejectedByPeer,
-        TrustState::RevokedByUs => ApiTrustState::RevokedByUs,
-        TrustState::RevokedByPeer => ApiTrustState::RevokedByPeer,
-    }
-}
 
 /// Summarises the trust with a peer.
 fn trust_facts(trust: &TrustView) -> TrustFacts {
@@ -152,11 +139,6 @@ fn millis(duration: std::time::Duration) -> f64 {
     (duration.as_secs_f64() * 1_000_000.0).round() / 1_000.0
 }
 
-/// A peer by what the agent knows, found by node ID.
-fn view_of(agent: &Agent, peer: NodeId, now: Now) -> Option<PeerView> {
-    agent.peers(now).into_iter().find(|view| view.node_id == peer)
-}
-
 impl Node {
     fn now(&self) -> Now {
         self.shared.clock.now()
@@ -164,7 +146,6 @@ impl Node {
 
     /// Looks up a peer's name and address.
     pub(crate) async fn summary(&self, peer: NodeId) -> Result<PeerSummary, homing_api::ApiError> {
-        let now = self.now();
-        self.query(move |agent| crate::events::summary(agent, peer, now)).await
+        self.shared.agent.summary(peer).await
     }
 }

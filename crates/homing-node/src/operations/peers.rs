@@ -15,11 +15,12 @@ use homing_core::io::{Layer, LinkId, Resolution as Resolved, TrustState};
 use homing_core::view::{DhtView, PeerView};
 use homing_core::{Answer, Command};
 
-use super::{explained, millis, status_of, view_of};
+use super::{explained, millis, status_of};
 use crate::config::keys::nearest;
 use crate::config::peer_hint;
-use crate::events::summary;
-use crate::node::{Node, peer_ref, unexpected};
+use crate::events::{summary, summary_of};
+use crate::handle::{peer_ref, unexpected};
+use crate::node::Node;
 use crate::paths;
 
 /// The longest that a request may make a caller wait.
@@ -60,25 +61,21 @@ impl Node {
         let timeout = within(request.timeout_ms)?;
         let command = Command::Ping { peer: peer_ref(&request.peer)?, timeout };
         match self.command(&request.peer, command).await? {
-            Answer::Pinged { peer, rtt, link } => Ok(Pong {
-                schema: Schema::new(),
-                peer: self.summary(peer).await?,
-                rtt_ms: millis(rtt),
-                path: self.path_of(peer, link).await?,
-            }),
+            Answer::Pinged { peer, rtt, link } => {
+                let now = self.now();
+                let view = self.query(move |agent| agent.peer(now, peer)).await?;
+                let path = self.shared.transport.path(link).map(|view| paths::of_view(&view));
+                let path = path.unwrap_or(Path::new(PathKind::Connecting, None));
+                let path = explained(&self.shared, &view, now, path);
+                Ok(Pong {
+                    schema: Schema::new(),
+                    peer: summary_of(&view),
+                    rtt_ms: millis(rtt),
+                    path,
+                })
+            }
             other => Err(unexpected(&other)),
         }
-    }
-
-    async fn path_of(&self, peer: NodeId, link: LinkId) -> Result<Path, ApiError> {
-        let offline = Path::new(PathKind::Connecting, None);
-        let path = self.shared.transport.path(link).map_or(offline, |view| paths::of_view(&view));
-        let now = self.now();
-        let view = self.query(move |agent| view_of(agent, peer, now)).await?;
-        Ok(match view {
-            Some(view) => explained(&self.shared, &view, now, path),
-            None => path,
-        })
     }
 
     /// The current, proven record of an agent.
@@ -154,10 +151,9 @@ impl Node {
         let now = self.now();
         let names = self
             .query(move |agent| {
-                let mut names = Vec::new();
+                let (mut names, mut taken) = (Vec::new(), BTreeSet::new());
                 let mut note = |name: Name, peer: NodeId, kind| {
-                    let taken = names.iter().any(|entry: &AliasEntry| entry.name == name);
-                    if !taken {
+                    if taken.insert(name.clone()) {
                         names.push(AliasEntry { name, peer: summary(agent, peer, now), kind });
                     }
                 };
@@ -172,27 +168,6 @@ impl Node {
             })
             .await?;
         Ok(Aliases { schema: Schema::new(), names })
-    }
-
-    /// Adds a "did you mean" hint if a known name resembles `what`.
-    pub(crate) async fn with_nearest_name(
-        &self,
-        what: &str,
-        error: ApiError,
-    ) -> Result<ApiError, ApiError> {
-        let now = self.now();
-        let names = self
-            .query(move |agent| {
-                let claimed = agent.peers(now).into_iter().filter_map(|view| view.name);
-                let given = agent.aliases().into_iter().map(|(name, _)| name);
-                given.chain(claimed).collect::<Vec<Name>>()
-            })
-            .await?;
-        let nearest = nearest(what, names.iter().map(Name::as_str));
-        Ok(match nearest.filter(|name| *name != what) {
-            Some(name) => error.hint(format!("did you mean {name}?")),
-            None => error,
-        })
     }
 
     /// Sets or removes a local name for a peer.

@@ -19,7 +19,9 @@ use homing_core::{Answer, Command};
 
 use super::millis;
 use super::peers::{layer_name, within};
-use crate::node::{Node, peer_ref, unexpected};
+use crate::handle::{peer_ref, unexpected};
+use crate::node::Node;
+use crate::reference_watch::state_of;
 
 /// The timeout for looking up a reference's owner by name.
 const OWNER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -346,7 +348,8 @@ impl Node {
             return Ok(id);
         }
         let known = peer.clone();
-        if let Ok(id) = self.query(move |agent| agent.find_known(&known)).await? {
+        let now = self.now();
+        if let Ok(id) = self.query(move |agent| agent.meaning(now, &known)).await? {
             return Ok(id);
         }
         let command = Command::Resolve { peer, timeout: OWNER_LOOKUP_TIMEOUT };
@@ -425,29 +428,10 @@ impl Node {
             }
             open = left;
             tokio::select! {
-                _ = self.ended() => return,
+                () = self.shared.agent.ended() => return,
                 () = tokio::time::sleep(KEEP_RETRY) => {}
             }
         }
-    }
-}
-
-/// Derives a reference's state from the copies that other nodes hold.
-pub(crate) fn state_of(view: &ReferenceView, now: Wall) -> ReferenceState {
-    let Some(reference) = &view.reference else { return ReferenceState::Unknown };
-    let remaining = view.remaining(now);
-    if view.is_withdrawn() {
-        ReferenceState::Withdrawn
-    } else if view.settling {
-        ReferenceState::Announcing
-    } else if reference.record.ends() <= now {
-        ReferenceState::Expired
-    } else if view.outside.is_none() {
-        ReferenceState::Alone
-    } else if remaining < view.lifetime / 2 {
-        ReferenceState::Expiring
-    } else {
-        ReferenceState::Ok
     }
 }
 

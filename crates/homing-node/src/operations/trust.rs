@@ -13,9 +13,10 @@ use homing_core::io::TrustState;
 use homing_core::view::PeerView;
 use homing_core::{Answer, Command};
 
-use super::{state_of, trust_facts, view_of};
+use super::{state_of, trust_facts};
 use crate::events::summary_of;
-use crate::node::{Node, peer_ref, unexpected};
+use crate::handle::{peer_ref, unexpected};
+use crate::node::Node;
 use crate::problem;
 
 /// How long an answer waits for the peer's confirmation, when the peer is connected.
@@ -80,7 +81,7 @@ impl Node {
         let started = self.shared.clock.mono();
         loop {
             let now = self.now();
-            let view = self.query(move |agent| view_of(agent, peer, now)).await?;
+            let view = self.query(move |agent| agent.listed_peer(now, peer)).await?;
             let connected = view.as_ref().is_some_and(|v| !v.links.is_empty());
             let undelivered = view.is_some_and(|v| v.undelivered);
             if !undelivered || !connected || now.mono.since(started) > DELIVERY_WAIT {
@@ -155,7 +156,9 @@ impl Node {
     pub(super) async fn view(&self, what: &str) -> Result<PeerView, ApiError> {
         let (now, reference) = (self.now(), peer_ref(what)?);
         let found = self
-            .query(move |agent| agent.find_known(&reference).map(|peer| view_of(agent, peer, now)))
+            .query(move |agent| {
+                agent.meaning(now, &reference).map(|peer| agent.listed_peer(now, peer))
+            })
             .await?;
         let error = match found {
             Ok(Some(view)) => return Ok(view),
@@ -166,7 +169,7 @@ impl Node {
             Err(failure) => problem::of_failure(what, &failure, now.wall),
         };
         match error.code {
-            Code::NotFound => Err(self.with_nearest_name(what, error).await?),
+            Code::NotFound => Err(self.shared.dialer.with_nearest_name(what, error).await?),
             _ => Err(error),
         }
     }

@@ -15,7 +15,7 @@ use homing_core::{Agent, Command};
 use homing_registry::storage::{Storage, Summary};
 use tokio::sync::{Notify, mpsc, oneshot};
 
-use crate::driver::Request;
+use crate::handle::AgentHandle;
 
 /// Maximum queued records; an overflow triggers a comparison with the database.
 const QUEUE_MAX: usize = 8_192;
@@ -34,7 +34,7 @@ impl Announcer {
     /// Creates the queue and the task that drains it. The first comparison waits for `restored`.
     pub(super) fn new(
         storage: Arc<dyn Storage>,
-        agent: mpsc::Sender<Request>,
+        agent: AgentHandle,
         restored: tokio::task::JoinHandle<()>,
     ) -> (Self, impl Future<Output = ()>) {
         let (queue, records) = mpsc::channel(QUEUE_MAX);
@@ -58,7 +58,7 @@ impl Announcer {
 
 struct Worker {
     storage: Arc<dyn Storage>,
-    agent: mpsc::Sender<Request>,
+    agent: AgentHandle,
     resync: Arc<Notify>,
 }
 
@@ -102,20 +102,16 @@ impl Worker {
     }
 
     async fn missing(&self, mut page: Vec<Summary>) -> Option<Vec<Summary>> {
-        let (reply, missing) = oneshot::channel();
         let query = move |agent: &Agent| {
             let is_known =
                 |s: &Summary| agent.gossiped(&s.node_id).is_some_and(|r| r.digest() == s.digest);
             page.retain(|summary| summary.node_id != agent.node_id() && !is_known(summary));
-            let _ = reply.send(page);
+            page
         };
-        self.agent.send(Request::Query(Box::new(query))).await.ok()?;
-        missing.await.ok()
+        self.agent.query(query).await.ok()
     }
 
     async fn offer(&self, batch: Vec<Record>) -> Option<()> {
-        let (reply, done) = oneshot::channel();
-        self.agent.send(Request::Command(Command::OfferBatch(batch), reply)).await.ok()?;
-        done.await.ok()?.ok().map(drop)
+        self.agent.raw_command(Command::OfferBatch(batch)).await.ok()?.ok().map(drop)
     }
 }

@@ -6,13 +6,15 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use homing_api::events::Event;
 use homing_base::{NodeId, Record};
 use homing_registry::entity::Source;
 use homing_registry::http::Registry;
 use tokio::sync::Notify;
+use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
-use crate::node::{Node, Shared};
+use crate::handle::AgentHandle;
 
 const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
 /// Records read per query; the agent is blocked while it copies them.
@@ -20,11 +22,20 @@ const PAGE: usize = 128;
 /// Events after which a peer's card may have become reachable.
 const ACCESS_EVENTS: [&str; 3] = ["trust_changed", "trust_restored", "peer_connected"];
 
+/// The agent's notifications that keep the registry current.
+pub(crate) struct Updates {
+    pub(crate) heard: Receiver<Record>,
+    pub(crate) events: Receiver<Event>,
+}
+
 /// Feeds the registry until the agent stops.
-pub(super) async fn run(shared: Weak<Shared>, registry: Registry, recovered: Arc<Notify>) {
-    let Some(node) = handle(&shared) else { return };
-    let (mut heard, mut events) = (node.records_heard(), node.events());
-    drop(node);
+pub(super) async fn run(
+    agent: AgentHandle,
+    updates: Updates,
+    registry: Registry,
+    recovered: Arc<Notify>,
+) {
+    let Updates { mut heard, mut events } = updates;
     let mut look = tokio::time::interval(RESYNC_INTERVAL);
     loop {
         tokio::select! {
@@ -43,7 +54,7 @@ pub(super) async fn run(shared: Weak<Shared>, registry: Registry, recovered: Arc
                 Err(RecvError::Closed) => return,
             },
             event = events.recv() => match event {
-                Ok(event) if event.kind == "published" => own(&shared, &registry).await,
+                Ok(event) if event.kind == "published" => own(&agent, &registry).await,
                 Err(RecvError::Closed) => return,
                 Ok(event) if ACCESS_EVENTS.contains(&event.kind.as_str()) => {
                     event.peer.iter().for_each(|peer| registry.retry_card(peer.node_id));
@@ -52,53 +63,47 @@ pub(super) async fn run(shared: Weak<Shared>, registry: Registry, recovered: Arc
                 Ok(_) => {}
             },
             () = recovered.notified() => look.reset_immediately(),
-            _ = look.tick() => everything(&shared, &registry).await,
+            _ = look.tick() => everything(&agent, &registry).await,
         }
     }
 }
 
-fn handle(shared: &Weak<Shared>) -> Option<Node> {
-    shared.upgrade().map(|shared| Node { shared })
-}
-
-async fn own(shared: &Weak<Shared>, registry: &Registry) {
-    let Some(node) = handle(shared) else { return };
-    if let Ok(Some(record)) = node.query(|agent| agent.own_record().cloned()).await {
+async fn own(agent: &AgentHandle, registry: &Registry) {
+    if let Ok(Some(record)) = agent.query(|agent| agent.own_record().cloned()).await {
         registry.hear(record, Source::Registered).await;
     }
 }
 
-async fn everything(shared: &Weak<Shared>, registry: &Registry) {
-    own(shared, registry).await;
-    let Some(node) = handle(shared) else { return };
-    registry.hear_all(peers(&node).await).await;
+async fn everything(agent: &AgentHandle, registry: &Registry) {
+    own(agent, registry).await;
+    registry.hear_all(peers(agent).await).await;
     let mut after = None;
-    while let Some(page) = gossiped(&node, after).await {
+    while let Some(page) = gossiped(agent, after).await {
         after = page.last().map(Record::node_id);
         registry.hear_all(page).await;
     }
 }
 
 /// Returns every record that the agent knows, including its own.
-pub(crate) async fn known(node: &Node) -> Vec<Record> {
-    let own = node.query(|agent| agent.own_record().cloned()).await.ok().flatten();
-    let mut all: Vec<Record> = own.into_iter().chain(peers(node).await).collect();
+pub(crate) async fn known(agent: &AgentHandle) -> Vec<Record> {
+    let own = agent.query(|agent| agent.own_record().cloned()).await.ok().flatten();
+    let mut all: Vec<Record> = own.into_iter().chain(peers(agent).await).collect();
     let mut after = None;
-    while let Some(page) = gossiped(node, after).await {
+    while let Some(page) = gossiped(agent, after).await {
         after = page.last().map(Record::node_id);
         all.extend(page);
     }
     all
 }
 
-async fn peers(node: &Node) -> Vec<Record> {
-    let now = node.shared.clock.now();
-    let views = node.query(move |agent| agent.peers(now)).await.unwrap_or_default();
+async fn peers(agent: &AgentHandle) -> Vec<Record> {
+    let now = agent.now();
+    let views = agent.query(move |agent| agent.peers(now)).await.unwrap_or_default();
     views.into_iter().filter_map(|view| view.record).collect()
 }
 
 /// Returns the next page of the gossip table, or `None` at the end.
-async fn gossiped(node: &Node, after: Option<NodeId>) -> Option<Vec<Record>> {
-    let page = node.query(move |agent| agent.gossip_records(after, PAGE)).await.ok()?;
+async fn gossiped(agent: &AgentHandle, after: Option<NodeId>) -> Option<Vec<Record>> {
+    let page = agent.query(move |agent| agent.gossip_records(after, PAGE)).await.ok()?;
     (!page.is_empty()).then_some(page)
 }

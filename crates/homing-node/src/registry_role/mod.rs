@@ -17,6 +17,7 @@ mod tunnel;
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
+use homing_api::streams::Protocol;
 use homing_base::Service;
 use homing_registry::cards::{Fetcher, FetcherConfig};
 use homing_registry::http::{self, Rate, Registry, Settings};
@@ -26,9 +27,11 @@ use tokio::task::JoinHandle;
 
 use crate::config::registry::without_password;
 use crate::config::{RegistryConfig, RegistryDatabase};
+use crate::dialer::Dialer;
+use crate::health::Health;
 use crate::home::Home;
-use crate::node::Node;
-pub(crate) use feed::known;
+use crate::streams::Streams;
+pub(crate) use feed::{Updates, known};
 pub(crate) use network::NodeNetwork;
 
 /// A registry whose database and port are open but which is not serving yet.
@@ -98,14 +101,17 @@ impl Prepared {
     /// Serves requests until the node stops.
     pub(crate) fn serve(
         self,
-        node: &Node,
+        dialer: &Dialer,
+        streams: &Arc<Streams>,
+        health: Arc<Health>,
+        updates: Updates,
         role: &RegistryRole,
         gossip_restored: JoinHandle<()>,
     ) -> JoinHandle<()> {
-        let (storage, requests) = (self.storage.clone(), node.shared.requests.clone());
+        let (storage, agent) = (self.storage.clone(), dialer.agent.clone());
         let (announcer, announcing) =
-            announcer::Announcer::new(storage.clone(), requests, gossip_restored);
-        let network = Arc::new(NodeNetwork::of(node).with_announcer(announcer));
+            announcer::Announcer::new(storage.clone(), agent.clone(), gossip_restored);
+        let network = Arc::new(NodeNetwork::new(dialer).with_announcer(announcer));
         let fetcher = FetcherConfig {
             allow_private: self.wanted.card_networks.clone(),
             ..FetcherConfig::default()
@@ -113,15 +119,14 @@ impl Prepared {
         let settings = settings(&self.wanted, role.public_url.clone());
         let registry = Registry::new(self.storage, network, Fetcher::new(fetcher), settings);
         let _ = role.registry.set(registry.clone());
-        let mut ended = node.shared.ended.clone();
-        let until_end = async move { drop(ended.wait_for(Option::is_some).await) };
+        let until_end = agent.ended();
         let recovered = Arc::new(tokio::sync::Notify::new());
         let mut side = vec![
             tokio::spawn(announcing),
-            tokio::spawn(monitor::run(storage, node.shared.health.clone(), recovered.clone())),
-            tokio::spawn(feed::run(Arc::downgrade(&node.shared), registry.clone(), recovered)),
+            tokio::spawn(monitor::run(storage, health, recovered.clone())),
+            tokio::spawn(feed::run(agent, updates, registry.clone(), recovered)),
         ];
-        match node.listen(service()) {
+        match streams.listen(service(), Protocol::Bytes) {
             Ok(door) => side.push(tokio::spawn(tunnel::answer(door, registry.clone()))),
             Err(error) => tracing::warn!(%error, "cannot serve the registry to peers"),
         }

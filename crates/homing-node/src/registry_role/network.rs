@@ -1,6 +1,4 @@
-//! Implements the registry's `Network` trait for a node.
-//!
-//! The reference is weak so that the registry does not keep a dropped node alive.
+//! Implements the registry's `Network` trait on top of the agent.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -21,36 +19,24 @@ use homing_registry::network::{
 
 use super::announcer::Announcer;
 use crate::clock::Clock;
-use crate::node::{Node, Shared};
+use crate::dialer::Dialer;
 
 /// How long a stream to a peer may take to open.
 const OPEN_MAX: Duration = Duration::from_secs(5);
 
 pub(crate) struct NodeNetwork {
-    shared: Weak<Shared>,
-    node_id: NodeId,
-    clock: Clock,
+    dialer: Dialer,
     /// Absent for the temporary index of `find`, which accepts no registrations.
     announcer: Option<Announcer>,
 }
 
 impl NodeNetwork {
-    pub(crate) fn of(node: &Node) -> Self {
-        Self {
-            shared: std::sync::Arc::downgrade(&node.shared),
-            node_id: node.node_id(),
-            clock: node.shared.clock,
-            announcer: None,
-        }
+    pub(crate) fn new(dialer: &Dialer) -> Self {
+        Self { dialer: dialer.clone(), announcer: None }
     }
 
     pub(super) fn with_announcer(self, announcer: Announcer) -> Self {
         Self { announcer: Some(announcer), ..self }
-    }
-
-    fn node(&self) -> Result<Node, NetworkError> {
-        let shared = self.shared.upgrade();
-        shared.map(|shared| Node { shared }).ok_or_else(stopping)
     }
 
     /// Queries the agent, returning the default value if the node is stopping.
@@ -58,14 +44,11 @@ impl NodeNetwork {
         &self,
         look: impl FnOnce(&Agent) -> T + Send + 'static,
     ) -> T {
-        match self.node() {
-            Ok(node) => node.query(look).await.unwrap_or_default(),
-            Err(_) => T::default(),
-        }
+        self.dialer.agent.query(look).await.unwrap_or_default()
     }
 
     async fn views(&self) -> Vec<PeerView> {
-        let now = self.clock.now();
+        let now = self.dialer.agent.now();
         self.look(move |agent| agent.peers(now)).await
     }
 
@@ -91,7 +74,7 @@ impl Network for NodeNetwork {
             EntityKey::Name(name) => PeerRef::Name(name.clone()),
         };
         let command = Command::Resolve { peer, timeout };
-        match self.node()?.raw_command(command).await.map_err(|_| stopping())? {
+        match self.dialer.agent.raw_command(command).await.map_err(|_| stopping())? {
             Ok(Answer::Resolved(found)) => Ok(Found {
                 spent: found.spent.iter().map(|(layer, time)| (layer_of(*layer), *time)).collect(),
                 layer: layer_of(found.layer),
@@ -109,7 +92,7 @@ impl Network for NodeNetwork {
     }
 
     async fn open(&self, peer: NodeId, service: &Service) -> Result<Box<dyn Tunnel>, NetworkError> {
-        let opened = self.node()?.connect(&peer.to_string(), service, OPEN_MAX).await;
+        let opened = self.dialer.connect(&peer.to_string(), service, OPEN_MAX).await;
         match opened {
             Ok(stream) => Ok(Box::new(stream)),
             Err(error) => Err(refusal(peer, service, &error)),
@@ -130,7 +113,7 @@ impl Network for NodeNetwork {
     async fn reference(&self, name: &IpnsName, timeout: Duration) -> Option<IpnsRecord> {
         let key = io::ReferenceKey::Ipns(*name);
         let command = Command::ResolveReference { key, timeout };
-        match self.node().ok()?.raw_command(command).await {
+        match self.dialer.agent.raw_command(command).await {
             Ok(Ok(Answer::ReferenceResolved(found))) => Some(found.reference.record),
             _ => None,
         }
@@ -138,8 +121,8 @@ impl Network for NodeNetwork {
 
     async fn offer_reference(&self, record: IpnsRecord) -> bool {
         let reference = Reference { record, binding: None };
-        let Ok(node) = self.node() else { return false };
-        node.offer_reference(reference).await.is_ok()
+        let offer = Command::Reference(io::ReferenceCommand::Offer(Box::new(reference)));
+        self.dialer.agent.command("the record", offer).await.is_ok()
     }
 
     async fn witness_key(&self) -> Option<String> {
@@ -150,8 +133,7 @@ impl Network for NodeNetwork {
         let Submission { delegation, note, old, proof } = asked;
         let proof = proof.into_iter().map(Hash).collect();
         let submission = witness::Submission { delegation, note, old, proof };
-        let Ok(node) = self.node() else { return Cosigning::Busy };
-        match node.raw_command(Command::Cosign(Box::new(submission))).await {
+        match self.dialer.agent.raw_command(Command::Cosign(Box::new(submission))).await {
             Ok(Ok(Answer::Cosigned(Ok(cosigned)))) => Cosigning::Line(cosigned.line),
             Ok(Ok(Answer::Cosigned(Err(why)))) => match why {
                 Uncosigned::Unknown => Cosigning::Unknown,
@@ -166,7 +148,7 @@ impl Network for NodeNetwork {
     }
 
     async fn stats(&self) -> NetworkStats {
-        let now = self.clock.now();
+        let now = self.dialer.agent.now();
         self.look(move |agent| {
             let dht = agent.dht_view(now);
             NetworkStats {
@@ -180,7 +162,7 @@ impl Network for NodeNetwork {
     }
 
     fn node_id(&self) -> NodeId {
-        self.node_id
+        self.dialer.agent.node_id
     }
 }
 

@@ -8,9 +8,11 @@ use homing_base::{
     InstanceId, Name, NodeId, Now, Record, UnverifiedRecord, UnverifiedStatement, Wall,
 };
 use homing_core::dht::{Contact, Reach};
+use homing_core::io::Stored;
 use rusqlite::{Connection, Row};
 
-use super::{Contents, messages, references, schema, witness};
+use super::sql::{id_of, rows};
+use super::{messages, references, schema, witness};
 
 /// Loads everything except unreadable rows and expired peer records.
 pub(super) fn contents(
@@ -61,25 +63,6 @@ pub(super) fn contents(
     Ok(contents)
 }
 
-/// Returns the rows that `read` can parse and counts the rest as damaged.
-pub(super) fn rows<T>(
-    connection: &Connection,
-    sql: &str,
-    damaged: &mut usize,
-    mut read: impl FnMut(&Row<'_>) -> Option<T>,
-) -> rusqlite::Result<Vec<T>> {
-    let mut statement = connection.prepare(sql)?;
-    let mut rows = statement.query([])?;
-    let mut values = Vec::new();
-    while let Some(row) = rows.next()? {
-        match read(row) {
-            Some(value) => values.push(value),
-            None => *damaged += 1,
-        }
-    }
-    Ok(values)
-}
-
 fn record_of(row: &Row<'_>) -> Option<Record> {
     let bytes: Vec<u8> = row.get(0).ok()?;
     UnverifiedRecord::parse(&bytes).ok()?.verify_signature().ok()
@@ -110,6 +93,13 @@ fn contact_of(row: &Row<'_>) -> Option<Contact<Reach>> {
     Some(Contact { id: id_of(row, 0)?, place: Reach { instance, direct, relay } })
 }
 
-pub(super) fn id_of(row: &Row<'_>, column: usize) -> Option<NodeId> {
-    row.get::<_, [u8; 32]>(column).ok().map(NodeId)
+/// The state loaded at startup.
+#[derive(Debug, Default)]
+pub struct Contents {
+    /// The core's saved state.
+    pub stored: Stored,
+    /// UDP port of the previous run's main door.
+    pub last_port: Option<u16>,
+    /// The number of rows that failed to parse or verify.
+    pub damaged_rows: usize,
 }

@@ -2,8 +2,7 @@
 //!
 //! Messages are stored in wire format and validated again when loaded.
 
-use homing_base::cbor;
-use homing_base::{MessageId, NodeId, Wall};
+use homing_base::{MessageId, NodeId, Wall, cbor};
 use homing_core::io::{
     FileSource, Incoming, MessageWrite, Outgoing, Parcel, Seen, StoredMessages, Verdict,
 };
@@ -11,8 +10,7 @@ use homing_core::messages::limits::BATCH_BYTES_MAX;
 use homing_core::messages::wire::is_well_formed;
 use rusqlite::{Connection, Row, Transaction, params};
 
-use super::load::{id_of, rows};
-use super::write::run;
+use super::sql::{id_of, rows, run};
 
 pub(super) const TABLES: &str = "
 -- Messages that are not delivered yet, oldest first; `path` and `modified_ns` of a file that is offered.

@@ -15,6 +15,7 @@ mod outage;
 mod port;
 mod references;
 mod schema;
+mod sql;
 #[cfg(test)]
 mod tests;
 mod witness;
@@ -36,8 +37,10 @@ pub use check::{verify, verify_pages};
 pub(crate) use deferred::Deferred;
 pub use error::StoreError;
 pub(crate) use error::{remedy, unsaved};
+pub use load::Contents;
 pub(crate) use outage::{Outage, needs_store};
 pub use schema::SCHEMA_VERSION;
+pub use write::StoreCounts;
 
 /// The writer's queue length. The driver awaits each batch, so it normally uses one slot.
 const QUEUE_MAX: usize = 16;
@@ -56,41 +59,9 @@ pub struct Store {
     counts: Arc<StoreCounts>,
 }
 
-/// Write counters since the store was opened.
-#[derive(Debug, Default)]
-pub struct StoreCounts {
-    batches: AtomicU64,
-    writes: AtomicU64,
-}
-
-impl StoreCounts {
-    /// Returns the number of committed batches.
-    #[must_use]
-    pub fn batches(&self) -> u64 {
-        self.batches.load(Ordering::Relaxed)
-    }
-
-    /// Returns the number of writes in those batches.
-    #[must_use]
-    pub fn writes(&self) -> u64 {
-        self.writes.load(Ordering::Relaxed)
-    }
-}
-
 enum Job {
     Batch(Arc<Batch>, Duration, oneshot::Sender<Result<(), StoreError>>),
     Port(u16, oneshot::Sender<Result<(), StoreError>>),
-}
-
-/// The state loaded at startup.
-#[derive(Debug, Default)]
-pub struct Contents {
-    /// The core's saved state.
-    pub stored: Stored,
-    /// UDP port of the previous run's main door.
-    pub last_port: Option<u16>,
-    /// The number of rows that failed to parse or verify.
-    pub damaged_rows: usize,
 }
 
 impl Store {

@@ -14,8 +14,7 @@ use homing_core::io::{
 use homing_core::references::limits::HISTORY_MAX;
 use rusqlite::{Connection, Row, Transaction, params};
 
-use super::load::rows;
-use super::write::run;
+use super::sql::{rows, run};
 
 pub(super) const TABLES: &str = "
 -- References of this identity: the newest signed form, and how it is published. Keepers: node IDs, space-separated.

@@ -4,8 +4,7 @@ use homing_core::audit::Hash;
 use homing_core::audit::witness::{Fork, Held, WitnessWrite};
 use rusqlite::{Connection, Transaction, params};
 
-use super::load::rows;
-use super::write::run;
+use super::sql::{rows, run};
 
 pub(super) const TABLES: &str = "
 -- The newest head of each log that was cosigned here.

@@ -1,14 +1,15 @@
 //! Writes each batch as one transaction.
 
 use std::net::SocketAddr;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use homing_base::{NodeId, Record};
 use homing_core::Write;
 use homing_core::dht::{Contact, Reach};
 use rusqlite::{Connection, Transaction, TransactionBehavior, params};
 
-use super::{StoreCounts, messages, references, witness};
+use super::sql::run;
+use super::{messages, references, witness};
 
 /// Commits `batch` atomically.
 pub(super) fn batch(
@@ -104,10 +105,23 @@ fn addresses_text(direct: &[SocketAddr]) -> String {
     direct.iter().map(SocketAddr::to_string).collect::<Vec<_>>().join(" ")
 }
 
-pub(super) fn run(
-    t: &Transaction<'_>,
-    sql: &str,
-    values: impl rusqlite::Params,
-) -> rusqlite::Result<()> {
-    t.prepare_cached(sql)?.execute(values).map(|_| ())
+/// Write counters since the store was opened.
+#[derive(Debug, Default)]
+pub struct StoreCounts {
+    pub(super) batches: AtomicU64,
+    pub(super) writes: AtomicU64,
+}
+
+impl StoreCounts {
+    /// Returns the number of committed batches.
+    #[must_use]
+    pub fn batches(&self) -> u64 {
+        self.batches.load(Ordering::Relaxed)
+    }
+
+    /// Returns the number of writes in those batches.
+    #[must_use]
+    pub fn writes(&self) -> u64 {
+        self.writes.load(Ordering::Relaxed)
+    }
 }

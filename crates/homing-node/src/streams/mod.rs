@@ -31,7 +31,7 @@ use tracing::{debug, info};
 pub(crate) use carry::LocalKind;
 pub use listener::Listener;
 
-use crate::driver::Request;
+use crate::handle::AgentHandle;
 use crate::reset::ResetCause;
 use crate::shares::Shares;
 use crate::transport::{IncomingStream, OpenedStream};
@@ -215,7 +215,7 @@ struct Tables {
 #[derive(Debug)]
 pub(crate) struct Streams {
     me: Weak<Streams>,
-    requests: mpsc::Sender<Request>,
+    agent: AgentHandle,
     tables: Mutex<Tables>,
     next_id: AtomicU64,
     answers: Arc<Shares>,
@@ -223,10 +223,10 @@ pub(crate) struct Streams {
 }
 
 impl Streams {
-    pub(crate) fn new(requests: mpsc::Sender<Request>) -> Arc<Self> {
+    pub(crate) fn new(agent: AgentHandle) -> Arc<Self> {
         Arc::new_cyclic(|me| Self {
             me: me.clone(),
-            requests,
+            agent,
             tables: Mutex::default(),
             next_id: AtomicU64::new(first_id()),
             answers: Shares::of(ANSWERS_PER_PEER_MAX),
@@ -267,12 +267,9 @@ impl Streams {
     }
 
     async fn authorize(&self, incoming: &IncomingStream) -> Result<NodeId, Refusal> {
-        let (reply, answer) = oneshot::channel();
         let service = incoming.header.service.clone();
         let command = Command::Authorize { endpoint: incoming.endpoint, service };
-        let sent = self.requests.send(Request::Command(command, reply)).await;
-        sent.map_err(|_| Refusal::NotTrusted)?;
-        match answer.await {
+        match self.agent.raw_command(command).await {
             Ok(Ok(Answer::Authorized { peer })) => Ok(peer),
             Ok(Err(failure)) => Err(refusal_of(&failure)),
             _ => Err(Refusal::NotTrusted),

@@ -14,8 +14,10 @@ use iroh::endpoint::{Connection, Incoming, IncomingAddr, VarInt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::links::{NewLink, remote_of};
+use super::shared::Shared;
 use super::tasks::Tasks;
-use super::{ALPN_MESH, ALPN_STREAM, Shared, limits, streams};
+use super::types::{ALPN_MESH, ALPN_STREAM};
+use super::{limits, streams};
 
 /// Closes a `homing/stream/1` connection of an endpoint that was not admitted.
 pub(super) const CLOSE_NOT_ADMITTED: VarInt = VarInt::from_u32(0x101);

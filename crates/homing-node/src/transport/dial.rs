@@ -14,8 +14,11 @@ use iroh::endpoint::Connection;
 use iroh::{EndpointAddr, EndpointId, TransportAddr};
 use minicbor::{Decode, Encode};
 
+use super::https::{WellKnown, read_well_known};
 use super::links::NewLink;
-use super::{ALPN_MESH, Shared, TransportEvent, https, limits, path, whois};
+use super::shared::Shared;
+use super::types::{ALPN_MESH, TransportEvent};
+use super::{https, limits, path, whois};
 
 /// Performs one dial and reports the result.
 pub(super) async fn run(shared: Arc<Shared>, dial: DialId, target: DialTarget) {
@@ -94,22 +97,6 @@ pub(super) async fn reach(
     Ok((connection, door))
 }
 
-/// The response body of `/.well-known/homing`.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-#[cbor(map)]
-pub struct WellKnown {
-    /// The signed agent record of the node behind the relay.
-    #[cbor(n(1), with = "minicbor::bytes")]
-    pub record: Vec<u8>,
-    /// The node's direct addresses, if it publishes any.
-    #[cbor(
-        n(2),
-        encode_with = "homing_base::record::encode_direct",
-        decode_with = "homing_base::record::decode_direct"
-    )]
-    pub direct: Vec<SocketAddr>,
-}
-
 async fn behind(shared: &Shared, relay: &RelayRef) -> Result<(Connection, Door), DialError> {
     let asked = https::well_known(&shared.book, relay);
     let (record, mut direct) = tokio::time::timeout(limits::WELL_KNOWN_TIMEOUT, asked)
@@ -124,17 +111,4 @@ async fn behind(shared: &Shared, relay: &RelayRef) -> Result<(Connection, Door),
     let from =
         if record.relays.is_empty() && !direct.is_empty() { Door::Main } else { Door::Front };
     reach(shared, record.instance, from, &relays, &direct, ALPN_MESH).await
-}
-
-/// Reads the body of `/.well-known/homing`.
-pub(super) fn read_well_known(body: &[u8]) -> Result<(Record, Vec<SocketAddr>), String> {
-    let answer: WellKnown = homing_base::cbor::decode(body, limits::WELL_KNOWN_BYTES_MAX)
-        .map_err(|e| format!("its response is malformed: {e}"))?;
-    let now = Now { mono: Mono::default(), wall: crate::clock::wall() };
-    let record = UnverifiedRecord::parse(&answer.record).and_then(|r| r.verify(now));
-    let record = record.map_err(|e| format!("its record is invalid: {e}"))?;
-    if record.is_withdrawn() {
-        return Err("its record is withdrawn".into());
-    }
-    Ok((record, answer.direct))
 }

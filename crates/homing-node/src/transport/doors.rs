@@ -19,8 +19,10 @@ use iroh::{
 };
 use iroh_relay::RelayQuicConfig;
 
+use super::error::TransportError;
+use super::limits;
 use super::relay_book::{BookResolver, RelayBook};
-use super::{ALPN_MESH, ALPN_STREAM, TransportConfig, TransportError, limits};
+use super::types::{ALPN_MESH, ALPN_STREAM, TransportConfig};
 use crate::relay::pass::RelayPass;
 
 /// The endpoints of this instance. Closing drops them, which releases the UDP sockets.

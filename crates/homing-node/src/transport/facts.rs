@@ -16,8 +16,11 @@ use iroh::Watcher;
 use iroh::endpoint::RelayStatus;
 
 use super::doors::{Doors, Pair};
+use super::mapping;
+use super::network_watch::own_v4;
+use super::shared::Shared;
 use super::tasks::Tasks;
-use super::{Shared, TransportConfig, TransportEvent, mapping, own_v4};
+use super::types::{TransportConfig, TransportEvent};
 
 /// Returns the facts available before any measurement.
 pub(super) fn at_start(doors: &Doors, config: &TransportConfig) -> EndpointFacts {

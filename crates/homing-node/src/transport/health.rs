@@ -29,8 +29,11 @@ use super::limits::{
     PROBES_STAGGERED,
 };
 use super::network_watch::Change;
+use super::relay_status::Health;
+pub use super::relay_status::RelayHealth;
+use super::shared::Shared;
 use super::tasks::Tasks;
-use super::{Shared, TransportEvent};
+use super::types::TransportEvent;
 
 /// Failed probes in a row that make a relay *down*.
 const FAILURES_MAX: u32 = 2;
@@ -38,59 +41,6 @@ const FAILURES_MAX: u32 = 2;
 const PATIENCE_PROBES: u32 = 2;
 /// The size limit for a probe response, which normally has a few bytes.
 const PING_BYTES_MAX: usize = 4_096;
-
-/// One relay's state.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RelayHealth {
-    /// The relay, as configured.
-    pub relay: RelayRef,
-    /// A description of the failure, or `None` if the relay appears healthy.
-    pub error: Option<String>,
-}
-
-/// The health of all configured relays.
-pub(super) struct Health {
-    down: Mutex<BTreeMap<RelayRef, String>>,
-    removed: tokio::sync::Mutex<BTreeMap<RelayRef, RelayUrl>>,
-    changed: watch::Sender<()>,
-}
-
-impl Health {
-    pub(super) fn new() -> Self {
-        Self {
-            down: Mutex::default(),
-            removed: tokio::sync::Mutex::default(),
-            changed: watch::Sender::new(()),
-        }
-    }
-
-    /// Wakes when a relay went down or came up.
-    pub(super) fn changes(&self) -> watch::Receiver<()> {
-        self.changed.subscribe()
-    }
-
-    /// Every relay's state, in configured order.
-    pub(super) fn all(&self, configured: &[RelayRef]) -> Vec<RelayHealth> {
-        let down = self.down();
-        let state = |r: &RelayRef| RelayHealth { relay: r.clone(), error: down.get(r).cloned() };
-        configured.iter().map(state).collect()
-    }
-
-    /// Returns the healthy relays, or all of them if none is healthy.
-    pub(super) fn usable(&self, configured: &[RelayRef]) -> Vec<RelayRef> {
-        let down = self.down();
-        let usable: Vec<_> = configured.iter().filter(|r| !down.contains_key(r)).cloned().collect();
-        if usable.is_empty() { configured.to_vec() } else { usable }
-    }
-
-    fn is_down(&self, relay: &RelayRef) -> bool {
-        self.down().contains_key(relay)
-    }
-
-    fn down(&self) -> std::sync::MutexGuard<'_, BTreeMap<RelayRef, String>> {
-        self.down.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// Watches every configured relay.
 pub(super) fn spawn(

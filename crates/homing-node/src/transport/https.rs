@@ -5,12 +5,13 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use homing_base::{Record, RelayRef};
+use homing_base::{Mono, Now, Record, RelayRef, UnverifiedRecord};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::Bytes;
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper::{Request, StatusCode};
 use hyper_util::rt::TokioIo;
+use minicbor::{Decode, Encode};
 use tokio_rustls::TlsConnector;
 
 use super::relay_book::{RelayBook, bare_host};
@@ -114,8 +115,37 @@ pub(super) async fn well_known(
 ) -> Result<(Record, Vec<SocketAddr>), String> {
     let mut http = Http::connect(book, relay).await?;
     match http.get(WELL_KNOWN_PATH, limits::WELL_KNOWN_BYTES_MAX).await? {
-        (StatusCode::OK, body) => dial::read_well_known(&body),
+        (StatusCode::OK, body) => read_well_known(&body),
         (StatusCode::NOT_FOUND, _) => Err("no homing node behind it".into()),
         (status, _) => Err(format!("it returned HTTP {status}")),
     }
+}
+
+/// The response body of `/.well-known/homing`.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct WellKnown {
+    /// The signed agent record of the node behind the relay.
+    #[cbor(n(1), with = "minicbor::bytes")]
+    pub record: Vec<u8>,
+    /// The node's direct addresses, if it publishes any.
+    #[cbor(
+        n(2),
+        encode_with = "homing_base::record::encode_direct",
+        decode_with = "homing_base::record::decode_direct"
+    )]
+    pub direct: Vec<SocketAddr>,
+}
+
+/// Reads the body of `/.well-known/homing`.
+pub(super) fn read_well_known(body: &[u8]) -> Result<(Record, Vec<SocketAddr>), String> {
+    let answer: WellKnown = homing_base::cbor::decode(body, limits::WELL_KNOWN_BYTES_MAX)
+        .map_err(|e| format!("its response is malformed: {e}"))?;
+    let now = Now { mono: Mono::default(), wall: crate::clock::wall() };
+    let record = UnverifiedRecord::parse(&answer.record).and_then(|r| r.verify(now));
+    let record = record.map_err(|e| format!("its record is invalid: {e}"))?;
+    if record.is_withdrawn() {
+        return Err("its record is withdrawn".into());
+    }
+    Ok((record, answer.direct))
 }

@@ -16,8 +16,9 @@ use iroh::endpoint::{Connection, PathEvent, RecvStream, SendStream, VarInt};
 use tokio::sync::mpsc::{self, error::TrySendError};
 
 use super::limits::{CLOSE_TIMEOUT, LINK_QUEUE_MESSAGES_MAX};
+use super::shared::Shared;
 use super::tasks::Tasks;
-use super::{Shared, TransportEvent};
+use super::types::TransportEvent;
 
 /// All open links.
 #[derive(Default)]

@@ -15,6 +15,7 @@ mod admission;
 mod congestion;
 mod dial;
 mod doors;
+mod error;
 mod facts;
 pub mod health;
 mod https;
@@ -23,13 +24,17 @@ mod links;
 mod mapping;
 mod network_watch;
 mod path;
+mod pool;
 mod ports;
 mod proxy;
 pub mod relay_book;
+pub(crate) mod relay_status;
 mod self_check;
+mod shared;
 pub mod stream;
 mod streams;
 mod tasks;
+mod types;
 mod whois;
 
 use std::net::SocketAddr;
@@ -42,8 +47,8 @@ use homing_core::message::{ByeReason, Message};
 use tokio::sync::{mpsc, watch};
 
 pub use congestion::Congestion;
-pub use dial::WellKnown;
 pub(crate) use https::WELL_KNOWN_PATH;
+pub use https::WellKnown;
 pub use links::MessageBytes;
 pub(crate) use network_watch::own_v4;
 pub use path::{PathView, Via};
@@ -52,131 +57,15 @@ pub use stream::{IncomingStream, OpenedStream, StreamError, StreamHeader};
 
 use admission::Admission;
 use doors::Doors;
-use health::Health;
+pub use error::TransportError;
 use links::Links;
+use pool::Streams;
 use ports::Ports;
 use relay_book::RelayBook;
-use streams::Streams;
+use relay_status::Health;
+use shared::Shared;
 use tasks::Tasks;
-
-/// ALPN of control links.
-pub const ALPN_MESH: &[u8] = b"homing/mesh/1";
-/// ALPN of application streams.
-pub const ALPN_STREAM: &[u8] = b"homing/stream/1";
-
-/// Transport settings. Endpoint keys are generated at every start.
-#[derive(Clone, Default)]
-pub struct TransportConfig {
-    /// UDP addresses to bind; port 0 picks a free one. Empty means all IPv4 and IPv6 addresses.
-    pub listen: Vec<SocketAddr>,
-    /// The node's relays, in order of preference.
-    pub relays: Vec<RelayRef>,
-    /// The record publishes direct addresses, so a second door would hide nothing.
-    pub publish_addresses: bool,
-    /// A public role (relay, registry, DHT server): reachable by anybody, one door.
-    pub public: bool,
-    /// The key that signs the pass for relays with an allow-list. It is used for nothing else.
-    pub identity: Option<IdentityKey>,
-    /// The congestion control algorithm.
-    pub congestion: Congestion,
-    /// The proxy through which relays are reached; `None`: directly.
-    pub proxy: Option<Proxy>,
-}
-
-/// An event from the transport.
-#[derive(Debug)]
-pub enum TransportEvent {
-    /// An input to pass to the core unchanged.
-    Input(Input),
-    /// A peer opened an application stream, which must be accepted or refused.
-    Stream(IncomingStream),
-    /// A configured relay stopped answering.
-    RelayDown {
-        /// The failed relay.
-        relay: RelayRef,
-        /// A description of the failure.
-        error: String,
-    },
-    /// A configured relay has recovered.
-    RelayUp {
-        /// The recovered relay.
-        relay: RelayRef,
-    },
-    /// The path of a link changed; ask [`Transport::path`].
-    PathChanged {
-        /// The affected link.
-        link: LinkId,
-    },
-    /// The source address changed, or an interface came back up.
-    NetworkChanged,
-}
-
-/// An error that prevents the transport from starting.
-#[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub enum TransportError {
-    /// Another program has the UDP port.
-    #[error("UDP {addr} is in use by another program")]
-    PortInUse {
-        /// The address asked for.
-        addr: SocketAddr,
-    },
-    /// The address cannot be bound: it is not this machine's, or needs a privilege.
-    #[error("UDP {addr} cannot be bound: {source}")]
-    Bind {
-        /// The address asked for.
-        addr: SocketAddr,
-        /// The operating system's error.
-        source: std::io::Error,
-    },
-    /// `SSL_CERT_FILE` names a file that holds no certificates.
-    #[error("the certificates in {} cannot be read: {reason}", path.display())]
-    Roots {
-        /// The path of the certificate file.
-        path: PathBuf,
-        /// A description of the problem.
-        reason: String,
-    },
-    /// The proxy that the environment names cannot be used.
-    #[error("the proxy in {variable} cannot be used: {reason}")]
-    Proxy {
-        /// The variable, such as `HTTPS_PROXY`; its value may hold a password and is not shown.
-        variable: String,
-        /// A description of the problem.
-        reason: String,
-    },
-    /// A configured relay's URL cannot be used.
-    #[error("{relay} is not a valid relay URL")]
-    Relay {
-        /// The configured URL.
-        relay: String,
-    },
-    /// The QUIC endpoint did not start for another reason.
-    #[error("the QUIC endpoint did not start: {0}")]
-    Endpoint(String),
-}
-
-/// Shared by every task of one transport.
-struct Shared {
-    doors: Doors,
-    book: Arc<RelayBook>,
-    admission: Admission,
-    links: Links,
-    streams: Streams,
-    ports: Ports,
-    health: Health,
-    /// The self check was answered; see [`self_check`].
-    reached: watch::Sender<bool>,
-    facts: watch::Sender<EndpointFacts>,
-    events: mpsc::Sender<TransportEvent>,
-}
-
-impl Shared {
-    /// Sends an event, waiting if the queue is full. Returns `false` if the receiver is gone.
-    async fn tell(&self, event: TransportEvent) -> bool {
-        self.events.send(event).await.is_ok()
-    }
-}
+pub use types::{ALPN_MESH, ALPN_STREAM, TransportConfig, TransportEvent};
 
 /// One node's connections. Cheap to clone; all clones are the same transport.
 #[derive(Clone)]

@@ -24,7 +24,8 @@ use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::limits::{NETWORK_SETTLES, NEWS_LOST_PAUSE, SLEEP_LOOK, SLEEP_MIN, STACK_MOVES};
-use super::{Shared, TransportEvent};
+use super::shared::Shared;
+use super::types::TransportEvent;
 use crate::clock;
 
 /// Multicast groups of rtnetlink(7): links, addresses and routes of both families.

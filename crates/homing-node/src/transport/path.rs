@@ -7,8 +7,8 @@ use homing_base::RelayRef;
 use iroh::TransportAddr;
 use iroh::endpoint::{Connection, Path};
 
-use super::Shared;
 use super::relay_book::RelayBook;
+use super::shared::Shared;
 
 /// A route to a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,10 +9,9 @@
 //! iroh uses a loopback proxy that requires a random password and connects only to known relays.
 //! `NO_PROXY` follows curl: exact names, domain suffixes or `*`. UDP is not proxied.
 
-use std::env;
-use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::{env, fmt};
 
 use data_encoding::{BASE64, HEXLOWER};
 use http_body_util::Empty;
@@ -27,9 +26,10 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsConnector;
 
+use super::error::TransportError;
+use super::limits;
 use super::relay_book::{RelayBook, bare_host, lookup};
 use super::tasks::Tasks;
-use super::{TransportError, limits};
 
 /// Proxy variables in order of precedence; empty values are skipped.
 const VARIABLES: [&str; 4] = ["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"];

@@ -28,7 +28,7 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use sha2::{Digest, Sha256};
 
-use super::TransportError;
+use super::error::TransportError;
 use super::limits::LEARNT_RELAYS_MAX;
 use super::proxy::Proxy;
 

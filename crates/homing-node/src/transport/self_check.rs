@@ -15,7 +15,8 @@ use tokio::time::{sleep, timeout};
 
 use super::doors::Pair;
 use super::limits::{SELF_CHECK_FIRST, SELF_CHECK_KNOCKS, SELF_CHECK_TIMEOUT};
-use super::{ALPN_MESH, Shared};
+use super::shared::Shared;
+use super::types::ALPN_MESH;
 
 /// Runs the check, then clears the result once iroh has had time to choose a home relay.
 pub(super) async fn run(shared: Arc<Shared>) {

@@ -13,87 +13,20 @@ use tokio::sync::broadcast;
 use tokio::time::timeout;
 
 use super::links::remote_of;
+use super::pool::{Slot, Streams, alive};
+use super::shared::Shared;
 use super::stream::{
     CLOSE_SEVERED, IncomingStream, OpenedStream, RESET_REFUSED, StreamError, StreamHeader,
     StreamReply, read_frame, write_frame,
 };
-use super::{ALPN_STREAM, Shared, TransportEvent, dial, limits, path};
-
-type Slot = Arc<tokio::sync::Mutex<Option<Connection>>>;
-
-/// All connections on `homing/stream/1`.
-pub(super) struct Streams {
-    pool: Mutex<BTreeMap<InstanceId, Slot>>,
-    live: Mutex<BTreeMap<usize, Connection>>,
-    /// Superseded endpoints whose streams may still finish.
-    draining: Mutex<BTreeSet<InstanceId>>,
-    /// Announces severed endpoints to pending attempts to open a stream.
-    severed: broadcast::Sender<InstanceId>,
-}
+use super::types::{ALPN_STREAM, TransportEvent};
+use super::{dial, limits, path};
 
 impl Default for Streams {
     fn default() -> Self {
         let (pool, live, draining) = Default::default();
         Self { pool, live, draining, severed: broadcast::Sender::new(64) }
     }
-}
-
-impl Streams {
-    /// Closes every connection with these endpoints.
-    pub(super) fn sever(&self, endpoints: &[InstanceId]) {
-        for endpoint in endpoints {
-            self.draining().remove(endpoint);
-            self.severed.send(*endpoint).ok();
-        }
-        for connection in self.live().values() {
-            if endpoints.contains(&remote_of(connection)) {
-                connection.close(CLOSE_SEVERED, b"trust ended");
-            }
-        }
-    }
-
-    /// Drops every connection.
-    pub(super) fn forget_all(&self) {
-        self.pool.lock().unwrap_or_else(PoisonError::into_inner).clear();
-        self.live().clear();
-    }
-
-    /// Returns the open connections.
-    pub(super) fn connections(&self) -> Vec<Connection> {
-        self.live().values().filter(|c| alive(c)).cloned().collect()
-    }
-
-    fn slot(&self, endpoint: InstanceId) -> Slot {
-        let mut pool = self.pool.lock().unwrap_or_else(PoisonError::into_inner);
-        // Evict unused slots whose connection has closed.
-        pool.retain(|_, slot| {
-            Arc::strong_count(slot) > 1
-                || slot.try_lock().is_ok_and(|s| s.as_ref().is_some_and(alive))
-        });
-        pool.entry(endpoint).or_default().clone()
-    }
-
-    /// Tracks a connection and returns how many its endpoint has.
-    fn register(&self, shared: &Arc<Shared>, connection: &Connection) -> usize {
-        connection.set_receive_window(limits::STREAMS_WINDOW_BYTES.into());
-        tokio::spawn(monitor(Arc::downgrade(shared), connection.stable_id()));
-        let mut live = self.live();
-        live.retain(|_, c| alive(c));
-        live.insert(connection.stable_id(), connection.clone());
-        live.values().filter(|c| remote_of(c) == remote_of(connection)).count()
-    }
-
-    fn draining(&self) -> std::sync::MutexGuard<'_, BTreeSet<InstanceId>> {
-        self.draining.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn live(&self) -> std::sync::MutexGuard<'_, BTreeMap<usize, Connection>> {
-        self.live.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-fn alive(connection: &Connection) -> bool {
-    connection.close_reason().is_none()
 }
 
 /// Resets the streams of a superseded instance unless it acknowledges the close of its link.
@@ -192,7 +125,7 @@ async fn connection(
     let (connection, _) = timeout(limits::STREAM_CONNECT_TIMEOUT, reached)
         .await
         .map_err(|_| StreamError::Unreachable("no answer within 5 s".into()))??;
-    shared.streams.register(shared, &connection);
+    register(shared, &connection);
     *held = Some(connection.clone());
     Ok((connection, false))
 }
@@ -242,7 +175,7 @@ async fn send_header(
 
 /// Accepts streams on an admitted peer's connection until it closes.
 pub(super) async fn serve(shared: Arc<Shared>, connection: Connection) {
-    if shared.streams.register(&shared, &connection) > limits::STREAM_CONNECTIONS_MAX {
+    if register(&shared, &connection) > limits::STREAM_CONNECTIONS_MAX {
         // Otherwise a peer could multiply the per-connection limits.
         return connection.close(RESET_REFUSED, b"too many connections");
     }
@@ -274,4 +207,14 @@ async fn read_header(
             recv.stop(RESET_REFUSED).ok();
         }
     }
+}
+
+/// Tracks a connection and returns how many its endpoint has.
+fn register(shared: &Arc<Shared>, connection: &Connection) -> usize {
+    connection.set_receive_window(limits::STREAMS_WINDOW_BYTES.into());
+    tokio::spawn(monitor(Arc::downgrade(shared), connection.stable_id()));
+    let mut live = shared.streams.live();
+    live.retain(|_, c| alive(c));
+    live.insert(connection.stable_id(), connection.clone());
+    live.values().filter(|c| remote_of(c) == remote_of(connection)).count()
 }

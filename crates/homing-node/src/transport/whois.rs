@@ -22,7 +22,8 @@ use rustls::pki_types::{
 use rustls::sign::CertifiedKey;
 use rustls::{DigitallySignedStruct, SignatureScheme};
 
-use super::{ALPN_MESH, limits};
+use super::limits;
+use super::types::ALPN_MESH;
 
 /// DER of a SubjectPublicKeyInfo for Ed25519 up to the key itself (RFC 8410 §4).
 const SPKI_PREFIX: [u8; 12] = [0x30, 0x2a, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 3, 0x21, 0];

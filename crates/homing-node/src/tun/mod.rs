@@ -23,8 +23,9 @@ use homing_base::{Address, Service};
 use tun_rs::{AsyncDevice, DeviceBuilder, VIRTIO_NET_HDR_LEN};
 
 use crate::config::TunConfig;
-use crate::node::Node;
-use crate::streams::Listener;
+use crate::dialer::Dialer;
+use crate::health::Health;
+use crate::streams::{Listener, Streams};
 use counts::{Counts, Drop};
 use outgoing::Outgoing;
 
@@ -62,19 +63,22 @@ impl Interface {
     }
 
     /// Forwards packets until the node stops.
-    pub(crate) fn serve(self: &Arc<Self>, node: &Node) {
-        let ports: Vec<u16> = node.shared.transport.bound().iter().map(|a| a.port()).collect();
-        let listener = node.shared.streams.listen_built_in(service(), Protocol::Bytes);
+    pub(crate) fn serve(
+        self: &Arc<Self>,
+        dialer: &Dialer,
+        streams: &Arc<Streams>,
+        health: Arc<Health>,
+        ports: Vec<u16>,
+    ) {
+        let listener = streams.listen_built_in(service(), Protocol::Bytes);
         let listener: Listener = listener.expect("the name is reserved: nobody else has it");
-        let outgoing = Outgoing::new(self.clone(), node, ports.clone());
+        let outgoing = Outgoing::new(self.clone(), dialer, ports.clone());
         let incoming = incoming::run(self.clone(), listener, ports.into());
-        let (mut ended, health) = (node.shared.ended.clone(), node.shared.health.clone());
         let name = self.name.clone();
-        tokio::spawn(async move {
+        dialer.agent.spawn(async move {
             tokio::select! {
                 error = outgoing.run() => health.raise("tun_off", format!("{name} is gone: {error}")),
                 () = incoming => {}
-                _ = ended.wait_for(Option::is_some) => {}
             }
         });
     }

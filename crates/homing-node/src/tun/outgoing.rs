@@ -23,7 +23,7 @@ use super::counts::Drop;
 use super::packet::{self, Unreachable};
 use super::{Interface, frame, limits};
 use crate::clock::Clock;
-use crate::node::{Node, Shared};
+use crate::dialer::Dialer;
 use crate::problem;
 use crate::streams::Stream;
 
@@ -86,8 +86,7 @@ struct Ended {
 /// Reads packets until the device is gone.
 pub(super) struct Outgoing {
     interface: Arc<Interface>,
-    /// A weak reference, so that the interface does not keep the node alive.
-    node: Weak<Shared>,
+    dialer: Dialer,
     clock: Clock,
     flows: BTreeMap<Address, Flow>,
     courses: JoinSet<Ended>,
@@ -97,11 +96,11 @@ pub(super) struct Outgoing {
 }
 
 impl Outgoing {
-    pub(super) fn new(interface: Arc<Interface>, node: &Node, ports: Vec<u16>) -> Self {
+    pub(super) fn new(interface: Arc<Interface>, dialer: &Dialer, ports: Vec<u16>) -> Self {
         Self {
             interface,
-            node: Arc::downgrade(&node.shared),
-            clock: node.shared.clock,
+            dialer: dialer.clone(),
+            clock: dialer.agent.clock,
             flows: BTreeMap::new(),
             courses: JoinSet::new(),
             ports,
@@ -210,7 +209,7 @@ impl Outgoing {
         let queue = Arc::new(Queue::default());
         let flow_task = FlowTask {
             interface: self.interface.clone(),
-            node: self.node.clone(),
+            dialer: self.dialer.clone(),
             peer,
             queue: queue.clone(),
         };
@@ -268,7 +267,7 @@ impl Outgoing {
 /// The task that runs one flow.
 struct FlowTask {
     interface: Arc<Interface>,
-    node: Weak<Shared>,
+    dialer: Dialer,
     peer: Address,
     queue: Arc<Queue>,
 }
@@ -296,16 +295,15 @@ impl FlowTask {
 
     /// Opens the `tun` stream to a trusted peer. Unknown addresses are not looked up.
     async fn open(&self) -> Result<Stream, ApiError> {
-        let node =
-            self.node.upgrade().map(|shared| Node { shared }).ok_or_else(problem::stopping)?;
+        let dialer = &self.dialer;
         let reference = PeerRef::Address(self.peer);
-        let now = node.shared.clock.now();
-        let id = node.query(move |agent| agent.meaning(now, &reference).ok()).await?;
+        let now = dialer.agent.clock.now();
+        let id = dialer.agent.query(move |agent| agent.meaning(now, &reference).ok()).await?;
         let id = id.ok_or_else(|| {
             ApiError::new(Code::PeerNotTrusted, format!("{} is not a trusted peer", self.peer))
         })?;
         let service: Service = Service::TUN.parse().expect("a label");
-        node.connect(&id.to_string(), &service, limits::OPEN_MAX).await
+        dialer.connect(&id.to_string(), &service, limits::OPEN_MAX).await
     }
 
     /// Sends queued packets until the flow is idle or the connection closes.

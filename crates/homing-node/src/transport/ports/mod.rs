@@ -26,8 +26,9 @@ use tokio::net::UdpSocket;
 use tokio::sync::oneshot;
 
 use super::limits::SHOWN_FOR;
+use super::shared::Shared;
 use super::tasks::Tasks;
-use super::{Shared, TransportEvent};
+use super::types::TransportEvent;
 use crate::identity_file::random_seed;
 use attempt::Found;
 use forward::Forwarder;

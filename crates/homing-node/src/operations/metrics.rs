@@ -91,14 +91,12 @@ impl Node {
     /// Serves the metrics over HTTP until the node stops, if an address is configured.
     pub(crate) fn serve_metrics(&self, listen: Option<std::net::SocketAddr>) {
         let Some(listen) = listen else { return };
-        let (node, mut ended) = (self.clone(), self.shared.ended.clone());
+        let node = self.clone();
         let serve = crate::metrics_endpoint::serve(listen, self.shared.health.clone(), move || {
             let node = node.clone();
             async move { node.metrics().await }
         });
-        tokio::spawn(async move {
-            tokio::select! { () = serve => {}, _ = ended.wait_for(Option::is_some) => {} }
-        });
+        self.shared.agent.spawn(serve);
     }
 
     fn content_metrics(&self, text: &mut Text) {

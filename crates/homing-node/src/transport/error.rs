@@ -1,0 +1,70 @@
+//! The reasons the transport fails to start.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use homing_base::{IdentityKey, InstanceId, NodeId, RelayRef};
+use homing_core::io::{DialId, DialTarget, EndpointFacts, Input, LinkId, PortOrder};
+use homing_core::message::{ByeReason, Message};
+use tokio::sync::{mpsc, watch};
+
+use super::admission::Admission;
+use super::congestion::Congestion;
+use super::doors::Doors;
+use super::https::{WELL_KNOWN_PATH, WellKnown};
+use super::links::{Links, MessageBytes};
+use super::network_watch::own_v4;
+use super::path::{PathView, Via};
+use super::pool::Streams;
+use super::ports::Ports;
+use super::proxy::Proxy;
+use super::relay_book::RelayBook;
+use super::relay_status::Health;
+use super::stream::{IncomingStream, OpenedStream, StreamError, StreamHeader};
+use super::tasks::Tasks;
+
+/// An error that prevents the transport from starting.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum TransportError {
+    /// Another program has the UDP port.
+    #[error("UDP {addr} is in use by another program")]
+    PortInUse {
+        /// The address asked for.
+        addr: SocketAddr,
+    },
+    /// The address cannot be bound: it is not this machine's, or needs a privilege.
+    #[error("UDP {addr} cannot be bound: {source}")]
+    Bind {
+        /// The address asked for.
+        addr: SocketAddr,
+        /// The operating system's error.
+        source: std::io::Error,
+    },
+    /// `SSL_CERT_FILE` names a file that holds no certificates.
+    #[error("the certificates in {} cannot be read: {reason}", path.display())]
+    Roots {
+        /// The path of the certificate file.
+        path: PathBuf,
+        /// A description of the problem.
+        reason: String,
+    },
+    /// The proxy that the environment names cannot be used.
+    #[error("the proxy in {variable} cannot be used: {reason}")]
+    Proxy {
+        /// The variable, such as `HTTPS_PROXY`; its value may hold a password and is not shown.
+        variable: String,
+        /// A description of the problem.
+        reason: String,
+    },
+    /// A configured relay's URL cannot be used.
+    #[error("{relay} is not a valid relay URL")]
+    Relay {
+        /// The configured URL.
+        relay: String,
+    },
+    /// The QUIC endpoint did not start for another reason.
+    #[error("the QUIC endpoint did not start: {0}")]
+    Endpoint(String),
+}

@@ -1,0 +1,81 @@
+//! The pool of connections that carry application streams.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+use homing_base::InstanceId;
+use homing_core::io::{DialTarget, Door};
+use homing_core::message::Refusal;
+use iroh::endpoint::{Connection, RecvStream, SendStream};
+use tokio::sync::broadcast;
+use tokio::time::timeout;
+
+use super::links::remote_of;
+use super::shared::Shared;
+use super::stream::{
+    CLOSE_SEVERED, IncomingStream, OpenedStream, RESET_REFUSED, StreamError, StreamHeader,
+    StreamReply, read_frame, write_frame,
+};
+use super::types::{ALPN_STREAM, TransportEvent};
+use super::{dial, limits, path};
+
+pub(super) type Slot = Arc<tokio::sync::Mutex<Option<Connection>>>;
+
+/// All connections on `homing/stream/1`.
+pub(super) struct Streams {
+    pub(super) pool: Mutex<BTreeMap<InstanceId, Slot>>,
+    pub(super) live: Mutex<BTreeMap<usize, Connection>>,
+    /// Superseded endpoints whose streams may still finish.
+    pub(super) draining: Mutex<BTreeSet<InstanceId>>,
+    /// Announces severed endpoints to pending attempts to open a stream.
+    pub(super) severed: broadcast::Sender<InstanceId>,
+}
+
+impl Streams {
+    /// Closes every connection with these endpoints.
+    pub(super) fn sever(&self, endpoints: &[InstanceId]) {
+        for endpoint in endpoints {
+            self.draining().remove(endpoint);
+            self.severed.send(*endpoint).ok();
+        }
+        for connection in self.live().values() {
+            if endpoints.contains(&remote_of(connection)) {
+                connection.close(CLOSE_SEVERED, b"trust ended");
+            }
+        }
+    }
+
+    /// Drops every connection.
+    pub(super) fn forget_all(&self) {
+        self.pool.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.live().clear();
+    }
+
+    /// Returns the open connections.
+    pub(super) fn connections(&self) -> Vec<Connection> {
+        self.live().values().filter(|c| alive(c)).cloned().collect()
+    }
+
+    pub(super) fn slot(&self, endpoint: InstanceId) -> Slot {
+        let mut pool = self.pool.lock().unwrap_or_else(PoisonError::into_inner);
+        // Evict unused slots whose connection has closed.
+        pool.retain(|_, slot| {
+            Arc::strong_count(slot) > 1
+                || slot.try_lock().is_ok_and(|s| s.as_ref().is_some_and(alive))
+        });
+        pool.entry(endpoint).or_default().clone()
+    }
+
+    pub(super) fn draining(&self) -> std::sync::MutexGuard<'_, BTreeSet<InstanceId>> {
+        self.draining.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn live(&self) -> std::sync::MutexGuard<'_, BTreeMap<usize, Connection>> {
+        self.live.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(super) fn alive(connection: &Connection) -> bool {
+    connection.close_reason().is_none()
+}

@@ -1,0 +1,78 @@
+//! The latest known state of each relay.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use homing_base::RelayRef;
+use iroh::endpoint::RelayStatus;
+use iroh::{RelayUrl, Watcher};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tracing::debug;
+
+use super::https::{Http, PING_PATH};
+use super::limits::{
+    PROBE_AGAIN, PROBE_CONNECTION_LIFE, PROBE_DENIED, PROBE_DENIED_REPLACED, PROBE_PERIOD,
+    PROBE_PERIOD_IDLE, PROBE_STAGGER, PROBE_TIMEOUT, PROBES_EAGER_DOWN, PROBES_EAGER_MOVED,
+    PROBES_STAGGERED,
+};
+use super::network_watch::Change;
+use super::shared::Shared;
+use super::tasks::Tasks;
+use super::types::TransportEvent;
+
+/// One relay's state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RelayHealth {
+    /// The relay, as configured.
+    pub relay: RelayRef,
+    /// A description of the failure, or `None` if the relay appears healthy.
+    pub error: Option<String>,
+}
+
+/// The health of all configured relays.
+pub(super) struct Health {
+    pub(super) down: Mutex<BTreeMap<RelayRef, String>>,
+    pub(super) removed: tokio::sync::Mutex<BTreeMap<RelayRef, RelayUrl>>,
+    pub(super) changed: watch::Sender<()>,
+}
+
+impl Health {
+    pub(super) fn new() -> Self {
+        Self {
+            down: Mutex::default(),
+            removed: tokio::sync::Mutex::default(),
+            changed: watch::Sender::new(()),
+        }
+    }
+
+    /// Wakes when a relay went down or came up.
+    pub(super) fn changes(&self) -> watch::Receiver<()> {
+        self.changed.subscribe()
+    }
+
+    /// Every relay's state, in configured order.
+    pub(super) fn all(&self, configured: &[RelayRef]) -> Vec<RelayHealth> {
+        let down = self.down();
+        let state = |r: &RelayRef| RelayHealth { relay: r.clone(), error: down.get(r).cloned() };
+        configured.iter().map(state).collect()
+    }
+
+    /// Returns the healthy relays, or all of them if none is healthy.
+    pub(super) fn usable(&self, configured: &[RelayRef]) -> Vec<RelayRef> {
+        let down = self.down();
+        let usable: Vec<_> = configured.iter().filter(|r| !down.contains_key(r)).cloned().collect();
+        if usable.is_empty() { configured.to_vec() } else { usable }
+    }
+
+    pub(super) fn is_down(&self, relay: &RelayRef) -> bool {
+        self.down().contains_key(relay)
+    }
+
+    pub(super) fn down(&self) -> std::sync::MutexGuard<'_, BTreeMap<RelayRef, String>> {
+        self.down.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

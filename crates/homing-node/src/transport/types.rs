@@ -1,0 +1,79 @@
+//! The transport's protocol names, settings and events.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use homing_base::{IdentityKey, InstanceId, NodeId, RelayRef};
+use homing_core::io::{DialId, DialTarget, EndpointFacts, Input, LinkId, PortOrder};
+use homing_core::message::{ByeReason, Message};
+use tokio::sync::{mpsc, watch};
+
+use super::admission::Admission;
+use super::congestion::Congestion;
+use super::doors::Doors;
+use super::error::TransportError;
+use super::https::{WELL_KNOWN_PATH, WellKnown};
+use super::links::{Links, MessageBytes};
+use super::network_watch::own_v4;
+use super::path::{PathView, Via};
+use super::pool::Streams;
+use super::ports::Ports;
+use super::proxy::Proxy;
+use super::relay_book::RelayBook;
+use super::relay_status::Health;
+use super::stream::{IncomingStream, OpenedStream, StreamError, StreamHeader};
+use super::tasks::Tasks;
+
+/// ALPN of control links.
+pub const ALPN_MESH: &[u8] = b"homing/mesh/1";
+
+/// ALPN of application streams.
+pub const ALPN_STREAM: &[u8] = b"homing/stream/1";
+
+/// Transport settings. Endpoint keys are generated at every start.
+#[derive(Clone, Default)]
+pub struct TransportConfig {
+    /// UDP addresses to bind; port 0 picks a free one. Empty means all IPv4 and IPv6 addresses.
+    pub listen: Vec<SocketAddr>,
+    /// The node's relays, in order of preference.
+    pub relays: Vec<RelayRef>,
+    /// The record publishes direct addresses, so a second door would hide nothing.
+    pub publish_addresses: bool,
+    /// A public role (relay, registry, DHT server): reachable by anybody, one door.
+    pub public: bool,
+    /// The key that signs the pass for relays with an allow-list. It is used for nothing else.
+    pub identity: Option<IdentityKey>,
+    /// The congestion control algorithm.
+    pub congestion: Congestion,
+    /// The proxy through which relays are reached; `None`: directly.
+    pub proxy: Option<Proxy>,
+}
+
+/// An event from the transport.
+#[derive(Debug)]
+pub enum TransportEvent {
+    /// An input to pass to the core unchanged.
+    Input(Input),
+    /// A peer opened an application stream, which must be accepted or refused.
+    Stream(IncomingStream),
+    /// A configured relay stopped answering.
+    RelayDown {
+        /// The failed relay.
+        relay: RelayRef,
+        /// A description of the failure.
+        error: String,
+    },
+    /// A configured relay has recovered.
+    RelayUp {
+        /// The recovered relay.
+        relay: RelayRef,
+    },
+    /// The path of a link changed; ask [`Transport::path`].
+    PathChanged {
+        /// The affected link.
+        link: LinkId,
+    },
+    /// The source address changed, or an interface came back up.
+    NetworkChanged,
+}
