@@ -5,6 +5,7 @@
 
 mod code;
 mod crates;
+mod imports;
 mod prose;
 #[cfg(test)]
 mod tests;
@@ -25,6 +26,16 @@ struct Rule {
 }
 
 const RULES: &[Rule] = &[
+    Rule {
+        name: "import cycles",
+        reason: "files of homing-node that import each other cannot be understood separately",
+        check: imports::cycles,
+    },
+    Rule {
+        name: "composers",
+        reason: "a role takes a handle and its own settings, never the whole node",
+        check: imports::composers,
+    },
     Rule {
         name: "one direction",
         reason: "dependencies only point down: base ← core ← node ← homing, base ← api ← homing, core ← sim",

@@ -1,0 +1,144 @@
+//! Rules for the file-level import graph of `homing-node`.
+//!
+//! An edge is a `use` or a qualified path in product code that names another file of the crate.
+//! A `mod` declaration is not an edge.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{File, Tree};
+
+const SRC: &str = "crates/homing-node/src/";
+/// The largest group of files that may import each other.
+const CYCLE_FILES_MAX: usize = 3;
+/// The modules that assemble a node from its roles.
+const COMPOSERS: [&str; 2] = ["node", "builder"];
+/// The modules above the composers, which offer the whole node to programs.
+const FRONT_ENDS: [&str; 3] = ["api", "daemon", "operations"];
+
+/// The modules that each module imports, by path from the crate root.
+type Graph = BTreeMap<String, BTreeSet<String>>;
+
+pub fn cycles(tree: &Tree) -> Vec<String> {
+    let graph = graph(tree);
+    let reach: BTreeMap<_, _> = graph.keys().map(|m| (m.as_str(), reachable(&graph, m))).collect();
+    let component = |module: &&str| -> Vec<&str> {
+        reach[module].iter().copied().filter(|other| reach[other].contains(module)).collect()
+    };
+    let components: BTreeSet<_> = reach.keys().map(component).collect();
+    let large = components.into_iter().filter(|files| files.len() > CYCLE_FILES_MAX);
+    large.map(|files| format!("{SRC}: these import each other: {}", files.join(", "))).collect()
+}
+
+pub fn composers(tree: &Tree) -> Vec<String> {
+    let mut findings = Vec::new();
+    for (module, imports) in graph(tree) {
+        let top = module.split("::").next().unwrap_or_default();
+        if !COMPOSERS.contains(&top) && !FRONT_ENDS.contains(&top) {
+            let above = imports.iter().filter(|import| {
+                let top = import.split("::").next().unwrap_or_default();
+                COMPOSERS.contains(&top) || FRONT_ENDS.contains(&top)
+            });
+            findings.extend(above.map(|import| format!("{SRC}: {module} imports {import}")));
+        }
+    }
+    findings
+}
+
+fn graph(tree: &Tree) -> Graph {
+    let module = |file: &File| {
+        file.path[SRC.len()..].trim_end_matches(".rs").trim_end_matches("/mod").replace('/', "::")
+    };
+    let product = tree.rust(SRC).filter(|file| !file.is_test() && !file.path.ends_with("/lib.rs"));
+    let files: BTreeMap<String, &File> = product.map(|file| (module(file), file)).collect();
+    let imports = |from: &str, file: &File| {
+        let code: Vec<&str> = file.code().map(|(_, line)| line).collect();
+        paths(&code.join("\n")).iter().filter_map(|path| resolve(from, path, &files)).collect()
+    };
+    files.iter().map(|(name, file)| (name.clone(), imports(name, file))).collect()
+}
+
+/// Extracts every `a::b` path from source text, expanding `a::{b, c}`.
+fn paths(code: &str) -> Vec<String> {
+    let (mut found, mut prefixes) = (Vec::new(), Vec::new());
+    let is_separator = |c: char| !c.is_alphanumeric() && c != '_' && c != ':';
+    for token in code.split_inclusive(is_separator) {
+        let word = token.trim_end_matches(is_separator);
+        if token.ends_with("::{") {
+            prefixes.push(word);
+        } else if word.contains("::") || (!word.is_empty() && !prefixes.is_empty()) {
+            found.push(prefixes.concat() + word);
+        }
+        if token.ends_with('}') {
+            prefixes.pop();
+        }
+    }
+    found
+}
+
+/// Returns the deepest module that `path`, written in module `from`, refers to.
+fn resolve(from: &str, path: &str, files: &BTreeMap<String, &File>) -> Option<String> {
+    let mut module: Vec<&str> = from.split("::").collect();
+    for segment in path.split("::") {
+        match segment {
+            "crate" => module.clear(),
+            "super" => drop(module.pop()),
+            "self" => {}
+            // The crate root re-exports these.
+            "Node" | "Builder" if module.is_empty() => return Some(segment.to_lowercase()),
+            child if files.contains_key(&[&module[..], &[child]].concat().join("::")) => {
+                module.push(child);
+            }
+            _ => break,
+        }
+    }
+    Some(module.join("::")).filter(|module| module != from && files.contains_key(module))
+}
+
+fn reachable<'a>(graph: &'a Graph, from: &'a str) -> BTreeSet<&'a str> {
+    let (mut seen, mut queue) = (BTreeSet::from([from]), vec![from]);
+    while let Some(module) = queue.pop() {
+        let next = graph[module].iter().map(String::as_str).filter(|m| graph.contains_key(*m));
+        queue.extend(next.filter(|module| seen.insert(module)));
+    }
+    seen
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tree(files: &[(&str, &str)]) -> Tree {
+        let file = |(path, text): &(&str, &str)| File {
+            path: format!("{SRC}{path}"),
+            text: (*text).to_owned(),
+        };
+        Tree { files: files.iter().map(file).collect(), workspace: Default::default() }
+    }
+
+    #[test]
+    fn a_cycle_of_four_files_is_reported_and_one_of_three_is_not() {
+        let ring = |last| {
+            tree(&[
+                ("a/mod.rs", "mod b;\nuse b::B;"),
+                ("a/b.rs", "use crate::{c::{C, D}, VERSION};"),
+                ("c.rs", "fn f() { super::d::g() }"),
+                ("d.rs", last),
+            ])
+        };
+        assert!(cycles(&ring("use crate::a::A;"))[0].ends_with("a, a::b, c, d"));
+        assert_eq!(cycles(&ring("use crate::a::b::B;")), [""; 0]);
+        assert_eq!(cycles(&ring("// see crate::a::A")), [""; 0]);
+    }
+
+    #[test]
+    fn a_role_may_not_import_the_node() {
+        let files = [
+            ("node.rs", ""),
+            ("api/mod.rs", "use crate::node::Node;"),
+            ("dns.rs", "use crate::node::Node;"),
+            ("tun.rs", "use crate::Node;"),
+        ];
+        let expected = ["dns", "tun"].map(|role| format!("{SRC}: {role} imports node"));
+        assert_eq!(composers(&tree(&files)), expected);
+    }
+}
