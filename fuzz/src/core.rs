@@ -5,7 +5,7 @@ use homing_core::dht::wire;
 use homing_core::gossip;
 use homing_core::message::EndpointProof;
 use homing_core::messages::wire as mail;
-use homing_core::ports::wire::{WORD_BYTES_MAX, Word};
+use homing_core::ports::wire::{PortMessage, WORD_BYTES_MAX};
 use homing_core::references::wire as note;
 use homing_core::session::frame::{self, Frames};
 use homing_core::session::limits::{DETACHED_MAX, REPLAY_BYTES_MAX};
@@ -71,10 +71,10 @@ pub fn reference_note(data: &[u8]) {
 
 /// Checks the round trip and size limit of port prediction messages.
 pub fn port_word(data: &[u8]) {
-    if let Ok(word) = Word::decode(data) {
+    if let Ok(word) = PortMessage::decode(data) {
         let bytes = word.encode();
         assert!(bytes.len() <= data.len().min(WORD_BYTES_MAX));
-        assert_eq!(Word::decode(&bytes).as_ref(), Ok(&word));
+        assert_eq!(PortMessage::decode(&bytes).as_ref(), Ok(&word));
     }
 }
 

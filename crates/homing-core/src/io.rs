@@ -21,7 +21,7 @@ use crate::audit::witness::{Fork, Held, WitnessWrite};
 pub use crate::dht::{Contact, Kind, Reach, Slot};
 pub use crate::ids::{DialId, LinkId, RequestId};
 use crate::message::{ByeReason, Message, Network};
-pub use audit::{LogNews, LogOrder};
+pub use audit::{LogEvent, LogRequest};
 pub use commands::{
     Answer, Command, Failure, Layer, PeerRef, Resolution, StorageFault, TrustState,
 };
@@ -34,7 +34,7 @@ pub use messages::{
     MessageWrite, MessagesView, Outgoing, OutgoingState, Parcel, Seen, StoredMessages,
     Subscription, Verdict,
 };
-pub use ports::{PortCounts, PortNews, PortOrder};
+pub use ports::{PortCounts, PortEvent, PortRequest};
 pub use references::{
     Keep, KnownReference, OwnReference, ReferenceCommand, ReferenceEvent, ReferenceKey,
     ReferenceResolution, ReferenceSettings, ReferenceView, ReferenceWrite, StoredReferences,
@@ -82,9 +82,9 @@ pub enum Input {
         command: Command,
     },
     /// An update from this agent's audit log.
-    Audit(Box<LogNews>),
+    Audit(Box<LogEvent>),
     /// An update from the port prediction sockets.
-    Ports(PortNews),
+    Ports(PortEvent),
     /// A timer fired.
     Wakeup,
 }
@@ -230,9 +230,9 @@ pub enum Output {
         fact: Box<Fact>,
     },
     /// An instruction for this agent's audit log.
-    AuditLog(LogOrder),
+    AuditLog(LogRequest),
     /// An instruction for the port prediction sockets.
-    Ports(PortOrder),
+    Ports(PortRequest),
     /// Reports a new, verified record from gossip so that a registry can list it.
     Heard {
         /// The record.

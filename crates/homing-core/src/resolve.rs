@@ -42,7 +42,7 @@ pub(crate) struct Flight {
 
 /// The result of a finished lookup.
 #[derive(Clone, Debug)]
-pub(crate) struct Landing {
+pub(crate) struct FinishedLookup {
     pub key: AskKey,
     pub flight: Flight,
 }
@@ -220,7 +220,7 @@ impl Resolver {
     }
 
     /// Finishes a lookup and caches a miss.
-    pub(crate) fn land(&mut self, now: Mono, key: &AskKey) -> Option<Landing> {
+    pub(crate) fn land(&mut self, now: Mono, key: &AskKey) -> Option<FinishedLookup> {
         let mut flight = self.flights.remove(key)?;
         flight.close_layer(now);
         // It is not a miss if no node was asked.
@@ -228,7 +228,7 @@ impl Resolver {
         if was_asked && flight.found_in.is_none() && !flight.known {
             self.remember_miss(now, key.clone());
         }
-        Some(Landing { key: key.clone(), flight })
+        Some(FinishedLookup { key: key.clone(), flight })
     }
 
     fn remember_miss(&mut self, now: Mono, key: AskKey) {

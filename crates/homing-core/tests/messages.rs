@@ -14,7 +14,7 @@ use homing_core::message::{
     Ask, AskAnswer, AskKey, ByeReason, Candidates, EchoReply, EndpointProof, Hello, MESH_VERSION,
     Network, Refusal, TrustSync,
 };
-use homing_core::ports::wire::{Offer, Place, Ready, Through, Word};
+use homing_core::ports::wire::{Offer, Place, PortMessage, Ready, Through};
 use proptest::prelude::*;
 use serde_json::json;
 
@@ -79,7 +79,7 @@ fn messages() -> Vec<(&'static str, Message)> {
         brief: None,
     };
     let refused = Some(Refusal::ScopeDenied);
-    let port = |word: Word| Message::Port(word.encode());
+    let port = |word: PortMessage| Message::Port(word.encode());
     let place = Place { ip: [203, 0, 113, 7], port: 41_641 };
     vec![
         ("hello", Message::Hello(bare)),
@@ -113,10 +113,13 @@ fn messages() -> Vec<(&'static str, Message)> {
         ("echo reply: refused", Message::EchoReply(EchoReply { token: 500, refused })),
         ("bye", Message::Bye(ByeReason::Superseded)),
         ("dht: ping", Message::Dht(homing_core::dht::wire::encode(&dht_ping()))),
-        ("port: offer", port(Word::Offer(Offer { attempt: 7, secret: [0x44; 32], at: place }))),
-        ("port: ready", port(Word::Ready(Ready { attempt: 7, ip: place.ip }))),
-        ("port: no", port(Word::No(7))),
-        ("port: through", port(Word::Through(Through { attempt: 7, entry: place }))),
+        (
+            "port: offer",
+            port(PortMessage::Offer(Offer { attempt: 7, secret: [0x44; 32], at: place })),
+        ),
+        ("port: ready", port(PortMessage::Ready(Ready { attempt: 7, ip: place.ip }))),
+        ("port: no", port(PortMessage::No(7))),
+        ("port: through", port(PortMessage::Through(Through { attempt: 7, entry: place }))),
     ]
 }
 

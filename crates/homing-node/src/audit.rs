@@ -16,7 +16,7 @@ use homing_base::derived::Delegation;
 use homing_base::{IdentityKey, Wall};
 use homing_core::audit::entry::RoleChange;
 use homing_core::audit::{Checkpoint, Consistency, Fact, SignedNote};
-use homing_core::io::{LogNews, LogOrder};
+use homing_core::io::{LogEvent, LogRequest};
 use tokio::sync::{Notify, oneshot, watch};
 use tracing::{debug, info, warn};
 
@@ -31,7 +31,7 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The audit log of one node.
-pub(crate) struct AuditRoom {
+pub(crate) struct AuditLog {
     log: OnceLock<Log>,
     reader: Mutex<Option<Reader>>,
     dir: PathBuf,
@@ -57,7 +57,7 @@ struct State {
     unwritten: usize,
     /// Whether a write timed out and the backlog has not drained since.
     is_slow: bool,
-    /// Whether the core has received [`LogNews::Opened`].
+    /// Whether the core has received [`LogEvent::Opened`].
     is_announced: bool,
     cosigned: Option<Cosigned>,
     dropped: u64,
@@ -81,7 +81,7 @@ impl Backlog {
     }
 }
 
-impl AuditRoom {
+impl AuditLog {
     /// Opens or creates the log, retrying in the background after a temporary error.
     pub(crate) fn open(
         dir: PathBuf,
@@ -221,14 +221,14 @@ impl AuditRoom {
         }
     }
 
-    /// Returns [`LogNews::Opened`] on the first call after the log has opened.
-    pub(crate) fn opened(&self) -> Option<LogNews> {
+    /// Returns [`LogEvent::Opened`] on the first call after the log has opened.
+    pub(crate) fn opened(&self) -> Option<LogEvent> {
         let log = self.log.get()?;
         if std::mem::replace(&mut self.backlog.state().is_announced, true) {
             return None;
         }
         let (delegation, head) = (log.keys().delegation().clone(), log.opened_at().clone());
-        Some(LogNews::Opened { delegation, head })
+        Some(LogEvent::Opened { delegation, head })
     }
 
     /// Subscribes to the latest checkpoint.
@@ -240,20 +240,20 @@ impl AuditRoom {
     }
 
     /// Executes a request from the core and returns the reply, if any.
-    pub(crate) fn perform(&self, order: LogOrder) -> Option<LogNews> {
+    pub(crate) fn perform(&self, order: LogRequest) -> Option<LogEvent> {
         let log = self.log.get()?;
         match order {
-            LogOrder::Release => log.release(),
-            LogOrder::Refuse(why) => {
+            LogRequest::Release => log.release(),
+            LogRequest::Refuse(why) => {
                 warn!(%why, "the audit log has stopped signing");
                 self.backlog.health.raise("audit_rolled_back", why.clone());
                 log.refuse(why);
             }
-            LogOrder::Prove { witness, old } => match self.prove(old) {
-                Ok((head, proof)) => return Some(LogNews::Proof { witness, head, proof }),
+            LogRequest::Prove { witness, old } => match self.prove(old) {
+                Ok((head, proof)) => return Some(LogEvent::Proof { witness, head, proof }),
                 Err(error) => warn!(%error, "cannot build a consistency proof for a witness"),
             },
-            LogOrder::Cosigned(note, delegations) => self.keep_cosigned(&note, &delegations),
+            LogRequest::Cosigned(note, delegations) => self.keep_cosigned(&note, &delegations),
         }
         None
     }
@@ -280,7 +280,7 @@ impl AuditRoom {
     }
 }
 
-impl Drop for AuditRoom {
+impl Drop for AuditLog {
     fn drop(&mut self) {
         self.flush();
     }
@@ -294,7 +294,7 @@ fn is_temporary(error: &LogError) -> bool {
 }
 
 /// Does the log's blocking work off the driver, until the log is dropped.
-async fn maintain(audit: Weak<AuditRoom>, backlog: Arc<Backlog>) {
+async fn maintain(audit: Weak<AuditLog>, backlog: Arc<Backlog>) {
     loop {
         let _ = tokio::time::timeout(CHECK_INTERVAL, backlog.changed.notified()).await;
         let Some(audit) = audit.upgrade() else { return };

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use homing_api::ApiError;
-use homing_base::{Address, IdentityKey, NodeId, Service};
+use homing_base::{Address, IdentityKey, Service};
 use homing_core::Agent;
 use homing_core::io::{GossipSettings, ReferenceSettings, Settings};
 use tokio::sync::{mpsc, watch};
@@ -18,7 +18,7 @@ use tracing::{info, warn};
 
 use crate::VERSION;
 use crate::api::{self, ApiSocket};
-use crate::audit::AuditRoom;
+use crate::audit::AuditLog;
 use crate::cards::Cards;
 use crate::clock::Clock;
 use crate::config::{Config, ConfigError, Layers, Setting, TunConfig};
@@ -33,16 +33,15 @@ use crate::files::Files;
 use crate::gateway_role::GatewayRole;
 use crate::handle::{AgentHandle, ExitStatus, Request};
 use crate::health::Health;
-use crate::home::{Home, HomeError, HomeLock};
+use crate::home::{Home, HomeLock};
 use crate::identity_file::{self, IdentityFileError};
 use crate::mailroom::Mailroom;
 use crate::node::{Node, Shared};
 use crate::reference_watch::ReferenceWatch;
-use crate::registry_role::{self, RegistryRole, RegistryStartError, Updates};
-use crate::relay::RelayError;
+use crate::registry_role::{self, RegistryRole, Updates};
 use crate::relay_role::RelayRole;
 pub use crate::start_error::StartError;
-use crate::store::{Contents, Deferred, Store, StoreError};
+use crate::store::{Contents, Deferred, Store};
 use crate::streams::Streams;
 use crate::transport::{Proxy, Transport, TransportConfig, TransportError, TransportEvent};
 use crate::tun::Interface;
@@ -280,7 +279,7 @@ impl Resources {
         let dialer = Dialer::new(agent.clone(), transport.clone(), streams.clone(), health.clone());
         let events = Arc::new(Events::default());
         let mailroom = Arc::new(Mailroom::new(agent.clone()));
-        let audit = AuditRoom::open(
+        let audit = AuditLog::open(
             self.home.audit(),
             &self.config.audit,
             &self.key,
@@ -449,7 +448,7 @@ impl Resources {
     }
 
     /// Logs the roles that were enabled or disabled since the last run.
-    async fn audit_roles(&self, audit: &AuditRoom) {
+    async fn audit_roles(&self, audit: &AuditLog) {
         let roles =
             [("relay", self.config.relay.enabled), ("registry", self.config.registry.enabled)];
         let on = roles.into_iter().filter(|(_, on)| *on).map(|(role, _)| role).collect();
@@ -486,7 +485,7 @@ fn start_services(shared: &Shared) {
         mailroom: shared.mailroom.clone(),
         health: health.clone(),
         home: shared.home.dir().to_owned(),
-        config: config.messages.clone(),
+        config: config.messages,
     };
     tokio::spawn(files.clone().serve(streams.clone()));
     tokio::spawn(files.download());

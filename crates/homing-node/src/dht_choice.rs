@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use homing_api::references::PublishReference;
 use homing_core::Command;
 use homing_core::dht::setting::{Advisor, Measured, SETTING_NAME};
 use homing_core::io::ReferenceCommand;

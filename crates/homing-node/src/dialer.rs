@@ -49,7 +49,7 @@ impl Dialer {
     ) -> Result<Stream, ApiError> {
         let within = tokio::time::timeout(timeout, self.connect_twice(peer, service, timeout));
         within.await.unwrap_or_else(|_| match timeout < SILENCE_MIN {
-            true => Err(problem::too_hasty(peer)),
+            true => Err(problem::timeout_too_short(peer)),
             false => Err(problem::silent(peer, timeout)),
         })
     }

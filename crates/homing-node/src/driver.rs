@@ -10,12 +10,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use homing_base::{Mono, Record};
-use homing_core::io::{Event, LinkId, LogNews, MessageCommand, PortNews, RequestId, StorageFault};
+use homing_core::io::{
+    Event, LinkId, LogEvent, MessageCommand, PortEvent, RequestId, StorageFault,
+};
 use homing_core::{Agent, Answer, Batch, Command, Failure, Input, Output};
 use tokio::sync::{broadcast, mpsc, oneshot};
 use tracing::{debug, error, info, warn};
 
-use crate::audit::AuditRoom;
+use crate::audit::AuditLog;
 use crate::clock::Clock;
 use crate::dht_watch::DhtWatch;
 use crate::events::Events;
@@ -45,7 +47,7 @@ pub(crate) struct Driver {
     pub(crate) events: Arc<Events>,
     pub(crate) health: Arc<Health>,
     pub(crate) mailroom: Arc<Mailroom>,
-    pub(crate) audit: Arc<AuditRoom>,
+    pub(crate) audit: Arc<AuditLog>,
     pub(crate) relay: Option<Arc<RelayRole>>,
     pub(crate) store_counts: Arc<StoreCounts>,
     pub(crate) replies: BTreeMap<RequestId, PendingReply>,
@@ -116,7 +118,7 @@ impl Driver {
                         self.agent.handle(self.clock.now(), Input::Audit(Box::new(opened)));
                     }
                     if let Some(note) = head.borrow_and_update().clone() {
-                        let news = Box::new(LogNews::Head(note));
+                        let news = Box::new(LogEvent::Head(note));
                         self.agent.handle(self.clock.now(), Input::Audit(news));
                     }
                 }
@@ -218,7 +220,7 @@ impl Driver {
     fn tell_path(&mut self, link: LinkId) {
         let Some(path) = self.transport.path(link) else { return };
         let relayed = matches!(path.via, Via::Relay(_));
-        let news = Input::Ports(PortNews::Relayed { link, relayed });
+        let news = Input::Ports(PortEvent::Relayed { link, relayed });
         self.agent.handle(self.clock.now(), news);
     }
 

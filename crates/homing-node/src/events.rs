@@ -45,8 +45,8 @@ impl Events {
     pub(crate) fn relay(&self, relay: &RelayRef, error: Option<&str>) {
         let name = relay.authority();
         let (kind, message) = match error {
-            Some(error) => ("relay_down", format!("relay {name} does not answer: {error}")),
-            None => ("relay_up", format!("relay {name} answers")),
+            Some(error) => ("relay_down", format!("relay {name} is unreachable: {error}")),
+            None => ("relay_up", format!("relay {name} is reachable")),
         };
         self.publish(kind, None, message, json!({"relay": relay.to_string(), "error": error}));
     }
@@ -54,8 +54,8 @@ impl Events {
     /// Reports that the agent joined the DHT or lost all its contacts.
     pub(crate) fn dht_joined(&self, joined: bool, contacts: usize) {
         let (kind, message) = match joined {
-            true => ("dht_joined", format!("in the DHT, with {contacts} contacts")),
-            false => ("dht_lost", "nobody of the DHT answers any more".to_owned()),
+            true => ("dht_joined", format!("joined the DHT with {contacts} contacts")),
+            false => ("dht_lost", "lost contact with the DHT".to_owned()),
         };
         self.publish(kind, None, message, json!({"contacts": contacts}));
     }
@@ -63,7 +63,7 @@ impl Events {
     /// Reports a change between DHT server and client.
     pub(crate) fn dht_role(&self, serving: bool) {
         let role = if serving { "server" } else { "client" };
-        let message = format!("this node is now a {role} of the DHT");
+        let message = format!("this node is now a DHT {role}");
         self.publish("dht_role", None, message, json!({"role": role}));
     }
 
@@ -123,13 +123,13 @@ fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> Described {
         Event::PeerDisconnected { peer, reason } => about(
             "peer_disconnected",
             peer,
-            &|p| format!("{p} is gone: {reason}"),
+            &|p| format!("{p} disconnected: {reason}"),
             json!({"reason": reason}),
         ),
         Event::PeerMoved { peer, sequence } => about(
             "peer_moved",
             peer,
-            &|p| format!("{p} runs at a new place"),
+            &|p| format!("{p} restarted or moved"),
             json!({"sequence": sequence.0}),
         ),
         Event::TrustChanged { peer, from, to } => {
@@ -139,13 +139,13 @@ fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> Described {
             about("trust_changed", peer, &say, json!({"from": from, "to": to}))
         }
         Event::TrustRestored { peer } => {
-            let say = |p: &str| format!("{p} gave the trust statements back");
+            let say = |p: &str| format!("restored the trust statements from {p}");
             about("trust_restored", peer, &say, json!({}))
         }
         Event::Equivocation { peer, sequence } => about(
             "equivocation",
             peer,
-            &|p| format!("{p} signed two different records with one sequence"),
+            &|p| format!("{p} signed two different records with the same sequence"),
             json!({"sequence": sequence.0}),
         ),
         Event::LogForked { owner } => {
@@ -153,7 +153,7 @@ fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> Described {
             about("audit_fork", owner, &say, json!({}))
         }
         Event::NameMoved { name, pinned, claimant } => {
-            let say = |p: &str| format!("{name} means {p} here, another agent now claims it");
+            let say = |p: &str| format!("{name} is pinned to {p}, but another agent now claims it");
             about("name_moved", pinned, &say, json!({"name": name, "claimant": claimant}))
         }
         Event::Message(event) => describe_message(event, who),
@@ -206,13 +206,13 @@ fn describe_reference(event: &ReferenceEvent) -> Described {
         ReferenceEvent::Renewed { name, ends } => (
             "reference_renewed",
             None,
-            format!("the reference {name} was signed anew"),
+            format!("the reference {name} was renewed"),
             json!({"name": name, "expires": Stamp(*ends)}),
         ),
         ReferenceEvent::Moved { key, sequence } => (
             "reference_moved",
             None,
-            format!("the reference {key} moved on"),
+            format!("the reference {key} has a new version"),
             json!({"reference": key.to_string(), "sequence": sequence}),
         ),
     }

@@ -5,7 +5,7 @@
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::Pin;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -19,7 +19,6 @@ use tokio::net::TcpListener;
 use crate::config::GatewayConfig;
 use crate::dialer::Dialer;
 use crate::health::Health;
-use crate::problem;
 use crate::streams::Stream;
 
 /// The default listen address.

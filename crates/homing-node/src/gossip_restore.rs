@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use homing_base::{Record, UnverifiedRecord};
 use homing_core::Command;
 use rusqlite::{Connection, OpenFlags};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 use crate::handle::AgentHandle;
 

@@ -120,9 +120,9 @@ impl AgentHandle {
 pub(crate) fn peer_ref(text: &str) -> Result<PeerRef, ApiError> {
     crate::spelling::peer(text).parse().map_err(|e: homing_base::name::LabelError| {
         let shown: String = text.chars().take(80).collect();
-        ApiError::new(Code::Usage, format!("{shown:?} is no name, address or node ID"))
+        ApiError::new(Code::Usage, format!("{shown:?} is not a valid name, address or node ID"))
             .why(e.to_string())
-            .hint("a name such as my-agent, an address beginning with fd, or 64 hex digits")
+            .hint("use a name such as my-agent, an address beginning with fd, or 64 hex digits")
     })
 }
 

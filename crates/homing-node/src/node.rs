@@ -7,12 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use homing_api::ApiError;
 use homing_api::streams::Protocol;
-use homing_api::{ApiError, Code};
 use homing_base::{Address, NodeId, PublicKey, Service, Wall};
-use homing_core::io::{DialTarget, PeerRef};
-use homing_core::{Agent, Answer, Command, Failure};
-use tokio::sync::{mpsc, oneshot, watch};
+use homing_core::{Agent, Answer, Command};
+use tokio::sync::watch;
 
 use crate::anchoring::AnchorWatch;
 use crate::cards::Cards;
@@ -28,12 +27,11 @@ use crate::handle::AgentHandle;
 use crate::health::Health;
 use crate::home::Home;
 use crate::mailroom::Mailroom;
-use crate::problem;
 use crate::registry_role::RegistryRole;
 use crate::relay_role::RelayRole;
 use crate::store::StoreCounts;
 use crate::streams::{Listener, Stream, Streams};
-use crate::transport::{StreamError, StreamHeader, Transport};
+use crate::transport::Transport;
 use crate::tun::Interface;
 
 /// A running agent. Cheap to clone.

@@ -237,7 +237,7 @@ pub(crate) fn span(duration: std::time::Duration) -> String {
 }
 
 /// Reports a stream timeout that was too short to conclude that the peer is offline.
-pub(crate) fn too_hasty(what: &str) -> ApiError {
+pub(crate) fn timeout_too_short(what: &str) -> ApiError {
     ApiError::new(Code::Timeout, format!("{what} did not accept the stream in time"))
         .hint("use a longer --timeout, or check the path: homing status")
 }

@@ -48,7 +48,7 @@ pub enum StartError {
     #[error(transparent)]
     Registry(#[from] RegistryStartError),
     /// The network interface cannot be created.
-    #[error("the network interface {name} cannot be made")]
+    #[error("cannot create the network interface {name}")]
     Tun {
         /// Its name.
         name: String,

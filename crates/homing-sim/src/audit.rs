@@ -11,7 +11,7 @@ use homing_core::audit::tree::consistency_proof;
 use homing_core::audit::{
     Checkpoint, Consistency, Fact, Frontier, Hash, NoteSigner, PURPOSE_LOG, SignedNote, origin,
 };
-use homing_core::io::{Input, LogNews, LogOrder};
+use homing_core::io::{Input, LogEvent, LogRequest};
 
 use crate::run::{AgentIx, RunIx};
 use crate::world::{Event, World};
@@ -60,14 +60,14 @@ impl AuditLog {
         }
     }
 
-    fn prove(&self, witness: NodeId, old: u64) -> Option<LogNews> {
+    fn prove(&self, witness: NodeId, old: u64) -> Option<LogEvent> {
         let leaves = self.shown_to(witness);
         let size = leaves.len() as u64;
         if old > size {
             return None;
         }
         let path = consistency_proof(&mut &leaves[..], old, size).ok()?;
-        Some(LogNews::Proof { witness, head: self.head(leaves), proof: Consistency { old, path } })
+        Some(LogEvent::Proof { witness, head: self.head(leaves), proof: Consistency { old, path } })
     }
 }
 
@@ -82,7 +82,7 @@ impl World {
         let (host, key, now) = (identity.host, identity.key.clone(), self.now_of(run).wall);
         let log = self.audits.entry((agent, host)).or_insert_with(|| AuditLog::begin(&key, now));
         let head = log.head(&log.leaves);
-        let news = LogNews::Opened { delegation: log.delegation.clone(), head };
+        let news = LogEvent::Opened { delegation: log.delegation.clone(), head };
         self.later(WRITE, Event::Log(run, Box::new(news)));
     }
 
@@ -94,19 +94,19 @@ impl World {
     pub(crate) fn log_fact(&mut self, run: RunIx, time: Wall, fact: &Fact) {
         let Some(log) = self.log_of(run) else { return };
         log.push(&[&time.0.to_be_bytes()[..], &cbor::encode(fact)].concat());
-        let news = LogNews::Head(log.head(&log.leaves));
+        let news = LogEvent::Head(log.head(&log.leaves));
         self.later(WRITE, Event::Log(run, Box::new(news)));
     }
 
-    pub(crate) fn order_log(&mut self, run: RunIx, order: LogOrder) {
-        let LogOrder::Prove { witness, old } = order else { return };
+    pub(crate) fn order_log(&mut self, run: RunIx, order: LogRequest) {
+        let LogRequest::Prove { witness, old } = order else { return };
         let news = self.log_of(run).and_then(|log| log.prove(witness, old));
         if let Some(news) = news {
             self.later(WRITE, Event::Log(run, Box::new(news)));
         }
     }
 
-    pub(crate) fn on_log(&mut self, run: RunIx, news: Box<LogNews>) {
+    pub(crate) fn on_log(&mut self, run: RunIx, news: Box<LogEvent>) {
         if self.runs[run.0].alive() {
             self.feed(run, Input::Audit(news));
         }

@@ -37,11 +37,11 @@ struct Views {
 
 impl World {
     /// Sends a trust request from `a` to `b` and tracks the pair.
-    pub fn befriend(&mut self, a: AgentIx, b: AgentIx) {
+    pub fn establish_trust(&mut self, a: AgentIx, b: AgentIx) {
         self.befriend_for(a, b, None);
     }
 
-    /// As [`World::befriend`], for a limited time.
+    /// As [`World::establish_trust`], for a limited time.
     pub fn befriend_for(&mut self, a: AgentIx, b: AgentIx, lifetime: Option<Duration>) {
         let known = |pair: &Pair| (pair.a, pair.b) == (a, b) || (pair.b, pair.a) == (a, b);
         match self.pairs.iter_mut().find(|pair| known(pair)) {

@@ -20,7 +20,7 @@ use homing_core::io::{
     StoredReferences,
 };
 use homing_core::references::wire::Note;
-use homing_core::references::{References, ReferencesInput, ReferencesOutput, Standing};
+use homing_core::references::{PeerRole, References, ReferencesInput, ReferencesOutput};
 use homing_core::{Answer, Failure};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
@@ -264,7 +264,7 @@ impl World {
 
     /// The owner has a link with every keeper that is up.
     fn link(&mut self, node: usize) {
-        let standing = Standing { trusted: true, public: false };
+        let standing = PeerRole { trusted: true, public: false };
         let others: Vec<usize> = match node {
             OWNER => self.keepers().collect(),
             _ if self.keepers().contains(&node) => vec![OWNER],

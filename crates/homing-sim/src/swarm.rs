@@ -150,7 +150,7 @@ impl<'s> Swarm<'s> {
 
     fn play(mut self, world: &mut World) -> Option<Duration> {
         self.build(world);
-        self.befriend(world);
+        self.establish_trust(world);
         self.inject_faults(world);
         world.run_for(ASKED + Duration::from_secs(self.scenario.misfortune_s));
         self.heal(world);
@@ -189,7 +189,7 @@ impl<'s> Swarm<'s> {
     }
 
     /// Sends one trust request per agent and two from every fourth, giving 2.5 peers on average.
-    fn befriend(&mut self, world: &mut World) {
+    fn establish_trust(&mut self, world: &mut World) {
         for i in 0..self.agents.len() {
             let asks = 1 + usize::from(i % 4 == 0);
             for _ in 0..asks {
@@ -257,7 +257,7 @@ impl<'s> Swarm<'s> {
                     }
                 });
             }
-            // The expiry is set in `befriend`.
+            // The expiry is set in `establish_trust`.
             Fault::Expire => {}
             _ => world.plan(when, move |w| apply_fault(w, fault, victim, pause, kind, number)),
         }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use homing_base::{IdentityKey, InstanceId, Mono, Name, NodeId, Now, RelayRef};
 use homing_core::io::{
-    DhtSettings, DialId, Door, GossipSettings, Input, LinkUp, LogNews, PeerHint,
+    DhtSettings, DialId, Door, GossipSettings, Input, LinkUp, LogEvent, PeerHint,
 };
 
 use crate::audit::AuditLog;
@@ -91,7 +91,7 @@ pub enum Event {
     /// Checks a link's idle timeout.
     Idle(LinkIx),
     /// A notification from a run's audit log.
-    Log(RunIx, Box<LogNews>),
+    Log(RunIx, Box<LogEvent>),
     /// Attempts hole punching on a link.
     Punch(LinkIx),
     /// Retransmits a connection attempt.

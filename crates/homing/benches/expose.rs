@@ -18,7 +18,7 @@ use std::net::SocketAddr;
 use std::process::{Child, Stdio};
 use std::time::Instant;
 
-use support::{agent, befriend, relay};
+use support::{agent, establish_trust, relay};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
@@ -126,7 +126,7 @@ fn main() {
     let server = server();
     let (_relay, url) = relay();
     let (a, b) = (agent("agent-a", &url), agent("agent-b", &url));
-    befriend(&a, &b, "agent-b");
+    establish_trust(&a, &b, "agent-b");
     b.json(&["expose", &format!("http://{server}"), "--name", "web"]);
     let gateway: SocketAddr =
         a.json(&["info"])["gateway"]["listen"].as_str().unwrap().parse().unwrap();

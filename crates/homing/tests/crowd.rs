@@ -11,7 +11,7 @@ use std::thread;
 use std::time::Duration;
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use support::{Home, PATIENCE, Running, befriend, listening, relay};
+use support::{Home, PATIENCE, Running, establish_trust, listening, relay};
 
 const STREAMS: usize = 1_000;
 /// The soft limit that most systems start programs with.
@@ -89,7 +89,7 @@ fn a_thousand_streams_are_open_at_once() {
     }
     let (_relay, url) = relay();
     let (a, b) = usual_files(|| (agent("agent-a", &url), agent("agent-b", &url)));
-    befriend(&a, &b, "agent-b");
+    establish_trust(&a, &b, "agent-b");
     let echo = echo_server().to_string();
     b.json(&["expose", &echo, "--name", "exposed", "--tcp"]);
     let _listener = usual_files(|| listening(&b, &["listened", "--to", &echo]));

@@ -15,9 +15,9 @@ use crate::io::{
 use crate::limits::{ALIASES_MAX, COMMANDS_MAX, LOOKUP_TIMEOUT_JOINING, SEEDS_MAX};
 use crate::message::{AskKey, ByeReason, Refusal};
 use crate::names::Meaning;
-use crate::resolve::Landing;
+use crate::resolve::FinishedLookup;
 use crate::trust::access::{scope_of, services_of, union};
-use crate::trust::{Terms, state::says_yes};
+use crate::trust::{Terms, state::is_consent};
 
 type Outcome = Result<Answer, Failure>;
 
@@ -99,7 +99,7 @@ impl Agent {
         command: Command,
         meaning: Meaning,
         ends: Mono,
-        landing: Option<&Landing>,
+        finished: Option<&FinishedLookup>,
     ) {
         let peer = meaning.peer;
         let until = self.recovery_deadline(now, peer, &command);
@@ -113,7 +113,7 @@ impl Agent {
             self.names.keep_pin(name, peer);
         }
         let outcome = match command {
-            Command::Resolve { .. } => return self.resolve(now, request, peer, ends, landing),
+            Command::Resolve { .. } => return self.resolve(now, request, peer, ends, finished),
             _ if peer == self.me => Err(Failure::Myself),
             Command::Handshake { reason, services, lifetime, .. } => {
                 self.handshake(now, peer, reason, services, lifetime)
@@ -157,7 +157,7 @@ impl Agent {
         request: RequestId,
         peer: NodeId,
         ends: Mono,
-        landing: Option<&Landing>,
+        finished: Option<&FinishedLookup>,
     ) {
         if peer == self.me {
             let own = self.own.superseded().or(self.own.record()).cloned();
@@ -168,9 +168,9 @@ impl Agent {
         let key = AskKey::NodeId(peer);
         let is_known = self.known.valid(now, peer).is_some();
         // Serve the known record now, and refresh it unless the peer pushes its own updates.
-        let asks = !self.links.is_connected(peer) && landing.is_none() && self.look_up(now, &key);
-        if is_known || landing.is_some() || !asks {
-            return self.finish_record(now, request, peer, landing);
+        let asks = !self.links.is_connected(peer) && finished.is_none() && self.look_up(now, &key);
+        if is_known || finished.is_some() || !asks {
+            return self.finish_record(now, request, peer, finished);
         }
         self.wait(now, request, Stage::Record { peer }, ends);
     }
@@ -203,7 +203,7 @@ impl Agent {
             };
         }
         // Renewing or repeating our consent must not widen it.
-        let previous = pair.and_then(|p| p.ours.as_ref()).filter(|s| says_yes(s));
+        let previous = pair.and_then(|p| p.ours.as_ref()).filter(|s| is_consent(s));
         let services = scope.or(previous.map(|s| s.scope())).and_then(services_of);
         let kind = StatementKind::Request;
         let terms = Terms { kind, services, expires, reason, name, above: Seq(0), requested: None };
@@ -314,7 +314,7 @@ impl Agent {
             return Err(Failure::Myself);
         }
         let ours = self.trust.pair(peer).and_then(|p| p.ours.as_ref());
-        let changed = ours.is_some_and(|s| says_yes(s));
+        let changed = ours.is_some_and(|s| is_consent(s));
         if changed {
             self.issue_revocation(now, peer).map_err(|e| Failure::Invalid(e.to_string()))?;
         }
@@ -393,7 +393,8 @@ impl Agent {
         if let Some(card) = &card {
             let well_formed = !card.url.chars().any(char::is_control);
             if card.url.len() > CARD_URL_BYTES_MAX || !well_formed {
-                let why = format!("a card's URL has at most {CARD_URL_BYTES_MAX} printable bytes");
+                let why =
+                    format!("a card's URL must be at most {CARD_URL_BYTES_MAX} printable bytes");
                 return Err(Failure::Invalid(why));
             }
         }
@@ -409,7 +410,7 @@ impl Agent {
         self.stopped = true;
         self.goals.clear();
         for request in self.pending_commands.keys().copied().collect::<Vec<_>>() {
-            let what = "this node to run on: it stops".to_owned();
+            let what = "this node, which is stopping".to_owned();
             self.reply(request, Err(Failure::Timeout { what }));
         }
         Ok(Answer::Done { changed: true })
@@ -456,7 +457,7 @@ impl Answer {
 fn end_of(now: Now, lifetime: Option<Duration>) -> Result<Option<Wall>, Failure> {
     match lifetime {
         Some(d) if d < Duration::from_millis(1) => {
-            Err(Failure::Invalid("trust lives at least a millisecond".into()))
+            Err(Failure::Invalid("the lifetime must be greater than zero".into()))
         }
         _ => Ok(lifetime.map(|d| now.wall.after(d))),
     }

@@ -131,7 +131,7 @@ impl Agent {
     fn is_reached(&self, goal: Goal) -> bool {
         match goal {
             Goal::Peer(peer) => self.links.carries(peer),
-            Goal::Main(peer) => self.main_link(peer).is_some_and(|l| !l.pulse.is_doubted()),
+            Goal::Main(peer) => self.main_link(peer).is_some_and(|l| !l.liveness.is_doubted()),
             Goal::Dht(_) => true,
             Goal::Seed(index) => self.seeds[index]
                 .peer
@@ -143,7 +143,7 @@ impl Agent {
     pub(super) fn main_link(&self, peer: NodeId) -> Option<&crate::links::Link> {
         let endpoint = self.candidates.get(&peer)?.endpoint;
         let links = self.links.of(peer).filter(|l| l.main_here && l.remote == endpoint);
-        links.max_by_key(|l| (!l.pulse.is_doubted(), l.is_confirmed(), l.pulse.heard))
+        links.max_by_key(|l| (!l.liveness.is_doubted(), l.is_confirmed(), l.liveness.heard))
     }
 
     pub(super) fn reconcile_goals(&mut self, now: Now) {
@@ -196,7 +196,7 @@ impl Agent {
         let wait = self.chance.jitter(wait);
         self.with_goal(goal, |redial| {
             redial.tried.extend(descriptions);
-            redial.tried.extend(asked.then(|| "its record, asked of neighbours".to_owned()));
+            redial.tried.extend(asked.then(|| "a record lookup at neighbours".to_owned()));
             redial.on_attempt(now.mono, dials, wait);
         });
     }

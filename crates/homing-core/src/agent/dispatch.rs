@@ -33,7 +33,7 @@ impl Agent {
             self.counters.messages_shed += 1;
             return self.close(now, id, ByeReason::Overload);
         }
-        link.pulse.on_heard(now.mono);
+        link.liveness.on_heard(now.mono);
         if let Some(peer) = link.peer() {
             self.last_seen.insert(peer, now.wall);
         }
@@ -51,7 +51,7 @@ impl Agent {
             (Message::Ping(token), _) => self.send(id, Message::Pong(token)),
             (Message::Pong(token), peer) => {
                 if let Some(link) = self.links.link_mut(id) {
-                    link.pulse.on_pong(now.mono, token);
+                    link.liveness.on_pong(now.mono, token);
                 }
                 if let Some(peer) = peer {
                     self.drop_duplicates(now, peer);

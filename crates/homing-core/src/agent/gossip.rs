@@ -76,7 +76,7 @@ impl Agent {
             self.settings.public || self.is_neighbour(peer) || self.trust.is_mutual(now, peer);
         let main = self.candidates.get(&peer).map(|door| door.endpoint);
         let link = self.links.best(peer, main).filter(|_| may && self.links.has_lasting(peer))?;
-        (!link.brief && link.told.record.is_some()).then_some(link.id)
+        (!link.brief && link.last_sent.record.is_some()).then_some(link.id)
     }
 
     fn tick_gossip(&mut self, now: Now) {

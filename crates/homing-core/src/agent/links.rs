@@ -46,7 +46,7 @@ impl Agent {
         let brief = self.is_dht_dial(link);
         let Some(link) = self.links.link_mut(id) else { return };
         link.brief |= brief && link.proven.is_none();
-        link.told.record = Some(record.sequence);
+        link.last_sent.record = Some(record.sequence);
         let hello = Hello {
             version: MESH_VERSION,
             record: record.bytes().to_vec(),
@@ -173,7 +173,7 @@ impl Agent {
 
     fn room_for(&self, peer: NodeId, id: LinkId) -> Result<(), ByeReason> {
         if !self.is_expected(peer, id) {
-            debug!(peer = %peer.fmt_short(), link = id.0, "another peer than expected answered");
+            debug!(peer = %peer.fmt_short(), link = id.0, "an unexpected peer answered");
             return Err(ByeReason::Idle);
         }
         if self.links.of(peer).count() >= LINKS_PER_PEER_MAX {
@@ -205,7 +205,7 @@ impl Agent {
     /// Handles the peer's `Bye`.
     pub(super) fn on_bye(&mut self, now: Now, id: LinkId, reason: ByeReason) {
         let peer = self.links.link(id).and_then(Link::peer);
-        debug!(link = id.0, reason = reason.label(), "peer says goodbye");
+        debug!(link = id.0, reason = reason.label(), "peer closed the link");
         if reason == ByeReason::ClockSkew {
             self.report_clock_skew(now, peer, None);
         }
@@ -284,11 +284,11 @@ impl Agent {
                 }
                 continue;
             }
-            match link.pulse.verdict(now.mono, count) {
+            match link.liveness.verdict(now.mono, count) {
                 Verdict::Dead => dead.push(link.id),
                 Verdict::Probe => probes.push(link.id),
                 Verdict::Doubt => {
-                    link.pulse.doubt();
+                    link.liveness.doubt();
                     self.dirty = true;
                 }
                 Verdict::Fine => {}
@@ -311,20 +311,20 @@ impl Agent {
     fn probe(&mut self, now: Now, id: LinkId) {
         let token = self.chance.token();
         if let Some(link) = self.links.link_mut(id) {
-            link.pulse.on_probe(now.mono, token);
+            link.liveness.on_probe(now.mono, token);
             self.send(id, Message::Ping(token));
         }
     }
 
     /// Probes every link after a suspend, ignoring the silence so far.
     pub(super) fn probe_all(&mut self, now: Now) {
-        self.links.iter_mut().for_each(|link| link.pulse.forgive(now.mono));
+        self.links.iter_mut().for_each(|link| link.liveness.forgive(now.mono));
         self.probe_proven(now);
     }
 
     /// Probes every link with a short deadline after a network change.
     pub(super) fn try_all(&mut self, now: Now) {
-        self.links.iter_mut().for_each(|link| link.pulse.put_on_trial(now.mono));
+        self.links.iter_mut().for_each(|link| link.liveness.put_on_trial(now.mono));
         self.probe_proven(now);
     }
 
@@ -353,9 +353,9 @@ impl Agent {
                 Self::brief_deadline(link).min(self.trust_repeat_at(now, link).unwrap_or(Mono::MAX))
             }
             Some(_) => {
-                let pulse = link.pulse.deadline(count);
+                let liveness = link.liveness.deadline(count);
                 let idle = link.idle_since.map_or(Mono::MAX, |at| at.after(LINK_IDLE));
-                pulse.min(idle).min(self.trust_repeat_at(now, link).unwrap_or(Mono::MAX))
+                liveness.min(idle).min(self.trust_repeat_at(now, link).unwrap_or(Mono::MAX))
             }
         };
         self.links.iter().map(of).min()

@@ -13,7 +13,7 @@ use crate::limits::{
 };
 use crate::message::{AskAnswer, AskKey, Message};
 use crate::names::{self, Claims, Meaning};
-use crate::resolve::Landing;
+use crate::resolve::FinishedLookup;
 
 /// The result of resolving a reference locally.
 pub(super) enum Located {
@@ -200,7 +200,7 @@ impl Agent {
             match self.read_record(now, bytes) {
                 Ok(None) => found |= !self.resolver.wants_news(&key),
                 Ok(Some(record)) if !key.is_about(&record) => {
-                    debug!(link = id.0, "an answer to another question");
+                    debug!(link = id.0, "an answer that does not match the lookup");
                 }
                 Ok(Some(record)) if record.node_id() == self.me => {
                     found = true;
@@ -244,11 +244,11 @@ impl Agent {
             if !self.resolver.has_found(&key) && self.continue_in_dht(now, &key) {
                 continue;
             }
-            let Some(landing) = self.resolver.land(now.mono, &key) else { continue };
-            if landing.key == AskKey::NodeId(self.me) {
+            let Some(finished) = self.resolver.land(now.mono, &key) else { continue };
+            if finished.key == AskKey::NodeId(self.me) {
                 self.finish_recovery(now);
             }
-            self.resume_pending(now, &landing);
+            self.resume_pending(now, &finished);
         }
     }
 }
@@ -263,6 +263,6 @@ pub(super) fn ask_key(reference: &PeerRef) -> AskKey {
 }
 
 /// Whether the answer came from a neighbour.
-pub(super) fn came_from(landing: Option<&Landing>) -> Option<NodeId> {
-    landing.and_then(|l| l.flight.found_by)
+pub(super) fn came_from(finished: Option<&FinishedLookup>) -> Option<NodeId> {
+    finished.and_then(|l| l.flight.found_by)
 }

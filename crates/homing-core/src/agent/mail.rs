@@ -46,7 +46,8 @@ impl Agent {
     /// Returns the best link to a trusted peer, with the peer's instance.
     pub(super) fn mail_link(&self, now: Now, peer: NodeId) -> Option<(LinkId, InstanceId)> {
         let main = self.candidates.get(&peer).map(|door| door.endpoint);
-        let link = self.links.best(peer, main).filter(|l| !l.brief && l.told.record.is_some())?;
+        let link =
+            self.links.best(peer, main).filter(|l| !l.brief && l.last_sent.record.is_some())?;
         let proven = link.proven.filter(|_| self.trust.is_mutual(now, peer))?;
         Some((link.id, proven.instance))
     }
@@ -234,9 +235,9 @@ fn failure(error: SendError) -> Failure {
     match error {
         SendError::Full(Full { what, max }) => Failure::Limit { what, max },
         SendError::Long(bytes) => Failure::Invalid(format!(
-            "a message has at most {} bytes, this has {bytes}; send it as a file",
+            "the limit for a message is {} bytes and this one has {bytes}; send it as a file",
             crate::messages::limits::BODY_BYTES_MAX
         )),
-        SendError::Malformed => Failure::Invalid("the body is not what its kind says".into()),
+        SendError::Malformed => Failure::Invalid("the message body does not match its type".into()),
     }
 }

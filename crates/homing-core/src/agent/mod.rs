@@ -58,7 +58,7 @@ use crate::records::known::Known;
 use crate::records::own::Own;
 use crate::resolve::Resolver;
 use crate::trust::Trust;
-use crate::view::{Counters, DhtView, GossipView, PeerView};
+use crate::view::Counters;
 use dht::DhtState;
 use dialer::Seed;
 use gossip::GossipState;
@@ -231,8 +231,8 @@ impl Agent {
             Input::DialFailed { dial, error } => self.on_dial_failed(now, dial, &error),
             Input::Endpoint(facts) => self.on_facts(now, *facts),
             Input::Command { request, command } => self.on_command(now, request, command),
-            Input::Audit(news) => self.on_log_news(now, *news),
-            Input::Ports(news) => self.on_port_news(now, news),
+            Input::Audit(news) => self.on_log_event(now, *news),
+            Input::Ports(news) => self.on_port_event(now, news),
             Input::Wakeup => {}
         }
         if self.dirty || self.wakeup.is_some_and(|at| at <= now.mono) {

@@ -19,7 +19,7 @@ use crate::io::{
 use crate::limits::{ECHO_AFTER_REFUSAL, ECHO_REFUSALS_MAX, ECHO_REPEAT};
 use crate::links::redial::Goal;
 use crate::message::{AskKey, EchoReply, Message, Refusal};
-use crate::resolve::Landing;
+use crate::resolve::FinishedLookup;
 
 /// A command in progress.
 #[derive(Clone, Debug)]
@@ -94,10 +94,10 @@ impl Agent {
     }
 
     /// Resumes the commands that were waiting for a finished lookup.
-    pub(super) fn resume_pending(&mut self, now: Now, landing: &Landing) {
+    pub(super) fn resume_pending(&mut self, now: Now, finished: &FinishedLookup) {
         let waiting = |wait: &PendingCommand| match &wait.stage {
-            Stage::Find { reference, .. } => ask_key(reference) == landing.key,
-            Stage::Record { peer } => AskKey::NodeId(*peer) == landing.key,
+            Stage::Find { reference, .. } => ask_key(reference) == finished.key,
+            Stage::Record { peer } => AskKey::NodeId(*peer) == finished.key,
             _ => false,
         };
         let resumed: Vec<(RequestId, PendingCommand)> = self
@@ -109,14 +109,14 @@ impl Agent {
         for (request, wait) in resumed {
             match wait.stage {
                 Stage::Find { reference, command } => {
-                    match self.decide(now, &reference, landing.flight.asked.len()) {
+                    match self.decide(now, &reference, finished.flight.asked.len()) {
                         Ok(meaning) => {
-                            self.run(now, request, *command, meaning, wait.ends, Some(landing));
+                            self.run(now, request, *command, meaning, wait.ends, Some(finished));
                         }
                         Err(failure) => self.reply(request, Err(failure)),
                     }
                 }
-                Stage::Record { peer } => self.finish_record(now, request, peer, Some(landing)),
+                Stage::Record { peer } => self.finish_record(now, request, peer, Some(finished)),
                 Stage::Statement { .. }
                 | Stage::Echo { .. }
                 | Stage::Path { .. }
@@ -141,23 +141,23 @@ impl Agent {
         now: Now,
         request: RequestId,
         peer: NodeId,
-        landing: Option<&Landing>,
+        finished: Option<&FinishedLookup>,
     ) {
         let Some(record) = self.known.valid(now, peer).cloned() else {
-            let asked = landing.map_or(0, |l| l.flight.asked.len());
+            let asked = finished.map_or(0, |l| l.flight.asked.len());
             let failure = Failure::NotFound { what: peer.to_string(), asked };
             return self.reply(request, Err(failure));
         };
         let local = (Layer::Local, Duration::ZERO);
-        let asked = landing.iter().flat_map(|l| l.flight.spent.iter().copied());
-        let found = landing.and_then(|l| l.flight.found_in);
+        let asked = finished.iter().flat_map(|l| l.flight.spent.iter().copied());
+        let found = finished.and_then(|l| l.flight.found_in);
         let resolution = Resolution {
             age: now.wall.since(record.issued),
             record,
             layer: found.unwrap_or(Layer::Local),
             spent: [local].into_iter().chain(asked).collect(),
-            from: came_from(landing),
-            replicas: landing.and_then(|l| l.flight.replicas),
+            from: came_from(finished),
+            replicas: finished.and_then(|l| l.flight.replicas),
         };
         self.reply(request, Ok(Answer::Resolved(Box::new(resolution))));
     }

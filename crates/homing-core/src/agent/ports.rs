@@ -7,9 +7,9 @@ use homing_base::{NodeId, Now};
 
 use super::Agent;
 use super::protocols::Protocol;
-use crate::io::{LinkId, Output, PortNews};
+use crate::io::{LinkId, Output, PortEvent};
 use crate::message::{Message, Network};
-use crate::ports::wire::Word;
+use crate::ports::wire::PortMessage;
 use crate::ports::{Pair, PortsOutput, Role};
 
 pub(super) const PROTOCOL: Protocol = Protocol {
@@ -21,9 +21,9 @@ pub(super) const PROTOCOL: Protocol = Protocol {
 };
 
 impl Agent {
-    pub(super) fn on_port_news(&mut self, now: Now, news: PortNews) {
+    pub(super) fn on_port_event(&mut self, now: Now, news: PortEvent) {
         self.dirty = true;
-        if let PortNews::Relayed { link, relayed } = news {
+        if let PortEvent::Relayed { link, relayed } = news {
             if let Some(link) = self.links.link_mut(link) {
                 link.relayed = relayed;
             }
@@ -34,10 +34,10 @@ impl Agent {
     }
 
     fn on_port_message(&mut self, now: Now, id: LinkId, peer: NodeId, bytes: &[u8]) {
-        let Ok(word) = Word::decode(bytes) else { return self.on_garbage(now, id) };
+        let Ok(word) = PortMessage::decode(bytes) else { return self.on_garbage(now, id) };
         self.tick_ports(now);
         if self.active() && self.trust.is_mutual(now, peer) {
-            self.ports.on_word(now.mono, peer, word);
+            self.ports.on_message(now.mono, peer, word);
         }
         self.pump_ports(now);
     }

@@ -66,7 +66,7 @@ impl Agent {
         match self.own.sign(now, &self.key, &self.settings, facts) {
             Ok(signed) => Some(signed),
             Err(error) => {
-                warn!(%error, "the own record cannot be signed");
+                warn!(%error, "cannot sign this agent's record");
                 None
             }
         }
@@ -80,7 +80,7 @@ impl Agent {
         let ids: Vec<LinkId> = self.links.iter().map(|l| l.id).collect();
         let links = self.links.proven().count();
         for id in ids {
-            let is_new = self.links.link(id).is_some_and(|l| l.told.record.is_none());
+            let is_new = self.links.link(id).is_some_and(|l| l.last_sent.record.is_none());
             if is_new { self.send_hello(id) } else { self.send_own_record(id) }
         }
         self.publish_in_dht(now);
@@ -94,8 +94,8 @@ impl Agent {
     pub(super) fn send_own_record(&mut self, id: LinkId) {
         let Some(record) = self.own.record() else { return };
         let Some(link) = self.links.link_mut(id).filter(|l| l.proven.is_some()) else { return };
-        if link.told.record.is_some_and(|told| told < record.sequence) {
-            link.told.record = Some(record.sequence);
+        if link.last_sent.record.is_some_and(|told| told < record.sequence) {
+            link.last_sent.record = Some(record.sequence);
             let bytes = record.bytes().to_vec();
             self.send(id, Message::Records(vec![bytes.into()]));
         }
@@ -323,9 +323,9 @@ impl Agent {
         let wanted: Vec<NodeId> = self.related().into_iter().take(WATCHES_MAX).collect();
         for id in ids {
             let Some(link) = self.links.link_mut(id) else { continue };
-            let nothing = wanted.is_empty() && link.told.watch.is_none();
-            if !nothing && link.told.watch.as_ref() != Some(&wanted) {
-                link.told.watch = Some(wanted.clone());
+            let nothing = wanted.is_empty() && link.last_sent.watch.is_none();
+            if !nothing && link.last_sent.watch.as_ref() != Some(&wanted) {
+                link.last_sent.watch = Some(wanted.clone());
                 self.send(id, Message::Watch(wanted.clone()));
             }
         }

@@ -14,7 +14,7 @@ use super::pending::{PendingCommand, Stage};
 use crate::io::{Command, Layer, TrustState};
 use crate::limits::{LINKS_MAX, RECOVERY_LOOKUP_TIMEOUT, RECOVERY_TIMEOUT};
 use crate::message::{AskKey, TrustSync};
-use crate::trust::Lesson;
+use crate::trust::SyncOutcome;
 
 /// The state of a recovery in progress.
 #[derive(Debug)]
@@ -41,24 +41,24 @@ impl Agent {
     }
 
     /// Removes our own statement from `sync` and holds it until the trust floor is known.
-    pub(super) fn hold_back(&mut self, peer: NodeId, sync: &TrustSync, lesson: &mut Lesson) {
+    pub(super) fn hold_back(&mut self, peer: NodeId, sync: &TrustSync, synced: &mut SyncOutcome) {
         let Some(held) = self.recovery.as_mut().and_then(|r| r.held_back.as_mut()) else { return };
-        if lesson.restored.is_none() && lesson.void.is_none() {
+        if synced.restored.is_none() && synced.void.is_none() {
             return;
         }
         if held.len() < LINKS_MAX {
             held.insert(peer, sync.clone());
         }
-        lesson.restored = None;
-        lesson.void = None;
+        synced.restored = None;
+        synced.void = None;
     }
 
     /// Applies the held statements once the lookup of our record has ended.
     pub(super) fn finish_recovery(&mut self, now: Now) {
         let held = self.recovery.as_mut().and_then(|recovery| recovery.held_back.take());
         for (peer, sync) in held.unwrap_or_default() {
-            let lesson = self.trust.learn(now, self.me, peer, &sync, self.own.floor);
-            self.apply_trust_sync(now, peer, lesson);
+            let synced = self.trust.learn(now, self.me, peer, &sync, self.own.floor);
+            self.apply_trust_sync(now, peer, synced);
             self.settle_trust(now, peer);
             self.send_trust(now, peer);
         }

@@ -19,7 +19,7 @@ use crate::io::{
 };
 use crate::message::Message;
 use crate::references::{
-    References, ReferencesInput, ReferencesOutput, Standing,
+    PeerRole, References, ReferencesInput, ReferencesOutput,
     wire::{self, Note},
 };
 
@@ -35,7 +35,7 @@ pub(super) const PROTOCOL: Protocol = Protocol {
 pub(super) struct ReferenceState {
     machine: References,
     /// The peers that the protocol considers connected.
-    up: BTreeMap<NodeId, (Standing, LinkId)>,
+    up: BTreeMap<NodeId, (PeerRole, LinkId)>,
     /// Links, trust or main doors changed since `up` was compared with them.
     stale: bool,
 }
@@ -73,14 +73,15 @@ impl Agent {
     /// Returns the link for reference messages to `peer`.
     fn reference_link(&self, peer: NodeId) -> Option<LinkId> {
         let main = self.candidates.get(&peer).map(|door| door.endpoint);
-        let link = self.links.best(peer, main).filter(|l| !l.brief && l.told.record.is_some())?;
+        let link =
+            self.links.best(peer, main).filter(|l| !l.brief && l.last_sent.record.is_some())?;
         link.proven.map(|_| link.id)
     }
 
-    fn standing(&self, now: Now, peer: NodeId) -> Option<(Standing, LinkId)> {
+    fn standing(&self, now: Now, peer: NodeId) -> Option<(PeerRole, LinkId)> {
         let trusted = self.trust.is_mutual(now, peer);
-        let standing = Standing { trusted, public: self.is_neighbour(peer) };
-        let matters = self.settings.public || standing != Standing::default();
+        let standing = PeerRole { trusted, public: self.is_neighbour(peer) };
+        let matters = self.settings.public || standing != PeerRole::default();
         let link = self.reference_link(peer).filter(|_| matters)?;
         Some((standing, link))
     }

@@ -15,7 +15,7 @@ use crate::limits::{CLOCK_EVENT_INTERVAL, REDIAL_MAX, TRUST_REPEAT_FIRST};
 use crate::links::Link;
 use crate::links::redial::Goal;
 use crate::message::{ByeReason, Candidates, Message, TrustSync};
-use crate::trust::{Lesson, Refused, Terms, Trust, is_undelivered};
+use crate::trust::{Refused, SyncOutcome, Terms, Trust, is_undelivered};
 
 impl Agent {
     pub(super) fn on_trust(&mut self, now: Now, id: LinkId, peer: NodeId, sync: &TrustSync) {
@@ -28,27 +28,27 @@ impl Agent {
         let floor = self.own.floor;
         let confirmed = |trust: &Trust| trust.pair(peer).is_some_and(|pair| pair.confirmed);
         let before = confirmed(&self.trust);
-        let mut lesson = self.trust.learn(now, self.me, peer, sync, floor);
-        for refused in std::mem::take(&mut lesson.refused) {
+        let mut synced = self.trust.learn(now, self.me, peer, sync, floor);
+        for refused in std::mem::take(&mut synced.refused) {
             self.on_statement_refused(now, id, peer, refused);
         }
-        self.hold_back(peer, sync, &mut lesson);
-        self.apply_trust_sync(now, peer, lesson);
+        self.hold_back(peer, sync, &mut synced);
+        self.apply_trust_sync(now, peer, synced);
         self.settle_trust(now, peer);
         self.send_trust(now, peer);
         if !before && confirmed(&self.trust) {
             // The peer ignored candidates that were sent before it accepted our statement.
             for id in self.links.ids_of(peer) {
                 if let Some(link) = self.links.link_mut(id) {
-                    link.told.candidates = None;
+                    link.last_sent.candidates = None;
                 }
             }
             self.send_candidates(now, peer);
         }
     }
 
-    pub(super) fn apply_trust_sync(&mut self, now: Now, peer: NodeId, lesson: Lesson) {
-        let Lesson { theirs, restored, void, .. } = lesson;
+    pub(super) fn apply_trust_sync(&mut self, now: Now, peer: NodeId, synced: SyncOutcome) {
+        let SyncOutcome { theirs, restored, void, .. } = synced;
         let revoked = void.and_then(|void| self.answer_void(now, peer, &void));
         let ours = revoked.or(restored.clone());
         let mut batch: Vec<Write> =
@@ -157,12 +157,14 @@ impl Agent {
         let nothing = sync.mine.is_none() && sync.yours.is_none();
         for id in self.links.ids_of(peer) {
             let Some(link) = self.links.link_mut(id) else { continue };
-            if link.told.trust.as_ref() == Some(&sync) || (nothing && link.told.trust.is_none()) {
+            if link.last_sent.trust.as_ref() == Some(&sync)
+                || (nothing && link.last_sent.trust.is_none())
+            {
                 continue;
             }
-            link.told.trust = Some(sync.clone());
-            link.told.trust_at = now.mono;
-            link.told.trust_repeats = 0;
+            link.last_sent.trust = Some(sync.clone());
+            link.last_sent.trust_at = now.mono;
+            link.last_sent.trust_repeats = 0;
             self.send(id, Message::Trust(sync.clone()));
         }
     }
@@ -173,9 +175,9 @@ impl Agent {
         let due: Vec<LinkId> = self.links.iter().filter(|l| due(l)).map(|l| l.id).collect();
         for id in due {
             let Some(link) = self.links.link_mut(id) else { continue };
-            link.told.trust_at = now.mono;
-            link.told.trust_repeats += 1;
-            if let Some(sync) = link.told.trust.clone() {
+            link.last_sent.trust_at = now.mono;
+            link.last_sent.trust_repeats += 1;
+            if let Some(sync) = link.last_sent.trust.clone() {
                 self.send(id, Message::Trust(sync));
             }
         }
@@ -183,9 +185,9 @@ impl Agent {
 
     pub(super) fn trust_repeat_at(&self, now: Now, link: &Link) -> Option<Mono> {
         let pair = self.trust.pair(link.peer()?)?;
-        link.told.trust.as_ref().filter(|_| is_undelivered(now, pair))?;
-        let wait = TRUST_REPEAT_FIRST.saturating_mul(1 << link.told.trust_repeats.min(8));
-        Some(link.told.trust_at.after(wait.min(REDIAL_MAX)))
+        link.last_sent.trust.as_ref().filter(|_| is_undelivered(now, pair))?;
+        let wait = TRUST_REPEAT_FIRST.saturating_mul(1 << link.last_sent.trust_repeats.min(8));
+        Some(link.last_sent.trust_at.after(wait.min(REDIAL_MAX)))
     }
 
     /// Sends our main door's addresses to a trusted peer on every link that has not carried them
@@ -205,8 +207,8 @@ impl Agent {
         };
         for id in self.links.ids_of(peer) {
             let Some(link) = self.links.link_mut(id) else { continue };
-            if link.told.candidates.as_ref() != Some(&told) {
-                link.told.candidates = Some(told.clone());
+            if link.last_sent.candidates.as_ref() != Some(&told) {
+                link.last_sent.candidates = Some(told.clone());
                 self.send(id, Message::Candidates(told.clone()));
             }
         }

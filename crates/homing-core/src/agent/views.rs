@@ -62,8 +62,8 @@ impl Agent {
                 door: link.door,
                 endpoint: link.remote,
                 proven_at: proven.at,
-                last_heard: link.pulse.heard,
-                rtt: link.pulse.rtt,
+                last_heard: link.liveness.heard,
+                rtt: link.liveness.rtt,
             })
         };
         self.links.of(peer).filter_map(view).collect()

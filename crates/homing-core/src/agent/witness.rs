@@ -10,7 +10,7 @@ use super::protocols::{PeerEvent, Protocol};
 use crate::audit::Hash;
 use crate::audit::entry::{EvidenceVerdict, Fact};
 use crate::audit::witness::{Fork, Submission, WitnessMessage, WitnessOutput};
-use crate::io::{Answer, Event, LinkId, LogNews, LogOrder, Output, Write};
+use crate::io::{Answer, Event, LinkId, LogEvent, LogRequest, Output, Write};
 use crate::message::Message;
 
 pub(super) const PROTOCOL: Protocol = Protocol {
@@ -29,11 +29,13 @@ impl Agent {
         }
     }
 
-    pub(super) fn on_log_news(&mut self, now: Now, news: LogNews) {
+    pub(super) fn on_log_event(&mut self, now: Now, news: LogEvent) {
         match news {
-            LogNews::Opened { delegation, head } => self.witness.open(now, &delegation, head),
-            LogNews::Head(head) => self.witness.commit(now, head),
-            LogNews::Proof { witness, head, proof } => self.witness.on_proof(witness, &head, proof),
+            LogEvent::Opened { delegation, head } => self.witness.open(now, &delegation, head),
+            LogEvent::Head(head) => self.witness.commit(now, head),
+            LogEvent::Proof { witness, head, proof } => {
+                self.witness.on_proof(witness, &head, proof)
+            }
         }
         self.pump_witness(now);
         self.dirty = true;
@@ -91,10 +93,10 @@ impl Agent {
                     self.on_log_forked(now, owner, &fork);
                     continue;
                 }
-                WitnessOutput::Prove { witness, old } => LogOrder::Prove { witness, old },
-                WitnessOutput::Release => LogOrder::Release,
-                WitnessOutput::Refuse(why) => LogOrder::Refuse(why),
-                WitnessOutput::Cosigned(note, said) => LogOrder::Cosigned(note, said),
+                WitnessOutput::Prove { witness, old } => LogRequest::Prove { witness, old },
+                WitnessOutput::Release => LogRequest::Release,
+                WitnessOutput::Refuse(why) => LogRequest::Refuse(why),
+                WitnessOutput::Cosigned(note, said) => LogRequest::Cosigned(note, said),
             };
             self.outputs.push_back(Output::AuditLog(order));
         }

@@ -22,7 +22,7 @@ use homing_base::{IdentityKey, Mono, NodeId, Now, Wall};
 
 pub use self::comparison::COMPARE_DELAY;
 use self::comparison::Exchange;
-pub use self::cosigning::Uncosigned;
+pub use self::cosigning::CosignError;
 use super::checkpoint::{Checkpoint, Cosignature};
 use super::limits::{COSIGNATURES_MAX, FANOUT, HEAD_BYTES_MAX};
 pub use super::message::{Cosigned, Fork, Seen, Submission, WitnessMessage};

@@ -50,7 +50,7 @@ pub use config::{Config, ConfigError, Intervals, Mode, Recovery};
 pub use contact::{Contact, Distance, Place, Reach};
 pub use io::{Class, CommandId, DhtCommand, DhtInput, DhtOutput, Outcome, Report, Stats, Step};
 pub use message::{Body, Message, Verdict};
-pub use value::{Item, Kind, Slot, Unbelievable, Value};
+pub use value::{InvalidValue, Item, Kind, Slot, Value};
 
 use churn::Estimates;
 use clustering::Roles;

@@ -10,7 +10,7 @@ use super::limits::{
 };
 use super::message::{Body, Message, Verdict};
 use super::table::Entry;
-use super::value::{Slot, Unbelievable, Value};
+use super::value::{InvalidValue, Slot, Value};
 use super::wire::contact_len;
 use super::{Dht, Recovery};
 use crate::cluster::Leaf;
@@ -160,10 +160,10 @@ impl<P: Place, V: Value> Dht<P, V> {
         wire: &V::Wire,
         slot: &Slot,
         now: Now,
-    ) -> Result<V, Unbelievable> {
+    ) -> Result<V, InvalidValue> {
         let verified = V::verify(wire, now);
         let fitting =
-            verified.and_then(|v| if v.fits(slot) { Ok(v) } else { Err(Unbelievable::Forged) });
+            verified.and_then(|v| if v.fits(slot) { Ok(v) } else { Err(InvalidValue::Forged) });
         self.stats.unverified += u64::from(fitting.is_err());
         fitting
     }

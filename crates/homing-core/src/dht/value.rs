@@ -99,7 +99,7 @@ pub trait Value: Clone + fmt::Debug + PartialEq {
     ///
     /// # Errors
     /// Returns the reason why the value is invalid.
-    fn verify(wire: &Self::Wire, now: Now) -> Result<Self, Unbelievable>;
+    fn verify(wire: &Self::Wire, now: Now) -> Result<Self, InvalidValue>;
     /// Returns the wire form.
     fn wire(&self) -> Self::Wire;
     /// Returns the size of the wire form in bytes.
@@ -120,7 +120,7 @@ pub trait Value: Clone + fmt::Debug + PartialEq {
 
 /// Why a value is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unbelievable {
+pub enum InvalidValue {
     /// The value cannot be decoded or is too long.
     Malformed,
     /// The signature is invalid or from the wrong key.
@@ -172,14 +172,14 @@ impl From<Record> for Item {
 impl Value for Record {
     type Wire = Arc<[u8]>;
 
-    fn verify(wire: &Arc<[u8]>, now: Now) -> Result<Self, Unbelievable> {
+    fn verify(wire: &Arc<[u8]>, now: Now) -> Result<Self, InvalidValue> {
         if wire.len() > RECORD_BYTES_MAX {
-            return Err(Unbelievable::Malformed);
+            return Err(InvalidValue::Malformed);
         }
-        let parsed = UnverifiedRecord::parse(wire).map_err(|_| Unbelievable::Malformed)?;
+        let parsed = UnverifiedRecord::parse(wire).map_err(|_| InvalidValue::Malformed)?;
         parsed.verify(now).map_err(|e| match e {
-            RecordError::Signature { .. } => Unbelievable::Forged,
-            _ => Unbelievable::Untimely,
+            RecordError::Signature { .. } => InvalidValue::Forged,
+            _ => InvalidValue::Untimely,
         })
     }
 
@@ -219,17 +219,17 @@ impl Value for Record {
     }
 }
 
-fn verify_reference(wire: &[u8], now: Now) -> Result<Reference, Unbelievable> {
+fn verify_reference(wire: &[u8], now: Now) -> Result<Reference, InvalidValue> {
     if wire.len() > REFERENCE_BYTES_MAX {
-        return Err(Unbelievable::Malformed);
+        return Err(InvalidValue::Malformed);
     }
     Reference::verify(wire, now).map_err(|e| match e {
         ReferenceError::FromTheFuture { .. }
-        | ReferenceError::Record(IpnsError::Expired { .. }) => Unbelievable::Untimely,
+        | ReferenceError::Record(IpnsError::Expired { .. }) => InvalidValue::Untimely,
         ReferenceError::Record(IpnsError::Signature { .. })
         | ReferenceError::Binding
-        | ReferenceError::OtherName => Unbelievable::Forged,
-        _ => Unbelievable::Malformed,
+        | ReferenceError::OtherName => InvalidValue::Forged,
+        _ => InvalidValue::Malformed,
     })
 }
 
@@ -237,7 +237,7 @@ fn verify_reference(wire: &[u8], now: Now) -> Result<Reference, Unbelievable> {
 impl Value for Item {
     type Wire = Arc<[u8]>;
 
-    fn verify(wire: &Arc<[u8]>, now: Now) -> Result<Self, Unbelievable> {
+    fn verify(wire: &Arc<[u8]>, now: Now) -> Result<Self, InvalidValue> {
         match wire.first() {
             Some(first) if first >> 5 == 5 => {
                 verify_reference(wire, now).map(|r| Item::Reference(Arc::new(r)))

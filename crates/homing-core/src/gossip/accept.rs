@@ -5,7 +5,7 @@ use homing_base::{NodeId, Now, Seq};
 use super::limits::{FORGED_MAX, MUTE, OFFENDERS_MAX, PASSING_MAX};
 use super::message::Carried;
 use super::table::{Novelty, Put};
-use super::value::{Claim, Unbelievable, Value, prefix};
+use super::value::{Claim, InvalidValue, Value, prefix};
 use super::{Gossip, GossipOutput, Passing};
 
 /// The result of receiving a record.
@@ -75,12 +75,12 @@ impl<V: Value> Gossip<V> {
                 self.finish_want(place, claim.sequence);
                 self.take(now, value, from, carried.hops, sync, newcomer)
             }
-            Err(Unbelievable::Untimely) => {
+            Err(InvalidValue::Untimely) => {
                 self.stats.untimely += 1;
                 self.finish_want(place, claim.sequence);
                 Heard::Refused
             }
-            Err(Unbelievable::Forged | Unbelievable::Malformed) => {
+            Err(InvalidValue::Forged | InvalidValue::Malformed) => {
                 self.blame(now, from);
                 Heard::Refused
             }

@@ -39,7 +39,7 @@ pub use config::{Capacity, Config};
 pub use io::{GossipInput, GossipOutput, Stats};
 pub use message::{Carried, Item, Message, Range, RangeBody, Ranges};
 pub use table::{Entry, Table};
-pub use value::{Claim, Unbelievable, Value};
+pub use value::{Claim, InvalidValue, Value};
 
 use limits::{FIRST_PATIENCE, PEERS_MAX, RECEDE_INTERVAL, RESTLESS, SWEEP, VERIFIES};
 use peer::Peer;

@@ -29,13 +29,13 @@ pub trait Value: Clone + fmt::Debug + PartialEq {
     /// Parses, within bounds.
     ///
     /// # Errors
-    /// [`Unbelievable::Malformed`].
-    fn parse(wire: &Self::Wire) -> Result<(Self::Unverified, Claim), Unbelievable>;
+    /// [`InvalidValue::Malformed`].
+    fn parse(wire: &Self::Wire) -> Result<(Self::Unverified, Claim), InvalidValue>;
     /// Checks the signature and lifetime.
     ///
     /// # Errors
     /// Returns the reason why the value is invalid.
-    fn verify(unverified: Self::Unverified, now: Now) -> Result<Self, Unbelievable>;
+    fn verify(unverified: Self::Unverified, now: Now) -> Result<Self, InvalidValue>;
     /// Returns the wire form.
     fn wire(&self) -> Self::Wire;
     /// Returns the size of the wire form in bytes.
@@ -56,7 +56,7 @@ pub trait Value: Clone + fmt::Debug + PartialEq {
 
 /// Why a value is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unbelievable {
+pub enum InvalidValue {
     /// The value cannot be decoded or is too long.
     Malformed,
     /// The signature is invalid or from the wrong key.
@@ -79,11 +79,11 @@ impl Value for Record {
     type Wire = Arc<[u8]>;
     type Unverified = UnverifiedRecord;
 
-    fn parse(wire: &Arc<[u8]>) -> Result<(UnverifiedRecord, Claim), Unbelievable> {
+    fn parse(wire: &Arc<[u8]>) -> Result<(UnverifiedRecord, Claim), InvalidValue> {
         if wire.len() > RECORD_BYTES_MAX {
-            return Err(Unbelievable::Malformed);
+            return Err(InvalidValue::Malformed);
         }
-        let record = UnverifiedRecord::parse(wire).map_err(|_| Unbelievable::Malformed)?;
+        let record = UnverifiedRecord::parse(wire).map_err(|_| InvalidValue::Malformed)?;
         let claim = Claim {
             id: record.claimed_node_id(),
             sequence: record.claimed_sequence(),
@@ -92,10 +92,10 @@ impl Value for Record {
         Ok((record, claim))
     }
 
-    fn verify(unverified: UnverifiedRecord, now: Now) -> Result<Self, Unbelievable> {
+    fn verify(unverified: UnverifiedRecord, now: Now) -> Result<Self, InvalidValue> {
         unverified.verify(now).map_err(|e| match e {
-            RecordError::Signature { .. } => Unbelievable::Forged,
-            _ => Unbelievable::Untimely,
+            RecordError::Signature { .. } => InvalidValue::Forged,
+            _ => InvalidValue::Untimely,
         })
     }
 

@@ -7,8 +7,8 @@ use crate::audit::{Consistency, SignedNote};
 
 /// An update from the shell about this agent's log.
 #[derive(Clone, Debug)]
-pub enum LogNews {
-    /// The log was opened; it signs nothing until [`LogOrder::Release`].
+pub enum LogEvent {
+    /// The log was opened; it signs nothing until [`LogRequest::Release`].
     Opened {
         /// The identity's delegation to the log key.
         delegation: Delegation,
@@ -17,7 +17,7 @@ pub enum LogNews {
     },
     /// The log has a new head.
     Head(SignedNote),
-    /// The proof that [`LogOrder::Prove`] asked for.
+    /// The proof that [`LogRequest::Prove`] asked for.
     Proof {
         /// The witness that needs the proof.
         witness: NodeId,
@@ -30,12 +30,12 @@ pub enum LogNews {
 
 /// An instruction from the core to this agent's log.
 #[derive(Clone, Debug)]
-pub enum LogOrder {
+pub enum LogRequest {
     /// Allows the log to sign checkpoints.
     Release,
     /// Forbids signing because a witness holds a longer or different history.
     Refuse(String),
-    /// Requests a consistency proof from size `old` to the head; answered by [`LogNews::Proof`].
+    /// Requests a consistency proof from size `old` to the head; answered by [`LogEvent::Proof`].
     Prove {
         /// The witness that needs the proof.
         witness: NodeId,

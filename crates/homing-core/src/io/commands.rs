@@ -224,7 +224,7 @@ pub enum Answer {
     /// The latest version of a reference.
     ReferenceResolved(Box<ReferenceResolution>),
     /// A stored cosignature, or the reason for refusing one.
-    Cosigned(Result<Box<crate::audit::witness::Cosigned>, crate::audit::witness::Uncosigned>),
+    Cosigned(Result<Box<crate::audit::witness::Cosigned>, crate::audit::witness::CosignError>),
     /// The command succeeded.
     Done {
         /// Whether anything changed.

@@ -8,13 +8,13 @@ use crate::ids::LinkId;
 
 /// A port prediction instruction for the shell.
 #[derive(Clone, PartialEq, Eq)]
-pub enum PortOrder {
-    /// Opens a UDP socket and discovers its public address; answered by [`PortNews::Measured`].
+pub enum PortRequest {
+    /// Opens a UDP socket and discovers its public address; answered by [`PortEvent::Measured`].
     Measure {
         /// The ID of the attempt.
         attempt: u64,
     },
-    /// Probe random ports of `ip` from the measured socket. Ends in [`PortNews::Through`] or [`PortNews::Failed`].
+    /// Probe random ports of `ip` from the measured socket. Ends in [`PortEvent::Through`] or [`PortEvent::Failed`].
     Knock {
         /// The ID of the attempt.
         attempt: u64,
@@ -26,7 +26,7 @@ pub enum PortOrder {
         ip: Ipv4Addr,
     },
     /// Opens NAT mappings towards `at`, then ends like `Knock`. Uses the attempt's measured socket if
-    /// there is one; otherwise opens many sockets and reports [`PortNews::Fanned`].
+    /// there is one; otherwise opens many sockets and reports [`PortEvent::Fanned`].
     Fan {
         /// The ID of the attempt.
         attempt: u64,
@@ -52,22 +52,22 @@ pub enum PortOrder {
     EndAll,
 }
 
-impl std::fmt::Debug for PortOrder {
+impl std::fmt::Debug for PortRequest {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            PortOrder::Measure { attempt } => write!(out, "Measure({attempt:x})"),
-            PortOrder::Knock { attempt, ip, .. } => write!(out, "Knock({attempt:x} at {ip})"),
-            PortOrder::Fan { attempt, at, .. } => write!(out, "Fan({attempt:x} at {at})"),
-            PortOrder::Show { entry } => write!(out, "Show({entry})"),
-            PortOrder::Drop { attempt } => write!(out, "Drop({attempt:x})"),
-            PortOrder::EndAll => out.write_str("EndAll"),
+            PortRequest::Measure { attempt } => write!(out, "Measure({attempt:x})"),
+            PortRequest::Knock { attempt, ip, .. } => write!(out, "Knock({attempt:x} at {ip})"),
+            PortRequest::Fan { attempt, at, .. } => write!(out, "Fan({attempt:x} at {at})"),
+            PortRequest::Show { entry } => write!(out, "Show({entry})"),
+            PortRequest::Drop { attempt } => write!(out, "Drop({attempt:x})"),
+            PortRequest::EndAll => out.write_str("EndAll"),
         }
     }
 }
 
 /// A port prediction result from the shell.
 #[derive(Clone)]
-pub enum PortNews {
+pub enum PortEvent {
     /// A link switched between a relayed and a direct path.
     Relayed {
         /// The affected link.
@@ -75,14 +75,14 @@ pub enum PortNews {
         /// Whether it now uses a relay.
         relayed: bool,
     },
-    /// The answer to [`PortOrder::Measure`].
+    /// The answer to [`PortRequest::Measure`].
     Measured {
         /// The ID of the attempt.
         attempt: u64,
         /// The socket's public address and a fresh secret; `None` if discovery failed.
         found: Option<(SocketAddrV4, [u8; 32])>,
     },
-    /// The sockets of [`PortOrder::Fan`] are open and have sent.
+    /// The sockets of [`PortRequest::Fan`] are open and have sent.
     Fanned {
         /// The ID of the attempt.
         attempt: u64,
@@ -108,17 +108,17 @@ pub enum PortNews {
     },
 }
 
-impl std::fmt::Debug for PortNews {
+impl std::fmt::Debug for PortEvent {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            PortNews::Relayed { link, relayed } => write!(out, "Relayed({} {relayed})", link.0),
-            PortNews::Measured { attempt, found } => {
+            PortEvent::Relayed { link, relayed } => write!(out, "Relayed({} {relayed})", link.0),
+            PortEvent::Measured { attempt, found } => {
                 write!(out, "Measured({attempt:x} {:?})", found.map(|(at, _)| at))
             }
-            PortNews::Fanned { attempt, ip } => write!(out, "Fanned({attempt:x} {ip:?})"),
-            PortNews::Through { attempt, entry } => write!(out, "Through({attempt:x} {entry})"),
-            PortNews::Failed { attempt } => write!(out, "Failed({attempt:x})"),
-            PortNews::Ended { attempt } => write!(out, "Ended({attempt:x})"),
+            PortEvent::Fanned { attempt, ip } => write!(out, "Fanned({attempt:x} {ip:?})"),
+            PortEvent::Through { attempt, entry } => write!(out, "Through({attempt:x} {entry})"),
+            PortEvent::Failed { attempt } => write!(out, "Failed({attempt:x})"),
+            PortEvent::Ended { attempt } => write!(out, "Ended({attempt:x})"),
         }
     }
 }

@@ -30,8 +30,8 @@ pub(crate) fn redundant(
                 continue;
             }
             let Some((winner, loser)) = order(a, b, me < peer, main_there) else { continue };
-            let heard = winner.pulse.heard.min(loser.pulse.heard);
-            if !winner.pulse.is_doubted() && now.since(heard) < SILENCE_DOUBT {
+            let heard = winner.liveness.heard.min(loser.liveness.heard);
+            if !winner.liveness.is_doubted() && now.since(heard) < SILENCE_DOUBT {
                 closed.push(loser.id);
             }
         }

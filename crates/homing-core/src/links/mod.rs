@@ -40,10 +40,10 @@ pub(crate) struct Link {
     pub main_here: bool,
     pub up_at: Mono,
     pub proven: Option<Proven>,
-    pub pulse: Liveness,
+    pub liveness: Liveness,
     pub messages: Bucket,
     pub statements: Bucket,
-    pub told: Told,
+    pub last_sent: LastSent,
     /// The identities whose record updates the peer subscribes to.
     pub watches: BTreeSet<NodeId>,
     /// Unreadable messages so far.
@@ -82,7 +82,7 @@ pub(crate) struct Proven {
 
 /// The state last sent over a link, kept to avoid repeats.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Told {
+pub(crate) struct LastSent {
     /// The sequence number of this agent's record.
     pub record: Option<Seq>,
     pub trust: Option<TrustSync>,
@@ -102,10 +102,10 @@ impl Link {
             main_here,
             up_at: now,
             proven: None,
-            pulse: if up.dial.is_some() { Liveness::new(now) } else { Liveness::accepted(now) },
+            liveness: if up.dial.is_some() { Liveness::new(now) } else { Liveness::accepted(now) },
             messages: Bucket::new(now, MESSAGES_BURST, MESSAGES_PER_SECOND * 60),
             statements: Bucket::new(now, STATEMENTS_BURST, STATEMENTS_PER_MINUTE),
-            told: Told::default(),
+            last_sent: LastSent::default(),
             watches: BTreeSet::new(),
             garbage: 0,
             idle_since: None,
@@ -122,7 +122,7 @@ impl Link {
 
     /// Returns when the DHT last used the link.
     pub(crate) fn dht_used(&self) -> Mono {
-        self.dht_sent.max(self.pulse.heard)
+        self.dht_sent.max(self.liveness.heard)
     }
 
     pub(crate) fn peer(&self) -> Option<NodeId> {
@@ -206,7 +206,7 @@ impl Links {
 
     /// Returns whether the peer has a link that is not suspect.
     pub(crate) fn carries(&self, peer: NodeId) -> bool {
-        self.of(peer).any(|link| !link.pulse.is_doubted())
+        self.of(peer).any(|link| !link.liveness.is_doubted())
     }
 
     pub(crate) fn peers(&self) -> impl Iterator<Item = NodeId> {
@@ -232,7 +232,7 @@ impl Links {
     pub(crate) fn best(&self, peer: NodeId, main_there: Option<InstanceId>) -> Option<&Link> {
         self.of(peer).max_by_key(|l| {
             let main = l.main_here && main_there == Some(l.remote);
-            (!l.pulse.is_doubted(), main, !l.brief, l.is_confirmed(), l.pulse.heard, l.id)
+            (!l.liveness.is_doubted(), main, !l.brief, l.is_confirmed(), l.liveness.heard, l.id)
         })
     }
 }

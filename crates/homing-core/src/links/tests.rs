@@ -45,59 +45,59 @@ fn a_bucket_gives_its_burst_and_then_its_rate() {
 
 #[test]
 fn after_a_move_a_link_must_answer_sooner() {
-    let mut pulse = Liveness::new(at(0));
-    pulse.put_on_trial(at(100));
-    pulse.on_probe(at(100), 7);
-    assert_eq!(pulse.deadline(1), at(350));
-    assert_eq!(pulse.verdict(at(349), 1), Verdict::Fine);
-    assert_eq!(pulse.verdict(at(350), 1), Verdict::Doubt);
-    pulse.doubt();
-    pulse.put_on_trial(at(351));
-    assert!(pulse.is_doubted(), "a second word of the change prolongs nothing");
-    assert_eq!(pulse.verdict(at(351), 1), Verdict::Fine);
-    assert_eq!(pulse.deadline(1), at(600));
-    assert_eq!(pulse.verdict(at(600), 1), Verdict::Dead);
-    pulse.on_heard(at(599));
-    assert!(pulse.is_doubted(), "that we hear does not say that we are heard");
-    assert_eq!(pulse.verdict(at(600), 1), Verdict::Fine, "but its streams may come back");
-    pulse.on_pong(at(700), 7);
-    assert!(!pulse.is_doubted());
+    let mut liveness = Liveness::new(at(0));
+    liveness.put_on_trial(at(100));
+    liveness.on_probe(at(100), 7);
+    assert_eq!(liveness.deadline(1), at(350));
+    assert_eq!(liveness.verdict(at(349), 1), Verdict::Fine);
+    assert_eq!(liveness.verdict(at(350), 1), Verdict::Doubt);
+    liveness.doubt();
+    liveness.put_on_trial(at(351));
+    assert!(liveness.is_doubted(), "a second word of the change prolongs nothing");
+    assert_eq!(liveness.verdict(at(351), 1), Verdict::Fine);
+    assert_eq!(liveness.deadline(1), at(600));
+    assert_eq!(liveness.verdict(at(600), 1), Verdict::Dead);
+    liveness.on_heard(at(599));
+    assert!(liveness.is_doubted(), "that we hear does not say that we are heard");
+    assert_eq!(liveness.verdict(at(600), 1), Verdict::Fine, "but its streams may come back");
+    liveness.on_pong(at(700), 7);
+    assert!(!liveness.is_doubted());
 
-    pulse.rtt = Some(Duration::from_millis(300));
-    pulse.put_on_trial(at(1_000));
-    assert_eq!(pulse.verdict(at(1_899), 1), Verdict::Probe, "three long round trips");
-    assert_eq!(pulse.verdict(at(1_900), 1), Verdict::Doubt);
-    pulse.rtt = Some(Duration::from_secs(5));
-    pulse.forgive(at(2_000));
-    pulse.put_on_trial(at(2_000));
-    assert_eq!(pulse.verdict(at(3_000), 1), Verdict::Doubt, "but a second at most");
+    liveness.rtt = Some(Duration::from_millis(300));
+    liveness.put_on_trial(at(1_000));
+    assert_eq!(liveness.verdict(at(1_899), 1), Verdict::Probe, "three long round trips");
+    assert_eq!(liveness.verdict(at(1_900), 1), Verdict::Doubt);
+    liveness.rtt = Some(Duration::from_secs(5));
+    liveness.forgive(at(2_000));
+    liveness.put_on_trial(at(2_000));
+    assert_eq!(liveness.verdict(at(3_000), 1), Verdict::Doubt, "but a second at most");
 }
 
 #[test]
 fn a_slow_move_does_not_make_the_next_one_slower() {
-    let mut pulse = Liveness::new(at(0));
-    pulse.put_on_trial(at(100));
-    pulse.on_probe(at(100), 7);
-    pulse.on_pong(at(530), 7);
-    assert_eq!(pulse.rtt, None, "it waited behind what was lost with the old path");
-    pulse.on_heard(at(5_000));
-    pulse.put_on_trial(at(5_000));
-    assert_eq!(pulse.verdict(at(5_250), 1), Verdict::Doubt);
+    let mut liveness = Liveness::new(at(0));
+    liveness.put_on_trial(at(100));
+    liveness.on_probe(at(100), 7);
+    liveness.on_pong(at(530), 7);
+    assert_eq!(liveness.rtt, None, "it waited behind what was lost with the old path");
+    liveness.on_heard(at(5_000));
+    liveness.put_on_trial(at(5_000));
+    assert_eq!(liveness.verdict(at(5_250), 1), Verdict::Doubt);
 }
 
 #[test]
 fn silence_is_probed_then_given_up() {
-    let mut pulse = Liveness::new(at(0));
-    assert_eq!(pulse.verdict(at(799), 1), Verdict::Fine);
-    assert_eq!(pulse.verdict(at(800), 1), Verdict::Probe);
-    pulse.on_probe(at(800), 7);
-    assert_eq!(pulse.verdict(at(801), 1), Verdict::Fine);
-    assert_eq!(pulse.deadline(1), at(2_000));
-    assert_eq!(pulse.verdict(at(2_000), 1), Verdict::Dead);
-    pulse.on_heard(at(900));
-    pulse.on_pong(at(900), 7);
-    assert_eq!(pulse.rtt, Some(Duration::from_millis(100)));
-    assert_eq!(pulse.deadline(1), at(1_700));
+    let mut liveness = Liveness::new(at(0));
+    assert_eq!(liveness.verdict(at(799), 1), Verdict::Fine);
+    assert_eq!(liveness.verdict(at(800), 1), Verdict::Probe);
+    liveness.on_probe(at(800), 7);
+    assert_eq!(liveness.verdict(at(801), 1), Verdict::Fine);
+    assert_eq!(liveness.deadline(1), at(2_000));
+    assert_eq!(liveness.verdict(at(2_000), 1), Verdict::Dead);
+    liveness.on_heard(at(900));
+    liveness.on_pong(at(900), 7);
+    assert_eq!(liveness.rtt, Some(Duration::from_millis(100)));
+    assert_eq!(liveness.deadline(1), at(1_700));
 }
 
 #[test]
@@ -137,12 +137,12 @@ fn a_late_duplicate_link_is_closed_in_either_direction() {
 #[test]
 fn a_silent_winner_wins_nothing_yet() {
     let (mine, mut theirs) = (link(10, Some(1), 7), link(11, None, 7));
-    theirs.pulse.on_heard(at(1_500));
+    theirs.liveness.on_heard(at(1_500));
     assert!(redundant(at(1_500), &[&mine, &theirs], peer(1), peer(2), None).is_empty());
 
     let (mut mine, theirs) = (link(10, Some(1), 7), link(11, None, 7));
-    mine.pulse.put_on_trial(at(0));
-    mine.pulse.doubt();
+    mine.liveness.put_on_trial(at(0));
+    mine.liveness.doubt();
     assert!(redundant(at(1), &[&mine, &theirs], peer(1), peer(2), None).is_empty());
 }
 
@@ -150,7 +150,7 @@ fn a_silent_winner_wins_nothing_yet() {
 fn a_suspect_link_is_not_used_while_another_exists() {
     let (mut front, mut main) = (link(10, Some(1), 7), link(11, None, 8));
     front.main_here = false;
-    main.pulse.put_on_trial(at(0));
+    main.liveness.put_on_trial(at(0));
     let mut links = Links::default();
     for one in [front, main] {
         let proven = one.proven.expect("by `link`");
@@ -160,7 +160,7 @@ fn a_suspect_link_is_not_used_while_another_exists() {
     }
     let best = |links: &Links| links.best(peer(2), Some(endpoint(8))).map(|l| l.id);
     assert_eq!(best(&links), Some(LinkId(11)), "main door first");
-    links.link_mut(LinkId(11)).expect("put in").pulse.doubt();
+    links.link_mut(LinkId(11)).expect("put in").liveness.doubt();
     assert_eq!(best(&links), Some(LinkId(10)));
 }
 

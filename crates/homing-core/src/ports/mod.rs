@@ -28,14 +28,14 @@ use homing_base::{InstanceId, Mono, NodeId};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
-use crate::io::{PortCounts, PortNews, PortOrder};
+use crate::io::{PortCounts, PortEvent, PortRequest};
 use crate::ip;
 use limits::{
     ANSWER_MAX, ATTEMPTS_PER_HOUR, ATTEMPTS_PER_PEER_AND_HOUR, GOOD_PATH, HOUR, PORT_MIN,
     PREPARE_MAX, PUNCHES_PER_HOUR, PUNCHES_PER_PEER_AND_HOUR, RELAYED_FOR, RETRY_DECLINED,
     RETRY_FIRST, RETRY_MAX, WORK_MAX,
 };
-use wire::{Accept, Offer, Ready, Through, Word};
+use wire::{Accept, Offer, PortMessage, Ready, Through};
 
 /// This node's role in an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,9 +90,9 @@ impl Pair {
 #[derive(Debug, PartialEq)]
 pub(crate) enum PortsOutput {
     /// Sends a message to the peer.
-    Send(NodeId, Word),
+    Send(NodeId, PortMessage),
     /// Passes an order to the transport.
-    Order(PortOrder),
+    Order(PortRequest),
 }
 
 #[derive(Debug)]
@@ -215,33 +215,33 @@ impl Ports {
         self.give_up(now, false);
         self.open.clear();
         self.retries.clear();
-        self.out.push_back(PortsOutput::Order(PortOrder::EndAll));
+        self.out.push_back(PortsOutput::Order(PortRequest::EndAll));
     }
 
     /// Handles a message from a peer.
-    pub(crate) fn on_word(&mut self, now: Mono, peer: NodeId, word: Word) {
+    pub(crate) fn on_message(&mut self, now: Mono, peer: NodeId, word: PortMessage) {
         match word {
-            Word::Offer(offer) => self.on_offer(now, peer, offer),
-            Word::Ready(ready) => self.on_ready(now, peer, ready),
-            Word::Accept(accept) => self.on_accept(now, peer, accept),
-            Word::No(id) => self.on_declined(now, peer, id),
-            Word::Through(through) => self.on_through(peer, through),
+            PortMessage::Offer(offer) => self.on_offer(now, peer, offer),
+            PortMessage::Ready(ready) => self.on_ready(now, peer, ready),
+            PortMessage::Accept(accept) => self.on_accept(now, peer, accept),
+            PortMessage::No(id) => self.on_declined(now, peer, id),
+            PortMessage::Through(through) => self.on_through(peer, through),
         }
     }
 
     /// Handles a report from the transport.
-    pub(crate) fn on_news(&mut self, now: Mono, news: PortNews) {
+    pub(crate) fn on_news(&mut self, now: Mono, news: PortEvent) {
         match news {
-            PortNews::Relayed { .. } => {}
-            PortNews::Measured { attempt, found } => self.on_measured(now, attempt, found),
-            PortNews::Fanned { attempt, ip } => self.on_fanned(now, attempt, ip),
-            PortNews::Through { attempt, entry } => self.on_own_through(now, attempt, entry),
-            PortNews::Failed { attempt } => {
+            PortEvent::Relayed { .. } => {}
+            PortEvent::Measured { attempt, found } => self.on_measured(now, attempt, found),
+            PortEvent::Fanned { attempt, ip } => self.on_fanned(now, attempt, ip),
+            PortEvent::Through { attempt, entry } => self.on_own_through(now, attempt, entry),
+            PortEvent::Failed { attempt } => {
                 if self.current.as_ref().is_some_and(|a| a.id == attempt) {
                     self.give_up(now, true);
                 }
             }
-            PortNews::Ended { attempt } => {
+            PortEvent::Ended { attempt } => {
                 if let Some(open) = self.open.remove(&attempt) {
                     let good = now.since(open.since) >= GOOD_PATH;
                     self.settle(now, open.peer, good);
@@ -254,7 +254,7 @@ impl Ports {
     fn begin(&mut self, now: Mono, peer: NodeId) {
         let id = self.chance.next_u64();
         if self.count(now, id, peer, PREPARE_MAX) {
-            self.out.push_back(PortsOutput::Order(PortOrder::Measure { attempt: id }));
+            self.out.push_back(PortsOutput::Order(PortRequest::Measure { attempt: id }));
         }
     }
 
@@ -266,7 +266,7 @@ impl Ports {
         };
         let Some(attempt) = self.current.as_mut().filter(|a| a.id == id).filter(measuring) else {
             // The attempt is over, so release its socket.
-            return self.out.push_back(PortsOutput::Order(PortOrder::Drop { attempt: id }));
+            return self.out.push_back(PortsOutput::Order(PortRequest::Drop { attempt: id }));
         };
         let Some((at, secret)) = found.filter(|(at, _)| attempt.pair.role.may_probe(*at.ip()))
         else {
@@ -276,12 +276,12 @@ impl Ports {
         if let Stage::Accepting(offer) = attempt.stage {
             self.punch(now, offer.secret, offer.at.into());
             let accept = Accept { attempt: id, at: at.into() };
-            return self.out.push_back(PortsOutput::Send(peer, Word::Accept(accept)));
+            return self.out.push_back(PortsOutput::Send(peer, PortMessage::Accept(accept)));
         }
         attempt.stage = Stage::Offered(secret);
         attempt.ends = now.after(ANSWER_MAX);
         let offer = Offer { attempt: id, secret, at: at.into() };
-        self.out.push_back(PortsOutput::Send(peer, Word::Offer(offer)));
+        self.out.push_back(PortsOutput::Send(peer, PortMessage::Offer(offer)));
     }
 
     fn on_accept(&mut self, now: Mono, peer: NodeId, accept: Accept) {
@@ -299,7 +299,7 @@ impl Ports {
         let Some(current) = &mut self.current else { return };
         (current.stage, current.ends) = (Stage::Working, now.after(WORK_MAX));
         let (attempt, endpoint) = (current.id, current.pair.endpoint);
-        self.out.push_back(PortsOutput::Order(PortOrder::Fan { attempt, endpoint, secret, at }));
+        self.out.push_back(PortsOutput::Order(PortRequest::Fan { attempt, endpoint, secret, at }));
     }
 
     fn on_declined(&mut self, now: Mono, peer: NodeId, id: u64) {
@@ -330,7 +330,7 @@ impl Ports {
         attempt.stage = Stage::Working;
         attempt.ends = now.after(WORK_MAX);
         let endpoint = attempt.pair.endpoint;
-        let order = PortOrder::Knock { attempt: ready.attempt, endpoint, secret, ip };
+        let order = PortRequest::Knock { attempt: ready.attempt, endpoint, secret, ip };
         self.out.push_back(PortsOutput::Order(order));
     }
 
@@ -341,29 +341,29 @@ impl Ports {
         let free = self.current.is_none() && !self.open.contains_key(&offer.attempt);
         if !fits || !free || !self.count(now, offer.attempt, peer, PREPARE_MAX) {
             self.counts.declined += 1;
-            return self.out.push_back(PortsOutput::Send(peer, Word::No(offer.attempt)));
+            return self.out.push_back(PortsOutput::Send(peer, PortMessage::No(offer.attempt)));
         }
         if let Some(current) = self.stage(offer.attempt, &Stage::Preparing, Role::Responder) {
             current.stage = Stage::Accepting(offer);
-            let order = PortOrder::Measure { attempt: offer.attempt };
+            let order = PortRequest::Measure { attempt: offer.attempt };
             return self.out.push_back(PortsOutput::Order(order));
         }
         let endpoint = self.pairs[&peer].endpoint;
         let Offer { attempt, secret, .. } = offer;
-        self.out.push_back(PortsOutput::Order(PortOrder::Fan { attempt, endpoint, secret, at }));
+        self.out.push_back(PortsOutput::Order(PortRequest::Fan { attempt, endpoint, secret, at }));
     }
 
     fn on_fanned(&mut self, now: Mono, id: u64, ip: Option<Ipv4Addr>) {
         let Some(attempt) = self.stage(id, &Stage::Preparing, Role::Hard) else { return };
         let peer = attempt.peer;
         let Some(ip) = ip else {
-            self.out.push_back(PortsOutput::Send(peer, Word::No(id)));
+            self.out.push_back(PortsOutput::Send(peer, PortMessage::No(id)));
             return self.give_up(now, true);
         };
         attempt.stage = Stage::Working;
         attempt.ends = now.after(WORK_MAX);
         let ready = Ready { attempt: id, ip: ip.octets() };
-        self.out.push_back(PortsOutput::Send(peer, Word::Ready(ready)));
+        self.out.push_back(PortsOutput::Send(peer, PortMessage::Ready(ready)));
     }
 
     fn on_own_through(&mut self, now: Mono, id: u64, entry: SocketAddrV4) {
@@ -374,7 +374,7 @@ impl Ports {
         self.open.insert(id, Open { peer, since: now, awaits_entry });
         if attempt.pair.dialled {
             let through = Through { attempt: id, entry: entry.into() };
-            self.out.push_back(PortsOutput::Send(peer, Word::Through(through)));
+            self.out.push_back(PortsOutput::Send(peer, PortMessage::Through(through)));
         } else if let Some(entry) = attempt.entry {
             self.show(entry);
         }
@@ -400,7 +400,7 @@ impl Ports {
     }
 
     fn show(&mut self, entry: SocketAddrV4) {
-        self.out.push_back(PortsOutput::Order(PortOrder::Show { entry }));
+        self.out.push_back(PortsOutput::Order(PortRequest::Show { entry }));
     }
 
     /// Starts an attempt if the hourly limits allow it.
@@ -419,7 +419,7 @@ impl Ports {
 
     fn give_up(&mut self, now: Mono, failed: bool) {
         let Some(attempt) = self.current.take() else { return };
-        self.out.push_back(PortsOutput::Order(PortOrder::Drop { attempt: attempt.id }));
+        self.out.push_back(PortsOutput::Order(PortRequest::Drop { attempt: attempt.id }));
         if failed {
             self.settle(now, attempt.peer, false);
         }

@@ -36,17 +36,17 @@ fn outputs(ports: &mut Ports) -> Vec<PortsOutput> {
 /// The attempt that the shell was asked to measure for.
 fn measured(ports: &mut Ports) -> Option<u64> {
     outputs(ports).iter().find_map(|output| match output {
-        PortsOutput::Order(PortOrder::Measure { attempt }) => Some(*attempt),
+        PortsOutput::Order(PortRequest::Measure { attempt }) => Some(*attempt),
         _ => None,
     })
 }
 
-fn offer(attempt: u64, at: SocketAddrV4) -> Word {
-    Word::Offer(Offer { attempt, secret: [5; 32], at: at.into() })
+fn offer(attempt: u64, at: SocketAddrV4) -> PortMessage {
+    PortMessage::Offer(Offer { attempt, secret: [5; 32], at: at.into() })
 }
 
 fn declines(ports: &mut Ports, attempt: u64) -> bool {
-    outputs(ports) == [PortsOutput::Send(id(1), Word::No(attempt))]
+    outputs(ports) == [PortsOutput::Send(id(1), PortMessage::No(attempt))]
 }
 
 #[test]
@@ -64,9 +64,9 @@ fn the_symmetric_side_waits_to_be_asked() {
     let mut ports = machine();
     ports.tend(secs(60), pairs(Role::Hard));
     assert!(outputs(&mut ports).is_empty());
-    ports.on_word(secs(60), id(1), offer(7, at(5_000)));
+    ports.on_message(secs(60), id(1), offer(7, at(5_000)));
     let endpoint = InstanceId([9; 32]);
-    let order = PortOrder::Fan { attempt: 7, endpoint, secret: [5; 32], at: at(5_000) };
+    let order = PortRequest::Fan { attempt: 7, endpoint, secret: [5; 32], at: at(5_000) };
     assert_eq!(outputs(&mut ports), [PortsOutput::Order(order)]);
 }
 
@@ -80,7 +80,7 @@ fn nobody_is_aimed_at_a_third_party() {
         // A private address is not scanned even if the peer lists it.
         hard.get_mut(&id(1)).unwrap().named.insert(*private.ip());
         ports.tend(secs(60), hard);
-        ports.on_word(secs(60), id(1), offer(7, bad));
+        ports.on_message(secs(60), id(1), offer(7, bad));
         assert!(declines(&mut ports, 7), "{bad}");
     }
 }
@@ -90,10 +90,10 @@ fn an_answer_from_an_address_that_was_not_named_ends_the_attempt() {
     let mut ports = machine();
     ports.tend(secs(2), pairs(Role::Easy));
     let attempt = measured(&mut ports).unwrap();
-    ports.on_news(secs(2), PortNews::Measured { attempt, found: Some((at(5_000), [5; 32])) });
+    ports.on_news(secs(2), PortEvent::Measured { attempt, found: Some((at(5_000), [5; 32])) });
     outputs(&mut ports);
-    ports.on_word(secs(2), id(1), Word::Ready(Ready { attempt, ip: [198, 51, 100, 1] }));
-    assert_eq!(outputs(&mut ports), [PortsOutput::Order(PortOrder::Drop { attempt })]);
+    ports.on_message(secs(2), id(1), PortMessage::Ready(Ready { attempt, ip: [198, 51, 100, 1] }));
+    assert_eq!(outputs(&mut ports), [PortsOutput::Order(PortRequest::Drop { attempt })]);
 }
 
 #[test]
@@ -101,13 +101,13 @@ fn one_attempt_at_a_time() {
     let mut ports = machine();
     let both = BTreeMap::from([(id(1), pair(Role::Hard)), (id(2), pair(Role::Hard))]);
     ports.tend(secs(60), both);
-    ports.on_word(secs(60), id(2), offer(6, at(5_000)));
+    ports.on_message(secs(60), id(2), offer(6, at(5_000)));
     outputs(&mut ports);
-    ports.on_word(secs(60), id(1), offer(7, at(5_000)));
+    ports.on_message(secs(60), id(1), offer(7, at(5_000)));
     assert!(declines(&mut ports, 7));
-    ports.on_news(secs(61), PortNews::Failed { attempt: 6 });
+    ports.on_news(secs(61), PortEvent::Failed { attempt: 6 });
     outputs(&mut ports);
-    ports.on_word(secs(61), id(1), offer(8, at(5_000)));
+    ports.on_message(secs(61), id(1), offer(8, at(5_000)));
     assert!(!declines(&mut ports, 8));
 }
 
@@ -117,13 +117,13 @@ fn attempts_are_limited_per_peer_and_hour() {
     ports.tend(secs(60), pairs(Role::Hard));
     let mut taken = 0;
     for n in 0..100 {
-        ports.on_word(secs(60 + n), id(1), offer(n, at(5_000)));
+        ports.on_message(secs(60 + n), id(1), offer(n, at(5_000)));
         taken += usize::from(!declines(&mut ports, n));
-        ports.on_news(secs(60 + n), PortNews::Failed { attempt: n });
+        ports.on_news(secs(60 + n), PortEvent::Failed { attempt: n });
         outputs(&mut ports);
     }
     assert_eq!(taken, ATTEMPTS_PER_PEER_AND_HOUR);
-    ports.on_word(secs(60 + 3_700), id(1), offer(200, at(5_000)));
+    ports.on_message(secs(60 + 3_700), id(1), offer(200, at(5_000)));
     assert!(!declines(&mut ports, 200), "an hour later");
 }
 
@@ -136,7 +136,7 @@ fn the_easy_side_tries_less_and_less_often() {
         ports.tend(now, pairs(Role::Easy));
         if let Some(attempt) = measured(&mut ports) {
             began.push(now.since(secs(0)).as_secs());
-            ports.on_news(now, PortNews::Measured { attempt, found: None });
+            ports.on_news(now, PortEvent::Measured { attempt, found: None });
             outputs(&mut ports);
         }
         let next = ports.deadline().expect("it never gives up for good");
@@ -153,8 +153,8 @@ fn trust_that_ends_drops_the_attempt() {
     ports.tend(secs(2), pairs(Role::Easy));
     let attempt = measured(&mut ports).unwrap();
     ports.tend(secs(3), BTreeMap::new());
-    assert_eq!(outputs(&mut ports), [PortsOutput::Order(PortOrder::Drop { attempt })]);
-    ports.on_word(secs(3), id(1), Word::Ready(Ready { attempt, ip: IP.octets() }));
+    assert_eq!(outputs(&mut ports), [PortsOutput::Order(PortRequest::Drop { attempt })]);
+    ports.on_message(secs(3), id(1), PortMessage::Ready(Ready { attempt, ip: IP.octets() }));
     assert!(outputs(&mut ports).is_empty());
 }
 
@@ -164,30 +164,31 @@ fn trust_that_ends_drops_the_attempt() {
 fn an_entry_is_shown_when_both_are_through() {
     let entry = SocketAddrV4::new(Ipv4Addr::new(127, 8, 8, 8), 40_000);
     let elsewhere = SocketAddrV4::new(Ipv4Addr::new(198, 51, 100, 1), 40_000);
-    let through = |entry: SocketAddrV4| Word::Through(Through { attempt: 7, entry: entry.into() });
+    let through =
+        |entry: SocketAddrV4| PortMessage::Through(Through { attempt: 7, entry: entry.into() });
     for early in [false, true] {
         let mut ports = machine();
         let mut hard = pairs(Role::Hard);
         hard.get_mut(&id(1)).unwrap().dialled = false;
         ports.tend(secs(60), hard);
-        ports.on_word(secs(60), id(1), offer(7, at(5_000)));
-        ports.on_news(secs(60), PortNews::Fanned { attempt: 7, ip: Some(IP) });
+        ports.on_message(secs(60), id(1), offer(7, at(5_000)));
+        ports.on_news(secs(60), PortEvent::Fanned { attempt: 7, ip: Some(IP) });
         outputs(&mut ports);
-        ports.on_word(secs(61), id(1), through(elsewhere));
+        ports.on_message(secs(61), id(1), through(elsewhere));
         if early {
-            ports.on_word(secs(61), id(1), through(entry));
+            ports.on_message(secs(61), id(1), through(entry));
         }
         assert!(outputs(&mut ports).is_empty());
-        ports.on_news(secs(61), PortNews::Through { attempt: 7, entry });
+        ports.on_news(secs(61), PortEvent::Through { attempt: 7, entry });
         if !early {
-            ports.on_word(secs(61), id(2), through(entry));
+            ports.on_message(secs(61), id(2), through(entry));
             assert!(outputs(&mut ports).is_empty(), "of somebody else");
-            ports.on_word(secs(61), id(1), through(entry));
+            ports.on_message(secs(61), id(1), through(entry));
         }
-        assert_eq!(outputs(&mut ports), [PortsOutput::Order(PortOrder::Show { entry })]);
+        assert_eq!(outputs(&mut ports), [PortsOutput::Order(PortRequest::Show { entry })]);
         for port in 2_000..2_100 {
             let another = SocketAddrV4::new(Ipv4Addr::LOCALHOST, port);
-            ports.on_word(secs(61), id(1), through(another));
+            ports.on_message(secs(61), id(1), through(another));
         }
         assert!(outputs(&mut ports).is_empty(), "one for each attempt");
     }
@@ -200,13 +201,13 @@ fn a_path_that_ends_soon_counts_as_a_failure() {
         ports.tend(secs(2), pairs(Role::Easy));
         let attempt = measured(&mut ports).unwrap();
         let found = Some((at(5_000), [5; 32]));
-        ports.on_news(secs(2), PortNews::Measured { attempt, found });
-        ports.on_word(secs(2), id(1), Word::Ready(Ready { attempt, ip: IP.octets() }));
+        ports.on_news(secs(2), PortEvent::Measured { attempt, found });
+        ports.on_message(secs(2), id(1), PortMessage::Ready(Ready { attempt, ip: IP.octets() }));
         let entry = SocketAddrV4::new(Ipv4Addr::LOCALHOST, 40_000);
-        ports.on_news(secs(2), PortNews::Through { attempt, entry });
+        ports.on_news(secs(2), PortEvent::Through { attempt, entry });
         ports.tend(secs(3), BTreeMap::new());
         outputs(&mut ports);
-        ports.on_news(secs(2 + lasted), PortNews::Ended { attempt });
+        ports.on_news(secs(2 + lasted), PortEvent::Ended { attempt });
         ports.pairs = pairs(Role::Easy);
         assert_eq!(ports.deadline(), Some(again));
     }
@@ -217,10 +218,10 @@ fn another_network_is_tried_at_once() {
     let mut ports = machine();
     ports.tend(secs(2), pairs(Role::Easy));
     let attempt = measured(&mut ports).unwrap();
-    ports.on_news(secs(2), PortNews::Measured { attempt, found: None });
+    ports.on_news(secs(2), PortEvent::Measured { attempt, found: None });
     outputs(&mut ports);
     ports.on_network_changed(secs(3));
-    assert_eq!(outputs(&mut ports), [PortsOutput::Order(PortOrder::EndAll)]);
+    assert_eq!(outputs(&mut ports), [PortsOutput::Order(PortRequest::EndAll)]);
     ports.tend(secs(3), pairs(Role::Easy));
     assert!(measured(&mut ports).is_some());
 }
@@ -231,19 +232,19 @@ fn messages_round_trip_and_are_bounded() {
     let ready = Ready { attempt: 1, ip: IP.octets() };
     let words = [
         offer(7, at(5_000)),
-        Word::Ready(ready),
-        Word::No(3),
-        Word::Through(through),
+        PortMessage::Ready(ready),
+        PortMessage::No(3),
+        PortMessage::Through(through),
         accept(7, at(6_000)),
     ];
     for word in words {
         let bytes = word.encode();
-        assert_eq!(Word::decode(&bytes), Ok(word));
+        assert_eq!(PortMessage::decode(&bytes), Ok(word));
         for i in 0..bytes.len() {
-            assert!(Word::decode(&bytes[..i]).is_err(), "cut short");
+            assert!(PortMessage::decode(&bytes[..i]).is_err(), "cut short");
         }
     }
-    assert!(Word::decode(&[0; wire::WORD_BYTES_MAX + 1]).is_err());
+    assert!(PortMessage::decode(&[0; wire::WORD_BYTES_MAX + 1]).is_err());
 }
 
 #[test]
@@ -251,7 +252,7 @@ fn a_peer_that_moved_is_retried() {
     let mut ports = machine();
     ports.tend(secs(2), pairs(Role::Easy));
     let attempt = measured(&mut ports).unwrap();
-    ports.on_news(secs(2), PortNews::Measured { attempt, found: None });
+    ports.on_news(secs(2), PortEvent::Measured { attempt, found: None });
     outputs(&mut ports);
     ports.tend(secs(3), pairs(Role::Easy));
     assert_eq!(measured(&mut ports), None);
@@ -261,12 +262,12 @@ fn a_peer_that_moved_is_retried() {
     assert!(measured(&mut ports).is_some());
 }
 
-fn accept(attempt: u64, at: SocketAddrV4) -> Word {
-    Word::Accept(Accept { attempt, at: at.into() })
+fn accept(attempt: u64, at: SocketAddrV4) -> PortMessage {
+    PortMessage::Accept(Accept { attempt, at: at.into() })
 }
 
 fn fan(attempt: u64, at: SocketAddrV4) -> PortsOutput {
-    PortsOutput::Order(PortOrder::Fan {
+    PortsOutput::Order(PortRequest::Fan {
         attempt,
         endpoint: InstanceId([9; 32]),
         secret: [5; 32],
@@ -281,7 +282,7 @@ fn initiator() -> (Ports, u64) {
     assert_eq!(ports.deadline(), Some(secs(62)), "hole punching gets a head start");
     ports.tend(secs(62), pairs(Role::Initiator));
     let attempt = measured(&mut ports).unwrap();
-    ports.on_news(secs(62), PortNews::Measured { attempt, found: Some((at(5_000), [5; 32])) });
+    ports.on_news(secs(62), PortEvent::Measured { attempt, found: Some((at(5_000), [5; 32])) });
     assert_eq!(outputs(&mut ports), [PortsOutput::Send(id(1), offer(attempt, at(5_000)))]);
     (ports, attempt)
 }
@@ -290,12 +291,12 @@ fn initiator() -> (Ports, u64) {
 fn two_cone_nats_exchange_measured_addresses_and_punch() {
     let ((mut first, attempt), mut second) = (initiator(), machine());
     second.tend(secs(62), pairs(Role::Responder));
-    second.on_word(secs(62), id(1), offer(attempt, at(5_000)));
+    second.on_message(secs(62), id(1), offer(attempt, at(5_000)));
     assert_eq!(measured(&mut second), Some(attempt));
-    second.on_news(secs(62), PortNews::Measured { attempt, found: Some((at(6_000), [6; 32])) });
+    second.on_news(secs(62), PortEvent::Measured { attempt, found: Some((at(6_000), [6; 32])) });
     let reply = PortsOutput::Send(id(1), accept(attempt, at(6_000)));
     assert_eq!(outputs(&mut second), [fan(attempt, at(5_000)), reply]);
-    first.on_word(secs(62), id(1), accept(attempt, at(6_000)));
+    first.on_message(secs(62), id(1), accept(attempt, at(6_000)));
     assert_eq!(outputs(&mut first), [fan(attempt, at(6_000))]);
 }
 
@@ -303,17 +304,17 @@ fn two_cone_nats_exchange_measured_addresses_and_punch() {
 fn a_punch_cannot_be_redirected_or_turned_into_a_scan() {
     let attempt = initiator().1;
     let unlisted = SocketAddrV4::new(Ipv4Addr::new(198, 51, 100, 1), 5_000);
-    let scan = Word::Ready(Ready { attempt, ip: IP.octets() });
+    let scan = PortMessage::Ready(Ready { attempt, ip: IP.octets() });
     for reply in [accept(attempt, unlisted), accept(attempt, at(53)), scan] {
         let mut ports = initiator().0;
-        ports.on_word(secs(62), id(1), reply);
-        assert_eq!(outputs(&mut ports), [PortsOutput::Order(PortOrder::Drop { attempt })]);
+        ports.on_message(secs(62), id(1), reply);
+        assert_eq!(outputs(&mut ports), [PortsOutput::Order(PortRequest::Drop { attempt })]);
     }
 }
 
 #[test]
 fn a_declined_punch_is_retried_within_seconds() {
     let (mut ports, attempt) = initiator();
-    ports.on_word(secs(62), id(1), Word::No(attempt));
+    ports.on_message(secs(62), id(1), PortMessage::No(attempt));
     assert!((secs(63)..=secs(64)).contains(&ports.deadline().unwrap()));
 }

@@ -10,7 +10,7 @@ pub const WORD_BYTES_MAX: usize = 128;
 
 /// A negotiation message, carried in `Message::Port`.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub enum Word {
+pub enum PortMessage {
     /// Asks the peer to open mappings towards the sender's address.
     #[n(1)]
     Offer(#[n(0)] Offer),
@@ -109,7 +109,7 @@ impl From<Place> for SocketAddrV4 {
     }
 }
 
-impl Word {
+impl PortMessage {
     /// Encodes the message.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {

@@ -13,7 +13,7 @@ use minicbor::bytes::ByteVec;
 use super::kept::Known;
 use super::limits::{FORWARD_INTERVAL, HAVE_MAX, WANT_MAX};
 use super::wire::{Have, Item, Note, Tell, Want};
-use super::{References, Standing};
+use super::{PeerRole, References};
 use crate::io::Slot;
 
 impl Item {
@@ -51,7 +51,7 @@ impl Known {
 
 impl References {
     /// Whether references are gossiped with this peer.
-    pub(super) fn gossips(&self, standing: Standing) -> bool {
+    pub(super) fn gossips(&self, standing: PeerRole) -> bool {
         standing.trusted && self.settings.gossip
     }
 
@@ -69,7 +69,7 @@ impl References {
         self.send(peer, Note::Have(Have::of(&items)));
     }
 
-    pub(super) fn on_have(&mut self, now: Now, from: NodeId, standing: Standing, have: &Have) {
+    pub(super) fn on_have(&mut self, now: Now, from: NodeId, standing: PeerRole, have: &Have) {
         let Some(items) = have.items().filter(|_| self.gossips(standing)) else {
             self.refused += 1;
             return;
@@ -82,7 +82,7 @@ impl References {
         self.tell_all(now, from, &newer(&held, &items, now));
     }
 
-    pub(super) fn on_want(&mut self, now: Now, from: NodeId, standing: Standing, want: &Want) {
+    pub(super) fn on_want(&mut self, now: Now, from: NodeId, standing: PeerRole, want: &Want) {
         let Some(prefixes) = want.prefixes().filter(|_| self.gossips(standing)) else {
             self.refused += 1;
             return;
@@ -96,7 +96,7 @@ impl References {
         told.into_iter().take(WANT_MAX).for_each(|note| self.send(peer, note));
     }
 
-    pub(super) fn on_tell(&mut self, now: Now, from: NodeId, standing: Standing, tell: &Tell) {
+    pub(super) fn on_tell(&mut self, now: Now, from: NodeId, standing: PeerRole, tell: &Tell) {
         let verified = Reference::verify(&tell.reference, now).ok();
         let bound = verified.filter(|r| self.gossips(standing) && r.binding.is_some());
         let Some(reference) = bound else {

@@ -15,7 +15,7 @@ use super::limits::{
 };
 use super::own::first_name;
 use super::wire::{Ask, Held, Note, Show};
-use super::{References, ReferencesOutput, Replication, Standing};
+use super::{PeerRole, References, ReferencesOutput, Replication};
 use crate::io::{
     Answer, Failure, Keep, KnownReference, ReferenceEvent, ReferenceKey, ReferenceView,
     ReferenceWrite, Slot, StoredReferences,
@@ -183,7 +183,7 @@ impl References {
 
     // ---- announcements from peers
 
-    pub(super) fn on_show(&mut self, now: Now, from: NodeId, standing: Standing, show: &Show) {
+    pub(super) fn on_show(&mut self, now: Now, from: NodeId, standing: PeerRole, show: &Show) {
         let reference = match Reference::verify(&show.reference, now) {
             Ok(reference) if standing.trusted || self.public => reference,
             // A registry passes on what a delegate published there.

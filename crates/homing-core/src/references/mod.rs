@@ -38,7 +38,7 @@ use wire::Note;
 
 /// A connected peer's relationship to this agent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Standing {
+pub struct PeerRole {
     /// Trust is mutual.
     pub trusted: bool,
     /// Whether the peer is a public node, which accepts queries and announcements from anyone.
@@ -53,7 +53,7 @@ pub enum ReferencesInput {
         /// The connected peer.
         peer: NodeId,
         /// Its relationship to this agent.
-        standing: Standing,
+        standing: PeerRole,
     },
     /// A peer is no longer available.
     PeerDown {
@@ -127,7 +127,7 @@ pub struct References {
     public: bool,
     own: BTreeMap<homing_base::ReferenceName, Own>,
     known: BTreeMap<Slot, Known>,
-    peers: BTreeMap<NodeId, Standing>,
+    peers: BTreeMap<NodeId, PeerRole>,
     resolutions: BTreeMap<RequestId, Resolution>,
     proxy_lookups: Vec<ProxyLookup>,
     next_ask: u32,
@@ -261,7 +261,7 @@ impl References {
         self.refused
     }
 
-    fn on_peer_up(&mut self, now: Now, peer: NodeId, standing: Standing) {
+    fn on_peer_up(&mut self, now: Now, peer: NodeId, standing: PeerRole) {
         self.peers.insert(peer, standing);
         // Messages sent over the previous link may have been lost.
         self.forget_sent(peer);

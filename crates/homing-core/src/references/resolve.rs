@@ -14,7 +14,7 @@ use super::limits::{
     PROXY_LOOKUPS_PER_PEER_MAX, RESOLUTIONS_MAX,
 };
 use super::wire::{Answer as NoteAnswer, Ask, Note, slot};
-use super::{References, ReferencesOutput, Standing};
+use super::{PeerRole, References, ReferencesOutput};
 use crate::io::{Answer, Failure, Layer, ReferenceKey, ReferenceResolution, RequestId, Slot};
 
 /// A local resolution in progress.
@@ -137,7 +137,7 @@ impl References {
             ReferenceKey::Bound { owner, .. } => Some(*owner),
             ReferenceKey::Ipns(_) => None,
         };
-        let mut peers: Vec<(NodeId, Standing)> =
+        let mut peers: Vec<(NodeId, PeerRole)> =
             self.peers.iter().map(|(peer, standing)| (*peer, *standing)).collect();
         peers.retain(|(_, s)| s.trusted || s.public);
         peers.sort_by_key(|(peer, s)| (Some(*peer) != owner, !s.public));
@@ -254,7 +254,7 @@ impl References {
 
     // ---- queries from peers
 
-    pub(super) fn on_ask(&mut self, now: Now, from: NodeId, standing: Standing, ask: Ask) {
+    pub(super) fn on_ask(&mut self, now: Now, from: NodeId, standing: PeerRole, ask: Ask) {
         let Some(target) = slot(ask.kind, ask.key).filter(|_| standing.trusted || self.public)
         else {
             self.refused += 1;

@@ -25,7 +25,7 @@ use homing_base::{
 use crate::io::TrustState;
 use crate::limits::{CLOCK_BACK_MAX, DELIVERY_MAX, PENDING_MAX, SEQUENCE_MAX};
 use crate::message::TrustSync;
-use state::{derive, says_yes};
+use state::{derive, is_consent};
 
 /// The latest statement in each direction between this agent and a peer.
 #[derive(Clone, Debug, Default)]
@@ -75,7 +75,7 @@ impl Terms {
 
 /// The new information in a peer's [`TrustSync`].
 #[derive(Debug, Default)]
-pub(crate) struct Lesson {
+pub(crate) struct SyncOutcome {
     /// The peer's own statement, newer than what we held.
     pub theirs: Option<SignedStatement>,
     /// Our own statement that we had lost.
@@ -205,27 +205,27 @@ impl Trust {
         peer: NodeId,
         sync: &TrustSync,
         floor: Option<Wall>,
-    ) -> Lesson {
-        let mut lesson = Lesson::default();
+    ) -> SyncOutcome {
+        let mut synced = SyncOutcome::default();
         let pair = self.pairs.get(&peer).cloned().unwrap_or_default();
         match newer(now, (peer, me), sync.mine.as_deref(), pair.theirs.as_ref()) {
-            Ok(Some(s)) if self.is_full_for(now, &pair, &s) => lesson.refused.push(Refused::Full),
-            Ok(found) => lesson.theirs = found,
-            Err(refused) => lesson.refused.push(refused),
+            Ok(Some(s)) if self.is_full_for(now, &pair, &s) => synced.refused.push(Refused::Full),
+            Ok(found) => synced.theirs = found,
+            Err(refused) => synced.refused.push(refused),
         }
         match newer(now, (me, peer), sync.yours.as_deref(), pair.ours.as_ref()) {
-            Ok(Some(s)) if says_yes(&s) && floor.is_some_and(|floor| s.issued < floor) => {
-                lesson.void = Some(s);
+            Ok(Some(s)) if is_consent(&s) && floor.is_some_and(|floor| s.issued < floor) => {
+                synced.void = Some(s);
             }
-            Ok(found) => lesson.restored = found,
-            Err(refused) => lesson.refused.push(refused),
+            Ok(found) => synced.restored = found,
+            Err(refused) => synced.refused.push(refused),
         }
         if let Some(pair) = self.pairs.get_mut(&peer) {
             let shown = sync.yours.as_deref();
             pair.confirmed |=
                 pair.ours.is_some() && shown == pair.ours.as_ref().map(SignedStatement::bytes);
         }
-        lesson
+        synced
     }
 
     /// Returns whether a new request would exceed the limit. Existing requests have priority.
@@ -264,7 +264,7 @@ impl Trust {
     /// Returns the time until the next statement expires.
     pub(crate) fn next_expiry(&self, now: Now) -> Option<Duration> {
         let both = self.pairs.values().flat_map(|p| [p.ours.as_ref(), p.theirs.as_ref()]);
-        let ends = both.flatten().filter(|s| says_yes(s)).filter_map(|s| s.expires);
+        let ends = both.flatten().filter(|s| is_consent(s)).filter_map(|s| s.expires);
         ends.filter(|end| *end > now.wall).min().map(|end| end.since(now.wall))
     }
 }

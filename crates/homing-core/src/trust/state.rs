@@ -8,7 +8,7 @@ use homing_base::{Now, Statement, StatementKind};
 use crate::io::TrustState;
 
 /// Returns whether the statement is a request or a grant, ignoring expiry.
-pub(crate) fn says_yes(statement: &Statement) -> bool {
+pub(crate) fn is_consent(statement: &Statement) -> bool {
     matches!(statement.kind, StatementKind::Request | StatementKind::Grant)
 }
 
@@ -28,7 +28,7 @@ pub(crate) fn derive(now: Now, ours: Option<&Statement>, theirs: Option<&Stateme
         }
         (Some(ours), Some(theirs)) => (ours, theirs),
     };
-    match (says_yes(ours), says_yes(theirs)) {
+    match (is_consent(ours), is_consent(theirs)) {
         (true, true) => both_said_yes(now, ours, theirs),
         (false, true) if asks_again(now, theirs, ours) => TrustState::Pending,
         (true, false) if asks_again(now, ours, theirs) => TrustState::Requested,
@@ -38,7 +38,7 @@ pub(crate) fn derive(now: Now, ours: Option<&Statement>, theirs: Option<&Stateme
 }
 
 fn alone(now: Now, said: &Statement, open: TrustState, refused: TrustState) -> TrustState {
-    match says_yes(said) {
+    match is_consent(said) {
         true if said.consents(now) => open,
         true => TrustState::None,
         false => refused,

@@ -115,12 +115,12 @@ fn a_consent_from_before_the_floor_is_void_and_a_no_is_not() {
         yours: Some(statement((1, 2), kind, 1, None).bytes().to_vec()),
     };
     let floor = Some(Wall(WALL));
-    let lesson = trust.learn(now(), id(1), id(2), &shown(Grant), floor);
-    assert!(lesson.void.is_some() && lesson.restored.is_none());
-    let lesson = trust.learn(now(), id(1), id(2), &shown(Revoke), floor);
-    assert!(lesson.void.is_none() && lesson.restored.is_some());
-    let lesson = trust.learn(now(), id(1), id(2), &shown(Grant), Some(Wall(WALL - 1_000)));
-    assert!(lesson.restored.is_some());
+    let synced = trust.learn(now(), id(1), id(2), &shown(Grant), floor);
+    assert!(synced.void.is_some() && synced.restored.is_none());
+    let synced = trust.learn(now(), id(1), id(2), &shown(Revoke), floor);
+    assert!(synced.void.is_none() && synced.restored.is_some());
+    let synced = trust.learn(now(), id(1), id(2), &shown(Grant), Some(Wall(WALL - 1_000)));
+    assert!(synced.restored.is_some());
 }
 
 fn any_statement() -> impl Strategy<Value = SignedStatement> {

@@ -14,7 +14,7 @@ pub(crate) async fn open() -> Pair {
     let far = start(far_home.path(), "far", None).await;
     let ticket = ticket(&far).await;
     let near = start(near_home.path(), "near", Some(ticket)).await;
-    befriend(&near, &far).await;
+    establish_trust(&near, &far).await;
     let service: Service = "bench".parse().unwrap();
     let mut listener = far.listen(service.clone()).unwrap();
     let id = far.node_id().to_string();
@@ -52,7 +52,7 @@ async fn ticket(node: &Node) -> String {
 }
 
 /// Establishes trust, retrying the approval until the request has arrived.
-async fn befriend(near: &Node, far: &Node) {
+async fn establish_trust(near: &Node, far: &Node) {
     let ask = |peer| HandshakeRequest { peer, reason: None, services: None, lifetime_s: None };
     near.handshake(ask(far.node_id().to_string())).await.unwrap();
     let request =

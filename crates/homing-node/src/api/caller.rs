@@ -1,15 +1,6 @@
 //! The credentials of the process at the other end of the socket.
 
-use std::io;
-use std::os::unix::fs::{FileTypeExt, PermissionsExt};
-use std::path::{Path, PathBuf};
-use std::time::Duration;
-
-use tokio::net::{UnixListener, UnixStream};
-use tokio::task::JoinHandle;
-
-use crate::node::Node;
-use crate::start_error::StartError;
+use tokio::net::UnixStream;
 
 /// The user at the other end of a connection.
 #[derive(Clone, Copy, Debug)]

@@ -39,7 +39,7 @@ async fn remove(State(s): Here, bytes: Body) -> Answer<agent::Done> {
 /// Streams the progress of a fetch, which is cancelled if the caller disconnects.
 async fn fetch(State(s): Here, bytes: Body) -> Result<Response, Failed> {
     let request: FetchRequest = body(bytes)?;
-    let (cid, likely) = s.node.content_meant(&request.what).await?;
+    let (cid, likely) = s.node.resolve_content(&request.what).await?;
     let request =
         FetchRequest { what: cid.to_string(), from: [request.from, likely].concat(), ..request };
     let node = s.node.clone();

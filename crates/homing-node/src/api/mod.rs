@@ -26,12 +26,11 @@ use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::UnixListener;
 use tokio::task::JoinHandle;
 
 use crate::node::Node;
 use crate::start_error::StartError;
-pub(crate) use caller::Caller;
 
 /// How long open requests may take to end when the node stops.
 const DRAIN_MAX: Duration = Duration::from_millis(300);
@@ -79,7 +78,7 @@ pub(crate) fn serve(node: Node, socket: ApiSocket) -> Serving {
     let ApiSocket { listener, path } = socket;
     let router = router::router(node.clone());
     let task = tokio::spawn(async move {
-        let until_end = async move { drop(node.shared.agent.ended().await) };
+        let until_end = node.shared.agent.ended();
         serve::serve(listener, router, until_end).await;
     });
     Serving { task, path }

@@ -1,11 +1,9 @@
 //! One route per operation.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::Router;
-use axum::body::Bytes;
-use axum::extract::rejection::{BytesRejection, QueryRejection};
+use axum::extract::rejection::QueryRejection;
 use axum::extract::{ConnectInfo, DefaultBodyLimit, Path, Query, Request, State};
 use axum::http::{HeaderValue, header};
 use axum::middleware::{self, Next};
@@ -24,7 +22,6 @@ use super::state::{ApiState, Body, Here};
 use super::{content, exposures, messages, references, sse, upgrade};
 use crate::VERSION;
 use crate::node::Node;
-use crate::streams::Stream;
 
 pub(super) fn router(node: Node) -> Router {
     let state = ApiState { node, waiting: Arc::default() };

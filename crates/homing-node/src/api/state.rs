@@ -3,25 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use axum::Router;
 use axum::body::Bytes;
-use axum::extract::rejection::{BytesRejection, QueryRejection};
-use axum::extract::{ConnectInfo, DefaultBodyLimit, Path, Query, Request, State};
-use axum::http::{HeaderValue, header};
-use axum::middleware::{self, Next};
-use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
-use homing_api::operations as op;
-use homing_api::{
-    API_MAJOR, ApiError, BODY_BYTES_MAX, Code, HEADER_API, HEADER_VERSION, Schema, agent, cards,
-    dht, gossip, network, peers, trust,
-};
-use serde::Deserialize;
+use axum::extract::State;
+use axum::extract::rejection::BytesRejection;
 
-use super::answer::{Answer, Failed, body, json};
-use super::caller::Caller;
-use super::{content, exposures, messages, references, sse, upgrade};
-use crate::VERSION;
 use crate::node::Node;
 use crate::streams::Stream;
 

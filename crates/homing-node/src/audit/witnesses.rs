@@ -13,7 +13,7 @@ use homing_core::audit::{Checkpoint, ConsistencyProof, Cosignature, NoteKey, Sig
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
-use super::AuditRoom;
+use super::AuditLog;
 use crate::config::Setting;
 use crate::health::Health;
 
@@ -22,7 +22,7 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// Starts a task that runs until the log closes, if any witness is configured.
-pub(crate) fn spawn(audit: &AuditRoom, settings: &[Setting]) {
+pub(crate) fn spawn(audit: &AuditLog, settings: &[Setting]) {
     let connect = |(url, key): (String, NoteKey)| {
         Some(Witness { client: WitnessClient::new(&url).ok()?, key, size: 0, line: None })
     };

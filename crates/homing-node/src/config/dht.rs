@@ -11,7 +11,6 @@ use homing_core::io::{DhtRole, DhtSettings};
 
 use super::error::ConfigError;
 use super::layers::Layers;
-use super::model::Config;
 
 /// A shorter interval would flood the network.
 const REPUBLISH_SECONDS_MIN: u64 = 60;

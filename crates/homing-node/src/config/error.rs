@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use homing_base::text::EncodingError;
 
-use super::keys;
 use super::keys::Key;
 use super::value::{Origin, cut};
 use crate::text_file::TextFileError;

@@ -1,17 +1,16 @@
 //! Reads `config.toml`, and edits single values while preserving the rest.
 
-use std::io::{ErrorKind, Write};
+use std::io::Write;
 use std::path::Path;
 
 use toml_edit::{Array, DocumentMut, Item, Table};
 
 use super::error::{ConfigError, unknown};
-use super::keys::{Key, Kind};
+use super::keys::Key;
 use super::layers::Layers;
 use super::model::Config;
-use super::reader::{FILE_BYTES_MAX, collect, document, read, strings, value_of};
-use super::value::{Value, cut};
-use crate::text_file::{self, TextFileError};
+use super::reader::{collect, document};
+use super::value::Value;
 
 /// Checks the file at `path` by itself.
 ///

@@ -7,18 +7,13 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use homing_base::Ticket;
-use homing_base::limits::RECORD_LIFETIME_MAX;
 use homing_base::record::UnverifiedRecord;
 use homing_core::io::PeerHint;
 
 use super::error::{ConfigError, unknown};
 use super::keys::{KEYS, Key};
-use super::model::{
-    AuditConfig, Config, ContentConfig, GossipConfig, LogConfig, MessagesConfig, ReferencesConfig,
-    RelayAccess, RelayConfig, TrustConfig,
-};
+use super::reader;
 use super::value::{Origin, Setting, Value, cut};
-use super::{file, reader};
 use crate::spelling;
 
 /// Values by key, each with its origin; later layers replace earlier ones.

@@ -27,13 +27,6 @@ mod tun;
 mod value;
 pub mod variables;
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
-use std::time::Duration;
-
-use homing_base::{Name, NodeId, RelayRef, Service};
-use homing_core::io::PeerHint;
-
 pub use anchor::{AnchorConfig, AnchorKind, contract};
 pub use dht::{DhtConfig, DhtServer};
 pub use dns::{DnsConfig, DnsScope};
@@ -47,7 +40,6 @@ pub use saved::SavedFlags;
 pub use tun::TunConfig;
 pub use value::{Origin, Setting, Value};
 
-use crate::transport::Congestion;
 pub use model::{
     AuditConfig, Config, ContentConfig, GossipConfig, LogConfig, MessagesConfig, ReferencesConfig,
     RelayAccess, RelayConfig, TrustConfig,

@@ -7,17 +7,13 @@ use std::time::Duration;
 use homing_base::{Name, NodeId, RelayRef, Service};
 use homing_core::io::PeerHint;
 
-use super::anchor::{AnchorConfig, AnchorKind, contract};
-use super::dht::{DhtConfig, DhtServer};
-use super::dns::{DnsConfig, DnsScope};
-use super::error::ConfigError;
-use super::file::{set, validate};
+use super::anchor::AnchorConfig;
+use super::dht::DhtConfig;
+use super::dns::DnsConfig;
 use super::gateway::GatewayConfig;
-use super::layers::{Layers, peer_hint};
-use super::registry::{RegistryConfig, RegistryDatabase};
-use super::saved::SavedFlags;
+use super::layers::Layers;
+use super::registry::RegistryConfig;
 use super::tun::TunConfig;
-use super::value::{Origin, Setting, Value};
 use crate::transport::Congestion;
 
 /// Everything that can be configured.

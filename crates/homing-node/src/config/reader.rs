@@ -1,14 +1,12 @@
 //! Reads and parses a settings file.
 
-use std::io::{ErrorKind, Write};
+use std::io::ErrorKind;
 use std::path::Path;
 
-use toml_edit::{Array, DocumentMut, Item, Table};
+use toml_edit::{Array, DocumentMut, Item};
 
-use super::error::{ConfigError, unknown};
+use super::error::ConfigError;
 use super::keys::{Key, Kind};
-use super::layers::Layers;
-use super::model::Config;
 use super::value::{Value, cut};
 use crate::text_file::{self, TextFileError};
 

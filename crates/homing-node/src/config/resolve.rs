@@ -1,25 +1,16 @@
 //! Validates the layered settings and builds a [`Config`].
 
-use std::collections::BTreeMap;
-use std::fmt;
-use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
 use homing_base::limits::RECORD_LIFETIME_MAX;
-use homing_base::record::UnverifiedRecord;
-use homing_base::{NodeId, Ticket};
-use homing_core::io::PeerHint;
 
-use super::error::{ConfigError, unknown};
-use super::keys::{KEYS, Key};
+use super::error::ConfigError;
 use super::layers::{Layers, duration, parsed, peer_hint};
 use super::model::{
     AuditConfig, Config, ContentConfig, GossipConfig, LogConfig, MessagesConfig, ReferencesConfig,
     RelayAccess, RelayConfig, TrustConfig,
 };
-use super::value::{Origin, Setting, Value, cut};
-use super::{file, reader};
 use crate::spelling;
 
 impl Layers {

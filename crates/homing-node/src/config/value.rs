@@ -1,24 +1,6 @@
 //! A configuration value and its origin.
 
-use std::collections::BTreeMap;
 use std::fmt;
-use std::path::{Path, PathBuf};
-use std::str::FromStr;
-use std::time::Duration;
-
-use homing_base::Ticket;
-use homing_base::limits::RECORD_LIFETIME_MAX;
-use homing_base::record::UnverifiedRecord;
-use homing_core::io::PeerHint;
-
-use super::error::ConfigError;
-use super::file;
-use super::keys::{KEYS, Key};
-use super::model::{
-    AuditConfig, Config, ContentConfig, GossipConfig, LogConfig, MessagesConfig, ReferencesConfig,
-    RelayAccess, RelayConfig, TrustConfig,
-};
-use crate::spelling;
 
 /// A typed value that has not been validated yet.
 #[derive(Clone, Debug, PartialEq, Eq)]

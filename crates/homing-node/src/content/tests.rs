@@ -112,7 +112,7 @@ async fn start(home: &TempDir, name: &str, key: &str, value: &str) -> Node {
     builder.listen("127.0.0.1:0".parse().unwrap()).start().await.unwrap()
 }
 
-async fn befriend(asker: &Node, owner: &Node) {
+async fn establish_trust(asker: &Node, owner: &Node) {
     let peer = owner.ticket().await.unwrap();
     asker.add_peer(homing_api::peers::AddPeerRequest { peer }).await.unwrap();
     let (owner_id, me) = (owner.node_id().to_string(), asker.node_id().to_string());
@@ -131,7 +131,7 @@ async fn fetch_from_liar(lie: Lie) -> (TempDir, Node, ContentId, Result<(), ApiE
     let liar = Liar::start(lie, tree).await;
     let home = tempfile::tempdir().unwrap();
     let node = start(&home, "fetcher", "log.level", "info").await;
-    befriend(&node, &liar.node).await;
+    establish_trust(&node, &liar.node).await;
     let request = FetchRequest { what: cid.to_string(), ..FetchRequest::default() };
     // Do not wait out the retries after an interrupted transfer.
     let fetched = match tokio::time::timeout(Duration::from_secs(10), node.fetch(request)).await {
@@ -156,7 +156,7 @@ async fn a_holder_that_lies_is_named_and_another_one_completes_it() {
     std::fs::write(&file, content()).unwrap();
     let path = file.to_str().unwrap().to_owned();
     assert_eq!(honest.add_content(AddContentRequest { path }).await.unwrap().cid, cid);
-    befriend(&node, &honest).await;
+    establish_trust(&node, &honest).await;
     let from = vec!["liar".to_owned()];
     let request = FetchRequest { what: cid.to_string(), from, ..FetchRequest::default() };
     let fetched = node.fetch(request).await.unwrap();
@@ -209,8 +209,8 @@ async fn a_holder_that_trickles_is_left_for_the_next_one() {
     std::fs::write(&file, content()).unwrap();
     let path = file.to_str().unwrap().to_owned();
     honest.add_content(AddContentRequest { path }).await.unwrap();
-    befriend(&node, &liar.node).await;
-    befriend(&node, &honest).await;
+    establish_trust(&node, &liar.node).await;
+    establish_trust(&node, &honest).await;
     let from = vec!["liar".to_owned()];
     let request = FetchRequest { what: cid.to_string(), from, ..FetchRequest::default() };
     // 650 KB at one byte a second would take a week.

@@ -1,32 +1,21 @@
 //! The state shared by the handlers of an exposed service and of one of its streams.
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::path::PathBuf;
-use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use futures_util::FutureExt;
-use homing_api::exposures::{Mode, Target};
+use homing_api::ApiError;
 use homing_api::peers::PeerSummary;
-use homing_api::{ApiError, Code};
 use homing_base::NodeId;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
-use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
-use tracing::debug;
+use tokio::sync::OwnedSemaphorePermit;
 
-use super::connector::{TargetAddress, TargetConnection};
 use super::file::Entry;
-use super::first::First;
 use super::headers::Identity;
-use super::limits::{HEADER_TIMEOUT, IDLE_MAX, SILENCE, STREAMS_MAX, STREAMS_PER_PEER_MAX};
-use super::opened::Opened;
 use super::proxy::{Ended, Proxy};
 use crate::handle::AgentHandle;
 use crate::reset::ResetCause;
-use crate::shares::{Share, Shares};
-use crate::streams::{Listener, Stream, Streams};
+use crate::shares::Share;
+use crate::streams::Streams;
 
 /// The backend of a service.
 pub(super) enum Content {
@@ -49,7 +38,7 @@ impl fmt::Debug for Content {
 pub(super) type Permits = (OwnedSemaphorePermit, Share);
 
 /// The context of one incoming stream, held while it is served.
-pub(super) struct Visit {
+pub(super) struct StreamContext {
     pub(super) host: Arc<Host>,
     pub(super) peer: NodeId,
     pub(super) summary: PeerSummary,
@@ -59,7 +48,7 @@ pub(super) struct Visit {
     pub(super) _permit: Permits,
 }
 
-impl Visit {
+impl StreamContext {
     pub(super) fn identity(&self) -> &Identity {
         &self.identity
     }
@@ -75,7 +64,7 @@ impl Visit {
     }
 }
 
-impl Drop for Visit {
+impl Drop for StreamContext {
     fn drop(&mut self) {
         self.host.open.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.id);
     }

@@ -14,7 +14,7 @@ use hyper::{Request, Response, StatusCode, Version};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tracing::debug;
 
-use super::context::{Content, Visit};
+use super::context::{Content, StreamContext};
 use super::directory::{self, FileBody};
 use super::first::First;
 use super::headers;
@@ -25,10 +25,10 @@ use super::problem::problem;
 type Body = Either<super::announced::UpstreamBody, FileBody>;
 
 /// Serves one connection until it closes, trust ends or the service is removed.
-pub(super) async fn serve(io: Opened, first: First, visit: Arc<Visit>) {
-    let ended = visit.ended();
+pub(super) async fn serve(io: Opened, first: First, context: Arc<StreamContext>) {
+    let ended = context.ended();
     let stopped = io.stream.send.stopped();
-    let connection = connection(TokioIo::new(io), first, visit);
+    let connection = connection(TokioIo::new(io), first, context);
     tokio::select! {
         served = connection => {
             if let Err(error) = served {
@@ -41,12 +41,16 @@ pub(super) async fn serve(io: Opened, first: First, visit: Arc<Visit>) {
     }
 }
 
-async fn connection(io: TokioIo<Opened>, first: First, visit: Arc<Visit>) -> hyper::Result<()> {
-    let (host, knows_chunks) = (visit.clone(), AtomicBool::new(true));
+async fn connection(
+    io: TokioIo<Opened>,
+    first: First,
+    context: Arc<StreamContext>,
+) -> hyper::Result<()> {
+    let (host, knows_chunks) = (context.clone(), AtomicBool::new(true));
     let answer = service_fn(|request: Request<Incoming>| {
-        let visit = host.clone();
+        let context = host.clone();
         knows_chunks.fetch_and(request.version() != Version::HTTP_10, Ordering::Relaxed);
-        async move { Ok::<_, Infallible>(answer(request, &visit).await) }
+        async move { Ok::<_, Infallible>(answer(request, &context).await) }
     });
     if first == First::Http2 {
         let mut server = http2::Builder::new(TokioExecutor::new());
@@ -70,20 +74,20 @@ async fn connection(io: TokioIo<Opened>, first: First, visit: Arc<Visit>) -> hyp
     let ended = served.as_mut().await;
     // A close-delimited response (RFC 9112 §6.3) needs a reset to show that it was truncated.
     if ended.as_ref().is_err_and(hyper::Error::is_user) && !knows_chunks.load(Ordering::Relaxed) {
-        visit.cut(ApiError::new(Code::StreamBroken, "the response was truncated"));
+        context.cut(ApiError::new(Code::StreamBroken, "the response was truncated"));
     }
     ended
 }
 
-async fn answer(request: Request<Incoming>, visit: &Arc<Visit>) -> Response<Body> {
+async fn answer(request: Request<Incoming>, context: &Arc<StreamContext>) -> Response<Body> {
     if let Some(why) = headers::ambiguity(request.version(), request.headers()) {
-        debug!(peer = %visit.peer.fmt_short(), why, "an ambiguous request was refused");
+        debug!(peer = %context.peer.fmt_short(), why, "an ambiguous request was refused");
         let refusal = problem(StatusCode::BAD_REQUEST, "usage", why);
         return refusal.map(|body| Either::Right(Either::Left(body)));
     }
-    match &visit.host.content {
+    match &context.host.content {
         Content::Proxy(proxy) => {
-            let answer = proxy.answer(request, visit).await;
+            let answer = proxy.answer(request, context).await;
             answer.map(|body| match body {
                 Either::Left(theirs) => Either::Left(theirs),
                 Either::Right(ours) => Either::Right(Either::Left(ours)),

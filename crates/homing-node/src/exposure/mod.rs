@@ -31,7 +31,6 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use homing_api::agent::Done;
 use homing_api::exposures::{ExposeRequest, Exposed, Mode, ServiceView, Services, Target};
@@ -47,9 +46,7 @@ use self::file::Entry;
 use crate::handle::AgentHandle;
 use crate::health::Health;
 use crate::home::Home;
-use crate::streams::{Stream, Streams};
-use crate::{registry_role, service_list};
-use context::{Content, Host, Visit};
+use crate::streams::Streams;
 use serve::Running;
 
 /// The table of exposed services.

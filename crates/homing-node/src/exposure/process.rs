@@ -12,7 +12,7 @@ use tokio::process::{ChildStderr, Command};
 use tokio::sync::Semaphore;
 use tracing::{debug, info, warn};
 
-use super::context::Visit;
+use super::context::StreamContext;
 use super::limits::{
     PROCESS_END_TIMEOUT, PROCESSES_MAX, PROCESSES_PER_PEER_MAX, STDERR_LINE_BYTES_MAX,
     STDERR_LINES_MAX,
@@ -28,16 +28,21 @@ static EXITING_PER_PEER: LazyLock<Arc<Shares>> =
 static PER_PEER: LazyLock<Arc<Shares>> = LazyLock::new(|| Shares::of(PROCESSES_PER_PEER_MAX));
 
 /// Runs the command for one stream, or resets the stream with the reason it cannot run.
-pub(super) async fn serve(argv: &[String], cwd: Option<&Path>, stream: Stream, visit: &Visit) {
-    let (Some(share), Ok(_permit)) = (PER_PEER.take(visit.peer), PROCESSES.try_acquire()) else {
+pub(super) async fn serve(
+    argv: &[String],
+    cwd: Option<&Path>,
+    stream: Stream,
+    context: &StreamContext,
+) {
+    let (Some(share), Ok(_permit)) = (PER_PEER.take(context.peer), PROCESSES.try_acquire()) else {
         let message = format!(
             "too many processes: {PROCESSES_PER_PEER_MAX} per peer, {PROCESSES_MAX} in total"
         );
         return stream.refuse(ResetCause::Busy, message);
     };
-    let service = &visit.host.entry.name;
+    let service = &context.host.entry.name;
     let mut command = Command::new(&argv[0]);
-    command.args(&argv[1..]).envs(visit.summary.environment(service)).stderr(Stdio::piped());
+    command.args(&argv[1..]).envs(context.summary.environment(service)).stderr(Stdio::piped());
     if let Some(cwd) = cwd {
         command.current_dir(cwd);
     }
@@ -54,12 +59,12 @@ pub(super) async fn serve(argv: &[String], cwd: Option<&Path>, stream: Stream, v
     let (stdout, stdin) = tokio::io::split(&mut program);
     let carried = stream.carry_as(LocalKind::Process, stdout, stdin).await;
     // A process that is shutting down should not block the peer's next session.
-    let _share = EXITING_PER_PEER.take(visit.peer).unwrap_or(share);
+    let _share = EXITING_PER_PEER.take(context.peer).unwrap_or(share);
     let status = match carried {
         Ok(()) => program.finish(PROCESS_END_TIMEOUT).await,
         Err(_) => program.terminate().await,
     };
-    debug!(peer = %visit.peer.fmt_short(), ?status, "process exited");
+    debug!(peer = %context.peer.fmt_short(), ?status, "process exited");
 }
 
 async fn log_lines(stderr: ChildStderr, service: Service) {

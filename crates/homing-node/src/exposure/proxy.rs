@@ -26,7 +26,7 @@ use url::Url;
 
 use super::announced::{AnnouncedPaths, UpstreamBody};
 use super::connector::{Connector, TargetAddress};
-use super::context::Visit;
+use super::context::StreamContext;
 use super::first::PREFACE;
 use super::headers;
 use super::limits::{
@@ -122,24 +122,24 @@ impl Proxy {
     pub(super) async fn answer(
         &self,
         mut request: Request<Incoming>,
-        visit: &Arc<Visit>,
+        context: &Arc<StreamContext>,
     ) -> Answer {
-        let Some(_share) = self.requests.take(visit.peer) else {
+        let Some(_share) = self.requests.take(context.peer) else {
             let why = "too many pending requests from this peer";
             return error_response(StatusCode::TOO_MANY_REQUESTS, "rate_limited", why);
         };
         let version = request.version();
         let public = request.uri().clone();
         let switch = hyper::upgrade::on(&mut request);
-        let wanted = match self.prepare(&mut request, visit) {
+        let wanted = match self.prepare(&mut request, context) {
             Ok(wanted) => wanted,
             Err(why) => return error_response(StatusCode::BAD_REQUEST, "usage", why),
         };
-        let root = self.announced.reroute(visit.peer, &public, &mut request);
+        let root = self.announced.reroute(context.peer, &public, &mut request);
         let grpc = is_grpc(request.headers());
         let request = request.map(|body| body.map_frame(headers::of_trailers as fn(_) -> _));
         let sent = match version {
-            Version::HTTP_2 if wanted.is_none() => match self.supports_http2(grpc, visit).await {
+            Version::HTTP_2 if wanted.is_none() => match self.supports_http2(grpc, context).await {
                 Ok(true) => {
                     let sent = self.http2.request(request).await;
                     if sent.is_err() {
@@ -153,7 +153,7 @@ impl Proxy {
             _ => self.http1.request(request).await,
         };
         match sent.map(|response| self.announced.observe(root, response)) {
-            Ok(response) => self.received(response, wanted.map(|_| switch), visit),
+            Ok(response) => self.received(response, wanted.map(|_| switch), context),
             Err(error) => self.failed(&error),
         }
     }
@@ -162,7 +162,7 @@ impl Proxy {
     fn prepare(
         &self,
         request: &mut Request<Incoming>,
-        visit: &Visit,
+        context: &StreamContext,
     ) -> Result<Option<HeaderValue>, &'static str> {
         if request.method() == Method::CONNECT {
             return Err("CONNECT is not supported: this service is not a proxy");
@@ -186,7 +186,7 @@ impl Proxy {
             }
             (None, _) => {}
         }
-        visit.identity().put(headers);
+        context.identity().put(headers);
         Ok(wanted)
     }
 
@@ -213,11 +213,11 @@ impl Proxy {
     }
 
     /// Whether to use HTTP/2 with the target. gRPC requires it.
-    async fn supports_http2(&self, grpc: bool, visit: &Visit) -> std::io::Result<bool> {
+    async fn supports_http2(&self, grpc: bool, context: &StreamContext) -> std::io::Result<bool> {
         if grpc {
             return Ok(true);
         }
-        let now = visit.host.agent.clock.mono();
+        let now = context.host.agent.clock.mono();
         // Hold the lock during the probe, so that concurrent requests share it.
         let mut known = self.speaks_http2.lock().await;
         if let Some((speaks, until)) = *known
@@ -251,12 +251,12 @@ impl Proxy {
         &self,
         mut response: Response<UpstreamBody>,
         switch: Option<OnUpgrade>,
-        visit: &Arc<Visit>,
+        context: &Arc<StreamContext>,
     ) -> Answer {
         let switched = response.status() == StatusCode::SWITCHING_PROTOCOLS;
         let theirs = switched.then(|| hyper::upgrade::on(&mut response));
         match (theirs, switch) {
-            (Some(theirs), Some(ours)) => drop(tokio::spawn(tunnel(ours, theirs, visit.clone()))),
+            (Some(theirs), Some(ours)) => drop(tokio::spawn(tunnel(ours, theirs, context.clone()))),
             (Some(_), None) => {
                 let why = "the target sent an unrequested protocol upgrade";
                 return error_response(StatusCode::BAD_GATEWAY, "target_broken", why);
@@ -360,7 +360,7 @@ fn leaves(path: &str) -> bool {
 }
 
 /// Joins two upgraded connections until they close or trust ends.
-async fn tunnel(ours: OnUpgrade, theirs: OnUpgrade, visit: Arc<Visit>) {
+async fn tunnel(ours: OnUpgrade, theirs: OnUpgrade, context: Arc<StreamContext>) {
     let carried = async {
         let (ours, theirs) = tokio::try_join!(ours, theirs).map_err(std::io::Error::other)?;
         let (mut ours, mut theirs) = (TokioIo::new(ours), TokioIo::new(theirs));
@@ -368,7 +368,7 @@ async fn tunnel(ours: OnUpgrade, theirs: OnUpgrade, visit: Arc<Visit>) {
     };
     tokio::select! {
         carried = carried => debug!(ok = carried.is_ok(), "upgraded connection closed"),
-        () = visit.ended() => {}
+        () = context.ended() => {}
     }
 }
 

@@ -1,33 +1,29 @@
 //! Accepts the streams of one service and dispatches them by protocol.
 
 use std::collections::BTreeSet;
-use std::fmt;
-use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures_util::FutureExt;
 use homing_api::exposures::{Mode, Target};
-use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code};
-use homing_base::NodeId;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use super::connector::{TargetAddress, TargetConnection};
-use super::context::{Content, Host, Permits, Visit};
+use super::context::{Content, Host, Permits, StreamContext};
 use super::file::Entry;
 use super::first::First;
 use super::headers::Identity;
 use super::limits::{HEADER_TIMEOUT, IDLE_MAX, SILENCE, STREAMS_MAX, STREAMS_PER_PEER_MAX};
 use super::opened::Opened;
-use super::proxy::{Ended, Proxy};
+use super::proxy::Proxy;
 use super::{http, process, protocol};
 use crate::handle::AgentHandle;
 use crate::reset::ResetCause;
-use crate::shares::{Share, Shares};
+use crate::shares::Shares;
 use crate::streams::{Listener, Stream, Streams};
 
 const DOWN: &str = "the exposed program is not responding";
@@ -117,7 +113,7 @@ async fn serve(host: Arc<Host>, stream: Stream, place: Permits) {
     let (peer, id) = (stream.peer(), stream.id());
     host.open.lock().unwrap_or_else(PoisonError::into_inner).insert(id);
     let Ok(summary) = host.agent.summary(peer).await else { return stream.abort() };
-    let visit = Arc::new(Visit {
+    let context = Arc::new(StreamContext {
         peer,
         identity: Identity::new(&summary, &host.entry.name),
         summary,
@@ -128,60 +124,60 @@ async fn serve(host: Arc<Host>, stream: Stream, place: Permits) {
     });
     match &host.content {
         Content::Command { argv, cwd } => {
-            process::serve(argv, cwd.as_deref(), stream, &visit).await
+            process::serve(argv, cwd.as_deref(), stream, &context).await
         }
-        Content::Directory(_) => serve_http(Opened::new(stream), visit).await,
+        Content::Directory(_) => serve_http(Opened::new(stream), context).await,
         Content::Proxy(_) => match (host.entry.mode, &host.entry.target) {
             (Mode::Http, _) | (_, Target::Url { .. }) => {
-                serve_http(Opened::new(stream), visit).await
+                serve_http(Opened::new(stream), context).await
             }
-            (Mode::Tcp, _) => serve_bytes(Opened::new(stream), None, &visit).await,
-            (Mode::Auto, _) => detect_protocol(Opened::new(stream), visit).await,
+            (Mode::Tcp, _) => serve_bytes(Opened::new(stream), None, &context).await,
+            (Mode::Auto, _) => detect_protocol(Opened::new(stream), context).await,
         },
     }
 }
 
 /// Serves the stream as HTTP. Anything else gets a 400.
-async fn serve_http(mut opened: Opened, visit: Arc<Visit>) {
+async fn serve_http(mut opened: Opened, context: Arc<StreamContext>) {
     match timeout(HEADER_TIMEOUT, opened.first()).await {
-        Ok(Ok(First::Http2)) => http::serve(opened, First::Http2, visit).await,
-        Ok(Ok(_)) => http::serve(opened, First::Http1, visit).await,
-        Ok(Err(_)) | Err(_) => debug!(peer = %visit.peer.fmt_short(), "no request received"),
+        Ok(Ok(First::Http2)) => http::serve(opened, First::Http2, context).await,
+        Ok(Ok(_)) => http::serve(opened, First::Http1, context).await,
+        Ok(Err(_)) | Err(_) => debug!(peer = %context.peer.fmt_short(), "no request received"),
     }
 }
 
 /// Detects the protocol from the first bytes that either side sends.
-async fn detect_protocol(mut opened: Opened, visit: Arc<Visit>) {
+async fn detect_protocol(mut opened: Opened, context: Arc<StreamContext>) {
     let (first, local) = match timeout(SILENCE, opened.first()).await {
         Ok(first) => (first, None),
         Err(_) => {
-            let Some(mut local) = reach(&visit).await else {
+            let Some(mut local) = reach(&context).await else {
                 return opened.stream.refuse(ResetCause::TargetDown, DOWN);
             };
             let first = tokio::select! {
                 first = opened.first() => first,
                 web = local.is_http_greeting() => match web {
-                    true => return serve_http(opened, visit.clone()).await,
+                    true => return serve_http(opened, context.clone()).await,
                     false => Ok(First::Bytes),
                 },
-                () = visit.ended() => return,
+                () = context.ended() => return,
                 () = sleep(IDLE_MAX) => return opened.stream.refuse(ResetCause::Aborted, IDLE),
             };
             (first, Some(local))
         }
     };
     match first {
-        Ok(First::Bytes) => serve_bytes(opened, local, &visit).await,
-        Ok(first) => http::serve(opened, first, visit).await,
+        Ok(First::Bytes) => serve_bytes(opened, local, &context).await,
+        Ok(first) => http::serve(opened, first, context).await,
         Err(_) => opened.stream.abort(),
     }
 }
 
 /// Copies raw bytes between the stream and the target.
-async fn serve_bytes(opened: Opened, local: Option<TargetConnection>, visit: &Visit) {
+async fn serve_bytes(opened: Opened, local: Option<TargetConnection>, context: &StreamContext) {
     let local = match local {
         Some(local) => Some(local),
-        None => reach(visit).await,
+        None => reach(context).await,
     };
     let (stream, seen) = opened.into_parts();
     let Some(TargetConnection { mut local, said }) = local else {
@@ -195,17 +191,17 @@ async fn serve_bytes(opened: Opened, local: Option<TargetConnection>, visit: &Vi
     let carried = tokio::select! {
         carried = &mut carrying => carried,
         () = idle => {
-            visit.cut(ApiError::new(Code::StreamBroken, IDLE));
+            context.cut(ApiError::new(Code::StreamBroken, IDLE));
             carrying.await
         }
     };
     if let Err(error) = carried {
-        debug!(peer = %visit.peer.fmt_short(), %error, "a stream to a service broke");
+        debug!(peer = %context.peer.fmt_short(), %error, "a stream to a service broke");
     }
 }
 
-async fn reach(visit: &Visit) -> Option<TargetConnection> {
-    let place = match &visit.host.entry.target {
+async fn reach(context: &StreamContext) -> Option<TargetConnection> {
+    let place = match &context.host.entry.target {
         Target::Tcp { host, port } => {
             TargetAddress::Tcp { host: host.as_str().into(), port: *port }
         }
@@ -214,7 +210,7 @@ async fn reach(visit: &Visit) -> Option<TargetConnection> {
     };
     let connected = place.connect().await;
     if let Err(error) = &connected {
-        debug!(service = %visit.host.entry.name, %error, "the target is down");
+        debug!(service = %context.host.entry.name, %error, "the target is down");
     }
     connected.ok().map(TargetConnection::new)
 }

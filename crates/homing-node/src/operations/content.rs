@@ -47,7 +47,7 @@ impl Node {
     ///
     /// # Errors
     /// `usage` if it does not identify content; `not_found` or `withdrawn` for a reference.
-    pub(crate) async fn content_meant(
+    pub(crate) async fn resolve_content(
         &self,
         what: &str,
     ) -> Result<(ContentId, Vec<String>), ApiError> {
@@ -75,7 +75,7 @@ impl Node {
     /// `limit_reached`, `disk_full`, `peer_offline`, or a peer's refusal.
     pub async fn fetch(&self, request: FetchRequest) -> Result<Fetched, ApiError> {
         let begun = self.shared.clock.mono();
-        let (cid, likely) = self.content_meant(&request.what).await?;
+        let (cid, likely) = self.resolve_content(&request.what).await?;
         let from = [request.from, likely].concat();
         let wanted = FetchSpec { cid, from, size_max: request.max_size_bytes };
         let done = self.shared.content.fetch_content(wanted).await?;

@@ -16,10 +16,9 @@ mod trust;
 use homing_api::Stamp;
 use homing_api::network::NetworkFacts;
 use homing_api::peers::{Path, PathKind, PeerStatus, PeerSummary};
-use homing_api::trust::{TrustFacts, TrustState as ApiTrustState};
+use homing_api::trust::TrustFacts;
 use homing_base::statement::SignedStatement;
 use homing_base::{NodeId, Now, Service, StatementKind, Wall};
-use homing_core::Agent;
 use homing_core::io::TrustState;
 use homing_core::view::{PeerView, TrustView};
 
@@ -29,16 +28,16 @@ use crate::paths::{self, Circumstances, Reason};
 
 /// Summarises the trust with a peer.
 fn trust_facts(trust: &TrustView) -> TrustFacts {
-    let says_yes =
+    let is_consent =
         |s: &&SignedStatement| matches!(s.kind, StatementKind::Request | StatementKind::Grant);
     let services = |statement: &Option<SignedStatement>| -> Option<Vec<Service>> {
-        match statement.as_ref().filter(says_yes) {
+        match statement.as_ref().filter(is_consent) {
             Some(statement) => statement.services.clone(),
             None => Some(Vec::new()),
         }
     };
     let ends = [&trust.ours, &trust.theirs];
-    let expires = ends.iter().filter_map(|s| s.as_ref().filter(says_yes)?.expires).min();
+    let expires = ends.iter().filter_map(|s| s.as_ref().filter(is_consent)?.expires).min();
     TrustFacts {
         state: state_of(trust.state),
         allowed: services(&trust.ours),
@@ -125,7 +124,7 @@ fn why_offline(peer: &PeerView, label: &str, now: Wall) -> Reason {
         Some(record) if record.expires <= now => {
             format!("its record expired at {}", record.expires)
         }
-        Some(_) => "it does not answer at the places its record names".to_owned(),
+        Some(_) => "it does not respond at the addresses in its record".to_owned(),
     };
     let hint = Some(format!("homing wait online {label}"));
     Reason { code: OFFLINE, text: record, hint }

@@ -11,12 +11,11 @@ use homing_api::peers::{
 };
 use homing_api::{ApiError, Code, Schema, Stamp};
 use homing_base::{Address, Name, NodeId};
-use homing_core::io::{Layer, LinkId, Resolution as Resolved, TrustState};
+use homing_core::io::{Layer, Resolution as Resolved, TrustState};
 use homing_core::view::{DhtView, PeerView};
 use homing_core::{Answer, Command};
 
 use super::{explained, millis, status_of};
-use crate::config::keys::nearest;
 use crate::config::peer_hint;
 use crate::events::{summary, summary_of};
 use crate::handle::{peer_ref, unexpected};
@@ -136,7 +135,7 @@ impl Node {
         let parsed = tokio::task::spawn_blocking(move || peer_hint(&text)).await;
         let hint = parsed.map_err(|e| ApiError::new(Code::Internal, e.to_string()))?;
         let hint = hint.map_err(|why| {
-            ApiError::new(Code::Usage, "that is neither a ticket nor a place to dial")
+            ApiError::new(Code::Usage, "the peer is neither a ticket nor an address")
                 .why(why)
                 .hint("a ticket from homing info --ticket, or ADDRESS@HOST:PORT")
         })?;
@@ -197,10 +196,10 @@ impl Node {
 
 pub(super) fn within(timeout_ms: u64) -> Result<Duration, ApiError> {
     match Duration::from_millis(timeout_ms) {
-        Duration::ZERO => Err(ApiError::new(Code::Usage, "a timeout is longer than nothing")),
+        Duration::ZERO => Err(ApiError::new(Code::Usage, "the timeout must be greater than zero")),
         timeout if timeout > TIMEOUT_MAX => Err(ApiError::new(
             Code::Usage,
-            format!("a timeout is at most {} ms", TIMEOUT_MAX.as_millis()),
+            format!("the timeout must be at most {} ms", TIMEOUT_MAX.as_millis()),
         )),
         timeout => Ok(timeout),
     }

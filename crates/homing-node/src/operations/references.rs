@@ -6,12 +6,12 @@ use data_encoding::BASE64;
 use homing_api::agent::Done;
 use homing_api::references::{
     KeepReference, Keeper, PublishReference, Reference as ApiReference, ReferenceHistory,
-    ReferenceList, ReferenceRecord, ReferenceResolution, ReferenceState, ReferenceVersion,
-    ResolveReference, TakeReference,
+    ReferenceList, ReferenceRecord, ReferenceResolution, ReferenceVersion, ResolveReference,
+    TakeReference,
 };
 use homing_api::{ApiError, Code, Schema, Stamp};
 use homing_base::reference::content_path;
-use homing_base::{IpnsName, NodeId, Reference, ReferenceName, Wall};
+use homing_base::{IpnsName, NodeId, Reference, ReferenceName};
 use homing_core::dht::Mode;
 use homing_core::dht::setting::SETTING_NAME;
 use homing_core::io::{ReferenceCommand, ReferenceKey, ReferenceView};

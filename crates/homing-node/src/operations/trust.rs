@@ -140,7 +140,7 @@ impl Node {
             Err(_) => {
                 let state = self.view(peer).await?.trust.state;
                 Err(ApiError::new(Code::Timeout, format!("trust with {peer} is not mutual yet"))
-                    .why(format!("it stands at: {}", words(state)))
+                    .why(format!("current state: {}", words(state)))
                     .hint(format!("homing trust show {peer}")))
             }
         }
@@ -162,10 +162,8 @@ impl Node {
             .await?;
         let error = match found {
             Ok(Some(view)) => return Ok(view),
-            Ok(None) => {
-                ApiError::new(Code::NotFound, format!("there is nothing about {what} here"))
-                    .hint(format!("homing resolve {what}"))
-            }
+            Ok(None) => ApiError::new(Code::NotFound, format!("{what} is not a known peer"))
+                .hint(format!("homing resolve {what}")),
             Err(failure) => problem::of_failure(what, &failure, now.wall),
         };
         match error.code {
@@ -177,9 +175,9 @@ impl Node {
 
 fn words(state: TrustState) -> &'static str {
     match state {
-        TrustState::None => "nobody said anything",
+        TrustState::None => "no request sent",
         TrustState::Requested => "asked, no answer yet",
-        TrustState::Pending => "the peer asks and waits for you",
+        TrustState::Pending => "waiting for your approval",
         TrustState::Mutual => "mutual",
         TrustState::Expired => "expired",
         TrustState::RejectedByUs => "rejected here",

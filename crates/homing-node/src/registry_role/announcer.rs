@@ -13,7 +13,7 @@ use std::time::Duration;
 use homing_base::Record;
 use homing_core::{Agent, Command};
 use homing_registry::storage::{Storage, Summary};
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{Notify, mpsc};
 
 use crate::handle::AgentHandle;
 

@@ -3,7 +3,7 @@
 //! Records are copied as they arrive, and all of them again every [`RESYNC_INTERVAL`] or after an
 //! overflow or outage. Storage decides which version is newer.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use homing_api::events::Event;

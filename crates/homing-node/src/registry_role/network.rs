@@ -1,13 +1,12 @@
 //! Implements the registry's `Network` trait on top of the agent.
 
-use std::sync::Weak;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use homing_api::{ApiError, Code};
 use homing_base::{IpnsName, IpnsRecord, NodeId, Record, Reference, Service};
 use homing_core::audit::Hash;
-use homing_core::audit::witness::{self, Uncosigned};
+use homing_core::audit::witness::{self, CosignError};
 use homing_core::io::{self, PeerRef, TrustState};
 use homing_core::view::PeerView;
 use homing_core::{Agent, Answer, Command, Failure};
@@ -18,7 +17,6 @@ use homing_registry::network::{
 };
 
 use super::announcer::Announcer;
-use crate::clock::Clock;
 use crate::dialer::Dialer;
 
 /// How long a stream to a peer may take to open.
@@ -136,12 +134,12 @@ impl Network for NodeNetwork {
         match self.dialer.agent.raw_command(Command::Cosign(Box::new(submission))).await {
             Ok(Ok(Answer::Cosigned(Ok(cosigned)))) => Cosigning::Line(cosigned.line),
             Ok(Ok(Answer::Cosigned(Err(why)))) => match why {
-                Uncosigned::Unknown => Cosigning::Unknown,
-                Uncosigned::Signature => Cosigning::Signature,
-                Uncosigned::Malformed => Cosigning::Malformed,
-                Uncosigned::Conflict { held } => Cosigning::Conflict(held),
-                Uncosigned::Proof => Cosigning::Proof,
-                Uncosigned::Full => Cosigning::Busy,
+                CosignError::Unknown => Cosigning::Unknown,
+                CosignError::Signature => Cosigning::Signature,
+                CosignError::Malformed => Cosigning::Malformed,
+                CosignError::Conflict { held } => Cosigning::Conflict(held),
+                CosignError::Proof => Cosigning::Proof,
+                CosignError::Full => Cosigning::Busy,
             },
             _ => Cosigning::Busy,
         }

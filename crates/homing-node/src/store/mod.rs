@@ -23,13 +23,11 @@ mod write;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use homing_base::{NodeId, Now};
 use homing_core::Batch;
-use homing_core::io::Stored;
 use rusqlite::Connection;
 use tokio::sync::{mpsc, oneshot};
 

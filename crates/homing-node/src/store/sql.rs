@@ -1,17 +1,7 @@
 //! Runs statements and reads rows for the modules of the individual tables.
 
-use std::sync::Arc;
-
-use homing_base::statement::SignedStatement;
-use homing_base::time::Mono;
-use homing_base::{
-    InstanceId, Name, NodeId, Now, Record, UnverifiedRecord, UnverifiedStatement, Wall,
-};
-use homing_core::dht::{Contact, Reach};
-use rusqlite::{Connection, Params, Row, Transaction};
-
-use super::load::Contents;
-use super::{messages, references, schema, witness};
+use homing_base::NodeId;
+use rusqlite::{Connection, Row, Transaction};
 
 /// Returns the rows that `read` can parse and counts the rest as damaged.
 pub(super) fn rows<T>(

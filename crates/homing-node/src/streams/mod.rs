@@ -25,7 +25,7 @@ use homing_core::io::TrustState;
 use homing_core::message::Refusal;
 use homing_core::{Answer, Command, Failure};
 use iroh::endpoint::{Connection, RecvStream, SendStream};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 use tracing::{debug, info};
 
 pub(crate) use carry::LocalKind;

@@ -7,14 +7,11 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use homing_base::record::UnverifiedRecord;
-use homing_base::{InstanceId, Mono, Now, Record, RelayRef};
+use homing_base::{InstanceId, RelayRef};
 use homing_core::io::{DialError, DialId, DialTarget, Door, Input};
 use iroh::endpoint::Connection;
 use iroh::{EndpointAddr, EndpointId, TransportAddr};
-use minicbor::{Decode, Encode};
 
-use super::https::{WellKnown, read_well_known};
 use super::links::NewLink;
 use super::shared::Shared;
 use super::types::{ALPN_MESH, TransportEvent};

@@ -2,27 +2,6 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
-
-use homing_base::{IdentityKey, InstanceId, NodeId, RelayRef};
-use homing_core::io::{DialId, DialTarget, EndpointFacts, Input, LinkId, PortOrder};
-use homing_core::message::{ByeReason, Message};
-use tokio::sync::{mpsc, watch};
-
-use super::admission::Admission;
-use super::congestion::Congestion;
-use super::doors::Doors;
-use super::https::{WELL_KNOWN_PATH, WellKnown};
-use super::links::{Links, MessageBytes};
-use super::network_watch::own_v4;
-use super::path::{PathView, Via};
-use super::pool::Streams;
-use super::ports::Ports;
-use super::proxy::Proxy;
-use super::relay_book::RelayBook;
-use super::relay_status::Health;
-use super::stream::{IncomingStream, OpenedStream, StreamError, StreamHeader};
-use super::tasks::Tasks;
 
 /// An error that prevents the transport from starting.
 #[derive(Debug, thiserror::Error)]

@@ -9,15 +9,14 @@
 //! avoid TCP's one-second SYN retry. After a suspend, which iroh does not notice, the connection is
 //! replaced ([`network_watch`](super::network_watch)).
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use homing_base::RelayRef;
+use iroh::Watcher;
 use iroh::endpoint::RelayStatus;
-use iroh::{RelayUrl, Watcher};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
@@ -29,7 +28,6 @@ use super::limits::{
     PROBES_STAGGERED,
 };
 use super::network_watch::Change;
-use super::relay_status::Health;
 pub use super::relay_status::RelayHealth;
 use super::shared::Shared;
 use super::tasks::Tasks;

@@ -15,7 +15,7 @@ use minicbor::{Decode, Encode};
 use tokio_rustls::TlsConnector;
 
 use super::relay_book::{RelayBook, bare_host};
-use super::{dial, limits, proxy};
+use super::{limits, proxy};
 
 /// The path that a Homing relay answers with its node's record.
 pub(crate) const WELL_KNOWN_PATH: &str = "/.well-known/homing";

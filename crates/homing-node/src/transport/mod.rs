@@ -38,11 +38,10 @@ mod types;
 mod whois;
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use homing_base::{IdentityKey, InstanceId, NodeId, RelayRef};
-use homing_core::io::{DialId, DialTarget, EndpointFacts, Input, LinkId, PortOrder};
+use homing_base::{InstanceId, NodeId, RelayRef};
+use homing_core::io::{DialId, DialTarget, EndpointFacts, LinkId, PortRequest};
 use homing_core::message::{ByeReason, Message};
 use tokio::sync::{mpsc, watch};
 
@@ -168,7 +167,7 @@ impl Transport {
     }
 
     /// Runs a NAT traversal step and reports the result as [`Input::Ports`].
-    pub fn ports(&self, order: PortOrder) {
+    pub fn ports(&self, order: PortRequest) {
         ports::perform(&self.shared, &self.tasks, order);
     }
 

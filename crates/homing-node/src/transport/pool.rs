@@ -1,24 +1,14 @@
 //! The pool of connections that carry application streams.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use homing_base::InstanceId;
-use homing_core::io::{DialTarget, Door};
-use homing_core::message::Refusal;
-use iroh::endpoint::{Connection, RecvStream, SendStream};
+use iroh::endpoint::Connection;
 use tokio::sync::broadcast;
-use tokio::time::timeout;
 
 use super::links::remote_of;
-use super::shared::Shared;
-use super::stream::{
-    CLOSE_SEVERED, IncomingStream, OpenedStream, RESET_REFUSED, StreamError, StreamHeader,
-    StreamReply, read_frame, write_frame,
-};
-use super::types::{ALPN_STREAM, TransportEvent};
-use super::{dial, limits, path};
+use super::stream::CLOSE_SEVERED;
 
 pub(super) type Slot = Arc<tokio::sync::Mutex<Option<Connection>>>;
 

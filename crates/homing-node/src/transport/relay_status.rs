@@ -1,28 +1,12 @@
 //! The latest known state of each relay.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::sync::{Mutex, PoisonError};
 
 use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
 use homing_base::RelayRef;
-use iroh::endpoint::RelayStatus;
 use iroh::{RelayUrl, Watcher};
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
-use tracing::debug;
-
-use super::https::{Http, PING_PATH};
-use super::limits::{
-    PROBE_AGAIN, PROBE_CONNECTION_LIFE, PROBE_DENIED, PROBE_DENIED_REPLACED, PROBE_PERIOD,
-    PROBE_PERIOD_IDLE, PROBE_STAGGER, PROBE_TIMEOUT, PROBES_EAGER_DOWN, PROBES_EAGER_MOVED,
-    PROBES_STAGGERED,
-};
-use super::network_watch::Change;
-use super::shared::Shared;
-use super::tasks::Tasks;
-use super::types::TransportEvent;
 
 /// One relay's state.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,8 +1,7 @@
 //! Manages the QUIC connections for application streams, with one pooled outgoing connection per
 //! peer endpoint.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use homing_base::InstanceId;
@@ -13,7 +12,7 @@ use tokio::sync::broadcast;
 use tokio::time::timeout;
 
 use super::links::remote_of;
-use super::pool::{Slot, Streams, alive};
+use super::pool::{Streams, alive};
 use super::shared::Shared;
 use super::stream::{
     CLOSE_SEVERED, IncomingStream, OpenedStream, RESET_REFUSED, StreamError, StreamHeader,

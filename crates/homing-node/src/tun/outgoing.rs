@@ -5,7 +5,7 @@
 //! errors.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -24,7 +24,6 @@ use super::packet::{self, Unreachable};
 use super::{Interface, frame, limits};
 use crate::clock::Clock;
 use crate::dialer::Dialer;
-use crate::problem;
 use crate::streams::Stream;
 
 /// The largest read: one packet that the kernel has not segmented.

@@ -20,7 +20,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 
-use crate::common::{self, PATIENCE, befriend, pair};
+use crate::common::{self, PATIENCE, establish_trust, pair};
 
 /// Echoes the body and the caller's name, then sends trailers.
 async fn echo(
@@ -91,7 +91,7 @@ fn body(
 async fn grpc_flows_frame_by_frame_and_ends_with_its_trailers() {
     let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(a.path(), b.path()).await;
-    befriend(&a, &b).await;
+    establish_trust(&a, &b).await;
     let (port, _) = target(true).await;
     for (name, mode) in [("told-apart", Mode::Auto), ("http", Mode::Http)] {
         expose(&a, port, name, mode).await;
@@ -130,7 +130,7 @@ async fn grpc_flows_frame_by_frame_and_ends_with_its_trailers() {
 async fn silence_does_not_get_forged_headers_past_a_web_server_that_greets() {
     let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(a.path(), b.path()).await;
-    befriend(&a, &b).await;
+    establish_trust(&a, &b).await;
     let (port, _) = target(true).await;
     expose(&a, port, "web", Mode::Auto).await;
     let mut stream = open(&b, &a, "web").await;
@@ -149,7 +149,7 @@ async fn silence_does_not_get_forged_headers_past_a_web_server_that_greets() {
 async fn losing_access_resets_a_process_stream() {
     let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(a.path(), b.path()).await;
-    befriend(&a, &b).await;
+    establish_trust(&a, &b).await;
     let target = Target::Command { argv: vec!["cat".into()], cwd: None };
     a.expose(ExposeRequest::new(target).named("cat".parse().unwrap())).await.unwrap();
     let mut stream = open(&b, &a, "cat").await;
@@ -163,7 +163,7 @@ async fn losing_access_resets_a_process_stream() {
 async fn losing_access_resets_a_close_delimited_response() {
     let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(a.path(), b.path()).await;
-    befriend(&a, &b).await;
+    establish_trust(&a, &b).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     expose(&a, listener.local_addr().unwrap().port(), "endless", Mode::Http).await;
     let (mut stream, _server) = begun_answer(&a, &b, &listener, "endless").await;
@@ -175,7 +175,7 @@ async fn losing_access_resets_a_close_delimited_response() {
 async fn a_truncated_response_resets_the_stream() {
     let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(a.path(), b.path()).await;
-    befriend(&a, &b).await;
+    establish_trust(&a, &b).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     expose(&a, listener.local_addr().unwrap().port(), "frail", Mode::Http).await;
     let (mut stream, server) = begun_answer(&a, &b, &listener, "frail").await;
@@ -188,7 +188,7 @@ async fn a_truncated_response_resets_the_stream() {
 async fn a_peers_reset_reaches_the_program() {
     let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(a.path(), b.path()).await;
-    befriend(&a, &b).await;
+    establish_trust(&a, &b).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     expose(&a, listener.local_addr().unwrap().port(), "upload", Mode::Tcp).await;
     let mut stream = open(&b, &a, "upload").await;
@@ -234,7 +234,7 @@ async fn narrow(a: &Node, b: &Node) {
 async fn a_server_that_speaks_first_is_heard_from_its_first_byte() {
     let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(a.path(), b.path()).await;
-    befriend(&a, &b).await;
+    establish_trust(&a, &b).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     expose(&a, listener.local_addr().unwrap().port(), "mail", Mode::Auto).await;
     let mut stream = open(&b, &a, "mail").await;
@@ -256,7 +256,7 @@ async fn a_server_that_speaks_first_is_heard_from_its_first_byte() {
 async fn http_2_reaches_a_target_that_knows_only_http_1() {
     let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(a.path(), b.path()).await;
-    befriend(&a, &b).await;
+    establish_trust(&a, &b).await;
     let (port, _) = target(false).await;
     expose(&a, port, "web", Mode::Auto).await;
     let io = TokioIo::new(open(&b, &a, "web").await);
@@ -279,7 +279,7 @@ async fn http_2_reaches_a_target_that_knows_only_http_1() {
 async fn connections_to_the_target_are_kept_and_used_again() {
     let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(a.path(), b.path()).await;
-    befriend(&a, &b).await;
+    establish_trust(&a, &b).await;
     let (port, connections) = target(false).await;
     expose(&a, port, "web", Mode::Auto).await;
     for _ in 0..3 {
@@ -354,7 +354,7 @@ async fn a_missing_program_is_not_exposed() {
 async fn a_target_that_learnt_http_2_is_asked_again() {
     let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(a.path(), b.path()).await;
-    befriend(&a, &b).await;
+    establish_trust(&a, &b).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let serving = |listener: TcpListener, http2: bool| {
@@ -400,7 +400,7 @@ async fn a_target_that_learnt_http_2_is_asked_again() {
 async fn slow_requests_are_cut_off_and_delay_nobody() {
     let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(a.path(), b.path()).await;
-    befriend(&a, &b).await;
+    establish_trust(&a, &b).await;
     let (port, _) = target(false).await;
     expose(&a, port, "web", Mode::Http).await;
     let mut slow = Vec::new();
@@ -431,7 +431,7 @@ async fn slow_requests_are_cut_off_and_delay_nobody() {
 async fn http_2_cookies_are_joined_and_an_abandoned_request_is_cancelled() {
     let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(a.path(), b.path()).await;
-    befriend(&a, &b).await;
+    establish_trust(&a, &b).await;
     let target = TcpListener::bind("127.0.0.1:0").await.unwrap();
     expose(&a, target.local_addr().unwrap().port(), "web", Mode::Http).await;
     let next_request = async || {
@@ -460,7 +460,7 @@ async fn http_2_cookies_are_joined_and_an_abandoned_request_is_cancelled() {
 async fn stalled_streams_share_one_receive_window() {
     let (a, b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(a.path(), b.path()).await;
-    befriend(&a, &b).await;
+    establish_trust(&a, &b).await;
     let _never_read = a.listen("stalled".parse().unwrap()).unwrap();
     let window = homing_node::transport::limits::STREAMS_WINDOW_BYTES as usize;
     let (chunk, mut streams, mut sent) = (vec![0; 1_000_000], Vec::new(), 0);

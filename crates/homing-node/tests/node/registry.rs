@@ -16,7 +16,7 @@ use hyper::body::Bytes;
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 
-use crate::common::{befriend, on_loopback, until};
+use crate::common::{establish_trust, on_loopback, until};
 
 async fn registry(home: &Path, name: &str, peer: Option<&Node>) -> Node {
     let mut builder = on_loopback(home, name)
@@ -129,7 +129,7 @@ async fn a_card_without_a_url_comes_through_the_tunnel_byte_for_byte_and_is_sear
     let listed = registry(homes[0].path(), "library", None).await;
     let ticket = listed.ticket().await.unwrap();
     let agent = on_loopback(homes[1].path(), "router").peer(ticket).start().await.unwrap();
-    befriend(&listed, &agent).await;
+    establish_trust(&listed, &agent).await;
     agent.publish_card(PublishCardRequest { text: Some(CARD.into()), url: None }).await.unwrap();
 
     let card = format!("/v1/entities/{}/card", agent.node_id());
@@ -159,7 +159,7 @@ async fn an_ordinary_agent_searches_trusted_registries() {
     let builder = on_loopback(homes[1].path(), "asker").peer(ticket);
     let builder = builder.set("gossip.enabled", "false").set("dht.enabled", "false");
     let asker = builder.start().await.unwrap();
-    befriend(&listed, &asker).await;
+    establish_trust(&listed, &asker).await;
     let planner = record("planner", Duration::from_secs(3_600));
     register(&listed, &planner).await;
 
@@ -239,7 +239,7 @@ async fn a_card_is_indexed_when_approval_follows_a_failed_fetch() {
     agent.publish_card(PublishCardRequest { text: Some(CARD.into()), url: None }).await.unwrap();
     let card = format!("/v1/entities/{}/card", agent.node_id());
     until("the fetch fails", || async { get(&library, &card).await.0 == 502 }).await;
-    befriend(&library, &agent).await;
+    establish_trust(&library, &agent).await;
     let request = FindRequest { query: "cartography".into(), ..FindRequest::default() };
     until("it is found", || async { library.find(&request).await.unwrap().hits.len() == 1 }).await;
     agent.stop().await.unwrap();

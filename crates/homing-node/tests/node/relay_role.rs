@@ -5,7 +5,7 @@ use homing_api::{ApiError, Code};
 use homing_base::{NodeId, UnverifiedRecord};
 use homing_node::{Builder, Node};
 
-use crate::common::{self, befriend, client, on_loopback, ping, until};
+use crate::common::{self, client, establish_trust, on_loopback, ping, until};
 
 fn relay(home: &std::path::Path) -> Builder {
     on_loopback(home, "relay-1")
@@ -40,7 +40,7 @@ async fn strangers_meet_through_the_relay_and_friends_directly() {
     assert_eq!((found.direct.len(), found.relays.len()), (0, 1));
     assert!(!a.info().await.unwrap().publishes_addresses);
 
-    befriend(&a, &b).await;
+    establish_trust(&a, &b).await;
     ping(&b, &a).await.unwrap();
     until("the path is direct", || async {
         let status = b.status(Some("agent-a")).await.unwrap();

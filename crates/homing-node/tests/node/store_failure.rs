@@ -4,7 +4,7 @@ use homing_api::Code;
 use homing_api::peers::AliasRequest;
 use homing_node::Node;
 
-use crate::common::{self, befriend, pair, ping, until};
+use crate::common::{self, establish_trust, pair, ping, until};
 
 fn alias(name: &str) -> AliasRequest {
     AliasRequest { name: name.parse().unwrap(), peer: Some("agent-b".into()) }
@@ -18,7 +18,7 @@ fn reports_lock(node: &Node) -> bool {
 async fn a_short_lock_is_waited_out_and_a_long_one_refuses_changes_until_it_ends() {
     let (home_a, home_b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(home_a.path(), home_b.path()).await;
-    befriend(&a, &b).await;
+    establish_trust(&a, &b).await;
     let backup = rusqlite::Connection::open(a.home().database()).unwrap();
     backup.execute_batch("BEGIN IMMEDIATE").unwrap();
     let (delayed, ()) = tokio::join!(a.set_alias(alias("delayed")), async {
@@ -49,7 +49,7 @@ async fn a_short_lock_is_waited_out_and_a_long_one_refuses_changes_until_it_ends
 async fn a_damaged_database_stops_the_node_with_the_cause() {
     let (home_a, home_b) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(home_a.path(), home_b.path()).await;
-    befriend(&a, &b).await;
+    establish_trust(&a, &b).await;
     let database = rusqlite::Connection::open(a.home().database()).unwrap();
     database.execute_batch("BEGIN IMMEDIATE; DROP TABLE aliases; COMMIT").unwrap();
     a.set_alias(alias("boss")).await.unwrap_err();

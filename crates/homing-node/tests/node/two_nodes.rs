@@ -10,14 +10,14 @@ use homing_base::Service;
 use homing_node::Node;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::common::{self, PATIENCE, befriend, client, pair, ping, start, until};
+use crate::common::{self, PATIENCE, client, establish_trust, pair, ping, start, until};
 
 struct Homes(tempfile::TempDir, tempfile::TempDir);
 
 async fn friends() -> (Homes, Node, Node) {
     let homes = Homes(tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(homes.0.path(), homes.1.path()).await;
-    befriend(&a, &b).await;
+    establish_trust(&a, &b).await;
     (homes, a, b)
 }
 
@@ -122,7 +122,7 @@ async fn strangers_reach_no_application_and_services_must_exist() {
     let nothing = tokio::time::timeout(Duration::from_millis(100), listener.accept()).await;
     assert!(nothing.is_err(), "the application saw a stranger");
 
-    befriend(&a, &b).await;
+    establish_trust(&a, &b).await;
     let missing = b.connect("agent-a", &service("ssh"), PATIENCE).await.unwrap_err();
     assert_eq!(missing.code, Code::NoSuchService);
     b.connect("agent-a", &service("mcp"), PATIENCE).await.unwrap();
@@ -393,7 +393,7 @@ async fn events_tell_what_a_user_would_notice() {
     let homes = Homes(tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(homes.0.path(), homes.1.path()).await;
     let mut events = client(&a).events().await.unwrap();
-    befriend(&a, &b).await;
+    establish_trust(&a, &b).await;
     let to_mutual = tokio::time::timeout(PATIENCE, async {
         loop {
             let event = events.recv_event().await.unwrap().unwrap();

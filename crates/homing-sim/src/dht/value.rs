@@ -9,7 +9,7 @@ use std::time::Duration;
 use homing_base::{AgentRecord, IdentityKey, InstanceId, Name, NodeId, Now, Record, Seq, Wall};
 use homing_core::dht::contact::id_prefix;
 use homing_core::dht::value::id_fits;
-use homing_core::dht::{Kind, Place, Slot, Unbelievable, Value};
+use homing_core::dht::{InvalidValue, Kind, Place, Slot, Value};
 use rand_core::Rng;
 
 /// Size of a typical signed record with a name, a relay and a few tags.
@@ -87,11 +87,11 @@ impl Token {
 impl Value for Token {
     type Wire = Token;
 
-    fn verify(wire: &Token, now: Now) -> Result<Self, Unbelievable> {
+    fn verify(wire: &Token, now: Now) -> Result<Self, InvalidValue> {
         if wire.seal != wire.seal_of() {
-            return Err(Unbelievable::Forged);
+            return Err(InvalidValue::Forged);
         }
-        if wire.is_current(now) { Ok(*wire) } else { Err(Unbelievable::Untimely) }
+        if wire.is_current(now) { Ok(*wire) } else { Err(InvalidValue::Untimely) }
     }
 
     fn wire(&self) -> Token {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use homing_base::{Name, NodeId, Now, Seq, Wall};
-use homing_core::gossip::{Claim, Unbelievable, Value};
+use homing_core::gossip::{Claim, InvalidValue, Value};
 
 /// Size of a typical signed record with a name, a relay and a few tags.
 pub const NOTE_BYTES: usize = 350;
@@ -63,17 +63,17 @@ impl Value for Note {
     type Wire = Note;
     type Unverified = Note;
 
-    fn parse(wire: &Note) -> Result<(Note, Claim), Unbelievable> {
+    fn parse(wire: &Note) -> Result<(Note, Claim), InvalidValue> {
         let claim = Claim { id: wire.0.signer, sequence: wire.0.sequence, mark: wire.mark() };
         Ok((wire.clone(), claim))
     }
 
-    fn verify(unverified: Note, now: Now) -> Result<Self, Unbelievable> {
+    fn verify(unverified: Note, now: Now) -> Result<Self, InvalidValue> {
         if unverified.0.seal != unverified.0.mixed(0x5851_f42d_4c95_7f2d) {
-            return Err(Unbelievable::Forged);
+            return Err(InvalidValue::Forged);
         }
         if unverified.0.expires <= now.wall {
-            return Err(Unbelievable::Untimely);
+            return Err(InvalidValue::Untimely);
         }
         Ok(unverified)
     }

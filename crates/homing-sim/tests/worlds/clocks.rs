@@ -46,7 +46,7 @@ fn future_dated_statements_are_reissued_when_the_clock_is_corrected() {
         let (a, b, world) = (two.a, two.b, &mut two.world);
         let host = world.identities[if asker { a.0 } else { b.0 }].host;
         world.set_clock(host, 3_600_000);
-        world.befriend(a, b);
+        world.establish_trust(a, b);
         world.run_for(secs(8));
         world.set_clock(host, 0);
         world.require_convergence(secs(45));

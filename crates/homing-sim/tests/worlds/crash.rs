@@ -15,7 +15,7 @@ fn handshake(two: &mut Two, dying: Option<(bool, u64)>) -> (RunIx, u64) {
     if let Some((_, outputs)) = dying {
         world.runs[run.0].crash_at = Some(before + outputs);
     }
-    world.befriend(a, b);
+    world.establish_trust(a, b);
     world.run_for(secs(3));
     (run, world.runs[run.0].outputs - before)
 }
@@ -31,7 +31,7 @@ fn dies_after(asker: bool, outputs: u64) {
     if died && world.trust_state(a, b) == TrustState::None {
         // The request was never stored, so the peer must not have seen it.
         assert_eq!(world.trust_state(b, a), TrustState::None, "asker {asker}, output {outputs}");
-        world.befriend(a, b);
+        world.establish_trust(a, b);
     }
     let mutual = world.run_until(secs(20), |w| w.reports_mutual(a, b) && w.reports_mutual(b, a));
     let states = (world.trust_state(a, b), world.trust_state(b, a));

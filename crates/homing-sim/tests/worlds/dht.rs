@@ -74,7 +74,7 @@ fn private_agents_without_a_common_relay_find_and_befriend_each_other() {
     world.holds();
     let found = resolve(&mut world, a, b).unwrap();
     assert_eq!(found.record.node_id(), world.id(b));
-    world.befriend(a, b);
+    world.establish_trust(a, b);
     world.demand_convergence_of_friends(a, b);
     assert!(world.ping(a, b).is_ok());
     world.holds();
@@ -104,7 +104,7 @@ fn friends_that_moved_at_the_same_moment_find_each_other_again() {
     let agents = swarm_of(&mut world, 24);
     let (a, b) = (agents[20], agents[23]);
     world.run_for(secs(10));
-    world.befriend(a, b);
+    world.establish_trust(a, b);
     world.demand_convergence_of_friends(a, b);
     world.run_for(secs(10));
     world.kill(a);

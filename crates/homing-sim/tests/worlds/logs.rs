@@ -17,7 +17,7 @@ fn trusted_group(seed: u64, count: usize) -> (World, Vec<AgentIx>) {
     world.run_for(secs(2));
     for (at, a) in agents.iter().enumerate() {
         for b in &agents[at + 1..] {
-            world.befriend(*a, *b);
+            world.establish_trust(*a, *b);
             let mutual =
                 world.run_until(secs(30), |w| w.reports_mutual(*a, *b) && w.reports_mutual(*b, *a));
             assert!(mutual, "seed {seed}: {a:?} and {b:?}");

@@ -50,7 +50,7 @@ fn strangers(seed: u64, a: NatKind, b: NatKind, relays: usize) -> Two {
 /// Two agents that trust each other and are linked.
 fn friends(seed: u64, a: NatKind, b: NatKind, relays: usize) -> Two {
     let mut two = strangers(seed, a, b, relays);
-    two.world.befriend(two.a, two.b);
+    two.world.establish_trust(two.a, two.b);
     two.world.demand_convergence_of_friends(two.a, two.b);
     two
 }

@@ -10,7 +10,7 @@ fn a_stranger_that_asks_learns_no_address() {
     let mut two = strangers(71, NatKind::PortRestricted, NatKind::Public, 1);
     two.world.options.approve = false;
     let (a, b, world) = (two.a, two.b, &mut two.world);
-    world.befriend(a, b);
+    world.establish_trust(a, b);
     world.run_for(secs(10));
     assert_eq!(world.trust_state(b, a), TrustState::Pending);
     assert!(world.ping(a, b).is_err(), "nobody approved");
@@ -34,7 +34,7 @@ fn an_adversary_is_never_trusted() {
         for _ in 0..3 {
             world.add_hostile(&relays);
         }
-        world.befriend(two.a, two.b);
+        world.establish_trust(two.a, two.b);
         world.run_for(secs(40));
         world.require_convergence(secs(20));
         world.require_pings(4);

@@ -17,7 +17,7 @@ fn row(world: &mut World, count: usize) -> Vec<AgentIx> {
         world.start(agent);
         world.run_for(secs(1));
         if let Some(last) = agents.last() {
-            world.befriend(*last, agent);
+            world.establish_trust(*last, agent);
         }
         agents.push(agent);
     }

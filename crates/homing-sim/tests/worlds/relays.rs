@@ -75,7 +75,7 @@ fn two_public_agents_need_no_relay_at_all() {
     world.identities[b.0].hints.push(hint);
     world.start(b);
     world.run_for(secs(2));
-    world.befriend(b, a);
+    world.establish_trust(b, a);
     world.demand_convergence_of_friends(a, b);
     world.move_to_new_ip(b, NatKind::Symmetric, Carry::Home);
     let took = world.first_ping(b, a, secs(5));

@@ -80,8 +80,8 @@ fn a_revoked_peer_is_not_restored_with_the_identity() {
     let agents = [(); 3].map(|()| world.agent(NatKind::PortRestricted, &[relay]));
     let [a, b, c] = agents;
     world.run_for(secs(2));
-    world.befriend(a, b);
-    world.befriend(a, c);
+    world.establish_trust(a, b);
+    world.establish_trust(a, c);
     world.run_for(secs(4));
     world.require_convergence(secs(20));
     // b is offline during the revocation, so only a's latest record reflects it.
@@ -104,7 +104,7 @@ fn a_request_to_an_agent_that_is_away_reaches_it_when_it_returns() {
     let (a, b, world) = (two.a, two.b, &mut two.world);
     world.kill(b);
     world.run_for(secs(5));
-    world.befriend(a, b);
+    world.establish_trust(a, b);
     world.run_for(secs(20));
     world.start(b);
     let mutual = world.run_until(secs(45), |w| w.reports_mutual(a, b) && w.reports_mutual(b, a));
@@ -117,7 +117,7 @@ fn a_request_reaches_a_peer_that_lost_its_store_after_it_had_arrived() {
     let mut two = strangers(37, NatKind::PortRestricted, NatKind::PortRestricted, 1);
     two.world.options.approve = false;
     let (a, b, world) = (two.a, two.b, &mut two.world);
-    world.befriend(a, b);
+    world.establish_trust(a, b);
     assert!(world.run_until(secs(5), |w| w.trust_state(b, a) == TrustState::Pending));
     world.run_for(secs(15));
     world.move_to_new_ip(b, NatKind::Public, Carry::IdentityOnly);
@@ -133,10 +133,10 @@ fn an_open_request_outlives_the_revocation_of_another_peer_and_the_loss_of_the_s
     world.run_for(secs(1));
     let [a, b, c] = [(); 3].map(|()| world.agent(NatKind::PortRestricted, &[relay]));
     world.run_for(secs(2));
-    world.befriend(a, b);
+    world.establish_trust(a, b);
     world.require_convergence(secs(20));
     world.options.approve = false;
-    world.befriend(a, c);
+    world.establish_trust(a, c);
     world.run_for(secs(2));
     world.revoke(a, b);
     world.run_for(secs(2));

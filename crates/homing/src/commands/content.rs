@@ -55,7 +55,7 @@ pub(crate) async fn run(session: &Session, args: ContentArgs) -> Outcome {
 }
 
 async fn add(session: &Session, file: &Path) -> Outcome {
-    let added = session.client()?.add_content(whole_path(file)?).await?;
+    let added = session.client()?.add_content(absolute_path(file)?).await?;
     session.out.result(
         &added,
         || vec![added.cid.to_string()],
@@ -101,7 +101,7 @@ async fn remove(session: &Session, cids: &[ContentId]) -> Outcome {
 }
 
 /// Returns the absolute path, because the daemon has a different working directory.
-pub(crate) fn whole_path(path: &Path) -> Result<String, ApiError> {
+pub(crate) fn absolute_path(path: &Path) -> Result<String, ApiError> {
     let shown = path.display();
     let whole = std::fs::canonicalize(path).map_err(|e| {
         ApiError::new(Code::Usage, format!("{shown} cannot be read")).why(e.to_string())

@@ -7,7 +7,7 @@ use clap::{Args, Subcommand};
 use homing_api::references::{PublishReference, Reference, ReferenceResolution, ResolveReference};
 use homing_api::{ApiError, Code};
 
-use super::content::whole_path;
+use super::content::absolute_path;
 use super::{OK, Outcome};
 use crate::render::time::parse_duration;
 use crate::render::{Table, fields, time};
@@ -118,7 +118,7 @@ enum RefCommand {
 pub(crate) async fn publish(session: &Session, args: PublishArgs) -> Outcome {
     let value = match args.file {
         Some(file) => {
-            let added = session.client()?.add_content(whole_path(&file)?).await?;
+            let added = session.client()?.add_content(absolute_path(&file)?).await?;
             added.cid.to_string()
         }
         None => args.value.unwrap_or_default(),

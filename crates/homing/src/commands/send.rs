@@ -8,7 +8,7 @@ use homing_api::messages::{DeliveryState, OutboxMessage, SendRequest};
 use homing_api::{ApiError, Client, Code};
 use homing_base::MessageId;
 
-use super::content::whole_path;
+use super::content::absolute_path;
 use super::progress::{Progress, cancelled};
 use super::{OK, Outcome};
 use crate::output;
@@ -73,7 +73,7 @@ pub(crate) async fn send(session: &Session, args: &SendArgs) -> Outcome {
         peer: args.peer.clone(),
         text: args.text.as_deref().map(body).transpose()?,
         json: args.json_body.as_deref().map(json_body).transpose()?,
-        file: args.file.as_deref().map(whole_path).transpose()?,
+        file: args.file.as_deref().map(absolute_path).transpose()?,
         lifetime_ms: args.expires.map(|d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX)),
     };
     let client = session.client()?;

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use serde_json::{Value, json};
 
 use crate::python::{Program, python, script, skip};
-use crate::support::{Home, agent, befriend, finished, relay};
+use crate::support::{Home, agent, establish_trust, finished, relay};
 
 /// The card as the agent itself serves it.
 fn card_at(port: u16) -> String {
@@ -40,7 +40,7 @@ fn an_agent_is_asked_in_the_dialect_of_its_card() {
     a.until_ok(&["resolve", &b.node_id()]);
     let refused = a.failure(&["a2a", "call", &b.node_id(), "hello"]);
     assert_eq!((&refused["code"], &refused["exit"]), (&json!("peer_not_trusted"), &json!(5)));
-    befriend(&a, &b, "agent-b");
+    establish_trust(&a, &b, "agent-b");
     a.until_ok(&["card", "show", "agent-b"]);
     assert_eq!(a.run(&["card", "get", "agent-b"]).stdout, card_at(first.port), "byte for byte");
     drop(first);
@@ -98,7 +98,7 @@ fn a_client_of_the_sdk_reaches_the_agent_by_the_name_in_its_card() {
     std::fs::write(a.path("config.toml"), "[gateway]\nlisten = \"127.0.0.1:0\"\n").unwrap();
     a.start(&["--hostname", "my-agent", "--listen", "127.0.0.1:0", "--relay", &url]);
     let b = agent("agent-b", &url);
-    befriend(&a, &b, "agent-b");
+    establish_trust(&a, &b, "agent-b");
     let (_agent, origin) = start(&b, "jsonrpc");
     b.json(&["a2a", "expose", &origin]);
     let mut client: Command = a.command(&["run", "--mesh-only", "--"]);

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use crate::support::{self, Home, agent, befriend, listening, relay};
+use crate::support::{self, Home, agent, establish_trust, listening, relay};
 
 fn trust_of(home: &Home, peer: &str) -> String {
     home.json(&["trust", "show", peer])["trust"]["state"].as_str().unwrap().to_owned()
@@ -46,7 +46,7 @@ fn handshake_by_name_approve_by_node_id_then_ping() {
 fn streams_carry_bytes_both_ways_until_trust_ends() {
     let (_relay, url) = relay();
     let (a, b) = (agent("my-agent", &url), agent("agent-b", &url));
-    befriend(&a, &b, "agent-b");
+    establish_trust(&a, &b, "agent-b");
     let exec = "read line; echo \"$HOMING_SERVICE $HOMING_PEER_NAME $line\"; cat";
     let _listener = listening(&b, &["echo", "--exec", exec]);
     let mut child = support::converse_with(&mut a.command(&["connect", "agent-b", "echo"]));
@@ -65,7 +65,7 @@ fn streams_carry_bytes_both_ways_until_trust_ends() {
 fn a_dead_peer_fails_fast_and_reconnects_automatically() {
     let (_relay, url) = relay();
     let (a, mut b) = (agent("my-agent", &url), agent("agent-b", &url));
-    befriend(&a, &b, "agent-b");
+    establish_trust(&a, &b, "agent-b");
     a.until_ok(&["ping", "agent-b", "-c", "1"]);
     b.kill();
     // The crash is detected within two seconds; after that, commands fail immediately.

@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use crate::support::{Home, PATIENCE, agent, befriend, relay};
+use crate::support::{Home, PATIENCE, agent, establish_trust, relay};
 
 #[test]
 fn what_an_agent_does_is_logged_cosigned_and_provable_without_a_daemon() {
     let (_relay, url) = relay();
     let (mut a, b) = (agent("agent-a", &url), agent("agent-b", &url));
-    befriend(&a, &b, "agent-b");
+    establish_trust(&a, &b, "agent-b");
     let entries = a.json(&["audit", "log", "--kind", "trust"]);
     let entries = entries["entries"].as_array().unwrap();
     let mutual = entries.iter().find(|e| e["fact"]["to"] == "mutual").unwrap();

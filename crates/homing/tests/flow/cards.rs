@@ -5,7 +5,7 @@ use std::io::Write;
 use serde_json::{Value, json};
 
 use crate::python;
-use crate::support::{self, Home, agent, befriend, relay};
+use crate::support::{self, Home, agent, establish_trust, relay};
 
 fn text(home: &Home, file: &str) -> String {
     std::fs::read_to_string(home.path(file)).unwrap()
@@ -107,7 +107,7 @@ fn a_record_is_created_shown_and_withdrawn_without_a_daemon() {
 fn a_published_card_reaches_a_trusted_peer_byte_for_byte_and_outlives_a_restart() {
     let (_relay, url) = relay();
     let (a, mut b) = (agent("my-agent", &url), agent("agent-b", &url));
-    befriend(&a, &b, "agent-b");
+    establish_trust(&a, &b, "agent-b");
     assert_eq!(a.failure(&["card", "get", "agent-b"])["code"], "not_found");
     let file = path(&b, "draft.json");
     b.json(&["card", "init", &file]);

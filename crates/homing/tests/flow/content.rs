@@ -8,7 +8,7 @@ use std::time::Instant;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::support::{Home, PATIENCE, agent, befriend, finished, relay};
+use crate::support::{Home, PATIENCE, agent, establish_trust, finished, relay};
 
 /// Returns incompressible test data.
 fn bytes(count: usize) -> Vec<u8> {
@@ -25,7 +25,7 @@ fn start(home: &mut Home, name: &str, url: &str) {
 /// Starts a publisher and a fetcher that trust each other.
 fn publisher_and_fetcher(url: &str) -> (Home, Home) {
     let (a, b) = (agent("publisher", url), agent("fetcher", url));
-    befriend(&b, &a, "publisher");
+    establish_trust(&b, &a, "publisher");
     (a, b)
 }
 
@@ -194,8 +194,8 @@ fn a_corrupt_holder_serves_only_valid_data_and_another_serves_the_rest() {
     let (_relay, url) = relay();
     let (a, b) = publisher_and_fetcher(&url);
     let c = agent("third", &url);
-    befriend(&c, &a, "publisher");
-    befriend(&c, &b, "fetcher");
+    establish_trust(&c, &a, "publisher");
+    establish_trust(&c, &b, "fetcher");
     let content = bytes(3_000_000);
     let cid = add(&a, &content);
     b.json(&["fetch", &cid]);

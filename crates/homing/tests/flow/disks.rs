@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::support::{Home, PATIENCE, befriend, converse_with, finished, listening};
+use crate::support::{Home, PATIENCE, converse_with, establish_trust, finished, listening};
 
 const CAN_MOUNT: &[&str] = &["--map-root-user", "--mount"];
 const UNPRIVILEGED: &[&str] = &["--map-user=1000", "--map-group=1000"];
@@ -68,7 +68,7 @@ pub(crate) fn peer_of(b: &mut Home) -> Home {
     let mut a = Home::new();
     start(&mut a, "a", &[]);
     start(b, "b", &["--peer", a.run(&["info", "--ticket"]).stdout.trim()]);
-    befriend(b, &a, "a");
+    establish_trust(b, &a, "a");
     a
 }
 

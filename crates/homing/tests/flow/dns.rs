@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::support::{Home, PATIENCE, agent, befriend, relay};
+use crate::support::{Home, PATIENCE, agent, establish_trust, relay};
 
 /// Starts an agent that serves DNS on a free loopback port.
 fn answering(name: &str, relay: &str) -> (Home, SocketAddr) {
@@ -62,7 +62,7 @@ fn dig_finds_trusted_peers_by_every_name_and_nobody_else() {
     let short = |name: &str| dig(dns, &["+short", "AAAA", name]);
     let Some(before) = dig(dns, &["AAAA", "worker.agent.internal"]) else { return };
     ok(&before, &["NXDOMAIN", "SOA"]);
-    befriend(&asker, &worker, "worker");
+    establish_trust(&asker, &worker, "worker");
     asker.json(&["name", "alias", "my-worker", "worker"]);
     let by_address = format!("{}.address", theirs.replace(':', "-"));
     for name in ["worker", "WORKER", "mcp.worker", "my-worker", &id[..10], &by_address] {
@@ -96,7 +96,7 @@ fn a_name_that_two_claim_is_an_error_with_its_reason() {
     let twins = [agent("twin", &url), agent("twin", &url)];
     for twin in &twins {
         let id = twin.node_id();
-        befriend(&asker, twin, &id);
+        establish_trust(&asker, twin, &id);
     }
     let Some(told) = dig(dns, &["AAAA", "twin.agent.internal"]) else { return };
     ok(&told, &["SERVFAIL", "EDE: 0", "homing name alias"]);

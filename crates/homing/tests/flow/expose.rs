@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use serde_json::Value;
 
-use crate::support::{Home, PATIENCE, agent, befriend, relay};
+use crate::support::{Home, PATIENCE, agent, establish_trust, relay};
 
 /// `tests/python/web_server.py`, ended when dropped.
 struct Web {
@@ -108,7 +108,7 @@ fn seen(body: &str, name: &str) -> Option<String> {
 fn pair() -> (Home, String, Home, Home) {
     let (relay, url) = relay();
     let (a, b) = (agent("my-agent", &url), agent("agent-b", &url));
-    befriend(&a, &b, "agent-b");
+    establish_trust(&a, &b, "agent-b");
     (relay, url, a, b)
 }
 

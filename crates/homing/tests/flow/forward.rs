@@ -12,13 +12,13 @@ use std::time::{Duration, Instant};
 use sha2::{Digest, Sha256};
 
 use crate::postgres_cluster;
-use crate::support::{self, Home, PATIENCE, Running, agent, befriend, listening, relay};
+use crate::support::{self, Home, PATIENCE, Running, agent, establish_trust, listening, relay};
 
 /// Starts two mutually trusted agents and their relay.
 pub(crate) fn pair() -> (Home, Home, Home, String) {
     let (relay, url) = relay();
     let (a, b) = (agent("agent-a", &url), agent("agent-b", &url));
-    befriend(&a, &b, "agent-b");
+    establish_trust(&a, &b, "agent-b");
     (a, b, relay, url)
 }
 

@@ -5,7 +5,9 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::support::{self, Finished, Home, PATIENCE, Running, agent, befriend, listening, relay};
+use crate::support::{
+    self, Finished, Home, PATIENCE, Running, agent, establish_trust, listening, relay,
+};
 
 /// An HTTP/1.1 server on stdio that echoes each request.
 const SERVICE: &str = r#"
@@ -70,7 +72,7 @@ impl World {
         }
         let (relay, url) = relay();
         let (me, other) = (agent("my-agent", &url), agent("agent-b", &url));
-        befriend(&me, &other, "agent-b");
+        establish_trust(&me, &other, "agent-b");
         let mut world =
             Self { listeners: Vec::new(), me, other, children: Vec::new(), _relay: relay };
         world.listen("app", SERVICE, "");

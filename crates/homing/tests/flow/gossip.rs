@@ -2,13 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use crate::support::{Home, PATIENCE, agent, befriend, relay};
+use crate::support::{Home, PATIENCE, agent, establish_trust, relay};
 
 #[test]
 fn friends_hear_of_each_other_and_the_numbers_say_so() {
     let (_relay, url) = relay();
     let (a, b) = (agent("agent-a", &url), agent("agent-b", &url));
-    befriend(&a, &b, "agent-b");
+    establish_trust(&a, &b, "agent-b");
     let began = Instant::now();
     let stats = loop {
         let stats = a.json(&["gossip", "stats"]);

@@ -108,7 +108,7 @@ fn peers_find_an_agent_again_after_it_lost_its_database() {
     a.until_ok(&["wait", "direct", "b", "--timeout", "5s"]);
     let port = std::fs::read_to_string(b.path("last-port")).unwrap();
     b.kill();
-    let mut b = b.reborn();
+    let mut b = b.with_same_key();
     b.start(&["--hostname", "b", "--listen", &format!("127.0.0.1:{}", port.trim())]);
     b.until_ok(&["ping", &a.node_id(), "-c", "1"]);
 }

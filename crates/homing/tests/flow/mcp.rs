@@ -8,7 +8,9 @@ use std::time::Instant;
 use serde_json::{Value, json};
 
 use crate::python::{self, Program, python, script};
-use crate::support::{Finished, Home, PATIENCE, agent, befriend, converse_with, finished, relay};
+use crate::support::{
+    Finished, Home, PATIENCE, agent, converse_with, establish_trust, finished, relay,
+};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/mcp.md");
 const REVISIONS: [(&str, &str); 2] = [("auto", "2026-07-28"), ("legacy", "2025-11-25")];
@@ -87,7 +89,7 @@ fn check_sample_tools(home: &Home, target: &str) {
 pub(crate) fn pair() -> (Home, Home, Home, String) {
     let (relay, url) = relay();
     let (a, b) = (agent("my-agent", &url), agent("agent-b", &url));
-    befriend(&a, &b, "agent-b");
+    establish_trust(&a, &b, "agent-b");
     (relay, a, b, url)
 }
 
@@ -241,7 +243,7 @@ fn an_untrusted_client_gets_the_reason_on_stderr_only() {
             "{error}"
         );
     }
-    befriend(&a, &b, "agent-b");
+    establish_trust(&a, &b, "agent-b");
     let error = a.failure(&["mcp", "connect", "agent-b/none"]);
     assert_eq!(error["code"], "no_such_service");
     assert_eq!(expose(&b, &["no-such-program-here"]).error()["code"], "not_found");

@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::support::{Home, PATIENCE, agent, befriend, relay};
+use crate::support::{Home, PATIENCE, agent, establish_trust, relay};
 
 /// Two agents that trust each other.
 fn friends(url: &str) -> (Home, Home) {
     let (a, b) = (agent("my-agent", url), agent("agent-b", url));
-    befriend(&a, &b, "agent-b");
+    establish_trust(&a, &b, "agent-b");
     b.json(&["wait", "trusted", "my-agent", "--timeout", "30s"]);
     (a, b)
 }
@@ -260,7 +260,7 @@ fn events_reach_every_subscriber_and_those_who_keep_them_later() {
     let (_relay, url) = relay();
     let (a, b) = friends(&url);
     let mut c = agent("agent-c", &url);
-    befriend(&c, &a, "my-agent");
+    establish_trust(&c, &a, "my-agent");
     a.json(&["wait", "trusted", "agent-c", "--timeout", "30s"]);
     let mut at_b = Subscriber::start(&b, &["topic", "sub", "builds/main"]);
     let mut at_c = Subscriber::start(&c, &["topic", "sub", "builds/main", "--keep"]);

@@ -3,20 +3,20 @@
 
 use std::time::Instant;
 
-use crate::support::{Home, agent, befriend, relay};
+use crate::support::{Home, agent, establish_trust, relay};
 
 #[test]
 fn an_agent_keeps_its_address_over_eleven_moves() {
     let (_relay, url) = relay();
     let watcher = agent("watcher", &url);
     let mut mover: Home = agent("mover", &url);
-    befriend(&mover, &watcher, "watcher");
+    establish_trust(&mover, &watcher, "watcher");
     watcher.until_ok(&["ping", "mover", "-c", "1"]);
     let address = mover.json(&["info"])["address"].clone();
     let mut gaps = Vec::new();
     for host in 2..13 {
         mover.kill();
-        let mut next = mover.reborn();
+        let mut next = mover.with_same_key();
         let began = Instant::now();
         let listen = format!("127.0.0.{host}:0");
         next.spawn(&["daemon", "run", "--hostname", "mover", "--listen", &listen, "--relay", &url]);

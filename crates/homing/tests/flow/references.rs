@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::support::{Home, agent, befriend, relay};
+use crate::support::{Home, agent, establish_trust, relay};
 
 const REF: &str = "agent-a/planner/checkpoint";
 const FIRST: &str = "bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku";
@@ -33,8 +33,8 @@ fn a_reference_resolves_while_its_owner_is_offline_until_it_expires() {
     let (_relay, url) = relay();
     let mut a = agent("agent-a", &url);
     let (mut b, c) = (agent("agent-b", &url), agent("agent-c", &url));
-    befriend(&a, &b, "agent-b");
-    befriend(&b, &c, "agent-c");
+    establish_trust(&a, &b, "agent-b");
+    establish_trust(&b, &c, "agent-c");
 
     let published = a.json(&["publish", "planner/checkpoint", FIRST, "--keepers", "agent-b"]);
     assert_eq!(published["schema"], "homing.reference/v1");
@@ -128,7 +128,7 @@ fn a_reference_resolves_while_its_owner_is_offline_until_it_expires() {
 fn a_reference_can_be_exported_and_withdrawn() {
     let (_relay, url) = relay();
     let (a, b) = (agent("agent-a", &url), agent("agent-b", &url));
-    befriend(&a, &b, "agent-b");
+    establish_trust(&a, &b, "agent-b");
     let published = a.json(&["publish", "model", FIRST]);
     until(&b, &["resolve", "agent-a/model"], |found| found["value"].is_string());
 
@@ -180,7 +180,7 @@ fn a_reference_can_be_exported_and_withdrawn() {
 fn a_delegate_publishes_one_reference_and_its_owner_follows_and_takes_it_back() {
     let (_relay, url) = relay();
     let (a, b, c) = (agent("agent-a", &url), agent("agent-b", &url), agent("agent-c", &url));
-    befriend(&a, &b, "agent-b");
+    establish_trust(&a, &b, "agent-b");
     a.json(&["publish", "model", FIRST]);
     let file = a.path("model.delegation");
     let to = file.to_str().unwrap();

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::support::{Home, agent, befriend, finished, relay};
+use crate::support::{Home, agent, establish_trust, finished, relay};
 
 fn up(home: &Home, flags: &[&str]) -> Value {
     home.json(&[&["up", "--listen", "127.0.0.1:0"], flags].concat())
@@ -19,7 +19,7 @@ fn an_agent_keeps_its_settings_through_a_crash_and_a_move() {
     let (_relay, url) = relay();
     let (a, b) = (agent("planner", &url), Home::new());
     let pid = up(&b, &["--hostname", "Worker.Example.COM", "--relay", &url])["pid"].to_string();
-    befriend(&a, &b, "worker");
+    establish_trust(&a, &b, "worker");
     assert_eq!(b.run(&["expose", "--name", "greet", "--", "echo", "hello"]).code, 0);
     assert!(Command::new("kill").args(["-9", &pid]).status().unwrap().success());
     b.follow_hint(&b.until_error(&["status"], "daemon_not_running"));
@@ -36,7 +36,7 @@ fn an_agent_keeps_its_settings_through_a_crash_and_a_move() {
     a.until_ok(&["ping", "worker", "-c", "1"]);
     assert_eq!(a.run(&["connect", "worker", "greet", "--retry"]).stdout, "hello\n");
 
-    let key_only = b.reborn().run(&["up", "--listen", "127.0.0.1:0"]).stderr;
+    let key_only = b.with_same_key().run(&["up", "--listen", "127.0.0.1:0"]).stderr;
     assert!(
         ["left behind", "services.json", "--relay"].iter().all(|text| key_only.contains(text)),
         "{key_only}"

@@ -65,7 +65,7 @@ fn the_key_is_the_address_wherever_it_runs() {
     let first = Home::new();
     let here = first.json(&["up", "--listen", "127.0.0.1:0"])["info"].clone();
     first.json(&["down"]);
-    let second = first.reborn();
+    let second = first.with_same_key();
     let there = second.json(&["up", "--listen", "127.0.0.1:0"])["info"].clone();
     assert_eq!((&here["address"], &here["node_id"]), (&there["address"], &there["node_id"]));
     assert_ne!(here["instance"], there["instance"]);

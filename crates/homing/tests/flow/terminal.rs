@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Read};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::support::{Home, Running, agent, befriend, converse_with, finished, relay};
+use crate::support::{Home, Running, agent, converse_with, establish_trust, finished, relay};
 
 #[test]
 fn results_and_errors_fit_80_columns() {
@@ -32,7 +32,7 @@ fn results_and_errors_fit_80_columns() {
 fn an_interrupted_ping_prints_its_summary() {
     let (_relay, url) = relay();
     let (a, b) = (agent("planner", &url), agent("worker", &url));
-    befriend(&a, &b, "worker");
+    establish_trust(&a, &b, "worker");
     a.until_ok(&["ping", "worker", "-c", "1"]);
     let mut ping =
         Running(converse_with(&mut a.command(&["ping", "worker", "-i", "1m", "--timeout", "30s"])));

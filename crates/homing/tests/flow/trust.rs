@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::support::{Home, PATIENCE, agent, befriend, relay};
+use crate::support::{Home, PATIENCE, agent, establish_trust, relay};
 
 const PING: &[&str] = &["ping", "worker", "-c", "1"];
 
@@ -76,7 +76,7 @@ fn hints_lead_from_no_trust_to_wider_access() {
 fn expired_trust_is_reported_and_renewed_with_the_same_scope() {
     let (_relay, url) = relay();
     let (a, b) = (agent("planner", &url), agent("worker", &url));
-    befriend(&a, &b, "worker");
+    establish_trust(&a, &b, "worker");
     b.json(&["approve", "planner", "--allow", "ping", "--expires", "1s"]);
     a.until_error(PING, "trust_expired");
     let waited = b.until_error(&["wait", "online", "planner", "--timeout", "50ms"], "timeout");
@@ -90,7 +90,7 @@ fn expired_trust_is_reported_and_renewed_with_the_same_scope() {
 fn every_spelling_of_a_peer_is_accepted() {
     let (_relay, url) = relay();
     let (a, b) = (agent("planner", &url), agent("worker", &url));
-    befriend(&a, &b, "worker");
+    establish_trust(&a, &b, "worker");
     let (id, address) = (b.node_id(), b.json(&["info"])["address"].as_str().unwrap().to_owned());
     let names = ["Worker", "worker.", "WORKER.agent.internal.", "agent://worker/", "worker\r"];
     let others = [

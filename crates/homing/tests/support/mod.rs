@@ -142,7 +142,7 @@ impl Home {
     }
 
     /// Creates a new home that contains only this one's key.
-    pub(crate) fn reborn(&self) -> Self {
+    pub(crate) fn with_same_key(&self) -> Self {
         let next = Self::new();
         std::fs::copy(self.path("identity.json"), next.path("identity.json")).unwrap();
         next
@@ -217,7 +217,7 @@ pub(crate) fn agent(name: &str, relay: &str) -> Home {
 }
 
 /// Establishes mutual trust: `asker` requests by name and `owner` approves by node ID.
-pub(crate) fn befriend(asker: &Home, owner: &Home, owner_name: &str) {
+pub(crate) fn establish_trust(asker: &Home, owner: &Home, owner_name: &str) {
     asker.until_ok(&["handshake", owner_name, "--reason", "a test"]);
     let id = asker.node_id();
     owner.until_ok(&["approve", &id]);

@@ -4,7 +4,6 @@
 //! that, each new server on a long-lived link or among the k closest is asked for its neighbours,
 //! which reveals whether it belongs to a different network.
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use homing_base::{Mono, NodeId, Now};
@@ -12,9 +11,8 @@ use tracing::debug;
 
 use super::Agent;
 use super::Purpose;
-use crate::dht::contact::ip_group;
-use crate::dht::{Contact, Dht, DhtCommand, DhtInput, Item, Outcome, Reach, Report};
-use crate::io::{Convergence, DhtRole, LinkId};
+use crate::dht::{Contact, DhtCommand, DhtInput, Item, Outcome, Reach, Report};
+use crate::io::LinkId;
 use crate::limits::{
     DHT_NEWCOMERS_INTERVAL, DHT_NEWCOMERS_MAX, DHT_REJOIN_FIRST, DHT_REJOIN_MAX, DHT_ROLE_DELAY,
 };

@@ -106,7 +106,7 @@ impl Agent {
     /// Picks the best link on which the peer has the DHT enabled.
     fn dht_link(&self, peer: NodeId) -> Option<LinkId> {
         let links = self.links.of(peer).filter(|l| l.dht.is_some());
-        let best = links.max_by_key(|l| (!l.brief, l.is_confirmed(), l.pulse.heard, l.id));
+        let best = links.max_by_key(|l| (!l.brief, l.is_confirmed(), l.liveness.heard, l.id));
         best.map(|l| l.id)
     }
 
@@ -193,7 +193,7 @@ impl Agent {
         let from = if hides { Door::Front } else { Door::Main };
         let endpoint = place.instance;
         let target = DialTarget::Endpoint { endpoint, from, relays, direct: direct.clone() };
-        routes.push((target, "its place in the DHT".to_owned()));
+        routes.push((target, "its address from the DHT".to_owned()));
         // A contact that restarted has a new instance key at the same address.
         let alone = self.dht.as_deref().is_some_and(|f| f.machine.table().is_empty());
         if alone && one_door && !direct.is_empty() {
@@ -293,7 +293,7 @@ impl Agent {
             let is_first = !self.links.has_lasting(peer);
             if let Some(link) = self.links.link_mut(id) {
                 link.brief = false;
-                link.pulse.forgive(now.mono);
+                link.liveness.forgive(now.mono);
                 self.on_peer_event(now, PeerEvent::Changed);
             }
             if is_first {

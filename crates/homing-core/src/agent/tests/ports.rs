@@ -40,12 +40,12 @@ fn friends(networks: [Network; 2], on: [bool; 2]) -> World {
 fn set_relayed(world: &mut World, n: u8, relayed: bool) {
     let links = world.view(n, 3 - n).unwrap().links;
     for link in links {
-        let news = PortNews::Relayed { link: link.link, relayed };
+        let news = PortEvent::Relayed { link: link.link, relayed };
         world.input(n, Input::Ports(news));
     }
 }
 
-fn orders(world: &World, n: u8) -> Vec<PortOrder> {
+fn orders(world: &World, n: u8) -> Vec<PortRequest> {
     let of = |(who, output): &(u8, Output)| match output {
         Output::Ports(order) if *who == n => Some(order.clone()),
         _ => None,
@@ -55,7 +55,7 @@ fn orders(world: &World, n: u8) -> Vec<PortOrder> {
 
 fn attempt(world: &World, n: u8) -> u64 {
     match orders(world, n)[..] {
-        [PortOrder::Measure { attempt }] => attempt,
+        [PortRequest::Measure { attempt }] => attempt,
         ref other => panic!("{other:?}"),
     }
 }
@@ -66,25 +66,25 @@ fn an_easy_and_a_symmetric_side_find_each_other() {
     world.run_for(secs(2));
     let attempt = attempt(&world, 1);
     let found = Some((outside(1), [5; 32]));
-    world.input(1, Input::Ports(PortNews::Measured { attempt, found }));
+    world.input(1, Input::Ports(PortEvent::Measured { attempt, found }));
     world.run_for(millis(100));
-    assert!(matches!(orders(&world, 2)[..], [PortOrder::Fan { at, .. }] if at == outside(1)));
+    assert!(matches!(orders(&world, 2)[..], [PortRequest::Fan { at, .. }] if at == outside(1)));
     let ip = Some(*outside(2).ip());
-    world.input(2, Input::Ports(PortNews::Fanned { attempt, ip }));
+    world.input(2, Input::Ports(PortEvent::Fanned { attempt, ip }));
     world.run_for(millis(100));
     let knock = orders(&world, 1).pop();
-    assert!(matches!(knock, Some(PortOrder::Knock { ip, .. }) if ip == *outside(2).ip()));
+    assert!(matches!(knock, Some(PortRequest::Knock { ip, .. }) if ip == *outside(2).ip()));
     for n in [1, 2] {
         let entry = SocketAddrV4::new(Ipv4Addr::new(127, n, n, n), 40_000);
-        world.input(n, Input::Ports(PortNews::Through { attempt, entry }));
+        world.input(n, Input::Ports(PortEvent::Through { attempt, entry }));
     }
     world.run_for(millis(100));
-    let shown: Vec<(u8, PortOrder)> = [1, 2]
+    let shown: Vec<(u8, PortRequest)> = [1, 2]
         .into_iter()
         .flat_map(|n| orders(&world, n).into_iter().map(move |order| (n, order)))
-        .filter(|(_, order)| matches!(order, PortOrder::Show { .. }))
+        .filter(|(_, order)| matches!(order, PortRequest::Show { .. }))
         .collect();
-    let [(n, PortOrder::Show { entry })] = &shown[..] else { panic!("{shown:?}") };
+    let [(n, PortRequest::Show { entry })] = &shown[..] else { panic!("{shown:?}") };
     assert_eq!(entry.ip().octets()[1], 3 - n, "the other's entry, on the accepting side alone");
     for n in [1, 2] {
         set_relayed(&mut world, n, false);
@@ -126,8 +126,8 @@ fn a_revoked_peer_is_not_probed_for() {
     let attempt = attempt(&world, 1);
     world.command(1, revoke(2)).unwrap();
     let found = Some((outside(1), [5; 32]));
-    world.input(1, Input::Ports(PortNews::Measured { attempt, found }));
+    world.input(1, Input::Ports(PortEvent::Measured { attempt, found }));
     world.run_for(secs(10));
     assert!(orders(&world, 2).is_empty());
-    assert!(matches!(orders(&world, 1).last(), Some(PortOrder::Drop { .. })));
+    assert!(matches!(orders(&world, 1).last(), Some(PortRequest::Drop { .. })));
 }

@@ -17,7 +17,7 @@ use super::{
 
 /// The reason for rejecting a checkpoint, as defined by C2SP tlog-witness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Uncosigned {
+pub enum CosignError {
     /// The log is not known here (404).
     Unknown,
     /// No key of the log signed the checkpoint (403).
@@ -54,7 +54,7 @@ impl Witness {
                 self.outputs
                     .push_back(WitnessOutput::Send(from, WitnessMessage::Cosigned(cosigned)));
             }
-            (Err(Uncosigned::Conflict { .. } | Uncosigned::Proof), Some(origin)) => {
+            (Err(CosignError::Conflict { .. } | CosignError::Proof), Some(origin)) => {
                 self.on_ask(from, origin);
             }
             (Err(_), _) => {}
@@ -65,43 +65,43 @@ impl Witness {
     /// be empty for a known log.
     ///
     /// # Errors
-    /// [`Uncosigned`].
-    pub fn cosign(&mut self, now: Now, submission: &Submission) -> Result<Cosigned, Uncosigned> {
+    /// [`CosignError`].
+    pub fn cosign(&mut self, now: Now, submission: &Submission) -> Result<Cosigned, CosignError> {
         let asked = self.read(submission)?;
         let held = self.logs.get(&asked.head.origin).filter(|log| log.key == asked.key);
         if held.is_none() && !self.has_room(asked.owner) {
-            return Err(Uncosigned::Full);
+            return Err(CosignError::Full);
         }
         let empty = Checkpoint::new(&asked.head.origin, 0, Hash::empty());
         let before = held.map_or(&empty, |log| &log.head);
-        let conflict = Uncosigned::Conflict { held: before.size };
+        let conflict = CosignError::Conflict { held: before.size };
         let is_late = submission.old != before.size;
         let proof = Consistency { old: submission.old, path: submission.proof.clone() };
         let continues = proof.proves(before, &asked.head);
         if let Some(fork) = self.forked(&asked) {
             self.keep_fork(fork);
-            return Err(if is_late { conflict } else { Uncosigned::Proof });
+            return Err(if is_late { conflict } else { CosignError::Proof });
         }
         match (is_late, continues) {
             (true, _) => Err(conflict),
-            (false, false) => Err(Uncosigned::Proof),
+            (false, false) => Err(CosignError::Proof),
             (false, true) => Ok(self.take(now, asked)),
         }
     }
 
     /// Parses a submission and verifies the log's signature.
-    fn read(&self, submission: &Submission) -> Result<VerifiedSubmission, Uncosigned> {
+    fn read(&self, submission: &Submission) -> Result<VerifiedSubmission, CosignError> {
         let known = origin_of(&submission.note).and_then(|origin| self.logs.get(&origin));
         let delegation = match (submission.delegation.is_empty(), known) {
             (true, Some(log)) => log.held.delegation.clone(),
-            (true, None) => return Err(Uncosigned::Unknown),
+            (true, None) => return Err(CosignError::Unknown),
             (false, _) => submission.delegation.clone(),
         };
-        let (owner, key) = read_log(&delegation).ok_or(Uncosigned::Signature)?;
-        let (note, head) = read_head(&submission.note, &key).ok_or(Uncosigned::Signature)?;
+        let (owner, key) = read_log(&delegation).ok_or(CosignError::Signature)?;
+        let (note, head) = read_head(&submission.note, &key).ok_or(CosignError::Signature)?;
         let fits = submission.old <= head.size && submission.proof.len() <= PROOF_HASHES_MAX;
         fits.then_some(VerifiedSubmission { delegation, owner, key, note, head })
-            .ok_or(Uncosigned::Malformed)
+            .ok_or(CosignError::Malformed)
     }
 
     /// Returns a fork if the checkpoint contradicts one seen before.

@@ -134,7 +134,7 @@ fn a_burst_of_versions_is_passed_on_as_its_newest() {
 #[test]
 fn a_stranger_and_a_peer_that_tells_too_much_do_not_fill_the_memory() {
     let (mut reader, told) = (new(9), 600_u32);
-    let standing = Standing { trusted: false, public: true };
+    let standing = PeerRole { trusted: false, public: true };
     reader.handle(at(0), ReferencesInput::PeerUp { peer: key(3).node_id(), standing });
     up(&mut reader, at(0), 4);
     for n in 0..told {

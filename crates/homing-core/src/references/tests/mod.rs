@@ -41,8 +41,8 @@ fn publish(value: &str, keepers: &[u8]) -> ReferenceCommand {
     }
 }
 
-fn trusted() -> Standing {
-    Standing { trusted: true, public: false }
+fn trusted() -> PeerRole {
+    PeerRole { trusted: true, public: false }
 }
 
 fn up(references: &mut References, now: Now, peer: u8) {
@@ -226,7 +226,7 @@ fn only_a_trusted_owner_can_appoint_a_keeper() {
     other.handle(at(0), ReferencesInput::Note { from: key(3).node_id(), note });
     assert!(other.views(at(0)).is_empty());
     // A private node does not even cache the reference of an untrusted owner.
-    let standing = Standing { trusted: false, public: true };
+    let standing = PeerRole { trusted: false, public: true };
     other.handle(at(0), ReferencesInput::PeerUp { peer: key(1).node_id(), standing });
     let note = show(&reference);
     other.handle(at(0), ReferencesInput::Note { from: key(1).node_id(), note });
@@ -336,7 +336,7 @@ fn a_public_node_asks_the_dht_for_a_neighbour() {
     owner.command(at(0), publish("/a", &[])).unwrap();
     let reference = view(&owner, at(0)).reference.unwrap();
     let mut relay = agent(9, true, StoredReferences::default(), at(0));
-    let standing = Standing::default();
+    let standing = PeerRole::default();
     relay.handle(at(0), ReferencesInput::PeerUp { peer: key(3).node_id(), standing });
     let Slot { kind, key: point } = of(1).slot();
     let note = Note::Ask(wire::Ask { id: 5, kind: kind as u8, key: point });
@@ -429,7 +429,7 @@ fn flood(reader: &mut References, now: Now) {
         let mut stranger = References::new(settings, key, false, stored, seed, now);
         stranger.command(now, publish("/noise", &[])).unwrap();
         let reference = view(&stranger, now).reference.unwrap().to_bytes().into();
-        let standing = Standing::default();
+        let standing = PeerRole::default();
         reader.handle(now, ReferencesInput::PeerUp { peer, standing });
         let note = Note::Show(wire::Show { reference, keep: None });
         reader.handle(now, ReferencesInput::Note { from: peer, note });
@@ -493,7 +493,7 @@ fn whatever_can_be_published_can_be_logged() {
 fn proxy_lookups_are_limited_per_neighbour() {
     let mut relay = agent(9, true, StoredReferences::default(), at(0));
     for peer in [3, 4] {
-        let (peer, standing) = (key(peer).node_id(), Standing::default());
+        let (peer, standing) = (key(peer).node_id(), PeerRole::default());
         relay.handle(at(0), ReferencesInput::PeerUp { peer, standing });
     }
     let mut ask = |from: u8, id: u32| {

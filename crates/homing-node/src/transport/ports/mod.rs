@@ -20,7 +20,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use homing_base::InstanceId;
-use homing_core::io::{Input, PortNews, PortOrder};
+use homing_core::io::{Input, PortEvent, PortRequest};
 use iroh::Watcher;
 use tokio::net::UdpSocket;
 use tokio::sync::oneshot;
@@ -84,18 +84,18 @@ impl Ports {
 }
 
 /// Executes an order from the core.
-pub(super) fn perform(shared: &Arc<Shared>, tasks: &Tasks, order: PortOrder) {
+pub(super) fn perform(shared: &Arc<Shared>, tasks: &Tasks, order: PortRequest) {
     tracing::debug!(?order, "port prediction");
     match order {
-        PortOrder::Measure { attempt } => tasks.spawn(measure(shared.clone(), attempt)),
-        PortOrder::Knock { attempt, endpoint, secret, ip } => {
+        PortRequest::Measure { attempt } => tasks.spawn(measure(shared.clone(), attempt)),
+        PortRequest::Knock { attempt, endpoint, secret, ip } => {
             let measured = shared.ports.inner().measured.remove(&attempt);
             let probes = Probes::new(&secret);
             let job = Job { shared: shared.clone(), attempt, endpoint, probes: probes.clone() };
             let knock = async move { attempt::knock(measured?, &probes, &secret, ip).await };
             tasks.spawn(job.run(knock));
         }
-        PortOrder::Fan { attempt, endpoint, secret, at } => {
+        PortRequest::Fan { attempt, endpoint, secret, at } => {
             let probes = Probes::new(&secret);
             let job = Job { shared: shared.clone(), attempt, endpoint, probes: probes.clone() };
             let measured = shared.ports.inner().measured.remove(&attempt);
@@ -106,17 +106,17 @@ pub(super) fn perform(shared: &Arc<Shared>, tasks: &Tasks, order: PortOrder) {
                 None => tasks.spawn(job.run(fan(shared.clone(), attempt, probes, at))),
             }
         }
-        PortOrder::Show { entry } => tasks.spawn(show(shared.clone(), entry.into())),
-        PortOrder::Drop { attempt } => {
+        PortRequest::Show { entry } => tasks.spawn(show(shared.clone(), entry.into())),
+        PortRequest::Drop { attempt } => {
             let mut inner = shared.ports.inner();
             inner.measured.remove(&attempt);
             inner.running.take_if(|(id, _)| *id == attempt);
         }
-        PortOrder::EndAll => shared.ports.inner().paths.clear(),
+        PortRequest::EndAll => shared.ports.inner().paths.clear(),
     }
 }
 
-async fn tell(shared: &Shared, news: PortNews) {
+async fn tell(shared: &Shared, news: PortEvent) {
     tracing::debug!(?news, "port prediction");
     shared.tell(TransportEvent::Input(Input::Ports(news))).await;
 }
@@ -126,7 +126,7 @@ async fn measure(shared: Arc<Shared>, attempt: u64) {
         shared.ports.inner().measured.insert(attempt, socket);
         (at, random_seed())
     });
-    tell(&shared, PortNews::Measured { attempt, found }).await;
+    tell(&shared, PortEvent::Measured { attempt, found }).await;
 }
 
 async fn fan(shared: Arc<Shared>, attempt: u64, probes: Probes, at: SocketAddrV4) -> Option<Found> {
@@ -137,7 +137,7 @@ async fn fan(shared: Arc<Shared>, attempt: u64, probes: Probes, at: SocketAddrV4
         attempt::fan(sockets, &probes, at, 1).await;
     }
     let ip = seen.filter(|_| sockets.is_some());
-    tell(&shared, PortNews::Fanned { attempt, ip }).await;
+    tell(&shared, PortEvent::Fanned { attempt, ip }).await;
     attempt::wait(sockets.filter(|_| ip.is_some())?, &probes, at).await
 }
 
@@ -169,7 +169,7 @@ impl Job {
         };
         let (shared, attempt) = (self.shared, self.attempt);
         let Some((forwarder, peer)) = forwarder else {
-            return tell(&shared, PortNews::Failed { attempt }).await;
+            return tell(&shared, PortEvent::Failed { attempt }).await;
         };
         let entry = forwarder.at();
         let (stop, stopped) = oneshot::channel();
@@ -180,13 +180,13 @@ impl Job {
             inner.paths.retain(|_, older| older.endpoint != path.endpoint);
             inner.paths.insert(attempt, path);
         }
-        tell(&shared, PortNews::Through { attempt, entry }).await;
+        tell(&shared, PortEvent::Through { attempt, entry }).await;
         tokio::select! {
             () = forwarder.run() => {}
             _ = stopped => {}
         }
         shared.ports.inner().paths.remove(&attempt);
-        tell(&shared, PortNews::Ended { attempt }).await;
+        tell(&shared, PortEvent::Ended { attempt }).await;
     }
 }
 

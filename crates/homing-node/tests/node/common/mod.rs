@@ -42,7 +42,7 @@ pub async fn pair(a: &Path, b: &Path) -> (Node, Node) {
 }
 
 /// Mutual trust by handshake and approval.
-pub async fn befriend(a: &Node, b: &Node) {
+pub async fn establish_trust(a: &Node, b: &Node) {
     b.handshake(HandshakeRequest::to(a.node_id().to_string())).await.unwrap();
     until("the request arrives", || async { !a.pending().await.unwrap().requests.is_empty() })
         .await;
