@@ -1,4 +1,4 @@
-//! The own record: when to sign it anew, with which sequence, and whether this run still may.
+//! Decides when this agent signs its record, with which sequence, and whether this run still may.
 //!
 //! ```text
 //! facts, settings ──► wanted content ──differs, half its life gone, clock set back──► sign (seq+1)

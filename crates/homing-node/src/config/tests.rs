@@ -1,4 +1,7 @@
 use std::path::Path;
+use std::time::Duration;
+
+use homing_core::io::PeerHint;
 
 use super::keys::{KEYS, Key};
 use super::*;

@@ -13,7 +13,8 @@ use iroh::Endpoint;
 use iroh::endpoint::{Connection, Incoming, IncomingAddr, VarInt};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::links::{NewLink, remote_of};
+use super::doors::remote_of;
+use super::links::NewLink;
 use super::shared::Shared;
 use super::tasks::Tasks;
 use super::types::{ALPN_MESH, ALPN_STREAM};

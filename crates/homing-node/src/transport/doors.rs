@@ -12,7 +12,7 @@ use homing_base::{InstanceId, RelayRef};
 use homing_core::io::Door;
 use homing_core::message::EndpointProof;
 use iroh::dns::DnsResolver;
-use iroh::endpoint::{BindOpts, Builder, QuicTransportConfig, presets};
+use iroh::endpoint::{BindOpts, Builder, Connection, QuicTransportConfig, presets};
 use iroh::tls::CaTlsConfig;
 use iroh::{
     Endpoint, EndpointId, NetReportConfig, RelayConfig, RelayMap, RelayMode, RelayUrl, SecretKey,
@@ -264,4 +264,9 @@ fn entry(relay: &RelayRef, url: &RelayUrl, pass: Option<&str>) -> Arc<RelayConfi
 #[allow(clippy::needless_pass_by_value)] // the shape that `map_err` wants
 fn endpoint_error(error: iroh::endpoint::BindError) -> TransportError {
     TransportError::Endpoint(format!("{error:#}"))
+}
+
+/// The endpoint at the other end, as TLS proved it.
+pub(super) fn remote_of(connection: &Connection) -> InstanceId {
+    InstanceId(*connection.remote_id().as_bytes())
 }

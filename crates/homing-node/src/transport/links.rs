@@ -15,6 +15,7 @@ use homing_core::message::{ByeReason, Message};
 use iroh::endpoint::{Connection, PathEvent, RecvStream, SendStream, VarInt};
 use tokio::sync::mpsc::{self, error::TrySendError};
 
+use super::doors::remote_of;
 use super::limits::{CLOSE_TIMEOUT, LINK_QUEUE_MESSAGES_MAX};
 use super::shared::Shared;
 use super::tasks::Tasks;
@@ -158,11 +159,6 @@ impl Links {
     fn table(&self) -> std::sync::MutexGuard<'_, BTreeMap<LinkId, Link>> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// The endpoint at the other end, as TLS proved it.
-pub(super) fn remote_of(connection: &Connection) -> InstanceId {
-    InstanceId(*connection.remote_id().as_bytes())
 }
 
 /// Ends a connection with the reason as error code and text.

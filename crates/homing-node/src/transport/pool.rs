@@ -7,7 +7,7 @@ use homing_base::InstanceId;
 use iroh::endpoint::Connection;
 use tokio::sync::broadcast;
 
-use super::links::remote_of;
+use super::doors::remote_of;
 use super::stream::CLOSE_SEVERED;
 
 pub(super) type Slot = Arc<tokio::sync::Mutex<Option<Connection>>>;

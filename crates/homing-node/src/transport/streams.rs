@@ -11,7 +11,7 @@ use iroh::endpoint::{Connection, RecvStream, SendStream};
 use tokio::sync::broadcast;
 use tokio::time::timeout;
 
-use super::links::remote_of;
+use super::doors::remote_of;
 use super::pool::{Streams, alive};
 use super::shared::Shared;
 use super::stream::{
