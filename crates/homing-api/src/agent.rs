@@ -169,7 +169,7 @@ pub enum Severity {
     Info,
     /// The feature works, with a limitation.
     Warning,
-    /// Something does not work.
+    /// The feature does not work.
     Error,
 }
 

@@ -1,6 +1,6 @@
 //! The distributed hash table as one node sees it: `dht peers`, `dht lookup`, `dht stats`.
 //!
-//! With `dht.enabled = false` every operation here answers [`crate::Code::DhtDisabled`].
+//! With `dht.enabled = false` these operations fail with [`crate::Code::DhtDisabled`].
 
 use homing_base::NodeId;
 use serde::{Deserialize, Serialize};
@@ -192,7 +192,7 @@ pub struct DhtCluster {
     pub follows: u64,
 }
 
-/// The DHT in one line of `homing info`.
+/// The one-line DHT summary in `homing info`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DhtBrief {
     /// Whether it serves others.
@@ -264,7 +264,7 @@ pub struct DhtTraffic {
     pub unverified: u64,
     /// Incoming requests rejected by a rate limit or quota.
     pub shed: u64,
-    /// Contacts that stayed silent and were dropped.
+    /// Contacts evicted for not responding.
     pub evicted: u64,
 }
 

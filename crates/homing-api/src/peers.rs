@@ -62,7 +62,7 @@ pub enum PathKind {
 pub struct Path {
     /// The type of path.
     pub kind: PathKind,
-    /// `ip:port` of a direct path, `host:port` of the relay of a relayed one.
+    /// The `ip:port` of a direct path, or the relay's `host:port`.
     pub remote: Option<String>,
     /// The reason for this path, as a code from `docs/paths.md` such as `punching`; absent if no
     /// direct path is attempted.

@@ -141,7 +141,7 @@ pub enum IdentityError {
     /// A field does not match the secret key.
     #[error("{what} does not match secret_key")]
     Swapped {
-        /// The field that contradicts the secret.
+        /// The field that does not match the secret key.
         what: &'static str,
     },
 }

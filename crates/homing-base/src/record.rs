@@ -83,7 +83,7 @@ pub struct AgentRecord {
     /// The name that the signer claims.
     #[n(6)]
     pub name: Option<Name>,
-    /// Relays at which it is reachable, home relay first.
+    /// The relays through which the agent is reachable, home relay first.
     #[n(7)]
     pub relays: Vec<RelayRef>,
     /// Public direct addresses; empty unless the node serves the public or has no relay.

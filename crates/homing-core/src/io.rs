@@ -244,7 +244,7 @@ pub enum Output {
     },
 }
 
-/// Writes that become durable together or not at all.
+/// Writes that are committed atomically.
 pub type Batch = Vec<Write>;
 
 /// One durable change.
@@ -330,7 +330,7 @@ pub struct Stored {
     pub last_addresses: Vec<(NodeId, Vec<SocketAddr>)>,
     /// Last seen times.
     pub last_seen: Vec<(NodeId, Wall)>,
-    /// DHT nodes of the last run, best first.
+    /// DHT contacts from the previous run, best first.
     pub dht_contacts: Vec<Contact<Reach>>,
     /// Gossip entries, each with a flag for records registered on this node.
     pub gossip: Vec<(Record, bool)>,
@@ -456,7 +456,7 @@ pub enum Event {
         /// The sequence.
         sequence: Seq,
     },
-    /// A log shows two histories; both signed heads are kept.
+    /// A log has forked; both signed checkpoints are kept.
     LogForked {
         /// The owner of the log.
         owner: NodeId,
@@ -472,7 +472,7 @@ pub enum Event {
     },
     /// A record was refused, by us or by a peer, because the clocks differ too much.
     ClockSkew {
-        /// The peer, if proven.
+        /// The peer, if authenticated.
         peer: Option<NodeId>,
         /// Our clock minus theirs in milliseconds, if known.
         offset_ms: Option<i64>,

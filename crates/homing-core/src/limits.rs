@@ -29,7 +29,7 @@ pub const CROSSING: Duration = Duration::from_secs(2);
 /// Silence on either of two duplicate links that keeps both open; shorter than [`TRIAL`], the
 /// silence after which a second link is dialled.
 pub const SILENCE_DOUBT: Duration = Duration::from_millis(200);
-/// Liveness probes of one agent per second, whatever the number of links.
+/// Liveness probes per second, across all links.
 pub const PROBES_PER_SECOND_MAX: u64 = 64;
 /// A wakeup this late means that this host was suspended, so peers are not blamed for the silence.
 pub const LATE_MAX: Duration = Duration::from_millis(500);
@@ -55,7 +55,7 @@ pub const DIALS_MAX: usize = 64;
 pub const REDIAL_FIRST: Duration = Duration::from_millis(200);
 /// Longest wait between attempts.
 pub const REDIAL_MAX: Duration = Duration::from_secs(30);
-/// A dial that hangs longer no longer holds back the next attempt.
+/// How long a stalled dial can delay the next attempt.
 pub const DIAL_STALE: Duration = Duration::from_secs(3);
 /// Time the other side is given to open the main-door link first.
 pub const MAIN_DIAL_DELAY: Duration = Duration::from_millis(1_500);
@@ -80,9 +80,9 @@ pub const STANDBY_CONTROLS_MAX: usize = 4;
 
 /// Records of unrelated peers that a private node caches in memory.
 pub const RECORDS_CACHED_MAX: usize = 1_024;
-/// Records that a private node holds in all.
+/// Total records held by a private node.
 pub const RECORDS_PRIVATE_MAX: usize = 4_096;
-/// Records that a public node holds: oldest issue is dropped first.
+/// Total records held by a public node; the oldest is evicted first.
 pub const RECORDS_PUBLIC_MAX: usize = 65_536;
 /// Expired records are dropped this often.
 pub const RECORDS_SWEEP: Duration = Duration::from_secs(3_600);
@@ -96,7 +96,7 @@ pub const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 pub const CLOCK_BACK_MAX: Duration = Duration::from_secs(60);
 /// A higher sequence of this identity seen this early in a run is attributed to an earlier run.
 pub const ADOPT_WINDOW: Duration = Duration::from_secs(15);
-/// How often a run may outbid a higher sequence of its own identity.
+/// How many times a run may override a higher sequence of its own identity.
 pub const ADOPTIONS_MAX: u8 = 2;
 /// Minimum interval between clock skew events.
 pub const CLOCK_EVENT_INTERVAL: Duration = Duration::from_secs(60);
@@ -139,7 +139,7 @@ pub const DHT_DIAL_TIMEOUT: Duration = Duration::from_millis(2_500);
 pub const DHT_QUEUE_MAX: usize = 8;
 /// Time before the DHT dials an unreachable instance again.
 pub const DHT_UNREACHABLE: Duration = Duration::from_secs(15);
-/// Instances whose unreachability is remembered.
+/// Instances remembered as unreachable.
 pub const DHT_UNREACHABLE_MAX: usize = 256;
 /// DHT contacts that are stored for the next start.
 pub const DHT_CONTACTS_MAX: usize = 64;
@@ -173,7 +173,7 @@ pub const LOOKUPS_MAX: usize = 256;
 pub const LOOKUP_NEIGHBOURS_MAX: usize = 16;
 /// Time allowed for a neighbour's answer.
 pub const LOOKUP_TIMEOUT: Duration = Duration::from_millis(700);
-/// The same while no neighbour is connected yet but some are being dialled.
+/// The lookup timeout while the first neighbours are still being dialled.
 pub const LOOKUP_TIMEOUT_JOINING: Duration = Duration::from_millis(1_500);
 /// How long a miss is remembered.
 pub const MISS_MEMORY: Duration = Duration::from_secs(2);

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! dialer                                   acceptor
-//!   Hello {record, proof?}     ───────────►            first message both ways; nothing else counts
-//!                              ◄───────────  Hello      until the record proved who speaks
+//!   Hello {record, proof?}     ───────────►            first message both ways; others are not
+//!                              ◄───────────  Hello      accepted until the peer is authenticated
 //!   Trust {mine, yours}        ◄──────────►            both sides, on every new link and change
 //!   Candidates {endpoint, …}   ◄──────────►            only between peers that trust each other
 //!   Records · Ask/Answer · Watch · Ping/Pong · Echo/EchoReply · Dht · Gossip · Mail · Reference · Audit · Port · Bye
@@ -251,13 +251,13 @@ pub enum Refusal {
     /// There is trust, but not for this service.
     #[n(2)]
     ScopeDenied,
-    /// There was trust; it has expired.
+    /// Trust has expired.
     #[n(3)]
     TrustExpired,
     /// Too many requests.
     #[n(4)]
     RateLimited,
-    /// Nothing of that name or port is exposed here.
+    /// No such service or port is exposed.
     #[n(5)]
     NoSuchService,
 }

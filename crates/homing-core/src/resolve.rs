@@ -56,7 +56,7 @@ pub(crate) struct Resolver {
 }
 
 impl Flight {
-    /// Notes the time that the layer took, if it was asked at all.
+    /// Records the time spent in the layer, if it was queried.
     fn close_layer(&mut self, now: Mono) {
         // Omit the neighbour layer if there were no neighbours to ask.
         if self.layer != Layer::Neighbours || !self.asked.is_empty() {
@@ -70,7 +70,7 @@ impl Resolver {
         self.flights.contains_key(key)
     }
 
-    /// Whether a lookup of `key` found nothing a moment ago.
+    /// Whether a recent lookup of `key` found nothing.
     pub(crate) fn missed(&self, now: Mono, key: &AskKey) -> bool {
         self.misses.get(key).is_some_and(|at| now.since(*at) < MISS_MEMORY)
     }

@@ -23,9 +23,9 @@ pub struct PeerView {
     pub trust: TrustView,
     /// Its newest known record; may have expired.
     pub record: Option<Record>,
-    /// Live links, proven ones only.
+    /// Live, authenticated links.
     pub links: Vec<LinkView>,
-    /// When it was last heard, by our wall clock.
+    /// When it was last heard from, by our wall clock.
     pub last_seen: Option<Wall>,
     /// Its reported network properties.
     pub network: Option<Network>,
@@ -48,7 +48,7 @@ pub struct TrustView {
     pub theirs: Option<SignedStatement>,
 }
 
-/// One proven link.
+/// An authenticated link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkView {
     /// The link's ID.
@@ -76,15 +76,15 @@ pub struct Counters {
     pub records_refused: BTreeMap<&'static str, u64>,
     /// Links closed by this agent, by reason.
     pub links_closed: BTreeMap<&'static str, u64>,
-    /// Links whose peer proved who it is.
+    /// Links that were authenticated.
     pub links_proven: u64,
-    /// Links that fell silent and were given up.
+    /// Links that timed out.
     pub links_dead: u64,
     /// Attempts to connect.
     pub dials: u64,
     /// Failed attempts to connect.
     pub dials_failed: u64,
-    /// Messages dropped because their sender was too fast.
+    /// Messages dropped by the rate limit.
     pub messages_shed: u64,
     /// Statements accepted from peers.
     pub statements_accepted: u64,
@@ -96,19 +96,19 @@ pub struct Counters {
     pub asks_answered: u64,
     /// DHT messages ignored because the DHT is off.
     pub dht_ignored: u64,
-    /// DHT messages dropped because their sender was too fast, or unreadable.
+    /// DHT messages dropped as malformed or over the rate limit.
     pub dht_shed: u64,
     /// DHT messages that could not be delivered.
     pub dht_undelivered: u64,
     /// Gossip messages from peers that may not gossip with us.
     pub gossip_ignored: u64,
-    /// Gossip dropped because its sender was too fast, or unreadable.
+    /// Gossip messages dropped as malformed or over the rate limit.
     pub gossip_shed: u64,
     /// Messages from untrusted senders.
     pub mail_refused: u64,
-    /// Messages dropped because their sender was too fast; it sends them again.
+    /// Messages dropped by the rate limit; the sender retries them.
     pub mail_shed: u64,
-    /// Messages about references beyond a link's budget.
+    /// Reference messages that exceeded a link's budget.
     pub references_shed: u64,
     /// Port prediction.
     pub ports: PortCounts,

@@ -377,7 +377,7 @@ impl Resources {
         Ok(node)
     }
 
-    /// Binds the transport: the port that was configured, else that of the previous run, else any.
+    /// Binds the transport to the configured port, the previous run's port or any free one.
     async fn bind(&self) -> Result<(Transport, mpsc::Receiver<TransportEvent>), TransportError> {
         let config = |listen| TransportConfig {
             listen,
@@ -509,7 +509,7 @@ pub(crate) fn udp_port(bound: &[SocketAddr]) -> Option<u16> {
     bound.iter().find(|a| a.is_ipv4()).or(bound.first()).map(SocketAddr::port)
 }
 
-/// Runs the driver to its end, then takes everything down in order: API, relay, lock.
+/// Runs the driver to completion, then shuts down in order: API, relay, lock.
 async fn supervise(
     driver: Driver,
     queue: mpsc::Receiver<Request>,

@@ -145,7 +145,7 @@ impl Driver {
         self.dht.tell(&view, &self.events);
     }
 
-    /// Serves a deadline that has passed.
+    /// Handles an expired deadline.
     fn wake(&mut self) {
         let now = self.clock.now();
         if self.agent.next_wakeup().is_some_and(|deadline| deadline <= now.mono) {

@@ -162,7 +162,7 @@ const FAILURE_SHOWN: Duration = Duration::from_secs(3_600);
 struct Active {
     since: Wall,
     text: String,
-    /// When it ends unless raised again.
+    /// When it expires unless raised again.
     until: Mono,
 }
 

@@ -43,7 +43,7 @@ pub fn random_seed() -> [u8; 32] {
 /// Writes `key` to a new file at `path`.
 ///
 /// # Errors
-/// [`IdentityFileError::Exists`] when there is something at `path` already, whatever it is;
+/// [`IdentityFileError::Exists`] when anything already exists at `path`;
 /// [`IdentityFileError::Write`] when the directory cannot be written.
 pub fn create(path: &Path, key: &IdentityKey) -> Result<(), IdentityFileError> {
     if path.symlink_metadata().is_ok() {
@@ -68,7 +68,7 @@ fn draft(dir: &Path, bytes: &[u8]) -> io::Result<tempfile::NamedTempFile> {
     Ok(file)
 }
 
-/// Gives the finished file its name, which must be free.
+/// Moves the finished file to its final path, which must not exist.
 fn publish(temporary: &Path, path: &Path) -> io::Result<()> {
     match std::fs::hard_link(temporary, path) {
         // FAT and some network mounts lack hard links. The caller has just checked that the name is
@@ -86,7 +86,7 @@ fn publish(temporary: &Path, path: &Path) -> io::Result<()> {
 /// Reads the identity at `path`.
 ///
 /// # Errors
-/// See [`IdentityFileError`]; no error repeats the secret.
+/// See [`IdentityFileError`]; errors never include the secret key.
 pub fn load(path: &Path) -> Result<IdentityKey, IdentityFileError> {
     let read = |source| IdentityFileError::Read { path: path.into(), source };
     // Opening a FIFO must not block.

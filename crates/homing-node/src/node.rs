@@ -163,10 +163,10 @@ impl Node {
         self.shared.heard.subscribe()
     }
 
-    /// At most `max` records that gossip holds, by node ID, from `after` on.
+    /// Lists up to `max` gossiped records after `after`, ordered by node ID.
     ///
     /// # Errors
-    /// When the agent has ended.
+    /// Fails if the agent has stopped.
     pub async fn gossip_records(
         &self,
         after: Option<NodeId>,

@@ -121,7 +121,7 @@ pub(crate) struct Circumstances<'a> {
 }
 
 impl Circumstances<'_> {
-    /// The link is younger than `time`, or not there yet.
+    /// Whether the link is younger than `time` or does not exist yet.
     fn is_young(&self, time: Duration) -> bool {
         self.age.is_none_or(|age| age < time)
     }

@@ -11,7 +11,7 @@ use crate::audit::entry::{
 use crate::io::{Output, TrustState, Version};
 
 impl Agent {
-    /// Puts a fact into the log.
+    /// Appends a fact to the audit log.
     pub(super) fn audit(&mut self, now: Now, fact: Fact) {
         self.outputs.push_back(Output::Audit { time: now.wall, fact: Box::new(fact) });
     }

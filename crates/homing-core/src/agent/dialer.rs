@@ -78,7 +78,7 @@ impl Agent {
         }
     }
 
-    /// Whether the peer on this link is the one that the hint behind its dial named.
+    /// Whether the peer on this link matches the hint that was dialled.
     pub(super) fn is_expected(&self, peer: NodeId, id: LinkId) -> bool {
         let dial = self.links.link(id).and_then(|l| l.dial);
         match dial.and_then(|d| self.dials.get(&d)) {
@@ -139,7 +139,7 @@ impl Agent {
         }
     }
 
-    /// The link between both main doors; while there are two, the one heard last.
+    /// The link between the main doors, or the most recently active one if there are two.
     pub(super) fn main_link(&self, peer: NodeId) -> Option<&crate::links::Link> {
         let endpoint = self.candidates.get(&peer)?.endpoint;
         let links = self.links.of(peer).filter(|l| l.main_here && l.remote == endpoint);

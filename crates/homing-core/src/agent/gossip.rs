@@ -27,7 +27,7 @@ pub(super) const PROTOCOL: Protocol = Protocol {
     next_wakeup: |agent| agent.gossip.as_deref().filter(|_| agent.active())?.deadline(),
 };
 
-/// This agent's part of gossip.
+/// The agent's gossip state.
 pub(super) struct GossipState {
     machine: Gossip<Record>,
     /// The peers that the protocol considers connected.
@@ -289,7 +289,7 @@ impl Agent {
         })
     }
 
-    /// At most `max` records that gossip holds, tombstones included, by node ID, from `after` on.
+    /// Lists up to `max` gossiped records after `after`, by node ID, including tombstones.
     #[must_use]
     pub fn gossip_records(&self, after: Option<NodeId>, max: usize) -> Vec<Record> {
         let Some(gossip) = self.gossip.as_deref() else { return Vec::new() };

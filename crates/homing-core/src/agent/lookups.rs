@@ -216,7 +216,7 @@ impl Agent {
         self.resolver.on_answer(&key, answer.id, peer, found);
     }
 
-    /// Whether a record answers a lookup: any does when nothing was known, a newer one otherwise.
+    /// Whether a record satisfies a lookup: it must be newer than any previously known one.
     pub(super) fn is_answer(&self, key: &AskKey, record: &Record) -> bool {
         let newer = |known: &Record| record.precedence(known).is_gt();
         !self.resolver.wants_news(key) || self.known.record(record.node_id()).is_none_or(newer)

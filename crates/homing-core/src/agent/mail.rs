@@ -196,17 +196,17 @@ impl Agent {
         }
     }
 
-    /// Unread messages, oldest first; files that are not fetched yet included.
+    /// Unread messages, oldest first, including files not yet fetched.
     pub fn inbox(&self) -> impl Iterator<Item = &Incoming> {
         self.mail.machine.inbox()
     }
 
-    /// Messages that are not delivered yet, by peer and age.
+    /// Undelivered messages, ordered by peer and age.
     pub fn outbox(&self) -> impl Iterator<Item = (&Outgoing, OutgoingState)> {
         self.mail.machine.outbox()
     }
 
-    /// One message that is not delivered yet.
+    /// Looks up an undelivered message.
     #[must_use]
     pub fn outgoing(&self, id: MessageId) -> Option<(&Outgoing, OutgoingState)> {
         self.mail.machine.outgoing(id)

@@ -104,7 +104,7 @@ pub struct Agent {
     counters: Counters,
     chance: Chance,
     wakeup: Option<Mono>,
-    /// The clocks at the last input, to notice sleep.
+    /// The time of the last input, used to detect system sleep.
     last: Now,
     /// Something changed that [`Agent::settle`] must look at.
     dirty: bool,
@@ -131,7 +131,7 @@ struct MainDoor {
 }
 
 impl Agent {
-    /// An agent with the state of its earlier runs; `seed` feeds its jitter and tokens.
+    /// Creates an agent from its stored state; `seed` determines its jitter and tokens.
     #[must_use]
     pub fn new(
         settings: Settings,

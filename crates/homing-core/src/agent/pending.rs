@@ -125,7 +125,7 @@ impl Agent {
         }
     }
 
-    /// Whether a user waits for this lookup.
+    /// Whether a user is waiting for this lookup.
     pub(super) fn is_awaited(&self, key: &AskKey) -> bool {
         self.pending_commands.values().any(|wait| match &wait.stage {
             Stage::Find { reference, .. } => ask_key(reference) == *key,
@@ -258,7 +258,7 @@ impl Agent {
         echoes.refusals += 1;
         echoes.refusal = Some(refusal);
         echoes.again = Some(now.mono.after(ECHO_AFTER_REFUSAL));
-        // We hold mutual trust and the peer does not: our statements may still be on their way.
+        // The peer does not see mutual trust yet; our statements may still be in flight.
         if refusal != Refusal::NotTrusted || echoes.refusals >= ECHO_REFUSALS_MAX {
             self.reply(request, Err(Failure::Refused { peer, refusal }));
         }

@@ -36,7 +36,7 @@ pub(super) struct ReferenceState {
     machine: References,
     /// The peers that the protocol considers connected.
     up: BTreeMap<NodeId, (PeerRole, LinkId)>,
-    /// Links, trust or main doors changed since `up` was compared with them.
+    /// Whether links, trust or main doors have changed since `up` was updated.
     stale: bool,
 }
 

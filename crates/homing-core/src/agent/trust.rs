@@ -219,7 +219,7 @@ impl Agent {
         self.trust.iter().filter(move |(_, p)| mutual(p.state(now))).map(|(peer, _)| peer)
     }
 
-    /// Peers that have our consent, answered or not.
+    /// Peers that we have granted trust, whether or not they have responded.
     fn consents(&self, now: Now) -> impl Iterator<Item = NodeId> {
         let given = |state| matches!(state, TrustState::Mutual | TrustState::Requested);
         self.trust.iter().filter(move |(_, p)| given(p.state(now))).map(|(peer, _)| peer)

@@ -1,4 +1,4 @@
-//! Reads without effect.
+//! Read-only queries of the agent's state.
 
 use std::collections::BTreeSet;
 

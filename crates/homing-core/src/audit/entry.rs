@@ -36,7 +36,7 @@ pub enum Fact {
     /// An event affected one of the author's keys.
     #[n(4)]
     Key(#[n(0)] KeyEvent),
-    /// The author judged evidence.
+    /// The author's verdict on a piece of evidence.
     #[n(5)]
     Evidence(#[n(0)] EvidenceVerdict),
     /// The author enabled or disabled a role.

@@ -33,7 +33,7 @@ pub(super) struct Trie {
     events: BTreeMap<Region, u64>,
     last: BTreeMap<Region, u64>,
     pub(super) clusters: BTreeMap<Region, Topology>,
-    /// Joins and leaves within a region between two changes of it, for each such pair.
+    /// The number of joins and leaves between consecutive changes of a region.
     pub(super) gaps: Vec<u64>,
     pub(super) changes: u64,
     pub(super) joins_and_leaves: u64,

@@ -171,7 +171,7 @@ pub struct Intervals {
 }
 
 impl Intervals {
-    /// The share of a session within which an entry is confirmed: 2·p with p = 10 % dead entries.
+    /// The fraction of a session within which an entry is checked: 2·p for p = 10 % dead entries.
     const STALE_SHARE: f64 = 0.2;
 
     /// The factor by which exchanges slow down in a cluster, whose members share their

@@ -1,4 +1,4 @@
-//! Driving lookups: asking, listening, ending, storing, repairing; and the region query.
+//! Runs lookups, including their stores, repairs and region queries.
 //!
 //! ```text
 //! Searching ──k closest answered──► done        (FindNode)
@@ -537,7 +537,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         suspicious
     }
 
-    /// Searches the sibling subtrees of the target, from the one that should hold its k closest down.
+    /// Searches the target's sibling subtrees, from the expected depth of its k closest nodes.
     fn search_region(&mut self, id: u64, mut lookup: Lookup<P, V>, now: Now) {
         self.stats.regions += 1;
         let size = self.estimates.size().unwrap_or(1.0).max(1.0);

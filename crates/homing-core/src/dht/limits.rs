@@ -38,13 +38,13 @@ pub const GROUP_PER_LOOKUP: usize = 3;
 
 /// Candidates kept by a single-path lookup (at least 3 k); the farthest are dropped.
 pub const CANDIDATES_MAX: usize = 64;
-/// Candidates kept per further path.
+/// Candidates kept per additional path.
 pub const CANDIDATES_PER_PATH: usize = 20;
 /// Concurrent lookups; further commands are refused.
 pub const LOOKUPS_MAX: usize = 256;
 /// Pending requests; further ones are not sent.
 pub const FLIGHTS_MAX: usize = 512;
-/// Verification pings waiting.
+/// Queued verification pings.
 pub const VERIFY_QUEUE_MAX: usize = 64;
 /// Contacts in one answer; see also [`contact_bytes_max`].
 pub const CONTACTS_PER_ANSWER_MAX: usize = K_MAX;
@@ -67,7 +67,7 @@ pub const PERSIST_MAX: usize = 64;
 /// The interval between saves of the contacts.
 pub const PERSIST_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Evicted contacts that are remembered, should they come back after a partition (Bamboo: 20).
+/// Evicted contacts remembered in case they return after a partition (Bamboo: 20).
 pub const LOST_MAX: usize = 20;
 /// The interval between probes of evicted contacts.
 pub const REUNITE_INTERVAL: Duration = Duration::from_secs(30);
@@ -114,7 +114,7 @@ pub const STORES_BURST: f32 = 64.0;
 pub const VERIFIES_PER_SECOND: f32 = 2_000.0;
 /// The burst of signature checks.
 pub const VERIFIES_BURST: f32 = 4_000.0;
-/// Peers whose rate is tracked one by one; a power of two.
+/// Peers that are rate-limited individually; a power of two.
 pub const RATED_PEERS: usize = 64;
 
 /// A FindNode answer for k ≤ 20: 20 contacts with identity, instance and IPv6 address take 1,770; contacts

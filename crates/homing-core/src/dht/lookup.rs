@@ -77,7 +77,7 @@ pub struct Shape {
     pub k: usize,
     /// Requests in flight.
     pub alpha: usize,
-    /// Requests in flight once nothing gets closer.
+    /// Requests in flight once the lookup stops making progress.
     pub alpha_last: usize,
     /// Disjoint paths.
     pub paths: usize,

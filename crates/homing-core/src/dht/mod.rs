@@ -292,7 +292,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         f64::from(self.chance.next_u32()) / (f64::from(u32::MAX) + 1.0)
     }
 
-    /// A random index below `n`, which is not zero.
+    /// A random index below `n`, which must not be zero.
     fn below(&mut self, n: usize) -> usize {
         (self.unit() * n as f64) as usize
     }

@@ -44,7 +44,7 @@ fn millis(now: Mono) -> u32 {
     (now.0 / 1_000) as u32
 }
 
-/// `peer` is zero for a row that nobody used.
+/// `peer` is zero in an unused row.
 #[derive(Clone, Copy, Debug)]
 struct Row {
     peer: u64,

@@ -490,7 +490,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.core_closer(slot, contact, now) < self.config.k
     }
 
-    /// Whether we are among the [`HANDING_ON`] nodes closest to a slot, newcomer not counted.
+    /// Whether we are among the [`HANDING_ON`] nodes closest to a slot, excluding the newcomer.
     fn is_close_holder(&self, slot: &Slot, newcomer: &Contact<P>) -> bool {
         let ours = Distance::between(&self.me.id, &slot.key);
         let mut closer = 0;
@@ -543,7 +543,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
     }
 
-    // ---- the comparison: reactive recovery
+    // ---- reactive recovery, for comparison
 
     /// Evicts at once, looks for a replacement, pushes the whole leafset to every sibling.
     pub(super) fn react(&mut self, peer: &NodeId, now: Now) {

@@ -106,7 +106,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.fitting(self.table.closest(target, self.config.k, Some(asker)))
     }
 
-    /// Cuts a list to what one answer may carry.
+    /// Truncates a list to fit in one reply.
     fn fitting(&self, mut contacts: Vec<Contact<P>>) -> Vec<Contact<P>> {
         let mut left = contact_bytes_max(self.config.k);
         let room = |c: &Contact<P>| {
@@ -138,7 +138,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.values.find(slot, now).chain(own).cloned().collect()
     }
 
-    /// Verifies and keeps a value, for as long as our distance to it allows.
+    /// Verifies and stores a value; its lifetime depends on our distance to it.
     pub(super) fn store(&mut self, slot: Slot, wire: &V::Wire, by: NodeId, now: Now) -> Verdict {
         if !self.rates.verify(now.mono) {
             self.stats.shed += 1;

@@ -41,9 +41,9 @@ const DEATHS_MIN: u64 = 3;
 pub struct Measured {
     /// The estimated network size, if known.
     pub size: Option<f64>,
-    /// Mean session of a node.
+    /// The mean session length of a node.
     pub session: Duration,
-    /// Contacts that it found dead since its start.
+    /// Dead contacts detected since startup.
     pub deaths: u64,
 }
 

@@ -23,7 +23,7 @@ pub struct Held<V> {
     pub value: V,
     /// The local expiry, no later than the signed one.
     pub until: Wall,
-    /// When somebody last stored or offered it.
+    /// When it was last stored or offered.
     pub refreshed: Mono,
     by: NodeId,
     stored: Mono,

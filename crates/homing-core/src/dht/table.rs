@@ -460,7 +460,7 @@ impl<P: Place> Table<P> {
         nearer.map(|s| s.contact.clone()).collect()
     }
 
-    /// Whether a contact could enter if it answered.
+    /// Whether a contact would be admitted if it responded.
     #[must_use]
     pub fn has_room_for(&self, contact: &Contact<P>) -> bool {
         let Err(at) = self.position(&contact.id) else { return false };

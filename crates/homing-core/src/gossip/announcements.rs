@@ -1,8 +1,8 @@
 //! A peer's pending announcements, indexed by record and by due time.
 //!
 //! ```text
-//! first   never announced: goes along with whatever is due next, and is due itself soon
-//! later   pushed and not acknowledged, or announced before: stands in order of time
+//! first   never announced: sent with the next batch, or after a short delay
+//! later   pushed but unacknowledged, or announced before: ordered by time
 //! ```
 //! An unresponsive peer can have thousands pending, so only due ones are visited. `push` decides
 //! what to announce and how often.

@@ -52,7 +52,7 @@ pub enum GossipOutput<V: Value> {
         /// Whether the table has it now.
         kept: bool,
     },
-    /// One signer signed two values with one sequence. Reported once per sequence.
+    /// A signer signed two values with the same sequence. Reported once per sequence.
     Equivocation {
         /// The value that is served.
         kept: V,
@@ -80,11 +80,11 @@ pub enum GossipOutput<V: Value> {
 pub struct Stats {
     /// Values accepted from peers.
     pub accepted: u64,
-    /// Values pushed to a peer, each peer counted.
+    /// Values pushed, counted once per peer.
     pub pushed: u64,
-    /// Values sent again because nobody acknowledged them.
+    /// Unacknowledged values that were resent.
     pub resent: u64,
-    /// Values received again.
+    /// Duplicate values received.
     pub duplicates: u64,
     /// Values older than what is known.
     pub stale: u64,

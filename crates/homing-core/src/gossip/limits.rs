@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use homing_base::limits::{MESSAGE_BYTES_MAX, RECORD_BYTES_MAX, RECORDS_PER_MESSAGE_MAX};
 
-/// Entries of a private node's table.
+/// Entries in a private node's table.
 pub const ENTRIES_PRIVATE_MAX: usize = 2_048;
-/// Signed bytes of a private node's table.
+/// Signed bytes in a private node's table.
 pub const ENTRY_BYTES_PRIVATE_MAX: usize = 1 << 20;
-/// Entries of a public node's table.
+/// Entries in a public node's table.
 pub const ENTRIES_PUBLIC_MAX: usize = 131_072;
-/// Signed bytes of a public node's table.
+/// Signed bytes in a public node's table.
 pub const ENTRY_BYTES_PUBLIC_MAX: usize = 64 << 20;
 /// Sequence numbers kept for records that expired before an older version would have.
 pub const FLOORS_MAX: usize = 16_384;
@@ -32,7 +32,7 @@ pub const LIFE_MIN: Duration = Duration::from_secs(60);
 pub const PEERS_MAX: usize = 256;
 /// Entries announced in one `Have`, or listed in one `Ranges`.
 pub const ITEMS_MAX: usize = 1_024;
-/// Entries offered because of one `Ranges`; more are found by the next reconciliation.
+/// Entries offered per `Ranges` message; the next reconciliation finds the rest.
 pub const OFFERS_MAX: usize = 2_048;
 /// Entries asked for in one `Want`.
 pub const WANT_MAX: usize = 256;
@@ -111,7 +111,7 @@ const fn rate(per_second: f32, burst: f32) -> Rate {
     Rate { per_second, burst }
 }
 
-/// Bytes sent to one peer: three thousand records at once, then four hundred a second.
+/// Bytes sent to one peer: a burst of 3,000 records, then 400 per second.
 pub const BYTES_OUT: Rate = rate(131_072.0, 1_048_576.0);
 /// Bytes accepted from one peer. [`BYTES_OUT`] keeps an honest peer below this.
 pub const BYTES_IN: Rate = rate(262_144.0, 2_097_152.0);

@@ -33,7 +33,7 @@ pub struct Entry<V> {
     pub hops: u8,
     /// Whether it was published locally, which exempts it from eviction.
     pub local: bool,
-    /// The contradicting mark that was reported.
+    /// The conflicting mark that was reported.
     disputed: Option<u64>,
     /// The latest expiry of any value seen from this signer.
     until: Wall,
@@ -47,7 +47,7 @@ pub(super) enum Novelty {
         /// Whether the signer is unknown.
         newcomer: bool,
     },
-    /// The same sequence with other bytes.
+    /// The same sequence with different bytes.
     Disputed,
     /// The same bytes.
     Same,
@@ -193,7 +193,7 @@ impl<V: Value> Table<V> {
         ids.filter(|id| self.current(now, id).is_some()).copied().collect()
     }
 
-    /// All entries in order of IDs, from `after` (excluded) on.
+    /// All entries after `after`, in ID order.
     pub fn iter_after(&self, after: Option<NodeId>) -> impl Iterator<Item = (&NodeId, &Entry<V>)> {
         use std::ops::Bound::{Excluded, Unbounded};
         self.entries.range((after.map_or(Unbounded, Excluded), Unbounded))

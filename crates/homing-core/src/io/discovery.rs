@@ -177,7 +177,7 @@ pub struct Convergence {
 }
 
 impl Convergence {
-    /// Whether the episode under way, or else the last one, took longer than expected.
+    /// Whether the current or most recent episode took longer than expected.
     #[must_use]
     pub fn is_slow(&self) -> bool {
         let rounds = self.ongoing_rounds.or(self.last_rounds);

@@ -130,6 +130,6 @@ pub struct PortCounts {
     pub attempts: u64,
     /// Attempts that found a port pair.
     pub found: u64,
-    /// Offers of peers that were declined.
+    /// Offers from peers that this node declined.
     pub declined: u64,
 }

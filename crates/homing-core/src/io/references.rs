@@ -187,7 +187,7 @@ pub struct ReferenceResolution {
     pub replicas: u32,
     /// The number of those that had the latest version.
     pub agreed: u32,
-    /// Peers that were asked directly and had the newest.
+    /// Directly queried peers that had the latest version.
     pub peers: Vec<NodeId>,
     /// The duration of the lookup.
     pub elapsed: Duration,
@@ -202,7 +202,7 @@ pub struct ReferenceView {
     pub reference: Option<Reference>,
     /// Whether this identity owns it.
     pub own: bool,
-    /// How long a record of it is valid, from its signature (own) or from when it was first seen.
+    /// The record's lifetime, from signing (own references) or from when it was first seen.
     pub lifetime: Duration,
     /// The keepers, each with the expiry of the copy it holds.
     pub keepers: Vec<(NodeId, Option<Wall>)>,
@@ -222,7 +222,7 @@ pub struct ReferenceView {
 }
 
 impl ReferenceView {
-    /// How long others can still resolve it if nothing more happens.
+    /// How long it remains resolvable without a renewal.
     #[must_use]
     pub fn remaining(&self, now: Wall) -> Duration {
         self.outside.map_or(Duration::ZERO, |ends| ends.since(now))

@@ -19,7 +19,7 @@ const ACCEPTOR_DELAY: Duration = Duration::from_millis(100);
 /// The probe state of one link.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Liveness {
-    /// When anything last arrived.
+    /// When data was last received.
     pub heard: Mono,
     /// Silence is counted from here: `heard`, or later after a sleep.
     since: Mono,

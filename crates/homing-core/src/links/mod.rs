@@ -171,7 +171,7 @@ impl Links {
         Some(link)
     }
 
-    /// Marks a link as proven.
+    /// Marks a link as authenticated.
     pub(crate) fn prove(&mut self, id: LinkId, proven: Proven) {
         if let Some(link) = self.table.get_mut(&id) {
             link.proven = Some(proven);
@@ -191,7 +191,7 @@ impl Links {
         self.table.values().filter_map(|l| l.proven.map(|p| (l, p)))
     }
 
-    /// The proven links with a peer, oldest first.
+    /// The authenticated links to a peer, oldest first.
     pub(crate) fn of(&self, peer: NodeId) -> impl Iterator<Item = &Link> {
         self.by_peer.get(&peer).into_iter().flatten().filter_map(|id| self.table.get(id))
     }

@@ -69,7 +69,7 @@ impl Redial {
         self.flying.values().any(|(at, _)| now.since(*at) < DIAL_STALE)
     }
 
-    /// An attempt begins; `wait` is the jittered pause that would follow its failure.
+    /// Starts an attempt; `wait` is the jittered delay to apply if it fails.
     pub(crate) fn on_attempt(
         &mut self,
         now: Mono,

@@ -10,7 +10,7 @@ pub const SOCKETS: usize = 256;
 pub const SOCKETS_MIN: usize = 128;
 /// Probes sent by the easy side: 2,048 hit one of 256 ports out of 64,512 with 99.97 % probability.
 pub const PROBES_MAX: u32 = 2_048;
-/// Probes per second, of either side.
+/// Probes per second from either side.
 pub const PROBES_PER_SECOND: u32 = 1_000;
 /// Times that the symmetric side sends from each of its sockets.
 pub const OPENINGS_MAX: u32 = 4;
@@ -34,11 +34,11 @@ pub const PUNCHES_PER_HOUR: usize = 512;
 pub const PUNCHES_PER_PEER_AND_HOUR: usize = 16;
 /// Minimum delay after a peer declines a punch, usually because it is busy; doubles each time.
 pub const RETRY_DECLINED: Duration = Duration::from_secs(1);
-/// First wait after an attempt that failed; four times as long after each further one.
+/// The delay after the first failed attempt; it quadruples with each further failure.
 pub const RETRY_FIRST: Duration = Duration::from_secs(30);
 /// The maximum retry delay.
 pub const RETRY_MAX: Duration = Duration::from_secs(3_600);
-/// A path that ended sooner counts as an attempt that failed. Its end is noticed after 20 s of silence.
+/// A path that ends sooner counts as a failed attempt. Detecting its end takes 20 s of silence.
 pub const GOOD_PATH: Duration = Duration::from_secs(30);
 /// The window for the hourly limits.
 pub const HOUR: Duration = Duration::from_secs(3_600);

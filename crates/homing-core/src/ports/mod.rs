@@ -137,7 +137,7 @@ pub(crate) struct Ports {
     open: BTreeMap<u64, Open>,
     /// The last known endpoint and addresses of each eligible peer.
     named: BTreeMap<NodeId, (InstanceId, BTreeSet<Ipv4Addr>)>,
-    /// Attempts of the last hour.
+    /// Attempts made in the last hour.
     recent: VecDeque<(Mono, NodeId, Role)>,
     out: VecDeque<PortsOutput>,
     counts: PortCounts,

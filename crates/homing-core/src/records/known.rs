@@ -166,7 +166,7 @@ impl Known {
         gone.into_iter().for_each(|id| self.forget(id));
     }
 
-    /// Drops expired records without a relation; tombstones stay. Returns those to forget on disk.
+    /// Drops expired records of unrelated peers, except tombstones. Returns those to delete on disk.
     pub(crate) fn sweep(&mut self, now: Now, is_related: impl Fn(NodeId) -> bool) -> Vec<NodeId> {
         let is_over = |e: &Entry| e.record.expires <= now.wall && !e.record.is_withdrawn();
         let over = self.entries.iter().filter(|(id, e)| is_over(e) && !is_related(**id));

@@ -137,14 +137,14 @@ impl Own {
         OwnSeen::Superseded
     }
 
-    /// When [`Own::due`] may turn true by itself.
+    /// When [`Own::due`] may next become true without an input.
     pub(crate) fn deadline(&self, now: Now, settings: &Settings) -> Option<Mono> {
         let record = self.record.as_ref().filter(|_| self.superseded.is_none())?;
         let half = record.issued.after(half_life(settings));
         Some(now.mono.after(half.since(now.wall).max(Duration::from_millis(1))))
     }
 
-    /// When a changed content may be published.
+    /// When changed content may be published.
     pub(crate) fn not_before(&self) -> Option<Mono> {
         self.published.map(|at| at.after(PUBLISH_INTERVAL))
     }

@@ -56,7 +56,7 @@ pub enum Ending {
     /// The peer violated the protocol.
     #[error("the other side violated the session protocol: {0}")]
     Violation(Violation),
-    /// There was no stream for too long.
+    /// The session went too long without a stream.
     #[error("the other side was unreachable for too long")]
     Away,
     /// The local program exited or stopped reading.

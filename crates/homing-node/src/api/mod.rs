@@ -32,7 +32,7 @@ use tokio::task::JoinHandle;
 use crate::node::Node;
 use crate::start_error::StartError;
 
-/// How long open requests may take to end when the node stops.
+/// How long open requests may take to finish when the node stops.
 const DRAIN_MAX: Duration = Duration::from_millis(300);
 
 /// A socket that is bound but not yet served.
@@ -73,7 +73,7 @@ pub(crate) struct Serving {
     path: PathBuf,
 }
 
-/// Serves `node` until it has ended.
+/// Serves `node` until it stops.
 pub(crate) fn serve(node: Node, socket: ApiSocket) -> Serving {
     let ApiSocket { listener, path } = socket;
     let router = router::router(node.clone());
@@ -85,7 +85,7 @@ pub(crate) fn serve(node: Node, socket: ApiSocket) -> Serving {
 }
 
 impl Serving {
-    /// Lets open requests end, then removes the socket.
+    /// Drains open requests, then removes the socket.
     pub(crate) async fn finish(mut self) {
         if tokio::time::timeout(DRAIN_MAX, &mut self.task).await.is_err() {
             self.task.abort();

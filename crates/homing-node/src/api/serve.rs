@@ -34,7 +34,7 @@ const HEAD_BYTES_MAX: usize = 64 * 1_024;
 /// The delay after a failed accept, which usually means that file descriptors ran out.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
-/// Serves until `shutdown` resolves and requests under way have ended.
+/// Serves until `shutdown` resolves and open requests have finished.
 pub(super) async fn serve(
     listener: UnixListener,
     router: Router,

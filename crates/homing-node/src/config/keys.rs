@@ -9,7 +9,7 @@ pub enum Kind {
     Text,
     /// `true` or `false`.
     Bool,
-    /// A whole number, not negative.
+    /// A non-negative integer.
     Number,
     /// A list of strings; separated by commas in the environment and on the command line.
     List,

@@ -1,4 +1,4 @@
-//! Merges defaults, file, environment and flags into a [`Config`].
+//! Merges defaults, file, environment and flags into a [`Config`](super::Config).
 
 use std::collections::BTreeMap;
 use std::fmt;

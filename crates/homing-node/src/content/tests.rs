@@ -34,7 +34,7 @@ fn tree(data: &[u8]) -> (ContentId, Arc<Tree>) {
     (cid, Arc::new(tree))
 }
 
-/// How a holder lies.
+/// How a holder misbehaves.
 #[derive(Clone, Copy, Debug)]
 enum Lie {
     /// Flips one bit in the groups.

@@ -82,7 +82,7 @@ struct RateWindow {
     questions: u32,
 }
 
-/// The query handler. Open connections do not keep the node alive.
+/// The query handler.
 struct Handler {
     agent: AgentHandle,
     scope: DnsScope,

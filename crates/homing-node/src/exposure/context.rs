@@ -58,7 +58,7 @@ impl StreamContext {
         self.ended.clone()
     }
 
-    /// Breaks the stream.
+    /// Aborts the stream.
     pub(super) fn cut(&self, why: ApiError) {
         self.host.streams.cut(self.id, ResetCause::Aborted, why);
     }

@@ -111,7 +111,7 @@ fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now) -> Option<Reason>
     }
 }
 
-/// The code of a peer that is not connected.
+/// The reason code for a disconnected peer.
 const OFFLINE: &str = "offline";
 
 fn why_offline(peer: &PeerView, label: &str, now: Wall) -> Reason {

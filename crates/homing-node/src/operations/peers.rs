@@ -22,7 +22,7 @@ use crate::handle::{peer_ref, unexpected};
 use crate::node::Node;
 use crate::paths;
 
-/// The longest that a request may make a caller wait.
+/// The maximum timeout of a request.
 const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
 impl Node {
@@ -77,7 +77,7 @@ impl Node {
         }
     }
 
-    /// The current, proven record of an agent.
+    /// Resolves an agent's current, verified record.
     ///
     /// # Errors
     /// `not_found`, `ambiguous_name`, `name_taken`, `timeout`.
@@ -131,7 +131,7 @@ impl Node {
     /// `usage` if the text is neither a ticket nor an address.
     pub async fn add_peer(&self, request: AddPeerRequest) -> Result<Done, ApiError> {
         let text = request.peer.trim().to_owned();
-        // A host name is looked up, which blocks.
+        // Resolving a host name blocks.
         let parsed = tokio::task::spawn_blocking(move || peer_hint(&text)).await;
         let hint = parsed.map_err(|e| ApiError::new(Code::Internal, e.to_string()))?;
         let hint = hint.map_err(|why| {

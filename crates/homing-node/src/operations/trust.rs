@@ -25,7 +25,7 @@ const DELIVERY_POLL: Duration = Duration::from_millis(20);
 const TRUST_POLL: Duration = Duration::from_millis(100);
 
 impl Node {
-    /// Asks a peer for trust and gives ours.
+    /// Grants trust to a peer and requests it in return.
     ///
     /// # Errors
     /// `not_found`, `ambiguous_name`, `usage`.
@@ -91,7 +91,7 @@ impl Node {
         }
     }
 
-    /// Requests that wait for a decision.
+    /// Lists requests awaiting a decision.
     ///
     /// # Errors
     /// Only when the node has stopped.
@@ -125,7 +125,7 @@ impl Node {
     /// Waits until trust with a peer is mutual.
     ///
     /// # Errors
-    /// `timeout`, saying where trust stands; `not_found`, `ambiguous_name`.
+    /// `timeout` (with the current trust state), `not_found`, `ambiguous_name`.
     pub async fn trusted(&self, peer: &str, timeout: Duration) -> Result<(), ApiError> {
         let mut events = self.events();
         let mutual = async {

@@ -44,7 +44,7 @@ use certificate::Certificate;
 
 /// The size of the cache of decoded public keys.
 const KEY_CACHE: usize = 16_384;
-/// Attempts to find two neighbouring free UDP ports when any will do.
+/// Attempts to find two adjacent free UDP ports when no port is specified.
 const PORT_PAIR_ATTEMPTS: usize = 32;
 /// Burst that a rate-limited client may send, in seconds of its rate.
 const BURST_SECONDS: u32 = 2;

@@ -197,7 +197,7 @@ fn is_first_of_family(all: &[SocketAddr], addr: &SocketAddr) -> bool {
     all.iter().find(|a| a.is_ipv4() == addr.is_ipv4()) == Some(addr)
 }
 
-/// iroh reports a taken port as one of many causes; asking the system first gives the plain reason.
+/// Checks the port first, because iroh does not clearly report that it is in use.
 fn check_free(listen: &[SocketAddr]) -> Result<(), TransportError> {
     for &addr in listen.iter().filter(|a| a.port() != 0) {
         match std::net::UdpSocket::bind(addr) {

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TransportError {
-    /// Another program has the UDP port.
+    /// Another program is using the UDP port.
     #[error("UDP {addr} is in use by another program")]
     PortInUse {
         /// The address asked for.

@@ -76,7 +76,7 @@ struct RelayMonitor {
     denied: bool,
     /// Whether the first check is over, so iroh has had time to choose a home relay.
     looked: bool,
-    /// Probes that will still be eager.
+    /// The number of eager probes remaining.
     eager: u32,
 }
 

@@ -95,7 +95,7 @@ impl Links {
         self.bytes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Closes after what was queued; see [`super::Transport::close_link`].
+    /// Closes a link after flushing its queue; see [`super::Transport::close_link`].
     pub(super) fn close(&self, link: LinkId, reason: ByeReason) {
         let Some(connection) = self.connection(link) else { return };
         self.queue(link, Job::Close(reason));
@@ -119,7 +119,7 @@ impl Links {
         }
     }
 
-    /// Closes all links and waits until they are gone, a second and a half at most.
+    /// Closes all links and waits up to 1.5 s for them to end.
     pub(super) async fn close_all(&self, reason: ByeReason) {
         let all: Vec<_> = self.table().iter().map(|(l, s)| (*l, s.connection.clone())).collect();
         for (link, _) in &all {

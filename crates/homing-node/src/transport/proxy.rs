@@ -53,7 +53,7 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// The proxy that `HTTPS_PROXY` or `ALL_PROXY` names, less the hosts of `NO_PROXY`.
+    /// The proxy from `HTTPS_PROXY` or `ALL_PROXY`, bypassed for hosts in `NO_PROXY`.
     ///
     /// # Errors
     /// [`TransportError::Proxy`] when the variable holds no `http://` or `https://` URL.

@@ -28,7 +28,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
     let Some(Pair { front, main }) = &shared.doors.pair() else { return };
     if shared.doors.single() {
-        // Nobody has this key: the packet only makes the door connect with the relays.
+        // No endpoint has this key; the packet only makes the door connect to the relays.
         let nobody = SecretKey::generate().public();
         timeout(SELF_CHECK_TIMEOUT, knock(main, nobody, &relays, Duration::ZERO)).await.ok();
         return;

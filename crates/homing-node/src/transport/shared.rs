@@ -23,7 +23,7 @@ pub(super) struct Shared {
     pub(super) streams: Streams,
     pub(super) ports: Ports,
     pub(super) health: Health,
-    /// The self check was answered; see [`self_check`].
+    /// The self check was answered; see [`super::self_check`].
     pub(super) reached: watch::Sender<bool>,
     pub(super) facts: watch::Sender<EndpointFacts>,
     pub(super) events: mpsc::Sender<TransportEvent>,

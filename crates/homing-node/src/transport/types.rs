@@ -53,7 +53,7 @@ pub enum TransportEvent {
         /// The recovered relay.
         relay: RelayRef,
     },
-    /// The path of a link changed; ask [`Transport::path`].
+    /// The path of a link changed; see [`super::Transport::path`].
     PathChanged {
         /// The affected link.
         link: LinkId,

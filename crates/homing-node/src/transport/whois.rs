@@ -31,7 +31,7 @@ const SPKI_PREFIX: [u8; 12] = [0x30, 0x2a, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 3, 0
 const PKCS8_PREFIX: [u8; 16] =
     [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
 
-/// Asks all addresses at once; the first key that answers counts.
+/// Queries all addresses concurrently and returns the first key received.
 ///
 /// # Errors
 /// [`DialError::NoAddress`] without addresses, [`DialError::Unreachable`] when none answers in 3 s.

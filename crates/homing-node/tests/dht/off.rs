@@ -31,7 +31,7 @@ async fn an_agent_without_the_dht_neither_speaks_nor_hears_of_it() {
     let ticket = with.node().ticket().await.unwrap();
     let off = [("dht.enabled", "false")];
     let without = Member::start(homes[1].path(), &[ticket], &off).await;
-    // They are connected, which is when two agents with a DHT would begin to talk.
+    // Once connected, agents with the DHT enabled would start exchanging messages.
     let begun = Instant::now();
     while !without.resolve(with.id).await.is_ok_and(|r| r.peer.node_id == with.id) {
         assert!(begun.elapsed() < PATIENCE, "the two do not meet");

@@ -9,7 +9,7 @@ use crate::swarm::{Member, PATIENCE, Settings, Swarm, slowest};
 /// The most that a debug build can run on a small machine.
 const AGENTS: usize = 24;
 
-/// With twenty replicas nearly everybody would hold every record, and nobody would have to ask.
+/// With twenty replicas almost every node would hold every record and need no lookup.
 const FEW_REPLICAS: Settings = &[("dht.k", "8")];
 
 #[tokio::test]

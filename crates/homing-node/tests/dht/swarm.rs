@@ -1,4 +1,4 @@
-//! Many agents in one process, each in a runtime of its own, so that one can die as a process does.
+//! Many agents in one process, each with its own runtime so that it can be killed abruptly.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};

@@ -9,7 +9,7 @@ use tokio::net::UnixStream;
 
 use crate::common::{self, client, start};
 
-/// One request as bytes; the answer's head and body as text.
+/// Sends a raw request and returns the response's head and body.
 async fn raw(socket: &std::path::Path, request: &str) -> String {
     let mut stream = UnixStream::connect(socket).await.unwrap();
     stream.write_all(request.as_bytes()).await.unwrap();
@@ -179,7 +179,7 @@ async fn unknown_peers_are_not_found_quickly() {
     node.stop().await.unwrap();
 }
 
-/// Programs that begin a request and never end it are cut off; others are served meanwhile.
+/// Clients that never finish a request are disconnected and do not block others.
 #[tokio::test]
 async fn slow_requests_are_cut_off_and_delay_nobody() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};

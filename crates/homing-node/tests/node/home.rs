@@ -1,4 +1,4 @@
-//! One home, one daemon; ports and sockets that are taken; a clean end.
+//! Home locking, ports and sockets already in use, and clean shutdown.
 
 use std::os::unix::net::UnixListener;
 use std::time::{Duration, Instant};
@@ -73,7 +73,7 @@ async fn the_last_port_is_taken_again_and_left_to_others_when_they_have_it() {
     let any = || homing_node::Node::builder().home(dir.path()).name("agent").start();
     let node = any().await.unwrap();
     let port = node.info().await.unwrap().udp_port.unwrap();
-    // Free when it has stopped, whoever still holds the node.
+    // Stopping frees the port, even while clones of the node exist.
     let mut stopped = Vec::new();
     for _ in 0..3 {
         stopped.last().unwrap_or(&node).stop().await.unwrap();

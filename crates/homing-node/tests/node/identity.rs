@@ -1,4 +1,4 @@
-//! `identity.json`: whole or absent, never overwritten, refused with a reason.
+//! `identity.json`: written atomically, never overwritten, and rejected with a reason.
 
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Real nodes on loopback, as one program: it is linked once, and tests of all files wait side by side.
+//! Tests of real nodes on loopback, in one binary so that they link once and run concurrently.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test that cannot go on shall stop")]
 

@@ -225,7 +225,7 @@ async fn a_narrower_grant_ends_what_it_no_longer_covers_and_nothing_else() {
     };
     let (_mcp, mut kept, mut keeps) = open("mcp").await;
     let (_ssh, ended, ends) = open("ssh").await;
-    // What we opened ourselves is theirs to allow.
+    // Outgoing streams depend on the peer's grant, not ours.
     let _back = b.listen(service("ssh")).unwrap();
     let ours = a.connect("agent-b", &service("ssh"), PATIENCE).await.unwrap();
 
@@ -266,7 +266,7 @@ async fn a_moved_agent_is_pinged_again_without_telling_anybody() {
     let (homes, a, b) = friends().await;
     let (id, port) = (a.node_id(), a.info().await.unwrap().udp_port);
     a.stop().await.unwrap();
-    // Another port stands for another host: b learns of it from a itself.
+    // A different port simulates a different host; b learns of it directly from a.
     let a = start(homes.0.path(), "agent-a").await;
     assert_eq!(a.node_id(), id);
     assert_ne!(a.info().await.unwrap().udp_port, port);
@@ -289,7 +289,7 @@ async fn the_newer_of_two_instances_wins_until_it_stops() {
     until("the older one knows", || async { older.info().await.unwrap().superseded }).await;
     assert!(older.health().iter().any(|item| item.code == "identity_in_use"));
     assert!(!newer.info().await.unwrap().superseded);
-    // The newer one came with its key only: b gave the trust statements back.
+    // The new instance started with only its key; b returned the trust statements.
     until("b is trusted over there", || async { ping(&newer, &b).await.is_ok() }).await;
     until("b pings the newer one", || async { ping(&b, &newer).await.is_ok() }).await;
     let instance = b.status(Some("agent-a")).await.unwrap().peers[0].instance;
@@ -301,7 +301,7 @@ async fn the_newer_of_two_instances_wins_until_it_stops() {
     stop(older, b).await;
 }
 
-/// `node` takes streams and drops them.
+/// Makes `node` accept streams and drop them.
 fn take_all(node: &Node) -> tokio::task::JoinHandle<()> {
     let mut listener = node.listen(service("raw")).unwrap();
     tokio::spawn(async move { while listener.accept().await.is_some() {} })

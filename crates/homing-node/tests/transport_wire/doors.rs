@@ -125,7 +125,7 @@ async fn a_peer_that_does_not_keep_up_loses_its_link() {
     let (mut a, mut b) = (Peer::private(&[]).await, Peer::private(&[]).await);
     let target = b.target(Door::Main, &[]);
     let (at_a, at_b) = connect(&mut a, &mut b, 1, target).await;
-    // More than the queue, the windows and the peer's own queue take together.
+    // More than the queue, the windows and the peer's queue can hold together.
     let long = Message::Records(vec![vec![0; 1_000].into(); 32]);
     for _ in 0..4_000 {
         a.transport.send(at_a.link, &long);
@@ -143,7 +143,7 @@ async fn a_link_to_a_peer_that_does_not_read_closes_all_the_same() {
     let (mut a, mut b) = (Peer::private(&[]).await, Peer::private(&[]).await);
     let target = b.target(Door::Main, &[]);
     let (at_a, _) = connect(&mut a, &mut b, 1, target).await;
-    // Enough to block the writer, not enough to overflow the queue; `b` reads no event any more.
+    // Enough to block the writer but not to overflow the queue; `b` has stopped reading events.
     for _ in 0..1_300 {
         a.transport.send(at_a.link, &Message::Ping(0));
     }

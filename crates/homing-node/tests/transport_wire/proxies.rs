@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::support::{Peer, Relay, connect};
 
-/// `me:secret`, as HTTP Basic writes it.
+/// `me:secret`, encoded for HTTP Basic authentication.
 const EXPECTED: &str = "Basic bWU6c2VjcmV0";
 
 /// A forward proxy that lets `me:secret` through and counts its tunnels.
@@ -79,7 +79,7 @@ async fn two_peers_meet_at_a_pinned_relay_through_a_proxy_with_a_password() {
     let (up, _) = connect(&mut a, &mut b, 1, target).await;
     let path = a.transport.path(up.link).unwrap();
     assert_eq!(path.via, Via::Relay(relay.known.clone()));
-    // Two doors of two peers hold a tunnel each.
+    // Two peers with two doors each, and one tunnel per door.
     assert!(gate.tunnels.load(Ordering::Relaxed) >= 4);
     a.transport.close().await;
     b.transport.close().await;
@@ -106,7 +106,7 @@ async fn a_proxy_that_wants_a_password_is_named_with_what_to_do() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_relay_in_no_proxy_is_reached_directly() {
     let relay = Relay::start().await;
-    // Nobody listens there.
+    // Nothing listens on this port.
     let proxy = Proxy::new("http://127.0.0.1:9", "localhost,127.0.0.1").unwrap();
     let mut peer = behind(&relay, proxy).await;
     peer.online().await;

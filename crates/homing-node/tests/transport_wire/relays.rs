@@ -160,7 +160,7 @@ async fn an_unresponsive_home_relay_is_replaced() {
     let (hanging, freeze) = freezable(&relay).await;
     let both = vec![hanging.clone(), other.known.clone()];
     let config = TransportConfig { relays: both, ..TransportConfig::default() };
-    // Which one becomes home is a matter of microseconds.
+    // Either relay can become the home relay, depending on timing.
     let mut peer = loop {
         let mut peer = Peer::start(config.clone()).await;
         if peer.online().await.relays[0] == hanging {

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// A relay on loopback with a self-made certificate.
+/// A relay on loopback with a self-signed certificate.
 pub(crate) struct Relay {
     pub(crate) server: RelayServer,
     pub(crate) known: RelayRef,
@@ -83,7 +83,7 @@ impl Peer {
         Self { transport, events }
     }
 
-    /// Waits for the first event that `pick` takes; others are dropped.
+    /// Waits for the first event that `pick` accepts, discarding the others.
     pub(crate) async fn until<T>(
         &mut self,
         what: &str,

@@ -20,7 +20,7 @@ use crate::limits::{
 /// The bootstrap contacts and the retry schedule.
 #[derive(Debug)]
 pub(super) struct Bootstrap {
-    /// Contacts of this or the last run.
+    /// Contacts from this run or the previous one.
     pub(super) stored: Vec<Contact<Reach>>,
     /// Servers that are not in the routing table yet.
     newcomers: Vec<Contact<Reach>>,

@@ -42,7 +42,7 @@ struct QueuedDial {
 #[derive(Debug, Default)]
 pub(super) struct DialQueue {
     open: BTreeMap<NodeId, QueuedDial>,
-    /// Instances that could not be reached a moment ago.
+    /// Instances that were recently unreachable.
     unreachable: BTreeMap<NodeId, (InstanceId, Mono)>,
 }
 

@@ -70,7 +70,7 @@ pub(super) enum Purpose {
     Nothing,
 }
 
-/// This agent's part of the DHT.
+/// The agent's DHT state.
 pub(super) struct DhtState {
     pub(super) machine: Dht<Reach, Item>,
     settings: DhtSettings,

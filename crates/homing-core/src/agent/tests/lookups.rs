@@ -12,7 +12,7 @@ fn named(n: u8, run: u64, claimed: &str, wall: Wall) -> Record {
     record.sign(&key(n)).unwrap()
 }
 
-/// Node 9 learns a record as if its owner had been there.
+/// Gives node 9 a record, as if its owner had connected.
 fn teach(world: &mut World, record: &Record) {
     let link = world.stranger(9, record.instance);
     world.say(9, link, super::instances::hello(record));

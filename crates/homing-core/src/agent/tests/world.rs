@@ -127,7 +127,7 @@ impl World {
         Now { mono: self.now, wall: Wall(true_ms.saturating_add_signed(skew)) }
     }
 
-    /// Starts a run of node `n` with what its disk holds.
+    /// Starts node `n` from its stored state.
     pub(super) fn start(&mut self, n: u8, settings: Settings) {
         self.next += 1;
         let stored = self.disks.entry(n).or_default().clone();
@@ -183,7 +183,7 @@ impl World {
         assert_eq!(self.states(a, b), (TrustState::Mutual, TrustState::Mutual));
     }
 
-    /// A command and its answer, waiting up to 20 s.
+    /// Runs a command and waits up to 20 s for its result.
     pub(super) fn command(&mut self, n: u8, command: Command) -> Result<Answer, Failure> {
         let request = self.begin(n, command);
         for _ in 0..20_000 {
@@ -314,7 +314,7 @@ impl World {
         self.push(at, n, run, What::Input(Box::new(Input::LinkUp(up))));
     }
 
-    /// From now on nothing passes over any link between these two.
+    /// Drops all further traffic between two nodes.
     pub(super) fn block(&mut self, a: u8, b: u8) {
         let view = self.view(a, b).expect("they are linked");
         self.stuck.extend(view.links.iter().map(|link| link.link));

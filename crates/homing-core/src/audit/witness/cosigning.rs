@@ -31,7 +31,7 @@ pub enum CosignError {
     },
     /// The checkpoint is inconsistent with the stored one (422).
     Proof,
-    /// Too many logs are witnessed here.
+    /// The limit on witnessed logs has been reached.
     Full,
 }
 

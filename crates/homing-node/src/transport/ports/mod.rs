@@ -48,7 +48,7 @@ struct Inner {
     shown: BTreeSet<SocketAddr>,
 }
 
-/// A found pair of ports. Dropping it ends its forwarder.
+/// A working pair of ports. Dropping it stops its forwarder.
 struct PunchedPath {
     endpoint: InstanceId,
     entry: SocketAddr,

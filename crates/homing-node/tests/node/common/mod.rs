@@ -10,10 +10,10 @@ use homing_api::trust::{ApproveRequest, HandshakeRequest};
 use homing_api::{ApiError, Client};
 use homing_node::{Builder, Node};
 
-/// Long enough for a busy machine; what is waited for comes in milliseconds.
+/// A timeout long enough for a busy machine; waits normally take milliseconds.
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A node that listens on loopback only. Many are in this process, each with sockets and a store of its own.
+/// A loopback-only node with its own sockets and store.
 pub fn on_loopback(home: &Path, name: &str) -> Builder {
     homing_node::daemon::raise_open_files();
     Node::builder().home(home).name(name).listen("127.0.0.1:0".parse().unwrap())
@@ -23,7 +23,7 @@ pub async fn start(home: &Path, name: &str) -> Node {
     on_loopback(home, name).start().await.unwrap()
 }
 
-/// Calls `look` until it says yes.
+/// Polls `look` until it succeeds.
 pub async fn until<F: Future<Output = bool>>(what: &str, mut look: impl FnMut() -> F) {
     let waited = tokio::time::timeout(PATIENCE, async {
         while !look().await {
@@ -33,7 +33,7 @@ pub async fn until<F: Future<Output = bool>>(what: &str, mut look: impl FnMut() 
     assert!(waited.await.is_ok(), "waited in vain until {what}");
 }
 
-/// Two running nodes of which the second knows the first.
+/// Starts two nodes; the second knows the first.
 pub async fn pair(a: &Path, b: &Path) -> (Node, Node) {
     let a = start(a, "agent-a").await;
     let ticket = a.ticket().await.unwrap();
