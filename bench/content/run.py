@@ -28,7 +28,7 @@ CHUNK = 1 << 20
 
 
 class Daemon:
-    """One daemon in a home of its own."""
+    """One daemon with its own home directory."""
 
     def __init__(self, program: str, home: str) -> None:
         self.program, self.home, self.process = program, home, None
@@ -148,7 +148,7 @@ def main() -> None:
             began = time.monotonic()
             done = fetcher.json("fetch", cid)
             fetched.append(size / (time.monotonic() - began) / 1e6)
-            assert digest(done["path"]) == wanted, "the copy is another file"
+            assert digest(done["path"]) == wanted, "the copy differs from the original"
             fetcher.json("content", "rm", cid)
             print(f"round {n + 1}: stream {bare[-1]:.0f} MB/s, fetch {fetched[-1]:.0f} MB/s", flush=True)
         print(f"{options.mib} MiB, medians of {options.rounds}: stream {statistics.median(bare):.0f} MB/s, "
@@ -163,7 +163,7 @@ def main() -> None:
         part.wait()
         fetcher.start("fetcher")
         done = fetcher.until("fetch", cid, seconds=120)
-        assert digest(done["path"]) == wanted, "the resumed copy is another file"
+        assert digest(done["path"]) == wanted, "the resumed copy differs from the original"
         print(f"killed half way and resumed: {done['fetched_bytes'] / size:.2f} of the file came after it")
         assert 0 < done["fetched_bytes"] < size, done
 

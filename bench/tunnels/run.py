@@ -284,7 +284,7 @@ class Stage:
                             name, "-ip", ip + "/24", "-out-crt", own + ".crt", "-out-key", own + ".key"],
                            check=True, capture_output=True)
             rule = [{"port": "any", "proto": "any", "host": "any"}]
-            # YAML takes JSON.
+            # JSON is valid YAML.
             path = self.file(f"nebula-{name}.yml", json.dumps({
                 "pki": {"ca": ca + ".crt", "cert": own + ".crt", "key": own + ".key"},
                 "static_host_map": {"10.216.0.2": ["10.213.0.2:4242"]} if name == A else {},
@@ -347,7 +347,7 @@ def main() -> None:
     parser.add_argument("--iroh")
     parser.add_argument("--rounds", type=int, default=7)
     parser.add_argument("--seconds", type=float, default=2)
-    parser.add_argument("--ways", type=lambda text: text.split(","), help="only these beside Homing")
+    parser.add_argument("--ways", type=lambda text: text.split(","), help="compare Homing with only these")
     stage = Stage(parser.parse_args())
     others = {
         "homing-bbr3": lambda: stage.homing("homing-bbr3", 6004, "bbr3"),

@@ -40,7 +40,7 @@ pub fn record_parse(data: &[u8]) {
                 assert_eq!(record.node_id(), record.public_key.node_id());
                 assert!(record.precedence(&record).is_eq() && !record.equivocates(&record));
                 let now = Now { mono: Mono(0), wall: record.issued };
-                record.check_lifetime(now).expect("a record is true when it is issued");
+                record.check_lifetime(now).expect("a record is valid when it is issued");
             }
             Err(RecordError::Signature { .. }) => {}
             Err(error) => panic!("only the signature is left to check: {error}"),

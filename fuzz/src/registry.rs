@@ -32,7 +32,7 @@ pub fn card_parse(data: &[u8]) {
     let payload = canonical::payload(&card);
     let again: serde_json::Value =
         serde_json::from_slice(&payload).expect("canonical JSON is JSON");
-    assert_eq!(canonical::jcs(&again), payload, "canonical once is canonical");
+    assert_eq!(canonical::jcs(&again), payload, "canonicalisation is idempotent");
     let keys = Keys::of_identity(key.public());
     let _ = signature::key_urls(&card);
     let _ = signature::check(&card, &Keys::default());

@@ -148,7 +148,7 @@ fn narrow(case: &Case) -> Option<Arc<Bottleneck>> {
     Some(Bottleneck::new(case.conditions.rate?, case.buffer?))
 }
 
-/// A connection over a link of its own.
+/// A connection over a dedicated link.
 struct Flow {
     near: Connection,
     far: Connection,

@@ -41,7 +41,7 @@ const NAMES: [&str; 7] = [
 /// A configuration used only for memory measurements.
 const APART: &str = "ours-quic-unconnected";
 const TASKS: [&str; 4] = ["full lookup", "put", "first value", "full lookup, 8 in parallel"];
-/// The task of [`TASKS`] whose measure is jobs per second.
+/// The task in [`TASKS`] that is measured in jobs per second.
 const PARALLEL: usize = 3;
 /// The period over which idle resource use is measured.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -176,7 +176,7 @@ fn rounds(
     Ok(())
 }
 
-/// Resident memory per node of one contender in a process of its own.
+/// Measures one contender's resident memory per node, in a separate process.
 fn memory(name: &str, nodes: usize) -> Result<()> {
     let before = resident()?;
     let mut contender = start(name, nodes)?;

@@ -65,7 +65,7 @@ pub fn bytes_of(what: &str, n: u64) -> [u8; 32] {
     bytes
 }
 
-/// Lookups before anything is measured.
+/// The number of warm-up lookups.
 pub fn warm_up(nodes: usize) -> Vec<Job> {
     (0..WARM_UP * nodes as u64).map(|n| Job::Find(1 << 40 | n)).collect()
 }

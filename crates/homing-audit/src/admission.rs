@@ -1,7 +1,7 @@
 //! Batches append requests and verifies their signatures on all cores.
 //!
 //! ```text
-//! callers ─► jobs ─► gather what waits ─► verify on every core ─► at most 4 batches ─► writer
+//! callers ─► jobs ─► batch queued jobs ─► verify on every core ─► at most 4 batches ─► writer
 //! ```
 //! Order is preserved because each entry refers to the previous one. The next batch is verified
 //! while the writer syncs the current one.

@@ -18,7 +18,7 @@ pub struct Exported {
 }
 
 /// Writes the log to `to`: `checkpoint`, `key`, `delegation`, tiles and bundles, partial ones included.
-/// Files of an earlier export are overwritten; full tiles that are there already are kept.
+/// Overwrites the files of an earlier export, but keeps existing full tiles.
 ///
 /// # Errors
 /// [`ReadError`].

@@ -164,7 +164,7 @@ impl Reader {
                     let Some(next) = paths.iter().find(|path| **path > self.segment.path) else {
                         return Ok(());
                     };
-                    // The writer begins a segment when the one before is complete.
+                    // The writer starts a new segment once the previous one is complete.
                     while let Next::Batch(batch) =
                         self.segment.next().map_err(|bad| segment_error(&self.segment.path, bad))?
                     {

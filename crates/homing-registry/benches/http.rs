@@ -3,7 +3,7 @@
 //! ```text
 //! hello     a bare axum route behind axum::serve, 5 bytes
 //! resolve   GET /v1/entities/{node ID}: a local hit, the whole answer with its signed record
-//! register  POST /v1/entities: verified, durable in SQLite before the answer, every record another identity
+//! register  POST /v1/entities: verified, durable in SQLite before the response, one identity per record
 //! ```
 //! Interleaves the rounds and prints medians. CPU time per response includes the generator and
 //! stays meaningful on a busy machine. Settings: `BENCH_SECONDS` (3) per round, `BENCH_ROUNDS` (3),

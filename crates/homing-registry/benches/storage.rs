@@ -1,7 +1,7 @@
 //! Storage benchmark: `cargo bench -p homing-registry --bench storage [-- --records N] [--sqlite]`.
 //!
 //! ```text
-//! import     real signed records with cards of generated text (Zipf words): durable and found
+//! import     real signed records with cards of generated text (Zipf words): durable and searchable
 //! search     a mixed set of queries, one after the other, median and 99th percentile
 //! open       a new process opens the file and answers; its memory after all queries
 //! durable    registrations per second, each waited for, by 1, 16 and 64 writers; synced
@@ -9,7 +9,7 @@
 //! SQLite uses a temporary folder. PostgreSQL, if installed, uses a private cluster with `fsync`
 //! on.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a program for one reader")]
+#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "benchmark code")]
 
 #[path = "../tests/storage/postgres_server.rs"]
 #[allow(dead_code, reason = "the tests use more of it")]

@@ -1,7 +1,7 @@
 //! Entities: the latest record of each identity, as stored by a registry.
 //!
 //! ```text
-//! key  = node ID (64 hex) | address (fd…) | name (a DNS label, may mean several)
+//! key  = node ID (64 hex) | address (fd…) | name (a DNS label, may be ambiguous)
 //! record  signed by the agent, ≤ 1 000 bytes, expires ≤ 24 h after it was issued
 //! status  active: not expired, not withdrawn · expired · withdrawn (a tombstone outlives what it withdraws)
 //! ```

@@ -1,7 +1,7 @@
 //! Times the selection of the 20 closest contacts: `cargo run --release -p homing-sim --example
 //! dht_closest`.
 
-#![allow(clippy::print_stdout, reason = "a face")]
+#![allow(clippy::print_stdout, reason = "a command-line tool")]
 
 use std::hint::black_box;
 use std::time::Instant;

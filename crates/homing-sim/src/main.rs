@@ -1,6 +1,6 @@
 //! The `cargo sim` command. If a seed fails, it prints how to reproduce it and exits with status 1.
 
-#![allow(clippy::print_stdout, clippy::print_stderr, reason = "a face")]
+#![allow(clippy::print_stdout, clippy::print_stderr, reason = "a command-line tool")]
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

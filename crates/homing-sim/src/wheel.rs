@@ -61,7 +61,7 @@ impl<E> Default for Wheel<E> {
 }
 
 impl<E> Wheel<E> {
-    /// Adds an event; one in the past happens next.
+    /// Schedules an event. An event in the past fires next.
     pub(crate) fn push(&mut self, at: Mono, event: E) {
         self.seq += 1;
         let item = Item { at, seq: self.seq, event };

@@ -160,5 +160,5 @@ fn main() {
     for (took, (name, ..)) in narrow.iter().zip(ways) {
         println!("{name:<8} {took:>9.1} µs per request   +{:.1} µs", took - narrow[0]);
     }
-    println!("the gateway beside a stream that only carries: {:+.1} µs", narrow[2] - narrow[1]);
+    println!("gateway overhead over a plain stream: {:+.1} µs", narrow[2] - narrow[1]);
 }

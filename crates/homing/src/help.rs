@@ -182,6 +182,8 @@ mod tests {
         });
         assert!(examples.len() > 60, "only {} examples found", examples.len());
         for example in examples {
+            // A full certificate pin is too wide for the help, so examples abbreviate it.
+            let example = example.replace("sha256=…", &format!("sha256={}", "0".repeat(64)));
             let words = words(&example);
             let parsed = command().try_get_matches_from(&words);
             assert!(parsed.is_ok(), "{example}: {}", parsed.unwrap_err());

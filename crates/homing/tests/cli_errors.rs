@@ -1,6 +1,6 @@
 //! Tests the codes, exit statuses and texts of errors that need no daemon.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test says so by failing")]
+#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests fail by panicking")]
 
 mod support;
 

@@ -1,6 +1,6 @@
 //! End-to-end tests of `homing lab`: validation, determinism and interruption.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test says so by failing")]
+#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests fail by panicking")]
 
 mod support;
 

@@ -1,6 +1,6 @@
 //! Opens a thousand concurrent streams between two daemons started with the usual open-file limit.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test says so by failing")]
+#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests fail by panicking")]
 
 mod support;
 

@@ -19,13 +19,13 @@ use crate::exec::{self, Finished};
 use crate::namespace::Namespace;
 use crate::topology::Host;
 
-/// How long a command may take unless its caller says otherwise.
+/// The default timeout for a command.
 const COMMAND_LIMIT: Duration = Duration::from_secs(15);
 
 /// The binary under test: `HOMING_BIN`, else the newer of the workspace's release and debug builds.
 ///
 /// # Errors
-/// The reason why there is none, for the skip line.
+/// When no binary is found; the message is used as the skip reason.
 pub fn binary() -> Result<PathBuf, String> {
     if let Some(path) = std::env::var_os("HOMING_BIN").map(PathBuf::from) {
         let missing = || format!("HOMING_BIN={} does not exist", path.display());
@@ -121,7 +121,7 @@ impl Agent {
     /// Waits until the daemon answers and is online.
     ///
     /// # Errors
-    /// When that takes more than 10 s; with the end of its log.
+    /// When that takes more than 10 s. The error includes the tail of the log.
     pub fn wait_online(&self) -> Result<()> {
         let deadline = Instant::now() + Duration::from_secs(10);
         loop {
@@ -171,10 +171,10 @@ impl Agent {
         Ok(())
     }
 
-    /// Runs a command to its end.
+    /// Runs a command to completion.
     ///
     /// # Errors
-    /// When it cannot be started; its own failure is in the result.
+    /// When it cannot be started. A non-zero exit is reported in the result.
     pub fn run(&self, arguments: &[&str]) -> Result<Finished> {
         exec::run(self.command(arguments)?, "", COMMAND_LIMIT)
     }
@@ -236,7 +236,7 @@ impl Agent {
         drop(copied);
     }
 
-    /// The last lines the daemon wrote, for a failure's text.
+    /// Returns the tail of the daemon's log, for failure messages.
     #[must_use]
     pub fn log_tail(&self) -> String {
         let read = |name: &str| fs::read_to_string(self.home.path().join(name)).unwrap_or_default();
@@ -283,10 +283,10 @@ impl Relay {
         Ok(Self { url, process, namespace, hostname, home })
     }
 
-    /// Starts it again after [`Self::kill`]: the same port, the same certificate.
+    /// Restarts the relay after [`Self::kill`] with the same port and certificate.
     ///
     /// # Errors
-    /// When it does not come up within 5 s, or under another URL.
+    /// When it does not start within 5 s, or its URL has changed.
     pub fn restart(&mut self) -> Result<()> {
         let (url, process) = Self::run(&self.namespace, &self.hostname, self.home.path())?;
         ensure!(url == self.url, "the relay came back as {url}, not {}", self.url);
@@ -322,7 +322,7 @@ impl Relay {
     }
 }
 
-/// A running command and the lines it prints, each with the moment it came. Killed on drop.
+/// A running command and its timestamped output lines. Killed on drop.
 #[derive(Debug)]
 pub struct Lines {
     child: Child,

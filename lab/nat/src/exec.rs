@@ -1,4 +1,4 @@
-//! Child processes that cannot hang a test: every one has a time limit, after which it is killed.
+//! Child processes with time limits, so that none can hang a test.
 
 use std::io::{Read, Write};
 use std::process::{Child, Command, Stdio};
@@ -13,7 +13,7 @@ const POLL: Duration = Duration::from_millis(2);
 /// The result of a child process.
 #[derive(Clone, Debug)]
 pub struct Finished {
-    /// Exit code; `None` when a signal ended it (also ours, at the limit).
+    /// The exit code, or `None` if a signal killed it, including on timeout.
     pub code: Option<i32>,
     /// Everything it wrote to stdout.
     pub stdout: String,
@@ -21,19 +21,19 @@ pub struct Finished {
     pub stderr: String,
     /// From spawn to exit.
     pub elapsed: Duration,
-    /// It ran into the limit and was killed.
+    /// Whether it timed out and was killed.
     pub timed_out: bool,
 }
 
 impl Finished {
-    /// Whether it ended with exit code 0.
+    /// Whether it exited with code 0.
     #[must_use]
     pub fn ok(&self) -> bool {
         self.code == Some(0)
     }
 }
 
-/// Runs `command` to its end, or kills it after `limit`.
+/// Runs `command` to completion, or kills it after `limit`.
 ///
 /// # Errors
 /// When it cannot be started. A failing exit code is not an error.
@@ -54,10 +54,10 @@ pub fn run(mut command: Command, input: &str, limit: Duration) -> Result<Finishe
     Ok(Finished { code, stdout, stderr, elapsed, timed_out })
 }
 
-/// Like [`run`] with 20 s, for set-up commands that must succeed.
+/// Like [`run`] with a 20 s limit, for set-up commands that must succeed.
 ///
 /// # Errors
-/// When it cannot be started or does not exit with 0; the text holds its stderr.
+/// When it cannot be started or does not exit with 0; the error includes its stderr.
 pub fn must(command: Command, input: &str) -> Result<String> {
     let shown = format!("{command:?}");
     let finished = run(command, input, Duration::from_secs(20))?;
@@ -82,7 +82,7 @@ fn wait(child: &mut Child, deadline: Instant) -> Result<(Option<i32>, bool)> {
     }
 }
 
-/// Reads a pipe to its end in the background, so that a talkative child never blocks.
+/// Drains a pipe in the background, so that the child never blocks on output.
 fn drain(pipe: Option<impl Read + Send + 'static>) -> thread::JoinHandle<String> {
     thread::spawn(move || {
         let mut bytes = Vec::new();

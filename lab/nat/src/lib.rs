@@ -3,14 +3,14 @@
 //! ```text
 //! exec       bounded child processes
 //! namespace  one network namespace: create, configure, run inside
-//! nat        what each NAT flavour promises, and its nftables rules
+//! nat        NAT flavours: expected behaviour and nftables rules
 //! topology   a public network, routers behind routers, hosts; moves, cable cuts, rebinding
-//! ipv6       hosts on the public network that speak IPv6, alone or too
-//! natcheck   does a flavour keep its promise? (RFC 5780 by plain UDP sockets)
-//! capability may this machine run the lab at all?
+//! ipv6       public IPv6-only and dual-stack hosts
+//! natcheck   verifies a flavour's behaviour (RFC 5780 with plain UDP sockets)
+//! capability checks that this machine can run the lab
 //! agent      daemons, relays and commands inside namespaces
 //! ```
-//! Nothing here links against Homing: the lab knows the binary and its JSON only. Needs root, `ip` and
+//! Nothing here links against Homing: the lab uses only the binary and its JSON. Needs root, `ip` and
 //! `nft`. The scenarios are in `tests/lab/`; `README.md` says how to run one.
 
 pub mod agent;

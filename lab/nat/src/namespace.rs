@@ -1,6 +1,6 @@
 //! One network namespace: created, configured, used and removed through `ip`.
 //!
-//! Names are `homing-lab-PID-LABEL`, so that a run sees which namespaces a dead run left behind.
+//! Names are `homing-lab-PID-LABEL`, so that namespaces left by a killed run can be identified.
 //! Everything the lab builds lives inside such namespaces; the machine's own network is not touched.
 
 use std::fs;
@@ -21,7 +21,7 @@ const REGISTRY: &str = "/run/netns";
 /// The directory of per-namespace overrides for `/etc`.
 const FILES: &str = "/etc/netns";
 
-/// A live namespace; the last clone removes it, and ends what still runs inside.
+/// A live namespace. Dropping the last clone kills its processes and removes it.
 #[derive(Clone, Debug)]
 pub struct Namespace(Arc<Owned>);
 
@@ -143,7 +143,7 @@ pub fn remove_own() {
     names.filter(|name| name.starts_with(&own)).for_each(|name| remove(&name));
 }
 
-/// Ends the processes inside and deletes the namespace. Best effort: it also runs while unwinding.
+/// Kills the processes inside and deletes the namespace. Best effort: it also runs while unwinding.
 fn remove(name: &str) {
     if let Ok(pids) = exec::must(ip(&["netns", "pids", name]), "") {
         for pid in pids.split_whitespace() {

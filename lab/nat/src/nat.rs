@@ -9,7 +9,7 @@ use std::fmt;
 /// A router's NAT type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Nat {
-    /// One public port per inside port; anybody may send to it.
+    /// One public port per inside port; any host may send to it.
     FullCone,
     /// One public port per inside port; only replies are let in.
     PortRestricted,
@@ -17,7 +17,7 @@ pub enum Nat {
     Masquerade,
     /// A different public port for each destination.
     Symmetric,
-    /// Drops UDP both ways; TCP passes by a port-restricted mapping.
+    /// Drops UDP both ways; TCP passes through a port-restricted mapping.
     UdpBlocked,
 }
 
@@ -39,7 +39,7 @@ pub enum Mapping {
 pub enum Filtering {
     /// Any sender is accepted.
     EndpointIndependent,
-    /// Any port of an IP that was sent to.
+    /// Any port of a previously contacted IP address.
     Address,
     /// Only addresses and ports that were contacted first.
     AddressAndPort,

@@ -21,13 +21,13 @@ use crate::nat::{Filtering, Mapping};
 /// The two ports of the reflector.
 pub const PORTS: [u16; 2] = [3478, 3479];
 
-/// How long one answer may take; nothing in the lab is slower than a few milliseconds.
+/// The reply timeout. Lab latencies are a few milliseconds at most.
 const PATIENCE: Duration = Duration::from_millis(150);
 
 /// Attempts before giving up; the first packet may be delayed by ARP.
 const TRIES: usize = 3;
 
-/// Answers questions on both addresses until the process ends.
+/// Answers probes on both addresses until the process exits.
 ///
 /// # Errors
 /// When a socket cannot be bound.

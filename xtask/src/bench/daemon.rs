@@ -104,7 +104,7 @@ impl Daemon {
         Ok(ticks as f64 / 100.0)
     }
 
-    /// Runs a command to success and returns its JSON.
+    /// Runs a command that must succeed and returns its JSON.
     pub fn json(&self, args: &[&str]) -> Result<Value> {
         self.try_json(args)
     }

@@ -132,7 +132,7 @@ impl EvmAnchor {
             round.held = Some(Hold::Fee { asked, ceiling });
             return Ok(None);
         }
-        // Twice the base fee: five full blocks raise it by 1.8 (EIP-1559).
+        // Twice the base fee: five full blocks raise it by a factor of 1.8 (EIP-1559).
         let fee = base.saturating_mul(2).saturating_add(priority).max(asked).min(ceiling);
         Ok(Some(Price { fee, priority: priority.min(fee) }))
     }

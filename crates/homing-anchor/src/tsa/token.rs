@@ -24,7 +24,7 @@ use crate::{EvidenceError, Finding, Point};
 
 /// id-kp-timeStamping, 1.3.6.1.5.5.7.3.8, as DER content.
 const TIME_STAMPING: &[u8] = &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x08];
-/// id-aa-signingCertificate (RFC 2634 §5.4) and its successor for other hashes than SHA-1 (RFC 5035 §3).
+/// id-aa-signingCertificate (RFC 2634 §5.4) and its successor for hashes other than SHA-1 (RFC 5035 §3).
 const SIGNING_CERTIFICATE: ObjectIdentifier =
     ObjectIdentifier::new_unwrap("1.2.840.113549.1.9.16.2.12");
 const SIGNING_CERTIFICATE_V2: ObjectIdentifier =

@@ -1,6 +1,6 @@
 //! Tests against `openssl ts` behind a small HTTP server. OpenSSL also verifies the stored tokens.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test says so by failing")]
+#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests fail by panicking")]
 
 mod server;
 

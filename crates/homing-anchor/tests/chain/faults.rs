@@ -172,7 +172,7 @@ async fn two_workers_with_one_account_anchor_everything_once() {
     for worker in &mut workers {
         worker.journal.want_updates(0, &updates(0, 300), worker.now_ms).unwrap();
     }
-    // Blocks are made between the rounds, so that both see the same chain at every round.
+    // Blocks are mined between rounds, so that both see the same chain in every round.
     chain.ask("evm_setAutomine", json!([false])).await;
     let [a, b] = &mut workers;
     let mut refused = 0;

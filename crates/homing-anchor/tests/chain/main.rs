@@ -1,6 +1,6 @@
 //! Tests against anvil that no failure loses an anchor or sends it twice.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test says so by failing")]
+#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests fail by panicking")]
 
 mod anvil;
 mod audit;

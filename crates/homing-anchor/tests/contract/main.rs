@@ -1,6 +1,6 @@
 //! Tests the contract's checks, events and gas costs in an in-process EVM.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test says so by failing")]
+#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests fail by panicking")]
 
 mod machine;
 

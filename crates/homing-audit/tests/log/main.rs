@@ -1,6 +1,6 @@
 //! Tests of durability, tamper detection and interoperability.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test says so by failing")]
+#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests fail by panicking")]
 
 mod crash;
 mod disk;

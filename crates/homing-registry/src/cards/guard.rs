@@ -3,8 +3,8 @@
 //! ```text
 //! IPv4  everything but the special-purpose blocks (IANA registry, RFC 6890 and successors)
 //! IPv6  2000::/3 without its special-purpose blocks; nothing else is global unicast (RFC 4291 §2.4)
-//!       an embedded IPv4 address is judged as itself: ::ffff:0:0/96 (mapped), 64:ff9b::/96 (NAT64,
-//!       RFC 6052), ISATAP (RFC 5214); 6to4 and Teredo are refused whole, they are deprecated
+//!       an embedded IPv4 address is checked as IPv4: ::ffff:0:0/96 (mapped), 64:ff9b::/96 (NAT64,
+//!       RFC 6052), ISATAP (RFC 5214); 6to4 and Teredo are deprecated and always refused
 //! ```
 //! The configuration can allow further networks or single ports. The caller resolves names and
 //! checks every resulting address.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 pub use crate::limits::CARD_BYTES_MAX;
 
-/// Nesting of a card. OAuth flows inside security schemes are 6 deep, pricing a few more.
+/// The maximum nesting depth of a card. OAuth flows are 6 levels deep, pricing a few more.
 pub const CARD_DEPTH_MAX: usize = 24;
 /// JSON values in one card, counted at every depth. A full card has a few hundred.
 pub const CARD_VALUES_MAX: usize = 20_000;
@@ -16,16 +16,16 @@ pub const PROTECTED_CHARS_MAX: usize = 4_096;
 pub const JWKS_KEYS_MAX: usize = 32;
 /// The number of interfaces read from a card.
 pub const INTERFACES_MAX: usize = 16;
-/// Problems of each severity that one lint reports.
+/// The maximum number of lint problems reported per severity.
 pub const PROBLEMS_MAX: usize = 100;
 
 /// The maximum length of a URL, including redirect targets.
 pub const URL_BYTES_MAX: usize = 2_048;
-/// Redirects that are followed.
+/// The maximum number of redirects to follow.
 pub const REDIRECTS_MAX: usize = 3;
 /// A host that resolves to more addresses than this is refused.
 pub const ADDRESSES_MAX: usize = 32;
-/// Addresses of one host that are tried.
+/// The maximum number of addresses to try per host.
 pub const ADDRESSES_TRIED_MAX: usize = 4;
 /// The maximum size of a response's status line and headers.
 pub const HEAD_BYTES_MAX: usize = 16 * 1_024;
@@ -45,9 +45,9 @@ pub const FETCH_TIMEOUT: Duration = Duration::from_secs(15);
 pub const FLIGHTS_MAX: usize = 64;
 /// Concurrent fetches per host, so that a registry cannot be used to flood a server.
 pub const FLIGHTS_PER_HOST_MAX: usize = 8;
-/// Entries of the cache, failures included.
+/// The maximum number of cache entries, including failures.
 pub const CACHE_ENTRIES_MAX: usize = 4_096;
-/// Bytes of cards in the cache.
+/// The maximum total size of cached cards.
 pub const CACHE_BYTES_MAX: usize = 32 * 1_024 * 1_024;
 
 /// The minimum freshness lifetime, which protects the origin.

@@ -196,7 +196,7 @@ pub async fn exchange(
     let mut builder = http1::Builder::new();
     builder.max_buf_size(HEAD_BYTES_MAX).max_headers(HEADERS_MAX);
     let (mut sender, connection) = builder.handshake(TokioIo::new(stream)).await.map_err(http)?;
-    // Both in one task: when this future is dropped, so is the connection.
+    // One task drives both, so dropping this future also drops the connection.
     let answer = async {
         let sent = timeout(HEAD_TIMEOUT, sender.send_request(request)).await;
         let answer =
@@ -207,7 +207,7 @@ pub async fn exchange(
     tokio::select! {
         answer = &mut answer => answer,
         ended = connection => match ended {
-            // The answer may have arrived with the end of the connection.
+            // The response may have arrived just as the connection closed.
             Ok(()) => answer.await,
             Err(error) => answer.await.map_err(|_| http(error)),
         },

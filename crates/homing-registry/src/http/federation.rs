@@ -3,7 +3,7 @@
 //! ```text
 //! own tables ──────────────┐
 //! registry A ─► verify ────┼─► merge by node ID, newest record wins ─► rank ─► page
-//! registry B ─► verify ────┘        (until the deadline; who did not answer is named)
+//! registry B ─► verify ────┘        (until the deadline; failures are reported)
 //! ```
 //! Only a hit's signed record and matching card are used; title, summary, score, price and endpoint
 //! are derived locally. Invalid, expired and irrelevant hits are dropped and counted. Requests are

@@ -112,5 +112,5 @@ fn the_bytes_are_those_of_the_vectors() {
     if std::env::var_os("HOMING_BLESS").is_some() {
         std::fs::write(path, &text).unwrap();
     }
-    assert_eq!(std::fs::read_to_string(path).unwrap(), text, "HOMING_BLESS=1 writes it anew");
+    assert_eq!(std::fs::read_to_string(path).unwrap(), text, "HOMING_BLESS=1 regenerates it");
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!                      ┌ higher sequence ──► replaces
-//! incoming vs known ───┤ the same, other bytes ──► evidence; the smaller digest is served
+//! incoming vs known ───┤ equal, different bytes ──► evidence; the smaller digest is served
 //!                      └ lower ──► stale
 //! kept until = max over everything seen of (issued + 24 h)
 //! ```

@@ -6,7 +6,7 @@
 //!
 //! ```text
 //! put ─► queue ─► one transaction for many ─► answers      decide (which record wins)
-//! search ─► words ─► index ─► candidates ─► rank ─► hits   the databases only keep and fetch
+//! search ─► words ─► index ─► candidates ─► rank ─► hits   the databases only store and fetch
 //! ```
 
 mod browse;

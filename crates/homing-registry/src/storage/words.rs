@@ -1,7 +1,7 @@
 //! Tokenises text and listings for the search indexes.
 //!
 //! ```text
-//! text   ─► compatibility form, lower case, marks removed ─► runs of letters and digits (Han and Kana: each sign)
+//! text   ─► compatibility form, lower case, marks removed ─► runs of letters and digits (Han and Kana: each character)
 //! word   ─► token: itself in ASCII, else `_` ‖ hex of its UTF-8          both databases see [a-z0-9_] only
 //! listing ─► strong (title, name, tags, skills, category, protocols) | weak (summary, descriptions) | facets
 //!        └─► profile: words u16 | (hash u32, fields u8, times u8)*       little-endian, ascending by hash

@@ -235,7 +235,7 @@ fn lint_reports_the_location_of_every_error() {
     assert!(old.warnings.iter().any(|w| w.message.contains("0.3")));
 }
 
-/// Perturbed bytes never panic, and never pass for what was signed.
+/// Mutated bytes never cause a panic and never verify as the signed card.
 #[test]
 fn a_card_with_one_byte_changed_is_never_verified_as_another() {
     let key = homing_base::IdentityKey::from_seed([9; 32]);

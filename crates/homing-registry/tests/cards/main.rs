@@ -1,6 +1,6 @@
 //! Agent cards: reading, canonical form, signatures, listing, fetching from honest and hostile servers.
 
-#![allow(clippy::unwrap_used, reason = "a test says so by failing")]
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
 
 mod fetching;
 mod format;

@@ -39,7 +39,7 @@ async fn an_older_record_never_replaces_a_newer_one() {
     same.refused(409, "stale_sequence");
     let id = key(1).node_id();
     let served = server.get(&format!("/v1/entities/{id}")).await.ok(200);
-    // Of two records with one sequence the smaller digest is served, whichever came first.
+    // If two records share a sequence, the smaller digest wins regardless of arrival order.
     let history = server.get(&format!("/v1/entities/{id}/history")).await.ok(200);
     assert_eq!(served["sequence"], 20);
     assert!(!history["items"].as_array().unwrap().is_empty());

@@ -24,7 +24,7 @@ struct Content {
     signer: NodeId,
     sequence: Seq,
     expires: Wall,
-    /// Makes two notes of one sequence differ.
+    /// Distinguishes two notes with the same sequence.
     text: u64,
     seal: u64,
 }

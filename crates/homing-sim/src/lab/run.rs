@@ -1,7 +1,7 @@
 //! Runs trials in parallel and saves each one as it finishes.
 //!
 //! ```text
-//! DIR/run.json                         what was asked for
+//! DIR/run.json                         the request
 //! DIR/trials/kademlia-0.5-7.json       strategy, turnover per hour, seed: one finished trial
 //! ```
 //! Resuming a run repeats only the trials whose files are missing or unreadable.

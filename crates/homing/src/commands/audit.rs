@@ -50,7 +50,7 @@ enum AuditCommand {
         after_help = "Examples:\n  homing audit verify\n  homing audit verify ./exported --json\n  homing audit verify ./exported --seen last-month/checkpoint"
     )]
     Verify {
-        /// An exported log [default: this home's own log]
+        /// An exported log [default: this agent's log]
         dir: Option<PathBuf>,
         /// An earlier checkpoint that the log must extend; may be repeated
         #[arg(long, value_name = "FILE")]

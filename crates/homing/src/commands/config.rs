@@ -40,7 +40,7 @@ enum ConfigCommand {
     },
     /// Set or remove a value in config.toml, replacing any flag saved by `homing up`
     #[command(
-        after_help = "Examples:\n  homing config set name planner\n  homing config set relays https://relay.example.net:3340/\n  homing config set name --unset"
+        after_help = "Examples:\n  homing config set name planner\n  homing config set relays 'https://relay.example.net:3340/#sha256=…'\n  homing config set name --unset"
     )]
     Set {
         /// A key from `homing config list`

@@ -33,7 +33,7 @@ pub(crate) struct DaemonArgs {
 enum DaemonCommand {
     /// Start the daemon and save its flags; same as `homing up`
     #[command(
-        after_help = "Examples:\n  homing daemon start --hostname my-agent\n  homing daemon start --relay 'https://relay.example.net:3340/'"
+        after_help = "Examples:\n  homing daemon start --hostname my-agent\n  homing daemon start --relay 'https://relay.example.net:3340/#sha256=…'"
     )]
     Start(StartArgs),
     /// Stop the daemon; same as `homing down`

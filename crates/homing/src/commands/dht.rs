@@ -13,7 +13,7 @@ use crate::output;
 use crate::render::{Table, fields, fields_in, time, words};
 use crate::session::Session;
 
-/// A lookup that meets silent nodes waits for each of them.
+/// Allows for a lookup that has to wait for several unresponsive nodes.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Inspect or query the distributed hash table

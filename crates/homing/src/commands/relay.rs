@@ -41,10 +41,10 @@ enum RelayCommand {
 
 #[derive(Debug, Args)]
 struct ServeArgs {
-    /// TCP address for HTTPS [default: port 3340 of every address]
+    /// TCP address for HTTPS [default: port 3340 on all addresses]
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
-    /// UDP port of QUIC address discovery; the next one is used too [default: 7842]
+    /// UDP port for QUIC address discovery; the next port is also used [default: 7842]
     #[arg(long, value_name = "PORT")]
     quic_port: Option<u16>,
     /// The host name or IP that agents reach it by [default: the first public address found]

@@ -34,7 +34,7 @@ pub(crate) struct HandshakeArgs {
     /// Services or ports to request, or `all`; may be repeated. A first handshake offers the peer the same ones [default: as before, initially all]
     #[arg(long, value_name = "SERVICE", value_delimiter = ',')]
     allow: Vec<Service>,
-    /// End the trust after this long: 12h, 30d [default: until revoked]
+    /// Let the trust expire after this long: 12h, 30d [default: until revoked]
     #[arg(long, value_name = "DURATION", value_parser = time::parse_duration)]
     expires: Option<Duration>,
     /// Wait until the peer has approved
@@ -59,7 +59,7 @@ pub(crate) struct ApproveArgs {
     /// Allow exactly these services or ports, or `all`; may be repeated [default: as requested]
     #[arg(long, value_name = "SERVICE", value_delimiter = ',')]
     allow: Vec<Service>,
-    /// End the trust after this long [default: as requested]
+    /// Let the trust expire after this long [default: as requested]
     #[arg(long, value_name = "DURATION", value_parser = time::parse_duration)]
     expires: Option<Duration>,
 }

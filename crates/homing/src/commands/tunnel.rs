@@ -12,7 +12,7 @@ use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
 use hyper::{Request, Response};
 
-/// The largest body that is read whole.
+/// The maximum size of a buffered body.
 pub(crate) const BODY_BYTES_MAX: usize = 16 * 1_024 * 1_024;
 
 /// An HTTP client for one service of one peer.

@@ -22,7 +22,7 @@ use super::resume::Arrival;
 const SESSIONS_MAX: usize = 256;
 /// One peer's share of those sessions.
 const SESSIONS_PER_PEER_MAX: usize = SESSIONS_MAX / 4;
-/// How long an opener may take for its first frame.
+/// How long to wait for a client's first frame.
 const OPEN_MAX: Duration = Duration::from_secs(5);
 
 type Key = (NodeId, SessionId);

@@ -31,7 +31,7 @@ pub(crate) const GREETING: Greeting = Greeting {
 const QUEUE_MAX: usize = 256;
 /// Concurrent UDP clients. Datagrams from further ones are dropped.
 const FLOWS_MAX: usize = 1_024;
-/// A stream that carries nothing for this long is closed.
+/// A stream that is idle for this long is closed.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 const DATAGRAM_BYTES_MAX: usize = 65_535;
 

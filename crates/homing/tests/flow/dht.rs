@@ -9,7 +9,7 @@ fn ticket(home: &Home) -> String {
     home.until_ok(&["info"])["ticket"].as_str().expect("a record by now").to_owned()
 }
 
-/// A chain of agents: each is told of the one before it only.
+/// Starts a chain of agents, each of which knows only the previous one.
 fn chain(names: &[&str]) -> Vec<Home> {
     let mut homes: Vec<Home> = Vec::new();
     for name in names {
@@ -67,7 +67,7 @@ fn a_lookup_shows_its_steps_and_what_it_found() {
     let named = first.run(&["dht", "lookup", "d", "-o", "name"]);
     assert_eq!(named.stdout.trim(), last_id);
 
-    // A key that nobody holds: the steps are shown, and the exit code says not found.
+    // An unknown key still shows the steps, and exits with "not found".
     let nothing = first.run(&["dht", "lookup", &"5a".repeat(32)]);
     assert_eq!(nothing.code, 3, "{nothing:?}");
     assert!(nothing.stderr.contains("the DHT has no record for 5a5a"), "{nothing:?}");
@@ -130,7 +130,7 @@ fn switched_off_it_says_so_and_no_socket_is_saved_by_it() {
         assert!(error["hint"].as_str().unwrap().contains("dht.enabled"), "{error}");
     }
     assert_eq!(on.run(&["dht", "peers"]).code, 0);
-    // The DHT brings no listener and no port of its own.
+    // The DHT opens no additional listener or port.
     let sockets = |home: &Home| network_sockets(home.json(&["info"])["pid"].as_u64().unwrap());
     assert_eq!(sockets(&on), sockets(&off));
     assert!(sockets(&on) > 0);

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::support::{Home, PATIENCE, agent, establish_trust, relay};
 
-/// `tests/python/web_server.py`, ended when dropped.
+/// `tests/python/web_server.py`, killed on drop.
 struct Web {
     child: Child,
     port: u16,
@@ -226,7 +226,7 @@ fn requests_that_could_be_read_in_two_ways_are_refused() {
         assert!(answer.starts_with("HTTP/1.1 400"), "{head:?}: {answer}");
         assert!(!answer.contains("/hidden"), "{head:?}: {answer}");
     }
-    // RFC 9112 §6.3: the length is dropped, and nothing after the body is taken for a request.
+    // RFC 9112 §6.3: the length is dropped, and nothing after the body is parsed as a request.
     for head in [
         "Transfer-Encoding: chunked\r\nContent-Length: 500\r\n",
         "Content-Length: 5\r\nTransfer-Encoding: chunked\r\n",

@@ -1,7 +1,7 @@
 //! End-to-end tests with real daemons on loopback. They share one binary so that they link once and
 //! run concurrently.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test says so by failing")]
+#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests fail by panicking")]
 
 mod a2a;
 mod agents;

@@ -135,14 +135,14 @@ fn bad_input_and_peers_without_trust_are_refused_and_nothing_is_kept() {
     assert_eq!(a.failure(&["outbox", "cancel", &"0".repeat(32)])["code"], "not_found");
     assert_eq!(b.run(&["recv", "--json"]).stdout, "");
 
-    // Trust for something else does not cover messages.
+    // Trust for another service does not cover messages.
     stranger.until_ok(&["handshake", "agent-b"]);
     b.until_ok(&["approve", &stranger.node_id(), "--allow", "mcp"]);
     stranger.json(&["wait", "trusted", "agent-b", "--timeout", "30s"]);
     let refused = stranger.failure(&["send", "agent-b", "hello"]);
     assert_eq!(refused["code"], "scope_denied", "{refused}");
 
-    // Nor does a stranger reach the service that serves files.
+    // An untrusted peer cannot reach the file service either.
     let other = agent("other", &url);
     assert_eq!(other.failure(&["connect", &id, "files"])["exit"], 5);
 }
@@ -246,7 +246,7 @@ fn a_large_file_waits_until_somebody_reads() {
             std::thread::sleep(Duration::from_millis(20));
         }
     };
-    // The second overtakes the first, which nobody has asked for.
+    // The second overtakes the first, which has not been requested.
     arrives("small.txt");
     assert!(!b.path("inbox/large.txt").exists());
     let read = b.run(&["recv"]);

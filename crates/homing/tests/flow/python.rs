@@ -25,7 +25,7 @@ pub(crate) fn script(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/python").join(name)
 }
 
-/// A server that has written its port into a file; ended when dropped.
+/// A server that has written its port to a file; killed on drop.
 pub(crate) struct Program {
     child: Child,
     pub(crate) port: u16,

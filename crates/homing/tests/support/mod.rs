@@ -1,6 +1,6 @@
 //! Runs the real binary in temporary home directories. Dropping a home stops its processes.
 
-#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "a test says so by failing")]
+#![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests fail by panicking")]
 #![allow(dead_code, reason = "each test binary uses its part")]
 
 use std::io::{BufRead, BufReader};
@@ -163,7 +163,7 @@ impl Drop for Home {
     }
 }
 
-/// A command in the background, ended when this is dropped.
+/// A background command, killed on drop.
 pub(crate) struct Running(pub(crate) Child);
 
 impl Drop for Running {

@@ -1,12 +1,12 @@
-//! `lab-probe`: the lab's socket work, started inside a namespace.
+//! `lab-probe`: socket tools that the lab runs inside a namespace.
 //!
 //! ```text
-//! lab-probe reflect  IP IP      answer NAT questions until killed
+//! lab-probe reflect  IP IP      answer NAT probes until killed
 //! lab-probe classify IP IP      print "MAPPING FILTERING"
-//! lab-probe follow   IP         print where one socket is seen from, whenever that changes, until killed
+//! lab-probe follow   IP         print a socket's public address whenever it changes, until killed
 //! lab-probe tcp      IP:PORT    exit 0 when a TCP connection opens within a second
 //! lab-probe accept   IP:PORT    accept TCP connections until killed
-//! lab-probe digest   IP:PORT    answer every request with its SHA-256; print how much came, as it comes, until killed
+//! lab-probe digest   IP:PORT    answer every request with its SHA-256; print the running byte count, until killed
 //! lab-probe pour     IP:PORT N  send N bytes at 5 MB/s, exit 0 when the answer is their SHA-256
 //! ```
 #![allow(clippy::print_stdout, clippy::print_stderr)]

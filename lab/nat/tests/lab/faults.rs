@@ -37,7 +37,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
     },
 ];
 
-/// From the end of a fault to the first answer.
+/// The time allowed from the end of a fault to the first reply.
 const HEAL_LIMIT: Duration = Duration::from_secs(1);
 
 /// The limit after a cut that also drops the relay connection. ARP can add a second.

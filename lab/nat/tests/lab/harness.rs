@@ -15,9 +15,9 @@ use homing_lab::{agent, capability, namespace};
 pub(crate) struct Scenario {
     /// The test name.
     pub(crate) name: &'static str,
-    /// After this many seconds the whole run ends as failed.
+    /// The time limit in seconds. Exceeding it fails the whole run.
     pub(crate) limit_s: u64,
-    /// It runs daemons, not only sockets.
+    /// Whether the scenario runs daemons rather than plain sockets.
     pub(crate) needs_binary: bool,
     /// The test body.
     pub(crate) run: fn(&mut Notes) -> Result<()>,
@@ -181,7 +181,7 @@ impl Tally {
     }
 }
 
-/// Runs one scenario under its limit. A scenario that hangs ends the process: its thread cannot be ended.
+/// Runs one scenario. A timeout exits the process, because a thread cannot be killed.
 fn bounded(scenario: &Scenario, notes: &mut Notes) -> Outcome {
     let (done, finished) = mpsc::channel::<()>();
     let (name, limit) = (scenario.name, Duration::from_secs(scenario.limit_s));

@@ -1,6 +1,6 @@
-//! The lab's scenarios, with a harness of their own: one at a time (also across processes), each with a
-//! time limit, and a count of what was skipped and why. It understands the usual arguments: words that
-//! a test's name must contain, `--list`, `--exact`, `--skip WORD`; it never hides output.
+//! The lab's scenarios. A custom harness runs them one at a time, even across processes, enforces
+//! time limits and reports skips with their reasons. It accepts the usual arguments (name filters,
+//! `--list`, `--exact`, `--skip WORD`) and never captures output.
 #![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr)]
 
 mod containers;

@@ -16,7 +16,7 @@ pub(crate) const SCENARIOS: &[Scenario] =
 /// The time allowed for finding a direct path.
 const DIRECT_LIMIT: Duration = Duration::from_secs(8);
 
-/// How long all relayed pairs together are watched for a direct path that should not be there.
+/// How long the relayed pairs are watched for an unexpected direct path.
 const RELAYED_WATCH: Duration = Duration::from_secs(4);
 
 /// The time allowed for both ends to measure their networks and exchange the results.

@@ -100,7 +100,7 @@ fn address_change(notes: &mut Notes) -> Result<()> {
     gap(notes, &mut pings, "NAT rebinding, nobody is told", silence, || router.rebind())
 }
 
-/// Changes something under running pings and measures the longest silence around it.
+/// Applies a change while pinging and measures the longest gap between replies.
 fn gap(
     notes: &mut Notes,
     pings: &mut Pings,

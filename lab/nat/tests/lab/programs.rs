@@ -177,7 +177,7 @@ impl Pair {
         Ok(said[key].as_str().with_context(|| format!("{key} in {said}"))?.to_owned() + "x?y")
     }
 
-    /// A client, with the URL as its last argument, posts `hello`.
+    /// Runs a client that posts `hello` to the URL given as its last argument.
     fn posts(&self, words: &[&str], named: bool) -> Result<()> {
         let (command, url) = if named {
             let command = self.a.command(&[&["run", "--"], words].concat())?;

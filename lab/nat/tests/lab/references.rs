@@ -20,7 +20,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[Scenario {
 /// From the start of `publish` to the answer of a `resolve` that has the new value.
 const LIMIT: Duration = Duration::from_secs(1);
 const VERSIONS: usize = 9;
-/// Beyond it, something is broken rather than slow.
+/// A longer delay indicates a failure rather than a slow machine.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 fn published(notes: &mut Notes) -> Result<()> {

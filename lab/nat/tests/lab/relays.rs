@@ -121,7 +121,7 @@ fn quick_failures(notes: &mut Notes) -> Result<()> {
     Ok(())
 }
 
-/// Runs a command that must fail within 2 s with a reason; its code and the whole error.
+/// Runs a command that must fail within 2 s with a reason. Returns the code and the error.
 fn quick(notes: &mut Notes, agent: &Agent, arguments: &[&str]) -> Result<(String, String)> {
     let (error, exit, took) = agent.failure(arguments)?;
     let code = error["code"].as_str().context("code")?.to_owned();

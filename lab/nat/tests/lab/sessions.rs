@@ -31,13 +31,13 @@ const BYTES: usize = 72_000_000;
 /// The byte offsets at which a host moves.
 const MOVES_AT: [usize; 4] = [10_000_000, 24_000_000, 38_000_000, 52_000_000];
 
-/// From the kill to the next byte: start of a daemon, meeting the peer again, resuming.
+/// The time from the kill to the next byte, covering daemon start, reconnection and resumption.
 const GAP_LIMIT: Duration = Duration::from_secs(4);
 
 /// The timeout for a stalled transfer.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// The bytes as they arrive: how many, and when.
+/// The received byte counts and their arrival times.
 struct Arrivals {
     lines: Lines,
     seen: Vec<(Instant, usize)>,

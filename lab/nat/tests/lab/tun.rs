@@ -98,7 +98,7 @@ fn address(agent: &Agent) -> Result<String> {
     info["address"].as_str().map(str::to_owned).context("address")
 }
 
-/// A program on a host, ended when dropped.
+/// A program on a host, killed on drop.
 struct Program(Child);
 
 impl Program {
@@ -117,7 +117,7 @@ impl Drop for Program {
     }
 }
 
-/// Runs a program on a host to its end.
+/// Runs a program on a host to completion.
 fn on(host: &Host, program: &str, arguments: &[&str]) -> Result<exec::Finished> {
     let mut command = host.namespace().command(program);
     command.args(arguments);
@@ -215,7 +215,7 @@ fn refuses(notes: &mut Notes) -> Result<()> {
         ensure!(refused.stdout.contains("Administratively prohibited"), "{}", refused.stdout);
     }
     ensure!(carried(&stranger.agent, "sent_packets")? == 0, "the stranger sent packets");
-    // Trusted for something else.
+    // Trusted for a different service.
     let id = scoped.agent.node_id()?;
     until("found", Duration::from_secs(20), || {
         Ok(scoped.agent.run(&["resolve", "agent-b"])?.ok())

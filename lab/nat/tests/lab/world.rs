@@ -116,7 +116,7 @@ pub(crate) fn introduce(asker: &Agent, approver: &Agent) -> Result<Instant> {
     approve(asker, approver)
 }
 
-/// Waits until a name is known: an agent that came online this instant may not be published yet.
+/// Waits until a name resolves, since a newly started agent may not have published its record.
 fn find(asker: &Agent, wanted: &Agent) -> Result<()> {
     let what = format!("{} finds {}", asker.name(), wanted.name());
     let found = || Ok(asker.run(&["resolve", wanted.name(), "--json"])?.ok());
@@ -158,7 +158,7 @@ pub(crate) fn path_kind(agent: &Agent, peer: &str) -> Result<String> {
     peer["path"]["kind"].as_str().map(str::to_owned).with_context(|| format!("path in {peer}"))
 }
 
-/// Pings ten times a second until an answer comes directly.
+/// Pings ten times a second until a reply arrives over a direct path.
 pub(crate) fn until_direct(agent: &Agent, peer: &str, limit: Duration) -> Result<()> {
     let report = ping_until_direct(agent, peer, limit)?;
     if report["direct_after_ms"].is_null() {
@@ -170,7 +170,7 @@ pub(crate) fn until_direct(agent: &Agent, peer: &str, limit: Duration) -> Result
     Ok(())
 }
 
-/// The report of pings that end at the first direct answer or after `limit`.
+/// Pings until the first direct reply or until `limit`, and returns the report.
 pub(crate) fn ping_until_direct(agent: &Agent, peer: &str, limit: Duration) -> Result<Value> {
     let count = (limit.as_millis() / 100).to_string();
     agent.json(&["ping", peer, "--until-direct", "-c", &count, "--interval", "100ms"])
@@ -200,7 +200,7 @@ pub(crate) struct Pings {
 }
 
 impl Pings {
-    /// Starts pinging; the first answer has come when this returns.
+    /// Starts pinging and waits for the first reply.
     pub(crate) fn start(agent: &Agent, peer: &str) -> Result<Self> {
         let interval = format!("{}ms", PING_INTERVAL.as_millis());
         let arguments = ["ping", peer, "-c", "100000", "--interval", &interval];
@@ -246,7 +246,7 @@ impl Pings {
         longest.map(|pair| pair[0].saturating_duration_since(moment)).unwrap_or_default()
     }
 
-    /// Pings that were not answered so far.
+    /// The number of unanswered pings so far.
     pub(crate) fn lost(&self) -> usize {
         self.lost
     }

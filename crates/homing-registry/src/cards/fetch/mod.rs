@@ -54,7 +54,7 @@ pub struct FetcherConfig {
     pub fresh_min: Duration,
     /// The freshness lifetime of a response that specifies none. Default: [`FRESH_DEFAULT`].
     pub fresh_default: Duration,
-    /// Bytes of cards kept. Default: [`CACHE_BYTES_MAX`].
+    /// The cache capacity in bytes. Default: [`CACHE_BYTES_MAX`].
     pub cache_bytes_max: usize,
 }
 
@@ -82,7 +82,7 @@ pub struct Fetched {
     pub age: Duration,
 }
 
-/// Fetches and keeps cards. Cheap to clone; clones share everything.
+/// Fetches and caches cards. Cheap to clone; clones share all state.
 #[derive(Clone)]
 pub struct Fetcher(Arc<Inner>);
 

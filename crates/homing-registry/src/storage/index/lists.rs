@@ -1,8 +1,8 @@
 //! Posting lists: for each term, the entities that contain it, in slot order.
 //!
 //! ```text
-//! posting u32 = place (21 bits) | times (3) | fields (8)         a list ascends by place
-//! term u64 ─► posting itself, if it is the only one              most terms are one entity's
+//! posting u32 = place (21 bits) | times (3) | fields (8)         lists are sorted by place
+//! term u64 ─► posting itself, if it is the only one              most terms occur in one entity
 //!        └──► number of a list
 //! ```
 //! Terms are hashed with a per-process key, so attackers cannot force collisions. A term takes 16

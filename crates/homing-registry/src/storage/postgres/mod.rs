@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! instance A ─ writer ─┐ ledger row (one writer at a time,   ┌ pool ─ reads, searches
-//! instance B ─ writer ─┴ many jobs in each transaction) ─ DB ┴ heartbeats (rows of their own)
+//! instance B ─ writer ─┴ many jobs in each transaction) ─ DB ┴ heartbeats (separate rows)
 //! ```
 //! Writers hold the ledger lock, so no update is lost and allocated numbers become visible in
 //! order. The pool reconnects after a lost connection. CockroachDB and YugabyteDB are untested; see

@@ -53,7 +53,7 @@ pub(super) enum AnchorCommand {
 /// Options for verifying the anchors in a proof.
 #[derive(Debug, Args)]
 pub(super) struct AuditorArgs {
-    /// Ask this chain node whether the anchors' blocks are part of its chain
+    /// Check with this RPC node that the anchors' blocks are on its chain
     #[arg(long, value_name = "URL", requires = "contract")]
     rpc: Option<String>,
     /// The expected address of the anchor contract
@@ -270,7 +270,7 @@ impl AnchorView {
     }
 }
 
-/// Checks every anchor offline, and on its chain if a node is named.
+/// Verifies every anchor offline, and also on chain if an RPC node is given.
 pub(super) async fn check(
     args: &AuditorArgs,
     bundle: &ProofBundle,
