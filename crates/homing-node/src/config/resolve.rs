@@ -1,6 +1,5 @@
 //! Validates the layered settings and builds a [`Config`].
 
-use std::str::FromStr;
 use std::time::Duration;
 
 use homing_base::limits::RECORD_LIFETIME_MAX;

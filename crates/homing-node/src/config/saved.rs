@@ -42,9 +42,14 @@ impl SavedFlags {
     /// [`ConfigError::Write`].
     pub fn reset(home: &Home) -> Result<(), ConfigError> {
         let path = home.saved_flags();
-        let mut values = reader::read(&path).unwrap_or_default();
-        values.retain(|(key, _)| key.name == "identity");
-        Self { path, values }.write()
+        let text = crate::text_file::read(&path, reader::FILE_BYTES_MAX).unwrap_or_default();
+        let mut flags = Self { path, values: Vec::new() };
+        for line in text.lines().filter_map(|line| line.parse::<toml_edit::DocumentMut>().ok()) {
+            if let Some(file) = line.get("identity").and_then(|item| item.as_str()) {
+                flags.set("identity", file);
+            }
+        }
+        flags.write()
     }
 
     /// Replaces the value of a key. A value of the wrong type is ignored.

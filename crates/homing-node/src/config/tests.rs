@@ -217,3 +217,13 @@ fn set_and_unset_reach_a_nested_table() {
     set(&path, "audit.anchor.batch", None).unwrap();
     assert_eq!(text(), "[audit.anchor]\n");
 }
+
+#[test]
+fn resetting_damaged_flags_keeps_the_location_of_the_key() {
+    let dir = tempfile::tempdir().unwrap();
+    let home = crate::home::Home::at(dir.path());
+    std::fs::write(home.saved_flags(), "nmae = \nidentity = \"/run/key\"\n").unwrap();
+    SavedFlags::reset(&home).unwrap();
+    SavedFlags::read(&home).unwrap();
+    assert!(std::fs::read_to_string(home.saved_flags()).unwrap().contains("/run/key"));
+}
