@@ -489,3 +489,7 @@ pub enum Event {
         what: String,
     },
 }
+
+/// The former name of [`PortRequest`], which `homing-node` has in a public signature.
+#[deprecated(note = "use `PortRequest`")]
+pub type PortOrder = PortRequest;

@@ -275,21 +275,27 @@ impl Agent {
             }
             _ => return Err(Failure::NoRequest { what: reference.to_string() }),
         };
+        let scope = scope.unwrap_or(default_scope);
         let terms = Terms {
             kind: StatementKind::Grant,
-            services: services_of(scope.unwrap_or(default_scope)),
+            services: services_of(scope.clone()),
             expires: end_of(now, lifetime)?.or(default_end),
             reason: None,
             name: self.settings.name.clone(),
             above: Seq(0),
             requested: pair.requested_by_us(now),
         };
-        let given = self.give(now, peer, terms)?;
-        if state == TrustState::Mutual {
-            let scope = self.allowed(peer);
-            self.outputs.push_back(Output::Confine { peer, scope });
-        }
-        Ok(given)
+        let Some(old) = pair.ours.filter(|_| state == TrustState::Mutual) else {
+            return self.give(now, peer, terms);
+        };
+        let shorter = terms.expires.is_some_and(|end| old.expires.is_none_or(|old| end < old));
+        let issued = match shorter || union(scope.clone(), Some(old.scope())) != scope {
+            true => self.issue_restriction(now, peer, terms),
+            false => self.issue_statement(now, peer, terms),
+        };
+        issued.map_err(|e| Failure::Invalid(e.to_string()))?;
+        self.outputs.push_back(Output::Confine { peer, scope });
+        Ok(Answer::Trust { peer, state, changed: true })
     }
 
     fn reject(&mut self, now: Now, reference: &PeerRef) -> Outcome {
@@ -316,7 +322,8 @@ impl Agent {
         let ours = self.trust.pair(peer).and_then(|p| p.ours.as_ref());
         let changed = ours.is_some_and(|s| is_consent(s));
         if changed {
-            self.issue_revocation(now, peer).map_err(|e| Failure::Invalid(e.to_string()))?;
+            self.issue_restriction(now, peer, Terms::no(StatementKind::Revoke))
+                .map_err(|e| Failure::Invalid(e.to_string()))?;
         }
         Ok(Answer::Trust { peer, state: self.trust.state(now, peer), changed })
     }

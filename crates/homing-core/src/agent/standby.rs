@@ -8,7 +8,7 @@
 //! ```
 //! The resumed record outranks only the successor's last record, so an instance that was started
 //! later still wins. An instance does not resume after its successor withdrew the identity or
-//! revoked a peer, because it would restore what the owner has ended.
+//! restricted a peer, because it would restore what the owner has ended.
 
 use homing_base::{InstanceId, Mono, Now, Record};
 use tracing::info;

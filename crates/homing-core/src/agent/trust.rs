@@ -243,22 +243,22 @@ impl Agent {
         Ok(())
     }
 
-    /// Revokes trust, persisting the revocation, the reissued remaining grants and the record with
-    /// the new floor in one batch.
-    pub(super) fn issue_revocation(
+    /// Revokes or narrows a grant and raises the trust floor, so that the old one cannot return.
+    /// The statement, the reissued other grants and the new record are persisted in one batch.
+    pub(super) fn issue_restriction(
         &mut self,
         now: Now,
         peer: NodeId,
+        terms: Terms,
     ) -> Result<(), StatementError> {
         let ours = self.trust.pair(peer).and_then(|p| p.ours.as_ref());
         // The floor must exceed the revoked grant's date, even if a wrong clock put it in the
         // future.
         let after = ours.map_or(Wall(0), |s| Wall(s.issued.0.saturating_add(1)));
         let floor = now.wall.max(after);
-        let no = Terms::no(StatementKind::Revoke);
-        let revocation = self.trust.sign(now, &self.key, peer, no)?;
+        let statement = self.trust.sign(now, &self.key, peer, terms)?;
         let stay: Vec<NodeId> = self.consents(now).filter(|p| *p != peer).collect();
-        let mut statements = vec![revocation];
+        let mut statements = vec![statement];
         for other in &stay {
             statements.extend(self.reissue_statement(now, *other));
         }

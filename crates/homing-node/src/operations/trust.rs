@@ -41,7 +41,15 @@ impl Node {
     /// # Errors
     /// `not_found` if the peer has no pending request.
     pub async fn approve(&self, request: ApproveRequest) -> Result<TrustChange, ApiError> {
-        let ApproveRequest { peer, services, lifetime_s } = request;
+        let ApproveRequest { peer, mut services, lifetime_s } = request;
+        // Changing only the expiry must not also grant a pending request for more access.
+        if services.is_none()
+            && lifetime_s.is_some()
+            && let Ok(view) = self.view(&peer).await
+            && view.trust.state == TrustState::Mutual
+        {
+            services = view.trust.ours.and_then(|grant| grant.services.clone());
+        }
         let lifetime = lifetime_s.map(Duration::from_secs).or(self.shared.config.trust.lifetime);
         let command = Command::Approve { peer: peer_ref(&peer)?, services, lifetime };
         self.trust_command(&peer, command).await

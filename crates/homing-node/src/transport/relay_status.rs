@@ -3,9 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-use futures_util::StreamExt;
 use homing_base::RelayRef;
-use iroh::{RelayUrl, Watcher};
+use iroh::RelayUrl;
 use tokio::sync::watch;
 
 /// One relay's state.

@@ -61,6 +61,8 @@ fn hints_lead_from_no_trust_to_wider_access() {
 
     a.json(&["handshake", "worker", "--allow", "all"]);
     assert_eq!(pending_request(&b)["services"], Value::Null);
+    b.json(&["approve", "planner", "--expires", "30d"]);
+    assert_eq!(allowed(&b, "planner"), json!(["ping", "ssh", "web"]), "a new expiry adds nothing");
     b.json(&["approve", "planner", "--allow", "all"]);
     assert_eq!(allowed(&b, "planner"), Value::Null);
 

@@ -399,3 +399,19 @@ fn a_future_dated_statement_is_reissued_once_the_clock_is_correct() {
     world.run_for(secs(3));
     assert_eq!(world.states(1, 2), (Requested, Pending));
 }
+
+#[test]
+fn narrowing_a_grant_raises_the_trust_floor_and_widening_does_not() {
+    let mut world = World::friends();
+    let mut floor_after = |allowed: &[&str], lifetime| {
+        world.run_for(secs(2));
+        let services = Some(allowed.iter().map(|name| name.parse().unwrap()).collect());
+        let peer = PeerRef::NodeId(id(2));
+        world.command(1, Command::Approve { peer, services, lifetime }).unwrap();
+        world.agent(1).own_record().unwrap().trust_floor
+    };
+    let narrowed = floor_after(&["web"], None);
+    assert!(narrowed.is_some());
+    assert_eq!(floor_after(&["web", "api"], None), narrowed);
+    assert!(floor_after(&["web", "api"], Some(secs(60))) > narrowed);
+}

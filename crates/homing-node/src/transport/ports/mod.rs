@@ -1,9 +1,9 @@
 //! Runs the NAT traversal attempts that [`homing_core::ports`] schedules.
 //!
 //! ```text
-//! PortOrder ──► Measure, Knock | Fan ──► attempt ──► (socket, peer's port) ──► forwarder, its entry
+//! requests  ──► Measure, Knock | Fan ──► attempt ──► (socket, peer's port) ──► forwarder, its entry
 //!               Show ──► the entry is offered to the stack for a few seconds
-//! PortNews  ◄── Measured, Fanned, Through | Failed, Ended
+//! events    ◄── Measured, Fanned, Through | Failed, Ended
 //! ```
 //! iroh only uses its own socket and only opens paths to addresses that the accepting side
 //! advertises. That side therefore advertises the loopback entry of the dialler's forwarder for
