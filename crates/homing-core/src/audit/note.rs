@@ -88,7 +88,7 @@ impl FromStr for NoteKey {
     }
 }
 
-/// A derived key with the name under which it signs notes.
+/// A derived key and the name it uses to sign notes.
 #[derive(Clone, Debug)]
 pub struct NoteSigner {
     secret: DerivedKey,

@@ -424,7 +424,7 @@ impl Witness {
         let all = own.witnesses.values().all(|peer| peer.holds.is_some());
         match own.gate {
             Gate::Asking { .. } if all => self.release(now),
-            // A witness that rejected a proof from the right size would reject it again.
+            // Resubmit only if the proof started at the wrong size; otherwise it fails again.
             Gate::Open if own.witnesses[&from].holds != submitted_from => {
                 own.submit_at.get_or_insert(now.mono.after(SUBMIT_DELAY));
             }

@@ -79,10 +79,13 @@ fn an_unknown_key_is_refused_with_what_was_probably_meant() {
 #[test]
 fn a_bad_value_names_key_value_and_reason() {
     for (text, expected) in [
-        ("name = \"Not A Label\"", "name = Not A Label is not valid: a name has only a-z"),
+        ("name = \"Not A Label\"", "name = Not A Label is not valid: a name may contain only a-z"),
         ("name = 7", "name = 7 is not valid: expected a string"),
         ("listen = \"nowhere\"", "listen = nowhere is not valid: invalid socket address"),
-        ("relays = [\"ftp://x\"]", "relays = ftp://x is not valid: ftp://x: a relay URL begins"),
+        (
+            "relays = [\"ftp://x\"]",
+            "relays = ftp://x is not valid: ftp://x: a relay URL must start",
+        ),
         ("peers = [\"homing1zz\"]", "peers = homing1zz is not valid"),
         (
             "record_lifetime = \"25h\"",
@@ -93,7 +96,7 @@ fn a_bad_value_names_key_value_and_reason() {
         ("[relay]\nquic_port = -1", "relay.quic_port = -1 is not valid: expected a whole number"),
         ("[relay]\ncert = \"/x\"", "relay.cert = /x is not valid: it needs relay.key too"),
         ("[relay]\naccess = \"maybe\"", "relay.access = maybe is not valid: expected open or"),
-        ("[relay]\nallow = [\"12\"]", "relay.allow = 12 is not valid: 12: a node ID is 64"),
+        ("[relay]\nallow = [\"12\"]", "relay.allow = 12 is not valid: 12: a node ID must be 64"),
         ("[trust]\nlifetime = \"soon\"", "trust.lifetime = soon is not valid: expected a number"),
         ("[dht]\nmode = \"auto\"", "dht.mode = auto is not valid: it needs dht.network_key"),
         ("[dht]\nmode = \"ring\"", "dht.mode = ring is not valid: expected kademlia, cluster"),

@@ -136,7 +136,7 @@ impl Store {
         job: impl FnOnce(oneshot::Sender<Result<(), StoreError>>) -> Job,
     ) -> Result<(), StoreError> {
         let (done, answer) = oneshot::channel();
-        let jobs = self.jobs.as_ref().expect("taken on drop only");
+        let jobs = self.jobs.as_ref().expect("the sender is only taken on drop");
         jobs.send(job(done)).await.map_err(|_| StoreError::Closed)?;
         answer.await.map_err(|_| StoreError::Closed)?
     }

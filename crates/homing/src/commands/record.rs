@@ -60,7 +60,7 @@ enum RecordCommand {
     Withdraw {
         #[command(flatten)]
         sign: SignArgs,
-        /// Use a sequence above this one, if an earlier record is ahead of the clock
+        /// Use a sequence number above this value (to replace a future-dated record)
         #[arg(long, default_value_t = 0, value_name = "SEQUENCE")]
         after: u64,
     },
@@ -114,7 +114,7 @@ struct NewArgs {
     /// How long the record is valid
     #[arg(long, default_value = "24h", value_parser = time::parse_duration, value_name = "DURATION")]
     lifetime: Duration,
-    /// Use a sequence above this one, if an earlier record is ahead of the clock
+    /// Use a sequence number above this value (to replace a future-dated record)
     #[arg(long, default_value_t = 0, value_name = "SEQUENCE")]
     after: u64,
 }

@@ -107,7 +107,9 @@ fn up_reports_settings_that_need_a_restart() {
     assert!(again.stderr.contains("dns.listen changed since this daemon started"), "{again:?}");
     // The resolver files are printed with a note that the server is not running yet.
     let setup = home.run(&["dns", "setup", "--print"]);
-    assert!(setup.code == 0 && setup.stderr.contains("nothing answers on 127.0.0.1:55399 yet"));
+    assert!(
+        setup.code == 0 && setup.stderr.contains("nothing is listening on 127.0.0.1:55399 yet")
+    );
 }
 
 #[test]

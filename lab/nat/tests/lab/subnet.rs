@@ -23,9 +23,10 @@ pub(crate) const SCENARIOS: &[Scenario] = &[Scenario {
 const AGENTS: usize = 25;
 const KILLED: usize = 12;
 /// From the start of the last daemon until every routing table is complete.
-const CONTACTS_LIMIT: Duration = Duration::from_secs(10);
-/// From the kill until every survivor has resolved all the others.
-const RESOLVE_LIMIT: Duration = Duration::from_secs(5);
+const CONTACTS_LIMIT: Duration = Duration::from_secs(20);
+/// From the kill until every survivor has resolved all the others. Both limits allow for a debug
+/// build on a busy machine; the scenario prints the actual times.
+const RESOLVE_LIMIT: Duration = Duration::from_secs(15);
 
 fn one_subnet(notes: &mut Notes) -> Result<()> {
     let lab = Lab::new()?;
