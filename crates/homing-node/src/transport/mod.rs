@@ -74,7 +74,7 @@ pub struct Transport {
 }
 
 impl Transport {
-    /// Binds the sockets and starts. The first event is [`Input::Endpoint`] with what is known at
+    /// Binds the sockets and starts. The first event is `Input::Endpoint` with what is known at
     /// once; it does not wait for any relay.
     ///
     /// # Errors
@@ -125,7 +125,7 @@ impl Transport {
         doors::instance_of(self.shared.doors.main_id)
     }
 
-    /// Starts an attempt to connect. Ends in [`Input::LinkUp`] or [`Input::DialFailed`] within 10 s.
+    /// Starts an attempt to connect. Ends in `Input::LinkUp` or `Input::DialFailed` within 10 s.
     pub fn dial(&self, dial: DialId, target: DialTarget) {
         self.tasks.spawn(dial::run(self.shared.clone(), dial, target));
     }
@@ -166,7 +166,7 @@ impl Transport {
         });
     }
 
-    /// Runs a NAT traversal step and reports the result as [`Input::Ports`].
+    /// Runs a NAT traversal step and reports the result as `Input::Ports`.
     pub fn ports(&self, order: PortRequest) {
         ports::perform(&self.shared, &self.tasks, order);
     }

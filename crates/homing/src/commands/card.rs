@@ -83,7 +83,7 @@ struct InitArgs {
     /// A short description of the agent
     #[arg(long)]
     description: Option<String>,
-    /// The URL of its A2A interface [default: http://a2a.NAME.agent.internal/]
+    /// The URL of its A2A interface [default: `http://a2a.NAME.agent.internal/`]
     #[arg(long)]
     url: Option<String>,
     /// Overwrite an existing file

@@ -16,7 +16,7 @@ use crate::storage::{Change, Count, Cursor, Page, StorageError, Summary, Totals,
 /// Maximum changes, categories or tags per query.
 const ANSWER_MAX: u32 = 10_000;
 
-/// The columns that [`Raw::of`] reads, in order.
+/// The columns of an entity row, in order.
 const COLUMNS: &str = "c.record, c.listing, e.source, e.registered, e.updated, e.heartbeat,
   k.sha256, k.fetched, k.bytes, e.seq, w.profile";
 const TABLES: &str = "entities e JOIN contents c ON c.seq = e.seq
