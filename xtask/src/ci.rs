@@ -26,6 +26,12 @@ pub fn all(root: &Path) -> Result<bool> {
         );
         whole(doc.env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private-intra-doc-links"))
     });
+    if let Some(ruff) = crate::foreign::install_ruff(root) {
+        let args = ["check", "--no-cache", "crates/homing/tests/python", "crates/homing-registry"];
+        report.part("ruff", || whole(run::program(root, &ruff.to_string_lossy(), &args)));
+    } else {
+        report.skip("ruff", "it could not be installed");
+    }
     report.part("tidy", || tidy::check(root));
     if run::is_installed("cargo-deny") || home_has_cargo_deny() {
         report.part("deny", || {

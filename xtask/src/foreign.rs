@@ -31,6 +31,19 @@ const API: Environment = Environment {
     marks: &["bin/schemathesis", "bin/openapi-python-client", "bin/openapi-spec-validator"],
 };
 
+/// The linter for the tests' Python programs.
+const LINTER: Environment = Environment {
+    name: "lint-tools",
+    variable: "HOMING_LINT_TOOLS",
+    packages: &["ruff==0.17.8"],
+    marks: &["bin/ruff"],
+};
+
+/// Installs ruff if necessary and returns its path.
+pub fn install_ruff(root: &Path) -> Option<PathBuf> {
+    Some(install_python(root, &LINTER).join("bin/ruff")).filter(|ruff| ruff.is_file())
+}
+
 /// The official SDKs of MCP and A2A, as clients and servers.
 const AGENTS: Environment = Environment {
     name: "agent-tools",
