@@ -11,9 +11,8 @@ use rusqlite::{Connection, OpenFlags};
 use tokio::sync::mpsc;
 
 use crate::handle::AgentHandle;
+use crate::store::STARTUP_ROWS_MAX;
 
-/// Rows loaded before the agent starts: the whole table of a node that is not public.
-pub(crate) const STARTUP_ROWS_MAX: usize = homing_core::gossip::limits::ENTRIES_PRIVATE_MAX;
 /// Rows handed to the agent at once.
 const PAGE_ROWS: u32 = 256;
 

@@ -14,6 +14,9 @@ use rusqlite::{Connection, Row};
 use super::sql::{id_of, rows};
 use super::{messages, references, schema, witness};
 
+/// Rows loaded before the agent starts: the whole table of a node that is not public.
+pub(crate) const STARTUP_ROWS_MAX: usize = homing_core::gossip::limits::ENTRIES_PRIVATE_MAX;
+
 /// Loads everything except unreadable rows and expired peer records.
 pub(super) fn contents(
     connection: &Connection,
@@ -47,10 +50,7 @@ pub(super) fn contents(
     })?;
     let sql = "SELECT node_id, instance, direct, relay FROM dht_contacts ORDER BY place";
     stored.dht_contacts = rows(connection, sql, &mut damaged, contact_of)?;
-    let sql = &format!(
-        "SELECT record, local FROM gossip_entries LIMIT {}",
-        crate::gossip_restore::STARTUP_ROWS_MAX
-    );
+    let sql = &format!("SELECT record, local FROM gossip_entries LIMIT {}", STARTUP_ROWS_MAX);
     let gossip = rows(connection, sql, &mut damaged, |row| {
         Some((record_of(row)?, row.get::<_, bool>(1).ok()?))
     })?;

@@ -36,6 +36,7 @@ pub(crate) use deferred::Deferred;
 pub use error::StoreError;
 pub(crate) use error::{remedy, unsaved};
 pub use load::Contents;
+pub(crate) use load::STARTUP_ROWS_MAX;
 pub(crate) use outage::{Outage, needs_store};
 pub use schema::SCHEMA_VERSION;
 pub use write::StoreCounts;
