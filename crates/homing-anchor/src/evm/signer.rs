@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use alloy_consensus::{SignableTransaction, TxEip1559, TxEnvelope};
 use alloy_eips::eip2718::Encodable2718;
-use alloy_primitives::{Address, B256};
-use alloy_signer::SignerSync;
-use alloy_signer_local::PrivateKeySigner;
+use alloy_primitives::{Address, B256, hex};
 use homing_base::with_causes;
+use k256::ecdsa::SigningKey;
+use zeroize::Zeroizing;
 
 use crate::{AnchorError, Secret};
 
@@ -26,7 +26,7 @@ pub enum KeySource {
 }
 
 /// An account's key.
-pub struct Account(PrivateKeySigner);
+pub struct Account(SigningKey);
 
 impl Account {
     /// Loads the key. Decrypting a keystore takes about a second by design. Errors never include
@@ -45,8 +45,8 @@ impl Account {
                         path.display()
                     ))
                 };
-                let signer = secret.text().parse().map_err(|_| wrong())?;
-                Ok(Self(signer))
+                let bytes: [u8; 32] = hex::decode_to_array(secret.text()).map_err(|_| wrong())?;
+                SigningKey::from_slice(&*Zeroizing::new(bytes)).map(Self).map_err(|_| wrong())
             }
             KeySource::Keystore { path, passphrase } => {
                 let secret = Secret::read(passphrase).map_err(|e| setting(with_causes(&e)))?;
@@ -62,15 +62,15 @@ impl Account {
     /// Returns the account's address.
     #[must_use]
     pub fn address(&self) -> Address {
-        self.0.address()
+        Address::from_private_key(&self.0)
     }
 
     /// Returns the signed transaction and its hash.
     pub(crate) fn sign(&self, transaction: TxEip1559) -> Result<(Vec<u8>, B256), AnchorError> {
-        let signature = self.0.sign_hash_sync(&transaction.signature_hash());
+        let signature = self.0.sign_prehash_recoverable(transaction.signature_hash().as_slice());
         let signature =
             signature.map_err(|e| AnchorError::Setting(format!("signing failed: {e}")))?;
-        let signed = TxEnvelope::from(transaction.into_signed(signature));
+        let signed = TxEnvelope::from(transaction.into_signed(signature.into()));
         Ok((signed.encoded_2718(), *signed.tx_hash()))
     }
 }
@@ -81,16 +81,13 @@ impl std::fmt::Debug for Account {
     }
 }
 
-fn decrypt(
-    path: &Path,
-    keystore: &Secret,
-    passphrase: &Secret,
-) -> Result<PrivateKeySigner, String> {
+fn decrypt(path: &Path, keystore: &Secret, passphrase: &Secret) -> Result<SigningKey, String> {
     // The library only reads UTF-8 from a path, and rejects the `Crypto` key that ethers.js writes.
     let json = keystore.text().replace("\"Crypto\"", "\"crypto\"");
     let copy =
         tempfile::NamedTempFile::new().ok().filter(|copy| std::fs::write(copy, json).is_ok());
     let path = copy.as_ref().map_or(path, |copy| copy.path());
-    PrivateKeySigner::decrypt_keystore(path, passphrase.text())
-        .map_err(|error| error.to_string().replace("Mac Mismatch", "wrong passphrase"))
+    let bytes = eth_keystore::decrypt_key(path, passphrase.text())
+        .map_err(|error| error.to_string().replace("Mac Mismatch", "wrong passphrase"))?;
+    SigningKey::from_slice(&Zeroizing::new(bytes)).map_err(|_| "it holds no secp256k1 key".into())
 }
