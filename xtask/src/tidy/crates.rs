@@ -14,6 +14,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("homing-registry", &["homing-base", "homing-api"]),
     ("homing-gateway", &["homing-base", "homing-api"]),
     ("homing-anchor", &["homing-base"]),
+    ("homing-attest", &["homing-base"]),
+    ("homing-console", &["homing-base", "homing-api"]),
     (
         "homing-node",
         &[
@@ -21,7 +23,9 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "homing-core",
             "homing-anchor",
             "homing-api",
+            "homing-attest",
             "homing-audit",
+            "homing-console",
             "homing-registry",
             "homing-gateway",
         ],
@@ -33,7 +37,9 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "homing-core",
             "homing-anchor",
             "homing-api",
+            "homing-attest",
             "homing-audit",
+            "homing-console",
             "homing-registry",
             "homing-gateway",
             "homing-node",

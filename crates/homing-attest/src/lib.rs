@@ -1,0 +1,1 @@
+//! Verifies and produces attestation evidence.
