@@ -86,7 +86,7 @@ fn explained(shared: &Shared, peer: &PeerView, now: Now, path: Path) -> Path {
     Path { reason, reason_text, ..path }
 }
 
-/// Why a peer's path is not direct; `None` when it is.
+/// Explains why trust has ended or the path is not direct.
 fn reason(shared: &Shared, peer: &PeerView, now: Now) -> Option<Reason> {
     // No direct path is expected with relay nodes and unrelated peers.
     let is_related = peer.trust.state != TrustState::None;
@@ -98,6 +98,10 @@ fn reason(shared: &Shared, peer: &PeerView, now: Now) -> Option<Reason> {
 fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now) -> Option<Reason> {
     let best = paths::best(peer, &shared.transport);
     let label = summary_of(peer).label();
+    // A link can outlive trust, for example because the DHT uses it.
+    if let Some(error) = crate::problem::ended_trust(&label, peer.trust.state) {
+        return Some(Reason { code: error.code.as_str(), text: error.message, hint: error.hint });
+    }
     match best.path.kind {
         PathKind::Direct => None,
         PathKind::Offline => Some(why_offline(peer, &label, now.wall)),
@@ -115,9 +119,6 @@ fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now) -> Option<Reason>
 const OFFLINE: &str = "offline";
 
 fn why_offline(peer: &PeerView, label: &str, now: Wall) -> Reason {
-    if let Some(error) = crate::problem::ended_trust(label, peer.trust.state) {
-        return Reason { code: error.code.as_str(), text: error.message, hint: error.hint };
-    }
     let record = match &peer.record {
         None => "its record is not known here".to_owned(),
         Some(record) if record.is_withdrawn() => "it has withdrawn its record".to_owned(),

@@ -103,11 +103,20 @@ async fn self_online(session: &Session) -> Result<(), ApiError> {
     }
 }
 
+/// Returns whether trust has ended. A link that remains, such as the DHT's, carries no user traffic.
+fn has_ended(trust: TrustState) -> bool {
+    use TrustState::{Mutual, None, Pending, Requested};
+    !matches!(trust, None | Requested | Pending | Mutual)
+}
+
 async fn path(session: &Session, peer: &str, wanted: &[PathKind]) -> Result<(), ApiError> {
     let deadline = Instant::now() + session.timeout.unwrap_or(TIMEOUT_DEFAULT);
     loop {
         let status = status::of(session, peer).await?;
-        if status.as_ref().is_some_and(|s| wanted.contains(&s.path.kind)) {
+        if status
+            .as_ref()
+            .is_some_and(|s| wanted.contains(&s.path.kind) && !has_ended(s.trust.state))
+        {
             return Ok(());
         }
         if Instant::now() >= deadline {

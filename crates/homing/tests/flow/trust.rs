@@ -89,6 +89,20 @@ fn expired_trust_is_reported_and_renewed_with_the_same_scope() {
 }
 
 #[test]
+fn a_link_that_outlives_trust_does_not_count_as_online() {
+    let (_relay, url) = relay();
+    let (mut a, b) = (Home::new(), agent("worker", &url));
+    // An agent stays connected to its seeds, whether or not it trusts them.
+    let ticket = b.run(&["info", "--ticket"]).stdout;
+    a.start(&["--hostname", "planner", "--relay", &url, "--peer", ticket.trim()]);
+    establish_trust(&a, &b, "worker");
+    b.json(&["approve", "planner", "--expires", "1s"]);
+    a.until_error(PING, "trust_expired");
+    let waited = a.failure(&["wait", "online", "worker", "--timeout", "2s"]);
+    assert_eq!(waited["why"], "trust with worker has expired");
+}
+
+#[test]
 fn every_spelling_of_a_peer_is_accepted() {
     let (_relay, url) = relay();
     let (a, b) = (agent("planner", &url), agent("worker", &url));
