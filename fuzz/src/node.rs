@@ -3,8 +3,9 @@
 #[path = "../../crates/homing/src/json/scan.rs"]
 mod scan;
 
-use homing_node::config;
+use homing_api::sse::SseDecoder;
 use homing_node::transport::stream::{StreamHeader, StreamReply};
+use homing_node::{config, identity_file, spelling};
 
 use crate::replay::Target;
 
@@ -12,6 +13,9 @@ use crate::replay::Target;
 pub const TARGETS: &[Target] = &[
     ("config_file", config_file),
     ("json_scan", json_scan),
+    ("key_file", key_file),
+    ("peer_spelling", peer_spelling),
+    ("sse_events", sse_events),
     ("stream_header", stream_header),
     ("time_stamp", time_stamp),
 ];
@@ -42,6 +46,34 @@ pub fn config_file(data: &[u8]) {
     }
     assert_eq!(std::fs::read(&path).expect("still there"), data);
     std::fs::remove_file(&path).expect("still there");
+}
+
+/// Checks that a key file in any format either loads or is refused with a cause.
+pub fn key_file(data: &[u8]) {
+    let path = std::env::temp_dir().join(format!("homing-fuzz-{}.key", std::process::id()));
+    std::fs::write(&path, data).expect("writing to the temporary directory");
+    if let Err(error) = identity_file::load_for_import(&path) {
+        assert!(!error.to_string().is_empty());
+    }
+    std::fs::remove_file(&path).expect("still there");
+}
+
+/// Checks that normalising a peer never panics and that an accepted name is already normal.
+pub fn peer_spelling(data: &[u8]) {
+    let peer = spelling::peer(&String::from_utf8_lossy(data));
+    if let Ok(name) = spelling::hostname(&peer) {
+        assert_eq!(spelling::peer(name.as_str()), name.as_str());
+    }
+}
+
+/// Checks that the decoded events do not depend on how the bytes are split.
+pub fn sse_events(data: &[u8]) {
+    let decode = |chunk_bytes| {
+        let mut decoder = SseDecoder::with_limit(usize::MAX / 2);
+        data.chunks(chunk_bytes).for_each(|chunk| decoder.push(chunk).expect("below the limit"));
+        std::iter::from_fn(|| decoder.poll_event()).collect::<Vec<_>>()
+    };
+    assert_eq!(decode(1), decode(usize::MAX));
 }
 
 /// Fuzzes stream headers and their replies.
