@@ -23,7 +23,7 @@ pub struct Exported {
 /// # Errors
 /// [`ReadError`].
 pub fn export(reader: &mut Reader, to: &Path) -> Result<Exported, ReadError> {
-    let mut out = Out { to: to.to_path_buf(), files: 0 };
+    let mut out = ExportDirectory { to: to.to_path_buf(), files: 0 };
     let size = reader.size();
     for n in 0..size.div_ceil(TILE_WIDTH) {
         let width = (size - n * TILE_WIDTH).min(TILE_WIDTH);
@@ -60,12 +60,12 @@ pub fn export(reader: &mut Reader, to: &Path) -> Result<Exported, ReadError> {
     Ok(Exported { entries: size, files: out.files })
 }
 
-struct Out {
+struct ExportDirectory {
     to: PathBuf,
     files: u64,
 }
 
-impl Out {
+impl ExportDirectory {
     fn has(&self, kind: TileKind, n: u64) -> bool {
         self.to.join(tile_path(kind, n, TILE_WIDTH)).exists()
     }

@@ -22,7 +22,7 @@ use homing_core::audit::{
 use serde::{Deserialize, Serialize};
 
 use crate::tiler::{has_block, load_edges, read_tile};
-use crate::wal::{self, Batch, Next, Segment, SegmentError};
+use crate::wal::{self, Batch, FrameRead, Segment, SegmentError};
 
 /// How often opening is retried, because the writer may delete a segment meanwhile.
 const RETRIES: usize = 8;
@@ -158,14 +158,14 @@ impl Reader {
     fn follow(&mut self) -> Result<(), ReadError> {
         loop {
             match self.segment.next().map_err(|bad| segment_error(&self.segment.path, bad))? {
-                Next::Batch(batch) => self.take(batch)?,
-                Next::End | Next::Torn => {
+                FrameRead::Batch(batch) => self.take(batch)?,
+                FrameRead::End | FrameRead::Torn => {
                     let paths = wal::segments(&self.dir).map_err(at(&self.dir))?;
                     let Some(next) = paths.iter().find(|path| **path > self.segment.path) else {
                         return Ok(());
                     };
                     // The writer starts a new segment once the previous one is complete.
-                    while let Next::Batch(batch) =
+                    while let FrameRead::Batch(batch) =
                         self.segment.next().map_err(|bad| segment_error(&self.segment.path, bad))?
                     {
                         self.take(batch)?;

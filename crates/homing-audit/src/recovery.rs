@@ -14,7 +14,7 @@ use crate::error::LogError;
 use crate::limits::PENDING_MAX;
 use crate::pending::TimedFact;
 use crate::tiler::{Work, load_edges};
-use crate::wal::{self, Appender, Batch, Head, Next, Segment, SegmentError};
+use crate::wal::{self, Appender, Batch, FrameRead, Head, Segment, SegmentError};
 
 pub(crate) struct RecoveredState {
     pub(crate) segment: Appender,
@@ -96,9 +96,9 @@ impl<'k> Replay<'k> {
         loop {
             let next = segment.next().map_err(|b| segment_error(self.dir, path, b))?;
             match next {
-                Next::Batch(batch) => self.batch(path, batch, known)?,
-                Next::End => return Ok(segment.offset),
-                Next::Torn => {
+                FrameRead::Batch(batch) => self.batch(path, batch, known)?,
+                FrameRead::End => return Ok(segment.offset),
+                FrameRead::Torn => {
                     let size = self.edges.size();
                     let damaged = !is_last
                         || segment.is_damaged(size).map_err(|source| {

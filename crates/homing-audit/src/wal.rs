@@ -255,7 +255,7 @@ pub(crate) fn parse_batch(payload: &[u8]) -> Option<Batch> {
 
 /// The result of reading the next frame.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Next {
+pub(crate) enum FrameRead {
     Batch(Batch),
     /// The segment ends after a complete frame.
     End,
@@ -332,17 +332,17 @@ impl Segment {
         Ok(Some(payload))
     }
 
-    pub(crate) fn next(&mut self) -> Result<Next, SegmentError> {
+    pub(crate) fn next(&mut self) -> Result<FrameRead, SegmentError> {
         if let Some(payload) = self.frame()? {
             let batch =
                 parse_batch(&payload).ok_or(SegmentError::Damaged("a batch is malformed"))?;
-            return Ok(Next::Batch(batch));
+            return Ok(FrameRead::Batch(batch));
         }
         let len = self.file.get_ref().metadata()?.len();
         if len == self.offset {
-            return Ok(Next::End);
+            return Ok(FrameRead::End);
         }
-        Ok(Next::Torn)
+        Ok(FrameRead::Torn)
     }
 
     /// Returns whether a valid frame follows the invalid one, which rules out a torn write. `size`

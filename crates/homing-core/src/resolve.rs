@@ -15,7 +15,7 @@ use crate::message::{Ask, AskKey};
 
 /// A running lookup, shared by all callers that need its key.
 #[derive(Clone, Debug)]
-pub(crate) struct Flight {
+pub(crate) struct RunningLookup {
     deadline: Mono,
     /// The layer being queried.
     layer: Layer,
@@ -44,18 +44,18 @@ pub(crate) struct Flight {
 #[derive(Clone, Debug)]
 pub(crate) struct FinishedLookup {
     pub key: AskKey,
-    pub flight: Flight,
+    pub flight: RunningLookup,
 }
 
 /// Running lookups and recent misses.
 #[derive(Debug, Default)]
 pub(crate) struct Resolver {
-    flights: BTreeMap<AskKey, Flight>,
+    flights: BTreeMap<AskKey, RunningLookup>,
     misses: BTreeMap<AskKey, Mono>,
     next_id: u32,
 }
 
-impl Flight {
+impl RunningLookup {
     /// Records the time spent in the layer, if it was queried.
     fn close_layer(&mut self, now: Mono) {
         // Omit the neighbour layer if there were no neighbours to ask.
@@ -87,7 +87,7 @@ impl Resolver {
         if self.flights.len() >= LOOKUPS_MAX {
             return false;
         }
-        self.flights.entry(key.clone()).or_insert_with(|| Flight {
+        self.flights.entry(key.clone()).or_insert_with(|| RunningLookup {
             deadline: now.after(patience),
             layer,
             entered: now,
@@ -168,7 +168,7 @@ impl Resolver {
 
     /// Returns the key of a pending query.
     pub(crate) fn key_of(&self, link: LinkId, id: u32) -> Option<AskKey> {
-        let asked = |f: &Flight| f.open.get(&id) == Some(&link);
+        let asked = |f: &RunningLookup| f.open.get(&id) == Some(&link);
         self.flights.iter().find(|(_, f)| asked(f)).map(|(key, _)| key.clone())
     }
 
@@ -201,7 +201,7 @@ impl Resolver {
     /// Returns the lookups whose current layer has finished. While `joining`, a lookup without
     /// neighbours waits until its deadline.
     pub(crate) fn over(&self, now: Mono, joining: bool) -> Vec<AskKey> {
-        let is_over = |key: &AskKey, f: &Flight| {
+        let is_over = |key: &AskKey, f: &RunningLookup| {
             let first_counts = !matches!(key, AskKey::Name(_));
             let all_spoke = match f.layer {
                 Layer::Neighbours => f.open.is_empty() && !(joining && f.asked.is_empty()),

@@ -5,7 +5,7 @@ mod vectors_file;
 
 use homing_base::{AgentRecord, IdentityKey, InstanceId, Seq, Wall};
 use homing_core::gossip::wire::{RealMessage, decode, encode};
-use homing_core::gossip::{Carried, Item, Message, Range, RangeBody, Ranges};
+use homing_core::gossip::{Item, Message, Range, RangeBody, Ranges, RecordInTransit};
 use serde_json::json;
 
 use vectors_file::{compare, kind};
@@ -16,7 +16,7 @@ fn messages() -> Vec<(&'static str, RealMessage)> {
     let key = IdentityKey::from_seed([1; 32]);
     let record = AgentRecord::new(key.public(), InstanceId([0x11; 32]), Seq(ISSUED.0), ISSUED);
     let record = record.sign(&key).expect("signs");
-    let carried = vec![Carried { hops: 3, wire: record.bytes().into() }];
+    let carried = vec![RecordInTransit { hops: 3, wire: record.bytes().into() }];
     let item = Item { prefix: 1 << 63, sequence: Seq(ISSUED.0), mark: 0xdead_beef };
     let summary = RangeBody::Summary { count: 10_000, fingerprint: u64::MAX };
     let ranges = vec![

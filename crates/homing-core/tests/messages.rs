@@ -14,7 +14,7 @@ use homing_core::message::{
     Ask, AskAnswer, AskKey, ByeReason, Candidates, EchoReply, EndpointProof, Hello, MESH_VERSION,
     Network, Refusal, TrustSync,
 };
-use homing_core::ports::wire::{Offer, Place, PortMessage, Ready, Through};
+use homing_core::ports::wire::{ForwarderReady, Ipv4Endpoint, Offer, PortMessage, Ready};
 use proptest::prelude::*;
 use serde_json::json;
 
@@ -80,7 +80,7 @@ fn messages() -> Vec<(&'static str, Message)> {
     };
     let refused = Some(Refusal::ScopeDenied);
     let port = |word: PortMessage| Message::Port(word.encode());
-    let place = Place { ip: [203, 0, 113, 7], port: 41_641 };
+    let place = Ipv4Endpoint { ip: [203, 0, 113, 7], port: 41_641 };
     vec![
         ("hello", Message::Hello(bare)),
         ("hello with everything", hello(Some(proof()))),
@@ -119,7 +119,7 @@ fn messages() -> Vec<(&'static str, Message)> {
         ),
         ("port: ready", port(PortMessage::Ready(Ready { attempt: 7, ip: place.ip }))),
         ("port: no", port(PortMessage::No(7))),
-        ("port: through", port(PortMessage::Through(Through { attempt: 7, entry: place }))),
+        ("port: through", port(PortMessage::Through(ForwarderReady { attempt: 7, entry: place }))),
     ]
 }
 

@@ -110,7 +110,7 @@ impl Reason {
 }
 
 /// The facts from which a [`Reason`] is derived.
-pub(crate) struct Circumstances<'a> {
+pub(crate) struct PathConditions<'a> {
     /// The peer's name or short node ID.
     pub(crate) peer: &'a str,
     pub(crate) trust: TrustState,
@@ -120,7 +120,7 @@ pub(crate) struct Circumstances<'a> {
     pub(crate) age: Option<Duration>,
 }
 
-impl Circumstances<'_> {
+impl PathConditions<'_> {
     /// Whether the link is younger than `time` or does not exist yet.
     fn is_young(&self, time: Duration) -> bool {
         self.age.is_none_or(|age| age < time)
@@ -128,7 +128,7 @@ impl Circumstances<'_> {
 }
 
 /// Explains why a path is not direct.
-pub(crate) fn why_relayed(c: &Circumstances<'_>) -> Reason {
+pub(crate) fn why_relayed(c: &PathConditions<'_>) -> Reason {
     let peer = c.peer;
     if c.trust != TrustState::Mutual {
         let text = format!("a direct path to {peer} requires mutual trust");
@@ -174,7 +174,7 @@ fn no_common_family(peer: &str, ours: Network, theirs: Network) -> Option<Reason
     Some(Reason::new("no_common_family", text, Some("enable IPv6 on the network that lacks it")))
 }
 
-fn symmetric(c: &Circumstances<'_>, theirs: Network) -> Option<Reason> {
+fn symmetric(c: &PathConditions<'_>, theirs: Network) -> Option<Reason> {
     let (peer, varies) = (c.peer, |n: Network| n.mapping_varies == Some(true));
     let (code, text) = match (varies(c.ours), varies(theirs)) {
         (true, true) => ("symmetric_nat_both", format!("symmetric NAT here and at {peer}")),
@@ -192,7 +192,7 @@ fn symmetric(c: &Circumstances<'_>, theirs: Network) -> Option<Reason> {
     Some(Reason::new(code, text, Some(hint)))
 }
 
-fn unpunched(c: &Circumstances<'_>, theirs: Network) -> Reason {
+fn unpunched(c: &PathConditions<'_>, theirs: Network) -> Reason {
     if c.is_young(PUNCHING_MAX) {
         return punching();
     }
@@ -239,7 +239,7 @@ mod tests {
 
     fn at_age(age: Duration, ours: Network, theirs: impl Into<Option<Network>>) -> &'static str {
         let (theirs, trust) = (theirs.into(), TrustState::Mutual);
-        why_relayed(&Circumstances { peer: "p", trust, ours, theirs, age: Some(age) }).code
+        why_relayed(&PathConditions { peer: "p", trust, ours, theirs, age: Some(age) }).code
     }
 
     #[test]
@@ -274,7 +274,7 @@ mod tests {
     #[test]
     fn strangers_are_relayed_on_purpose() {
         let (ours, theirs, trust) = (CONE, Some(CONE), TrustState::Pending);
-        let reason = why_relayed(&Circumstances { peer: "p", trust, ours, theirs, age: None });
+        let reason = why_relayed(&PathConditions { peer: "p", trust, ours, theirs, age: None });
         assert_eq!(reason.code, "relay_forced");
     }
 }

@@ -19,7 +19,7 @@ use homing_core::io::{
     ReferenceCommand, ReferenceKey, ReferenceSettings, ReferenceView, ReferenceWrite, RequestId,
     StoredReferences,
 };
-use homing_core::references::wire::Note;
+use homing_core::references::wire::ReferenceMessage;
 use homing_core::references::{PeerRole, References, ReferencesInput, ReferencesOutput};
 use homing_core::{Answer, Failure};
 use rand_chacha::ChaCha8Rng;
@@ -99,7 +99,7 @@ pub struct Availability {
 
 enum Event {
     Dht { to: usize, from: usize, message: Message<SimPlace, Bytes> },
-    Note { to: usize, from: usize, note: Note },
+    Note { to: usize, from: usize, note: ReferenceMessage },
     Wake { node: usize },
     Arrive { node: usize },
     Depart { node: usize },

@@ -33,7 +33,7 @@ pub(crate) struct Cli {
 pub(crate) struct Global {
     /// Output format
     #[arg(long, short, global = true, default_value = "auto", value_name = "FORMAT", value_parser = output_format())]
-    output: OutputWord,
+    output: OutputTarget,
     /// Short for --output json
     #[arg(long, global = true)]
     pub(crate) json: bool,
@@ -53,22 +53,22 @@ pub(crate) struct Global {
 
 /// The value of `--output`: a format or, for the commands that support them, a file or TOML.
 #[derive(Clone, Debug)]
-pub(crate) enum OutputWord {
+pub(crate) enum OutputTarget {
     Format(Format),
     File(PathBuf),
     Toml,
 }
 
 fn output_format() -> ValueParser {
-    EnumValueParser::<Format>::new().map(OutputWord::Format).into()
+    EnumValueParser::<Format>::new().map(OutputTarget::Format).into()
 }
 
 impl Global {
     pub(crate) fn format(&self) -> Format {
         match self.output {
             _ if self.json => Format::Json,
-            OutputWord::Format(format) => format,
-            OutputWord::File(_) | OutputWord::Toml => Format::Auto,
+            OutputTarget::Format(format) => format,
+            OutputTarget::File(_) | OutputTarget::Toml => Format::Auto,
         }
     }
 }

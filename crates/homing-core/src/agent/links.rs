@@ -16,7 +16,7 @@ use crate::links::liveness::Verdict;
 use crate::links::redial::Goal;
 use crate::links::{Link, Proven, duplicates};
 use crate::message::{ByeReason, Hello, MESH_VERSION, Message};
-use crate::records::known::Novelty;
+use crate::records::known::Freshness;
 use homing_base::{Mono, NodeId};
 
 impl Agent {
@@ -85,7 +85,7 @@ impl Agent {
         let known = self.known.record(record.node_id());
         if let Some(known) = known
             && known.instance != record.instance
-            && self.known.novelty(&record) == Novelty::Older
+            && self.known.novelty(&record) == Freshness::Older
         {
             let newer = known.bytes().to_vec();
             self.accept_record(now, record, Some(id));

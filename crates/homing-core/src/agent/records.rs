@@ -13,8 +13,8 @@ use crate::io::{EndpointFacts, Event, LinkId, Write};
 use crate::limits::{RECORDS_CACHED_MAX, RECORDS_SWEEP, WATCHES_MAX};
 use crate::links::redial::Goal;
 use crate::message::{AskKey, ByeReason, Message};
-use crate::records::known::Novelty;
-use crate::records::own::{OwnSeen, Signed};
+use crate::records::known::Freshness;
+use crate::records::own::{OwnRecordOutcome, Signed};
 
 /// Whether one address replaced another, which may have broken existing links.
 fn has_moved(old: &[SocketAddr], new: &[SocketAddr]) -> bool {
@@ -176,9 +176,9 @@ impl Agent {
             self.persist(vec![Write::Evidence { first, second }]);
         }
         let old = match self.known.novelty(&record) {
-            Novelty::Same | Novelty::Older => return,
-            Novelty::First => None,
-            Novelty::Newer { old } => Some(*old),
+            Freshness::Same | Freshness::Older => return,
+            Freshness::First => None,
+            Freshness::Newer { old } => Some(*old),
         };
         self.dirty = true;
         let durable = self.settings.public || self.is_related(peer);
@@ -267,12 +267,12 @@ impl Agent {
         }
         let before = self.superseded_by();
         match self.own.on_seen(now, seen, &self.settings) {
-            OwnSeen::Known | OwnSeen::Old => {}
-            OwnSeen::Outbid => {
+            OwnRecordOutcome::Known | OwnRecordOutcome::Old => {}
+            OwnRecordOutcome::Outbid => {
                 info!(seq = seen.sequence.0, "an older run's sequence is higher: outbidding it");
                 self.publish_if_due(now);
             }
-            OwnSeen::Superseded => {
+            OwnRecordOutcome::Superseded => {
                 self.persist(vec![Write::OwnRecord(seen.clone())]);
                 if before != Some(seen.instance) {
                     warn!(

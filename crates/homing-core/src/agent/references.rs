@@ -20,7 +20,7 @@ use crate::io::{
 use crate::message::Message;
 use crate::references::{
     PeerRole, References, ReferencesInput, ReferencesOutput,
-    wire::{self, Note},
+    wire::{self, ReferenceMessage},
 };
 
 pub(super) const PROTOCOL: Protocol = Protocol {
@@ -118,7 +118,7 @@ impl Agent {
         if !self.active() {
             return;
         }
-        let note: Note = match wire::decode(bytes) {
+        let note: ReferenceMessage = match wire::decode(bytes) {
             Ok(note) => note,
             Err(_) => return self.on_garbage(now, id),
         };

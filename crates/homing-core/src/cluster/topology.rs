@@ -118,7 +118,7 @@ enum Side {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Heard {
+struct LeafReport {
     peer: u64,
     common_bits: usize,
     leaf: Leaf,
@@ -131,7 +131,7 @@ pub struct Topology {
     bounds: Bounds,
     depth: Option<u8>,
     due: Option<(Change, u8, Mono)>,
-    heard: VecDeque<Heard>,
+    heard: VecDeque<LeafReport>,
     began: Mono,
     changes: Changes,
 }
@@ -169,20 +169,20 @@ impl Topology {
         if self.heard.len() == 2 * HEARD_MAX {
             self.heard.pop_front();
         }
-        self.heard.push_back(Heard { peer, common_bits, leaf, at: now });
+        self.heard.push_back(LeafReport { peer, common_bits, leaf, at: now });
     }
 
     /// Returns recent reports from one side, newest first. Without a local depth, each peer's own
     /// depth decides the side.
-    fn told(&self, side: Side, now: Mono) -> impl Iterator<Item = Leaf> {
+    fn reported(&self, side: Side, now: Mono) -> impl Iterator<Item = Leaf> {
         let depth = usize::from(self.depth.unwrap_or(0));
         let settled = self.depth.is_some();
-        let of_side = move |h: &&Heard| match side {
+        let of_side = move |h: &&LeafReport| match side {
             Side::Ours if settled => h.common_bits >= depth,
             Side::Ours => h.common_bits >= usize::from(h.leaf.depth),
             Side::Sibling => depth > 0 && h.common_bits == depth - 1,
         };
-        let fresh = move |h: &&Heard| now.since(h.at) < HEARD_FOR;
+        let fresh = move |h: &&LeafReport| now.since(h.at) < HEARD_FOR;
         self.heard.iter().rev().filter(of_side).filter(fresh).take(HEARD_MAX).map(|h| h.leaf)
     }
 
@@ -221,12 +221,13 @@ impl Topology {
     /// Picks the initial depth: that of the neighbours, or in a new network the depth at which an
     /// average cluster would not split.
     fn first_depth(&self, network: usize, dwell: Duration, now: Mono) -> Option<u8> {
-        let mut told: Vec<_> = self.told(Side::Ours, now).map(|l| l.depth.min(DEPTH_MAX)).collect();
-        told.sort_unstable();
+        let mut reported: Vec<_> =
+            self.reported(Side::Ours, now).map(|l| l.depth.min(DEPTH_MAX)).collect();
+        reported.sort_unstable();
         let waited = now.since(self.began) >= dwell * PATIENCE;
-        match told.len() {
+        match reported.len() {
             0 => waited.then(|| self.depth_for(network)),
-            n if n >= QUORUM || waited => Some(told[n / 2]),
+            n if n >= QUORUM || waited => Some(reported[n / 2]),
             _ => None,
         }
     }
@@ -259,20 +260,20 @@ impl Topology {
 
     /// Returns the depth used by most peers on this side, if it differs.
     fn elsewhere(&self, depth: u8, now: Mono) -> Option<u8> {
-        let mut told: Vec<_> = self.told(Side::Ours, now).map(|l| l.depth).collect();
-        told.sort_unstable();
-        let there = *told.get(told.len() / 2).filter(|d| **d != depth)?;
-        let with = told.iter().filter(|d| **d == there).count();
-        (told.len() >= QUORUM && 2 * with > told.len()).then_some(there.min(DEPTH_MAX))
+        let mut reported: Vec<_> = self.reported(Side::Ours, now).map(|l| l.depth).collect();
+        reported.sort_unstable();
+        let there = *reported.get(reported.len() / 2).filter(|d| **d != depth)?;
+        let with = reported.iter().filter(|d| **d == there).count();
+        (reported.len() >= QUORUM && 2 * with > reported.len()).then_some(there.min(DEPTH_MAX))
     }
 
     /// Returns the local count and the peers' median, smaller first. Both must cross a threshold,
     /// so neither an incomplete table nor a liar can trigger a change.
     fn counts(&self, depth: u8, members: usize, now: Mono) -> (usize, usize) {
-        let ours = self.told(Side::Ours, now).filter(|l| l.depth == depth);
-        let mut told: Vec<_> = ours.map(|l| usize::from(l.members)).collect();
-        told.sort_unstable();
-        let median = told.get(told.len() / 2).copied().unwrap_or(members);
+        let ours = self.reported(Side::Ours, now).filter(|l| l.depth == depth);
+        let mut reported: Vec<_> = ours.map(|l| usize::from(l.members)).collect();
+        reported.sort_unstable();
+        let median = reported.get(reported.len() / 2).copied().unwrap_or(members);
         (members.min(median), members.max(median))
     }
 
@@ -284,11 +285,11 @@ impl Topology {
             d if d < depth => Some(usize::from(leaf.members).saturating_sub(members)),
             _ => None,
         };
-        let mut told: Vec<_> = self.told(Side::Sibling, now).map(count).collect();
-        if depth == 0 || told.is_empty() {
+        let mut reported: Vec<_> = self.reported(Side::Sibling, now).map(count).collect();
+        if depth == 0 || reported.is_empty() {
             return None;
         }
-        told.sort_unstable();
-        told[told.len() / 2]
+        reported.sort_unstable();
+        reported[reported.len() / 2]
     }
 }

@@ -217,8 +217,8 @@ impl<P: Place, V: Value> Dht<P, V> {
             if distance(prefix) >= reach {
                 return false;
             }
-            let told = known.contains(&prefix) || e.contact.id == *asker || e.failures > 0;
-            if !told {
+            let skip = known.contains(&prefix) || e.contact.id == *asker || e.failures > 0;
+            if !skip {
                 lacking.push(e.contact.clone());
             }
             lacking.len() < self.config.k

@@ -18,7 +18,7 @@ use super::value::{Kind, Slot, Value};
 
 /// A stored replica.
 #[derive(Clone, Debug)]
-pub struct Held<V> {
+pub struct Replica<V> {
     /// The verified value.
     pub value: V,
     /// The local expiry, no later than the signed one.
@@ -30,7 +30,7 @@ pub struct Held<V> {
     bytes: u32,
 }
 
-impl<V: Value> Held<V> {
+impl<V: Value> Replica<V> {
     fn is_over(&self, now: Now) -> bool {
         self.until <= now.wall || !self.value.is_current(now)
     }
@@ -68,7 +68,7 @@ type Rank = (usize, Mono, Slot, NodeId);
 pub struct Values<V> {
     me: NodeId,
     quota: Quota,
-    slots: BTreeMap<Slot, Vec<Held<V>>>,
+    slots: BTreeMap<Slot, Vec<Replica<V>>>,
     order: BTreeSet<Rank>,
     usage: BTreeMap<NodeId, (usize, usize)>,
     bytes: usize,
@@ -121,7 +121,7 @@ impl<V: Value> Values<V> {
     }
 
     /// All copies with their slots.
-    pub fn iter(&self) -> impl Iterator<Item = (&Slot, &Held<V>)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&Slot, &Replica<V>)> {
         self.slots.iter().flat_map(|(slot, held)| held.iter().map(move |h| (slot, h)))
     }
 
@@ -146,7 +146,7 @@ impl<V: Value> Values<V> {
         self.order.insert((self.common_bits(&slot), now.mono, slot, signer));
         self.charge(by, bytes, true);
         let size = u32::try_from(bytes).unwrap_or(u32::MAX);
-        let held = Held { value, until, refreshed: now.mono, by, stored: now.mono, bytes: size };
+        let held = Replica { value, until, refreshed: now.mono, by, stored: now.mono, bytes: size };
         self.slots.entry(slot).or_default().push(held);
         self.shed();
         Verdict::Kept

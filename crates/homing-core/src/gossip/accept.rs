@@ -3,14 +3,14 @@
 use homing_base::{NodeId, Now, Seq};
 
 use super::limits::{FORGED_MAX, MUTE, OFFENDERS_MAX, PASSING_MAX};
-use super::message::Carried;
-use super::table::{Novelty, Put};
+use super::message::RecordInTransit;
+use super::table::{Freshness, Put};
 use super::value::{Claim, InvalidValue, Value, prefix};
-use super::{Gossip, GossipOutput, Passing};
+use super::{ForwardedRecord, Gossip, GossipOutput};
 
 /// The result of receiving a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Heard {
+pub(super) enum Reception {
     /// The record was new, and has been verified and forwarded.
     Fresh,
     /// The record was already known.
@@ -36,36 +36,41 @@ impl<V: Value> Gossip<V> {
         }
     }
 
-    pub(super) fn hear(&mut self, now: Now, from: NodeId, carried: Carried<V::Wire>) -> Heard {
+    pub(super) fn hear(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        carried: RecordInTransit<V::Wire>,
+    ) -> Reception {
         let Ok((unverified, claim)) = V::parse(&carried.wire) else {
             self.blame(now, from);
-            return Heard::Refused;
+            return Reception::Refused;
         };
         let place = prefix(&claim.id);
         let asked = self.wanted.get(&place).filter(|w| w.asked == Some(from));
         let (solicited, sync) = (asked.is_some(), asked.is_some_and(|w| w.sync));
         let novelty = self.novelty(&claim, now);
         match novelty {
-            Novelty::Same => {
+            Freshness::Same => {
                 self.stats.duplicates += 1;
                 if let Some(peer) = self.peers.get_mut(&from) {
                     peer.shown(now.mono, place);
                     peer.acknowledge(now.mono, place);
                 }
                 self.finish_want(place, claim.sequence);
-                return Heard::Again;
+                return Reception::Again;
             }
-            Novelty::Stale => {
+            Freshness::Stale => {
                 self.stats.stale += 1;
                 self.finish_want(place, claim.sequence);
-                return Heard::Refused;
+                return Reception::Refused;
             }
-            Novelty::Fresh { .. } | Novelty::Disputed => {}
+            Freshness::Fresh { .. } | Freshness::Disputed => {}
         }
-        let newcomer = novelty == Novelty::Fresh { newcomer: true };
+        let newcomer = novelty == Freshness::Fresh { newcomer: true };
         if !self.affords(now, &from, solicited, newcomer) {
             self.stats.shed += 1;
-            return Heard::Refused;
+            return Reception::Refused;
         }
         match V::verify(unverified, now) {
             Ok(value) => {
@@ -78,20 +83,20 @@ impl<V: Value> Gossip<V> {
             Err(InvalidValue::Untimely) => {
                 self.stats.untimely += 1;
                 self.finish_want(place, claim.sequence);
-                Heard::Refused
+                Reception::Refused
             }
             Err(InvalidValue::Forged | InvalidValue::Malformed) => {
                 self.blame(now, from);
-                Heard::Refused
+                Reception::Refused
             }
         }
     }
 
     /// Compares a claim with the stored and recently forwarded records.
-    fn novelty(&self, claim: &Claim, now: Now) -> Novelty {
+    fn novelty(&self, claim: &Claim, now: Now) -> Freshness {
         match self.passing.get(&claim.id) {
-            Some(p) if p.mark == claim.mark => Novelty::Same,
-            Some(p) if p.value.sequence() >= claim.sequence => Novelty::Stale,
+            Some(p) if p.mark == claim.mark => Freshness::Same,
+            Some(p) if p.value.sequence() >= claim.sequence => Freshness::Stale,
             _ => self.table.novelty(claim, now),
         }
     }
@@ -111,7 +116,7 @@ impl<V: Value> Gossip<V> {
         hops: u8,
         sync: bool,
         newcomer: bool,
-    ) -> Heard {
+    ) -> Reception {
         let id = value.signer();
         let kept = match self.table.put(now, value.clone(), hops, false) {
             Put::Kept { contradicts } => {
@@ -127,7 +132,7 @@ impl<V: Value> Gossip<V> {
                     self.outputs
                         .push_back(GossipOutput::Equivocation { kept: winner, other: value });
                 }
-                return Heard::Refused;
+                return Reception::Refused;
             }
             Put::Outside => false,
         };
@@ -138,13 +143,13 @@ impl<V: Value> Gossip<V> {
         } else {
             self.pass(id, &value, hops);
         }
-        let told = GossipOutput::Accepted { value: value.clone(), from, hops, kept };
-        self.outputs.push_back(told);
+        let output = GossipOutput::Accepted { value: value.clone(), from, hops, kept };
+        self.outputs.push_back(output);
         if sync {
             self.stir(now);
         }
         self.spread(now, &value, hops, Some(from), sync);
-        Heard::Fresh
+        Reception::Fresh
     }
 
     fn report(&mut self, contradicts: Option<V>, kept: &V) {
@@ -161,7 +166,7 @@ impl<V: Value> Gossip<V> {
     }
 
     fn pass(&mut self, id: NodeId, value: &V, hops: u8) {
-        let passing = Passing { value: value.clone(), mark: value.mark(), hops };
+        let passing = ForwardedRecord { value: value.clone(), mark: value.mark(), hops };
         if self.passing.insert(id, passing).is_none() {
             self.passing_order.push_back(id);
         }

@@ -20,7 +20,7 @@ pub const ITEM_BYTES: usize = 20;
 #[derive(Clone, Debug, PartialEq)]
 pub enum Message<W> {
     /// Delivers new records without a request.
-    Push(Vec<Carried<W>>),
+    Push(Vec<RecordInTransit<W>>),
     /// Announces records that the sender holds.
     Have {
         /// Whether reconciliation found them, in which case they are fetched at once without
@@ -37,7 +37,7 @@ pub enum Message<W> {
         prefixes: Vec<u64>,
     },
     /// Delivers requested records.
-    Records(Vec<Carried<W>>),
+    Records(Vec<RecordInTransit<W>>),
     /// Asks the receiver to announce records instead of pushing them.
     Prune,
     /// One step of a reconciliation.
@@ -46,7 +46,7 @@ pub enum Message<W> {
 
 /// A record in transit.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Carried<W> {
+pub struct RecordInTransit<W> {
     /// The hop count, which is unsigned and informational.
     pub hops: u8,
     /// The signed record.

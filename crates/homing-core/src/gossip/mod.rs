@@ -37,18 +37,18 @@ use rand_core::{Rng, SeedableRng};
 
 pub use config::{Capacity, Config};
 pub use io::{GossipInput, GossipOutput, Stats};
-pub use message::{Carried, Item, Message, Range, RangeBody, Ranges};
+pub use message::{Item, Message, Range, RangeBody, Ranges, RecordInTransit};
 pub use table::{Entry, Table};
 pub use value::{Claim, InvalidValue, Value};
 
 use limits::{FIRST_PATIENCE, PEERS_MAX, RECEDE_INTERVAL, RESTLESS, SWEEP, VERIFIES};
 use peer::Peer;
-use pull::Wanted;
+use pull::MissingRecord;
 use rate::Tokens;
 
 /// A record that is forwarded but not stored.
 #[derive(Clone, Debug)]
-struct Passing<V> {
+struct ForwardedRecord<V> {
     value: V,
     mark: u64,
     hops: u8,
@@ -68,12 +68,12 @@ pub struct Gossip<V: Value> {
     config: Config,
     chance: ChaCha8Rng,
     table: Table<V>,
-    passing: BTreeMap<NodeId, Passing<V>>,
+    passing: BTreeMap<NodeId, ForwardedRecord<V>>,
     passing_order: VecDeque<NodeId>,
     peers: BTreeMap<NodeId, Peer<V::Wire>>,
     offenders: BTreeMap<NodeId, Offence>,
     /// Missing records by ID prefix.
-    wanted: BTreeMap<u64, Wanted>,
+    wanted: BTreeMap<u64, MissingRecord>,
     /// Pending requests as (deadline, prefix, peer), oldest first.
     asked: VecDeque<(Mono, u64, NodeId)>,
     /// Announced records that may still arrive by push before the deadline.

@@ -10,18 +10,18 @@ use super::limits::{
     BYTES_IN, BYTES_OUT, MESSAGES_IN, NEWCOMERS_IN, PUSHES_IN, PUSHES_OUT, RANGES_IN, RETURN_MAX,
     RETURN_MIN, RETURN_UNKNOWN,
 };
-use super::message::Carried;
+use super::message::RecordInTransit;
 use super::rate::Tokens;
 
 /// Estimates the acknowledgement delay (RFC 6298 §2, with different bounds).
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Returns {
+pub(super) struct AckDelay {
     /// Mean and mean deviation.
     measured: Option<(Duration, Duration)>,
     timeout: Duration,
 }
 
-impl Returns {
+impl AckDelay {
     const UNKNOWN: Self = Self { measured: None, timeout: RETURN_UNKNOWN };
 
     pub(super) fn timeout(&self) -> Duration {
@@ -65,12 +65,12 @@ pub(super) struct Peer<W> {
     pub(super) eager: bool,
     /// When the peer connected.
     pub(super) since: Mono,
-    pub(super) returns: Returns,
+    pub(super) returns: AckDelay,
     /// Its last reported horizon.
     pub(super) depth: u8,
     pub(super) budget: Budget,
     /// Pushes batched during the current input.
-    pub(super) pushing: Vec<Carried<W>>,
+    pub(super) pushing: Vec<RecordInTransit<W>>,
     pub(super) prune: bool,
     /// When we last made it lazy.
     pub(super) pruned: Option<Mono>,
@@ -99,7 +99,7 @@ impl<W> Peer<W> {
         Self {
             eager: true,
             since: now,
-            returns: Returns::UNKNOWN,
+            returns: AckDelay::UNKNOWN,
             depth: 0,
             budget: Budget {
                 bytes_out: full(BYTES_OUT),

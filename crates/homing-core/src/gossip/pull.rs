@@ -5,18 +5,18 @@ use homing_base::limits::RECORDS_PER_MESSAGE_MAX;
 use homing_base::{Mono, NodeId, Now, Seq};
 
 use super::Gossip;
-use super::accept::Heard;
+use super::accept::Reception;
 use super::limits::{
     BUDGET_TICK, BULK_MIN, GRAFT_DELAY, SERVE_QUEUE_MAX, SOURCES_MAX, TRIES_MAX, WANT_MAX,
     WANT_TIMEOUT, WANTED_MAX, WINDOW,
 };
-use super::message::{Carried, Item, Message};
+use super::message::{Item, Message, RecordInTransit};
 use super::value::Value;
 use super::wire::carried_len;
 
 /// A missing record that a peer has announced.
 #[derive(Clone, Debug)]
-pub(super) struct Wanted {
+pub(super) struct MissingRecord {
     sequence: Seq,
     /// The peers that announced it, in the order to try them.
     sources: Vec<NodeId>,
@@ -63,7 +63,8 @@ impl<V: Value> Gossip<V> {
             }
         } else if self.wanted.len() < WANTED_MAX {
             let sources = vec![from];
-            self.wanted.insert(prefix, Wanted { sequence, sources, asked: None, tries: 0, sync });
+            self.wanted
+                .insert(prefix, MissingRecord { sequence, sources, asked: None, tries: 0, sync });
             if !later {
                 peer.offered.push_back(prefix);
             } else {
@@ -131,10 +132,15 @@ impl<V: Value> Gossip<V> {
         }
     }
 
-    pub(super) fn on_records(&mut self, now: Now, from: NodeId, list: Vec<Carried<V::Wire>>) {
-        let fresh = list
-            .into_iter()
-            .filter_map(|carried| (self.hear(now, from, carried) == Heard::Fresh).then_some(()));
+    pub(super) fn on_records(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        list: Vec<RecordInTransit<V::Wire>>,
+    ) {
+        let fresh = list.into_iter().filter_map(|carried| {
+            (self.hear(now, from, carried) == Reception::Fresh).then_some(())
+        });
         let fresh = fresh.count();
         self.ask(now, from);
         let Some(peer) = self.peers.get_mut(&from) else { return };
@@ -231,7 +237,7 @@ impl<V: Value> Gossip<V> {
                 else {
                     break;
                 };
-                let carried = self.held(now, prefix).map(|(value, hops)| Carried {
+                let carried = self.held(now, prefix).map(|(value, hops)| RecordInTransit {
                     hops: hops.saturating_add(1),
                     wire: value.wire(),
                 });

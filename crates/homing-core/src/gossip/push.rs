@@ -10,12 +10,12 @@ use homing_base::{Mono, NodeId, Now};
 use rand_core::Rng;
 
 use super::Gossip;
-use super::accept::Heard;
+use super::accept::Reception;
 use super::announcements::{Announcement, Due};
 use super::limits::{
     BULK_MIN, HAVE_DELAY, HAVES_MAX, ITEMS_MAX, PRUNE_PART, PRUNE_SETTLES, SERVE_QUEUE_MAX, SETTLED,
 };
-use super::message::{Carried, Item, Message};
+use super::message::{Item, Message, RecordInTransit};
 use super::peer::Peer;
 use super::value::{Value, prefix};
 use super::wire::carried_len;
@@ -63,7 +63,7 @@ impl<V: Value> Gossip<V> {
         sync: bool,
     ) {
         let place = prefix(&value.signer());
-        let carried = Carried { hops: hops.saturating_add(1), wire: value.wire() };
+        let carried = RecordInTransit { hops: hops.saturating_add(1), wire: value.wire() };
         let len = carried_len::<V>(&carried);
         let offenders = &self.offenders;
         for (id, peer) in &mut self.peers {
@@ -104,13 +104,13 @@ impl<V: Value> Gossip<V> {
         peer.offer(now.mono.after(HAVE_DELAY), strays);
     }
 
-    pub(super) fn on_push(&mut self, now: Now, from: NodeId, list: Vec<Carried<V::Wire>>) {
+    pub(super) fn on_push(&mut self, now: Now, from: NodeId, list: Vec<RecordInTransit<V::Wire>>) {
         let (mut fresh, mut again) = (0, 0);
         for carried in list {
             match self.hear(now, from, carried) {
-                Heard::Fresh => fresh += 1,
-                Heard::Again => again += 1,
-                Heard::Refused => {}
+                Reception::Fresh => fresh += 1,
+                Reception::Again => again += 1,
+                Reception::Refused => {}
             }
         }
         let others = self.peers.iter().any(|(id, p)| *id != from && p.eager);

@@ -41,7 +41,7 @@ pub struct Entry<V> {
 
 /// How a value compares with its signer's known version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Novelty {
+pub(super) enum Freshness {
     /// Unknown or newer.
     Fresh {
         /// Whether the signer is unknown.
@@ -224,19 +224,19 @@ impl<V: Value> Table<V> {
         kept || floors.any(|(_, (floor, _))| *floor >= sequence)
     }
 
-    pub(super) fn novelty(&self, claim: &Claim, now: Now) -> Novelty {
+    pub(super) fn novelty(&self, claim: &Claim, now: Now) -> Freshness {
         let known = self.entries.get(&claim.id).map(|e| (e.value.sequence(), Some(e.mark)));
         let floor = self.floors.get(&claim.id).filter(|(_, until)| *until > now.wall);
         let Some((sequence, mark)) = known.or(floor.map(|(sequence, _)| (*sequence, None))) else {
-            return Novelty::Fresh { newcomer: true };
+            return Freshness::Fresh { newcomer: true };
         };
         match claim.sequence.cmp(&sequence) {
-            std::cmp::Ordering::Greater => Novelty::Fresh { newcomer: false },
-            std::cmp::Ordering::Less => Novelty::Stale,
+            std::cmp::Ordering::Greater => Freshness::Fresh { newcomer: false },
+            std::cmp::Ordering::Less => Freshness::Stale,
             std::cmp::Ordering::Equal => match mark {
-                Some(mark) if mark == claim.mark => Novelty::Same,
-                Some(_) => Novelty::Disputed,
-                None => Novelty::Stale,
+                Some(mark) if mark == claim.mark => Freshness::Same,
+                Some(_) => Freshness::Disputed,
+                None => Freshness::Stale,
             },
         }
     }
@@ -297,18 +297,18 @@ impl<V: Value> Table<V> {
         }
         let claim = Claim { id, sequence: value.sequence(), mark };
         match self.novelty(&claim, now) {
-            Novelty::Fresh { .. } => {
+            Freshness::Fresh { .. } => {
                 self.insert(now, value, (hops, local), None);
                 Put::Kept { contradicts: None }
             }
-            Novelty::Disputed => self.settle(now, value, (hops, local)),
-            Novelty::Same => {
+            Freshness::Disputed => self.settle(now, value, (hops, local)),
+            Freshness::Same => {
                 if let Some(entry) = self.entries.get_mut(&id) {
                     entry.local |= local;
                 }
                 Put::Outside
             }
-            Novelty::Stale => Put::Outside,
+            Freshness::Stale => Put::Outside,
         }
     }
 

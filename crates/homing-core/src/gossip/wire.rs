@@ -19,7 +19,7 @@ use minicbor::encode::{Encoder, Error as EncodeError, Write};
 use minicbor::{Decode, Encode};
 
 use super::limits::{ITEMS_MAX, RANGES_MAX, WANT_MAX};
-use super::message::{Carried, ITEM_BYTES, Item, Message, Range, RangeBody, Ranges};
+use super::message::{ITEM_BYTES, Item, Message, Range, RangeBody, Ranges, RecordInTransit};
 use super::value::Value;
 
 /// A message between real nodes.
@@ -62,7 +62,7 @@ impl<C> Encode<C> for RealMessage {
     }
 }
 
-fn encode_carried<W: Write>(e: &mut Encoder<W>, list: &[Carried<Arc<[u8]>>]) -> Written<W> {
+fn encode_carried<W: Write>(e: &mut Encoder<W>, list: &[RecordInTransit<Arc<[u8]>>]) -> Written<W> {
     e.array(list.len() as u64)?;
     list.iter().try_for_each(|c| e.array(2)?.u8(c.hops)?.bytes(&c.wire)?.ok())
 }
@@ -116,7 +116,7 @@ fn bounded_array(d: &mut Decoder<'_>, max: usize) -> Result<u64, DecodeError> {
     }
 }
 
-fn decode_carried(d: &mut Decoder<'_>) -> Result<Vec<Carried<Arc<[u8]>>>, DecodeError> {
+fn decode_carried(d: &mut Decoder<'_>) -> Result<Vec<RecordInTransit<Arc<[u8]>>>, DecodeError> {
     (0..bounded_array(d, RECORDS_PER_MESSAGE_MAX)?)
         .map(|_| {
             if d.array()? != Some(2) {
@@ -124,7 +124,7 @@ fn decode_carried(d: &mut Decoder<'_>) -> Result<Vec<Carried<Arc<[u8]>>>, Decode
             }
             let (hops, bytes) = (d.u8()?, d.bytes()?);
             match bytes.len() {
-                1..=RECORD_BYTES_MAX => Ok(Carried { hops, wire: bytes.into() }),
+                1..=RECORD_BYTES_MAX => Ok(RecordInTransit { hops, wire: bytes.into() }),
                 _ => Err(DecodeError::message("a record has 1 to 1000 bytes")),
             }
         })
@@ -200,13 +200,13 @@ fn bytes_len(len: usize) -> usize {
 }
 
 /// Returns the encoded size of a record within a message.
-pub(super) fn carried_len<V: Value>(carried: &Carried<V::Wire>) -> usize {
+pub(super) fn carried_len<V: Value>(carried: &RecordInTransit<V::Wire>) -> usize {
     1 + head_len(u64::from(carried.hops)) + bytes_len(V::wire_len(&carried.wire))
 }
 
 /// Returns the encoded size of a message.
 pub(super) fn message_len<V: Value>(message: &Message<V::Wire>) -> usize {
-    let carried = |list: &[Carried<V::Wire>]| {
+    let carried = |list: &[RecordInTransit<V::Wire>]| {
         head_len(list.len() as u64) + list.iter().map(carried_len::<V>).sum::<usize>()
     };
     let range = |r: &Range| {

@@ -82,6 +82,6 @@ pub(crate) fn verify(now: Now, hello: &Hello, remote: InstanceId) -> Result<Reco
     Ok(record)
 }
 /// Sanitises and truncates a peer's software version for display.
-pub(crate) fn software(told: &str) -> String {
-    told.chars().filter(|c| !c.is_control()).take(SOFTWARE_CHARS_MAX).collect()
+pub(crate) fn software(reported: &str) -> String {
+    reported.chars().filter(|c| !c.is_control()).take(SOFTWARE_CHARS_MAX).collect()
 }

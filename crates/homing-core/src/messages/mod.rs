@@ -211,7 +211,7 @@ impl Messages {
         let (kind, created) = (MessageKind::Event, now.wall);
         let parcel = Parcel { id, created, kind, topic: Some(topic.clone()), body: body.to_vec() };
         check(&parcel)?;
-        let mut told = 0;
+        let mut recipients = 0;
         for (to, keep) in subscribers {
             if !may(to) || !(keep || self.outbox.is_up(to)) {
                 continue;
@@ -227,10 +227,10 @@ impl Messages {
             if keep {
                 self.persist(MessageWrite::Outgoing(message));
             }
-            told += 1;
+            recipients += 1;
         }
         self.pump(now);
-        Ok(told)
+        Ok(recipients)
     }
 
     /// Cancels an undelivered message and returns whether it existed.

@@ -35,7 +35,7 @@ use limits::{
     PREPARE_MAX, PUNCHES_PER_HOUR, PUNCHES_PER_PEER_AND_HOUR, RELAYED_FOR, RETRY_DECLINED,
     RETRY_FIRST, RETRY_MAX, WORK_MAX,
 };
-use wire::{Accept, Offer, PortMessage, Ready, Through};
+use wire::{Accept, ForwarderReady, Offer, PortMessage, Ready};
 
 /// This node's role in an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -373,14 +373,14 @@ impl Ports {
         let awaits_entry = !attempt.pair.dialled && attempt.entry.is_none();
         self.open.insert(id, Open { peer, since: now, awaits_entry });
         if attempt.pair.dialled {
-            let through = Through { attempt: id, entry: entry.into() };
+            let through = ForwarderReady { attempt: id, entry: entry.into() };
             self.out.push_back(PortsOutput::Send(peer, PortMessage::Through(through)));
         } else if let Some(entry) = attempt.entry {
             self.show(entry);
         }
     }
 
-    fn on_through(&mut self, peer: NodeId, through: Through) {
+    fn on_through(&mut self, peer: NodeId, through: ForwarderReady) {
         let entry = SocketAddrV4::from(through.entry);
         // The entry is advertised to all our peers, so it must not point at another host.
         if !entry.ip().is_loopback() || entry.port() < PORT_MIN {

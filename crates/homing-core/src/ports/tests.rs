@@ -164,8 +164,9 @@ fn trust_that_ends_drops_the_attempt() {
 fn an_entry_is_shown_when_both_are_through() {
     let entry = SocketAddrV4::new(Ipv4Addr::new(127, 8, 8, 8), 40_000);
     let elsewhere = SocketAddrV4::new(Ipv4Addr::new(198, 51, 100, 1), 40_000);
-    let through =
-        |entry: SocketAddrV4| PortMessage::Through(Through { attempt: 7, entry: entry.into() });
+    let through = |entry: SocketAddrV4| {
+        PortMessage::Through(ForwarderReady { attempt: 7, entry: entry.into() })
+    };
     for early in [false, true] {
         let mut ports = machine();
         let mut hard = pairs(Role::Hard);
@@ -228,7 +229,7 @@ fn another_network_is_tried_at_once() {
 
 #[test]
 fn messages_round_trip_and_are_bounded() {
-    let through = Through { attempt: u64::MAX, entry: at(u16::MAX).into() };
+    let through = ForwarderReady { attempt: u64::MAX, entry: at(u16::MAX).into() };
     let ready = Ready { attempt: 1, ip: IP.octets() };
     let words = [
         offer(7, at(5_000)),

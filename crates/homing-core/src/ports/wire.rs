@@ -22,7 +22,7 @@ pub enum PortMessage {
     No(#[n(0)] u64),
     /// Reports the dialling side's entry address once a port pair is found.
     #[n(4)]
-    Through(#[n(0)] Through),
+    Through(#[n(0)] ForwarderReady),
     /// Answers an offer when neither NAT is symmetric.
     #[n(5)]
     Accept(#[n(0)] Accept),
@@ -37,7 +37,7 @@ pub struct Accept {
     pub attempt: u64,
     /// The external address of the responder's socket.
     #[n(2)]
-    pub at: Place,
+    pub at: Ipv4Endpoint,
 }
 
 /// Begins an attempt.
@@ -52,7 +52,7 @@ pub struct Offer {
     pub secret: [u8; 32],
     /// The external address of the sender's socket.
     #[n(3)]
-    pub at: Place,
+    pub at: Ipv4Endpoint,
 }
 
 impl std::fmt::Debug for Offer {
@@ -76,19 +76,19 @@ pub struct Ready {
 /// The notice that the sender's forwarder is running.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Through {
+pub struct ForwarderReady {
     /// The attempt ID from the offer.
     #[n(1)]
     pub attempt: u64,
     /// The forwarder's loopback address on the *sender's* machine.
     #[n(2)]
-    pub entry: Place,
+    pub entry: Ipv4Endpoint,
 }
 
 /// An IPv4 address and a port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Place {
+pub struct Ipv4Endpoint {
     /// The IPv4 address.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub ip: [u8; 4],
@@ -97,14 +97,14 @@ pub struct Place {
     pub port: u16,
 }
 
-impl From<SocketAddrV4> for Place {
+impl From<SocketAddrV4> for Ipv4Endpoint {
     fn from(addr: SocketAddrV4) -> Self {
         Self { ip: addr.ip().octets(), port: addr.port() }
     }
 }
 
-impl From<Place> for SocketAddrV4 {
-    fn from(place: Place) -> Self {
+impl From<Ipv4Endpoint> for SocketAddrV4 {
+    fn from(place: Ipv4Endpoint) -> Self {
         Self::new(Ipv4Addr::from(place.ip), place.port)
     }
 }

@@ -25,7 +25,7 @@ struct Entry {
 
 /// How a record compares with what is known.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Novelty {
+pub(crate) enum Freshness {
     /// The identity was unknown.
     First,
     /// It replaces `old`.
@@ -40,7 +40,7 @@ impl Known {
     pub(crate) fn new(records: Vec<Record>, records_max: usize) -> Self {
         let mut known = Self { entries: BTreeMap::new(), by_name: BTreeMap::new(), records_max };
         for record in records {
-            if matches!(known.novelty(&record), Novelty::First | Novelty::Newer { .. }) {
+            if matches!(known.novelty(&record), Freshness::First | Freshness::Newer { .. }) {
                 known.keep(record, true);
             }
         }
@@ -88,14 +88,14 @@ impl Known {
         ids.filter(|id| self.valid(now, *id).is_some()).collect()
     }
 
-    pub(crate) fn novelty(&self, record: &Record) -> Novelty {
+    pub(crate) fn novelty(&self, record: &Record) -> Freshness {
         match self.record(record.node_id()) {
-            None => Novelty::First,
-            Some(old) if old.bytes() == record.bytes() => Novelty::Same,
+            None => Freshness::First,
+            Some(old) if old.bytes() == record.bytes() => Freshness::Same,
             Some(old) if record.precedence(old).is_gt() => {
-                Novelty::Newer { old: Box::new(old.clone()) }
+                Freshness::Newer { old: Box::new(old.clone()) }
             }
-            Some(_) => Novelty::Older,
+            Some(_) => Freshness::Older,
         }
     }
 

@@ -44,7 +44,7 @@ pub(crate) struct Own {
 
 /// The consequence of receiving a record of this agent's own identity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OwnSeen {
+pub(crate) enum OwnRecordOutcome {
     /// Nothing new.
     Known,
     /// The record is outdated, so its sender should get the current one.
@@ -112,29 +112,34 @@ impl Own {
     }
 
     /// Handles a record of this identity that was received from the network.
-    pub(crate) fn on_seen(&mut self, now: Now, seen: &Record, settings: &Settings) -> OwnSeen {
+    pub(crate) fn on_seen(
+        &mut self,
+        now: Now,
+        seen: &Record,
+        settings: &Settings,
+    ) -> OwnRecordOutcome {
         if seen.instance == settings.instance {
-            return OwnSeen::Known;
+            return OwnRecordOutcome::Known;
         }
         let Some(own) = &self.record else {
             self.previous = self.previous.max(seen.sequence);
-            return OwnSeen::Known;
+            return OwnRecordOutcome::Known;
         };
         if self.superseded.as_ref().unwrap_or(own).precedence(seen).is_ge() {
-            return OwnSeen::Old;
+            return OwnRecordOutcome::Old;
         }
         let early = now.mono.since(self.started) < ADOPT_WINDOW;
         if self.superseded.is_none() && early && self.adoptions < ADOPTIONS_MAX {
             self.adoptions += 1;
             self.previous = self.previous.max(seen.sequence);
             self.outbid = true;
-            return OwnSeen::Outbid;
+            return OwnRecordOutcome::Outbid;
         }
         if self.superseded.is_none() {
             self.superseded_at = now.mono;
         }
         self.superseded = Some(seen.clone());
-        OwnSeen::Superseded
+        OwnRecordOutcome::Superseded
     }
 
     /// When [`Own::due`] may next become true without an input.

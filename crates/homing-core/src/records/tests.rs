@@ -2,8 +2,8 @@
 
 use homing_base::{AgentRecord, IdentityKey, InstanceId, Mono, NodeId, Now, Record, Seq, Wall};
 
-use super::known::{Known, Novelty};
-use super::own::{Own, OwnSeen};
+use super::known::{Freshness, Known};
+use super::own::{Own, OwnRecordOutcome};
 use crate::io::{EndpointFacts, Settings};
 use crate::limits::{ADOPT_WINDOW, ADOPTIONS_MAX};
 
@@ -49,12 +49,12 @@ fn settings() -> Settings {
 fn only_a_newer_record_is_news() {
     let (old, new) = (record(1, 1, Wall(WALL), None), record(1, 2, Wall(WALL), None));
     let mut known = Known::new(vec![], 10);
-    assert_eq!(known.novelty(&old), Novelty::First);
+    assert_eq!(known.novelty(&old), Freshness::First);
     known.keep(old.clone(), true);
-    assert_eq!(known.novelty(&old), Novelty::Same);
-    assert!(matches!(known.novelty(&new), Novelty::Newer { .. }));
+    assert_eq!(known.novelty(&old), Freshness::Same);
+    assert!(matches!(known.novelty(&new), Freshness::Newer { .. }));
     known.keep(new, true);
-    assert_eq!(known.novelty(&old), Novelty::Older);
+    assert_eq!(known.novelty(&old), Freshness::Older);
 }
 
 #[test]
@@ -149,17 +149,17 @@ fn a_higher_sequence_is_outbid_early_and_obeyed_late() {
     for _ in 0..ADOPTIONS_MAX {
         let above = own.record().unwrap().sequence.0.max(WALL * 2) + 10;
         let higher = record(1, above, Wall(WALL), None);
-        assert_eq!(own.on_seen(at(1), &higher, &settings), OwnSeen::Outbid);
+        assert_eq!(own.on_seen(at(1), &higher, &settings), OwnRecordOutcome::Outbid);
         let signed = own.sign(at(1), &key(1), &settings, &facts).unwrap();
         assert!(signed.record.sequence > higher.sequence);
         own.keep(at(1), signed);
     }
     let last = record(1, WALL * 3, Wall(WALL), None);
-    assert_eq!(own.on_seen(at(2), &last, &settings), OwnSeen::Superseded);
+    assert_eq!(own.on_seen(at(2), &last, &settings), OwnRecordOutcome::Superseded);
     let mut own = fresh();
     let late = at(ADOPT_WINDOW.as_secs());
-    assert_eq!(own.on_seen(late, &higher, &settings), OwnSeen::Superseded);
-    assert_eq!(own.on_seen(late, &higher, &settings), OwnSeen::Old);
+    assert_eq!(own.on_seen(late, &higher, &settings), OwnRecordOutcome::Superseded);
+    assert_eq!(own.on_seen(late, &higher, &settings), OwnRecordOutcome::Old);
     let lower = record(1, 5, Wall(WALL), None);
-    assert_eq!(fresh().on_seen(at(1), &lower, &settings), OwnSeen::Old);
+    assert_eq!(fresh().on_seen(at(1), &lower, &settings), OwnRecordOutcome::Old);
 }

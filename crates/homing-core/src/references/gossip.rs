@@ -12,7 +12,7 @@ use minicbor::bytes::ByteVec;
 
 use super::kept::Known;
 use super::limits::{FORWARD_INTERVAL, HAVE_MAX, WANT_MAX};
-use super::wire::{Have, Item, Note, Tell, Want};
+use super::wire::{Have, Item, ReferenceMessage, Tell, Want};
 use super::{PeerRole, References};
 use crate::io::Slot;
 
@@ -38,7 +38,7 @@ impl Known {
     pub(super) fn schedule_forward(&mut self, now: Now, from: Option<NodeId>) {
         self.heard |= from.is_some();
         let ends = self.ends();
-        self.told.extend(from.map(|from| (from, ends)));
+        self.announced.extend(from.map(|from| (from, ends)));
         let earliest = self.passed.map_or(now.mono, |at| at.after(FORWARD_INTERVAL));
         self.forward_at = Some(earliest.max(now.mono));
     }
@@ -66,7 +66,7 @@ impl References {
     pub(super) fn send_have(&mut self, now: Now, peer: NodeId) {
         let items: Vec<Item> =
             self.gossip_references(now).filter_map(Item::of).take(HAVE_MAX).collect();
-        self.send(peer, Note::Have(Have::of(&items)));
+        self.send(peer, ReferenceMessage::Have(Have::of(&items)));
     }
 
     pub(super) fn on_have(&mut self, now: Now, from: NodeId, standing: PeerRole, have: &Have) {
@@ -77,7 +77,7 @@ impl References {
         let held: Vec<Item> = self.gossip_references(now).filter_map(Item::of).collect();
         let wanted = newer(&items, &held, now);
         if !wanted.is_empty() {
-            self.send(from, Note::Want(Want::of(&wanted)));
+            self.send(from, ReferenceMessage::Want(Want::of(&wanted)));
         }
         self.tell_all(now, from, &newer(&held, &items, now));
     }
@@ -92,8 +92,8 @@ impl References {
 
     fn tell_all(&mut self, now: Now, peer: NodeId, prefixes: &[u64]) {
         let is_wanted = |r: &&Reference| prefixes.contains(&prefix(&Slot::reference(r)));
-        let told: Vec<_> = self.gossip_references(now).filter(is_wanted).map(tell).collect();
-        told.into_iter().take(WANT_MAX).for_each(|note| self.send(peer, note));
+        let announced: Vec<_> = self.gossip_references(now).filter(is_wanted).map(tell).collect();
+        announced.into_iter().take(WANT_MAX).for_each(|note| self.send(peer, note));
     }
 
     pub(super) fn on_tell(&mut self, now: Now, from: NodeId, standing: PeerRole, tell: &Tell) {
@@ -129,9 +129,9 @@ impl References {
                 continue;
             };
             let trusted = self.peers.iter().filter(|(_, s)| s.trusted).map(|(peer, _)| *peer);
-            let lacking = |peer: &NodeId| known.told.get(peer) != Some(&ends);
+            let lacking = |peer: &NodeId| known.announced.get(peer) != Some(&ends);
             let peers: Vec<NodeId> = trusted.filter(lacking).collect();
-            known.told.extend(peers.iter().map(|peer| (*peer, ends)));
+            known.announced.extend(peers.iter().map(|peer| (*peer, ends)));
             peers.into_iter().for_each(|peer| self.send(peer, tell(&reference)));
         }
     }
@@ -150,6 +150,6 @@ fn newer(these: &[Item], others: &[Item], now: Now) -> Vec<u64> {
     these.iter().filter(is_news).map(|item| item.prefix).take(WANT_MAX).collect()
 }
 
-pub(super) fn tell(reference: &Reference) -> Note {
-    Note::Tell(Tell { reference: ByteVec::from(reference.to_bytes()) })
+pub(super) fn tell(reference: &Reference) -> ReferenceMessage {
+    ReferenceMessage::Tell(Tell { reference: ByteVec::from(reference.to_bytes()) })
 }

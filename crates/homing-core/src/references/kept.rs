@@ -14,7 +14,7 @@ use super::limits::{
     START_WAIT,
 };
 use super::own::first_name;
-use super::wire::{Ask, Held, Note, Show};
+use super::wire::{Ask, Held, ReferenceMessage, Show};
 use super::{PeerRole, References, ReferencesOutput, Replication};
 use crate::io::{
     Answer, Failure, Keep, KnownReference, ReferenceEvent, ReferenceKey, ReferenceView,
@@ -29,7 +29,7 @@ pub(super) struct Known {
     /// The time of the next refresh and announcement; `None` if it is only cached.
     pub(super) announce_at: Option<Mono>,
     pub(super) replication: Replication,
-    pub(super) told: BTreeMap<NodeId, Wall>,
+    pub(super) announced: BTreeMap<NodeId, Wall>,
     /// The expiry of the latest record held by a public neighbour.
     pub(super) held: Option<Wall>,
     /// The peer whose cache quota this entry counts against.
@@ -51,7 +51,7 @@ impl Known {
             point,
             announce_at: None,
             replication: Replication::default(),
-            told: BTreeMap::new(),
+            announced: BTreeMap::new(),
             held: None,
             shown_by: None,
             resolved: None,
@@ -218,7 +218,7 @@ impl References {
         let (ends, keeps) = (known.ends(), known.known.kept.is_some());
         let stale = known.replication.stored < Some(ends);
         let held = Held { kind: slot.kind as u8, key: slot.key, ends, keeps };
-        self.send(from, Note::Held(held));
+        self.send(from, ReferenceMessage::Held(held));
         self.tick_gossip(now);
         if (news || stale) && self.public && !keeps {
             self.outputs.push_back(ReferencesOutput::Put(Box::new(reference)));
@@ -295,7 +295,7 @@ impl References {
         }
         let before = entry.known.reference.as_ref().map(|r| r.record.sequence);
         entry.known.reference = Some(reference.clone());
-        entry.told.clear();
+        entry.announced.clear();
         entry.point = Some(reference.record.name().point());
         entry.known.since = now.wall;
         let kept = entry.known.kept.clone();
@@ -348,7 +348,7 @@ impl References {
         if self.peers.contains_key(owner) {
             let Slot { kind, key } = key.slot();
             let id = self.ask_id();
-            self.send(*owner, Note::Ask(Ask { id, kind: kind as u8, key }));
+            self.send(*owner, ReferenceMessage::Ask(Ask { id, kind: kind as u8, key }));
         }
     }
 
@@ -363,9 +363,9 @@ impl References {
         let public = self.peers.iter().filter(|(_, s)| s.public).map(|(peer, _)| *peer);
         for peer in public.collect::<Vec<_>>() {
             let Some(entry) = self.known.get_mut(&slot) else { return };
-            entry.told.insert(peer, ends);
+            entry.announced.insert(peer, ends);
             let show = Show { reference: ByteVec::from(reference.to_bytes()), keep: None };
-            self.send(peer, Note::Show(show));
+            self.send(peer, ReferenceMessage::Show(show));
         }
     }
 

@@ -7,7 +7,7 @@ use homing_base::{IpnsRecord, Now, Reference};
 use minicbor::bytes::ByteVec;
 
 use super::limits::LIFETIME_MAX;
-use super::wire::{Note, Show};
+use super::wire::{ReferenceMessage, Show};
 use super::{References, ReferencesOutput};
 use crate::io::{Kind, ReferenceKey, Slot};
 
@@ -29,7 +29,7 @@ impl References {
             if let Some((owner, _)) = reference.owner().filter(|(o, _)| self.peers.contains_key(o))
             {
                 let show = Show { reference: ByteVec::from(reference.to_bytes()), keep: None };
-                self.send(owner, Note::Show(show));
+                self.send(owner, ReferenceMessage::Show(show));
             }
             self.outputs.push_back(ReferencesOutput::Put(Box::new(reference)));
         }

@@ -34,7 +34,7 @@ use crate::io::{
 use kept::Known;
 use own::Own;
 use resolve::{ProxyLookup, Resolution};
-use wire::Note;
+use wire::ReferenceMessage;
 
 /// A connected peer's relationship to this agent.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -65,7 +65,7 @@ pub enum ReferencesInput {
         /// The sending peer.
         from: NodeId,
         /// The decoded message.
-        note: Note,
+        note: ReferenceMessage,
     },
     /// A `Put` has ended.
     Stored {
@@ -101,7 +101,7 @@ pub enum ReferencesOutput {
         /// The receiving peer.
         to: NodeId,
         /// The message to send.
-        note: Note,
+        note: ReferenceMessage,
     },
     /// Stores a reference in all of its DHT slots; `Stored` reports on the primary slot.
     Put(Box<Reference>),
@@ -273,8 +273,8 @@ impl References {
     }
 
     fn forget_sent(&mut self, peer: NodeId) {
-        self.own.values_mut().for_each(|own| own.told.retain(|p, _| *p != peer));
-        self.known.values_mut().for_each(|known| known.told.retain(|p, _| *p != peer));
+        self.own.values_mut().for_each(|own| own.announced.retain(|p, _| *p != peer));
+        self.known.values_mut().for_each(|known| known.announced.retain(|p, _| *p != peer));
     }
 
     fn on_peer_down(&mut self, now: Now, peer: NodeId) {
@@ -284,19 +284,19 @@ impl References {
         self.on_peer_silent(now, peer);
     }
 
-    fn on_note(&mut self, now: Now, from: NodeId, note: Note) {
+    fn on_note(&mut self, now: Now, from: NodeId, note: ReferenceMessage) {
         let Some(standing) = self.peers.get(&from).copied() else {
             self.refused += 1;
             return;
         };
         match note {
-            Note::Show(show) => self.on_show(now, from, standing, &show),
-            Note::Held(held) => self.on_held(now, from, held),
-            Note::Ask(ask) => self.on_ask(now, from, standing, ask),
-            Note::Answer(answer) => self.on_answer(now, from, answer),
-            Note::Tell(tell) => self.on_tell(now, from, standing, &tell),
-            Note::Have(have) => self.on_have(now, from, standing, &have),
-            Note::Want(want) => self.on_want(now, from, standing, &want),
+            ReferenceMessage::Show(show) => self.on_show(now, from, standing, &show),
+            ReferenceMessage::Held(held) => self.on_held(now, from, held),
+            ReferenceMessage::Ask(ask) => self.on_ask(now, from, standing, ask),
+            ReferenceMessage::Answer(answer) => self.on_answer(now, from, answer),
+            ReferenceMessage::Tell(tell) => self.on_tell(now, from, standing, &tell),
+            ReferenceMessage::Have(have) => self.on_have(now, from, standing, &have),
+            ReferenceMessage::Want(want) => self.on_want(now, from, standing, &want),
         }
     }
 
@@ -351,7 +351,7 @@ impl References {
         self.next_ask
     }
 
-    fn send(&mut self, to: NodeId, note: Note) {
+    fn send(&mut self, to: NodeId, note: ReferenceMessage) {
         self.outputs.push_back(ReferencesOutput::Send { to, note });
     }
 

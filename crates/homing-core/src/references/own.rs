@@ -17,7 +17,7 @@ use super::limits::{
     SETTLE_TIME, START_WAIT, TTL_DEFAULT,
 };
 use super::merge::{can_bind, supersedes};
-use super::wire::{Held, Note, Show};
+use super::wire::{Held, ReferenceMessage, Show};
 use super::{References, ReferencesOutput, Replication};
 use crate::io::{
     Answer, Failure, OwnReference, ReferenceEvent, ReferenceKey, ReferenceView, ReferenceWrite,
@@ -40,7 +40,7 @@ pub(super) struct Own {
     pub(super) announce_at: Option<Mono>,
     pub(super) replication: Replication,
     /// The expiry of the record last sent to each connected peer.
-    pub(super) told: BTreeMap<NodeId, Wall>,
+    pub(super) announced: BTreeMap<NodeId, Wall>,
     /// The latest receipt from each peer.
     pub(super) held: BTreeMap<NodeId, Held>,
     /// How long it had gone without renewal at the last startup.
@@ -57,7 +57,7 @@ impl Own {
             renew_at: None,
             announce_at: None,
             replication: Replication::default(),
-            told: BTreeMap::new(),
+            announced: BTreeMap::new(),
             held: BTreeMap::new(),
             away: None,
         }
@@ -243,7 +243,7 @@ impl References {
         }
         own.stored = stored;
         own.renew_at = renew;
-        own.told.clear();
+        own.announced.clear();
         self.announce_own(now, name);
     }
 
@@ -361,7 +361,7 @@ impl References {
         own.announce_at = Some(now.mono.after(own.replication.retry(announce)));
         // A peer that only gossips has it already.
         let (all, keepers) = (&self.peers, &own.stored.keepers);
-        own.told.retain(|p, _| !keepers.contains(p) && all.get(p).is_some_and(|s| !s.public));
+        own.announced.retain(|p, _| !keepers.contains(p) && all.get(p).is_some_and(|s| !s.public));
         let reference = own.stored.reference.clone();
         let peers: Vec<NodeId> = self.peers.keys().copied().collect();
         peers.into_iter().for_each(|peer| self.show_own(peer, name));
@@ -383,16 +383,16 @@ impl References {
         let keep = standing.trusted && own.stored.keepers.contains(&peer);
         let ends = own.ends();
         let may = keep || standing.public || gossips;
-        if !may || own.told.get(&peer) == Some(&ends) {
+        if !may || own.announced.get(&peer) == Some(&ends) {
             return;
         }
-        own.told.insert(peer, ends);
+        own.announced.insert(peer, ends);
         if !(keep || standing.public) {
             let note = tell(&own.stored.reference);
             return self.send(peer, note);
         }
         let reference = ByteVec::from(own.stored.reference.to_bytes());
-        self.send(peer, Note::Show(Show { reference, keep: keep.then_some(true) }));
+        self.send(peer, ReferenceMessage::Show(Show { reference, keep: keep.then_some(true) }));
     }
 
     /// Handles a peer's receipt for an announcement.
@@ -402,7 +402,7 @@ impl References {
         let of_slot = |o: &&mut Own| Some(Slot::reference(&o.stored.reference)) == slot;
         if let Some(own) = self.own.values_mut().find(of_slot) {
             // Ignore receipts for records that were never sent to this peer.
-            if own.told.get(&from) != Some(&held.ends) {
+            if own.announced.get(&from) != Some(&held.ends) {
                 self.refused += 1;
                 return;
             }

@@ -13,7 +13,7 @@ use super::limits::{
     ASKED_MAX, DHT_TIMEOUT, PEER_TIMEOUT, PROXY_LOOKUP_TIMEOUT, PROXY_LOOKUPS_MAX,
     PROXY_LOOKUPS_PER_PEER_MAX, RESOLUTIONS_MAX,
 };
-use super::wire::{Answer as NoteAnswer, Ask, Note, slot};
+use super::wire::{Answer as WireAnswer, Ask, ReferenceMessage, slot};
 use super::{PeerRole, References, ReferencesOutput};
 use crate::io::{Answer, Failure, Layer, ReferenceKey, ReferenceResolution, RequestId, Slot};
 
@@ -37,11 +37,11 @@ pub(super) struct Resolution {
 
 impl Resolution {
     pub(super) fn deadline(&self) -> Mono {
-        let told = !self.peers.is_empty();
+        let announced = !self.peers.is_empty();
         let timeout = match (self.replicas.is_some(), self.best.is_some()) {
             // The owner is authoritative, so wait only briefly for the DHT.
             (false, true) if self.owner_answered => PEER_TIMEOUT,
-            (false, true) if told => DHT_TIMEOUT,
+            (false, true) if announced => DHT_TIMEOUT,
             (false, _) => return self.ends,
             (true, true) => PEER_TIMEOUT,
             (true, false) => PROXY_LOOKUP_TIMEOUT,
@@ -125,7 +125,7 @@ impl References {
             resolution.asked.push((id, peer));
             resolution.asked_peers += 1;
             let ask = Ask { id, kind: target.kind as u8, key: target.key };
-            self.send(peer, Note::Ask(ask));
+            self.send(peer, ReferenceMessage::Ask(ask));
         }
         self.resolutions.insert(request, resolution);
         self.outputs.push_back(ReferencesOutput::Find(target));
@@ -146,7 +146,7 @@ impl References {
 
     // ---- answers
 
-    pub(super) fn on_answer(&mut self, now: Now, from: NodeId, answer: NoteAnswer) {
+    pub(super) fn on_answer(&mut self, now: Now, from: NodeId, answer: WireAnswer) {
         let reference = match answer.reference.map(|bytes| Reference::verify(&bytes, now)) {
             Some(Ok(reference)) => Some(reference),
             Some(Err(_)) => {
@@ -283,7 +283,7 @@ impl References {
     fn reply_with_known(&mut self, now: Now, to: NodeId, id: u32, target: Slot) {
         let newest = self.merged(now, &target).filter(|r| r.record.ends() > now.wall);
         let reference = newest.map(|r| ByteVec::from(r.to_bytes()));
-        self.send(to, Note::Answer(NoteAnswer { id, reference }));
+        self.send(to, ReferenceMessage::Answer(WireAnswer { id, reference }));
     }
 }
 

@@ -21,7 +21,7 @@ use crate::io::{Kind, Slot};
 
 /// A message of the reference protocol.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
-pub enum Note {
+pub enum ReferenceMessage {
     /// Announces the latest version of a reference.
     #[n(1)]
     Show(#[n(0)] Show),
@@ -197,7 +197,7 @@ pub fn slot(kind: u8, key: NodeId) -> Option<Slot> {
 
 /// Encodes a protocol message.
 #[must_use]
-pub fn encode(note: &Note) -> Vec<u8> {
+pub fn encode(note: &ReferenceMessage) -> Vec<u8> {
     cbor::encode(note)
 }
 
@@ -205,13 +205,16 @@ pub fn encode(note: &Note) -> Vec<u8> {
 ///
 /// # Errors
 /// If the input is not deterministic CBOR, has an unknown type or exceeds a limit.
-pub fn decode(bytes: &[u8]) -> Result<Note, CborError> {
+pub fn decode(bytes: &[u8]) -> Result<ReferenceMessage, CborError> {
     let note = cbor::decode(bytes, MESSAGE_BYTES_MAX)?;
     let len = match &note {
-        Note::Show(show) => show.reference.len(),
-        Note::Answer(answer) => answer.reference.as_ref().map_or(0, |r| r.len()),
-        Note::Tell(tell) => tell.reference.len(),
-        Note::Held(_) | Note::Ask(_) | Note::Have(_) | Note::Want(_) => 0,
+        ReferenceMessage::Show(show) => show.reference.len(),
+        ReferenceMessage::Answer(answer) => answer.reference.as_ref().map_or(0, |r| r.len()),
+        ReferenceMessage::Tell(tell) => tell.reference.len(),
+        ReferenceMessage::Held(_)
+        | ReferenceMessage::Ask(_)
+        | ReferenceMessage::Have(_)
+        | ReferenceMessage::Want(_) => 0,
     };
     if len <= REFERENCE_BYTES_MAX { Ok(note) } else { Err(CborError::OutOfBounds) }
 }

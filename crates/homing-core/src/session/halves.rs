@@ -110,7 +110,7 @@ pub(super) struct Incoming {
     /// The position delivered to the local program.
     pub(super) delivered: u64,
     /// The position acknowledged on the current stream.
-    pub(super) told: u64,
+    pub(super) last_ack: u64,
     complete: bool,
 }
 

@@ -49,7 +49,7 @@ pub enum Violation {
 /// The reason a session failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum Ending {
+pub enum SessionFailure {
     /// The peer reset the session.
     #[error("the other side ended the session: {0}")]
     Reset(Reason),
@@ -103,7 +103,7 @@ pub struct Session {
     wire: Option<Wire>,
     detached_since: Mono,
     detached_max: Duration,
-    ending: Option<Ending>,
+    ending: Option<SessionFailure>,
     final_frame: Option<Frame>,
     closed: bool,
 }
@@ -163,7 +163,7 @@ impl Session {
 
     /// Returns the reason the session failed, if it did.
     #[must_use]
-    pub fn ending(&self) -> Option<Ending> {
+    pub fn ending(&self) -> Option<SessionFailure> {
         self.ending
     }
 
@@ -195,7 +195,7 @@ impl Session {
 
     /// Fails the session because the local program is gone, and notifies the peer if possible.
     pub fn abandon(&mut self) {
-        self.fail(Ending::Gone, Some(Reason::Gone));
+        self.fail(SessionFailure::Gone, Some(Reason::Gone));
     }
 
     /// Whether local output has ended and the peer has acknowledged all of it.
@@ -228,14 +228,14 @@ impl Session {
         self.attempt = open.attempt;
         self.begin(now);
         if let Err(violation) = self.on_open(open) {
-            self.fail(Ending::Violation(violation), Some(Reason::Protocol));
+            self.fail(SessionFailure::Violation(violation), Some(Reason::Protocol));
         }
         true
     }
 
     fn begin(&mut self, now: Mono) {
         self.incoming.forget();
-        self.incoming.told = self.incoming.delivered;
+        self.incoming.last_ack = self.incoming.delivered;
         self.wire = Some(Wire {
             frames: Frames::default(),
             open_due: true,
@@ -273,7 +273,7 @@ impl Session {
                 Err(error) => Err(error.into()),
             };
             if let Err(violation) = heard {
-                self.fail(Ending::Violation(violation), Some(Reason::Protocol));
+                self.fail(SessionFailure::Violation(violation), Some(Reason::Protocol));
             }
         }
     }
@@ -287,7 +287,7 @@ impl Session {
             {
                 self.closed = true
             }
-            Frame::Reset(reason) => self.fail(Ending::Reset(reason), None),
+            Frame::Reset(reason) => self.fail(SessionFailure::Reset(reason), None),
             _ if !wire.open => return Err(Violation::Order),
             Frame::Data { offset, bytes } => {
                 wire.idle = false;
@@ -335,8 +335,8 @@ impl Session {
 
     fn transmit(&mut self, bytes: &mut Vec<u8>) {
         let Some(wire) = &mut self.wire else { return };
-        if std::mem::take(&mut wire.ack_due) || self.incoming.told < self.incoming.delivered {
-            self.incoming.told = self.incoming.delivered;
+        if std::mem::take(&mut wire.ack_due) || self.incoming.last_ack < self.incoming.delivered {
+            self.incoming.last_ack = self.incoming.delivered;
             Frame::Ack { received: self.incoming.delivered }.write(bytes);
         }
         if std::mem::take(&mut wire.probe_due) {
@@ -380,7 +380,7 @@ impl Session {
             }
             None => {
                 if !self.is_complete() {
-                    self.fail(Ending::Away, None);
+                    self.fail(SessionFailure::Away, None);
                 }
                 self.closed = true;
                 Due::Nothing
@@ -388,7 +388,7 @@ impl Session {
         }
     }
 
-    fn fail(&mut self, ending: Ending, reset: Option<Reason>) {
+    fn fail(&mut self, ending: SessionFailure, reset: Option<Reason>) {
         if self.ending.is_some() || self.closed {
             return;
         }

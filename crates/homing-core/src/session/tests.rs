@@ -284,7 +284,7 @@ fn without_a_stream_a_side_gives_up_in_the_end() {
     let due = opener.next_wakeup();
     assert_eq!(due, Mono(5).after(PATIENCE));
     opener.on_wakeup(due);
-    assert_eq!((opener.ending(), opener.is_closed()), (Some(Ending::Away), true));
+    assert_eq!((opener.ending(), opener.is_closed()), (Some(SessionFailure::Away), true));
 }
 
 #[test]
@@ -314,9 +314,9 @@ fn impossible_positions_end_the_session_on_both_sides() {
     ] {
         let (mut opener, mut host) = connected();
         host.receive(Mono(2), bytes);
-        assert!(matches!(host.ending(), Some(Ending::Violation(_))), "{bytes:?}");
+        assert!(matches!(host.ending(), Some(SessionFailure::Violation(_))), "{bytes:?}");
         exchange(&mut opener, &mut host);
-        assert_eq!(opener.ending(), Some(Ending::Reset(Reason::Protocol)));
+        assert_eq!(opener.ending(), Some(SessionFailure::Reset(Reason::Protocol)));
     }
 }
 
@@ -327,6 +327,6 @@ fn a_program_that_dies_is_not_taken_for_one_that_ended() {
     opener.abandon();
     exchange(&mut opener, &mut host);
     assert_eq!(host.poll_delivery(), None);
-    assert_eq!(host.ending(), Some(Ending::Reset(Reason::Gone)));
+    assert_eq!(host.ending(), Some(SessionFailure::Reset(Reason::Gone)));
     assert!(opener.is_closed());
 }

@@ -46,19 +46,19 @@ async fn fetch(State(s): Here, bytes: Body) -> Result<Response, Failed> {
     let fetching = async move { node.fetch(request).await }.boxed();
     let state = Some((fetching, tokio::time::interval(PROGRESS_EVERY), None, s.node));
     Ok(respond(stream::unfold(state, move |state| async move {
-        let (mut fetching, mut every, mut told, node) = state?;
+        let (mut fetching, mut every, mut reported, node) = state?;
         loop {
             let ended = tokio::select! {
                 ended = &mut fetching => ended,
                 () = node.shared.agent.ended() => Err(node.shared.agent.failure().unwrap_or_else(crate::problem::stopping)),
                 _ = every.tick() => {
                     let progress = node.progress_of(cid).await.ok();
-                    if progress == told || progress.as_ref().is_none_or(|p| p.size_bytes == 0) {
+                    if progress == reported || progress.as_ref().is_none_or(|p| p.size_bytes == 0) {
                         continue;
                     }
-                    told = progress;
-                    let event = event("progress", &told);
-                    return Some((event, Some((fetching, every, told, node))));
+                    reported = progress;
+                    let event = event("progress", &reported);
+                    return Some((event, Some((fetching, every, reported, node))));
                 }
             };
             let last = match ended {

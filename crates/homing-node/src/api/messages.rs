@@ -34,14 +34,14 @@ pub(super) fn routes() -> Router<ApiState> {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Which {
+struct MessageQuery {
     from: Option<String>,
     topic: Option<String>,
 }
 
-type Selection = Result<Query<Which>, QueryRejection>;
+type Selection = Result<Query<MessageQuery>, QueryRejection>;
 
-fn which(query: Selection) -> Result<Which, ApiError> {
+fn which(query: Selection) -> Result<MessageQuery, ApiError> {
     let invalid =
         |e: QueryRejection| ApiError::new(Code::Usage, "the query is not valid").why(e.body_text());
     query.map(|query| query.0).map_err(invalid)
@@ -84,12 +84,12 @@ async fn keep(State(s): Here, bytes: Body) -> Answer<agent::Done> {
 }
 
 async fn follow_inbox(State(s): Here, query: Selection) -> Result<Response, Failed> {
-    let Which { from, .. } = which(query)?;
+    let MessageQuery { from, .. } = which(query)?;
     follow(s, from, None).await
 }
 
 async fn follow_topic(State(s): Here, query: Selection) -> Result<Response, Failed> {
-    let Which { from, topic } = which(query)?;
+    let MessageQuery { from, topic } = which(query)?;
     let topic = topic.ok_or_else(|| ApiError::new(Code::Usage, "topic is missing"))?;
     let topic: Topic = topic.parse().map_err(|e| ApiError::new(Code::Usage, format!("{e}")))?;
     follow(s, from, Some(topic)).await

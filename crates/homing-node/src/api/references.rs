@@ -28,13 +28,13 @@ pub(super) fn routes() -> Router<ApiState> {
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Named {
+struct NameQuery {
     name: String,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Which {
+struct ReferenceQuery {
     reference: String,
 }
 
@@ -76,14 +76,14 @@ async fn keep(State(s): Here, bytes: Body) -> Answer<agent::Done> {
 
 async fn history(
     State(s): Here,
-    query: Result<Query<Named>, QueryRejection>,
+    query: Result<Query<NameQuery>, QueryRejection>,
 ) -> Answer<ReferenceHistory> {
     json(s.node.reference_history(&valid(query)?.name).await)
 }
 
 async fn export(
     State(s): Here,
-    query: Result<Query<Which>, QueryRejection>,
+    query: Result<Query<ReferenceQuery>, QueryRejection>,
 ) -> Answer<ReferenceRecord> {
     json(s.node.export_reference(&valid(query)?.reference).await)
 }

@@ -100,11 +100,11 @@ async fn no_operation(request: Request) -> Failed {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct OfPeer {
+struct PeerQuery {
     peer: Option<String>,
 }
 
-fn of_peer(query: Result<Query<OfPeer>, QueryRejection>) -> Result<Option<String>, ApiError> {
+fn of_peer(query: Result<Query<PeerQuery>, QueryRejection>) -> Result<Option<String>, ApiError> {
     let query = query
         .map_err(|e| ApiError::new(Code::Usage, "the query is not valid").why(e.body_text()))?;
     Ok(query.0.peer)
@@ -120,7 +120,7 @@ async fn info(State(s): Here) -> Answer<agent::Info> {
 
 async fn status(
     State(s): Here,
-    query: Result<Query<OfPeer>, QueryRejection>,
+    query: Result<Query<PeerQuery>, QueryRejection>,
 ) -> Answer<peers::Status> {
     json(s.node.status(of_peer(query)?.as_deref()).await)
 }
@@ -209,7 +209,7 @@ async fn config(State(s): Here) -> Answer<agent::ConfigView> {
 
 async fn netcheck(
     State(s): Here,
-    query: Result<Query<OfPeer>, QueryRejection>,
+    query: Result<Query<PeerQuery>, QueryRejection>,
 ) -> Answer<network::Netcheck> {
     json(s.node.netcheck(of_peer(query)?.as_deref()).await)
 }

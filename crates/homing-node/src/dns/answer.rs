@@ -19,7 +19,7 @@ use homing_core::Agent;
 use homing_core::io::{Failure, PeerRef, TrustState};
 
 use super::limits::{NEGATIVE_TTL_S, REASON_CHARS_MAX, RESOLVE_MAX, TTL_S_MAX, UDP_BYTES_MAX};
-use super::zone::{Asked, BY_ADDRESS, Zone, asked};
+use super::zone::{BY_ADDRESS, QueryName, Zone, asked};
 use crate::config::DnsScope;
 use crate::handle::AgentHandle;
 
@@ -107,16 +107,16 @@ impl Responder {
             return plain(ResponseCode::Refused).why(NOT_AUTHORITATIVE, "class IN only");
         }
         match asked(query.name()) {
-            Asked::Outside => plain(ResponseCode::Refused)
+            QueryName::Outside => plain(ResponseCode::Refused)
                 .why(NOT_AUTHORITATIVE, "only agent.internal and fd00::/8 are answered here"),
-            Asked::Apex(zone) => match query.query_type() {
+            QueryName::Apex(zone) => match query.query_type() {
                 RecordType::SOA => Reply::record(start_of_authority(zone)),
                 _ => Reply::no_data(zone),
             },
-            Asked::Between(zone) => Reply::no_data(zone),
-            Asked::Nothing(zone) => Reply::nothing(zone),
-            Asked::Agent(peer) => self.forward(query, peer).await,
-            Asked::Reverse(address) => self.reverse(query, address).await,
+            QueryName::Between(zone) => Reply::no_data(zone),
+            QueryName::Nothing(zone) => Reply::nothing(zone),
+            QueryName::Agent(peer) => self.forward(query, peer).await,
+            QueryName::Reverse(address) => self.reverse(query, address).await,
         }
     }
 

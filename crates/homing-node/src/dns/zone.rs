@@ -42,7 +42,7 @@ impl Zone {
 
 /// A parsed query name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Asked {
+pub(super) enum QueryName {
     /// A name outside both zones.
     Outside,
     Apex(Zone),
@@ -54,64 +54,65 @@ pub(super) enum Asked {
     Reverse(Address),
 }
 
-pub(super) fn asked(name: &Name) -> Asked {
+pub(super) fn asked(name: &Name) -> QueryName {
     let labels: Option<Vec<String>> = name
         .iter()
         .rev()
         .map(|label| std::str::from_utf8(label).ok().map(str::to_ascii_lowercase))
         .collect();
     // A label that is not text cannot name an agent.
-    let Some(labels) = labels else { return Asked::Outside };
+    let Some(labels) = labels else { return QueryName::Outside };
     let labels: Vec<&str> = labels.iter().map(String::as_str).collect();
     if let Some(below) = labels.strip_prefix(&NAMES[..]) {
         return named(below);
     }
     match labels.strip_prefix(&ADDRESSES[..]) {
         Some(nibbles) => reversed(nibbles),
-        None => Asked::Outside,
+        None => QueryName::Outside,
     }
 }
 
 /// Parses the labels below `agent.internal`, rightmost first.
-fn named(labels: &[&str]) -> Asked {
-    let agent = |peer: &str| peer.parse().map(Asked::Agent).unwrap_or(Asked::Nothing(Zone::Names));
+fn named(labels: &[&str]) -> QueryName {
+    let agent =
+        |peer: &str| peer.parse().map(QueryName::Agent).unwrap_or(QueryName::Nothing(Zone::Names));
     let is_service = |text: &str| text.parse::<Service>().is_ok();
     match *labels {
-        [] => Asked::Apex(Zone::Names),
-        [BY_ADDRESS] => Asked::Between(Zone::Names),
+        [] => QueryName::Apex(Zone::Names),
+        [BY_ADDRESS] => QueryName::Between(Zone::Names),
         [BY_ADDRESS, address] => by_address(address),
         [BY_ADDRESS, address, service] if is_service(service) => by_address(address),
         [name] => agent(name),
         [name, service] if is_service(service) => agent(name),
-        _ => Asked::Nothing(Zone::Names),
+        _ => QueryName::Nothing(Zone::Names),
     }
 }
 
-fn by_address(text: &str) -> Asked {
+fn by_address(text: &str) -> QueryName {
     match text.replace('-', ":").parse() {
-        Ok(address) => Asked::Agent(PeerRef::Address(address)),
-        Err(_) => Asked::Nothing(Zone::Names),
+        Ok(address) => QueryName::Agent(PeerRef::Address(address)),
+        Err(_) => QueryName::Nothing(Zone::Names),
     }
 }
 
 /// Parses the nibbles after `fd`.
-fn reversed(nibbles: &[&str]) -> Asked {
+fn reversed(nibbles: &[&str]) -> QueryName {
     let digit = |text: &&str| match text.as_bytes() {
         [digit] => char::from(*digit).to_digit(16).map(u128::from),
         _ => None,
     };
     let Some(digits) = nibbles.iter().map(digit).collect::<Option<Vec<u128>>>() else {
-        return Asked::Nothing(Zone::Addresses);
+        return QueryName::Nothing(Zone::Addresses);
     };
     match digits.len() {
-        0 => Asked::Apex(Zone::Addresses),
-        1..NIBBLES => Asked::Between(Zone::Addresses),
+        0 => QueryName::Apex(Zone::Addresses),
+        1..NIBBLES => QueryName::Between(Zone::Addresses),
         NIBBLES => {
             let bits = digits.iter().fold(0xfd, |bits, digit| bits << 4 | digit);
             let [_, prefix @ ..] = Ipv6Addr::from_bits(bits).octets();
-            Asked::Reverse(Address::from_prefix(prefix))
+            QueryName::Reverse(Address::from_prefix(prefix))
         }
-        _ => Asked::Nothing(Zone::Addresses),
+        _ => QueryName::Nothing(Zone::Addresses),
     }
 }
 
@@ -121,7 +122,7 @@ mod tests {
 
     const ADDRESS: &str = "fd3a:91c2:77e0:4b1d:9f02:6c8a:e511:d04e";
 
-    fn of(text: &str) -> Asked {
+    fn of(text: &str) -> QueryName {
         asked(&Name::from_ascii(text).unwrap())
     }
 
@@ -133,11 +134,11 @@ mod tests {
             "mcp.agent-b.agent.internal.",
             "8080.agent-b.agent.internal.",
         ] {
-            assert_eq!(of(text), Asked::Agent("agent-b".parse().unwrap()), "{text}");
+            assert_eq!(of(text), QueryName::Agent("agent-b".parse().unwrap()), "{text}");
         }
         let hyphens = ADDRESS.replace(':', "-");
         for text in [format!("{hyphens}.address"), format!("mcp.{hyphens}.address")] {
-            let wanted = Asked::Agent(ADDRESS.parse().unwrap());
+            let wanted = QueryName::Agent(ADDRESS.parse().unwrap());
             assert_eq!(of(&format!("{text}.agent.internal.")), wanted);
         }
     }
@@ -147,13 +148,13 @@ mod tests {
         let digits: Vec<String> =
             ADDRESS.replace(':', "").chars().rev().map(String::from).collect();
         let name = format!("{}.ip6.arpa.", digits.join("."));
-        assert_eq!(of(&name), Asked::Reverse(ADDRESS.parse().unwrap()));
-        assert_eq!(of(&name.to_uppercase()), Asked::Reverse(ADDRESS.parse().unwrap()));
-        assert_eq!(of("a.3.d.f.ip6.arpa."), Asked::Between(Zone::Addresses));
-        assert_eq!(of("d.f.ip6.arpa."), Asked::Apex(Zone::Addresses));
+        assert_eq!(of(&name), QueryName::Reverse(ADDRESS.parse().unwrap()));
+        assert_eq!(of(&name.to_uppercase()), QueryName::Reverse(ADDRESS.parse().unwrap()));
+        assert_eq!(of("a.3.d.f.ip6.arpa."), QueryName::Between(Zone::Addresses));
+        assert_eq!(of("d.f.ip6.arpa."), QueryName::Apex(Zone::Addresses));
         for wrong in ["g.d.f.ip6.arpa.".to_owned(), "3a.d.f.ip6.arpa.".into(), format!("0.{name}")]
         {
-            assert_eq!(of(&wrong), Asked::Nothing(Zone::Addresses), "{wrong}");
+            assert_eq!(of(&wrong), QueryName::Nothing(Zone::Addresses), "{wrong}");
         }
     }
 
@@ -168,14 +169,14 @@ mod tests {
             "ip6.arpa.",
             ".",
         ] {
-            assert_eq!(of(text), Asked::Outside, "{text}");
+            assert_eq!(of(text), QueryName::Outside, "{text}");
         }
-        assert_eq!(of("agent.internal."), Asked::Apex(Zone::Names));
-        assert_eq!(of("address.agent.internal."), Asked::Between(Zone::Names));
+        assert_eq!(of("agent.internal."), QueryName::Apex(Zone::Names));
+        assert_eq!(of("address.agent.internal."), QueryName::Between(Zone::Names));
         for text in
             ["_x.agent.internal.", "a.b.c.agent.internal.", "fe80--1.address.agent.internal."]
         {
-            assert_eq!(of(text), Asked::Nothing(Zone::Names), "{text}");
+            assert_eq!(of(text), QueryName::Nothing(Zone::Names), "{text}");
         }
     }
 }

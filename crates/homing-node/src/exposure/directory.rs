@@ -153,14 +153,14 @@ fn of_file(
     }
     let length = facts.len();
     let (begin, end) = match range(asked, &etag, modified, length) {
-        Asked::Whole => (0, length),
-        Asked::Part(begin, end) => {
+        ByteRange::Whole => (0, length),
+        ByteRange::Part(begin, end) => {
             let part = format!("bytes {begin}-{}/{length}", end - 1);
             headers.insert(CONTENT_RANGE, part.parse().expect("numbers are visible ASCII"));
             *response.status_mut() = StatusCode::PARTIAL_CONTENT;
             (begin, end)
         }
-        Asked::Beyond => {
+        ByteRange::Beyond => {
             let whole = format!("bytes */{length}").parse().expect("numbers are visible ASCII");
             headers.insert(CONTENT_RANGE, whole);
             *response.status_mut() = StatusCode::RANGE_NOT_SATISFIABLE;
@@ -201,45 +201,45 @@ fn is_known(asked: &HeaderMap, etag: &str, modified: Option<SystemTime>) -> bool
 
 /// The requested byte range.
 #[derive(Debug, PartialEq)]
-enum Asked {
+enum ByteRange {
     Whole,
     /// A non-empty, half-open range.
     Part(u64, u64),
     Beyond,
 }
 
-fn range(asked: &HeaderMap, etag: &str, modified: Option<SystemTime>, length: u64) -> Asked {
+fn range(asked: &HeaderMap, etag: &str, modified: Option<SystemTime>, length: u64) -> ByteRange {
     let Some(wanted) = asked.get(RANGE).and_then(|range| range.to_str().ok()) else {
-        return Asked::Whole;
+        return ByteRange::Whole;
     };
     if let Some(condition) = asked.get(IF_RANGE) {
         let date = modified.map(httpdate::fmt_http_date);
         if condition != etag && date.is_none_or(|date| *condition != date.as_str()) {
-            return Asked::Whole;
+            return ByteRange::Whole;
         }
     }
     part(wanted, length)
 }
 
-fn part(wanted: &str, length: u64) -> Asked {
+fn part(wanted: &str, length: u64) -> ByteRange {
     let Some((begin, end)) = wanted.strip_prefix("bytes=").and_then(|set| set.split_once('-'))
     else {
-        return Asked::Whole;
+        return ByteRange::Whole;
     };
     match (begin.trim().parse::<u64>(), end.trim().parse::<u64>()) {
-        (Ok(begin), Ok(end)) if begin > end => Asked::Whole,
+        (Ok(begin), Ok(end)) if begin > end => ByteRange::Whole,
         (Ok(begin), _)
             if begin >= length && (end.trim().is_empty() || end.trim().parse::<u64>().is_ok()) =>
         {
-            Asked::Beyond
+            ByteRange::Beyond
         }
-        (Ok(begin), Ok(end)) => Asked::Part(begin, end.saturating_add(1).min(length)),
-        (Ok(begin), Err(_)) if end.trim().is_empty() => Asked::Part(begin, length),
+        (Ok(begin), Ok(end)) => ByteRange::Part(begin, end.saturating_add(1).min(length)),
+        (Ok(begin), Err(_)) if end.trim().is_empty() => ByteRange::Part(begin, length),
         (Err(_), Ok(last)) if begin.trim().is_empty() => match last.min(length) {
-            0 => Asked::Beyond,
-            last => Asked::Part(length - last, length),
+            0 => ByteRange::Beyond,
+            last => ByteRange::Part(length - last, length),
         },
-        _ => Asked::Whole,
+        _ => ByteRange::Whole,
     }
 }
 

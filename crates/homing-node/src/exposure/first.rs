@@ -15,33 +15,35 @@ pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// The detected protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum First {
+pub(super) enum DetectedProtocol {
     Http1,
     Http2,
     Bytes,
 }
 
 /// Detects the protocol, or returns `None` if more bytes are needed.
-pub(super) fn classify(seen: &[u8]) -> Option<First> {
+pub(super) fn classify(seen: &[u8]) -> Option<DetectedProtocol> {
     if seen.starts_with(PREFACE) {
-        return Some(First::Http2);
+        return Some(DetectedProtocol::Http2);
     }
     if PREFACE.starts_with(seen) {
         return None;
     }
     let full = seen.len() >= FIRST_LINE_BYTES_MAX;
     let Some(begin) = seen.iter().position(|b| !is_blank(*b)) else {
-        return full.then_some(First::Http1);
+        return full.then_some(DetectedProtocol::Http1);
     };
     let line = &seen[begin..];
     let mut word = line.iter().take_while(|b| !is_blank(**b));
     if word.any(u8::is_ascii_control) {
-        return Some(First::Bytes);
+        return Some(DetectedProtocol::Bytes);
     }
     match line.iter().position(|b| *b == b'\n') {
-        Some(end) if names_http(&line[..end]) || is_simple(&line[..end]) => Some(First::Http1),
-        Some(_) => Some(First::Bytes),
-        None => full.then_some(First::Http1),
+        Some(end) if names_http(&line[..end]) || is_simple(&line[..end]) => {
+            Some(DetectedProtocol::Http1)
+        }
+        Some(_) => Some(DetectedProtocol::Bytes),
+        None => full.then_some(DetectedProtocol::Http1),
     }
 }
 
@@ -94,26 +96,26 @@ mod tests {
             "GET /admin\r\n",
             "GET\t http://localhost/ \n",
         ] {
-            assert_eq!(classify(http.as_bytes()), Some(First::Http1), "{http:?}");
+            assert_eq!(classify(http.as_bytes()), Some(DetectedProtocol::Http1), "{http:?}");
             for cut in 0..http.len() - 1 {
                 assert_eq!(classify(&http.as_bytes()[..cut]), None, "{http:?} cut at {cut}");
             }
         }
         let long = format!("GET /{} ", "a".repeat(FIRST_LINE_BYTES_MAX));
-        assert_eq!(classify(long.as_bytes()), Some(First::Http1));
+        assert_eq!(classify(long.as_bytes()), Some(DetectedProtocol::Http1));
     }
 
     #[test]
     fn blanks_without_end_are_left_to_the_strict_parser() {
         for end in ["", "GE"] {
             let blanks = " ".repeat(FIRST_LINE_BYTES_MAX - end.len()) + end;
-            assert_eq!(classify(blanks.as_bytes()), Some(First::Http1), "{end:?}");
+            assert_eq!(classify(blanks.as_bytes()), Some(DetectedProtocol::Http1), "{end:?}");
         }
     }
 
     #[test]
     fn the_preface_is_http_2_once_it_is_whole() {
-        assert_eq!(classify(PREFACE), Some(First::Http2));
+        assert_eq!(classify(PREFACE), Some(DetectedProtocol::Http2));
         assert_eq!(classify(&PREFACE[..PREFACE.len() - 1]), None);
     }
 
@@ -147,7 +149,7 @@ mod tests {
             b"SET key value\r\n",
             b"{\"jsonrpc\":\"2.0\"}\n",
         ] {
-            assert_eq!(classify(bytes), Some(First::Bytes), "{bytes:?}");
+            assert_eq!(classify(bytes), Some(DetectedProtocol::Bytes), "{bytes:?}");
         }
     }
 }

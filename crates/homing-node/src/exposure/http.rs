@@ -16,7 +16,7 @@ use tracing::debug;
 
 use super::context::{Content, StreamContext};
 use super::directory::{self, FileBody};
-use super::first::First;
+use super::first::DetectedProtocol;
 use super::headers;
 use super::limits::{HEADER_BYTES_MAX, HEADER_TIMEOUT, HTTP2_PING, REQUESTS_MAX};
 use super::opened::Opened;
@@ -25,7 +25,7 @@ use super::problem::problem;
 type Body = Either<super::announced::UpstreamBody, FileBody>;
 
 /// Serves one connection until it closes, trust ends or the service is removed.
-pub(super) async fn serve(io: Opened, first: First, context: Arc<StreamContext>) {
+pub(super) async fn serve(io: Opened, first: DetectedProtocol, context: Arc<StreamContext>) {
     let ended = context.ended();
     let stopped = io.stream.send.stopped();
     let connection = connection(TokioIo::new(io), first, context);
@@ -43,7 +43,7 @@ pub(super) async fn serve(io: Opened, first: First, context: Arc<StreamContext>)
 
 async fn connection(
     io: TokioIo<Opened>,
-    first: First,
+    first: DetectedProtocol,
     context: Arc<StreamContext>,
 ) -> hyper::Result<()> {
     let (host, knows_chunks) = (context.clone(), AtomicBool::new(true));
@@ -52,7 +52,7 @@ async fn connection(
         knows_chunks.fetch_and(request.version() != Version::HTTP_10, Ordering::Relaxed);
         async move { Ok::<_, Infallible>(answer(request, &context).await) }
     });
-    if first == First::Http2 {
+    if first == DetectedProtocol::Http2 {
         let mut server = http2::Builder::new(TokioExecutor::new());
         return server
             .timer(TokioTimer::new())

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-use super::first::{First, classify};
+use super::first::{DetectedProtocol, classify};
 use super::limits::{FIRST_LINE_BYTES_MAX, HEADER_TIMEOUT};
 use crate::streams::Stream;
 
@@ -30,7 +30,7 @@ impl Opened {
     ///
     /// # Errors
     /// If the stream breaks or stalls partway through its first line.
-    pub(super) async fn first(&mut self) -> io::Result<First> {
+    pub(super) async fn first(&mut self) -> io::Result<DetectedProtocol> {
         loop {
             if let Some(first) = classify(&self.seen) {
                 return Ok(first);
@@ -47,7 +47,7 @@ impl Opened {
             };
             match read {
                 // Input that ends this early is not an HTTP request.
-                0 => return Ok(First::Bytes),
+                0 => return Ok(DetectedProtocol::Bytes),
                 read => self.seen.extend_from_slice(&chunk[..read]),
             }
             if self.deadline.is_none() && classify(&self.seen).is_none() {

@@ -15,7 +15,7 @@ use tracing::debug;
 use super::connector::{TargetAddress, TargetConnection};
 use super::context::{Content, Host, Permits, StreamContext};
 use super::file::Entry;
-use super::first::First;
+use super::first::DetectedProtocol;
 use super::headers::Identity;
 use super::limits::{HEADER_TIMEOUT, IDLE_MAX, SILENCE, STREAMS_MAX, STREAMS_PER_PEER_MAX};
 use super::opened::Opened;
@@ -140,8 +140,10 @@ async fn serve(host: Arc<Host>, stream: Stream, place: Permits) {
 /// Serves the stream as HTTP. Anything else gets a 400.
 async fn serve_http(mut opened: Opened, context: Arc<StreamContext>) {
     match timeout(HEADER_TIMEOUT, opened.first()).await {
-        Ok(Ok(First::Http2)) => http::serve(opened, First::Http2, context).await,
-        Ok(Ok(_)) => http::serve(opened, First::Http1, context).await,
+        Ok(Ok(DetectedProtocol::Http2)) => {
+            http::serve(opened, DetectedProtocol::Http2, context).await
+        }
+        Ok(Ok(_)) => http::serve(opened, DetectedProtocol::Http1, context).await,
         Ok(Err(_)) | Err(_) => debug!(peer = %context.peer.fmt_short(), "no request received"),
     }
 }
@@ -158,7 +160,7 @@ async fn detect_protocol(mut opened: Opened, context: Arc<StreamContext>) {
                 first = opened.first() => first,
                 web = local.is_http_greeting() => match web {
                     true => return serve_http(opened, context.clone()).await,
-                    false => Ok(First::Bytes),
+                    false => Ok(DetectedProtocol::Bytes),
                 },
                 () = context.ended() => return,
                 () = sleep(IDLE_MAX) => return opened.stream.refuse(ResetCause::Aborted, IDLE),
@@ -167,7 +169,7 @@ async fn detect_protocol(mut opened: Opened, context: Arc<StreamContext>) {
         }
     };
     match first {
-        Ok(First::Bytes) => serve_bytes(opened, local, &context).await,
+        Ok(DetectedProtocol::Bytes) => serve_bytes(opened, local, &context).await,
         Ok(first) => http::serve(opened, first, context).await,
         Err(_) => opened.stream.abort(),
     }

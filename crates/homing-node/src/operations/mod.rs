@@ -24,7 +24,7 @@ use homing_core::view::{PeerView, TrustView};
 
 use crate::events::{state_of, summary_of};
 use crate::node::{Node, Shared};
-use crate::paths::{self, Circumstances, Reason};
+use crate::paths::{self, PathConditions, Reason};
 
 /// Summarises the trust with a peer.
 fn trust_facts(trust: &TrustView) -> TrustFacts {
@@ -105,7 +105,7 @@ fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now) -> Option<Reason>
     match best.path.kind {
         PathKind::Direct => None,
         PathKind::Offline => Some(why_offline(peer, &label, now.wall)),
-        PathKind::Relay | PathKind::Connecting => Some(paths::why_relayed(&Circumstances {
+        PathKind::Relay | PathKind::Connecting => Some(paths::why_relayed(&PathConditions {
             peer: &label,
             trust: peer.trust.state,
             ours: shared.transport.facts().network,

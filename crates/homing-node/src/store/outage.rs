@@ -17,7 +17,7 @@ use homing_core::io::{
 };
 use homing_core::message::Message;
 use homing_core::messages::wire::{self as mail, Mail};
-use homing_core::references::wire::{self as notes, Note};
+use homing_core::references::wire::{self as notes, ReferenceMessage};
 use homing_core::{Agent, Answer, Batch, Command, Output, Write};
 
 /// Pending rows beyond which cache updates are dropped. The core's own limits bound all other rows.
@@ -171,7 +171,7 @@ impl Unsaved {
                 _ => false,
             },
             Message::Reference(bytes) => match notes::decode(bytes) {
-                Ok(Note::Held(held)) => self.kept_references.contains(&held.key),
+                Ok(ReferenceMessage::Held(held)) => self.kept_references.contains(&held.key),
                 _ => self.has_reference(bytes),
             },
             Message::Dht(bytes) => self.has_reference(bytes),

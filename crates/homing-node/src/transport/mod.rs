@@ -106,8 +106,8 @@ impl Transport {
         });
         accept::spawn(&shared, &tasks);
         facts::spawn(&shared, &config, &tasks);
-        let (told, changes) = watch::channel(None);
-        tasks.spawn(network_watch::run(shared.clone(), told));
+        let (notifier, changes) = watch::channel(None);
+        tasks.spawn(network_watch::run(shared.clone(), notifier));
         health::spawn(&shared, &changes, &tasks);
         tasks.spawn(self_check::run(shared.clone()));
         Ok((Self { shared, tasks }, receiver))

@@ -48,7 +48,7 @@ pub(super) enum Change {
 }
 
 /// Watches for changes and publishes the latest one.
-pub(super) async fn run(shared: Arc<Shared>, told: watch::Sender<Option<Change>>) {
+pub(super) async fn run(shared: Arc<Shared>, notifier: watch::Sender<Option<Change>>) {
     let news = match listen() {
         Ok(news) => Some(news),
         Err(error) => {
@@ -74,7 +74,7 @@ pub(super) async fn run(shared: Arc<Shared>, told: watch::Sender<Option<Change>>
                 sleep(NETWORK_SETTLES).await;
                 let now = NetworkState::look();
                 if now.differ_from(&before) {
-                    told.send_replace(Some(Change::Network));
+                    notifier.send_replace(Some(Change::Network));
                     moved.set(sleep(STACK_MOVES));
                     moving = true;
                 }
@@ -87,7 +87,7 @@ pub(super) async fn run(shared: Arc<Shared>, told: watch::Sender<Option<Change>>
             _ = tick.tick() => {
                 let now = Clocks::read();
                 if now.slept_since(&clocks) >= SLEEP_MIN {
-                    told.send_replace(Some(Change::Sleep));
+                    notifier.send_replace(Some(Change::Sleep));
                 }
                 clocks = now;
             }

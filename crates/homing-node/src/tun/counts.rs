@@ -43,12 +43,12 @@ const WORDS: [(Drop, &str); 10] = [
 
 /// The counters for one direction.
 #[derive(Debug, Default)]
-pub(crate) struct Carried {
+pub(crate) struct DirectionCounts {
     packets: AtomicU64,
     bytes: AtomicU64,
 }
 
-impl Carried {
+impl DirectionCounts {
     pub(super) fn add(&self, packets: usize, bytes: usize) {
         self.packets.fetch_add(packets as u64, Ordering::Relaxed);
         self.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -62,8 +62,8 @@ impl Carried {
 
 #[derive(Debug, Default)]
 pub(crate) struct Counts {
-    pub(crate) sent: Carried,
-    pub(crate) received: Carried,
+    pub(crate) sent: DirectionCounts,
+    pub(crate) received: DirectionCounts,
     dropped: [AtomicU64; WORDS.len()],
 }
 

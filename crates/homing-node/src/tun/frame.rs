@@ -63,7 +63,7 @@ pub(super) struct Halves {
 
 /// The result of receiving a datagram.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Arrived {
+pub(super) enum Reassembly {
     /// A complete packet, not yet validated.
     Packet(Bytes),
     /// A fragment whose counterpart has not arrived.
@@ -73,18 +73,18 @@ pub(super) enum Arrived {
 }
 
 impl Halves {
-    pub(super) fn take(&mut self, datagram: &Bytes) -> Arrived {
+    pub(super) fn take(&mut self, datagram: &Bytes) -> Reassembly {
         match datagram.first() {
-            Some(&WHOLE) => Arrived::Packet(datagram.slice(1..)),
+            Some(&WHOLE) => Reassembly::Packet(datagram.slice(1..)),
             Some(&kind @ (FIRST | SECOND)) if datagram.len() > HALF_HEADER_BYTES => {
                 let id = u16::from_be_bytes([datagram[1], datagram[2]]);
                 self.pair(kind, id, datagram.slice(HALF_HEADER_BYTES..))
             }
-            _ => Arrived::Unknown,
+            _ => Reassembly::Unknown,
         }
     }
 
-    fn pair(&mut self, kind: u8, id: u16, part: Bytes) -> Arrived {
+    fn pair(&mut self, kind: u8, id: u16, part: Bytes) -> Reassembly {
         // IDs wrap around, so match the newest.
         let other = self.waiting.iter().rposition(|(k, i, _)| *k != kind && *i == id);
         let Some((_, _, waited)) = other.and_then(|at| self.waiting.remove(at)) else {
@@ -92,10 +92,10 @@ impl Halves {
                 self.waiting.pop_front();
             }
             self.waiting.push_back((kind, id, part));
-            return Arrived::Half;
+            return Reassembly::Half;
         };
         let (first, second) = if kind == SECOND { (waited, part) } else { (part, waited) };
-        Arrived::Packet([first, second].concat().into())
+        Reassembly::Packet([first, second].concat().into())
     }
 }
 
@@ -127,8 +127,8 @@ mod tests {
             assert!(first.len() <= 1_162 && second.len() <= 1_162);
             for (one, two) in [(&first, &second), (&second, &first)] {
                 let mut halves = Halves::default();
-                assert_eq!(halves.take(one), Arrived::Half);
-                assert_eq!(halves.take(two), Arrived::Packet(packet.to_vec().into()));
+                assert_eq!(halves.take(one), Reassembly::Half);
+                assert_eq!(halves.take(two), Reassembly::Packet(packet.to_vec().into()));
                 assert!(halves.waiting.is_empty());
             }
         }
@@ -139,11 +139,11 @@ mod tests {
         let mut halves = Halves::default();
         for id in 0..1_000_u16 {
             let half = [&[FIRST][..], &id.to_be_bytes(), b"x"].concat();
-            assert_eq!(halves.take(&half.into()), Arrived::Half);
+            assert_eq!(halves.take(&half.into()), Reassembly::Half);
         }
         assert_eq!(halves.waiting.len(), HALVES_MAX);
         for bad in [&b""[..], b"\x01", b"\x01\x00\x00", b"\x02\x00\x00", b"\x03abc", b"\xff"] {
-            assert_eq!(halves.take(&Bytes::from_static(bad)), Arrived::Unknown, "{bad:?}");
+            assert_eq!(halves.take(&Bytes::from_static(bad)), Reassembly::Unknown, "{bad:?}");
         }
     }
 }

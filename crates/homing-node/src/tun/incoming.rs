@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tun_rs::{GROTable, VIRTIO_NET_HDR_LEN};
 
 use super::counts::Drop;
-use super::frame::{Arrived, Halves};
+use super::frame::{Halves, Reassembly};
 use super::{Interface, limits, packet};
 use crate::streams::{Listener, Stream};
 
@@ -81,9 +81,9 @@ impl Ingress {
         let (mut packets, mut bytes) = (0, 0);
         for datagram in batch {
             let packet = match self.halves.take(datagram) {
-                Arrived::Packet(packet) => packet,
-                Arrived::Half => continue,
-                Arrived::Unknown => {
+                Reassembly::Packet(packet) => packet,
+                Reassembly::Half => continue,
+                Reassembly::Unknown => {
                     self.interface.counts.dropped(Drop::Malformed, 1);
                     continue;
                 }

@@ -69,13 +69,13 @@ impl Rendered {
 
 #[derive(Default)]
 pub(super) struct Answers {
-    kept: RwLock<Kept>,
+    kept: RwLock<CachedResponse>,
     /// The number of invalidations so far.
     changes: AtomicU64,
 }
 
 #[derive(Default)]
-struct Kept {
+struct CachedResponse {
     by_key: HashMap<String, Arc<Rendered>>,
     keys: HashMap<NodeId, Vec<String>>,
     /// Cache keys by name, invalidated when another agent claims the name.
@@ -111,7 +111,7 @@ impl Answers {
             return;
         }
         if kept.by_key.len() >= ANSWERS_MAX {
-            *kept = Kept::default();
+            *kept = CachedResponse::default();
         }
         if kept.by_key.insert(key.to_owned(), Arc::clone(answer)).is_none() {
             kept.keys.entry(answer.node_id).or_default().push(key.to_owned());

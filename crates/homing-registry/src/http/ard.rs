@@ -15,7 +15,7 @@ use utoipa::ToSchema;
 
 use super::entities::{fill_page, uncached};
 use super::problem::{Outcome, Problem, Refusal};
-use super::request::{self, Nothing, Params};
+use super::request::{self, NoParams, Params};
 use super::search::{self, SEARCH_BYTES_MAX, SearchBody};
 use super::views::EntityView;
 use super::{App, ard_filter, clock, federation};
@@ -133,7 +133,7 @@ fn entry(app: &App, view: &EntityView) -> CatalogEntry {
 /// Handles `GET /.well-known/ai-catalog.json`.
 pub(super) async fn catalog(
     State(app): State<App>,
-    _: Params<Nothing>,
+    _: Params<NoParams>,
 ) -> Result<Response, Refusal> {
     let now = clock::now();
     let page = app.storage.page(now, &Filter::default(), None, CATALOG_MAX).await;
@@ -338,7 +338,7 @@ fn unsupported(text: &str, supported: &str) -> Box<Problem> {
 /// Handles `POST /search`.
 pub(super) async fn search(
     State(app): State<App>,
-    _: Params<Nothing>,
+    _: Params<NoParams>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Refusal> {

@@ -8,7 +8,7 @@ use homing_base::Record;
 
 use super::lookup;
 use super::problem::{Outcome, Problem, Refusal};
-use super::request::{self, Nothing, Params, Segments};
+use super::request::{self, NoParams, Params, Segments};
 use super::{App, clock, describe};
 use crate::entity::{Entity, Status, StoredCard};
 
@@ -17,7 +17,7 @@ const SIGNATURE: HeaderName = HeaderName::from_static("homing-card-signature");
 /// Handles `GET /v1/entities/{id}/card`.
 pub(super) async fn read(
     State(app): State<App>,
-    _: Params<Nothing>,
+    _: Params<NoParams>,
     Segments(id): Segments<String>,
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {

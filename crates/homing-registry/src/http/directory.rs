@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 
 use super::entities::uncached;
 use super::problem::{Candidate, Problem, Refusal};
-use super::request::{self, Nothing, Params, Segments};
+use super::request::{self, NoParams, Params, Segments};
 use super::{App, clock, lookup};
 use crate::entity::EntityKey;
 use crate::network::NetworkPeer;
@@ -86,7 +86,7 @@ pub(super) struct NameView {
 /// Handles `GET /v1/names/{name}`.
 pub(super) async fn name(
     State(app): State<App>,
-    _: Params<Nothing>,
+    _: Params<NoParams>,
     Segments(text): Segments<String>,
 ) -> Result<Response, Refusal> {
     let EntityKey::Name(name) = lookup::key(&text)? else {
@@ -122,7 +122,7 @@ pub(super) struct NetworkStatusView {
 /// Handles `GET /v1/network/status`.
 pub(super) async fn network_status(
     State(app): State<App>,
-    _: Params<Nothing>,
+    _: Params<NoParams>,
 ) -> Result<Response, Refusal> {
     let id = app.network.node_id();
     let peers = app.network.stats().await.peers;
@@ -173,7 +173,7 @@ impl From<NetworkPeer> for NetworkPeerView {
 /// Handles `GET /v1/network/peers`.
 pub(super) async fn network_peers(
     State(app): State<App>,
-    _: Params<Nothing>,
+    _: Params<NoParams>,
 ) -> Result<Response, Refusal> {
     let peers = app.network.peers().await;
     let items = peers.into_iter().take(1_000).map(Into::into).collect();
@@ -213,7 +213,7 @@ pub(super) struct NetworkStatsView {
 /// Handles `GET /v1/network/stats`.
 pub(super) async fn network_stats(
     State(app): State<App>,
-    _: Params<Nothing>,
+    _: Params<NoParams>,
 ) -> Result<Response, Refusal> {
     let totals = app.storage.totals(clock::now()).await.map_err(Box::<Problem>::from)?;
     let stats = app.network.stats().await;
@@ -259,7 +259,7 @@ pub(super) struct InfoView {
 }
 
 /// Handles `GET /v1/info`.
-pub(super) async fn info(State(app): State<App>, _: Params<Nothing>) -> Result<Response, Refusal> {
+pub(super) async fn info(State(app): State<App>, _: Params<NoParams>) -> Result<Response, Refusal> {
     let id = app.network.node_id();
     Ok(uncached(&InfoView {
         schema: "homing.info/v1",

@@ -16,7 +16,7 @@ use utoipa::ToSchema;
 use super::answers::Rendered;
 use super::lookup::{self, Found};
 use super::problem::{Outcome, Problem, Refusal};
-use super::request::{self, Nothing, Params, Segments};
+use super::request::{self, NoParams, Params, Segments};
 use super::views::{EntityPage, EntityView, FoundView, HistoryPage, KindView, StatusView};
 use super::{App, Shared, card_queue, clock, describe};
 use crate::entity::{Entity, EntityKey, Source, StoredCard};
@@ -100,7 +100,7 @@ fn accepted_card(now: Now, record: &Record, bytes: Vec<u8>) -> Outcome<StoredCar
 /// Handles `POST /v1/entities`.
 pub(super) async fn register(
     State(app): State<App>,
-    _: Params<Nothing>,
+    _: Params<NoParams>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Refusal> {
@@ -112,7 +112,7 @@ pub(super) async fn register(
 /// Handles `PUT /v1/entities/{id}`.
 pub(super) async fn replace(
     State(app): State<App>,
-    _: Params<Nothing>,
+    _: Params<NoParams>,
     Segments(id): Segments<String>,
     headers: HeaderMap,
     body: Body,
@@ -126,7 +126,7 @@ pub(super) async fn replace(
 /// Handles `DELETE /v1/entities/{id}`.
 pub(super) async fn withdraw(
     State(app): State<App>,
-    _: Params<Nothing>,
+    _: Params<NoParams>,
     Segments(id): Segments<String>,
     headers: HeaderMap,
     body: Body,

@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 use super::App;
 use super::entities::uncached;
 use super::problem::{Problem, Refusal};
-use super::request::{Nothing, Params};
+use super::request::{NoParams, Params};
 
 /// A successful health check.
 #[derive(Serialize, ToSchema)]
@@ -27,12 +27,15 @@ pub(super) struct HealthView {
 const OK: HealthView = HealthView { schema: "homing.health/v1", status: "ok" };
 
 /// Handles `GET /healthz/live`.
-pub(super) async fn live(_: Params<Nothing>) -> Result<Response, Refusal> {
+pub(super) async fn live(_: Params<NoParams>) -> Result<Response, Refusal> {
     Ok(uncached(&OK))
 }
 
 /// `GET /healthz/ready` and `GET /health`.
-pub(super) async fn ready(State(app): State<App>, _: Params<Nothing>) -> Result<Response, Refusal> {
+pub(super) async fn ready(
+    State(app): State<App>,
+    _: Params<NoParams>,
+) -> Result<Response, Refusal> {
     if app.events.is_stopping() {
         return Err(Problem::busy("it is shutting down").into());
     }

@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 use super::entities::{BINARY, COSE, uncached};
 use super::lookup;
 use super::problem::{Problem, Refusal};
-use super::request::{self, Nothing, Params, Segments};
+use super::request::{self, NoParams, Params, Segments};
 use super::views::time;
 use super::{App, clock};
 use crate::entity::{EntityKey, HEARTBEAT_LIFE_MS, Status};
@@ -36,7 +36,7 @@ pub(super) struct HeartbeatView {
 /// Handles `POST /v1/entities/{id}/heartbeat`.
 pub(super) async fn beat(
     State(app): State<App>,
-    _: Params<Nothing>,
+    _: Params<NoParams>,
     Segments(id): Segments<String>,
     headers: HeaderMap,
     body: Body,

@@ -116,7 +116,10 @@ mod tests {
     fn a_registry_on_the_network_answers_to_every_name_unless_told_otherwise() {
         assert!(hosts("0.0.0.0", &[]).is_none() && hosts("::", &[]).is_none());
         assert!(hosts("::1", &[]).is_some() && hosts("::ffff:127.0.0.1", &[]).is_some());
-        let told = hosts("192.0.2.1", &["lan.example"]).unwrap();
-        assert!(allows(&told, "/", &["lan.example"]) && !allows(&told, "/", &["evil.example"]));
+        let configured = hosts("192.0.2.1", &["lan.example"]).unwrap();
+        assert!(
+            allows(&configured, "/", &["lan.example"])
+                && !allows(&configured, "/", &["evil.example"])
+        );
     }
 }

@@ -16,7 +16,7 @@ use homing_base::{IpnsError, IpnsName, IpnsRecord};
 use sha2::{Digest, Sha256};
 
 use super::problem::{Outcome, Problem, Refusal};
-use super::request::{self, Nothing, Params, Segments};
+use super::request::{self, NoParams, Params, Segments};
 use super::{App, clock};
 use crate::limits::{REFERENCE_BODY_TIME, REFERENCE_LOOKUP_TIME};
 
@@ -28,7 +28,7 @@ const TTL_DEFAULT: Duration = Duration::from_secs(60);
 /// Returns the latest record from the node or the DHT.
 pub(super) async fn read(
     State(app): State<App>,
-    _: Params<Nothing>,
+    _: Params<NoParams>,
     Segments(name): Segments<String>,
     headers: HeaderMap,
 ) -> Result<Response, Refusal> {
@@ -56,7 +56,7 @@ pub(super) async fn read(
 /// Publishes a record signed by the name's key.
 pub(super) async fn write(
     State(app): State<App>,
-    _: Params<Nothing>,
+    _: Params<NoParams>,
     Segments(name): Segments<String>,
     headers: HeaderMap,
     body: Body,

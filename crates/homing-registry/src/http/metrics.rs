@@ -10,7 +10,7 @@ use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 
 use super::problem::Refusal;
-use super::request::{Nothing, Params};
+use super::request::{NoParams, Params};
 use super::{App, clock, operations};
 use crate::storage::Put;
 
@@ -151,7 +151,7 @@ fn line(out: &mut String, name: &str, value: u64) {
 }
 
 /// Handles `GET /metrics`.
-pub(super) async fn read(State(app): State<App>, _: Params<Nothing>) -> Result<Response, Refusal> {
+pub(super) async fn read(State(app): State<App>, _: Params<NoParams>) -> Result<Response, Refusal> {
     let totals = tokio::time::timeout(DATABASE_TIMEOUT, app.storage.totals(clock::now())).await;
     let totals = totals.ok().and_then(Result::ok);
     let mut out = app.metrics.text();

@@ -12,7 +12,7 @@ use utoipa::{PartialSchema, ToSchema};
 use super::App;
 use super::operations::{Answer, Operation, Param};
 use super::problem::{PROBLEM_JSON, Problem, Refusal};
-use super::request::{Nothing, Params};
+use super::request::{NoParams, Params};
 
 /// Collects named schemas.
 #[derive(Default)]
@@ -173,7 +173,7 @@ fn reason(status: u16) -> &'static str {
 }
 
 /// Handles `GET /openapi.json`.
-pub(super) async fn read(State(app): State<App>, _: Params<Nothing>) -> Result<Response, Refusal> {
+pub(super) async fn read(State(app): State<App>, _: Params<NoParams>) -> Result<Response, Refusal> {
     let mut response = app.openapi.clone().into_response();
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));

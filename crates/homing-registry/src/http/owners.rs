@@ -14,7 +14,7 @@ use utoipa::ToSchema;
 
 use super::entities::uncached;
 use super::problem::{Outcome, Problem, Refusal};
-use super::request::{Nothing, Params, Segments};
+use super::request::{NoParams, Params, Segments};
 use super::views::{EntityView, time};
 use super::{App, card, clock, describe, lookup};
 use crate::entity::{Entity, EntityKey};
@@ -40,7 +40,7 @@ pub(super) struct OwnedView {
 /// Handles `GET /v1/resolve/{owner}/{agent}`.
 pub(super) async fn resolve(
     State(app): State<App>,
-    _: Params<Nothing>,
+    _: Params<NoParams>,
     Segments((owner, agent)): Segments<(String, String)>,
 ) -> Result<Response, Refusal> {
     let now = clock::now();

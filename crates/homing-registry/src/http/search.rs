@@ -10,7 +10,7 @@ use utoipa::ToSchema;
 
 use super::entities::{self, uncached};
 use super::problem::{Outcome, Problem, Refusal};
-use super::request::{self, Nothing, Params};
+use super::request::{self, NoParams, Params};
 use super::views::{EntityView, KindView, StatusView};
 use super::{App, clock, federation};
 use crate::limits::{HITS_MAX, QUERY_BYTES_MAX};
@@ -201,7 +201,7 @@ impl SearchBody {
 /// Handles `POST /v1/search`.
 pub(super) async fn search(
     State(app): State<App>,
-    _: Params<Nothing>,
+    _: Params<NoParams>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Refusal> {

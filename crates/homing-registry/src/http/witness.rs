@@ -22,7 +22,7 @@ use homing_base::NodeId;
 
 use super::App;
 use super::problem::{Outcome, Problem, Refusal};
-use super::request::{self, Nothing, Params};
+use super::request::{self, NoParams, Params};
 use crate::limits::{CHECKPOINT_BYTES_MAX, CHECKPOINT_PROOF_MAX, REFERENCE_BODY_TIME};
 use crate::network::{Cosigning, Submission};
 
@@ -33,7 +33,7 @@ pub(super) const TREE_SIZE: &str = "text/x.tlog.size";
 
 pub(super) async fn add_checkpoint(
     State(app): State<App>,
-    _: Params<Nothing>,
+    _: Params<NoParams>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, Refusal> {

@@ -9,7 +9,7 @@
 
 use sha2::{Digest, Sha256};
 
-use super::words::{self, Collected};
+use super::words::{self, ListingWords};
 use crate::listing::Listing;
 
 /// Encoded search terms; empty if the entity is not searchable.
@@ -35,7 +35,7 @@ pub(crate) enum Term<'t> {
 impl Terms {
     /// Encodes the terms of a listing and its record's name.
     pub(crate) fn of(listing: &Listing, name: Option<&str>) -> Self {
-        let collected = Collected::of(listing, name);
+        let collected = ListingWords::of(listing, name);
         let words = collected.words();
         let mut bytes = Vec::with_capacity(1_024);
         bytes.extend(collected.length().to_le_bytes());

@@ -130,7 +130,7 @@ pub(crate) struct Indexed {
 impl Indexed {
     /// Tokenises a listing and its record's name.
     pub(crate) fn of(listing: &Listing, name: Option<&str>) -> Self {
-        let collected = Collected::of(listing, name);
+        let collected = ListingWords::of(listing, name);
         let mut indexed = Self::default();
         for word in &collected.found {
             let column = if word.strong { &mut indexed.strong } else { &mut indexed.weak };
@@ -153,7 +153,7 @@ fn push(column: &mut String, token: &str) {
 
 /// The words of a listing with their fields.
 #[derive(Default)]
-pub(crate) struct Collected {
+pub(crate) struct ListingWords {
     /// All words concatenated, including repeats.
     text: String,
     found: Vec<Occurrence>,
@@ -170,7 +170,7 @@ struct Occurrence {
     strong: bool,
 }
 
-impl Collected {
+impl ListingWords {
     pub(crate) fn of(listing: &Listing, name: Option<&str>) -> Self {
         let mut collected = Self::default();
         collected.listing(listing, name.unwrap_or(""));
@@ -365,7 +365,7 @@ pub(crate) fn facet_groups(filter: &Filter) -> Vec<Vec<Facet>> {
 /// Returns the fields that contain a word starting with `prefix`.
 pub(crate) fn fields_with_prefix(entity: &Entity, prefix: &str) -> u8 {
     let name = entity.record.name.as_ref().map(ToString::to_string);
-    let collected = Collected::of(&entity.listing, name.as_deref());
+    let collected = ListingWords::of(&entity.listing, name.as_deref());
     let begun = collected.words().filter(|(word, _)| word.starts_with(prefix));
     begun.fold(0, |fields, (_, mark)| fields | mark.fields)
 }

@@ -5,7 +5,7 @@
 //! ```
 
 pub mod graph;
-pub mod note;
+pub mod record;
 pub mod report;
 mod run;
 pub mod scenario;

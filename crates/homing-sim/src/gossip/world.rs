@@ -12,13 +12,13 @@ use std::time::Duration;
 use homing_base::limits::RECORDS_PER_MESSAGE_MAX;
 use homing_base::{Mono, NodeId, Now, Seq, Wall};
 use homing_core::gossip::{
-    Carried, Config, Gossip, GossipInput, GossipOutput, Message, Ranges, Value,
+    Config, Gossip, GossipInput, GossipOutput, Message, Ranges, RecordInTransit, Value,
 };
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use super::graph::below;
-use super::note::{LIFE, Note};
+use super::record::{LIFE, SimRecord};
 use crate::dht::world::{EPOCH_MS, OVERHEAD_BYTES};
 use crate::wheel::Wheel;
 
@@ -38,16 +38,16 @@ pub enum Role {
 }
 
 enum Event {
-    Deliver { to: u32, from: u32, epoch: u32, message: Message<Note> },
+    Deliver { to: u32, from: u32, epoch: u32, message: Message<SimRecord> },
     Wake { node: u32 },
-    Publish { node: u32, note: Note },
+    Publish { node: u32, note: SimRecord },
     Attack { node: u32 },
 }
 
 /// A simulated gossip node.
 pub struct Node {
     /// The gossip state machine.
-    pub gossip: Box<Gossip<Note>>,
+    pub gossip: Box<Gossip<SimRecord>>,
     /// The node's ID.
     pub id: NodeId,
     /// The node's behaviour.
@@ -55,13 +55,13 @@ pub struct Node {
     /// Number of up-to-date records that the node holds.
     pub current: usize,
     /// The first record seen from each signer, kept for replay.
-    heard: BTreeMap<NodeId, Note>,
+    heard: BTreeMap<NodeId, SimRecord>,
     wake: Mono,
 }
 
 /// How far a signer's latest record has spread.
 struct Propagation {
-    note: Note,
+    note: SimRecord,
     holders: usize,
     published: Mono,
     everywhere: Option<Mono>,
@@ -259,7 +259,7 @@ impl World {
     /// Schedules `node` to publish a new version of `signer`'s record.
     pub fn publish_note(&mut self, node: u32, signer: NodeId, delay: Duration) {
         let wall = self.now().wall.after(delay);
-        let note = Note::sealed(signer, Seq(wall.0), wall.after(LIFE), 0);
+        let note = SimRecord::sealed(signer, Seq(wall.0), wall.after(LIFE), 0);
         self.queue.push(self.now.after(delay), Event::Publish { node, note });
     }
 
@@ -284,7 +284,7 @@ impl World {
         times
     }
 
-    fn on_publish(&mut self, node: u32, note: Note) {
+    fn on_publish(&mut self, node: u32, note: SimRecord) {
         let honest = self.honest();
         if let Some(old) = self.truths.get(&note.signer()) {
             self.missing -= honest - old.holders;
@@ -297,7 +297,7 @@ impl World {
         self.on_held(node, &note);
     }
 
-    fn on_held(&mut self, node: u32, note: &Note) {
+    fn on_held(&mut self, node: u32, note: &SimRecord) {
         let this = &mut self.nodes[node as usize];
         if this.role != Role::Honest {
             return;
@@ -349,7 +349,7 @@ impl World {
         for to in self.neighbours(node) {
             let list: Vec<_> = (0..RECORDS_PER_MESSAGE_MAX)
                 .filter_map(|_| self.hostile_note(node))
-                .map(|wire| Carried { hops: 1, wire })
+                .map(|wire| RecordInTransit { hops: 1, wire })
                 .collect();
             self.harm.sent += list.len() as u64;
             if !list.is_empty() {
@@ -359,16 +359,16 @@ impl World {
         self.queue.push(self.now.after(pause), Event::Attack { node });
     }
 
-    fn hostile_note(&mut self, node: u32) -> Option<Note> {
+    fn hostile_note(&mut self, node: u32) -> Option<SimRecord> {
         let wall = self.now().wall;
         let victims = self.signers();
         let signer = (!victims.is_empty()).then(|| victims[below(&mut self.rng, victims.len())]);
         match self.nodes[node as usize].role {
-            Role::Forger => Some(Note::forged(signer?, Seq(wall.0 + 1), wall.after(LIFE))),
+            Role::Forger => Some(SimRecord::forged(signer?, Seq(wall.0 + 1), wall.after(LIFE))),
             Role::Replayer => self.nodes[node as usize].heard.get(&signer?).cloned(),
             Role::Flooder => {
                 let id = self.some_id();
-                Some(Note::sealed(id, Seq(wall.0), wall.after(LIFE), 1))
+                Some(SimRecord::sealed(id, Seq(wall.0), wall.after(LIFE), 1))
             }
             Role::Honest | Role::Withholder => None,
         }
@@ -426,7 +426,7 @@ impl World {
         }
     }
 
-    fn deliver(&mut self, to: u32, from: u32, message: Message<Note>) {
+    fn deliver(&mut self, to: u32, from: u32, message: Message<SimRecord>) {
         let sender = self.nodes[from as usize].id;
         match (self.nodes[to as usize].role, message) {
             (Role::Withholder, Message::Ranges(ranges)) => {
@@ -438,7 +438,7 @@ impl World {
         }
     }
 
-    fn handle(&mut self, node: u32, input: GossipInput<Note>) {
+    fn handle(&mut self, node: u32, input: GossipInput<SimRecord>) {
         let now = self.now();
         self.nodes[node as usize].gossip.handle(now, input);
         while let Some(output) = self.nodes[node as usize].gossip.poll_output() {
@@ -452,7 +452,7 @@ impl World {
         }
     }
 
-    fn perform(&mut self, node: u32, output: GossipOutput<Note>) {
+    fn perform(&mut self, node: u32, output: GossipOutput<SimRecord>) {
         let honest = self.nodes[node as usize].role == Role::Honest;
         match output {
             GossipOutput::Send { to, message } => {
@@ -474,9 +474,9 @@ impl World {
         }
     }
 
-    fn transmit(&mut self, from: u32, to: u32, message: Message<Note>) {
+    fn transmit(&mut self, from: u32, to: u32, message: Message<SimRecord>) {
         if self.nodes[from as usize].role == Role::Honest {
-            let len = (message.wire_len::<Note>() + OVERHEAD_BYTES) as u64;
+            let len = (message.wire_len::<SimRecord>() + OVERHEAD_BYTES) as u64;
             self.traffic.messages += 1;
             self.traffic.bytes += len;
             let kind = match message {

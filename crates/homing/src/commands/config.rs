@@ -71,7 +71,7 @@ struct Entry {
 
 /// The `homing.config_value/v1` result.
 #[derive(Debug, Serialize)]
-struct One<'e> {
+struct SingleValue<'e> {
     schema: &'static str,
     #[serde(flatten)]
     entry: &'e Entry,
@@ -227,7 +227,7 @@ fn one(session: &Session, key: &str) -> Outcome {
     let setting = settings.iter().find(|s| s.key == found.name).expect("every key has a setting");
     let entry = entry(setting);
     let text = plain(&entry.value);
-    let one = One { schema: "homing.config_value/v1", entry: &entry };
+    let one = SingleValue { schema: "homing.config_value/v1", entry: &entry };
     session.out.value(&one, &text);
     Ok(OK)
 }

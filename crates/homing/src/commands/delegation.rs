@@ -47,7 +47,7 @@ struct Delegation {
 
 /// The JSON result of `ref delegate`.
 #[derive(Serialize)]
-struct Written {
+struct DelegationResult {
     schema: &'static str,
     reference: String,
     ipns: String,
@@ -75,7 +75,7 @@ pub(super) async fn delegate(session: &Session, name: &str, to: &Path) -> Outcom
     write(to, &delegation)?;
     let (file, reference) = (to.display().to_string(), name.to_owned());
     let schema = "homing.delegation_written/v1";
-    let written = Written { schema, reference, ipns: known.ipns, file };
+    let written = DelegationResult { schema, reference, ipns: known.ipns, file };
     let text = || {
         format!(
             "anyone with {} can update {name} until you withdraw it\nto share it: homing send PEER --file {}\n",

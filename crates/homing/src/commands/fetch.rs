@@ -10,7 +10,7 @@ use homing_api::{ApiError, Code};
 
 use super::progress::{Progress, cancelled};
 use super::{OK, Outcome};
-use crate::args::OutputWord;
+use crate::args::OutputTarget;
 use crate::output;
 use crate::session::Session;
 
@@ -27,7 +27,7 @@ pub(crate) struct FetchArgs {
     from: Vec<String>,
     /// Copy the content to this file instead of printing its stored path (for JSON, use --json)
     #[arg(id = "output", long, short = 'o', value_name = "FILE", value_parser = file())]
-    output: Option<OutputWord>,
+    output: Option<OutputTarget>,
     /// Refuse content larger than this: 500MB, 2GiB, or bytes
     #[arg(long, value_name = "SIZE", value_parser = size)]
     max_size: Option<u64>,
@@ -35,7 +35,7 @@ pub(crate) struct FetchArgs {
 
 fn file() -> ValueParser {
     let path = clap::builder::PathBufValueParser::new();
-    path.map(OutputWord::File).into()
+    path.map(OutputTarget::File).into()
 }
 
 /// Parses `500MB`, `2GiB` or a number of bytes.
@@ -63,7 +63,7 @@ fn size(text: &str) -> Result<u64, String> {
 
 pub(crate) async fn run(session: &Session, args: &FetchArgs) -> Outcome {
     let target = match &args.output {
-        Some(OutputWord::File(path)) => Some(Target::of(path)?),
+        Some(OutputTarget::File(path)) => Some(Target::of(path)?),
         _ => None,
     };
     let (what, from) = (args.what.clone(), args.from.clone());

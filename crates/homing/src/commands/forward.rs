@@ -23,10 +23,10 @@ use super::streams::SESSIONS;
 use crate::output::{self, Format, Output};
 use crate::pipes::address::{LocalAddress, LocalListener, PeerService};
 use crate::pipes::carry::hand_over;
-use crate::pipes::dial::{Dialler, is_transient};
+use crate::pipes::dial::{Dialer, is_transient};
 use crate::pipes::end::End;
 use crate::pipes::socket::Socket;
-use crate::pipes::{Carried, packets, resume};
+use crate::pipes::{ByteCounts, packets, resume};
 use crate::session::Session;
 
 /// Concurrent connections. Further ones wait in the listen queue.
@@ -77,14 +77,14 @@ struct ConnectionEnd {
     schema: &'static str,
     id: u64,
     #[serde(flatten)]
-    carried: Carried,
+    carried: ByteCounts,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<ApiError>,
 }
 
 /// The settings shared by all connections.
 struct Forwarder {
-    dialler: Dialler,
+    dialler: Dialer,
     resumes: bool,
     patience: Duration,
     out: Output,
@@ -109,8 +109,7 @@ async fn forward(
     let client = session.client()?.clone();
     super::warn_if_unknown(session, &args.to.peer).await;
     let patience = session.timeout.unwrap_or(PATIENCE);
-    let dialler =
-        Dialler { client, to: args.to.clone(), greeting: args.resume.then_some(SESSIONS) };
+    let dialler = Dialer { client, to: args.to.clone(), greeting: args.resume.then_some(SESSIONS) };
     if let LocalAddress::Udp(host) = &args.local {
         if args.resume {
             return Err(ApiError::new(Code::Usage, "--resume cannot be used with UDP")
@@ -119,7 +118,7 @@ async fn forward(
         let socket = host.bind_udp().await?;
         let at = socket.local_addr().map(|a| format!("udp:{a}")).unwrap_or_default();
         announce(session.out, &at, &args.to);
-        let dialler = Dialler { greeting: Some(packets::GREETING), ..dialler };
+        let dialler = Dialer { greeting: Some(packets::GREETING), ..dialler };
         packets::forward(socket, dialler, patience).await
     }
     let listener = args.local.bind().await?;
@@ -175,7 +174,7 @@ impl Forwarder {
         }
     }
 
-    async fn carry(&self, socket: Socket) -> (Carried, Result<(), ApiError>) {
+    async fn carry(&self, socket: Socket) -> (ByteCounts, Result<(), ApiError>) {
         let deadline = Instant::now() + self.patience;
         let failed = if self.resumes {
             match self.dialler.until(deadline, is_transient).await {
@@ -193,7 +192,7 @@ impl Forwarder {
                 Err(error) => error,
             }
         };
-        (Carried::default(), Err(failed))
+        (ByteCounts::default(), Err(failed))
     }
 }
 

@@ -24,7 +24,7 @@ use crate::pipes::address::LocalAddress;
 use crate::pipes::carry::{abort, carry, hand_over};
 use crate::pipes::end::End;
 use crate::pipes::host::{NewSession, Sessions};
-use crate::pipes::{Carried, packets, resume};
+use crate::pipes::{ByteCounts, packets, resume};
 use crate::session::Session;
 
 /// Streams served at once; further ones wait, then the daemon refuses them.
@@ -72,7 +72,7 @@ struct StreamEnd {
     peer: String,
     exit_code: Option<i32>,
     #[serde(flatten)]
-    carried: Carried,
+    carried: ByteCounts,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<ApiError>,
 }
@@ -242,7 +242,7 @@ impl Server {
         if let Target::To(LocalAddress::Udp(to)) = &self.target {
             let served =
                 async { packets::serve(self.client.take_stream(stream.id).await?, to).await };
-            return Some((Carried::default(), served.await.map(|()| None)));
+            return Some((ByteCounts::default(), served.await.map(|()| None)));
         }
         let end = match self.end(stream).await {
             Some(Ok(end)) => end,
@@ -253,11 +253,11 @@ impl Server {
                     Target::To(_) => ResetCause::TargetDown,
                 };
                 abort(&self.client, stream.id, cause).await;
-                return none.map(|failed| (Carried::default(), failed.map(|_| None)));
+                return none.map(|failed| (ByteCounts::default(), failed.map(|_| None)));
             }
         };
         let carried = self.carry(stream.id, end).await;
-        Some(carried.unwrap_or_else(|error| (Carried::default(), Err(error))))
+        Some(carried.unwrap_or_else(|error| (ByteCounts::default(), Err(error))))
     }
 
     async fn carry(&self, id: u64, mut end: End) -> Result<Ended, ApiError> {
@@ -284,7 +284,7 @@ impl Server {
             Some(Ok(end)) => end,
             Some(Err(error)) => {
                 accepted.refuse(Reason::TargetDown).await;
-                return Some((Carried::default(), Err(error)));
+                return Some((ByteCounts::default(), Err(error)));
             }
             None => {
                 accepted.refuse(Reason::Busy).await;
@@ -311,4 +311,4 @@ impl Server {
     }
 }
 
-type Ended = (Carried, Result<Option<i32>, ApiError>);
+type Ended = (ByteCounts, Result<Option<i32>, ApiError>);

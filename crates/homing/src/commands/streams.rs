@@ -18,10 +18,10 @@ use super::{OK, Outcome};
 use crate::output;
 use crate::pipes::address::PeerService;
 use crate::pipes::carry::carry;
-use crate::pipes::dial::{Dialler, Greeting, expect_bytes, is_transient};
+use crate::pipes::dial::{Dialer, Preamble, expect_bytes, is_transient};
 use crate::pipes::end::End;
 use crate::pipes::stdio::{HANGUP_GRACE, Stdio, proxy_hangup};
-use crate::pipes::{Carried, resume};
+use crate::pipes::{ByteCounts, resume};
 use crate::session::Session;
 
 /// The delay between `--retry` attempts.
@@ -51,7 +51,7 @@ pub(crate) struct ConnectArgs {
 }
 
 /// The greeting of a listener that supports sessions.
-pub(crate) const SESSIONS: Greeting = Greeting {
+pub(crate) const SESSIONS: Preamble = Preamble {
     bytes: GREETING,
     missing: "the other side does not support --resume",
     hint: "start it with homing listen SERVICE --resume, or connect without --resume",
@@ -80,14 +80,14 @@ async fn plain(session: &Session, client: &Client, args: &ConnectArgs) -> Outcom
     loop {
         let (carried, result) = match open(session, client, args).await {
             Ok(stream) => carry(client, stream, &mut stdio, None).await,
-            Err(error) => (Carried::default(), Err(error)),
+            Err(error) => (ByteCounts::default(), Err(error)),
         };
         let error = match result {
             Ok(()) if interrupted && !std::io::stdin().is_terminal() => return Err(possible_loss()),
             Ok(()) => return Ok(OK),
             Err(error) => error,
         };
-        interrupted |= carried != Carried::default();
+        interrupted |= carried != ByteCounts::default();
         unserved = match error.code {
             Code::NoSuchService => unserved.or(Some(Instant::now())),
             _ => None,
@@ -110,7 +110,7 @@ async fn plain(session: &Session, client: &Client, args: &ConnectArgs) -> Outcom
 
 async fn resumable(session: &Session, client: &Client, args: &ConnectArgs) -> Outcome {
     let to = PeerService { peer: args.peer.clone(), service: args.service.clone() };
-    let dialler = Dialler { client: client.clone(), to, greeting: Some(SESSIONS) };
+    let dialler = Dialer { client: client.clone(), to, greeting: Some(SESSIONS) };
     let patience = session.timeout.unwrap_or(limits::DETACHED_MAX);
     let first = dialler.until(Instant::now() + session.answer_timeout(), is_transient).await?;
     resume::open(dialler, first, End::stdio(), patience).await.1?;

@@ -20,7 +20,7 @@ use homing_node::child::Group;
 use homing_node::reset::ResetCause;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use super::Carried;
+use super::ByteCounts;
 use super::end::Duplex;
 use super::socket::Socket;
 
@@ -31,7 +31,7 @@ pub(crate) async fn hand_over(
     client: &Client,
     stream: SocketStream,
     socket: Socket,
-) -> (Carried, Result<(), ApiError>) {
+) -> (ByteCounts, Result<(), ApiError>) {
     let id = stream.id;
     let ended = async { stream.carry(socket.into_idle().map_err(local_error)?.as_fd()).await };
     conclude(client, id, ended.await).await
@@ -43,8 +43,8 @@ pub(crate) async fn carry(
     stream: SocketStream,
     local: &mut (dyn Duplex + 'static),
     process: Option<Group>,
-) -> (Carried, Result<(), ApiError>) {
-    let (id, mut carried) = (stream.id, Carried::default());
+) -> (ByteCounts, Result<(), ApiError>) {
+    let (id, mut carried) = (stream.id, ByteCounts::default());
     let ended = copy_both(stream, local, process, &mut carried).await;
     match conclude(client, id, ended).await {
         // The peer closed while input was on its way to the daemon.
@@ -60,7 +60,7 @@ async fn copy_both(
     stream: SocketStream,
     local: &mut (dyn Duplex + 'static),
     process: Option<Group>,
-    carried: &mut Carried,
+    carried: &mut ByteCounts,
 ) -> Result<bool, ApiError> {
     let (ours, theirs) = UnixStream::pair().map_err(local_error)?;
     ours.set_nonblocking(true).map_err(local_error)?;
@@ -134,12 +134,12 @@ pub(crate) async fn abort(client: &Client, id: u64, cause: ResetCause) {
 }
 
 /// Asks the daemon for a stream's byte counts and whether it is broken.
-pub(crate) async fn outcome(client: &Client, id: u64) -> (Carried, Result<(), ApiError>) {
+pub(crate) async fn outcome(client: &Client, id: u64) -> (ByteCounts, Result<(), ApiError>) {
     match client.stream_outcome(id).await {
         Ok(StreamOutcome { error, received_bytes, sent_bytes, .. }) => {
-            (Carried { sent_bytes, received_bytes }, error.map_or(Ok(()), Err))
+            (ByteCounts { sent_bytes, received_bytes }, error.map_or(Ok(()), Err))
         }
-        Err(_) => (Carried::default(), Err(daemon_stopped())),
+        Err(_) => (ByteCounts::default(), Err(daemon_stopped())),
     }
 }
 
@@ -147,7 +147,7 @@ async fn conclude(
     client: &Client,
     id: u64,
     clean: Result<bool, ApiError>,
-) -> (Carried, Result<(), ApiError>) {
+) -> (ByteCounts, Result<(), ApiError>) {
     let (carried, outcome) = outcome(client, id).await;
     let result =
         clean.and_then(|clean| if clean { Ok(()) } else { outcome.and(Err(daemon_stopped())) });

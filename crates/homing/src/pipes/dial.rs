@@ -19,23 +19,23 @@ const GREETING_MAX: Duration = Duration::from_secs(5);
 
 /// Opens streams to one service.
 #[derive(Clone, Debug)]
-pub(crate) struct Dialler {
+pub(crate) struct Dialer {
     pub(crate) client: Client,
     pub(crate) to: PeerService,
     /// The greeting required from the host.
-    pub(crate) greeting: Option<Greeting>,
+    pub(crate) greeting: Option<Preamble>,
 }
 
 /// The bytes with which a host announces sessions or datagrams.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Greeting {
+pub(crate) struct Preamble {
     pub(crate) bytes: [u8; 5],
     /// The error message for a missing greeting.
     pub(crate) missing: &'static str,
     pub(crate) hint: &'static str,
 }
 
-impl Dialler {
+impl Dialer {
     async fn once(&self, within: Duration) -> Result<RawStream, ApiError> {
         let PeerService { peer, service } = &self.to;
         let mut stream = self.client.connect(peer, service.as_str(), within).await?;
@@ -134,7 +134,7 @@ pub(crate) fn expect_bytes(protocol: Protocol) -> Result<(), ApiError> {
         .hint(hint))
 }
 
-impl Greeting {
+impl Preamble {
     async fn expect(&self, stream: &mut RawStream) -> Result<(), ApiError> {
         let mut said = [0; 5];
         match timeout(GREETING_MAX, stream.io.read_exact(&mut said)).await {

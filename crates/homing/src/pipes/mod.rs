@@ -24,7 +24,7 @@ use serde::Serialize;
 
 /// The bytes transferred, as counted on this side.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-pub(crate) struct Carried {
+pub(crate) struct ByteCounts {
     pub(crate) sent_bytes: u64,
     pub(crate) received_bytes: u64,
 }

@@ -18,11 +18,11 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::address::Host;
-use super::dial::{Dialler, Greeting, is_transient};
+use super::dial::{Dialer, Preamble, is_transient};
 use crate::output;
 
 /// The greeting of a listener that accepts datagrams.
-pub(crate) const GREETING: Greeting = Greeting {
+pub(crate) const GREETING: Preamble = Preamble {
     bytes: *b"HDGM\x01",
     missing: "the other side does not accept datagrams",
     hint: "start it with homing listen SERVICE --to udp:PORT",
@@ -73,7 +73,7 @@ fn lock(flows: &Flows) -> MutexGuard<'_, BTreeMap<SocketAddr, Arc<Queue>>> {
 }
 
 /// Forwards datagrams from `socket` forever, with one stream per client address.
-pub(crate) async fn forward(socket: UdpSocket, dialler: Dialler, patience: Duration) -> ! {
+pub(crate) async fn forward(socket: UdpSocket, dialler: Dialer, patience: Duration) -> ! {
     let socket = Arc::new(socket);
     let flows = Flows::default();
     let mut buffer = vec![0; DATAGRAM_BYTES_MAX];

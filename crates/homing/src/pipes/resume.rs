@@ -10,7 +10,9 @@ use std::time::Duration;
 use homing_api::client::RawStream;
 use homing_api::{ApiError, Client, Code};
 use homing_base::Mono;
-use homing_core::session::{Delivery, Due, Ending, Open, Reason, Session, SessionId, limits};
+use homing_core::session::{
+    Delivery, Due, Open, Reason, Session, SessionFailure, SessionId, limits,
+};
 use homing_node::child::{Group, UNREAD_BYTES_MAX};
 use homing_node::identity_file::random_seed;
 use homing_node::reset::ResetCause;
@@ -18,9 +20,9 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
-use super::Carried;
+use super::ByteCounts;
 use super::carry::{abort, local_error, outcome};
-use super::dial::Dialler;
+use super::dial::Dialer;
 use super::end::End;
 
 const CHUNK_BYTES: usize = 64 * 1_024;
@@ -34,11 +36,11 @@ const RECONNECT_MAX: Duration = Duration::from_secs(3);
 
 /// Runs the opener's side, giving up after `detached_max` without a stream.
 pub(crate) async fn open(
-    dialler: Dialler,
+    dialler: Dialer,
     first: RawStream,
     mut end: End,
     detached_max: Duration,
-) -> (Carried, Result<Option<i32>, ApiError>) {
+) -> (ByteCounts, Result<Option<i32>, ApiError>) {
     let mut id = [0; 16];
     id.copy_from_slice(&random_seed()[..16]);
     let session = Session::opener(Mono(0), SessionId(id), detached_max);
@@ -56,7 +58,7 @@ pub(crate) async fn serve(
     client: Client,
     arrivals: mpsc::Receiver<Arrival>,
     mut end: End,
-) -> (Carried, Result<Option<i32>, ApiError>) {
+) -> (ByteCounts, Result<Option<i32>, ApiError>) {
     let (carried, result) =
         Pipe::new(session, client, Streams::Accepted(arrivals), &mut end).run().await;
     (carried, end.close(result).await)
@@ -73,7 +75,7 @@ type Dial = Pin<Box<dyn Future<Output = Result<RawStream, ApiError>> + Send>>;
 
 /// Where the next stream comes from.
 enum Streams {
-    Dialled { dialler: Dialler, pending: Option<Dial> },
+    Dialled { dialler: Dialer, pending: Option<Dial> },
     Accepted(mpsc::Receiver<Arrival>),
 }
 
@@ -166,7 +168,7 @@ struct Pipe<'a> {
     inbox: WriteBuffer,
     stream_buffer: Vec<u8>,
     local_buffer: Vec<u8>,
-    carried: Carried,
+    carried: ByteCounts,
 }
 
 impl<'a> Pipe<'a> {
@@ -193,11 +195,11 @@ impl<'a> Pipe<'a> {
             inbox: WriteBuffer::default(),
             stream_buffer: vec![0; CHUNK_BYTES],
             local_buffer: vec![0; CHUNK_BYTES],
-            carried: Carried::default(),
+            carried: ByteCounts::default(),
         }
     }
 
-    async fn run(mut self) -> (Carried, Result<(), ApiError>) {
+    async fn run(mut self) -> (ByteCounts, Result<(), ApiError>) {
         let result = self.carry().await;
         (self.carried, result)
     }
@@ -444,11 +446,13 @@ fn is_trust(error: &ApiError) -> bool {
     matches!(error.code, Code::PeerNotTrusted | Code::TrustExpired | Code::ScopeDenied)
 }
 
-fn session_error(ending: Ending) -> ApiError {
+fn session_error(ending: SessionFailure) -> ApiError {
     let (code, message) = match ending {
-        Ending::Reset(Reason::TargetDown) => return ResetCause::TargetDown.error(),
-        Ending::Reset(Reason::Busy) => return ResetCause::Busy.error(),
-        Ending::Away => (Code::PeerOffline, "the session timed out waiting for the other side"),
+        SessionFailure::Reset(Reason::TargetDown) => return ResetCause::TargetDown.error(),
+        SessionFailure::Reset(Reason::Busy) => return ResetCause::Busy.error(),
+        SessionFailure::Away => {
+            (Code::PeerOffline, "the session timed out waiting for the other side")
+        }
         _ => (Code::StreamBroken, "the session ended before the transfer was complete"),
     };
     ApiError::new(code, message).why(ending.to_string()).hint("start the transfer again")

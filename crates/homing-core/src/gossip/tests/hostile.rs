@@ -3,11 +3,11 @@
 use super::limits::{FORGED_MAX, ITEMS_MAX, PUSHES_IN, RANGES_MAX};
 use super::*;
 
-fn forged(n: u16) -> Carried<Wire> {
+fn forged(n: u16) -> RecordInTransit<Wire> {
     let mut bytes = record(n, 0).bytes().to_vec();
     let last = bytes.len() - 1;
     bytes[last] ^= 1;
-    Carried { hops: 1, wire: bytes.into() }
+    RecordInTransit { hops: 1, wire: bytes.into() }
 }
 
 #[test]

@@ -76,7 +76,7 @@ fn says(node: &mut Node, from: u16, message: RealMessage, now: Now) -> Vec<Gossi
 }
 
 fn push(records: &[Record]) -> RealMessage {
-    let carried = |r: &Record| Carried { hops: 1, wire: r.wire() };
+    let carried = |r: &Record| RecordInTransit { hops: 1, wire: r.wire() };
     Message::Push(records.iter().map(carried).collect())
 }
 
@@ -85,13 +85,13 @@ fn held(node: &Node, n: u16) -> Option<Record> {
 }
 
 /// A network without latency, simulated in steps of 50 ms.
-struct Room {
+struct TestNetwork {
     nodes: BTreeMap<NodeId, Node>,
     now: Now,
     bytes: usize,
 }
 
-impl Room {
+impl TestNetwork {
     fn of(nodes: Vec<Node>) -> Self {
         let nodes = nodes.into_iter().map(|node| (node.me, node)).collect();
         Self { nodes, now: at(0), bytes: 0 }

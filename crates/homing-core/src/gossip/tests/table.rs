@@ -38,7 +38,7 @@ fn evicted_records_are_not_fetched_again() {
     two.restore(at(0), (0..500).map(|i| (record(100 + i, 0), false)));
     let before = one.table().len();
     drain(&mut one);
-    let mut room = Room::of(vec![one, two]);
+    let mut room = TestNetwork::of(vec![one, two]);
     room.link(1, 2);
     room.run(300);
     let stats = *room.node(1).stats();

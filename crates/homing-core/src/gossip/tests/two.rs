@@ -4,18 +4,18 @@ use super::*;
 
 #[test]
 fn a_record_travels_on_and_its_hops_are_counted() {
-    let mut room = Room::of(vec![node(1), node(2), node(3)]);
+    let mut room = TestNetwork::of(vec![node(1), node(2), node(3)]);
     room.link(1, 2);
     room.link(2, 3);
     room.publish(1, record(7, 0));
     room.run(1);
-    let hops = |room: &mut Room, n| room.node(n).table().entry(&id(7)).map(|e| e.hops);
+    let hops = |room: &mut TestNetwork, n| room.node(n).table().entry(&id(7)).map(|e| e.hops);
     assert_eq!([1, 2, 3].map(|n| hops(&mut room, n)), [Some(0), Some(1), Some(2)]);
 }
 
 #[test]
 fn a_new_link_reconciles_both_sides_at_once() {
-    let mut room = Room::of(vec![node(1), node(2)]);
+    let mut room = TestNetwork::of(vec![node(1), node(2)]);
     (0..300).for_each(|n| room.publish(1, record(100 + n, 0)));
     (0..200).for_each(|n| room.publish(2, record(350 + n, 0)));
     room.link(1, 2);
@@ -26,7 +26,7 @@ fn a_new_link_reconciles_both_sides_at_once() {
 
 #[test]
 fn one_difference_among_thousands_is_found_cheaply() {
-    let mut room = Room::of(vec![node(1), node(2)]);
+    let mut room = TestNetwork::of(vec![node(1), node(2)]);
     let common: Vec<Record> = (0..2_000).map(|n| record(100 + n, 0)).collect();
     for n in [1, 2] {
         let values = common.iter().map(|r| (r.clone(), false));
@@ -41,7 +41,7 @@ fn one_difference_among_thousands_is_found_cheaply() {
 
 #[test]
 fn nothing_new_costs_one_small_message_each_way() {
-    let mut room = Room::of(vec![node(1), node(2)]);
+    let mut room = TestNetwork::of(vec![node(1), node(2)]);
     (0..50).for_each(|n| room.publish(1, record(100 + n, 0)));
     room.link(1, 2);
     room.run(60);
@@ -69,7 +69,7 @@ fn a_tombstone_replaces_and_the_dead_do_not_return() {
 
 #[test]
 fn forwarding_never_extends_the_signed_expiry() {
-    let mut room = Room::of(vec![node(1), node(2)]);
+    let mut room = TestNetwork::of(vec![node(1), node(2)]);
     room.publish(1, signed(7, 0, 120, |_| {}));
     room.link(1, 2);
     room.run(10);

@@ -133,11 +133,11 @@ fn a_burst_of_versions_is_passed_on_as_its_newest() {
 
 #[test]
 fn a_stranger_and_a_peer_that_tells_too_much_do_not_fill_the_memory() {
-    let (mut reader, told) = (new(9), 600_u32);
+    let (mut reader, announced) = (new(9), 600_u32);
     let standing = PeerRole { trusted: false, public: true };
     reader.handle(at(0), ReferencesInput::PeerUp { peer: key(3).node_id(), standing });
     up(&mut reader, at(0), 4);
-    for n in 0..told {
+    for n in 0..announced {
         let mut seed = [5; 32];
         seed[..4].copy_from_slice(&n.to_be_bytes());
         let (owner, settings) = (IdentityKey::from_seed(seed), ReferenceSettings::default());
@@ -151,35 +151,35 @@ fn a_stranger_and_a_peer_that_tells_too_much_do_not_fill_the_memory() {
         }
     }
     assert_eq!(reader.known.len(), limits::HEARD_PER_PEER_MAX);
-    assert_eq!(reader.refused(), u64::from(told));
+    assert_eq!(reader.refused(), u64::from(announced));
     // Flip one bit of the record.
     let mut owner = new(1);
     owner.command(at(0), publish("/a", &[])).unwrap();
     let mut bytes = view(&owner, at(0)).reference.unwrap().to_bytes();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
-    let note = Note::Tell(wire::Tell { reference: bytes.into() });
+    let note = ReferenceMessage::Tell(wire::Tell { reference: bytes.into() });
     reader.handle(at(0), ReferencesInput::Note { from: key(4).node_id(), note });
-    assert_eq!((reader.known.len(), reader.refused()), (512, u64::from(told) + 1));
+    assert_eq!((reader.known.len(), reader.refused()), (512, u64::from(announced) + 1));
 }
 
 #[test]
 fn gossip_messages_have_pinned_bytes_and_bounded_sizes() {
     let item = wire::Item { prefix: 1, binding: 2, sequence: 3, ends: Wall(4) };
-    let have = wire::encode(&Note::Have(wire::Have::of(&[item])));
+    let have = wire::encode(&ReferenceMessage::Have(wire::Have::of(&[item])));
     let words = [1_u64, 2, 3, 4].map(u64::to_be_bytes).concat();
     assert_eq!(have, [&[0x82, 6, 0x81, 0xa1, 1, 0x58, 32], words.as_slice()].concat());
-    let want = wire::encode(&Note::Want(wire::Want::of(&[1])));
+    let want = wire::encode(&ReferenceMessage::Want(wire::Want::of(&[1])));
     assert_eq!(want, [0x82, 7, 0x81, 0xa1, 1, 0x48, 0, 0, 0, 0, 0, 0, 0, 1]);
-    let told = wire::encode(&Note::Tell(wire::Tell { reference: vec![9].into() }));
-    assert_eq!(told, [0x82, 5, 0x81, 0xa1, 1, 0x41, 9]);
-    for bytes in [&have, &want, &told] {
+    let announced = wire::encode(&ReferenceMessage::Tell(wire::Tell { reference: vec![9].into() }));
+    assert_eq!(announced, [0x82, 5, 0x81, 0xa1, 1, 0x41, 9]);
+    for bytes in [&have, &want, &announced] {
         let note = wire::decode(bytes).unwrap();
         assert_eq!(wire::encode(&note), *bytes);
         for at in 0..bytes.len() {
             let mut perturbed = bytes.clone();
             perturbed[at] ^= 0x11;
-            if let Ok(Note::Have(have)) = wire::decode(&perturbed) {
+            if let Ok(ReferenceMessage::Have(have)) = wire::decode(&perturbed) {
                 assert!(have.items().is_none_or(|items| items.len() <= 1));
             }
         }
@@ -188,7 +188,7 @@ fn gossip_messages_have_pinned_bytes_and_bounded_sizes() {
     assert_eq!(wire::Have::of(&crowd[1..]).items().map(|i| i.len()), Some(limits::HAVE_MAX));
     assert_eq!(wire::Have::of(&crowd).items(), None);
     assert_eq!(wire::Want::of(&vec![7; limits::WANT_MAX + 1]).prefixes(), None);
-    let long = Note::Tell(wire::Tell {
+    let long = ReferenceMessage::Tell(wire::Tell {
         reference: vec![0; homing_base::limits::REFERENCE_BYTES_MAX + 1].into(),
     });
     assert!(wire::decode(&wire::encode(&long)).is_err());

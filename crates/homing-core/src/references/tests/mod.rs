@@ -54,7 +54,7 @@ fn outputs(references: &mut References) -> Vec<ReferencesOutput> {
     std::iter::from_fn(|| references.poll_output()).collect()
 }
 
-fn notes(references: &mut References) -> Vec<(NodeId, Note)> {
+fn notes(references: &mut References) -> Vec<(NodeId, ReferenceMessage)> {
     let note = |output| match output {
         ReferencesOutput::Send { to, note } => Some((to, note)),
         _ => None,
@@ -112,10 +112,10 @@ fn persists_before_anybody_is_told() {
     let outputs = outputs(&mut owner);
     let persist =
         outputs.iter().position(|o| matches!(o, ReferencesOutput::Persist(ReferenceWrite::Own(_))));
-    let told = outputs
+    let announced = outputs
         .iter()
         .position(|o| matches!(o, ReferencesOutput::Send { .. } | ReferencesOutput::Put(_)));
-    assert!(persist.unwrap() < told.unwrap());
+    assert!(persist.unwrap() < announced.unwrap());
 }
 
 #[test]
@@ -218,7 +218,7 @@ fn only_a_trusted_owner_can_appoint_a_keeper() {
     let reference = view(&owner, at(0)).reference.unwrap();
     let show = |reference: &Reference| {
         let reference = reference.to_bytes().into();
-        Note::Show(wire::Show { reference, keep: Some(true) })
+        ReferenceMessage::Show(wire::Show { reference, keep: Some(true) })
     };
     // The sender is trusted but is not the owner.
     up(&mut other, at(0), 3);
@@ -339,13 +339,15 @@ fn a_public_node_asks_the_dht_for_a_neighbour() {
     let standing = PeerRole::default();
     relay.handle(at(0), ReferencesInput::PeerUp { peer: key(3).node_id(), standing });
     let Slot { kind, key: point } = of(1).slot();
-    let note = Note::Ask(wire::Ask { id: 5, kind: kind as u8, key: point });
+    let note = ReferenceMessage::Ask(wire::Ask { id: 5, kind: kind as u8, key: point });
     relay.handle(at(0), ReferencesInput::Note { from: key(3).node_id(), note });
     assert!(outputs(&mut relay).iter().any(|o| matches!(o, ReferencesOutput::Find(_))));
     relay.handle(at(0), found(of(1).slot(), vec![reference.clone()], 3));
     let answers = notes(&mut relay);
     let bytes = match &answers[..] {
-        [(_, Note::Answer(wire::Answer { id: 5, reference: Some(bytes) }))] => bytes.to_vec(),
+        [(_, ReferenceMessage::Answer(wire::Answer { id: 5, reference: Some(bytes) }))] => {
+            bytes.to_vec()
+        }
         other => panic!("{other:?}"),
     };
     assert_eq!(Reference::verify(&bytes, at(0)), Ok(reference));
@@ -431,7 +433,7 @@ fn flood(reader: &mut References, now: Now) {
         let reference = view(&stranger, now).reference.unwrap().to_bytes().into();
         let standing = PeerRole::default();
         reader.handle(now, ReferencesInput::PeerUp { peer, standing });
-        let note = Note::Show(wire::Show { reference, keep: None });
+        let note = ReferenceMessage::Show(wire::Show { reference, keep: None });
         reader.handle(now, ReferencesInput::Note { from: peer, note });
         reader.handle(now, ReferencesInput::PeerDown { peer });
         outputs(reader);
@@ -497,8 +499,11 @@ fn proxy_lookups_are_limited_per_neighbour() {
         relay.handle(at(0), ReferencesInput::PeerUp { peer, standing });
     }
     let mut ask = |from: u8, id: u32| {
-        let note =
-            Note::Ask(wire::Ask { id, kind: Kind::Bound as u8, key: NodeId([id as u8; 32]) });
+        let note = ReferenceMessage::Ask(wire::Ask {
+            id,
+            kind: Kind::Bound as u8,
+            key: NodeId([id as u8; 32]),
+        });
         relay.handle(at(0), ReferencesInput::Note { from: key(from).node_id(), note });
         outputs(&mut relay).iter().any(|o| matches!(o, ReferencesOutput::Find(_)))
     };
@@ -517,7 +522,7 @@ fn receipts_for_unsent_records_are_ignored() {
     let mut held = |from: u8, ends: Wall| {
         let held = wire::Held { kind: kind as u8, key: point, ends, keeps: true };
         up(&mut owner, at(0), from);
-        let note = Note::Held(held);
+        let note = ReferenceMessage::Held(held);
         owner.handle(at(0), ReferencesInput::Note { from: key(from).node_id(), note });
         view(&owner, at(0)).outside
     };

@@ -68,24 +68,24 @@ fn a_listing_names_what_can_be_fetched_and_index_html_replaces_it() {
 #[test]
 fn ranges_are_those_of_the_rfc() {
     for (wanted, expected) in [
-        ("bytes=0-0", Asked::Part(0, 1)),
-        ("bytes=2-", Asked::Part(2, 10)),
-        ("bytes=-3", Asked::Part(7, 10)),
-        ("bytes=-30", Asked::Part(0, 10)),
-        ("bytes=5-99", Asked::Part(5, 10)),
-        ("bytes=10-", Asked::Beyond),
-        ("bytes=10-11", Asked::Beyond),
-        ("bytes=-0", Asked::Beyond),
-        ("bytes=3-2", Asked::Whole),
-        ("bytes=0-1,3-4", Asked::Whole),
-        ("bytes=10-1,3-4", Asked::Whole),
-        ("bytes=-", Asked::Whole),
-        ("bytes=a-b", Asked::Whole),
-        ("lines=0-1", Asked::Whole),
+        ("bytes=0-0", ByteRange::Part(0, 1)),
+        ("bytes=2-", ByteRange::Part(2, 10)),
+        ("bytes=-3", ByteRange::Part(7, 10)),
+        ("bytes=-30", ByteRange::Part(0, 10)),
+        ("bytes=5-99", ByteRange::Part(5, 10)),
+        ("bytes=10-", ByteRange::Beyond),
+        ("bytes=10-11", ByteRange::Beyond),
+        ("bytes=-0", ByteRange::Beyond),
+        ("bytes=3-2", ByteRange::Whole),
+        ("bytes=0-1,3-4", ByteRange::Whole),
+        ("bytes=10-1,3-4", ByteRange::Whole),
+        ("bytes=-", ByteRange::Whole),
+        ("bytes=a-b", ByteRange::Whole),
+        ("lines=0-1", ByteRange::Whole),
     ] {
         assert_eq!(part(wanted, 10), expected, "{wanted}");
     }
-    assert_eq!(part("bytes=0-", 0), Asked::Beyond);
+    assert_eq!(part("bytes=0-", 0), ByteRange::Beyond);
 }
 
 #[test]
@@ -103,9 +103,9 @@ fn validators_decide_whether_a_file_is_sent_again() {
     let mut headers = HeaderMap::new();
     headers.insert(RANGE, "bytes=0-0".parse().unwrap());
     headers.insert(IF_RANGE, "\"other\"".parse().unwrap());
-    assert_eq!(range(&headers, "\"e\"", Some(modified), 10), Asked::Whole);
+    assert_eq!(range(&headers, "\"e\"", Some(modified), 10), ByteRange::Whole);
     headers.insert(IF_RANGE, "\"e\"".parse().unwrap());
-    assert_eq!(range(&headers, "\"e\"", Some(modified), 10), Asked::Part(0, 1));
+    assert_eq!(range(&headers, "\"e\"", Some(modified), 10), ByteRange::Part(0, 1));
 }
 
 #[test]

@@ -50,7 +50,7 @@ impl Stage {
     const NEAR: Self = Self::Near { queued: 0 };
 
     /// Returns the stage after another batch of acknowledgements.
-    fn after(self, Trips { shortest, smoothed }: Trips) -> Self {
+    fn after(self, RoundTrips { shortest, smoothed }: RoundTrips) -> Self {
         match self {
             Self::Far if shortest <= NEAR => Self::NEAR,
             Self::Near { .. } if smoothed <= QUEUED => Self::NEAR,
@@ -97,19 +97,19 @@ impl ControllerFactory for SteeredConfig {
     fn build(self: Arc<Self>, now: Instant, mtu: u16) -> Box<dyn Controller> {
         let inner = self.inner(self.begin, now, mtu);
         let (stage, config) = (self.begin, (*self).clone());
-        Box::new(Steered { inner, config, stage, mtu, handed_over: None, rtt: None })
+        Box::new(PathController { inner, config, stage, mtu, handed_over: None, rtt: None })
     }
 }
 
 /// Round trips of a path.
 #[derive(Clone, Copy)]
-struct Trips {
+struct RoundTrips {
     shortest: Duration,
     smoothed: Duration,
 }
 
 /// The congestion controller of one path.
-struct Steered {
+struct PathController {
     inner: Box<dyn Controller>,
     config: SteeredConfig,
     stage: Stage,
@@ -117,10 +117,10 @@ struct Steered {
     /// When the inner controller took over from another.
     handed_over: Option<Instant>,
     /// The round-trip times as of the last acknowledgement.
-    rtt: Option<Trips>,
+    rtt: Option<RoundTrips>,
 }
 
-impl Steered {
+impl PathController {
     /// Starts a fresh controller, which converges within a few round trips.
     fn switch_to(&mut self, stage: Stage, now: Instant) {
         if stage.by_cubic() != self.stage.by_cubic() {
@@ -139,14 +139,14 @@ impl Steered {
     }
 }
 
-impl fmt::Debug for Steered {
+impl fmt::Debug for PathController {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = out.debug_struct("Steered");
         out.field("inner", &self.inner).field("stage", &self.stage).finish_non_exhaustive()
     }
 }
 
-impl Controller for Steered {
+impl Controller for PathController {
     fn on_sent(&mut self, now: Instant, bytes: u64, largest: u64) {
         self.inner.on_sent(now, bytes, largest);
     }
@@ -168,7 +168,7 @@ impl Controller for Steered {
         app_limited: bool,
         rtt: &RttEstimator,
     ) {
-        self.rtt = Some(Trips { shortest: rtt.min(), smoothed: rtt.get() });
+        self.rtt = Some(RoundTrips { shortest: rtt.min(), smoothed: rtt.get() });
         self.inner.on_ack(now, sent, bytes, number, app_limited, rtt);
     }
 
@@ -252,11 +252,11 @@ mod tests {
 
     /// A test controller that paces at one byte per second and counts calls.
     #[derive(Clone, Debug, Default)]
-    struct Timid {
+    struct SlowController {
         batches: u32,
     }
 
-    impl Controller for Timid {
+    impl Controller for SlowController {
         fn on_end_acks(&mut self, _: Instant, _: u64, _: bool, _: Option<u64>) {
             self.batches += 1;
         }
@@ -290,17 +290,24 @@ mod tests {
         }
     }
 
-    fn steered(inner: Box<dyn Controller>) -> Steered {
+    fn steered(inner: Box<dyn Controller>) -> PathController {
         let config = SteeredConfig::everywhere();
-        Steered { inner, config, stage: Stage::Settled, mtu: 1_200, handed_over: None, rtt: None }
+        PathController {
+            inner,
+            config,
+            stage: Stage::Settled,
+            mtu: 1_200,
+            handed_over: None,
+            rtt: None,
+        }
     }
 
     #[test]
     fn an_initial_window_per_round_trip_is_never_held_back() {
-        let mut one = steered(Box::new(Timid::default()));
+        let mut one = steered(Box::new(SlowController::default()));
         assert_eq!(one.metrics().pacing_rate, Some(1), "nothing is known yet");
         let trip = Duration::from_millis(50);
-        one.rtt = Some(Trips { shortest: trip, smoothed: trip });
+        one.rtt = Some(RoundTrips { shortest: trip, smoothed: trip });
         assert_eq!(one.metrics().pacing_rate, Some(240_000));
         assert_eq!(one.clone_box().metrics().pacing_rate, Some(240_000));
         assert_eq!(one.metrics().congestion_window, 2_400);
@@ -308,11 +315,11 @@ mod tests {
 
     #[test]
     fn an_app_limited_batch_is_reported_twice() {
-        let mut one = steered(Box::new(Timid::default()));
+        let mut one = steered(Box::new(SlowController::default()));
         for (limited, batches) in [(false, 1), (true, 3), (false, 4)] {
             one.on_end_acks(Instant::now(), 0, limited, Some(7));
             let inner = one.inner.clone_box().into_any();
-            assert_eq!(inner.downcast::<Timid>().unwrap().batches, batches);
+            assert_eq!(inner.downcast::<SlowController>().unwrap().batches, batches);
         }
     }
 
@@ -321,7 +328,7 @@ mod tests {
         let after = |stage: Stage, shortest, smoothed| {
             let (shortest, smoothed) =
                 (Duration::from_micros(shortest), Duration::from_micros(smoothed));
-            stage.after(Trips { shortest, smoothed })
+            stage.after(RoundTrips { shortest, smoothed })
         };
         assert_eq!(after(Stage::Far, 1_001, 1_001), Stage::Far);
         assert_eq!(after(Stage::Far, 1_000, 40_000), Stage::NEAR);
@@ -337,8 +344,8 @@ mod tests {
 
     #[test]
     fn near_paths_use_cubic_and_others_bbr() {
-        let mut one = steered(Box::new(Timid::default()));
-        let is = |one: &Steered| {
+        let mut one = steered(Box::new(SlowController::default()));
+        let is = |one: &PathController| {
             let inner = || one.inner.clone_box().into_any();
             (inner().is::<Bbr3>(), inner().is::<Cubic>())
         };
@@ -350,7 +357,7 @@ mod tests {
 
     #[test]
     fn a_controller_does_not_answer_for_what_another_sent() {
-        let mut one = steered(Box::new(Timid::default()));
+        let mut one = steered(Box::new(SlowController::default()));
         let (before, then) = (Instant::now(), Instant::now() + Duration::from_millis(1));
         one.switch_to(Stage::NEAR, then);
         let window = one.window();

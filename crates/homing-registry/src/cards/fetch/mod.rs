@@ -94,12 +94,12 @@ struct Inner {
 
 struct State {
     cache: Cache,
-    flights: HashMap<String, Flight>,
+    flights: HashMap<String, RunningFetch>,
 }
 
 type Outcome = Result<Arc<Entry>, FetchError>;
 
-struct Flight {
+struct RunningFetch {
     host: String,
     outcome: Shared<BoxFuture<'static, Outcome>>,
 }
@@ -272,7 +272,7 @@ impl Fetcher {
         });
         let aborted = |_| FetchError::Connect { why: "the fetch was aborted".into() };
         let outcome = task.map(move |done| done.map_err(aborted)?).boxed().shared();
-        state.flights.insert(key, Flight { host, outcome: outcome.clone() });
+        state.flights.insert(key, RunningFetch { host, outcome: outcome.clone() });
         Ok(outcome)
     }
 

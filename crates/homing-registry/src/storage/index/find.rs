@@ -36,7 +36,7 @@ pub(crate) struct Found {
 }
 
 /// The conditions that an entity must meet.
-struct Wanted<'i> {
+struct Criteria<'i> {
     words: Vec<List<'i>>,
     /// Whether words are combined with OR.
     any: bool,
@@ -57,7 +57,7 @@ impl Index {
             return Found { hits: Vec::new(), total: 0, ranking };
         }
         let (facets, status) = (self.facets(&query.filter), query.filter.status);
-        let mut wanted = Wanted { words: lists, any: false, facets, status, now };
+        let mut wanted = Criteria { words: lists, any: false, facets, status, now };
         let mut matched = self.scored(&wanted, &ranking);
         if matched.is_empty() && known > 1 {
             wanted.any = true;
@@ -154,7 +154,7 @@ impl Index {
     }
 
     /// Scores the matches, newest first.
-    fn scored(&self, wanted: &Wanted<'_>, ranking: &Ranking) -> Vec<(f64, u32)> {
+    fn scored(&self, wanted: &Criteria<'_>, ranking: &Ranking) -> Vec<(f64, u32)> {
         let mut walk = wanted.walk();
         let mut marks = Vec::with_capacity(wanted.words.len());
         let mut matched = Vec::new();
@@ -229,7 +229,7 @@ fn fits(slot: &Slot, status: Option<Status>, now: Now) -> bool {
     fits && !place.withdrawn && !slot.gone
 }
 
-impl Wanted<'_> {
+impl Criteria<'_> {
     fn walk(&self) -> Walk<'_> {
         Walk {
             words: self.words.iter().map(|list| (Cursor(list), !list.is_empty())).collect(),

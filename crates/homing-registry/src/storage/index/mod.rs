@@ -23,7 +23,7 @@ const GONE_MIN: usize = 1_024;
 
 /// The fields of an entity that matching and ranking need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct IndexedEntity {
     /// The row number, which increases with the slot number.
     pub(crate) seq: i64,
     /// A prefix of the node ID, used to break ties.
@@ -34,7 +34,7 @@ pub(crate) struct Place {
     pub(crate) withdrawn: bool,
 }
 
-impl Place {
+impl IndexedEntity {
     pub(crate) fn tie(id: &NodeId) -> u64 {
         id.0.first_chunk().map_or(0, |first| u64::from_be_bytes(*first))
     }
@@ -44,7 +44,7 @@ impl Place {
 #[derive(Clone, Debug)]
 pub(crate) enum Change {
     /// A row was inserted or has a new record.
-    Row(Place),
+    Row(IndexedEntity),
     /// The entity's search terms changed.
     Terms { seq: i64, old: Terms, new: Terms },
     /// A newer heartbeat.
@@ -56,7 +56,7 @@ pub(crate) enum Change {
 /// An entity's entry in the index.
 #[derive(Clone, Copy)]
 struct Slot {
-    place: Place,
+    place: IndexedEntity,
     /// The word count of its listing.
     length: u16,
     gone: bool,
@@ -160,7 +160,7 @@ impl Index {
         }
     }
 
-    fn row(&mut self, place: Place) {
+    fn row(&mut self, place: IndexedEntity) {
         if let Some(at) = self.at(place.seq) {
             self.slots[at].place = place;
             return;

@@ -20,7 +20,7 @@ fn now() -> Now {
 
 #[derive(Clone, Debug, PartialEq)]
 struct Model {
-    place: Place,
+    place: IndexedEntity,
     words: Vec<&'static str>,
 }
 
@@ -73,7 +73,7 @@ impl World {
 
     fn put(&mut self, seq: i64) {
         let expires = Wall(if self.below(6) == 0 { 900_000 } else { 2_000_000 });
-        let place = Place {
+        let place = IndexedEntity {
             seq,
             tie: u64::from(self.below(50)),
             issued: Wall(u64::from(self.below(900_000))),

@@ -53,7 +53,7 @@ pub(super) struct Replaced {
 }
 
 /// A change without its number.
-pub(super) struct Note {
+pub(super) struct PendingChange {
     pub(super) kind: i16,
     pub(super) node_id: [u8; 32],
     pub(super) sequence: i64,
@@ -69,7 +69,7 @@ pub(super) struct Batch<'c> {
     pub(super) gone_floors: Vec<NodeId>,
     pub(super) replaced: Vec<Replaced>,
     pub(super) evidence: Vec<Record>,
-    pub(super) notes: Vec<Note>,
+    pub(super) notes: Vec<PendingChange>,
     pub(super) counts: BTreeMap<(char, String), i64>,
     pub(super) words: BTreeMap<i64, Option<Indexed>>,
     pub(super) cards: BTreeMap<i64, Option<StoredCard>>,
@@ -245,7 +245,7 @@ impl<'c> Batch<'c> {
 
     pub(super) fn note(&mut self, at: Wall, kind: ChangeKind, id: &NodeId, sequence: Seq) {
         let (kind, sequence) = (rows::change_number(kind), int(sequence.0));
-        self.notes.push(Note { kind, node_id: id.0, sequence, at: int(at.0) });
+        self.notes.push(PendingChange { kind, node_id: id.0, sequence, at: int(at.0) });
     }
 
     fn replace(&mut self, now: Now, registration: &Registration, until: Wall) {

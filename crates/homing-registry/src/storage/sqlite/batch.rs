@@ -15,7 +15,7 @@ use crate::entity::StoredCard;
 use crate::limits::{CARD_BYTES_MAX, ENTITIES_MAX, EVIDENCE_MAX, HISTORY_MAX};
 use crate::listing::Listing;
 use crate::storage::decide::{self, Decision, Head, Known};
-use crate::storage::index::{Change, Place};
+use crate::storage::index::{Change, IndexedEntity};
 use crate::storage::rows::{self, int};
 use crate::storage::terms::{Entry, Terms};
 use crate::storage::verified::Verified;
@@ -469,10 +469,10 @@ impl<'t> Batch<'t> {
 }
 
 /// Extracts the fields that the index needs.
-fn place_of(seq: i64, record: &Record, heartbeat: Option<Wall>) -> Place {
-    Place {
+fn place_of(seq: i64, record: &Record, heartbeat: Option<Wall>) -> IndexedEntity {
+    IndexedEntity {
         seq,
-        tie: Place::tie(&record.node_id()),
+        tie: IndexedEntity::tie(&record.node_id()),
         issued: record.issued,
         expires: record.expires,
         heartbeat,

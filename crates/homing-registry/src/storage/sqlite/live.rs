@@ -18,7 +18,7 @@ use rusqlite::{Connection, Transaction, params};
 use super::batch::Outcome;
 use super::{failed, prepare, schema};
 use crate::storage::StorageError;
-use crate::storage::index::{Change, Index, Place};
+use crate::storage::index::{Change, Index, IndexedEntity};
 use crate::storage::rows;
 use crate::storage::terms::Terms;
 use crate::storage::verified::{Verified, damaged};
@@ -181,9 +181,9 @@ fn load(connection: &Connection, closed: &AtomicBool) -> Outcome<Index> {
             return Err(damaged("the registry was closed"));
         }
         let read = || -> rusqlite::Result<_> {
-            let place = Place {
+            let place = IndexedEntity {
                 seq: row.get(0)?,
-                tie: Place::tie(&NodeId(row.get(1)?)),
+                tie: IndexedEntity::tie(&NodeId(row.get(1)?)),
                 issued: rows::wall(row.get(2)?),
                 expires: rows::wall(row.get(3)?),
                 heartbeat: row.get::<_, Option<i64>>(4)?.map(rows::wall),

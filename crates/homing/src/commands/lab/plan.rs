@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::super::Outcome;
 use super::runner::{RunFlags, RunResults, table};
-use crate::args::OutputWord;
+use crate::args::OutputTarget;
 use crate::output::{self, Format};
 use crate::render::Table;
 use crate::session::Session;
@@ -52,7 +52,7 @@ pub(crate) struct PlanArgs {
     budget: Span,
     /// Output format: auto, table, json, jsonl, name, or toml for a config.toml
     #[arg(id = "output", long, short = 'o', value_name = "FORMAT", value_parser = format)]
-    output: Option<OutputWord>,
+    output: Option<OutputTarget>,
     #[command(flatten)]
     run: RunFlags,
     /// Resume the interrupted run in this directory
@@ -60,11 +60,11 @@ pub(crate) struct PlanArgs {
     resume: Option<PathBuf>,
 }
 
-fn format(text: &str) -> Result<OutputWord, String> {
+fn format(text: &str) -> Result<OutputTarget, String> {
     if text == "toml" {
-        return Ok(OutputWord::Toml);
+        return Ok(OutputTarget::Toml);
     }
-    Format::from_str(text, true).map(OutputWord::Format)
+    Format::from_str(text, true).map(OutputTarget::Format)
 }
 
 impl PlanArgs {
@@ -105,7 +105,7 @@ pub(crate) async fn run(session: &Session, args: &PlanArgs) -> Outcome {
     })?;
     let finished: Vec<_> =
         done.trials.iter().filter(|(_, t)| !t.figures.partial).cloned().collect();
-    let as_toml = matches!(args.output, Some(OutputWord::Toml));
+    let as_toml = matches!(args.output, Some(OutputTarget::Toml));
     let advice = match wish.advice(&finished) {
         Ok(advice) => advice,
         Err(_) if done.interruption.is_some() => {

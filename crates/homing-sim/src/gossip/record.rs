@@ -1,6 +1,6 @@
 //! A lightweight stand-in for records in gossip simulations.
 //!
-//! A [`Note`] has a checksum instead of a signature and counts as [`NOTE_BYTES`] on the wire. The
+//! A [`SimRecord`] has a checksum instead of a signature and counts as [`NOTE_BYTES`] on the wire. The
 //! core's tests cover gossip with real records.
 
 use std::cmp::Ordering;
@@ -17,7 +17,7 @@ pub const LIFE: Duration = Duration::from_secs(24 * 3_600);
 
 /// A simulated record that is cheap to verify.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Note(Arc<Content>);
+pub struct SimRecord(Arc<Content>);
 
 #[derive(Clone, Debug, PartialEq)]
 struct Content {
@@ -43,7 +43,7 @@ impl Content {
     }
 }
 
-impl Note {
+impl SimRecord {
     /// Creates a valid note for `signer`.
     #[must_use]
     pub fn sealed(signer: NodeId, sequence: Seq, expires: Wall, text: u64) -> Self {
@@ -59,16 +59,16 @@ impl Note {
     }
 }
 
-impl Value for Note {
-    type Wire = Note;
-    type Unverified = Note;
+impl Value for SimRecord {
+    type Wire = SimRecord;
+    type Unverified = SimRecord;
 
-    fn parse(wire: &Note) -> Result<(Note, Claim), InvalidValue> {
+    fn parse(wire: &SimRecord) -> Result<(SimRecord, Claim), InvalidValue> {
         let claim = Claim { id: wire.0.signer, sequence: wire.0.sequence, mark: wire.mark() };
         Ok((wire.clone(), claim))
     }
 
-    fn verify(unverified: Note, now: Now) -> Result<Self, InvalidValue> {
+    fn verify(unverified: SimRecord, now: Now) -> Result<Self, InvalidValue> {
         if unverified.0.seal != unverified.0.mixed(0x5851_f42d_4c95_7f2d) {
             return Err(InvalidValue::Forged);
         }
@@ -78,11 +78,11 @@ impl Value for Note {
         Ok(unverified)
     }
 
-    fn wire(&self) -> Note {
+    fn wire(&self) -> SimRecord {
         self.clone()
     }
 
-    fn wire_len(_: &Note) -> usize {
+    fn wire_len(_: &SimRecord) -> usize {
         NOTE_BYTES
     }
 
