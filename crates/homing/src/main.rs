@@ -20,6 +20,11 @@ mod session;
 
 use std::process::ExitCode;
 
+/// Replaces musl's allocator, which serialises all threads on one lock.
+#[cfg(target_env = "musl")]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     abort_on_panic();
     let cli = match help::parse(std::env::args_os()) {
