@@ -7,6 +7,7 @@ mod bench;
 mod ci;
 mod foreign;
 mod run;
+mod static_binary;
 mod tally;
 mod test;
 mod texts;
@@ -21,6 +22,7 @@ usage: cargo xtask <command>
 
   test [--quick]     Run all tests; --quick skips the simulator sweep and NAT lab
   ci                 Check formatting, lints, documentation, tidy and licences
+  static             Build only the static binary and print its path
   tidy               Check the repository's conventions
   texts [--seed N]   Print 60 random texts for a wording review
   bench [ARGS]       Run benchmarks on this machine";
@@ -45,6 +47,10 @@ fn dispatch(args: &[String]) -> Result<bool> {
         ("test", []) => test::all(&root, test::Extent::Full),
         ("test", [flag]) if flag == "--quick" => test::all(&root, test::Extent::Quick),
         ("ci", []) => ci::all(&root),
+        ("static", []) => {
+            println!("{}", static_binary::build(&root)?.display());
+            Ok(true)
+        }
         ("tidy", []) => tidy::all(&root),
         ("texts", []) => texts::print_sample(&root, None),
         ("texts", [flag, seed]) if flag == "--seed" => {
