@@ -13,6 +13,7 @@
 //! Start with [`operations`], [`error`] and [`client`].
 
 pub mod agent;
+pub mod attestation;
 pub mod cards;
 pub mod client;
 pub mod content;

@@ -21,6 +21,7 @@
 //! ```
 
 pub mod address;
+pub mod attestation;
 pub mod causes;
 pub mod cbor;
 pub mod cid;

@@ -120,10 +120,13 @@ impl Service {
     /// Permission to send packets to the agent's network interface.
     pub const TUN: &str = "tun";
 
+    /// The built-in service through which trusted peers request attestation evidence.
+    pub const ATTEST: &str = "homing-attest";
+
     /// Returns whether every trusted peer may use this service, regardless of scope.
     #[must_use]
     pub fn is_for_all_trusted(&self) -> bool {
-        [Self::CARD, Self::FILES].contains(&self.as_str())
+        [Self::CARD, Self::FILES, Self::ATTEST].contains(&self.as_str())
     }
 
     /// Returns whether the name is built in. Exposing a program under it would let an unrelated

@@ -4,7 +4,7 @@
 //! COSE_Sign1, external AAD "homing trust statement v1", payload = map {
 //!   1 kind (1 request, 2 grant, 3 reject, 4 revoke) | 2 from: public key | 3 to: node ID
 //!   4 sequence | 5 issued ms | 6 expires ms? | 7 services [tstr]? (absent: all) | 8 reason? | 9 name?
-//!   10 requested [tstr]? (empty: all) }
+//!   10 requested [tstr]? (empty: all) | 19 requirement? }
 //! ```
 //! For each ordered pair, the statement with the highest sequence applies. A request implies the
 //! requester's consent, so granting it makes trust mutual. See `spec/03-trust.md`.
@@ -14,6 +14,7 @@ use std::fmt;
 
 use minicbor::{Decode, Encode};
 
+use crate::attestation::Requirement;
 use crate::cbor::{self, CborError};
 use crate::key::{IdentityKey, PublicKey, Signature};
 use crate::limits::{CLOCK_SKEW_MAX, REASON_BYTES_MAX, SERVICES_MAX, STATEMENT_BYTES_MAX};
@@ -146,6 +147,19 @@ impl Statement {
         key: &IdentityKey,
         requested: Option<&Scope>,
     ) -> Result<SignedStatement, StatementError> {
+        self.sign_requiring(key, requested, None)
+    }
+
+    /// Signs like [`Statement::sign_requesting`], and makes the consent depend on evidence.
+    ///
+    /// # Errors
+    /// The same as [`Statement::sign`].
+    pub fn sign_requiring(
+        self,
+        key: &IdentityKey,
+        requested: Option<&Scope>,
+        requirement: Option<Requirement>,
+    ) -> Result<SignedStatement, StatementError> {
         if key.public() != self.from {
             return Err(StatementError::Key);
         }
@@ -153,6 +167,9 @@ impl Statement {
         let mut payload = cbor::encode(&self);
         if let Some(requested) = requested {
             AccessRequest::append(&mut payload, requested)?;
+        }
+        if requirement.is_some() {
+            append_field(&mut payload, &Condition { requirement });
         }
         let bytes = sign1::sign(key, Domain::TrustStatement, &payload);
         if bytes.len() > STATEMENT_BYTES_MAX {
@@ -204,11 +221,24 @@ impl AccessRequest {
                 max: SERVICES_MAX,
             });
         }
-        // A map of fewer than 24 entries has its length in the first byte (RFC 8949 §3).
-        payload[0] += 1;
-        payload.extend(&cbor::encode(&Self { services })[1..]);
+        append_field(payload, &Self { services });
         Ok(())
     }
+}
+
+/// Field 19 of a statement.
+#[derive(Encode, Decode)]
+#[cbor(map)]
+struct Condition {
+    #[n(19)]
+    requirement: Option<Requirement>,
+}
+
+/// Adds the only entry of the map `field` to an encoded statement.
+fn append_field(payload: &mut Vec<u8>, field: &impl Encode<()>) {
+    // A map of fewer than 24 entries has its length in the first byte (RFC 8949 §3).
+    payload[0] += 1;
+    payload.extend(&cbor::encode(field)[1..]);
 }
 
 /// A parsed statement whose signature has not been checked.
@@ -257,6 +287,15 @@ pub struct SignedStatement {
 }
 
 impl SignedStatement {
+    /// Returns the evidence that the signer requires of the subject.
+    ///
+    /// # Errors
+    /// Fails if this version does not understand the requirement, which then cannot be met.
+    pub fn requirement(&self) -> Result<Option<Requirement>, CborError> {
+        let (payload, _) = sign1::parse(&self.bytes, STATEMENT_BYTES_MAX)?;
+        Ok(cbor::decode::<Condition>(payload, STATEMENT_BYTES_MAX)?.requirement)
+    }
+
     /// Returns the services that the signer asks to use. A malformed request counts as none.
     #[must_use]
     pub fn requested(&self) -> Option<Scope> {

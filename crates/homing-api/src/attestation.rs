@@ -1,0 +1,153 @@
+//! Attestation: this agent's evidence, its verdicts on peers, and what services require.
+//!
+//! Requirements are strings such as `tdx,mrtd=91eb…`; see [`Requirement`].
+
+use homing_base::attestation::{Claims, EvidenceKind, Requirement};
+use homing_base::{InstanceId, Service};
+use serde::{Deserialize, Serialize};
+
+use crate::peers::PeerSummary;
+use crate::schema::{Schema, described};
+use crate::stamp::Stamp;
+use crate::trust::ApproveRequest;
+
+/// The response to `GET /v1/attestation`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct AttestationStatus {
+    /// The schema tag, `homing.attestation/v1`.
+    pub schema: Schema<AttestationStatus>,
+    /// This agent's published evidence; `null` if there is none.
+    pub own: Option<OwnEvidence>,
+    /// The peers that must present evidence or have been asked for it.
+    pub peers: Vec<PeerAttestation>,
+    /// The local services that require evidence.
+    pub services: Vec<ServiceRequirement>,
+}
+
+/// The evidence whose digest is in this agent's record.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct OwnEvidence {
+    /// The kinds of evidence.
+    pub kinds: Vec<EvidenceKind>,
+    /// The digest in the record, 64 hexadecimal digits.
+    pub digest: String,
+    /// When the evidence was produced.
+    pub issued: Stamp,
+    /// When it expires unless it is renewed.
+    pub expires: Stamp,
+    /// The number of witnesses that cosigned the checkpoint it is bound to.
+    pub witnesses: usize,
+    /// The measurements, for the kinds that this agent can verify itself.
+    pub claims: Vec<Claims>,
+}
+
+/// The outcome of checking a peer's evidence.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum VerdictState {
+    /// The peer's current instance has not been checked.
+    Unchecked,
+    /// The evidence is valid and meets the requirements.
+    Verified,
+    /// The evidence is missing, is invalid or does not meet the requirements.
+    Rejected,
+    /// The evidence is too old and has not been renewed.
+    Expired,
+}
+
+/// This agent's verdict on one peer.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PeerAttestation {
+    /// The identity of the peer.
+    #[serde(flatten)]
+    pub peer: PeerSummary,
+    /// The outcome of the last check.
+    pub state: VerdictState,
+    /// The reason for the state. It may quote the peer.
+    pub reason: String,
+    /// The requirements that the evidence was compared with.
+    pub required: Vec<Requirement>,
+    /// The instance that the verdict applies to.
+    pub instance: Option<InstanceId>,
+    /// When the evidence was requested.
+    pub checked: Option<Stamp>,
+    /// When the verdict expires unless it is renewed.
+    pub expires: Option<Stamp>,
+    /// The facts that the evidence establishes.
+    pub claims: Vec<Claims>,
+}
+
+/// The request body of `POST /v1/attestation/services`, and an entry of [`AttestationStatus`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ServiceRequirement {
+    /// The service, which does not have to be exposed yet.
+    pub service: Service,
+    /// The evidence that callers must present; `null` removes the requirement.
+    pub require: Option<Requirement>,
+}
+
+/// The request body of `POST /v1/attestation`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct PublishEvidenceRequest {
+    /// Withdraws the published evidence and the software statement.
+    pub off: bool,
+    /// A signed software statement to present from now on, in base64.
+    pub software: Option<String>,
+}
+
+/// The response to `POST /v1/attestation`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PublishedEvidence {
+    /// The schema tag, `homing.evidence_published/v1`.
+    pub schema: Schema<PublishedEvidence>,
+    /// The evidence; `null` after it was withdrawn.
+    pub own: Option<OwnEvidence>,
+    /// The bundle for `homing verify`, as the text of a file.
+    pub bundle: Option<String>,
+}
+
+/// The request body of `POST /v1/attestation/check`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct AttestPeerRequest {
+    /// The name, address or node ID of a trusted peer.
+    pub peer: String,
+    /// What to compare the evidence with; `null` means the requirement of our grant.
+    #[serde(default)]
+    pub require: Option<Requirement>,
+    /// Fetches the evidence that the peer's record names instead of sending a challenge.
+    #[serde(default)]
+    pub published: bool,
+}
+
+/// The response to `POST /v1/attestation/check`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct AttestedPeer {
+    /// The schema tag, `homing.attestation_verdict/v1`.
+    pub schema: Schema<AttestedPeer>,
+    /// The verdict.
+    #[serde(flatten)]
+    pub verdict: PeerAttestation,
+    /// The bundle for `homing verify`, as the text of a file; `null` if the peer sent none.
+    pub bundle: Option<String>,
+}
+
+/// The request body of `POST /v1/approve`, including its attestation field.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConditionalApproval {
+    /// The peer, services and lifetime.
+    #[serde(flatten)]
+    pub approval: ApproveRequest,
+    /// The evidence that the peer must present. `null` keeps the requirement; `none` removes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub require: Option<String>,
+}
+
+described! {
+    AttestationStatus => "homing.attestation/v1",
+    PublishedEvidence => "homing.evidence_published/v1",
+    AttestedPeer => "homing.attestation_verdict/v1",
+}
