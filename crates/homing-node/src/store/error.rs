@@ -129,8 +129,9 @@ impl From<&StoreError> for ApiError {
             StoreError::ReadOnly { path } => problem(Code::PermissionDenied)
                 .why("it is read-only or belongs to another user")
                 .hint(format!("make sure you own it, then: chmod 600 {}", path.display())),
-            StoreError::Newer { .. } => problem(Code::VersionIncompatible)
-                .hint("run the newer version of homing, or use another HOMING_HOME"),
+            StoreError::Newer { path, .. } => problem(Code::VersionIncompatible)
+                .why("a newer version of Homing has upgraded it")
+                .hint(super::backup::rollback_hint(path, SCHEMA_VERSION)),
             StoreError::Foreign { owner, .. } => problem(Code::IdentityInvalid)
                 .why("the key was swapped, or the database was copied from another agent")
                 .hint(format!(

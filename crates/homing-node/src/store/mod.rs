@@ -6,6 +6,7 @@
 //! In WAL mode a crash leaves either the whole batch or none of it. The driver waits for the commit
 //! before it acknowledges anything. `outage` describes what happens while writes fail.
 
+mod backup;
 mod check;
 mod deferred;
 mod error;

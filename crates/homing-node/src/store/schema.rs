@@ -45,6 +45,9 @@ pub(super) fn prepare(connection: &mut Connection, path: &Path) -> Result<(), St
     if found > SCHEMA_VERSION {
         return Err(StoreError::Newer { path: path.into(), found });
     }
+    if (1..SCHEMA_VERSION).contains(&found) {
+        super::backup::create(connection, path, found).map_err(failed)?;
+    }
     for (index, sql) in MIGRATIONS.iter().enumerate().skip(usize::try_from(found).unwrap_or(0)) {
         let transaction = connection.transaction().map_err(failed)?;
         transaction.execute_batch(sql).map_err(failed)?;

@@ -121,6 +121,19 @@ fn back_to_the_first_version(path: &Path) {
     raw.pragma_update(None, "user_version", 1).unwrap();
 }
 
+#[test]
+fn a_migration_keeps_a_private_copy_of_the_old_database() {
+    let dir = tempfile::tempdir().unwrap();
+    let (path, backup) = (dir.path().join("homing.db"), dir.path().join("homing.db.v1"));
+    drop(open(dir.path(), 1));
+    back_to_the_first_version(&path);
+    std::fs::write(dir.path().join("homing.db.partial"), "left by a crash").unwrap();
+    drop(open(dir.path(), 1));
+    assert_eq!(super::schema::version(&Connection::open(&backup).unwrap()).unwrap(), 1);
+    assert_eq!(Store::owner(&backup).unwrap(), Store::owner(&path).unwrap());
+    assert_eq!(std::os::unix::fs::MetadataExt::mode(&backup.metadata().unwrap()) & 0o777, 0o600);
+}
+
 #[tokio::test]
 async fn a_store_of_the_first_version_is_upgraded_and_keeps_everything() {
     let dir = tempfile::tempdir().unwrap();
