@@ -216,15 +216,18 @@ impl Client {
     fn not_running(&self, error: &std::io::Error) -> ApiError {
         let socket = self.socket.display();
         match error.kind() {
-            ErrorKind::PermissionDenied => {
-                ApiError::new(Code::PermissionDenied, "the daemon's socket belongs to another user")
-                    .why(format!("{socket}: {error}"))
-                    .hint("run as the user who started the daemon, or set HOMING_HOME")
-            }
+            ErrorKind::PermissionDenied => ApiError::new(
+                Code::PermissionDenied,
+                "the daemon's socket belongs to another user",
+            )
+            .why(format!("{socket}: {error}"))
+            .hint(
+                "run as the user who started the daemon, or select another agent with --home DIR",
+            ),
             ErrorKind::InvalidInput => {
                 ApiError::new(Code::ConfigInvalid, "the socket path is too long")
                     .why(format!("{socket}: a Unix socket path is limited to 107 bytes"))
-                    .hint("set HOMING_HOME to a shorter path")
+                    .hint("choose a shorter path with --home DIR or HOMING_HOME")
             }
             _ => ApiError::new(Code::DaemonNotRunning, "the daemon is not running")
                 .why(format!("nothing is listening at {socket}"))

@@ -1,5 +1,6 @@
 //! Runs a node until a signal or `homing down` stops it.
 
+use homing_api::agent::Info;
 use homing_api::{ApiError, Code};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -7,9 +8,20 @@ use tracing::info;
 
 use crate::builder::Builder;
 use crate::node::Node;
+use crate::systemd;
 
 /// The highest open-file limit that the process requests.
 const OPEN_FILES_MAX: u64 = 65_536;
+
+/// What made the daemon stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StopCause {
+    /// SIGTERM or SIGINT.
+    Signal,
+    /// A request such as `homing down`.
+    Request,
+}
 
 /// Starts the node, calls `ready`, and runs until SIGTERM, SIGINT or `stop`. Peers are notified
 /// before this returns.
@@ -17,6 +29,18 @@ const OPEN_FILES_MAX: u64 = 65_536;
 /// # Errors
 /// Fails if the node cannot start or has to stop.
 pub async fn run(builder: Builder, ready: impl FnOnce(&Node)) -> Result<(), ApiError> {
+    run_until_stopped(builder, ready).await.map(drop)
+}
+
+/// Works like [`run`], and returns what stopped the node. Both report readiness and liveness to a
+/// service manager, if there is one.
+///
+/// # Errors
+/// Fails if the node cannot start or has to stop.
+pub async fn run_until_stopped(
+    builder: Builder,
+    ready: impl FnOnce(&Node),
+) -> Result<StopCause, ApiError> {
     raise_open_files();
     let mut terminate = listen(SignalKind::terminate())?;
     let node = builder.start().await.map_err(|error| ApiError::from(&error))?;
@@ -24,12 +48,35 @@ pub async fn run(builder: Builder, ready: impl FnOnce(&Node)) -> Result<(), ApiE
     let mut interrupt = listen(SignalKind::interrupt())?;
     info!(me = %node.node_id().fmt_short(), "running");
     ready(&node);
+    if let Some(interval) = systemd::heartbeat_interval() {
+        node.shared.agent.spawn(send_heartbeats(node.clone(), interval));
+    }
     tokio::select! {
-        ended = node.stopped() => return ended,
+        ended = node.stopped() => return ended.map(|()| StopCause::Request),
         _ = terminate.recv() => info!("stopping: SIGTERM"),
         _ = interrupt.recv() => info!("stopping: SIGINT"),
     }
-    node.stop().await
+    systemd::notify("STOPPING=1", "notifying peers");
+    node.stop().await.map(|()| StopCause::Signal)
+}
+
+/// Each heartbeat needs an answer from the driver, so the watchdog fires if the driver hangs.
+async fn send_heartbeats(node: Node, interval: std::time::Duration) {
+    let mut state = "READY=1";
+    while let Ok(info) = node.info().await {
+        systemd::notify(state, &status_line(&info));
+        state = "WATCHDOG=1";
+        tokio::time::sleep(interval).await;
+    }
+}
+
+fn status_line(info: &Info) -> String {
+    let name = info.name.as_ref().map(|name| format!("{name} ")).unwrap_or_default();
+    let mut parts = vec![format!("running as {name}{}", info.address)];
+    parts.extend(info.serving_relay.iter().map(|served| format!("relay {}", served.relay)));
+    parts.extend(info.serving_registry.iter().map(|served| format!("registry {}", served.url)));
+    parts.extend(info.health.iter().map(|item| item.title.clone()));
+    parts.join("; ")
 }
 
 /// Tries to raise the open-file limit, up to [`OPEN_FILES_MAX`]. Each stream to a local program

@@ -159,10 +159,16 @@ pub fn mount_warning(path: &Path) -> Option<String> {
     let mode = metadata.mode() & 0o777;
     let advice = match (mode & 0o007, mode & 0o070) {
         (0, 0) => return None,
+        (0, _) if is_credential(path) => return None,
         (0, _) => format!("make sure that only this agent is in group {}", metadata.gid()),
         _ => "restrict it where it is mounted (Kubernetes: defaultMode 0400 with fsGroup; Docker: mode 0400 with the agent's uid)".to_owned(),
     };
     Some(format!("{} is a mounted secret with mode {mode:04o}; {advice}", path.display()))
+}
+
+/// systemd grants access to a credential with an ACL, which shows up as group permissions.
+fn is_credential(path: &Path) -> bool {
+    path.starts_with("/run/credentials")
 }
 
 /// Updates the health items about the key file.
@@ -172,7 +178,9 @@ pub(crate) fn update_health(health: &Health, path: &Path) {
     let warning = mount_warning(path);
     let (mounted, detail) = (warning.is_some(), || warning.clone().unwrap_or_default());
     health.set("key_missing", mode.is_err(), || format!("{} is gone", path.display()));
-    health.set("key_permissions", has(FOREIGN_BITS) && !mounted, || path.display().to_string());
+    health.set("key_permissions", has(FOREIGN_BITS) && !mounted && !is_credential(path), || {
+        path.display().to_string()
+    });
     health.set("key_world_readable", mounted && has(0o007), detail);
     health.set("key_group_readable", mounted && !has(0o007), detail);
 }

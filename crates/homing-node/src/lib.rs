@@ -50,6 +50,7 @@ pub mod spelling;
 mod start_error;
 pub mod store;
 pub mod streams;
+pub mod systemd;
 pub mod text_file;
 mod ticket_relays;
 pub mod transport;

@@ -10,6 +10,7 @@ use std::sync::{Mutex, PoisonError};
 
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::MakeWriter;
+use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriterExt};
 
 /// The size at which the log file is rotated.
 pub const FILE_BYTES_MAX: u64 = 10 * 1_024 * 1_024;
@@ -35,11 +36,15 @@ pub fn init(target: &LogTarget, level: &str) -> io::Result<()> {
     // Reporting a failed write on stderr would panic if stderr is on a full disk.
     let format =
         tracing_subscriber::fmt().log_internal_errors(false).json().with_env_filter(filter);
-    let started = match target {
-        LogTarget::File(path) => format.with_writer(LogFile::open(path)?).try_init(),
-        LogTarget::Stderr => format.with_writer(io::stderr).try_init(),
+    let writer = match target {
+        // A service's standard error goes to the journal.
+        LogTarget::File(path) if crate::systemd::is_service() => {
+            BoxMakeWriter::new(LogFile::open(path)?.and(io::stderr))
+        }
+        LogTarget::File(path) => BoxMakeWriter::new(LogFile::open(path)?),
+        LogTarget::Stderr => BoxMakeWriter::new(io::stderr),
     };
-    started.map_err(io::Error::other)
+    format.with_writer(writer).try_init().map_err(io::Error::other)
 }
 
 /// Applies a bare level to our crates only, so that library output does not bury ours.

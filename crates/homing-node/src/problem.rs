@@ -345,7 +345,7 @@ pub(crate) fn write_problem(error: &dyn std::error::Error, source: &std::io::Err
         std::io::ErrorKind::PermissionDenied | std::io::ErrorKind::ReadOnlyFilesystem => chained(
             Code::PermissionDenied,
             error,
-            "make the directory writable, or choose another with HOMING_HOME",
+            "make the directory writable, or choose another with --home DIR",
         ),
         std::io::ErrorKind::NotFound
         | std::io::ErrorKind::AlreadyExists
@@ -353,9 +353,11 @@ pub(crate) fn write_problem(error: &dyn std::error::Error, source: &std::io::Err
         | std::io::ErrorKind::IsADirectory => chained(
             Code::ConfigInvalid,
             error,
-            "check the path, or set HOMING_HOME to a writable directory",
+            "check the path, or choose a writable directory with --home DIR",
         ),
-        _ => chained(Code::Internal, error, "check the directory, or set HOMING_HOME"),
+        _ => {
+            chained(Code::Internal, error, "check the directory, or choose another with --home DIR")
+        }
     }
 }
 
@@ -363,11 +365,11 @@ impl From<&HomeError> for homing_api::ApiError {
     fn from(error: &HomeError) -> Self {
         match error {
             HomeError::Unknown => ApiError::new(Code::ConfigInvalid, error.to_string())
-                .hint("set HOMING_HOME to the directory for this agent's files"),
+                .hint("choose a directory for this agent's files with --home DIR or HOMING_HOME"),
             HomeError::Directory { source, .. } => write_problem(error, source),
             HomeError::Running { pid, .. } => {
                 let problem = ApiError::new(Code::AlreadyExists, error.to_string())
-                    .hint("homing daemon status; a second agent needs its own HOMING_HOME");
+                    .hint("homing daemon status; to run a second agent, add --home DIR");
                 match pid {
                     Some(pid) => problem.why(format!("process {pid} holds the lock")),
                     None => problem.why("another process holds the lock"),
@@ -375,7 +377,7 @@ impl From<&HomeError> for homing_api::ApiError {
             }
             HomeError::SocketPath { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
                 .why("the kernel limits Unix socket paths to 107 bytes")
-                .hint("set HOMING_HOME or HOMING_SOCKET to a shorter path"),
+                .hint("choose a shorter path with --home DIR or HOMING_SOCKET"),
         }
     }
 }

@@ -120,6 +120,10 @@ fn no_interface(error: &StartError, name: &str, source: &std::io::Error) -> ApiE
     // EPERM: the capability is missing. EACCES: an address is refused, since IPv6 is off.
     let not_capable = source.raw_os_error() != Some(nix::libc::EACCES);
     let (code, hint) = match source.kind() {
+        PermissionDenied if not_capable && crate::systemd::is_service() => (
+            Code::PermissionDenied,
+            "give the service CAP_NET_ADMIN: sudo homing service install --tun".to_owned(),
+        ),
         PermissionDenied if not_capable => (
             Code::PermissionDenied,
             "it needs CAP_NET_ADMIN: sudo setcap cap_net_admin+ep \"$(command -v homing)\", or --cap-add NET_ADMIN in a container; without it: homing up --set tun.enabled=false, then use the gateway".to_owned(),

@@ -1,6 +1,7 @@
 //! Reads `config.toml`, and edits single values while preserving the rest.
 
 use std::io::Write;
+use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::Path;
 
 use toml_edit::{Array, DocumentMut, Item, Table};
@@ -137,6 +138,10 @@ pub(super) fn replace(path: &Path, text: &str) -> std::io::Result<()> {
     file.write_all(text.as_bytes())?;
     if let Ok(metadata) = std::fs::metadata(&path) {
         file.as_file().set_permissions(metadata.permissions())?;
+    }
+    // A service must still be able to read its settings after root has changed them.
+    if let Ok(owner) = std::fs::metadata(&path).or_else(|_| std::fs::metadata(dir)) {
+        let _ = fchown(file.as_file(), Some(owner.uid()), Some(owner.gid()));
     }
     file.as_file().sync_all()?;
     file.persist(&path).map_err(|e| e.error)?;

@@ -9,7 +9,8 @@ const PREFIX: &str = "HOMING_";
 /// Variables that locate files.
 const LOCATIONS: [&str; 2] = ["HOME", "SOCKET"];
 /// Variables that Homing sets for the programs it runs.
-const EXPORTED: [&str; 5] = ["GATEWAY", "SERVICE", "PEER_NAME", "PEER_ADDRESS", "PEER_NODE_ID"];
+const EXPORTED: [&str; 6] =
+    ["UNIT", "GATEWAY", "SERVICE", "PEER_NAME", "PEER_ADDRESS", "PEER_NODE_ID"];
 /// Plausible guesses that are not close in spelling to the real variable.
 const GUESSES: [(&str, &str); 5] = [
     ("HOSTNAME", "NAME"),

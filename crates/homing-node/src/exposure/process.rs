@@ -43,6 +43,9 @@ pub(super) async fn serve(
     let service = &context.host.entry.name;
     let mut command = Command::new(&argv[0]);
     command.args(&argv[1..]).envs(context.summary.environment(service)).stderr(Stdio::piped());
+    for name in crate::systemd::VARIABLES {
+        command.env_remove(name);
+    }
     if let Some(cwd) = cwd {
         command.current_dir(cwd);
     }
