@@ -12,8 +12,8 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use crate::commands::{
     a2a, audit, card, completions, config, content, daemon, demo, dht, dns, doctor, expose, fetch,
     find, forward, gossip, info, key, lab, listen, mcp, name, ping, record, recv, reference,
-    registry, relay, resolve, restart, run, send, start, status, streams, tools, topic, trust, url,
-    wait,
+    registry, relay, resolve, restart, run, send, service, start, status, streams, tools, topic,
+    trust, url, wait,
 };
 use crate::output::Format;
 
@@ -37,7 +37,7 @@ pub(crate) struct Global {
     /// Short for --output json
     #[arg(long, global = true)]
     pub(crate) json: bool,
-    /// The agent's directory [default: $HOMING_HOME or ~/.homing]
+    /// The agent's directory; use another for a second agent [default: $HOMING_HOME or ~/.homing]
     #[arg(long, global = true, value_name = "DIR")]
     pub(crate) home: Option<PathBuf>,
     /// The agent's key file [default: the last one used, or identity.json in its directory]
@@ -95,6 +95,7 @@ pub(crate) enum Command {
     Doctor(doctor::DoctorArgs),
     Demo(demo::DemoArgs),
     Daemon(daemon::DaemonArgs),
+    Service(service::ServiceArgs),
     // IDENTITY
     Key(key::KeyArgs),
     Name(name::NameArgs),
@@ -155,7 +156,10 @@ pub(crate) enum Command {
 
 /// The groups of `homing --help`, in order.
 pub(crate) const GROUPS: &[(&str, &[&str])] = &[
-    ("Start", &["up", "down", "restart", "info", "status", "wait", "doctor", "demo", "daemon"]),
+    (
+        "Start",
+        &["up", "down", "restart", "info", "status", "wait", "doctor", "demo", "daemon", "service"],
+    ),
     ("Identity", &["key", "name"]),
     (
         "Discovery",

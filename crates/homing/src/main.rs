@@ -12,6 +12,7 @@
 mod args;
 mod commands;
 mod help;
+mod hints;
 mod json;
 mod output;
 mod pipes;
@@ -32,11 +33,12 @@ fn main() -> ExitCode {
         Err(code) => return code,
     };
     commands::config::warn_about_typos();
-    let session = match session::Session::open(&cli.global) {
+    let serves = cli.command.serves();
+    let session = match session::Session::open(&cli.global, serves) {
         Ok(session) => session,
         Err(error) => return output::fail(&error, cli.global.format()),
     };
-    let runtime = match session::runtime(cli.command.serves()) {
+    let runtime = match session::runtime(serves) {
         Ok(runtime) => runtime,
         Err(error) => return session.fail(&error),
     };
@@ -44,6 +46,9 @@ fn main() -> ExitCode {
     // A thread blocked on the terminal must not prevent the process from exiting.
     runtime.shutdown_background();
     session.note_version_skew();
+    if serves && let Err(error) = &outcome {
+        commands::service::lifecycle::report_failure(error);
+    }
     match outcome {
         Ok(code) => ExitCode::from(code),
         Err(error) => session.fail(&error),

@@ -10,6 +10,7 @@ use homing_api::{ApiError, Code};
 use serde::Serialize;
 
 use crate::args::Color;
+use crate::hints;
 use crate::render::wrap::wrap;
 
 /// The width assumed for a terminal that does not report one.
@@ -139,6 +140,8 @@ pub(crate) fn print_bytes(bytes: &[u8]) {
 
 /// Prints a message to stderr, wrapped to the terminal.
 pub(crate) fn say(text: &str) {
+    let is_advice = ["note: ", "warning: "].iter().any(|label| text.starts_with(label));
+    let text = if is_advice { &hints::with_home(text) } else { text };
     let _ = writeln!(io::stderr().lock(), "{}", wrap(text, width_of(io::stderr())));
 }
 
@@ -153,6 +156,10 @@ pub(crate) fn say_over(text: &str) {
 
 /// Prints an error in the given format and returns its exit code.
 pub(crate) fn fail(error: &ApiError, format: Format) -> ExitCode {
+    let error = &match &error.hint {
+        Some(hint) => error.clone().hint(hints::with_home(hint)),
+        None => error.clone(),
+    };
     if format.is_json() {
         say(&serde_json::to_string(error).expect("errors serialise"));
     } else {

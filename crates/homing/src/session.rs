@@ -30,10 +30,20 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    pub(crate) fn open(global: &Global) -> Result<Self, ApiError> {
+    /// Opens the session. A command that `serves` a node also accepts its key as a credential.
+    pub(crate) fn open(global: &Global, serves: bool) -> Result<Self, ApiError> {
         let mut home = Home::locate(global.home.clone()).map_err(told)?;
         if let Some(file) = &global.identity {
             home = home.with_identity(std::path::absolute(file).unwrap_or_else(|_| file.clone()));
+        }
+        if serves
+            && !home.names_identity()
+            && let Some(file) = homing_node::systemd::credential("identity")
+        {
+            home = home.with_identity(file);
+        }
+        if global.home.is_some() {
+            crate::hints::select_home(home.dir());
         }
         Ok(Self {
             home,
@@ -43,6 +53,11 @@ impl Session {
             timeout: global.timeout,
             client: std::cell::OnceCell::new(),
         })
+    }
+
+    /// Returns whether `--home` or `HOMING_HOME` selects the home directory.
+    pub(crate) fn names_home(&self) -> bool {
+        self.home_given || std::env::var_os("HOMING_HOME").is_some_and(|dir| !dir.is_empty())
     }
 
     /// Returns a copy of this session for another home directory.

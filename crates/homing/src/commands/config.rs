@@ -262,7 +262,9 @@ fn set(session: &Session, key: &str, value: Option<&str>) -> Outcome {
     };
     session.out.result(&facts, || vec![key.to_owned()], || text);
     if changed && session.home.holder().is_some() {
-        output::say("to apply this to the running daemon: homing restart");
+        output::say(&crate::hints::with_home(
+            "to apply this to the running daemon: homing restart",
+        ));
     }
     Ok(OK)
 }

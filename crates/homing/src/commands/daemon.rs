@@ -10,6 +10,7 @@ use nix::unistd::Pid;
 use tokio::time::Instant;
 
 use super::daemon_run::{self, RunArgs};
+use super::service::lifecycle;
 use super::start::{self, DaemonState, StartArgs};
 use super::{OK, Outcome, info};
 use crate::output;
@@ -90,7 +91,7 @@ pub(crate) async fn run(session: &Session, args: DaemonArgs) -> Outcome {
 }
 
 pub(crate) async fn stop(session: &Session, _: &StopArgs) -> Outcome {
-    let changed = shut_down(session).await?;
+    let changed = lifecycle::cancel_restart(session).await? | shut_down(session).await?;
     let state = DaemonState {
         schema: "homing.daemon/v1",
         running: false,
@@ -165,7 +166,7 @@ async fn status(session: &Session, check: bool) -> Outcome {
     let text = match &info {
         Some(info) => format!("running (pid {})\n{}", info.pid, info::block(info)),
         None if session.home.holder().is_some() => "starting or stopping\n".to_owned(),
-        None => "not running; to start it: homing up\n".to_owned(),
+        None => crate::hints::with_home("not running; to start it: homing up\n"),
     };
     let state = DaemonState {
         schema: "homing.daemon/v1",

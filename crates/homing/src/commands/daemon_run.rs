@@ -12,11 +12,12 @@ use homing_api::{ApiError, Client, Code};
 use homing_node::config::Origin;
 use homing_node::home::HomeError;
 use homing_node::logs::{self, LogTarget};
-use homing_node::{Node, daemon, identity_file};
+use homing_node::{Node, daemon, identity_file, systemd};
 
 use super::launch::{self, Ready};
+use super::service::lifecycle;
 use super::start::{Settings, StartArgs, expect_key};
-use super::{OK, Outcome, config, restart};
+use super::{Outcome, config, restart};
 use crate::output;
 use crate::session::{Session, told};
 
@@ -42,7 +43,7 @@ pub(crate) struct Serving {
 }
 
 pub(crate) async fn run(session: &Session, args: &RunArgs) -> Outcome {
-    let log = match args.detached {
+    let log = match args.detached || systemd::is_service() {
         true => LogTarget::File(session.home.log()),
         false => LogTarget::Stderr,
     };
@@ -157,12 +158,14 @@ pub(crate) async fn serve(
     let client = session.client()?.clone();
     // Once an upgrade has replaced the binary, its path can no longer be looked up.
     let program = std::env::current_exe();
+    lifecycle::take_over(session).await?;
     // A request left over from a crash is not meant for this process.
     restart::take_request(session);
-    daemon::run(builder, |_| ready(client)).await?;
+    let cause = daemon::run_until_stopped(builder, |_| ready(client)).await?;
     if !restart::take_request(session) {
-        return Ok(OK);
+        return Ok(lifecycle::exit_status(cause));
     }
+    systemd::notify("RELOADING=1", "restarting");
     let mut command = std::process::Command::new(program.map_err(launch::cannot_run)?);
     Err(launch::cannot_run(command.args(std::env::args_os().skip(1)).exec()))
 }

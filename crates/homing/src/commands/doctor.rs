@@ -58,7 +58,7 @@ fn text(doctor: &Doctor) -> String {
         table.row(vec![check.name.clone(), result.to_owned(), check.detail.clone()]);
         let hint = check.hint.as_ref().filter(|h| !check.detail.contains(*h));
         if let Some(hint) = hint {
-            table.note(format!("try: {hint}"));
+            table.note(format!("try: {}", crate::hints::with_home(hint)));
         }
     }
     table.render()

@@ -37,6 +37,7 @@ pub(crate) mod restart;
 mod role;
 pub(crate) mod run;
 pub(crate) mod send;
+pub(crate) mod service;
 pub(crate) mod start;
 pub(crate) mod status;
 pub(crate) mod streams;
@@ -73,6 +74,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> Outcome {
         Command::Doctor(args) => doctor::run(session, &args).await,
         Command::Demo(args) => demo::run(session, &args).await,
         Command::Daemon(args) => daemon::run(session, args).await,
+        Command::Service(args) => service::run(session, args).await,
         Command::Key(args) => key::run(session, args).await,
         Command::Name(args) => name::run(session, args).await,
         Command::Find(args) => find::run(session, &args).await,

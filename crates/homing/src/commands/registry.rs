@@ -39,7 +39,7 @@ enum RegistryCommand {
 }
 
 #[derive(Debug, Args)]
-struct ServeArgs {
+pub(super) struct ServeArgs {
     /// TCP address for HTTP [default: 127.0.0.1:7400]
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
@@ -85,7 +85,7 @@ pub(crate) async fn run(session: &Session, args: RegistryArgs) -> Outcome {
     role::serve(session, "registry", settings(&args), print).await
 }
 
-fn settings(args: &ServeArgs) -> Settings {
+pub(super) fn settings(args: &ServeArgs) -> Settings {
     let list = |items: &[String]| (!items.is_empty()).then(|| items.join(","));
     let relays: Vec<String> = args.relay.iter().map(ToString::to_string).collect();
     let all = [

@@ -40,7 +40,7 @@ enum RelayCommand {
 }
 
 #[derive(Debug, Args)]
-struct ServeArgs {
+pub(super) struct ServeArgs {
     /// TCP address for HTTPS [default: port 3340 on all addresses]
     #[arg(long, value_name = "IP:PORT")]
     listen: Option<SocketAddr>,
@@ -83,7 +83,7 @@ pub(crate) async fn run(session: &Session, args: RelayArgs) -> Outcome {
     role::serve(session, "relay", settings(&args), print).await
 }
 
-fn settings(args: &ServeArgs) -> Settings {
+pub(super) fn settings(args: &ServeArgs) -> Settings {
     let text = |path: &PathBuf| path.display().to_string();
     let ids: Vec<_> = args.allow.iter().map(ToString::to_string).collect();
     let limited = !ids.is_empty();

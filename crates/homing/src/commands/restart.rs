@@ -11,6 +11,7 @@ use homing_api::{ApiError, Code};
 use homing_node::config::keys::Key;
 use homing_node::home::HomeError;
 
+use super::service::lifecycle;
 use super::start::{self, StartArgs};
 use super::{Outcome, config, daemon, launch};
 use crate::session::{Session, told};
@@ -45,7 +46,7 @@ pub(crate) async fn run(session: &Session, args: RestartArgs) -> Outcome {
         variables = inherit(session, &mut args, &info).await?;
     }
     daemon::shut_down(session).await?;
-    launch::spawn(session, &args, &variables).await?;
+    lifecycle::start(session, &args, &variables).await?;
     start::report(session, true).await
 }
 
@@ -56,7 +57,7 @@ fn lacks_flag(daemon: &Info, flag: &str) -> bool {
 
 /// Returns the daemon's variables that this shell lacks. If an earlier version started the daemon
 /// without saving its flags, also adds those to `args`.
-async fn inherit(
+pub(super) async fn inherit(
     session: &Session,
     args: &mut StartArgs,
     info: &Info,
@@ -93,7 +94,7 @@ async fn inherit(
 }
 
 async fn in_place(session: &Session, args: &StartArgs, old: &Info) -> Outcome {
-    if !args.settings().is_empty() {
+    if !args.settings().is_empty() && overrides_saved_flags(session, args, old).await? {
         return Err(ApiError::new(
             Code::AlreadyExists,
             "cannot change the flags of a foreground daemon",
@@ -101,6 +102,7 @@ async fn in_place(session: &Session, args: &StartArgs, old: &Info) -> Outcome {
         .why(format!("process {} was started by a service manager, container or terminal", old.pid))
         .hint("change the flags there, or: homing config set KEY VALUE, then: homing restart"));
     }
+    let previous = args.save_ahead(session)?;
     let path = request_file(session);
     std::fs::write(&path, "").map_err(|source| told(HomeError::Directory { path, source }))?;
     let client = session.client()?;
@@ -109,11 +111,12 @@ async fn in_place(session: &Session, args: &StartArgs, old: &Info) -> Outcome {
         while !client.info().await.is_ok_and(|info| info.instance != old.instance) {
             let status = std::fs::read_to_string(format!("/proc/{}/status", old.pid));
             if !status.is_ok_and(|status| !status.contains("(zombie)")) {
+                previous.write().map_err(told)?;
                 return Err(ApiError::new(
                     Code::DaemonNotRunning,
                     "the daemon exited instead of restarting",
                 )
-                .hint("check its output, and start it again where it was running"));
+                .hint("check its output or its journal; it will use the previous flags at its next start"));
             }
             tokio::time::sleep(launch::POLL_INTERVAL).await;
         }
@@ -121,6 +124,19 @@ async fn in_place(session: &Session, args: &StartArgs, old: &Info) -> Outcome {
     };
     launch::wait_for_start(session, restarted).await??;
     start::report(session, true).await
+}
+
+/// Returns whether the daemon's own flags or variables could take precedence over `args`.
+async fn overrides_saved_flags(
+    session: &Session,
+    args: &StartArgs,
+    daemon: &Info,
+) -> Result<bool, ApiError> {
+    let line = std::fs::read(format!("/proc/{}/cmdline", daemon.pid)).unwrap_or_default();
+    let has_flags = !line.ends_with(b"\0daemon\0run\0") && !line.ends_with(b"\0serve\0");
+    let (given, running) = (args.settings(), session.client()?.config().await?.values);
+    let mut variables = running.iter().filter(|setting| matches!(setting.origin, Origin::Env));
+    Ok(has_flags || variables.any(|setting| given.iter().any(|(key, _)| *key == setting.key)))
 }
 
 /// Removes the request to restart in place, and returns whether there was one.

@@ -42,14 +42,12 @@ pub(super) async fn serve(
 
 /// Returns the role's home, which is separate from the agent's by default.
 fn home_of(session: &Session, role: &str) -> Home {
-    let chosen =
-        session.home_given || std::env::var_os("HOMING_HOME").is_some_and(|v| !v.is_empty());
-    if chosen {
+    if session.names_home() {
         return session.home.clone();
     }
     let mut name = session.home.dir().as_os_str().to_owned();
     name.push(format!("-{role}"));
-    match session.identity_given {
+    match session.identity_given || homing_node::systemd::credential("identity").is_some() {
         true => Home::at(name).with_identity(session.home.identity()),
         false => Home::at(name),
     }

@@ -17,7 +17,8 @@ use homing_node::spelling;
 use serde::Serialize;
 use tokio::time::Instant;
 
-use super::launch::{self, running};
+use super::launch::running;
+use super::service::lifecycle;
 use super::{OK, Outcome, config, info};
 use crate::output;
 use crate::session::{Session, told};
@@ -29,7 +30,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Start this agent in the background
 #[derive(Clone, Debug, Default, Args)]
 #[command(
-    after_help = "Same as `homing daemon start`. The flags are saved, so `homing up` alone brings the agent back after a reboot. Use `homing restart` to change them while the agent is running.\n\nExamples:\n  homing up --hostname planner\n  homing up --relay 'https://relay.example.net:3340/#sha256=…'\n  homing up --identity /mnt/keys/identity.json --takeover"
+    after_help = "Same as `homing daemon start`. The flags are saved, so `homing up` alone brings the agent back after a reboot. Use `homing restart` to change them while the agent is running, and `homing service install` to start it at every boot.\n\nExamples:\n  homing up --hostname planner\n  homing up --home ~/.homing-reviewer --hostname reviewer   # a second agent\n  homing up --relay 'https://relay.example.net:3340/#sha256=…'\n  homing up --identity /mnt/keys/identity.json --takeover"
 )]
 pub(crate) struct StartArgs {
     /// The agent's name: up to 63 letters, digits and hyphens. A host name is lowercased and its domain is dropped
@@ -129,6 +130,18 @@ impl StartArgs {
         saved.write()
     }
 
+    /// Saves the flags for a daemon that a supervisor starts. Returns the previous flags, which the
+    /// caller restores if that start fails.
+    pub(super) fn save_ahead(&self, session: &Session) -> Result<SavedFlags, ApiError> {
+        session.home.ensure().map_err(told)?;
+        let previous = SavedFlags::read(&session.home).map_err(told)?;
+        if self.reset {
+            SavedFlags::reset(&session.home).map_err(told)?;
+        }
+        self.save(session).map_err(told)?;
+        Ok(previous)
+    }
+
     /// Applies `--reset` and validates the settings, before any daemon is started or stopped.
     pub(super) fn prepare(&self, session: &Session) -> Result<(), ApiError> {
         if self.reset {
@@ -164,7 +177,7 @@ pub(crate) async fn up(session: &Session, args: &StartArgs) -> Outcome {
     args.prepare(session)?;
     let changed = match running(session).await? {
         Some(info) => update(session, args, &info).await?,
-        None => match launch::spawn(session, args, &[]).await {
+        None => match lifecycle::start(session, args, &[]).await {
             // Another command started the daemon first.
             Err(error) if error.code == Code::AlreadyExists => {
                 update(session, args, &running(session).await?.ok_or(error)?).await?
@@ -232,7 +245,10 @@ async fn update(session: &Session, args: &StartArgs, info: &Info) -> Result<bool
             "the daemon is running with different settings",
         )
         .why(different.join("; "))
-        .hint(format!("homing restart {}", shell_words(&args.to_flags()))));
+        .hint(format!(
+            "homing restart {}; to run a second agent instead, add --home DIR",
+            shell_words(&args.to_flags())
+        )));
     }
     let mut changed = false;
     for peer in &args.peer {
@@ -246,12 +262,7 @@ async fn update(session: &Session, args: &StartArgs, info: &Info) -> Result<bool
 }
 
 fn shell_words(words: &[String]) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.:/=@".contains(c);
-    let quote = |word: &String| match word.chars().all(is_plain) {
-        true => word.clone(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    };
-    words.iter().map(quote).collect::<Vec<_>>().join(" ")
+    words.iter().map(|word| crate::hints::shell_quote(word)).collect::<Vec<_>>().join(" ")
 }
 
 fn differences(args: &StartArgs, info: &Info) -> Vec<String> {

@@ -9,6 +9,7 @@ use homing_api::peers::{PathKind, PeerStatus, Status};
 use homing_api::trust::TrustState;
 
 use super::{OK, Outcome};
+use crate::hints::with_home;
 use crate::render::{Table, fields, time, words};
 use crate::session::Session;
 
@@ -80,25 +81,30 @@ fn table(status: &Status) -> String {
         table.row(row(peer));
         if let Some(why) = &peer.why {
             table.note(format!("why: {why}"));
-            peer.hint.iter().for_each(|hint| table.note(format!("try: {hint}")));
+            peer.hint.iter().for_each(|hint| table.note(format!("try: {}", with_home(hint))));
         }
     }
     let mut text = match table.is_empty() {
-        true => "no peers yet; to add one: homing handshake PEER\n".to_owned(),
+        true => with_home("no peers yet; to add one: homing handshake PEER\n"),
         false => table.render(),
     };
     if !dht_only.is_empty() {
         let nodes = words::count(dht_only.len() as u64, "node");
-        text.push_str(&format!("and {nodes} in the DHT: homing dht peers\n"));
+        text.push_str(&with_home(&format!("and {nodes} in the DHT: homing dht peers\n")));
     }
     if !status.online {
-        text.push_str("this agent is not reachable: homing doctor\n");
+        text.push_str(&with_home("this agent is not reachable: homing doctor\n"));
     }
     if let Some(tun) = &status.tun {
         text.push_str(&interface(tun));
     }
     for item in &status.health {
-        text.push_str(&format!("health: {} ({})\n  {}\n", item.title, item.code, item.text));
+        text.push_str(&format!(
+            "health: {} ({})\n  {}\n",
+            item.title,
+            item.code,
+            with_home(&item.text)
+        ));
     }
     text
 }
@@ -170,7 +176,7 @@ fn one(peer: &PeerStatus) -> String {
         pairs.push(("why", format!("{why}{code}")));
     }
     if let Some(hint) = &peer.hint {
-        pairs.push(("try", hint.clone()));
+        pairs.push(("try", with_home(hint)));
     }
     fields(&pairs)
 }

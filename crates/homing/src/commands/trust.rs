@@ -241,9 +241,9 @@ pub(crate) async fn pending(session: &Session) -> Outcome {
     session.out.result(&pending, names, || pending_text(&pending));
     if !pending.requests.is_empty() && !session.out.format.is_json() {
         let first = unique_label(session, &pending).await?;
-        output::say(&format!(
+        output::say(&crate::hints::with_home(&format!(
             "approve with: homing approve {first} (add --allow SERVICE to limit access)"
-        ));
+        )));
     }
     Ok(OK)
 }

@@ -28,6 +28,7 @@ mod postgres_cluster;
 mod python;
 mod references;
 mod registry;
+mod service;
 mod settings;
 mod start;
 mod stream_failures;

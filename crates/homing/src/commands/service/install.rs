@@ -1,0 +1,317 @@
+//! `homing service install`: writes a unit, saves the agent's settings and hands it to systemd.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use homing_api::{ApiError, Code};
+use homing_node::config::Origin;
+use homing_node::config::keys::KEYS;
+use homing_node::home::Home;
+use serde_json::json;
+use sha2::{Digest, Sha256};
+
+use super::systemctl::{self, HEADER, Scope, Unit};
+use super::target::{self, Role, Selection, Target};
+use super::unit_file::{self, UnitFile, escape};
+use super::{Report, lifecycle, usage};
+use crate::commands::start::{self, StartArgs};
+use crate::commands::{OK, Outcome, config, daemon, launch, registry, relay, restart};
+use crate::output;
+use crate::session::{Session, told};
+
+/// Variables that affect the agent or its exposed commands, but are not settings.
+const COPIED_VARIABLES: [&str; 9] = [
+    "PATH",
+    "HOMING_SOCKET",
+    "SSL_CERT_FILE",
+    "HTTPS_PROXY",
+    "https_proxy",
+    "ALL_PROXY",
+    "all_proxy",
+    "NO_PROXY",
+    "no_proxy",
+];
+
+/// Start this agent under systemd, now and at every boot
+#[derive(Debug, Args)]
+#[command(
+    about = "Start this agent under systemd, now and at every boot",
+    after_help = "The agent keeps its key, directory and settings. Takes the same flags as `homing up`.\n\nExamples:\n  homing service install\n  homing service install --print\n  homing service install --home ~/.homing-reviewer --hostname reviewer\n  homing service install relay --hostname relay.example.net"
+)]
+pub(super) struct InstallArgs {
+    /// Print the unit and change nothing
+    #[arg(long, global = true)]
+    print: bool,
+    /// Enable the service without starting it, for example in a machine image
+    #[arg(long, global = true)]
+    no_start: bool,
+    /// Have systemd supply the key (identity=FILE) or a fleet invitation (join=FILE); a FILE ending in .cred is decrypted
+    #[arg(long, global = true, value_name = "NAME=FILE", value_parser = credential)]
+    credential: Vec<(String, PathBuf)>,
+    /// Let the service and its exposed commands write to this directory; may be repeated
+    #[arg(long, global = true, value_name = "DIR")]
+    writable: Vec<PathBuf>,
+    /// Give the service and its exposed commands all the permissions of its account
+    #[arg(long, global = true)]
+    no_sandbox: bool,
+    /// Print the template homing@.service, which runs the agent in ~/.homing-NAME as homing@NAME
+    #[arg(long, requires = "print")]
+    template: bool,
+    #[command(flatten)]
+    start: StartArgs,
+    #[command(subcommand)]
+    role: Option<RoleArgs>,
+}
+
+#[derive(Debug, Subcommand)]
+enum RoleArgs {
+    /// Install a relay, with the flags of `homing relay serve`
+    #[command(
+        after_help = "Examples:\n  homing service install relay --hostname relay.example.net\n  homing service install relay --listen '[::]:443' --run-as relay"
+    )]
+    Relay(relay::ServeArgs),
+    /// Install a registry, with the flags of `homing registry serve`
+    #[command(
+        after_help = "Examples:\n  homing service install registry --listen 0.0.0.0:7400\n  homing service install registry --print"
+    )]
+    Registry(registry::ServeArgs),
+}
+
+/// The contents of a unit and its drop-ins by path. The unit sorts first.
+type Files = BTreeMap<PathBuf, String>;
+
+fn credential(text: &str) -> Result<(String, PathBuf), String> {
+    match text.split_once('=') {
+        Some((name @ ("identity" | "join"), file)) if !file.is_empty() => {
+            Ok((name.into(), file.into()))
+        }
+        _ => Err("expected identity=FILE or join=FILE".into()),
+    }
+}
+
+pub(super) async fn run(session: &Session, selection: &Selection, args: &InstallArgs) -> Outcome {
+    let (role, role_settings) = match &args.role {
+        None => (Role::Agent, Vec::new()),
+        Some(RoleArgs::Relay(flags)) => (Role::Relay, relay::settings(flags)),
+        Some(RoleArgs::Registry(flags)) => (Role::Registry, registry::settings(flags)),
+    };
+    let mut flags = args.start.clone();
+    flags.set.extend(role_settings);
+    let target = Target::select(session, selection, role)?;
+    let mut home = Home::locate(Some(target.home.clone())).map_err(told)?;
+    if session.identity_given {
+        home = home.with_identity(session.home.identity());
+    }
+    let session = &session.with_home(home);
+    if !args.print {
+        check(&target, args)?;
+        adopt_settings(session, &target.unit, &mut flags).await?;
+    }
+    let tun = config::resolved(session, &flags.settings())?.tun.enabled;
+    let files = render(session, &target, role, args, tun)?;
+    if args.print {
+        let parts: Vec<_> =
+            files.iter().map(|(path, text)| format!("# {}\n{text}", path.display())).collect();
+        let result = json!({"schema": "homing.service_files/v1", "files": files});
+        session.out.value(&result, parts.join("\n").trim_end());
+        if !flags.settings().is_empty() {
+            output::say(
+                "note: settings are stored in the agent's directory, and --print does not save them",
+            );
+        }
+        return Ok(OK);
+    }
+    let changed = apply(session, &target, &flags, &files, args.no_start).await?;
+    let heading =
+        if changed { "✓ service installed\n" } else { "unchanged: service installed\n" };
+    Report::read(&target, Some(changed)).await.print(session, heading);
+    advise(&target, role == Role::Agent && !args.no_sandbox && session.home.services().exists());
+    Ok(OK)
+}
+
+/// Refuses an installation that cannot work or would displace another service.
+fn check(target: &Target, args: &InstallArgs) -> Result<(), ApiError> {
+    let Target { unit, home, .. } = target;
+    if unit.scope == Scope::System && !nix::unistd::geteuid().is_root() {
+        return Err(ApiError::new(
+            Code::PermissionDenied,
+            "only root can install a system service",
+        )
+        .hint("run the command with sudo"));
+    }
+    if let Some(other) = Unit::enabled_for(home).filter(|other| other != unit) {
+        let message =
+            format!("the {} service {} already runs this agent", other.scope.word(), other.name);
+        return Err(ApiError::new(Code::AlreadyExists, message).hint("homing service remove"));
+    }
+    if let Some(other) = unit.home().filter(|_| !unit.uses(home))
+        && (unit.path().exists() || unit.is_enabled() || Home::at(&other).holder().is_some())
+    {
+        let message = format!("{} belongs to the agent in {}", unit.name, other.display());
+        return Err(ApiError::new(Code::AlreadyExists, message)
+            .hint(format!("choose another unit: add --home {} --instance NAME", home.display())));
+    }
+    let mut paths = args.credential.iter().map(|(_, file)| file).chain(&args.writable);
+    match paths.find(|path| !args.no_start && !path.exists()) {
+        Some(path) => {
+            Err(ApiError::new(Code::NotFound, format!("{} does not exist", path.display()))
+                .hint("check the path, or add --no-start if it will exist at the next boot"))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Adds the settings that a service would lose: variables, and a foreground daemon's flags.
+async fn adopt_settings(
+    session: &Session,
+    unit: &Unit,
+    flags: &mut StartArgs,
+) -> Result<(), ApiError> {
+    let given = flags.settings();
+    for setting in config::with_flags(session, &given)?.settings() {
+        let (Origin::Environment(_), Some(value)) = (setting.origin, setting.value) else {
+            continue;
+        };
+        flags.set.push(match setting.key {
+            "identity" => (setting.key, session.home.identity().display().to_string()),
+            key => (key, value.to_string()),
+        });
+    }
+    if let Some(info) = launch::running(session).await?
+        && !unit.is_active().await
+    {
+        for (variable, value) in restart::inherit(session, flags, &info).await? {
+            let key = KEYS.iter().find(|key| key.variable() == variable);
+            flags.set.extend(key.map(|key| (key.name, value)));
+        }
+    }
+    Ok(())
+}
+
+fn render(
+    session: &Session,
+    target: &Target,
+    role: Role,
+    args: &InstallArgs,
+    tun: bool,
+) -> Result<Files, ApiError> {
+    let scope = target.unit.scope;
+    let (unit, home) = match args.template {
+        true => (target::unit(role, Some(""), scope), escape(&target.home)? + "-%i"),
+        false => (target.unit.clone(), escape(&target.home)?),
+    };
+    let file = UnitFile {
+        role,
+        scope,
+        program: escape(std::env::current_exe().map_err(launch::cannot_run)?)?,
+        home,
+        account: escape(&target.account.name)?,
+        account_dir: target.account.dir.as_ref().and_then(|dir| escape(dir).ok()),
+        environment: COPIED_VARIABLES.into_iter().filter_map(copied_variable).collect(),
+        sandbox: !args.no_sandbox,
+    };
+    let mut files = Files::from([(unit.path(), file.render())]);
+    // Drop-ins outlive a later `install` that does not repeat their flags.
+    let mut drop_in = |name: &str, text: &str| {
+        files.insert(unit.drop_in_dir().join(format!("{name}.conf")), format!("{HEADER}{text}"));
+    };
+    match (tun, scope) {
+        (false, _) => {}
+        (true, Scope::System) if file.sandbox => drop_in("tun", unit_file::TUN),
+        (true, Scope::System) => drop_in("tun", "[Service]\nAmbientCapabilities=CAP_NET_ADMIN\n"),
+        (true, Scope::User) => {
+            return Err(usage("a user service cannot create a network interface")
+                .hint("sudo homing service install --tun"));
+        }
+    }
+    let identity = session.identity_given.then(|| ("identity".to_owned(), session.home.identity()));
+    for (name, path) in identity.iter().chain(&args.credential) {
+        let path = absolute(path)?;
+        let key =
+            if path.ends_with(".cred") { "LoadCredentialEncrypted" } else { "LoadCredential" };
+        drop_in(name, &format!("[Service]\n{key}={name}:{path}\n"));
+    }
+    let socket = session.home.socket().map_err(told)?;
+    let socket_dir = socket.parent().filter(|dir| *dir != target.home);
+    for dir in args.writable.iter().map(PathBuf::as_path).chain(socket_dir) {
+        let dir = absolute(&systemctl::resolved(dir))?;
+        let digest = data_encoding::HEXLOWER.encode(&Sha256::digest(&dir)[..4]);
+        drop_in(
+            &format!("writable-{digest}"),
+            &format!("[Service]\n{}", unit_file::writable(&dir)),
+        );
+    }
+    Ok(files)
+}
+
+fn absolute(path: &Path) -> Result<String, ApiError> {
+    escape(
+        std::path::absolute(path).map_err(|error| usage(format!("{}: {error}", path.display())))?,
+    )
+}
+
+fn copied_variable(name: &str) -> Option<String> {
+    let value = std::env::var(name).ok().filter(|value| !value.is_empty())?;
+    // Every user can read a unit.
+    let has_password = name.to_ascii_uppercase().ends_with("PROXY") && value.contains('@');
+    let assignment = escape(format!("{name}={value}")).ok().filter(|_| !has_password);
+    if assignment.is_none() {
+        output::say(&format!(
+            "warning: {name} was left out of the unit because it contains a password or special characters; set it with EnvironmentFile= in `systemctl edit`"
+        ));
+    }
+    assignment
+}
+
+/// Installs the files and starts the service. Returns whether anything changed.
+async fn apply(
+    session: &Session,
+    target: &Target,
+    flags: &StartArgs,
+    files: &Files,
+    no_start: bool,
+) -> Result<bool, ApiError> {
+    let Target { unit, account, .. } = target;
+    start::expect_key(session)?;
+    account.impersonate(|| session.home.ensure().map_err(told))?;
+    let mut changed = !unit.is_enabled();
+    for (path, text) in files {
+        changed |= systemctl::write(path, text)?;
+    }
+    let before = std::fs::read(session.home.saved_flags()).ok();
+    let previous = account.impersonate(|| flags.save_ahead(session))?;
+    changed |= before != std::fs::read(session.home.saved_flags()).ok();
+    unit.scope.reload().await?;
+    if !no_start && unit.scope.is_running() && (changed || !unit.is_active().await) {
+        changed = true;
+        unit.control("stop").await?;
+        daemon::shut_down(session).await?;
+        if let Err(error) = lifecycle::start_unit(session, unit).await? {
+            account.impersonate(|| previous.write().map_err(told))?;
+            return Err(error);
+        }
+    }
+    unit.enable()?;
+    unit.scope.reload().await?;
+    Ok(changed)
+}
+
+fn advise(target: &Target, has_sandboxed_services: bool) {
+    let (scope, user) = (target.unit.scope, &target.account.name);
+    if !scope.is_running() {
+        output::say(
+            "warning: the service was not started because systemd is not running here; to start the agent now: homing up",
+        );
+    }
+    if scope == Scope::User && !Path::new("/var/lib/systemd/linger").join(user).exists() {
+        output::say(&format!(
+            "warning: a user service runs only while you are logged in; to start it at boot: sudo loginctl enable-linger {user}"
+        ));
+    }
+    if has_sandboxed_services {
+        output::say(
+            "note: most directories are read-only for exposed commands; to allow one: homing service install --writable DIR",
+        );
+    }
+}
