@@ -67,6 +67,20 @@ const CLIENTS: Environment = Environment {
     marks: &["bin/normalizer", "bin/httpx", "bin/websockets"],
 };
 
+/// The tools that build the wheel. Its bytes depend on their versions.
+const WHEEL: Environment = Environment {
+    name: "wheel-tools",
+    variable: "HOMING_WHEEL_TOOLS",
+    packages: &["flit_core==4.2.0", "wheel==0.48.0"],
+    marks: &["bin/wheel"],
+};
+
+/// Installs the wheel tools if necessary and returns their Python interpreter.
+pub fn install_wheel_tools(root: &Path) -> Option<PathBuf> {
+    let folder = root.join(install_python(root, &WHEEL));
+    folder.join("bin/wheel").is_file().then(|| folder.join("bin/python"))
+}
+
 /// An independent implementation of IPNS, for Node.js.
 const IPNS_PACKAGES: [&str; 2] = ["ipns@10.1.6", "@libp2p/crypto@5"];
 /// The environment variable that passes the directory to tests.

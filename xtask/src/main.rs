@@ -6,6 +6,7 @@
 mod bench;
 mod ci;
 mod foreign;
+mod package;
 mod run;
 mod static_binary;
 mod tally;
@@ -25,6 +26,9 @@ usage: cargo xtask <command>
   static             Build only the static binary and print its path
   tidy               Check the repository's conventions
   texts [--seed N]   Print 60 random texts for a wording review
+  package [KIND]     Build the packages, or one of: tar, deb, wheel, image
+    --binary PATH    Package this binary instead of building the static one
+    --test           Build all packages twice, compare them and install them
   bench [ARGS]       Run benchmarks on this machine";
 
 fn main() -> ExitCode {
@@ -56,6 +60,7 @@ fn dispatch(args: &[String]) -> Result<bool> {
         ("texts", [flag, seed]) if flag == "--seed" => {
             texts::print_sample(&root, Some(seed.parse().context("--seed must be a number")?))
         }
+        ("package", rest) => package::main(&root, rest),
         ("bench", rest) => bench::all(&root, rest),
         ("help" | "--help" | "-h", _) => {
             println!("{USAGE}");

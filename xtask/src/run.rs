@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
 /// The directory that holds the workspace's `Cargo.toml`.
 pub fn workspace_root() -> PathBuf {
@@ -61,6 +61,20 @@ impl Run {
     pub fn env(mut self, name: &str, value: impl AsRef<std::ffi::OsStr>) -> Self {
         self.0.env(name, value);
         self
+    }
+
+    /// Adds an argument, such as a path.
+    pub fn arg(mut self, arg: impl AsRef<std::ffi::OsStr>) -> Self {
+        self.0.arg(arg);
+        self
+    }
+
+    /// Runs a command that must succeed and returns its standard output.
+    pub fn text(self) -> Result<String> {
+        let program = self.0.get_program().to_owned();
+        let ended = self.quiet()?;
+        ensure!(ended.success, "`{}` failed", program.display());
+        Ok(ended.lines.into_iter().map(|line| line + "\n").collect())
     }
 
     /// Runs the command, printing and capturing its standard output.

@@ -11,6 +11,7 @@ use std::thread;
 use anyhow::{Result, anyhow, ensure};
 
 use crate::foreign::{self, Tools};
+use crate::package::install_tests;
 use crate::run::{self, Completion, Run};
 use crate::tally::{Report, Tally};
 use crate::tidy::Workspace;
@@ -49,7 +50,7 @@ pub fn all(root: &Path, extent: Extent) -> Result<bool> {
     let mut report = Report::default();
     let (mut is_built, mut tools) = (false, Tools::new());
     report.part("build", || {
-        let (built, installed) = build(root, &lacking);
+        let (built, installed) = build(root, &lacking, is_full);
         (is_built, tools) = (built?, installed);
         Ok(Tally::one(is_built))
     });
@@ -65,6 +66,9 @@ pub fn all(root: &Path, extent: Extent) -> Result<bool> {
             Ok(of_sweep(&ended))
         });
     }
+    if is_full {
+        install_tests::quick(root, &built("homing")?, &mut report);
+    }
     if is_full && has_lab {
         lab(root, &tools, &mut report);
     }
@@ -76,6 +80,7 @@ fn missing_packages(members: &Workspace, with_lab: bool) -> Vec<&'static str> {
     let mut packages = Vec::new();
     if with_lab {
         packages.extend(missing_tools().iter().map(|(_, package)| *package));
+        packages.extend(absent(&install_tests::TOOLS).map(|(_, package)| package));
         packages.extend(absent(&LAB_CLIENTS).map(|(_, package)| package));
     }
     if members.package("homing-registry").is_some() && !has_postgres() {
@@ -91,10 +96,13 @@ fn missing_packages(members: &Workspace, with_lab: bool) -> Vec<&'static str> {
 }
 
 /// Compiles the workspace while installing tools in parallel.
-fn build(root: &Path, packages: &[&str]) -> (Result<bool>, Tools) {
+fn build(root: &Path, packages: &[&str], is_full: bool) -> (Result<bool>, Tools) {
     thread::scope(|scope| {
         let installing = scope.spawn(|| {
             prepare(root, packages);
+            if is_full {
+                install_tests::prepare(root);
+            }
             foreign::install(root)
         });
         let built = run::cargo(root, &["test", "--workspace", "--no-run"]).stream();

@@ -1,0 +1,71 @@
+//! The tarball and the container image's root filesystem.
+
+use std::fs;
+use std::path::Path;
+
+use anyhow::Result;
+
+use super::release::Release;
+use super::staging::Staging;
+
+/// The image's user and group; `packaging/Containerfile` names the same.
+const IMAGE_UID: u32 = 65_532;
+const IMAGE_HOME: &str = "var/lib/homing";
+
+pub fn tarball(release: &Release, out: &Path) -> Result<String> {
+    let name = format!("homing-{}-{}", release.version, release.target);
+    let staging = Staging::new(out)?;
+    staging.copy_executable(&release.binary, &format!("{name}/homing"))?;
+    for file in ["LICENSE", "README.md", "CHANGELOG.md"] {
+        staging.copy(release.root.join(file), &format!("{name}/{file}"))?;
+    }
+    release.add_notices(&staging, &name)?;
+    release.add_manual(&staging, &format!("{name}/share"))?;
+    staging.normalize(&release.epoch)?;
+    fs::write(out.join(format!("{name}.cdx.json")), &release.sbom)?;
+    append(release, &staging, 0, &[&name])?;
+    compress(release, &staging, out, &name)
+}
+
+/// The image needs no CA bundle because the binary contains Mozilla's root certificates.
+pub fn image(release: &Release, out: &Path) -> Result<String> {
+    let staging = Staging::new(out)?;
+    staging.copy_executable(&release.binary, "usr/bin/homing")?;
+    for library in &release.libraries {
+        staging.copy_executable(library, library)?;
+    }
+    staging.copy(release.root.join("LICENSE"), "usr/share/doc/homing/LICENSE")?;
+    release.add_notices(&staging, "usr/share/doc/homing")?;
+    staging.write("etc/passwd", &format!("homing:x:{IMAGE_UID}:{IMAGE_UID}::/{IMAGE_HOME}:\n"))?;
+    staging.write("etc/group", &format!("homing:x:{IMAGE_UID}:\n"))?;
+    for dir in ["dev", "proc", "sys", "tmp", IMAGE_HOME] {
+        fs::create_dir_all(staging.dir.join(dir))?;
+    }
+    staging.normalize(&release.epoch)?;
+    let home = format!("./{IMAGE_HOME}");
+    append(release, &staging, 0, &["--exclude", "./tmp", "--exclude", &home, "."])?;
+    append(release, &staging, 0, &["--mode=1777", "./tmp"])?;
+    append(release, &staging, IMAGE_UID, &["--mode=700", &home])?;
+    fs::copy(release.root.join("packaging/Containerfile"), out.join("Containerfile"))?;
+    compress(release, &staging, out, "homing-rootfs")
+}
+
+/// Adds files to the archive next to the staging directory.
+fn append(release: &Release, staging: &Staging, owner: u32, args: &[&str]) -> Result<()> {
+    let (user, group) = (format!("--owner={owner}"), format!("--group={owner}"));
+    let options = ["--append", "--format=gnu", "--sort=name", "--numeric-owner", &user, &group];
+    let tar = release.tool(&staging.dir, "tar", &[&options, args, &["--file"]].concat());
+    tar.arg(staging.dir.with_added_extension("tar")).text().map(drop)
+}
+
+fn compress(release: &Release, staging: &Staging, out: &Path, name: &str) -> Result<String> {
+    let gzip = release.tool(
+        out,
+        "gzip",
+        &["--no-name", "--force", if release.fast { "-1" } else { "-9" }],
+    );
+    gzip.arg(staging.dir.with_added_extension("tar")).text()?;
+    let name = format!("{name}.tar.gz");
+    fs::rename(staging.dir.with_added_extension("tar.gz"), out.join(&name))?;
+    Ok(name)
+}

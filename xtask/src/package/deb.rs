@@ -1,0 +1,73 @@
+//! The Debian package: the binary, systemd units, man pages and completions.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use anyhow::Result;
+
+use super::release::Release;
+use super::staging::Staging;
+
+const DOC: &str = "usr/share/doc/homing";
+
+pub fn build(release: &Release, out: &Path) -> Result<String> {
+    let staging = Staging::new(out)?;
+    let tool = |name, args: &[&str]| release.tool(&staging.dir, name, args).text();
+    let source = release.root.join("packaging/debian");
+    add_contents(release, &staging, &source)?;
+    let architecture = tool("dpkg", &["--print-architecture"])?;
+    let date = tool("date", &["--rfc-email", "--date", &format!("@{}", release.epoch)])?;
+    // A tilde sorts a pre-release before its release.
+    let version = release.version.replace('-', "~");
+    let template = |name| -> Result<String> {
+        let text = fs::read_to_string(source.join(name))?.replace("@VERSION@", &version);
+        Ok(text.replace("@ARCHITECTURE@", architecture.trim()).replace("@DATE@", date.trim()))
+    };
+    let (changelog, news) = (format!("{DOC}/changelog"), format!("{DOC}/NEWS"));
+    staging.write(&changelog, &template("changelog")?)?;
+    staging.copy(release.root.join("CHANGELOG.md"), &news)?;
+    tool("gzip", &["-9", "--no-name", "--recursive", "usr/share/man", &changelog, &news])?;
+
+    let listing = tool("find", &["usr", "-type", "f"])?;
+    let mut files: Vec<_> = listing.lines().collect();
+    files.sort_unstable();
+    staging.write("DEBIAN/md5sums", &tool("md5sum", &files)?)?;
+    let size_kib = |file: &&str| Ok(staging.dir.join(file).metadata()?.len().div_ceil(1_024));
+    let installed_kib = files.iter().map(size_kib).sum::<Result<u64>>()?;
+    let mut control = format!("{}Installed-Size: {installed_kib}\n", template("control")?);
+    if !release.libraries.is_empty() {
+        let glibc = tool("getconf", &["GNU_LIBC_VERSION"])?.replace("glibc", "");
+        control += &format!("Depends: libc6 (>= {}), libgcc-s1\n", glibc.trim());
+    }
+    staging.write("DEBIAN/control", &control)?;
+    for script in ["postinst", "prerm", "postrm"] {
+        staging.copy_executable(source.join(script), &format!("DEBIAN/{script}"))?;
+    }
+    staging.normalize(&release.epoch)?;
+
+    let name = format!("homing_{version}_{}.deb", architecture.trim());
+    let compression = if release.fast { "-Znone" } else { "-Zxz" };
+    tool("dpkg-deb", &["--root-owner-group", compression, "--build", ".", &format!("../{name}")])?;
+    Ok(name)
+}
+
+fn add_contents(release: &Release, staging: &Staging, source: &Path) -> Result<()> {
+    staging.copy_executable(&release.binary, "usr/bin/homing")?;
+    let units: BTreeMap<String, String> =
+        serde_json::from_str(&release.homing(&["service", "packaged"])?)?;
+    for (path, text) in units {
+        staging.write(&format!("usr/lib/systemd/{path}"), &text)?;
+    }
+    staging.copy(source.join("copyright"), &format!("{DOC}/copyright"))?;
+    staging.copy(source.join("lintian-overrides"), "usr/share/lintian/overrides/homing")?;
+    staging.copy(
+        release.root.join("packaging/systemd/tun.conf"),
+        &format!("{DOC}/examples/tun.conf"),
+    )?;
+    for page in ["install.md", "service.md"] {
+        staging.copy(release.root.join("docs").join(page), &format!("{DOC}/{page}"))?;
+    }
+    release.add_notices(staging, DOC)?;
+    release.add_manual(staging, "usr/share")
+}

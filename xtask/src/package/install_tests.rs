@@ -1,0 +1,95 @@
+//! Builds the packages and runs the scripts in `packaging/tests` on them.
+//!
+//! The Debian roots are cached in `target/roots`, or in `HOMING_TEST_ROOTS`. The scripts never
+//! change them.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, ensure};
+
+use super::release::Release;
+use super::{KINDS, build, target_dir};
+use crate::tally::{Report, Tally};
+use crate::{foreign, run};
+
+/// The programs that the tests need, with their Debian packages.
+pub const TOOLS: [(&str, &str); 3] =
+    [("debootstrap", "debootstrap"), ("systemd-nspawn", "systemd-container"), ("pgrep", "procps")];
+/// Debian 12: glibc 2.36 and systemd 252.
+const CURRENT: &str = "bookworm";
+/// Debian 11: glibc 2.31 and systemd 247.
+const OLDER: &str = "bullseye";
+
+/// Downloads what [`quick`] needs, so that this can overlap with compilation.
+pub fn prepare(root: &Path) {
+    bootstrap(root, CURRENT);
+    foreign::install_wheel_tools(root);
+}
+
+/// Tests packages of the debug binary on Debian 12.
+pub fn quick(root: &Path, binary: &Path, report: &mut Report) {
+    let out = target_dir(root).join("test-packages");
+    let release = || {
+        let stripped = binary.with_extension("stripped");
+        run::program(root, "strip", &["-o"]).arg(&stripped).arg(binary).text()?;
+        let mut release = Release::read(root, &stripped)?;
+        release.fast = true;
+        Ok(release)
+    };
+    test(root, &release, &out, &[CURRENT], report);
+}
+
+/// Tests the real packages on Debian 12 and 11.
+pub fn full(root: &Path, binary: &Path, out: &Path, report: &mut Report) {
+    let suites = [CURRENT, OLDER];
+    suites.iter().for_each(|suite| bootstrap(root, suite));
+    test(root, &|| Release::read(root, binary), out, &suites, report);
+}
+
+fn test(
+    root: &Path,
+    release: &dyn Fn() -> Result<Release>,
+    out: &Path,
+    suites: &[&str],
+    report: &mut Report,
+) {
+    if !run::is_installed("dpkg-deb") || foreign::install_wheel_tools(root).is_none() {
+        return report.skip("packages", "dpkg-deb or Python's wheel tools are missing");
+    }
+    let mut packages = Vec::new();
+    report.part("packages", || {
+        let first = release()?;
+        packages = build(&first, &KINDS, out)?;
+        // Compressing the debug binary again would be slow, and the .deb has the most parts.
+        let repeated: Vec<_> =
+            KINDS.into_iter().filter(|(kind, _)| !first.fast || *kind == "deb").collect();
+        for package in build(&release()?, &repeated, out)? {
+            ensure!(packages.contains(&package), "two builds of {} differ", package.0.display());
+        }
+        Ok(Tally::one(true))
+    });
+    let [(tar, _), (deb, _), (wheel, _), (image, _)] = &packages[..] else { return };
+    let tally = |script: run::Run| Ok(Tally::of_libtest(&script.stream()?));
+    report.part("portable packages", || {
+        tally(script(root, "portable").arg(tar).arg(wheel).arg(image))
+    });
+    for suite in suites {
+        let test = script(root, "debian").arg(debian_root(root, suite)).arg(deb);
+        report.part(&format!("install on {suite}"), || tally(test));
+    }
+}
+
+fn bootstrap(root: &Path, suite: &str) {
+    if !script(root, "bootstrap").arg(suite).arg(debian_root(root, suite)).succeeds() {
+        println!("could not bootstrap Debian {suite}; its install tests will be skipped");
+    }
+}
+
+fn debian_root(root: &Path, suite: &str) -> PathBuf {
+    let chosen = std::env::var_os("HOMING_TEST_ROOTS");
+    chosen.map_or_else(|| target_dir(root).join("roots"), PathBuf::from).join(suite)
+}
+
+fn script(root: &Path, name: &str) -> run::Run {
+    run::program(root, "bash", &[&format!("packaging/tests/{name}.sh")])
+}

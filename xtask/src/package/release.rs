@@ -1,0 +1,108 @@
+//! The inputs that all packages share: the binary, its version and its bill of materials.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+use super::manual;
+use super::sbom::Dependencies;
+use super::staging::Staging;
+use crate::run::{self, Run};
+use crate::static_binary;
+
+/// The binary is run while it is packaged, so it has this machine's architecture.
+pub const ARCH: &str = std::env::consts::ARCH;
+/// Each shell and the file below `share` from which it loads completions.
+const COMPLETIONS: [(&str, &str); 3] = [
+    ("bash", "bash-completion/completions/homing"),
+    ("fish", "fish/vendor_completions.d/homing.fish"),
+    ("zsh", "zsh/vendor-completions/_homing"),
+];
+
+/// A binary and the files that are distributed with it.
+pub struct Release {
+    pub root: PathBuf,
+    pub binary: PathBuf,
+    pub version: String,
+    pub target: String,
+    /// The shared libraries that the binary needs; none if it is static.
+    pub libraries: Vec<String>,
+    /// The time of every packaged file, in Unix seconds.
+    pub epoch: String,
+    pub sbom: String,
+    /// The licences of all third-party code in the binary.
+    pub notices: String,
+    /// Trades size for speed, for tests.
+    pub fast: bool,
+    manual: Vec<manual::Page>,
+}
+
+impl Release {
+    pub fn read(root: &Path, binary: &Path) -> Result<Self> {
+        let binary =
+            binary.canonicalize().with_context(|| format!("reading {}", binary.display()))?;
+        let version = homing(&binary, &["--version"])?;
+        let version = version.trim().strip_prefix("homing ").context("the binary is not Homing")?;
+        let linked = run::program(root, "ldd", &[]).arg(&binary).quiet()?.lines.join(" ");
+        let libraries: Vec<_> = linked
+            .split_whitespace()
+            .filter(|word| word.starts_with('/'))
+            .map(str::to_owned)
+            .collect();
+        let target = match libraries.is_empty() {
+            true => static_binary::TARGET.to_owned(),
+            false => format!("{ARCH}-unknown-linux-gnu"),
+        };
+        let epoch = std::env::var("SOURCE_DATE_EPOCH")
+            .or_else(|_| run::program(root, "git", &["log", "-1", "--format=%ct"]).text())
+            .context("outside a git checkout, set SOURCE_DATE_EPOCH")?;
+        let dependencies = Dependencies::read(root, &target)?;
+        Ok(Self {
+            root: root.into(),
+            manual: manual::pages(version, &|args| homing(&binary, args))?,
+            sbom: dependencies.cyclonedx(),
+            notices: dependencies.notices()?,
+            version: version.into(),
+            epoch: epoch.trim().into(),
+            fast: false,
+            binary,
+            target,
+            libraries,
+        })
+    }
+
+    /// Runs the binary and returns its output.
+    pub fn homing(&self, args: &[&str]) -> Result<String> {
+        homing(&self.binary, args)
+    }
+
+    /// Prepares a packaging tool so that its output does not depend on the time or locale.
+    pub fn tool(&self, dir: &Path, name: &str, args: &[&str]) -> Run {
+        run::program(dir, name, args)
+            .env("SOURCE_DATE_EPOCH", &self.epoch)
+            .env("LC_ALL", "C")
+            .env("TZ", "UTC")
+    }
+
+    /// Adds the third-party licences and the bill of materials to `dir`.
+    pub fn add_notices(&self, staging: &Staging, dir: &str) -> Result<()> {
+        staging.write(&format!("{dir}/THIRD-PARTY-NOTICES"), &self.notices)?;
+        staging.write(&format!("{dir}/homing.cdx.json"), &self.sbom)
+    }
+
+    /// Adds the man pages and shell completions below `share`.
+    pub fn add_manual(&self, staging: &Staging, share: &str) -> Result<()> {
+        for page in &self.manual {
+            staging.write(&format!("{share}/man/man1/{}.1", page.name), &page.text)?;
+        }
+        for (shell, file) in COMPLETIONS {
+            staging.write(&format!("{share}/{file}"), &self.homing(&["completions", shell])?)?;
+        }
+        Ok(())
+    }
+}
+
+fn homing(binary: &Path, args: &[&str]) -> Result<String> {
+    // The width leaves room for the margins of a man page on an 80-column terminal.
+    run::program(Path::new("/"), &binary.to_string_lossy(), args).env("COLUMNS", "70").text()
+}
