@@ -1,0 +1,104 @@
+//! The collateral that a piece of evidence needs from a vendor's service.
+
+use std::fmt;
+
+use homing_base::Wall;
+use serde::{Deserialize, Serialize};
+
+use super::{Collateral, Item, Kind};
+use crate::limits::REFRESH_AGE;
+use crate::{Evidence, Platform, VerifyError, intel, nvidia, snp};
+
+/// A request for one item. It never names a host, so evidence cannot choose whom we contact.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Query {
+    Intel(intel::Family),
+    /// A chip's certificate, which one of `products` has under `path`.
+    Vcek {
+        products: Vec<String>,
+        path: String,
+        subject: String,
+    },
+    AmdChain {
+        product: String,
+        vlek: bool,
+    },
+    AmdCrl {
+        product: String,
+        vlek: bool,
+    },
+    Rim {
+        id: String,
+        subject: String,
+    },
+    Ocsp {
+        request: Vec<u8>,
+        subject: String,
+    },
+}
+
+impl Query {
+    pub(super) fn for_evidence(
+        platform: Platform,
+        evidence: &Evidence,
+        known: &Collateral,
+    ) -> Result<Vec<Self>, VerifyError> {
+        let stapled = evidence.stapled()?;
+        let certificates =
+            stapled.of_kind(Kind::Certificate).chain(known.of_kind(Kind::Certificate));
+        let certificates: Vec<_> = certificates.map(|item| item.bytes().to_vec()).collect();
+        match platform {
+            Platform::Tdx | Platform::Sgx => {
+                Ok(vec![Self::Intel(intel::Family::of_quote(&evidence.report)?)])
+            }
+            Platform::Snp => snp::queries(&evidence.report, &certificates),
+            Platform::Nvidia => nvidia::queries(&evidence.report, &certificates),
+            Platform::Nitro => Ok(Vec::new()),
+        }
+    }
+
+    /// Returns the kind and subject of the item that answers the query.
+    fn target(&self) -> (Kind, String) {
+        match self {
+            Self::Intel(family) => (Kind::Intel, family.subject()),
+            Self::Vcek { subject, .. } => (Kind::Certificate, subject.clone()),
+            Self::AmdChain { product, vlek } => {
+                (Kind::Certificate, snp::signing_authority(product, *vlek))
+            }
+            Self::AmdCrl { product, .. } => (Kind::Crl, format!("ARK-{product}")),
+            Self::Rim { subject, .. } => (Kind::Rim, subject.clone()),
+            Self::Ocsp { subject, .. } => (Kind::Ocsp, subject.clone()),
+        }
+    }
+
+    pub(super) fn answers<'c>(
+        &self,
+        collateral: &'c Collateral,
+    ) -> impl Iterator<Item = &'c Item> + use<'c> {
+        let (kind, subject) = self.target();
+        collateral.of_kind(kind).filter(move |item| item.subject == subject)
+    }
+
+    /// Returns the queries that the answers lead to: the status of a RIM's certificates.
+    pub(super) fn follow_ups(&self, collateral: &Collateral) -> Vec<Self> {
+        let rims = self.answers(collateral).filter(|item| item.kind == Kind::Rim);
+        rims.flat_map(|rim| nvidia::rim_queries(rim.bytes()).unwrap_or_default()).collect()
+    }
+
+    /// Returns whether the answer is missing, has expired or may have been superseded.
+    pub(super) fn is_due(&self, now: Wall, collateral: &Collateral) -> bool {
+        !self.answers(collateral).any(|item| {
+            let age_max = REFRESH_AGE.min(item.valid_until.since(item.valid_from) / 2);
+            item.is_current(now)
+                && (!item.kind.is_reissued() || now.since(item.valid_from) < age_max)
+        })
+    }
+}
+
+impl fmt::Display for Query {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (kind, subject) = self.target();
+        f.write_str(&kind.describe(&subject))
+    }
+}
