@@ -12,21 +12,28 @@ use crate::stamp::Stamp;
 
 /// The response to `GET /v1/info`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Info {
     /// The schema tag, `homing.info/v1`.
     pub schema: Schema<Info>,
     /// The permanent address.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub address: Address,
     /// The name that the agent claims.
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub name: Option<Name>,
     /// The node ID.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub node_id: NodeId,
     /// The identity's public key.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub public_key: PublicKey,
     /// The published endpoint key of this run.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub instance: InstanceId,
     /// The endpoint key that trusted peers connect to; equals `instance` if there is only one
     /// endpoint.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub main_instance: InstanceId,
     /// Whether the agent is reachable: a relay is connected, or none is configured.
     pub online: bool,
@@ -39,6 +46,7 @@ pub struct Info {
     /// Whether the public record includes the `direct` addresses.
     pub publishes_addresses: bool,
     /// Services that the record advertises.
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub services: Vec<Service>,
     /// The published record; `None` until the first one is made.
     pub record: Option<RecordFacts>,
@@ -79,8 +87,10 @@ pub struct Info {
 
 /// The state of this node's connection to a relay.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RelayLink {
     /// The relay's URL and certificate pin.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub relay: RelayRef,
     /// Short form for tables: host and port.
     pub label: String,
@@ -96,6 +106,7 @@ pub struct RelayLink {
 
 /// The published agent record.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct RecordFacts {
     /// The sequence number; the highest one takes precedence.
     pub sequence: u64,
@@ -107,8 +118,10 @@ pub struct RecordFacts {
 
 /// The relay that this node serves.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ServedRelay {
     /// The value that clients pass to `--relay`, including the pin.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub relay: RelayRef,
     /// The listening address.
     pub listen: SocketAddr,
@@ -117,11 +130,13 @@ pub struct ServedRelay {
     /// Connected clients.
     pub clients: u64,
     /// The node IDs that may use the relay; empty allows all.
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub allowed: Vec<NodeId>,
 }
 
 /// The registry that this node serves.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ServedRegistry {
     /// The registry's base URL.
     pub url: String,
@@ -133,6 +148,7 @@ pub struct ServedRegistry {
 
 /// The port through which programs on this machine reach peers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ServedGateway {
     /// The base URL, which is also the proxy URL, such as `http://127.0.0.1:7420`.
     pub url: String,
@@ -144,6 +160,7 @@ pub struct ServedGateway {
 
 /// This node's TUN interface and its traffic since the daemon started.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TunFacts {
     /// Its name, such as `homing0`.
     pub name: String,
@@ -163,6 +180,7 @@ pub struct TunFacts {
 
 /// The severity of a health condition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
     /// No action is needed.
@@ -175,6 +193,7 @@ pub enum Severity {
 
 /// An ongoing condition that affects the agent.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct HealthItem {
     /// A stable identifier, such as `identity_in_use`.
     pub code: String,
@@ -190,17 +209,19 @@ pub struct HealthItem {
 
 /// The response to `GET /v1/version`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Version {
     /// The schema tag, `homing.version/v1`.
     pub schema: Schema<Version>,
     /// Program version.
     pub version: String,
-    /// See [`crate::API_MAJOR`].
+    /// The major version of the local API.
     pub api_major: u32,
 }
 
 /// The response to operations that return no data, such as `POST /v1/stop`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Done {
     /// The schema tag, `homing.done/v1`.
     pub schema: Schema<Done>,
@@ -210,6 +231,7 @@ pub struct Done {
 
 /// The response to `GET /v1/config`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConfigView {
     /// The schema tag, `homing.config/v1`.
     pub schema: Schema<ConfigView>,
@@ -221,6 +243,7 @@ pub struct ConfigView {
 
 /// One configuration value and where it came from.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConfigValue {
     /// The dotted key, such as `relay.enabled`.
     pub key: String,
@@ -232,6 +255,7 @@ pub struct ConfigValue {
 
 /// Where a configuration value came from; later ones win.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Origin {
     /// The built-in default.

@@ -11,6 +11,7 @@ pub const CARD_BYTES_MAX: usize = 256 * 1_024;
 
 /// The request body of `POST /v1/card`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct PublishCardRequest {
     /// The card's text; `None` withdraws the card.
@@ -22,6 +23,7 @@ pub struct PublishCardRequest {
 
 /// The response to `GET /v1/card`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PublishedCard {
     /// The schema tag, `homing.card/v1`.
     pub schema: Schema<PublishedCard>,
@@ -35,6 +37,7 @@ pub struct PublishedCard {
 
 /// The location and digest of a card, as listed in an agent's record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct CardFacts {
     /// A URL, or the path through the agent's tunnel.
     pub url: String,

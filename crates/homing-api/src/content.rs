@@ -9,6 +9,7 @@ use crate::stamp::Stamp;
 
 /// The request body of `POST /v1/content`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct AddContentRequest {
     /// The absolute path.
@@ -17,10 +18,12 @@ pub struct AddContentRequest {
 
 /// The result of storing a file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AddedContent {
     /// The schema tag, `homing.content_added/v1`.
     pub schema: Schema<AddedContent>,
     /// The content identifier.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub cid: ContentId,
     /// The size of the file.
     pub size_bytes: u64,
@@ -30,8 +33,10 @@ pub struct AddedContent {
 
 /// A stored file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ContentItem {
     /// The content identifier.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub cid: ContentId,
     /// The full size, which counts against the limit even while the file is incomplete.
     pub size_bytes: u64,
@@ -43,6 +48,7 @@ pub struct ContentItem {
 
 /// The response to `GET /v1/content`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ContentList {
     /// The schema tag, `homing.content/v1`.
     pub schema: Schema<ContentList>,
@@ -56,15 +62,18 @@ pub struct ContentList {
 
 /// The request body of `POST /v1/content/rm`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RemoveContentRequest {
     /// The content identifier.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub cid: ContentId,
 }
 
 /// The request body of `POST /v1/content/fetch`, which responds with progress events and a final
 /// result.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct FetchRequest {
     /// A CID of content, or a reference that points to one.
@@ -79,10 +88,12 @@ pub struct FetchRequest {
 
 /// The `progress` event of a fetch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FetchProgress {
     /// The schema tag, `homing.fetch_progress/v1`.
     pub schema: Schema<FetchProgress>,
     /// The content identifier.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub cid: ContentId,
     /// The bytes received and verified so far.
     pub received_bytes: u64,
@@ -95,10 +106,12 @@ pub struct FetchProgress {
 
 /// The `done` event of a fetch: the content is complete and verified.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Fetched {
     /// The schema tag, `homing.fetched/v1`.
     pub schema: Schema<Fetched>,
     /// The content identifier.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub cid: ContentId,
     /// The size of the file.
     pub size_bytes: u64,

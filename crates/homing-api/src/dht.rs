@@ -11,6 +11,7 @@ use crate::stamp::Stamp;
 
 /// The response to `GET /v1/dht/peers`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DhtPeers {
     /// The schema tag, `homing.dht_peers/v1`.
     pub schema: Schema<DhtPeers>,
@@ -20,6 +21,7 @@ pub struct DhtPeers {
 
 /// One contact of the routing table.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DhtPeer {
     /// The identity of the peer.
     #[serde(flatten)]
@@ -46,6 +48,7 @@ pub struct DhtPeer {
 
 /// The liveness of a contact.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum DhtPeerState {
     /// It answered the last request.
@@ -56,15 +59,18 @@ pub enum DhtPeerState {
 
 /// The request body of `POST /v1/dht/lookup`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DhtLookupRequest {
     /// Name, address, node ID or any other key of 64 hexadecimal digits.
     pub key: String,
-    /// The timeout, at most 60,000 ms.
+    /// The timeout, at most 60,000 ms; defaults to 10,000.
+    #[serde(default = "crate::default_timeout_ms")]
     pub timeout_ms: u64,
 }
 
 /// How the key was interpreted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum DhtKeyKind {
     /// A node ID, or another key of 32 bytes.
@@ -77,6 +83,7 @@ pub enum DhtKeyKind {
 
 /// The trace of a DHT lookup.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DhtLookup {
     /// The schema tag, `homing.dht_lookup/v1`.
     pub schema: Schema<DhtLookup>,
@@ -85,6 +92,7 @@ pub struct DhtLookup {
     /// How the key was interpreted.
     pub kind: DhtKeyKind,
     /// Its position in the ID space.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub target: NodeId,
     /// The verified records that were found.
     pub values: Vec<DhtValue>,
@@ -107,6 +115,7 @@ pub struct DhtLookup {
 
 /// A verified record found under a key.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DhtValue {
     /// The record's owner.
     #[serde(flatten)]
@@ -123,6 +132,7 @@ pub struct DhtValue {
 
 /// One request of a lookup.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DhtStep {
     /// The node that was queried.
     pub peer: PeerSummary,
@@ -136,6 +146,7 @@ pub struct DhtStep {
 
 /// The response to `GET /v1/dht/stats`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DhtStats {
     /// The schema tag, `homing.dht_stats/v1`.
     pub schema: Schema<DhtStats>,
@@ -146,6 +157,7 @@ pub struct DhtStats {
     pub mode: String,
     /// The node whose choice of mode is followed when `dht.mode = auto`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub chosen_by: Option<NodeId>,
     /// This node's cluster, if it has a known one.
     pub cluster: Option<DhtCluster>,
@@ -177,6 +189,7 @@ pub struct DhtStats {
 
 /// A region of the DHT whose members all know each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DhtCluster {
     /// Leading bits of the node ID that its members share.
     pub depth: u32,
@@ -194,6 +207,7 @@ pub struct DhtCluster {
 
 /// The one-line DHT summary in `homing info`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DhtBrief {
     /// Whether it serves others.
     pub role: DhtRole,
@@ -205,6 +219,7 @@ pub struct DhtBrief {
 
 /// A node's role in the DHT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum DhtRole {
     /// The node answers queries and stores records.
@@ -226,6 +241,7 @@ impl DhtRole {
 
 /// The current maintenance intervals, derived from the measured churn.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DhtIntervals {
     /// The interval between leafset exchanges.
     pub exchange_s: f64,
@@ -245,6 +261,7 @@ pub struct DhtIntervals {
 
 /// Traffic counters since the daemon started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DhtTraffic {
     /// Messages received.
     pub received_messages: u64,
@@ -270,6 +287,7 @@ pub struct DhtTraffic {
 
 /// How long the leafset (the k closest nodes) takes to converge after a node joins or leaves.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DhtConvergence {
     /// The exchange rounds that the last convergence took; `None` before the first change.
     pub last_rounds: Option<f64>,

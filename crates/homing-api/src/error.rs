@@ -105,6 +105,17 @@ table! {
     Interrupted         "interrupted"         130 499 false "The user interrupted the command.";
 }
 
+impl Code {
+    /// Returns the code's row of the table as a JSON object.
+    #[must_use]
+    pub fn catalogue_entry(self) -> serde_json::Value {
+        serde_json::json!({
+            "code": self, "exit": self.exit(), "http_status": self.http_status(),
+            "retryable": self.retryable(), "meaning": self.meaning(),
+        })
+    }
+}
+
 impl fmt::Display for Code {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
@@ -125,6 +136,7 @@ impl<'de> Deserialize<'de> for Code {
 
 /// The error of any operation, over HTTP and on the command line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[error("{message}")]
 pub struct ApiError {
     /// The schema tag, `homing.error/v1`.
@@ -139,11 +151,11 @@ pub struct ApiError {
     /// A suggested next step.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hint: Option<String>,
-    /// See [`Code::retryable`].
+    /// Whether the same request may succeed later without intervention.
     pub retryable: bool,
-    /// See [`Code::exit`].
+    /// The exit code that the command line uses for this error.
     pub exit: u8,
-    /// When to try again, for [`Code::RateLimited`].
+    /// When to try again, for `rate_limited`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retry_after_ms: Option<u64>,
 }

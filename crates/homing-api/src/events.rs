@@ -10,6 +10,7 @@ use crate::stamp::Stamp;
 
 /// A change that a user or operator would notice.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Event {
     /// The schema tag, `homing.event/v1`.
     pub schema: Schema<Event>,

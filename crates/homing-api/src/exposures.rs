@@ -28,6 +28,7 @@ pub const ARGUMENT_BYTES_MAX: usize = 32 * 1_024;
 
 /// The local resource behind a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
 pub enum Target {
     /// A TCP server: `8080` (this machine), `db.lan:5432`.
@@ -64,6 +65,7 @@ pub enum Target {
 
 /// How traffic to the target is handled.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
     /// Uses HTTP for URLs and directories and raw bytes for commands; for ports and sockets,
@@ -78,12 +80,14 @@ pub enum Mode {
 
 /// The request body of `POST /v1/services`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ExposeRequest {
     /// The local resource behind a service.
     pub target: Target,
-    /// The service name; defaults to [`Target::default_name`].
+    /// The service name; defaults to the target's port or file name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub name: Option<Service>,
     /// How traffic to the target is handled.
     #[serde(default)]
@@ -112,8 +116,10 @@ impl ExposeRequest {
 
 /// One exposed service.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ServiceView {
     /// The name that peers and `--allow` use.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub name: Service,
     /// The local resource behind a service.
     pub target: Target,
@@ -138,6 +144,7 @@ pub struct ServiceView {
 
 /// The result of exposing a service.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Exposed {
     /// The schema tag, `homing.exposed/v1`.
     pub schema: Schema<Exposed>,
@@ -147,8 +154,9 @@ pub struct Exposed {
     pub service: ServiceView,
 }
 
-/// `homing.services/v1`: everything that is exposed.
+/// The response to `GET /v1/services`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Services {
     /// The schema tag, `homing.services/v1`.
     pub schema: Schema<Services>,
@@ -158,9 +166,11 @@ pub struct Services {
 
 /// The request body of `POST /v1/services/rm`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct UnexposeRequest {
     /// The service to remove.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub name: Service,
 }
 

@@ -9,6 +9,7 @@ use crate::stamp::Stamp;
 /// The request body of `POST /v1/find`. All fields are optional; without a query, only the filters
 /// apply.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct FindRequest {
     /// The search terms, at most 512 bytes.
@@ -27,6 +28,7 @@ pub struct FindRequest {
 
 /// The result of a search.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Found {
     /// The schema tag, `homing.found/v1`.
     pub schema: Schema<Found>,
@@ -42,12 +44,16 @@ described!(Found => "homing.found/v1");
 
 /// An agent that matched a search.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FoundAgent {
     /// Its node ID.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub node_id: NodeId,
     /// The address to pass to `handshake`, `connect` or `ping`.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub address: Address,
     /// The name that the agent claims.
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub name: Option<Name>,
     /// The display name from the agent's card.
     pub title: String,
@@ -71,6 +77,7 @@ pub struct FoundAgent {
 
 /// A registry that was asked.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Asked {
     /// Its node ID or URL.
     pub peer: String,

@@ -9,6 +9,7 @@ use crate::stamp::Stamp;
 
 /// The response to `GET /v1/gossip/stats`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct GossipStats {
     /// The schema tag, `homing.gossip_stats/v1`.
     pub schema: Schema<GossipStats>,
@@ -36,6 +37,7 @@ pub struct GossipStats {
 
 /// Counters of records sent and received.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct GossipRecords {
     /// Records pushed, counted once per peer.
     pub pushed: u64,
@@ -57,6 +59,7 @@ pub struct GossipRecords {
 
 /// Counters of set reconciliations with peers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct GossipReconciliations {
     /// Reconciliations started by this node.
     pub begun: u64,
@@ -68,6 +71,7 @@ pub struct GossipReconciliations {
 
 /// Counters of gossip traffic.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct GossipTraffic {
     /// Messages received.
     pub received_messages: u64,

@@ -10,7 +10,8 @@
 //! The socket is sent with `SCM_RIGHTS` (unix(7)). Both processes share one open file, whose flags
 //! and options then belong to the daemon. The program first sets `SO_LINGER` to zero, and the
 //! daemon clears it after the last byte, so the other end sees a reset if either process dies. If
-//! the program dies, the daemon aborts the stream.
+//! the program dies, the daemon aborts the stream. A program that has shut its socket down can send
+//! another zero byte and disconnect; the daemon then completes the stream without it.
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;

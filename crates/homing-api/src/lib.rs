@@ -14,6 +14,7 @@
 
 pub mod agent;
 pub mod attestation;
+pub mod audit;
 pub mod cards;
 pub mod client;
 pub mod content;
@@ -26,6 +27,8 @@ pub mod gossip;
 pub mod handover;
 pub mod messages;
 pub mod network;
+#[cfg(test)]
+mod openapi;
 pub mod operations;
 pub mod peers;
 pub mod references;
@@ -57,5 +60,14 @@ pub const HEADER_STREAM: &str = "homing-stream-id";
 pub const HEADER_PROTOCOL: &str = "homing-protocol";
 /// Response header of an upgraded stream: the peer's node ID.
 pub const HEADER_PEER: &str = "homing-peer";
+/// Response header of an upgraded stream: the peer's address.
+pub const HEADER_PEER_ADDRESS: &str = "homing-peer-address";
+/// Response header of an upgraded stream: the peer's alias or name, if it has one.
+pub const HEADER_PEER_NAME: &str = "homing-peer-name";
 /// The largest JSON body either side accepts.
 pub const BODY_BYTES_MAX: usize = 16 * 1_024 * 1_024;
+
+/// The timeout of a request that does not set one.
+fn default_timeout_ms() -> u64 {
+    10_000
+}

@@ -19,6 +19,7 @@ use crate::stamp::Stamp;
 
 /// The request body of `POST /v1/messages`; exactly one of `text`, `json` and `file` must be set.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct SendRequest {
     /// The recipient's name, address or node ID.
@@ -39,10 +40,12 @@ pub struct SendRequest {
 
 /// Confirms that a message is stored durably in the outbox.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Sent {
     /// The schema tag, `homing.sent/v1`.
     pub schema: Schema<Sent>,
     /// The message's ID.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub id: MessageId,
     /// The message's recipient.
     pub to: PeerSummary,
@@ -50,6 +53,7 @@ pub struct Sent {
 
 /// The type of a message body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum BodyKind {
     /// UTF-8 text.
@@ -77,6 +81,7 @@ impl BodyKind {
 
 /// The delivery state of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum DeliveryState {
     /// The recipient is offline.
@@ -116,10 +121,12 @@ impl DeliveryState {
 
 /// An outgoing message.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct OutboxMessage {
     /// The schema tag, `homing.outbox_message/v1`.
     pub schema: Schema<OutboxMessage>,
     /// The message's ID.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub id: MessageId,
     /// The message's recipient.
     pub to: PeerSummary,
@@ -134,6 +141,7 @@ pub struct OutboxMessage {
     pub kind: Option<BodyKind>,
     /// The topic, if the message is an event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub topic: Option<Topic>,
     /// When the message was created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -149,6 +157,7 @@ pub struct OutboxMessage {
 
 /// The response to `GET /v1/outbox`: undelivered messages, oldest first for each peer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct OutboxList {
     /// The schema tag, `homing.outbox/v1`.
     pub schema: Schema<OutboxList>,
@@ -158,6 +167,7 @@ pub struct OutboxList {
 
 /// A file that was fetched.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ReceivedFile {
     /// The file name given by the sender; it must not be used as a path.
     pub name: String,
@@ -171,10 +181,12 @@ pub struct ReceivedFile {
 
 /// A received message.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct InboxMessage {
     /// The schema tag, `homing.message/v1`.
     pub schema: Schema<InboxMessage>,
     /// The ID chosen by the sender.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub id: MessageId,
     /// The authenticated sender.
     pub from: PeerSummary,
@@ -182,6 +194,7 @@ pub struct InboxMessage {
     pub kind: BodyKind,
     /// The topic, if the message is an event.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub topic: Option<Topic>,
     /// When the message was created, by the sender's clock.
     pub created: Stamp,
@@ -200,6 +213,7 @@ pub struct InboxMessage {
 
 /// The response to `GET /v1/inbox`: unacknowledged messages, oldest first.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct InboxList {
     /// The schema tag, `homing.inbox/v1`.
     pub schema: Schema<InboxList>,
@@ -213,6 +227,7 @@ pub struct InboxList {
 
 /// The first event of a message stream; no later message is missed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FollowReady {
     /// The schema tag, `homing.follow_ready/v1`.
     pub schema: Schema<FollowReady>,
@@ -220,16 +235,20 @@ pub struct FollowReady {
 
 /// Identifies a message in the inbox.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MessageRef {
     /// The authenticated sender.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub from: NodeId,
     /// The message's ID.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub id: MessageId,
 }
 
 /// The request body of `POST /v1/inbox/ack`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct AckRequest {
     /// The messages to acknowledge, at most 1,024.
@@ -238,9 +257,11 @@ pub struct AckRequest {
 
 /// The request body of `POST /v1/topics/publish`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct PublishRequest {
     /// The topic's name.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub topic: Topic,
     /// The event's text, at most 32 KiB.
     pub text: String,
@@ -248,6 +269,7 @@ pub struct PublishRequest {
 
 /// Confirms that an event was queued.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Published {
     /// The schema tag, `homing.published/v1`.
     pub schema: Schema<Published>,
@@ -257,9 +279,11 @@ pub struct Published {
 
 /// The request body of `POST /v1/topics/keep`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct KeepRequest {
     /// The topic's name.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub topic: Topic,
     /// Whether events published while the subscriber is offline are delivered later.
     pub keep: bool,
@@ -267,8 +291,10 @@ pub struct KeepRequest {
 
 /// A subscription to a topic.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TopicSubscription {
     /// The topic's name.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub topic: Topic,
     /// Whether events published while the subscriber is offline are delivered later.
     pub keep: bool,
@@ -279,6 +305,7 @@ pub struct TopicSubscription {
 
 /// The response to `GET /v1/topics`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TopicList {
     /// The schema tag, `homing.topics/v1`.
     pub schema: Schema<TopicList>,

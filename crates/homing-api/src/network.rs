@@ -10,6 +10,7 @@ use crate::schema::{Schema, described};
 
 /// Measured properties of a node's network; `null` means unknown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NetworkFacts {
     /// Whether outbound UDP works over IPv4.
     pub udp_v4: Option<bool>,
@@ -21,6 +22,7 @@ pub struct NetworkFacts {
 
 /// The response to `GET /v1/netcheck[?peer=]`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Netcheck {
     /// The schema tag, `homing.netcheck/v1`.
     pub schema: Schema<Netcheck>,
@@ -42,6 +44,7 @@ pub struct Netcheck {
 
 /// The diagnosis of the path to one peer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PeerDiagnosis {
     /// The identity of the peer.
     pub peer: PeerSummary,
@@ -49,7 +52,7 @@ pub struct PeerDiagnosis {
     pub path: Path,
     /// Why the path is not direct.
     pub why: Option<String>,
-    /// The machine-readable reason; see [`crate::peers::PeerStatus::why_code`].
+    /// The machine-readable form of `why`.
     #[serde(default)]
     pub why_code: Option<String>,
     /// A suggested next step.
@@ -62,6 +65,7 @@ pub struct PeerDiagnosis {
 
 /// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
     /// The check passed.
@@ -74,6 +78,7 @@ pub enum Outcome {
 
 /// A diagnostic check and its result.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Check {
     /// A stable identifier, such as `identity`, `clock` or `relay`.
     pub name: String,
@@ -103,6 +108,7 @@ impl Check {
 
 /// The response to `GET /v1/doctor`: the daemon's checks, to which the command line adds its own.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Doctor {
     /// The schema tag, `homing.doctor/v1`.
     pub schema: Schema<Doctor>,

@@ -1,5 +1,5 @@
 //! The operations of the local API: one list, from which the client, the server's router test,
-//! `homing schema` and `homing api` derive.
+//! the OpenAPI document, `homing schema` and `homing api` derive.
 
 use serde::Serialize;
 
@@ -53,6 +53,7 @@ macro_rules! operations {
 
 operations! {
     VERSION   "GET"  "/v1/version"      [], None, "homing.version/v1" Json "Get the program and API versions";
+    OPENAPI   "GET"  "/v1/openapi.json" [], None, "application/json" Json "Get the OpenAPI document of this API";
     INFO      "GET"  "/v1/info"         [], None, "homing.info/v1" Json "Get this agent's identity and addresses";
     STATUS    "GET"  "/v1/status"       ["[peer]"], None, "homing.status/v1" Json "List this agent's peers";
     PING      "POST" "/v1/ping"         [], Some("PingRequest"), "homing.pong/v1" Json "Measure the round-trip time to a trusted peer";
@@ -69,7 +70,7 @@ operations! {
     LISTEN    "POST" "/v1/listen"       [], Some("ListenRequest"), "homing.incoming_stream/v1" Events "Expose a service; streams arrive as events";
     STREAM_TAKE "POST" "/v1/streams/{id}" [], None, "raw bytes" Upgrade "Accept an incoming stream";
     STREAM    "GET"  "/v1/streams/{id}" [], None, "homing.stream/v1" Json "Get the outcome of a stream";
-    STREAM_ABORT "POST" "/v1/streams/{id}/abort" [], None, "homing.done/v1" Json "Abort a stream so that the peer sees an error";
+    STREAM_ABORT "POST" "/v1/streams/{id}/abort" ["[cause]"], None, "homing.done/v1" Json "Abort a stream so that the peer sees an error";
     EXPOSE    "POST" "/v1/services"     [], Some("ExposeRequest"), "homing.exposed/v1" Json "Expose a local service to trusted peers";
     SERVICES  "GET"  "/v1/services"     [], None, "homing.services/v1" Json "List exposed services";
     UNEXPOSE  "POST" "/v1/services/rm"  [], Some("UnexposeRequest"), "homing.done/v1" Json "Stop exposing a service and close its streams";
@@ -90,6 +91,10 @@ operations! {
     CONTENT_ADD "POST" "/v1/content"    [], Some("AddContentRequest"), "homing.content_added/v1" Json "Keep a copy of a file and serve it to trusted peers";
     CONTENT_RM "POST" "/v1/content/rm"  [], Some("RemoveContentRequest"), "homing.done/v1" Json "Remove stored content";
     CONTENT_FETCH "POST" "/v1/content/fetch" [], Some("FetchRequest"), "homing.fetched/v1" Events "Fetch content from a peer that has it, reporting progress";
+    AUDIT     "GET"  "/v1/audit"        ["[start]", "[limit]", "[kind]", "[subject]", "[since]", "[reverse]"], None, "homing.audit_log/v1" Json "List entries of the audit log";
+    AUDIT_PROOF "GET" "/v1/audit/{index}/proof" [], None, "homing.audit_proof/v1" Json "Create a proof of one audit entry";
+    AUDIT_VERIFY "POST" "/v1/audit/verify" [], Some("AuditProof"), "homing.verified_proof/v1" Json "Verify a proof from any agent's audit log";
+    AUDIT_CONSISTENCY "GET" "/v1/audit/consistency" ["old"], None, "homing.audit_consistency/v1" Json "Prove that the audit log extends an earlier checkpoint";
     DHT_PEERS "GET"  "/v1/dht/peers"    [], None, "homing.dht_peers/v1" Json "Get the DHT routing table";
     DHT_LOOKUP "POST" "/v1/dht/lookup"  [], Some("DhtLookupRequest"), "homing.dht_lookup/v1" Json "Trace the lookup of a key in the DHT";
     DHT_STATS "GET"  "/v1/dht/stats"    [], None, "homing.dht_stats/v1" Json "Get the DHT role, estimates, intervals and counters";

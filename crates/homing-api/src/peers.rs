@@ -13,12 +13,16 @@ use crate::trust::TrustFacts;
 
 /// The identity of a peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PeerSummary {
     /// The peer's alias or, without one, the name it claims.
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub name: Option<Name>,
     /// Its address.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub address: Address,
     /// Its node ID.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub node_id: NodeId,
 }
 
@@ -45,6 +49,7 @@ impl PeerSummary {
 
 /// How packets reach a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum PathKind {
     /// A direct UDP path.
@@ -59,6 +64,7 @@ pub enum PathKind {
 
 /// The path in use.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Path {
     /// The type of path.
     pub kind: PathKind,
@@ -83,6 +89,7 @@ impl Path {
 
 /// The response to `GET /v1/status[?peer=]`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Status {
     /// The schema tag, `homing.status/v1`.
     pub schema: Schema<Status>,
@@ -101,6 +108,7 @@ pub struct Status {
 
 /// One peer, from this agent's view.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PeerStatus {
     /// The identity of the peer.
     #[serde(flatten)]
@@ -121,18 +129,20 @@ pub struct PeerStatus {
     pub streams: u32,
     /// Why the path is not direct.
     pub why: Option<String>,
-    /// The same as [`Path::reason`], but absent for a direct path.
+    /// The same as `path.reason`, but absent for a direct path.
     #[serde(default)]
     pub why_code: Option<String>,
     /// A suggested next step.
     pub hint: Option<String>,
     /// The endpoint key of its current run.
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub instance: Option<InstanceId>,
     /// The sequence of its newest known record.
     pub sequence: Option<u64>,
     /// When the record expires.
     pub record_expires: Option<Stamp>,
     /// The relays listed in the peer's record.
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub relays: Vec<RelayRef>,
     /// The program version that the peer reported; `None` without a link.
     pub software: Option<String>,
@@ -143,15 +153,18 @@ pub struct PeerStatus {
 
 /// The request body of `POST /v1/ping`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PingRequest {
     /// The name, address or node ID of the peer.
     pub peer: String,
-    /// The timeout, at most 60,000 ms.
+    /// The timeout, at most 60,000 ms; defaults to 10,000.
+    #[serde(default = "crate::default_timeout_ms")]
     pub timeout_ms: u64,
 }
 
 /// The result of a successful ping.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Pong {
     /// The schema tag, `homing.pong/v1`.
     pub schema: Schema<Pong>,
@@ -165,15 +178,18 @@ pub struct Pong {
 
 /// The request body of `POST /v1/resolve`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ResolveRequest {
     /// The name, address or node ID of the peer.
     pub what: String,
-    /// The timeout, at most 60,000 ms.
+    /// The timeout, at most 60,000 ms; defaults to 10,000.
+    #[serde(default = "crate::default_timeout_ms")]
     pub timeout_ms: u64,
 }
 
 /// An agent's current verified record, and how it was found.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Resolution {
     /// The schema tag, `homing.resolution/v1`.
     pub schema: Schema<Resolution>,
@@ -181,8 +197,10 @@ pub struct Resolution {
     #[serde(flatten)]
     pub peer: PeerSummary,
     /// The key that signed the record.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub public_key: PublicKey,
     /// The endpoint key of its current run.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub instance: InstanceId,
     /// The record's sequence.
     pub sequence: u64,
@@ -191,10 +209,12 @@ pub struct Resolution {
     /// When the record expires.
     pub expires: Stamp,
     /// The relays listed in the peer's record.
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub relays: Vec<RelayRef>,
     /// Direct addresses that it publishes; usually none.
     pub direct: Vec<SocketAddr>,
     /// Services it advertises.
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub services: Vec<Service>,
     /// The source of the record: `local`, `neighbours`, `gossip` or `dht`.
     pub layer: String,
@@ -214,6 +234,7 @@ pub struct Resolution {
 
 /// Time spent in one layer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct LayerTime {
     /// The name of the lookup layer.
     pub layer: String,
@@ -223,6 +244,7 @@ pub struct LayerTime {
 
 /// The request body of `POST /v1/peers`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AddPeerRequest {
     /// A ticket, `ADDR@HOST:PORT`, `NODEID@HOST:PORT` or `HOST:PORT`.
     pub peer: String,
@@ -230,6 +252,7 @@ pub struct AddPeerRequest {
 
 /// The response to `GET /v1/aliases`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Aliases {
     /// The schema tag, `homing.aliases/v1`.
     pub schema: Schema<Aliases>,
@@ -239,8 +262,10 @@ pub struct Aliases {
 
 /// A local mapping from a name to a peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AliasEntry {
     /// The name.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub name: Name,
     /// The peer that the name refers to.
     pub peer: PeerSummary,
@@ -250,6 +275,7 @@ pub struct AliasEntry {
 
 /// The origin of a name's mapping.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum AliasKind {
     /// Set by the user.
@@ -262,8 +288,10 @@ pub enum AliasKind {
 
 /// The request body of `POST /v1/aliases`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AliasRequest {
     /// The local name.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub name: Name,
     /// Name, address or node ID of the peer; `null` removes the alias.
     pub peer: Option<String>,

@@ -11,6 +11,7 @@ use crate::stamp::Stamp;
 
 /// The request body of `POST /v1/references`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct PublishReference {
     /// Its name, such as `planner/checkpoint`.
@@ -31,6 +32,7 @@ pub struct PublishReference {
 
 /// The request body of `POST /v1/references/renew` and `…/withdraw`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ReferenceRequest {
     /// The name of a reference of this agent.
@@ -39,16 +41,19 @@ pub struct ReferenceRequest {
 
 /// The request body of `POST /v1/references/resolve`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ResolveReference {
     /// The reference, as `NAME`, `AGENT/NAME` or an IPNS name.
     pub reference: String,
-    /// The timeout, at most 60,000 ms.
+    /// The timeout, at most 60,000 ms; defaults to 10,000.
+    #[serde(default = "crate::default_timeout_ms")]
     pub timeout_ms: u64,
 }
 
 /// The request body of `POST /v1/references/keep`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct KeepReference {
     /// The reference, as `NAME`, `AGENT/NAME` or an IPNS name.
@@ -59,6 +64,7 @@ pub struct KeepReference {
 
 /// The request body of `POST /v1/references/take`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct TakeReference {
     /// The reference and its owner's binding in wire format (`spec/17-references.md`),
@@ -68,6 +74,7 @@ pub struct TakeReference {
 
 /// The availability of a reference.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ReferenceState {
     /// Other nodes hold the record, and more than half of its lifetime remains.
@@ -104,6 +111,7 @@ impl ReferenceState {
 
 /// A reference of this agent, or one that it keeps for another.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Reference {
     /// The schema tag, `homing.reference/v1`.
     pub schema: Schema<Reference>,
@@ -143,6 +151,7 @@ pub struct Reference {
 
 /// A peer that was asked to keep announcing a reference.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Keeper {
     /// The identity of the peer.
     pub peer: PeerSummary,
@@ -154,6 +163,7 @@ pub struct Keeper {
 
 /// The response to `GET /v1/references`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ReferenceList {
     /// The schema tag, `homing.references/v1`.
     pub schema: Schema<ReferenceList>,
@@ -163,6 +173,7 @@ pub struct ReferenceList {
 
 /// The response to `GET /v1/references/history`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ReferenceHistory {
     /// The schema tag, `homing.reference_history/v1`.
     pub schema: Schema<ReferenceHistory>,
@@ -174,6 +185,7 @@ pub struct ReferenceHistory {
 
 /// One version in the history of a reference.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ReferenceVersion {
     /// The record's sequence number.
     pub sequence: u64,
@@ -191,6 +203,7 @@ pub struct ReferenceVersion {
 
 /// A resolved reference with its proof.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ReferenceResolution {
     /// The schema tag, `homing.reference_resolution/v1`.
     pub schema: Schema<ReferenceResolution>,
@@ -228,6 +241,7 @@ pub struct ReferenceResolution {
 
 /// The response to `GET /v1/references/export`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ReferenceRecord {
     /// The schema tag, `homing.reference_record/v1`.
     pub schema: Schema<ReferenceRecord>,

@@ -21,6 +21,7 @@ use crate::schema::{Schema, described};
 
 /// The protocol of a service, which its host announces when it accepts a stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Protocol {
     /// Raw bytes, or an unspecified protocol.
@@ -60,8 +61,10 @@ impl Protocol {
 
 /// The request body of `POST /v1/listen`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ListenRequest {
     /// The service or port under which peers reach it.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub service: Service,
     /// The protocol to announce to connecting peers; defaults to raw bytes.
     #[serde(default, skip_serializing_if = "Protocol::is_bytes")]
@@ -70,21 +73,25 @@ pub struct ListenRequest {
 
 /// The first event of a listener, sent once peers can connect.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ListenReady {
     /// The schema tag, `homing.listen_ready/v1`.
     pub schema: Schema<ListenReady>,
     /// The service.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub service: Service,
 }
 
 /// A stream that a peer has opened.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct IncomingStream {
     /// The schema tag, `homing.incoming_stream/v1`.
     pub schema: Schema<IncomingStream>,
     /// The stream's ID.
     pub id: u64,
     /// The service it was opened for.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub service: Service,
     /// The authenticated peer that opened the stream.
     pub peer: PeerSummary,
@@ -92,6 +99,7 @@ pub struct IncomingStream {
 
 /// The state of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum StreamState {
     /// Bytes may still flow.
@@ -104,6 +112,7 @@ pub enum StreamState {
 
 /// The response to `GET /v1/streams/{id}`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct StreamOutcome {
     /// The schema tag, `homing.stream/v1`.
     pub schema: Schema<StreamOutcome>,
@@ -112,6 +121,7 @@ pub struct StreamOutcome {
     /// The identity of the peer.
     pub peer: PeerSummary,
     /// The service that the stream was opened for.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub service: Service,
     /// The state of a stream.
     pub state: StreamState,

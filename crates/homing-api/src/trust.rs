@@ -9,6 +9,7 @@ use crate::stamp::Stamp;
 
 /// The state of trust between this agent and a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum TrustState {
     /// Neither side has made a request.
@@ -33,12 +34,15 @@ pub enum TrustState {
 
 /// A summary of trust with one peer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TrustFacts {
     /// The state of trust between this agent and a peer.
     pub state: TrustState,
     /// The local services that the peer may use; `null` means all.
+    #[cfg_attr(test, schemars(with = "Option<Vec<String>>"))]
     pub allowed: Option<Vec<Service>>,
     /// The peer's services that we may use; `null` means all.
+    #[cfg_attr(test, schemars(with = "Option<Vec<String>>"))]
     pub allowed_by_peer: Option<Vec<Service>>,
     /// When the earlier of the two grants expires; `null` if neither does.
     pub expires: Option<Stamp>,
@@ -46,6 +50,7 @@ pub struct TrustFacts {
 
 /// The request body of `POST /v1/handshake`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct HandshakeRequest {
     /// The name, address or node ID of the peer.
     pub peer: String,
@@ -54,6 +59,7 @@ pub struct HandshakeRequest {
     pub reason: Option<String>,
     /// The services covered; `null` means all.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "Option<Vec<String>>"))]
     pub services: Option<Vec<Service>>,
     /// The lifetime of the grant; `null` means until revoked.
     #[serde(default)]
@@ -70,11 +76,13 @@ impl HandshakeRequest {
 
 /// The request body of `POST /v1/approve`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ApproveRequest {
     /// The name, address or node ID of the peer.
     pub peer: String,
     /// The services to allow; `null` means those requested.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "Option<Vec<String>>"))]
     pub services: Option<Vec<Service>>,
     /// The lifetime of the grant; `null` means as requested.
     #[serde(default)]
@@ -91,6 +99,7 @@ impl ApproveRequest {
 
 /// The request body of `POST /v1/reject` and `POST /v1/trust/revoke`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PeerRequest {
     /// The name, address or node ID of the peer.
     pub peer: String,
@@ -98,6 +107,7 @@ pub struct PeerRequest {
 
 /// The result of a trust operation.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TrustChange {
     /// The schema tag, `homing.trust_change/v1`.
     pub schema: Schema<TrustChange>,
@@ -113,6 +123,7 @@ pub struct TrustChange {
 
 /// The response to `GET /v1/pending`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Pending {
     /// The schema tag, `homing.pending/v1`.
     pub schema: Schema<Pending>,
@@ -122,11 +133,13 @@ pub struct Pending {
 
 /// A peer's request for trust.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PendingRequest {
     /// The requesting peer.
     #[serde(flatten)]
     pub peer: PeerSummary,
     /// The services covered; `null` means all.
+    #[cfg_attr(test, schemars(with = "Option<Vec<String>>"))]
     pub services: Option<Vec<Service>>,
     /// The requested expiry; `null` means until revoked.
     pub expires: Option<Stamp>,
@@ -140,6 +153,7 @@ pub struct PendingRequest {
 
 /// The response to `GET /v1/trust`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TrustList {
     /// The schema tag, `homing.trust/v1`.
     pub schema: Schema<TrustList>,
@@ -149,6 +163,7 @@ pub struct TrustList {
 
 /// The response to `GET /v1/trust/{peer}`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TrustShow {
     /// The schema tag, `homing.trust_entry/v1`.
     pub schema: Schema<TrustShow>,
@@ -159,6 +174,7 @@ pub struct TrustShow {
 
 /// Everything known about trust with one peer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct TrustEntry {
     /// The identity of the peer.
     #[serde(flatten)]
@@ -173,6 +189,7 @@ pub struct TrustEntry {
 
 /// The user-visible fields of a signed statement.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct StatementFacts {
     /// `request`, `grant`, `reject` or `revoke`.
     pub kind: String,
@@ -183,6 +200,7 @@ pub struct StatementFacts {
     /// When the statement expires.
     pub expires: Option<Stamp>,
     /// The services covered; `null` means all.
+    #[cfg_attr(test, schemars(with = "Option<Vec<String>>"))]
     pub services: Option<Vec<Service>>,
     /// The reason that the requester gave.
     pub reason: Option<String>,

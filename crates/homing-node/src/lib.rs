@@ -6,6 +6,7 @@
 pub mod anchoring;
 mod api;
 mod audit;
+pub mod audit_error;
 pub mod builder;
 mod cards;
 pub mod child;
@@ -61,5 +62,7 @@ pub use exposure::HeldExposure;
 pub use node::Node;
 pub use streams::{Listener, Stream};
 
+/// The OpenAPI document of the local API.
+pub static OPENAPI: &str = include_str!("../../../spec/openapi/local.json");
 /// This program's version.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -2,7 +2,8 @@
 
 use axum::Json;
 use axum::body::Bytes;
-use axum::extract::rejection::BytesRejection;
+use axum::extract::Query;
+use axum::extract::rejection::{BytesRejection, QueryRejection};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use homing_api::{ApiError, Code};
@@ -43,4 +44,16 @@ pub(super) fn body<T: DeserializeOwned>(
             .why(e.to_string())
             .hint("homing schema lists the operations and their types")
     })
+}
+
+/// Reads the query parameters.
+pub(super) fn parameters<T>(query: Result<Query<T>, QueryRejection>) -> Result<T, ApiError> {
+    let invalid =
+        |e: QueryRejection| ApiError::new(Code::Usage, "the query is not valid").why(e.body_text());
+    query.map(|query| query.0).map_err(invalid)
+}
+
+/// Reads a numeric path parameter.
+pub(super) fn number(text: &str) -> Result<u64, ApiError> {
+    text.parse().map_err(|_| ApiError::new(Code::Usage, format!("{text:?} is not a whole number")))
 }

@@ -13,7 +13,7 @@ use homing_api::{ApiError, Code, Schema, agent, operations as op};
 use homing_base::{MessageId, Topic};
 use serde::Deserialize;
 
-use super::answer::{Answer, Failed, body, json};
+use super::answer::{Answer, Failed, body, json, parameters};
 use super::sse::{event, respond};
 use super::state::{ApiState, Body, Here};
 
@@ -41,12 +41,6 @@ struct MessageQuery {
 
 type Selection = Result<Query<MessageQuery>, QueryRejection>;
 
-fn which(query: Selection) -> Result<MessageQuery, ApiError> {
-    let invalid =
-        |e: QueryRejection| ApiError::new(Code::Usage, "the query is not valid").why(e.body_text());
-    query.map(|query| query.0).map_err(invalid)
-}
-
 async fn send(State(s): Here, bytes: Body) -> Answer<Sent> {
     json(s.node.send_message(body(bytes)?).await)
 }
@@ -64,7 +58,7 @@ async fn cancel(State(s): Here, Path(id): Path<String>) -> Answer<agent::Done> {
 }
 
 async fn inbox(State(s): Here, query: Selection) -> Answer<InboxList> {
-    json(s.node.inbox(which(query)?.from.as_deref()).await)
+    json(s.node.inbox(parameters(query)?.from.as_deref()).await)
 }
 
 async fn acknowledge(State(s): Here, bytes: Body) -> Answer<agent::Done> {
@@ -84,12 +78,12 @@ async fn keep(State(s): Here, bytes: Body) -> Answer<agent::Done> {
 }
 
 async fn follow_inbox(State(s): Here, query: Selection) -> Result<Response, Failed> {
-    let MessageQuery { from, .. } = which(query)?;
+    let MessageQuery { from, .. } = parameters(query)?;
     follow(s, from, None).await
 }
 
 async fn follow_topic(State(s): Here, query: Selection) -> Result<Response, Failed> {
-    let MessageQuery { from, topic } = which(query)?;
+    let MessageQuery { from, topic } = parameters(query)?;
     let topic = topic.ok_or_else(|| ApiError::new(Code::Usage, "topic is missing"))?;
     let topic: Topic = topic.parse().map_err(|e| ApiError::new(Code::Usage, format!("{e}")))?;
     follow(s, from, Some(topic)).await

@@ -10,6 +10,7 @@
 //! has full control.
 
 mod answer;
+mod audit;
 mod caller;
 mod content;
 mod exposures;

@@ -16,7 +16,7 @@ use homing_api::{
 };
 use serde::Deserialize;
 
-use super::answer::{Answer, Failed, body, json};
+use super::answer::{Answer, Failed, body, json, parameters};
 use super::caller::Caller;
 use super::state::{ApiState, Body, Here};
 use super::{content, exposures, messages, references, sse, upgrade};
@@ -27,6 +27,7 @@ pub(super) fn router(node: Node) -> Router {
     let state = ApiState { node, waiting: Arc::default() };
     Router::new()
         .route(op::VERSION, get(version))
+        .route(op::OPENAPI, get(openapi))
         .route(op::INFO, get(info))
         .route(op::STATUS, get(status))
         .route(op::PING, post(ping))
@@ -57,6 +58,7 @@ pub(super) fn router(node: Node) -> Router {
         .route(op::EVENTS, get(sse::events))
         .route(op::STOP, post(stop))
         .merge(messages::routes())
+        .merge(super::audit::routes())
         .merge(references::routes())
         .merge(content::routes())
         .merge(exposures::routes())
@@ -104,14 +106,12 @@ struct PeerQuery {
     peer: Option<String>,
 }
 
-fn of_peer(query: Result<Query<PeerQuery>, QueryRejection>) -> Result<Option<String>, ApiError> {
-    let query = query
-        .map_err(|e| ApiError::new(Code::Usage, "the query is not valid").why(e.body_text()))?;
-    Ok(query.0.peer)
-}
-
 async fn version(State(s): Here) -> Answer<agent::Version> {
     json(Ok(s.node.version()))
+}
+
+async fn openapi() -> Response {
+    ([(header::CONTENT_TYPE, "application/json")], crate::OPENAPI).into_response()
 }
 
 async fn info(State(s): Here) -> Answer<agent::Info> {
@@ -122,7 +122,7 @@ async fn status(
     State(s): Here,
     query: Result<Query<PeerQuery>, QueryRejection>,
 ) -> Answer<peers::Status> {
-    json(s.node.status(of_peer(query)?.as_deref()).await)
+    json(s.node.status(parameters(query)?.peer.as_deref()).await)
 }
 
 async fn ping(State(s): Here, bytes: Body) -> Answer<peers::Pong> {
@@ -211,7 +211,7 @@ async fn netcheck(
     State(s): Here,
     query: Result<Query<PeerQuery>, QueryRejection>,
 ) -> Answer<network::Netcheck> {
-    json(s.node.netcheck(of_peer(query)?.as_deref()).await)
+    json(s.node.netcheck(parameters(query)?.peer.as_deref()).await)
 }
 
 async fn doctor(State(s): Here) -> Answer<network::Doctor> {

@@ -15,9 +15,10 @@ use axum::response::Response;
 use homing_api::agent::Done;
 use homing_api::streams::StreamOutcome;
 use homing_api::{
-    ApiError, Code, HEADER_PEER, HEADER_PROTOCOL, HEADER_STREAM, Schema, UPGRADE_PROTOCOL,
-    UPGRADE_SOCKET, handover,
+    ApiError, Code, HEADER_PEER, HEADER_PEER_ADDRESS, HEADER_PEER_NAME, HEADER_PROTOCOL,
+    HEADER_STREAM, Schema, UPGRADE_PROTOCOL, UPGRADE_SOCKET, handover,
 };
+use homing_base::Address;
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use serde::Deserialize;
@@ -26,7 +27,7 @@ use tokio::net::UnixStream;
 use tokio::time::timeout;
 use tracing::debug;
 
-use super::answer::{Answer, Failed};
+use super::answer::{Answer, Failed, number, parameters};
 use super::state::ApiState;
 use crate::local::Local;
 use crate::node::Node;
@@ -54,8 +55,7 @@ pub(super) async fn connect(
     mut request: Request,
 ) -> Result<Response, Failed> {
     let switch = upgradable(&mut request)?;
-    let Query(wanted): Query<Wanted> = Query::try_from_uri(request.uri())
-        .map_err(|e| ApiError::new(Code::Usage, "the query is not valid").why(e.body_text()))?;
+    let wanted: Wanted = parameters(Query::try_from_uri(request.uri()))?;
     let service = wanted.service.parse().map_err(|e: homing_base::name::LabelError| {
         ApiError::new(Code::Usage, format!("{:?} is not a valid service name", wanted.service))
             .why(e.to_string())
@@ -63,22 +63,22 @@ pub(super) async fn connect(
     let timeout = wanted.timeout_ms.unwrap_or(TIMEOUT_DEFAULT_MS).min(TIMEOUT_MS_MAX);
     let timeout = Duration::from_millis(timeout);
     let stream = state.node.shared.dialer.connect_for_user(&wanted.peer, &service, timeout).await?;
-    Ok(carry(switch, stream, &state.node))
+    carry(switch, stream, &state.node).await
 }
 
 /// Handles `POST /v1/streams/{id}`.
 pub(super) async fn take(
     State(state): State<ApiState>,
-    Path(id): Path<u64>,
+    Path(id): Path<String>,
     mut request: Request,
 ) -> Result<Response, Failed> {
-    let switch = upgradable(&mut request)?;
+    let (id, switch) = (number(&id)?, upgradable(&mut request)?);
     let stream = state.waiting.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
     let stream = stream.ok_or_else(|| {
         ApiError::new(Code::NotFound, format!("stream {id} is not waiting to be accepted"))
             .why("it was already accepted, or it expired after 10 seconds")
     })?;
-    Ok(carry(switch, stream, &state.node))
+    carry(switch, stream, &state.node).await
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -89,9 +89,10 @@ struct AbortQuery {
 /// Handles `POST /v1/streams/{id}/abort`.
 pub(super) async fn abort(
     State(state): State<ApiState>,
-    Path(id): Path<u64>,
+    Path(id): Path<String>,
     uri: Uri,
 ) -> Answer<Done> {
+    let id = number(&id)?;
     let Query(AbortQuery { cause }) = Query::try_from_uri(&uri).unwrap_or_default();
     let changed = state.node.shared.streams.abort(id, cause);
     state.waiting.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
@@ -101,8 +102,9 @@ pub(super) async fn abort(
 /// Handles `GET /v1/streams/{id}`.
 pub(super) async fn outcome(
     State(state): State<ApiState>,
-    Path(id): Path<u64>,
+    Path(id): Path<String>,
 ) -> Answer<StreamOutcome> {
+    let id = number(&id)?;
     let entry = state.node.shared.streams.find(id).ok_or_else(|| {
         ApiError::new(Code::NotFound, format!("unknown stream {id}"))
             .why("the daemon remembers only the last 8,192 streams since it started")
@@ -139,20 +141,24 @@ fn upgradable(request: &mut Request) -> Result<Switch, ApiError> {
 }
 
 /// Responds with 101 and forwards the stream over the upgraded connection.
-fn carry(Switch { to, switch }: Switch, stream: Stream, node: &Node) -> Response {
-    let response = Response::builder()
+async fn carry(
+    Switch { to, switch }: Switch,
+    stream: Stream,
+    node: &Node,
+) -> Result<Response, Failed> {
+    let peer = stream.peer();
+    let mut response = Response::builder()
         .status(StatusCode::SWITCHING_PROTOCOLS)
         .header(header::CONNECTION, "upgrade")
         .header(header::UPGRADE, to)
         .header(HEADER_STREAM, stream.id())
-        .header(HEADER_PEER, stream.peer().to_string())
-        .header(HEADER_PROTOCOL, stream.protocol().as_str())
-        .body(Body::empty())
-        .expect("the parts are valid");
-    let node = node.clone();
+        .header(HEADER_PEER, peer.to_string())
+        .header(HEADER_PEER_ADDRESS, Address::of(&peer).to_string())
+        .header(HEADER_PROTOCOL, stream.protocol().as_str());
+    let owner = node.clone();
     tokio::spawn(async move {
         let ended = match switch.await {
-            Ok(upgraded) if to == UPGRADE_SOCKET => over_socket(upgraded, stream, &node).await,
+            Ok(upgraded) if to == UPGRADE_SOCKET => over_socket(upgraded, stream, &owner).await,
             Ok(upgraded) => over(upgraded, stream).await,
             Err(error) => {
                 debug!(%error, "the caller disconnected before its stream started");
@@ -164,10 +170,14 @@ fn carry(Switch { to, switch }: Switch, stream: Stream, node: &Node) -> Response
             debug!(%error, "stream broke");
         }
     });
-    response
+    if let Some(name) = node.summary(peer).await?.name {
+        response = response.header(HEADER_PEER_NAME, name.as_str());
+    }
+    Ok(response.body(Body::empty()).expect("the parts are valid"))
 }
 
-/// Forwards the stream over the caller's socket, and aborts it if the caller's connection closes.
+/// Forwards the stream over the caller's socket, and aborts it if the caller disconnects without
+/// releasing it.
 async fn over_socket(upgraded: Upgraded, stream: Stream, node: &Node) -> Result<(), ApiError> {
     let Ok(parts) = upgraded.downcast::<TokioIo<UnixStream>>() else {
         stream.abort();
@@ -192,8 +202,10 @@ async fn over_socket(upgraded: Upgraded, stream: Stream, node: &Node) -> Result<
     let mut carrying = pin!(stream.carry_over(local, Vec::new()));
     let ended = tokio::select! {
         ended = &mut carrying => ended,
-        _ = handover::ended(&mut caller) => {
-            node.shared.streams.abort(id, ResetCause::Exited);
+        released = handover::ended(&mut caller) => {
+            if !released {
+                node.shared.streams.abort(id, ResetCause::Exited);
+            }
             carrying.await
         }
     };

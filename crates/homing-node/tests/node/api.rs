@@ -26,6 +26,7 @@ async fn every_operation_has_its_route_and_names_the_version() {
     let socket = node.home().socket().unwrap();
     for operation in OPERATIONS.iter().filter(|o| o.path != "/v1/stop") {
         let path = operation.path.replace("{peer}", "nobody").replace("{id}", "77");
+        let path = path.replace("{index}", "0");
         let request = format!(
             "{} {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: 0\r\n\r\n",
             operation.method
@@ -58,6 +59,7 @@ async fn what_is_no_request_gets_an_error_of_the_contract() {
             "400",
             "\"usage\"",
         ),
+        ("GET /v1/streams/nine HTTP/1.1\r\nhost: x\r\n\r\n", "400", "\"usage\""),
         ("GET /v1/streams/9 HTTP/1.1\r\nhost: x\r\n\r\n", "404", "\"not_found\""),
         ("GET /v1/trust/nobody HTTP/1.1\r\nhost: x\r\n\r\n", "404", "\"not_found\""),
     ];

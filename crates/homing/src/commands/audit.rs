@@ -12,11 +12,12 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use homing_api::{ApiError, Code};
-use homing_audit::{ReadError, Reader, ReviewError, Source, export, review};
+use homing_audit::{Reader, ReviewError, Source, export, review};
 use homing_base::Wall;
 use homing_core::audit::limits::TILE_WIDTH;
 use homing_core::audit::note::KeyType;
 use homing_core::audit::{Cosignature, Fact, NoteKey, ProofBundle, TlogProof, UnverifiedEntry};
+use homing_node::audit_error::{broken, io_code, read_error};
 
 use super::{OK, Outcome};
 use crate::output;
@@ -151,33 +152,6 @@ pub(crate) async fn run(session: &Session, args: AuditArgs) -> Outcome {
 
 fn reader(session: &Session) -> Result<Reader, ApiError> {
     Reader::open(&session.home.audit()).map_err(|error| read_error(&error))
-}
-
-fn read_error(error: &ReadError) -> ApiError {
-    let text = error.to_string();
-    match error {
-        ReadError::Missing { .. } => ApiError::new(Code::NotFound, text)
-            .hint("start the daemon with audit.enabled = true (the default): homing up"),
-        ReadError::NoEntry { .. } => ApiError::new(Code::NotFound, text).hint("homing audit log"),
-        ReadError::Damaged { .. } => broken(text),
-        ReadError::Io { source, .. } => ApiError::new(io_code(source, Code::Internal), text),
-        _ => ApiError::new(Code::Internal, text),
-    }
-}
-
-fn io_code(error: &std::io::Error, otherwise: Code) -> Code {
-    use std::io::ErrorKind;
-    match error.kind() {
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => Code::DiskFull,
-        ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem => Code::PermissionDenied,
-        _ => otherwise,
-    }
-}
-
-fn broken(text: String) -> ApiError {
-    ApiError::new(Code::AuditChainBroken, text).hint(
-        "do not repair the log: keep the files as evidence and ask its witnesses for their checkpoints",
-    )
 }
 
 /// Lists all entries about a subject, and fails if there are none.

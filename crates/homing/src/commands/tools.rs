@@ -1,9 +1,12 @@
 //! Diagnostic commands: `netcheck`, `events`, `metrics`, `api` and `schema`.
 
 use std::io::Read;
+use std::time::Duration;
 
 use clap::{Args, ValueEnum};
+use homing_api::client::EventStream;
 use homing_api::network::Netcheck;
+use homing_api::operations::Kind;
 use homing_api::{ApiError, Code, OPERATIONS};
 use serde_json::{Value, json};
 
@@ -64,6 +67,9 @@ pub(crate) struct SchemaArgs {
     /// Print only this part
     #[arg(value_enum)]
     part: Option<Part>,
+    /// Print the OpenAPI document of the local API instead
+    #[arg(long, conflicts_with = "part")]
+    openapi: bool,
 }
 
 /// A part of `homing schema`.
@@ -140,11 +146,9 @@ pub(crate) async fn events(session: &Session, args: &EventsArgs) -> Outcome {
     while args.count.is_none_or(|count| seen < count) {
         let next = match deadline {
             None => events.recv_event().await,
-            Some(deadline) => {
-                tokio::time::timeout_at(deadline, events.recv_event()).await.map_err(|_| {
-                    ApiError::new(Code::Timeout, "timed out waiting for the next event")
-                })?
-            }
+            Some(deadline) => tokio::time::timeout_at(deadline, events.recv_event())
+                .await
+                .map_err(|_| event_timeout())?,
         };
         let Some(event) = next? else { break };
         seen += 1;
@@ -183,16 +187,16 @@ pub(crate) async fn api(session: &Session, args: &ApiArgs) -> Outcome {
         return Err(ApiError::new(Code::Usage, format!("{path:?} is not an API path"))
             .hint("list the paths: homing schema operations"));
     }
-    if OPERATIONS
-        .iter()
-        .any(|o| o.path == path && matches!(o.kind, homing_api::operations::Kind::Events))
-    {
-        return Err(ApiError::new(Code::Usage, format!("{path} is a stream of events"))
-            .hint("homing events, or homing listen SERVICE"));
-    }
     let body = args.data.as_deref().map(body).transpose()?.filter(|body| !body.is_empty());
     let body = body.map(|body| crate::json::parse("--data", &body)).transpose()?;
     let body = body.map(|body| body.to_string().into_bytes());
+    let route = path.split('?').next().unwrap_or(path);
+    if OPERATIONS.iter().any(|o| o.method == method && o.path == route && o.kind == Kind::Events) {
+        let body = (method == "POST").then(|| body.unwrap_or_default());
+        let printing = print_events(session.client()?.stream_events(path, body).await?);
+        let limited = tokio::time::timeout(session.timeout.unwrap_or(Duration::MAX), printing);
+        return limited.await.map_err(|_| event_timeout())?;
+    }
     let answer = session.client()?.raw(&method, path, body).await?;
     if answer.status >= 400 {
         return Err(serde_json::from_slice(&answer.body).unwrap_or_else(|_| {
@@ -207,6 +211,21 @@ pub(crate) async fn api(session: &Session, args: &ApiArgs) -> Outcome {
     Ok(OK)
 }
 
+/// Prints the data of each event as a line of JSON.
+async fn print_events(mut events: EventStream) -> Outcome {
+    while let Some(event) = events.recv().await? {
+        if let Ok(error) = serde_json::from_str::<ApiError>(&event.data) {
+            return Err(error);
+        }
+        output::print(&(event.data + "\n"));
+    }
+    Ok(OK)
+}
+
+fn event_timeout() -> ApiError {
+    ApiError::new(Code::Timeout, "timed out waiting for the next event")
+}
+
 fn body(data: &str) -> Result<Vec<u8>, ApiError> {
     if data != "-" {
         return Ok(data.as_bytes().to_vec());
@@ -219,13 +238,17 @@ fn body(data: &str) -> Result<Vec<u8>, ApiError> {
 }
 
 pub(crate) fn schema(session: &Session, args: &SchemaArgs) -> Outcome {
+    if args.openapi {
+        output::print(homing_node::OPENAPI);
+        return Ok(OK);
+    }
     let wanted = |part| args.part.is_none_or(|p| p == part);
     let mut all = json!({"schema": "homing.schema/v1", "version": env!("CARGO_PKG_VERSION")});
     if wanted(Part::Operations) {
         all["operations"] = json!(OPERATIONS);
     }
     if wanted(Part::Errors) {
-        all["errors"] = Code::ALL.iter().map(|c| error_facts(*c)).collect();
+        all["errors"] = Code::ALL.iter().map(|c| c.catalogue_entry()).collect();
     }
     if wanted(Part::Commands) {
         all["commands"] = command_facts(&help::command());
@@ -257,13 +280,6 @@ fn aliases() -> Vec<(String, String)> {
     let mut all = Vec::from(others.map(|(alias, command)| (alias.to_owned(), command.to_owned())));
     collect(&help::command(), "", &mut all);
     all
-}
-
-fn error_facts(code: Code) -> Value {
-    json!({
-        "code": code, "exit": code.exit(), "http_status": code.http_status(),
-        "retryable": code.retryable(), "meaning": code.meaning(),
-    })
 }
 
 /// The visible command tree with its arguments.

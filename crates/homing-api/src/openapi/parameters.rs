@@ -1,0 +1,54 @@
+//! The types and descriptions of path, query and header parameters.
+
+use serde_json::{Value, json};
+
+use crate::operations::Kind;
+use crate::{Operation, UPGRADE_PROTOCOL, UPGRADE_SOCKET};
+
+pub(super) fn of(operation: &Operation) -> Vec<Value> {
+    let in_path = operation.path.split('/').filter(|part| part.starts_with('{'));
+    let headers: &[&str] =
+        if operation.kind == Kind::Upgrade { &["Connection", "Upgrade"] } else { &[] };
+    let parameter = |place: &str, written: &str| {
+        let name = written.trim_matches(['{', '}', '[', ']']);
+        let (schema, description) = meaning(operation.path, name);
+        json!({
+            "name": name, "in": place, "required": !written.starts_with('['),
+            "description": description, "schema": schema,
+        })
+    };
+    in_path
+        .map(|name| parameter("path", name))
+        .chain(operation.query.iter().map(|name| parameter("query", name)))
+        .chain(headers.iter().map(|name| parameter("header", name)))
+        .collect()
+}
+
+fn meaning(path: &str, name: &str) -> (Value, &'static str) {
+    let text = json!({"type": "string"});
+    let number = json!({"type": "integer", "format": "uint64", "minimum": 0});
+    let one_of = |values: &[&str]| json!({"type": "string", "enum": values});
+    match name {
+        "Connection" => (one_of(&["Upgrade"]), "Requests the upgrade."),
+        "Upgrade" => (one_of(&[UPGRADE_PROTOCOL, UPGRADE_SOCKET]), "How the stream is carried."),
+        "cause" => (text, "The name of a reset code (`spec/19-stream-errors.md`)."),
+        "from" => (text, "Selects one sender by name, address or node ID."),
+        "id" if path.starts_with("/v1/streams/") => (number, "The stream's ID."),
+        "id" => (text, "The message's ID."),
+        "index" => (number, "The entry's position in the log."),
+        "kind" => (text, "Selects one kind of entry, such as `trust`."),
+        "limit" => (number, "The maximum number of results."),
+        "name" => (text, "The name of one of this agent's references."),
+        "old" => (number, "The earlier number of entries."),
+        "peer" => (text, "The name, address or node ID of the peer."),
+        "reference" => (text, "The reference, as `NAME`, `AGENT/NAME` or an IPNS name."),
+        "reverse" => (json!({"type": "boolean"}), "Lists the newest entries first."),
+        "service" => (text, "The service's name or port."),
+        "since" => (json!({"type": "string", "format": "date-time"}), "Omits older entries."),
+        "start" => (number, "The index to start at, such as the previous page's `next`."),
+        "subject" => (text, "A prefix of the subject, or the name of a peer or reference."),
+        "timeout_ms" => (number, "The timeout, at most 60,000 ms; defaults to 10,000."),
+        "topic" => (text, "The topic's name."),
+        _ => panic!("add the parameter {name} of {path} to openapi/parameters.rs"),
+    }
+}
