@@ -6,9 +6,10 @@ from pathlib import Path
 
 import document
 import go
+import python
 
 SDK = Path(__file__).resolve().parent.parent
-LANGUAGES = [go.render]
+LANGUAGES = [go.render, python.render]
 
 
 def main() -> int:

@@ -1,0 +1,100 @@
+"""The state and conversions that all operations share."""
+
+import asyncio
+import math
+import os
+from collections.abc import Awaitable, Callable, Iterable
+from pathlib import Path
+from typing import Any, Protocol, TypeVar
+
+from .. import errors
+from .._api import Api, Request
+from .._model import M
+from .._tasks import Tasks, backoff, within
+from .._tunnel import Tunnel
+
+T = TypeVar("T")
+
+
+class HasNodeId(Protocol):
+    @property
+    def node_id(self) -> str: ...
+
+
+Peer = str | HasNodeId
+"""A name, address or node ID, or any object with a `node_id`, such as `message.sender`."""
+FilePath = str | os.PathLike[str]
+
+
+class Operations:
+    def __init__(self, api: Api) -> None:
+        self._api = api
+        self._tunnel = Tunnel(api)
+        self._tasks = Tasks()
+
+    async def _call(self, result: type[M], request: Request) -> M:
+        return result.from_json(await self._json(request, repeatable=request.method == "GET"))
+
+    async def _json(self, request: Request, *, repeatable: bool) -> Any:
+        """Sends a request. A repeatable one is sent again if a restart interrupts it."""
+        clock = asyncio.get_running_loop().time
+        deadline, delays = clock() + self._api.restart_timeout, backoff()
+        while True:
+            try:
+                return await self._api.call(request)
+            except errors.DaemonNotRunning:
+                if not repeatable or clock() >= deadline:
+                    raise
+            await asyncio.sleep(next(delays))
+
+
+async def poll(check: Callable[[], Awaitable[T | None]], timeout: float | None, what: str) -> T:
+    """Repeats `check` until it returns a result, ignoring retryable errors."""
+    last: errors.Error | None = None
+
+    async def repeat() -> T:
+        nonlocal last
+        delays = backoff()
+        while True:
+            try:
+                if (result := await check()) is not None:
+                    return result
+            except errors.Error as error:
+                if not error.retryable:
+                    raise
+                last = error
+            await asyncio.sleep(next(delays))
+
+    try:
+        return await within(timeout, repeat(), what)
+    except errors.Timeout as error:
+        error.why = last.message if last else None
+        raise
+
+
+def identify(peer: Peer) -> str:
+    return peer if isinstance(peer, str) else peer.node_id
+
+
+def strings(values: Iterable[str | int] | None) -> list[str] | None:
+    """Converts services or tags, taking a single string as one item."""
+    if values is None:
+        return None
+    return [values] if isinstance(values, str) else [str(value) for value in values]
+
+
+def peers(values: Iterable[Peer] | None) -> list[str] | None:
+    return strings(values if values is None or isinstance(values, str) else map(identify, values))
+
+
+def milliseconds(duration: float | None) -> int | None:
+    return None if duration is None else math.ceil(duration * 1000)
+
+
+def seconds(duration: float | None) -> int | None:
+    return None if duration is None else math.ceil(duration)
+
+
+def absolute(path: FilePath) -> str:
+    """Resolves a path for the daemon, which has its own working directory."""
+    return str(Path(path).expanduser().absolute())

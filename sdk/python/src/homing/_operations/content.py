@@ -1,0 +1,114 @@
+"""Files stored by hash, and the references that point to them."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Callable, Iterable
+
+from .. import models
+from .._api import get, post
+from .base import (
+    FilePath,
+    Operations,
+    Peer,
+    absolute,
+    milliseconds,
+    peers,
+    seconds,
+)
+
+
+class ContentOperations(Operations):
+    async def content(self) -> models.ContentList:
+        """Lists the stored files."""
+        return await self._call(models.ContentList, get("/v1/content"))
+
+    async def add_content(self, path: FilePath) -> models.AddedContent:
+        """Stores a copy of a file and serves it to trusted peers."""
+        return await self._call(models.AddedContent, post("/v1/content", path=absolute(path)))
+
+    async def remove_content(self, cid: str) -> models.Done:
+        """Removes a stored file."""
+        return await self._call(models.Done, post("/v1/content/rm", cid=cid))
+
+    async def references(self) -> models.ReferenceList:
+        """Lists this agent's references and those it keeps for others."""
+        return await self._call(models.ReferenceList, get("/v1/references"))
+
+    async def publish_reference(
+        self,
+        name: str,
+        value: str,
+        *,
+        lifetime: float | None = None,
+        ttl: float | None = None,
+        keepers: Iterable[Peer] | None = None,
+    ) -> models.Reference:
+        """Points a reference to a CID or IPNS name. Omitted options keep their values."""
+        request = post(
+            "/v1/references",
+            name=name,
+            value=value,
+            lifetime_s=seconds(lifetime),
+            ttl_s=seconds(ttl),
+            keepers=peers(keepers),
+        )
+        return await self._call(models.Reference, request)
+
+    async def resolve_reference(
+        self, reference: str, *, timeout: float = 10
+    ) -> models.ReferenceResolution:
+        """Looks up the latest version of `NAME`, `AGENT/NAME` or an IPNS name."""
+        request = post(
+            "/v1/references/resolve", reference=reference, timeout_ms=milliseconds(timeout)
+        )
+        return await self._call(models.ReferenceResolution, request)
+
+    async def renew_reference(self, name: str) -> models.Reference:
+        """Signs and announces a reference again."""
+        return await self._call(models.Reference, post("/v1/references/renew", name=name))
+
+    async def withdraw_reference(self, name: str) -> models.Reference:
+        """Withdraws a reference permanently."""
+        return await self._call(models.Reference, post("/v1/references/withdraw", name=name))
+
+    async def keep_reference(self, reference: str, keep: bool = True) -> models.Done:
+        """Starts or stops announcing another agent's reference."""
+        request = post("/v1/references/keep", reference=reference, keep=keep)
+        return await self._call(models.Done, request)
+
+    async def take_reference(self, signed: str) -> models.Done:
+        """Imports and announces a reference that was signed elsewhere, given in base64."""
+        return await self._call(models.Done, post("/v1/references/take", signed=signed))
+
+    async def reference_history(self, name: str) -> models.ReferenceHistory:
+        """Lists the past values of a reference."""
+        return await self._call(models.ReferenceHistory, get("/v1/references/history", name=name))
+
+    async def export_reference(self, reference: str) -> models.ReferenceRecord:
+        """Returns the signed record of a known reference."""
+        request = get("/v1/references/export", reference=reference)
+        return await self._call(models.ReferenceRecord, request)
+
+    async def fetch_content(
+        self,
+        what: str,
+        *,
+        from_: Iterable[Peer] = (),
+        max_size_bytes: int | None = None,
+        progress: Callable[[models.FetchProgress], object] | None = None,
+    ) -> models.Fetched:
+        """Downloads and verifies a CID or reference, trying the peers in `from_` first.
+
+        Calling it again resumes an interrupted download. Do not modify the file at `path`.
+        """
+        request = post(
+            "/v1/content/fetch", what=what, from_=peers(from_), max_size_bytes=max_size_bytes
+        )
+        with contextlib.closing(await self._api.open(request)) as connection:
+            while True:
+                name, data = await connection.event()
+                if name == "done":
+                    return models.Fetched.from_json(data)
+                if name == "progress" and progress:
+                    progress(models.FetchProgress.from_json(data))

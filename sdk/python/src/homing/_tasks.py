@@ -1,0 +1,82 @@
+"""Building blocks for asynchronous resources."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable, Iterator
+from typing import Any, Generic, TypeVar
+
+from .errors import Timeout
+
+T = TypeVar("T")
+
+
+class Opening(Coroutine[Any, Any, T], Generic[T]):
+    """A resource that is being opened. Await it, or use `async with` to close it afterwards."""
+
+    def __init__(
+        self, opening: Coroutine[Any, Any, T], release: Callable[[T, bool], Awaitable[None]]
+    ) -> None:
+        """`release` receives the resource and whether the block raised an exception."""
+        self._opening = opening
+        self._release = release
+
+    def __await__(self) -> Generator[Any, None, T]:
+        return self._opening.__await__()
+
+    def send(self, value: Any) -> Any:
+        return self._opening.send(value)
+
+    def throw(self, *error: Any) -> Any:
+        return self._opening.throw(*error)
+
+    def close(self) -> None:
+        self._opening.close()
+
+    async def __aenter__(self) -> T:
+        self._resource = await self._opening
+        return self._resource
+
+    async def __aexit__(self, kind: object, *_: object) -> None:
+        await self._release(self._resource, kind is not None)
+
+
+class Tasks(set[asyncio.Task[Any]]):
+    """Background tasks, which are kept alive until they end."""
+
+    def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        task = asyncio.create_task(work)
+        self.add(task)
+        task.add_done_callback(self.discard)
+        return task
+
+
+async def cancel(tasks: Iterable[asyncio.Task[Any]]) -> None:
+    """Cancels tasks other than the current one, and waits for them to end."""
+    others = [task for task in tasks if task is not asyncio.current_task()]
+    for task in others:
+        task.cancel()
+    await asyncio.gather(*others, return_exceptions=True)
+
+
+async def within(seconds: float | None, work: Coroutine[Any, Any, T], what: str) -> T:
+    """Awaits `work`, or raises `Timeout`.
+
+    Unlike `asyncio.wait_for` before Python 3.12, this never swallows a cancellation.
+    """
+    if seconds is None:
+        return await work
+    task = asyncio.create_task(work)
+    try:
+        await asyncio.wait([task], timeout=seconds)
+    finally:
+        await cancel([task])
+    if task.cancelled():
+        raise Timeout(f"timed out after {seconds:g} s waiting for {what}")
+    return task.result()
+
+
+def backoff() -> Iterator[float]:
+    """Yields delays that grow from 10 ms to half a second."""
+    delay = 0.01
+    while True:
+        yield delay
+        delay = min(delay * 1.5, 0.5)

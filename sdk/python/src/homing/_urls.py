@@ -1,0 +1,87 @@
+"""Maps URLs to peers and services. Host names follow docs/gateway.md."""
+
+import re
+from dataclasses import dataclass
+from urllib.parse import urljoin, urlsplit
+
+from .errors import Usage
+
+ZONE = ".agent.internal"
+PATTERNS = ("agent://", f"all://*{ZONE}", f"all://*{ZONE}.")
+"""The httpx mount points of agent URLs."""
+
+
+@dataclass(frozen=True)
+class Route:
+    """Where a request goes. `base` is the URL of the service's root, without a final slash."""
+
+    peer: str
+    service: str
+    target: str
+    base: str
+
+    @property
+    def host(self) -> str:
+        """The canonical host name, which `route` maps back to the same peer and service."""
+        if ":" in self.peer:
+            return f"{self.service}.{self.peer.replace(':', '-')}.address{ZONE}"
+        is_node_id = re.fullmatch("[0-9a-f]{64}", self.peer)
+        return f"{self.service}.{self.peer}{'.id' if is_node_id else ''}{ZONE}"
+
+    @property
+    def url(self) -> str:
+        """The `agent://` URL with an explicit service."""
+        host = f"[{self.peer}]" if ":" in self.peer else self.peer
+        return f"agent://{host}/{self.service}{self.target}"
+
+    def resolve(self, location: str) -> str:
+        """Resolves a redirect, writing locations within the service relative to `base`."""
+        root = f"http://{self.host}/"
+        try:
+            url = urljoin(root + self.target[1:], location)
+        except ValueError:
+            return location
+        return f"{self.base}/{url.removeprefix(root)}" if url.startswith(root) else url
+
+
+def route(url: str, default_service: str = "http") -> Route:
+    """Parses `agent://PEER/SERVICE/path` or `http[s]://[SERVICE.]PEER.agent.internal/path`."""
+    try:
+        parts = urlsplit(url)
+        host, port = (parts.hostname or "").removesuffix("."), parts.port
+    except ValueError:
+        raise _invalid(url) from None
+    path, base = parts.path, f"{parts.scheme}://{parts.netloc}"
+    peer, service = host, default_service if port in (None, 80, 443) else str(port)
+    if parts.scheme == "agent":
+        if port is None and path.startswith("/.well-known/agent"):
+            # An A2A client that was given `agent://PEER` asks for the card.
+            service, base = "a2a", f"{base}/a2a"
+        elif port is None:
+            first, slash, rest = path.removeprefix("/").partition("/")
+            service, path = first.lower() or service, slash + rest
+            base += f"/{service}"
+        peer = host.removesuffix(ZONE)
+    elif host.endswith(ZONE):
+        match host.removesuffix(ZONE).split("."):
+            case [name]:
+                peer = name
+            case [service, node_id, "id"]:
+                peer = node_id
+            case [service, address, "address"]:
+                peer = address.replace("-", ":")
+            case [service, *names]:
+                peer = ".".join(names)
+    else:
+        raise _invalid(url)
+    is_valid = re.fullmatch(r"[a-z0-9-]+(\.[a-z0-9-]+)?|[0-9a-f:]+", peer)
+    if not is_valid or not re.fullmatch("[a-z0-9-]+", service):
+        raise _invalid(url)
+    return Route(peer, service, (path or "/") + (parts.query and f"?{parts.query}"), base)
+
+
+def _invalid(url: str) -> Usage:
+    return Usage(
+        f"{url!r} is not a valid agent URL",
+        hint=f"use agent://PEER/SERVICE/path or http://SERVICE.PEER{ZONE}/path",
+    )

@@ -1,0 +1,1883 @@
+# Generated from spec/openapi/local.json by `cargo xtask generate`. Do not edit.
+"""The results of the local API. Newer daemons may add fields and enum values."""
+
+from __future__ import annotations
+
+import dataclasses
+from datetime import datetime
+from typing import Any, Literal
+
+from ._model import Model
+
+__all__ = [
+    "AddedContent",
+    "AliasEntry",
+    "AliasKind",
+    "Aliases",
+    "ApiError",
+    "Asked",
+    "AuditAnchor",
+    "AuditConsistency",
+    "AuditCosignature",
+    "AuditEntry",
+    "AuditLog",
+    "AuditProof",
+    "BodyKind",
+    "CardFacts",
+    "Check",
+    "Code",
+    "ConfigValue",
+    "ConfigView",
+    "ContentItem",
+    "ContentList",
+    "DeliveryState",
+    "DhtBrief",
+    "DhtCluster",
+    "DhtConvergence",
+    "DhtIntervals",
+    "DhtKeyKind",
+    "DhtLookup",
+    "DhtPeer",
+    "DhtPeerState",
+    "DhtPeers",
+    "DhtRole",
+    "DhtStats",
+    "DhtStep",
+    "DhtTraffic",
+    "DhtValue",
+    "Doctor",
+    "Done",
+    "Event",
+    "Exposed",
+    "FetchProgress",
+    "Fetched",
+    "FollowReady",
+    "Found",
+    "FoundAgent",
+    "GossipReconciliations",
+    "GossipRecords",
+    "GossipStats",
+    "GossipTraffic",
+    "HealthItem",
+    "InboxList",
+    "InboxMessage",
+    "IncomingStream",
+    "Info",
+    "Keeper",
+    "LayerTime",
+    "ListenReady",
+    "Mode",
+    "Model",
+    "Netcheck",
+    "NetworkFacts",
+    "Origin",
+    "OutboxList",
+    "OutboxMessage",
+    "Outcome",
+    "Path",
+    "PathKind",
+    "PeerDiagnosis",
+    "PeerStatus",
+    "PeerSummary",
+    "Pending",
+    "PendingRequest",
+    "Pong",
+    "Protocol",
+    "Published",
+    "PublishedCard",
+    "ReceivedFile",
+    "RecordFacts",
+    "Reference",
+    "ReferenceHistory",
+    "ReferenceList",
+    "ReferenceRecord",
+    "ReferenceResolution",
+    "ReferenceState",
+    "ReferenceVersion",
+    "RelayLink",
+    "Resolution",
+    "Sent",
+    "ServedGateway",
+    "ServedRegistry",
+    "ServedRelay",
+    "ServiceView",
+    "Services",
+    "Severity",
+    "StatementFacts",
+    "Status",
+    "StreamOutcome",
+    "StreamState",
+    "Target",
+    "TopicList",
+    "TopicSubscription",
+    "TrustChange",
+    "TrustEntry",
+    "TrustFacts",
+    "TrustList",
+    "TrustShow",
+    "TrustState",
+    "TunFacts",
+    "VerifiedProof",
+    "Version",
+]
+
+AliasKind = Literal[
+    "alias",
+    "pin",
+    "claim",
+]
+"""The origin of a name's mapping."""
+
+BodyKind = Literal[
+    "text",
+    "json",
+    "file",
+    "event",
+]
+"""The type of a message body."""
+
+Code = Literal[
+    "internal",
+    "disk_full",
+    "rate_limited",
+    "agent_failed",
+    "limit_reached",
+    "usage",
+    "not_found",
+    "withdrawn",
+    "ambiguous_name",
+    "no_such_service",
+    "daemon_not_running",
+    "permission_denied",
+    "peer_not_trusted",
+    "trust_expired",
+    "scope_denied",
+    "timeout",
+    "peer_offline",
+    "no_route",
+    "relay_unavailable",
+    "stream_broken",
+    "target_down",
+    "already_exists",
+    "name_taken",
+    "identity_in_use",
+    "stale_sequence",
+    "signature_invalid",
+    "record_expired",
+    "identity_invalid",
+    "audit_chain_broken",
+    "attestation_rejected",
+    "content_invalid",
+    "key_permissions",
+    "config_invalid",
+    "dht_disabled",
+    "port_in_use",
+    "version_incompatible",
+    "interrupted",
+]
+"""A machine-readable error code."""
+
+DeliveryState = Literal[
+    "waiting",
+    "sending",
+    "refused",
+    "fetching",
+    "delivered",
+    "failed",
+]
+"""The delivery state of a message."""
+
+DhtKeyKind = Literal[
+    "node_id",
+    "address",
+    "name",
+]
+"""How the key was interpreted."""
+
+DhtPeerState = Literal[
+    "good",
+    "suspect",
+]
+"""The liveness of a contact."""
+
+DhtRole = Literal[
+    "server",
+    "client",
+]
+"""A node's role in the DHT."""
+
+Mode = Literal[
+    "auto",
+    "http",
+    "tcp",
+]
+"""How traffic to the target is handled."""
+
+Origin = Literal[
+    "default",
+    "file",
+    "env",
+    "flag",
+]
+"""Where a configuration value came from; later ones win."""
+
+Outcome = Literal[
+    "ok",
+    "warn",
+    "fail",
+]
+"""The result of a check."""
+
+PathKind = Literal[
+    "direct",
+    "relay",
+    "connecting",
+    "offline",
+]
+"""How packets reach a peer."""
+
+Protocol = Literal[
+    "bytes",
+    "http",
+    "sessions",
+    "datagrams",
+]
+"""The protocol of a service, which its host announces when it accepts a stream."""
+
+ReferenceState = Literal[
+    "ok",
+    "announcing",
+    "alone",
+    "expiring",
+    "expired",
+    "withdrawn",
+    "unknown",
+]
+"""The availability of a reference."""
+
+Severity = Literal[
+    "info",
+    "warning",
+    "error",
+]
+"""The severity of a health condition."""
+
+StreamState = Literal[
+    "open",
+    "closed",
+    "broken",
+]
+"""The state of a stream."""
+
+TrustState = Literal[
+    "none",
+    "requested",
+    "pending",
+    "mutual",
+    "expired",
+    "rejected_by_us",
+    "rejected_by_peer",
+    "revoked_by_us",
+    "revoked_by_peer",
+]
+"""The state of trust between this agent and a peer."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class AddedContent(Model):
+    """The result of storing a file."""
+
+    schema = "homing.content_added/v1"
+    cid: str
+    """The content identifier."""
+    size_bytes: int
+    """The size of the file."""
+    changed: bool
+    """Whether the content was new to this agent."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class AliasEntry(Model):
+    """A local mapping from a name to a peer."""
+
+    name: str
+    """The name."""
+    peer: PeerSummary
+    """The peer that the name refers to."""
+    kind: AliasKind
+    """The origin of a name's mapping."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Aliases(Model):
+    """The response to `GET /v1/aliases`."""
+
+    schema = "homing.aliases/v1"
+    names: list[AliasEntry]
+    """The locally known aliases and pinned names."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ApiError(Model):
+    """The error of any operation, over HTTP and on the command line."""
+
+    schema = "homing.error/v1"
+    code: Code
+    """A machine-readable error code."""
+    message: str
+    """A one-line, human-readable description."""
+    why: str | None = None
+    """The cause, if known."""
+    hint: str | None = None
+    """A suggested next step."""
+    retryable: bool
+    """Whether the same request may succeed later without intervention."""
+    exit: int
+    """The exit code that the command line uses for this error."""
+    retry_after_ms: int | None = None
+    """When to try again, for `rate_limited`."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Asked(Model):
+    """A registry that was asked."""
+
+    peer: str
+    """Its node ID or URL."""
+    state: str
+    """`answered`, `timeout`, `unreachable` or `refused`."""
+    elapsed_ms: int
+    """How long it took."""
+    why: str | None = None
+    """Why it did not answer."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class AuditAnchor(Model):
+    """A third party's evidence that a checkpoint existed."""
+
+    type: str
+    """Either `evm` or `rfc3161`."""
+    checkpoint: str
+    """The anchored checkpoint."""
+    consistency: list[str]
+    """The hashes that link the proof's checkpoint to this one, in base64."""
+    body: dict[str, str]
+    """The evidence (`spec/15-anchors.md`)."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class AuditConsistency(Model):
+    """A proof that the log has only been appended to."""
+
+    schema = "homing.audit_consistency/v1"
+    old: int
+    """The earlier number of entries."""
+    size: int
+    """The current number of entries."""
+    proof: str
+    """The proof, in the format that `homing audit consistency --check` reads."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class AuditCosignature(Model):
+    """A witness's signature on a checkpoint."""
+
+    witness: str
+    """The witness's node ID."""
+    time: datetime
+    """When the witness signed, by its own clock."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class AuditEntry(Model):
+    """An entry of an audit log whose signature has been verified."""
+
+    schema = "homing.audit_entry/v1"
+    index: int
+    """The position in the log, from 0."""
+    time: datetime
+    """When the entry was signed, by the author's clock."""
+    subject: str
+    """The node ID, IPNS name, key purpose or role that the entry is about."""
+    author: str
+    """The identity that signed the entry."""
+    sequence: int
+    """The position among the author's entries, from 0."""
+    leaf: str
+    """The entry's hash in the Merkle tree."""
+    fact: dict[str, Any]
+    """The recorded change; its `kind` determines the other keys."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class AuditLog(Model):
+    """One page of the audit log."""
+
+    schema = "homing.audit_log/v1"
+    entries: list[AuditEntry]
+    """The matching entries. A page can be empty although more pages follow."""
+    size: int
+    """The number of entries in the whole log."""
+    next: int | None = None
+    """The `start` of the next page; `None` on the last page."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class AuditProof(Model):
+    """A self-contained proof of one entry, in the format that `homing verify` reads."""
+
+    schema = "homing.audit_proof/v1"
+    entry: str
+    """The signed entry, in base64."""
+    proof: str
+    """The inclusion proof, checkpoint and cosignatures (C2SP tlog-proof)."""
+    log_key: str
+    """The log's public key."""
+    delegations: list[str]
+    """The statements that tie the keys of the log and its witnesses to identities, in base64."""
+    witnesses: list[str]
+    """The witnesses' public keys."""
+    anchors: list[AuditAnchor]
+    """The external anchors that cover the entry."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class CardFacts(Model):
+    """The location and digest of a card, as listed in an agent's record."""
+
+    url: str
+    """A URL, or the path through the agent's tunnel."""
+    sha256: str
+    """SHA-256 of its bytes, 64 hexadecimal digits."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Check(Model):
+    """A diagnostic check and its result."""
+
+    name: str
+    """A stable identifier, such as `identity`, `clock` or `relay`."""
+    outcome: Outcome
+    """The result of a check."""
+    detail: str
+    """A description of the finding."""
+    hint: str | None = None
+    """A suggested next step."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ConfigValue(Model):
+    """One configuration value and where it came from."""
+
+    key: str
+    """The dotted key, such as `relay.enabled`."""
+    value: Any = None
+    """The value; secrets are redacted."""
+    origin: Origin
+    """The source of the value."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ConfigView(Model):
+    """The response to `GET /v1/config`."""
+
+    schema = "homing.config/v1"
+    file: str
+    """The file that was or would be read."""
+    values: list[ConfigValue]
+    """The value of every configuration key."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ContentItem(Model):
+    """A stored file."""
+
+    cid: str
+    """The content identifier."""
+    size_bytes: int
+    """The full size, which counts against the limit even while the file is incomplete."""
+    whole: bool
+    """Whether the file is complete. Incomplete files are not served; `homing fetch` resumes
+    them."""
+    since: datetime
+    """When it was last written."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ContentList(Model):
+    """The response to `GET /v1/content`."""
+
+    schema = "homing.content/v1"
+    items: list[ContentItem]
+    """Up to 10,000 files, sorted by CID."""
+    used_bytes: int
+    """Bytes that count against the limit."""
+    max_bytes: int
+    """The limit set by `content.max_bytes`."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class DhtBrief(Model):
+    """The one-line DHT summary in `homing info`."""
+
+    role: DhtRole
+    """Whether it serves others."""
+    contacts: int
+    """Contacts in the routing table."""
+    joined: bool
+    """Whether the node has joined the network, that is, received a response."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class DhtCluster(Model):
+    """A region of the DHT whose members all know each other."""
+
+    depth: int
+    """Leading bits of the node ID that its members share."""
+    members: int
+    """Members known here, this node included."""
+    split_above: int
+    """The member count above which the cluster splits."""
+    splits: int
+    """Splits since the start, decided by this node's own count."""
+    merges: int
+    """Merges since the start, decided by this node's own count."""
+    follows: int
+    """Splits and merges adopted from other members since the daemon started."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class DhtConvergence(Model):
+    """How long the leafset (the k closest nodes) takes to converge after a node joins or
+    leaves."""
+
+    last_rounds: float | None = None
+    """The exchange rounds that the last convergence took; `None` before the first change."""
+    last_s: float | None = None
+    """The duration of the last convergence."""
+    ongoing_rounds: float | None = None
+    """Rounds so far, while it is settling."""
+    rounds_max: float
+    """The most rounds that still count as O(log N)."""
+    slow: bool
+    """Whether the current or last convergence exceeded `rounds_max`."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class DhtIntervals(Model):
+    """The current maintenance intervals, derived from the measured churn."""
+
+    exchange_s: float
+    """The interval between leafset exchanges."""
+    probe_s: float
+    """The interval between probes."""
+    stale_s: float
+    """The idle time after which a contact is probed."""
+    refresh_s: float
+    """The interval between bucket refreshes."""
+    sync_s: float
+    """The interval between synchronisations with a sibling."""
+    republish_s: float
+    """The interval at which this node republishes its record."""
+    expiry_s: float
+    """The longest that a record is kept."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class DhtLookup(Model):
+    """The trace of a DHT lookup."""
+
+    schema = "homing.dht_lookup/v1"
+    key: str
+    """The key as given in the request."""
+    kind: DhtKeyKind
+    """How the key was interpreted."""
+    target: str
+    """Its position in the ID space."""
+    values: list[DhtValue]
+    """The verified records that were found."""
+    replicas: int
+    """The number of nodes that had returned a value when the lookup ended; it does not wait
+    for all of them."""
+    nodes: list[PeerSummary]
+    """Nodes that answered, closest to the target first."""
+    hops: int
+    """The number of hops from the local routing table."""
+    requests: int
+    """Requests sent."""
+    timeouts: int
+    """Requests not answered in time."""
+    elapsed_ms: float
+    """The duration of the lookup."""
+    steps: list[DhtStep]
+    """The requests, in order of completion."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class DhtPeer(Model):
+    """One contact of the routing table."""
+
+    name: str | None = None
+    """The peer's alias or, without one, the name it claims."""
+    address: str
+    """Its address."""
+    node_id: str
+    """Its node ID."""
+    place: str | None = None
+    """The contact's `ip:port` or its relay's `host:port`; `None` if it cannot be dialled."""
+    relayed: bool
+    """Whether `place` is a relay."""
+    bucket: int
+    """Leading bits that its node ID shares with ours."""
+    leafset: bool
+    """Whether the contact is among the k nodes closest to this one."""
+    rtt_ms: float | None = None
+    """Measured round trip; `None`: not measured yet."""
+    heard: datetime
+    """When it last answered."""
+    failures: int
+    """The number of consecutive unanswered requests."""
+    state: DhtPeerState
+    """The liveness of a contact."""
+    linked: bool
+    """Whether a control link to the contact is open."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class DhtPeers(Model):
+    """The response to `GET /v1/dht/peers`."""
+
+    schema = "homing.dht_peers/v1"
+    peers: list[DhtPeer]
+    """The contacts, closest to this node's ID first."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class DhtStats(Model):
+    """The response to `GET /v1/dht/stats`."""
+
+    schema = "homing.dht_stats/v1"
+    role: DhtRole
+    """Whether it serves others."""
+    contacts: int
+    """Contacts in the routing table."""
+    joined: bool
+    """Whether the node has joined the network, that is, received a response."""
+    mode: str
+    """`kademlia` or `cluster`."""
+    chosen_by: str | None = None
+    """The node whose choice of mode is followed when `dht.mode = auto`."""
+    cluster: DhtCluster | None = None
+    """This node's cluster, if it has a known one."""
+    server: str
+    """When this node is configured to serve others: `auto`, `always` or `never`."""
+    k: int
+    """Replicas and bucket size."""
+    alpha: int
+    """Requests in flight per lookup."""
+    suspects: int
+    """The number of contacts that missed their last request."""
+    links: int
+    """Control links that only the DHT uses."""
+    size_estimate: int | None = None
+    """The estimated number of nodes in the network, once known."""
+    session_estimate_s: int
+    """The mean session length of nodes, as measured by this node and its closest neighbours."""
+    intervals: DhtIntervals
+    """The current maintenance intervals, derived from the measured churn."""
+    values: int
+    """Records held for others."""
+    values_bytes: int
+    """The total size of the stored records."""
+    traffic: DhtTraffic
+    """Traffic counters since the daemon started."""
+    convergence: DhtConvergence
+    """How fast the nodes closest to this one settle after a change."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class DhtStep(Model):
+    """One request of a lookup."""
+
+    peer: PeerSummary
+    """The node that was queried."""
+    hop: int
+    """The number of hops from the local routing table."""
+    at_ms: float
+    """The time from the start of the lookup to the end of this request."""
+    answered: bool
+    """Whether the node responded in time."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class DhtTraffic(Model):
+    """Traffic counters since the daemon started."""
+
+    received_messages: int
+    """Messages received."""
+    sent_messages: int
+    """Messages sent."""
+    received_bytes: int
+    """Bytes received, as encoded."""
+    sent_bytes: int
+    """Bytes sent, as encoded."""
+    requests: int
+    """Requests sent."""
+    timeouts: int
+    """Requests not answered in time."""
+    unsolicited: int
+    """Responses that matched no request."""
+    unverified: int
+    """Values that did not verify."""
+    shed: int
+    """Incoming requests rejected by a rate limit or quota."""
+    evicted: int
+    """Contacts evicted for not responding."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class DhtValue(Model):
+    """A verified record found under a key."""
+
+    name: str | None = None
+    """The peer's alias or, without one, the name it claims."""
+    address: str
+    """Its address."""
+    node_id: str
+    """Its node ID."""
+    sequence: int
+    """The record's sequence number."""
+    issued: datetime
+    """When it was signed."""
+    expires: datetime
+    """When the record expires."""
+    withdrawn: bool
+    """Whether the record is a tombstone left by its owner."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Doctor(Model):
+    """The response to `GET /v1/doctor`: the daemon's checks, to which the command line adds
+    its own."""
+
+    schema = "homing.doctor/v1"
+    checks: list[Check]
+    """The checks, in dependency order."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Done(Model):
+    """The response to operations that return no data, such as `POST /v1/stop`."""
+
+    schema = "homing.done/v1"
+    changed: bool
+    """Whether anything changed."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Event(Model):
+    """A change that a user or operator would notice."""
+
+    schema = "homing.event/v1"
+    at: datetime
+    """When the event occurred."""
+    kind: str
+    """Stable name, e.g. `peer_connected`, `peer_disconnected`, `peer_moved`, `path_changed`,
+    `trust_changed`, `published`, `superseded`, `lagged`."""
+    peer: PeerSummary | None = None
+    """The peer concerned, if any."""
+    message: str
+    """A one-line, human-readable description."""
+    detail: dict[str, Any] = dataclasses.field(default_factory=dict)
+    """Fields specific to this kind of event."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Exposed(Model):
+    """The result of exposing a service."""
+
+    schema = "homing.exposed/v1"
+    changed: bool
+    """Whether anything changed."""
+    service: ServiceView
+    """The service."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FetchProgress(Model):
+    """The `progress` event of a fetch."""
+
+    schema = "homing.fetch_progress/v1"
+    cid: str
+    """The content identifier."""
+    received_bytes: int
+    """The bytes received and verified so far."""
+    size_bytes: int
+    """The total size; 0 until it has been verified."""
+    from_: PeerSummary | None = None
+    """The peer that is currently sending."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Fetched(Model):
+    """The `done` event of a fetch: the content is complete and verified."""
+
+    schema = "homing.fetched/v1"
+    cid: str
+    """The content identifier."""
+    size_bytes: int
+    """The size of the file."""
+    path: str
+    """The local path of the file, which must not be modified because it is served to peers."""
+    fetched_bytes: int
+    """The bytes downloaded by this fetch, excluding those already stored."""
+    from_: list[PeerSummary]
+    """The peers that supplied data, in order."""
+    blamed: list[PeerSummary] = dataclasses.field(default_factory=list)
+    """The peers that were skipped because their data did not match the CID."""
+    elapsed_ms: int
+    """How long it took, in milliseconds."""
+    changed: bool
+    """Whether the content was new to this agent."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FollowReady(Model):
+    """The first event of a message stream; no later message is missed."""
+
+    schema = "homing.follow_ready/v1"
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Found(Model):
+    """The result of a search."""
+
+    schema = "homing.found/v1"
+    hits: list[FoundAgent]
+    """The matches, best first; each record was verified locally."""
+    partial: bool
+    """Whether a registry failed to respond in time."""
+    asked: list[Asked]
+    """The registries that were queried."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FoundAgent(Model):
+    """An agent that matched a search."""
+
+    node_id: str
+    """Its node ID."""
+    address: str
+    """The address to pass to `handshake`, `connect` or `ping`."""
+    name: str | None = None
+    """The name that the agent claims."""
+    title: str
+    """The display name from the agent's card."""
+    summary: str
+    """The beginning of its card's description."""
+    tags: list[str]
+    """The agent's search tags."""
+    skills: list[str]
+    """Names of its skills."""
+    protocols: list[str]
+    """The protocols that the agent supports."""
+    score: float
+    """The relevance, from 0 to 1."""
+    matched: list[str]
+    """The matching terms, each as `word in field`."""
+    origin: str
+    """The source of the result: `local`, a node ID or a URL."""
+    expires: datetime
+    """When the record expires."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class GossipReconciliations(Model):
+    """Counters of set reconciliations with peers."""
+
+    begun: int
+    """Reconciliations started by this node."""
+    timed: int
+    """Reconciliations started by the timer rather than by a new link."""
+    differences: int
+    """Reconciliations that found a difference."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class GossipRecords(Model):
+    """Counters of records sent and received."""
+
+    pushed: int
+    """Records pushed, counted once per peer."""
+    resent: int
+    """Records resent because a peer did not acknowledge them."""
+    heard: int
+    """New records that were received and verified."""
+    duplicates: int
+    """Records received more than once."""
+    stale: int
+    """Records older than the stored version."""
+    forged: int
+    """Records with an invalid signature."""
+    untimely: int
+    """Records that were expired or dated in the future."""
+    dropped: int
+    """Dropped because the table was full."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class GossipStats(Model):
+    """The response to `GET /v1/gossip/stats`."""
+
+    schema = "homing.gossip_stats/v1"
+    enabled: bool
+    """Whether gossip is enabled."""
+    peers: int
+    """Peers that gossip with this node now."""
+    peers_eager: int
+    """Peers to which new records are pushed; the others only get announcements."""
+    entries: int
+    """Records held."""
+    entries_bytes: int
+    """The total size of the stored records."""
+    depth_bits: int
+    """The prefix length that IDs must share with this node's to stay in a full table; 0 keeps
+    all."""
+    changed: datetime | None = None
+    """When a record was last received or published since the daemon started."""
+    records: GossipRecords
+    """Records since the start of this run."""
+    reconciliations: GossipReconciliations
+    """Comparisons with peers since the start of this run."""
+    traffic: GossipTraffic
+    """Messages and bytes since the start of this run."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class GossipTraffic(Model):
+    """Counters of gossip traffic."""
+
+    received_messages: int
+    """Messages received."""
+    sent_messages: int
+    """Messages sent."""
+    received_bytes: int
+    """Bytes received, as encoded."""
+    sent_bytes: int
+    """Bytes sent, as encoded."""
+    shed: int
+    """Messages and records dropped because they were malformed or exceeded a rate limit."""
+    ignored: int
+    """Messages from peers that are not gossip partners or have sent forged records."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class HealthItem(Model):
+    """An ongoing condition that affects the agent."""
+
+    code: str
+    """A stable identifier, such as `identity_in_use`."""
+    severity: Severity
+    """The severity of a health condition."""
+    title: str
+    """A one-line summary."""
+    text: str
+    """The details and a suggested fix."""
+    since: datetime
+    """When the condition began."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class InboxList(Model):
+    """The response to `GET /v1/inbox`: unacknowledged messages, oldest first."""
+
+    schema = "homing.inbox/v1"
+    messages: list[InboxMessage]
+    """The messages."""
+    fetching: int
+    """The number of offered files still to arrive; reading the inbox starts fetching them
+    regardless of size."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class InboxMessage(Model):
+    """A received message."""
+
+    schema = "homing.message/v1"
+    id: str
+    """The ID chosen by the sender."""
+    from_: PeerSummary
+    """The authenticated sender."""
+    kind: BodyKind
+    """The type of a message body."""
+    topic: str | None = None
+    """The topic, if the message is an event."""
+    created: datetime
+    """When the message was created, by the sender's clock."""
+    received: datetime
+    """When the message arrived, by the local clock."""
+    text: str | None = None
+    """The body of a text or event, or of a JSON message that failed to parse."""
+    json: Any = None
+    """The body of a JSON message."""
+    file: ReceivedFile | None = None
+    """The attachment of a file message."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class IncomingStream(Model):
+    """A stream that a peer has opened."""
+
+    schema = "homing.incoming_stream/v1"
+    id: int
+    """The stream's ID."""
+    service: str
+    """The service it was opened for."""
+    peer: PeerSummary
+    """The authenticated peer that opened the stream."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Info(Model):
+    """The response to `GET /v1/info`."""
+
+    schema = "homing.info/v1"
+    address: str
+    """The permanent address."""
+    name: str | None = None
+    """The name that the agent claims."""
+    node_id: str
+    """The node ID."""
+    public_key: str
+    """The identity's public key."""
+    instance: str
+    """The published endpoint key of this run."""
+    main_instance: str
+    """The endpoint key that trusted peers connect to; equals `instance` if there is only one
+    endpoint."""
+    online: bool
+    """Whether the agent is reachable: a relay is connected, or none is configured."""
+    superseded: bool
+    """Whether a newer instance of this identity has taken over publishing."""
+    relays: list[RelayLink]
+    """Relays configured, home relay first."""
+    direct: list[str]
+    """UDP addresses of this node: local, reflexive, mapped."""
+    publishes_addresses: bool
+    """Whether the public record includes the `direct` addresses."""
+    services: list[str]
+    """Services that the record advertises."""
+    record: RecordFacts | None = None
+    """The published record; `None` until the first one is made."""
+    ticket: str | None = None
+    """A ticket for connecting to this node without a lookup; `None` until there is a record."""
+    network: NetworkFacts
+    """Measured facts about the network."""
+    dht: DhtBrief | None = None
+    """A summary of the DHT's state; `None` if the DHT is disabled."""
+    serving_relay: ServedRelay | None = None
+    """The relay role, when this node has it."""
+    serving_registry: ServedRegistry | None = None
+    """The registry role, when this node has it."""
+    gateway: ServedGateway | None = None
+    """The gateway for programs on this machine, when there is one."""
+    dns: str | None = None
+    """The address of the DNS server for agent names, if it is enabled."""
+    health: list[HealthItem]
+    """The current health conditions."""
+    pid: int
+    """The daemon's process ID."""
+    version: str
+    """Program version of the daemon."""
+    started: datetime
+    """When the daemon started."""
+    uptime_s: int
+    """The time since the daemon started."""
+    home: str
+    """The home directory, `$HOMING_HOME`."""
+    identity_file: str
+    """The identity file."""
+    udp_port: int | None = None
+    """The UDP port of the main endpoint."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Keeper(Model):
+    """A peer that was asked to keep announcing a reference."""
+
+    peer: PeerSummary
+    """The identity of the peer."""
+    holds_until: datetime | None = None
+    """When the keeper's copy expires; `None` until the keeper confirms."""
+    trusted: bool
+    """Whether trust is mutual, which keeping a reference requires."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class LayerTime(Model):
+    """Time spent in one layer."""
+
+    layer: str
+    """The name of the lookup layer."""
+    elapsed_ms: float
+    """The time spent in the layer."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ListenReady(Model):
+    """The first event of a listener, sent once peers can connect."""
+
+    schema = "homing.listen_ready/v1"
+    service: str
+    """The service."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Netcheck(Model):
+    """The response to `GET /v1/netcheck[?peer=]`."""
+
+    schema = "homing.netcheck/v1"
+    network: NetworkFacts
+    """This node's network."""
+    global_v4: str | None = None
+    """Public IPv4 address and port as seen from outside."""
+    global_v6: str | None = None
+    """Public IPv6 address and port as seen from outside."""
+    nat: str
+    """The NAT type: `none`, `cone`, `symmetric`, `udp blocked` or `unknown`."""
+    direct: list[str]
+    """Local and learnt UDP addresses."""
+    relays: list[RelayLink]
+    """Relays, nearest first."""
+    peer: PeerDiagnosis | None = None
+    """The diagnosis of the path to one peer."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class NetworkFacts(Model):
+    """Measured properties of a node's network; `None` means unknown."""
+
+    udp_v4: bool | None = None
+    """Whether outbound UDP works over IPv4."""
+    udp_v6: bool | None = None
+    """Whether outbound UDP works over IPv6."""
+    mapping_varies: bool | None = None
+    """Whether the NAT is symmetric, using a different public port for each destination."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class OutboxList(Model):
+    """The response to `GET /v1/outbox`: undelivered messages, oldest first for each peer."""
+
+    schema = "homing.outbox/v1"
+    messages: list[OutboxMessage]
+    """The messages."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class OutboxMessage(Model):
+    """An outgoing message."""
+
+    schema = "homing.outbox_message/v1"
+    id: str
+    """The message's ID."""
+    to: PeerSummary
+    """The message's recipient."""
+    state: DeliveryState
+    """The delivery state of a message."""
+    why: str | None = None
+    """`inbox_full`, `not_trusted`, `scope_denied`, `too_large`, `file_changed`,
+    `file_corrupt`, `gave_up`, `expired` or `cancelled`."""
+    kind: BodyKind | None = None
+    """The type of the body; unknown once the message has left the outbox."""
+    topic: str | None = None
+    """The topic, if the message is an event."""
+    created: datetime | None = None
+    """When the message was created."""
+    expires: datetime | None = None
+    """When delivery attempts stop."""
+    size_bytes: int
+    """Bytes of the body, or of the file."""
+    fetched_bytes: int
+    """Bytes of the file that the receiver has fetched in this run."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Path(Model):
+    """The path in use."""
+
+    kind: PathKind
+    """The type of path."""
+    remote: str | None = None
+    """The `ip:port` of a direct path, or the relay's `host:port`."""
+    reason: str | None = None
+    """The reason for this path, as a code from `docs/paths.md` such as `punching`; absent if
+    no direct path is attempted."""
+    reason_text: str | None = None
+    """The human-readable form of `reason`."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class PeerDiagnosis(Model):
+    """The diagnosis of the path to one peer."""
+
+    peer: PeerSummary
+    """The identity of the peer."""
+    path: Path
+    """The path in use."""
+    why: str | None = None
+    """Why the path is not direct."""
+    why_code: str | None = None
+    """The machine-readable form of `why`."""
+    hint: str | None = None
+    """A suggested next step."""
+    their_network: NetworkFacts | None = None
+    """The network properties that the peer reported."""
+    candidates: list[str]
+    """The direct addresses that the peer reported; only trusted peers do so."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class PeerStatus(Model):
+    """One peer, from this agent's view."""
+
+    name: str | None = None
+    """The peer's alias or, without one, the name it claims."""
+    address: str
+    """Its address."""
+    node_id: str
+    """Its node ID."""
+    path: Path
+    """How packets reach it."""
+    rtt_ms: float | None = None
+    """The measured round-trip time."""
+    last_seen: datetime | None = None
+    """When the peer was last heard from, if ever."""
+    trust: TrustFacts
+    """The state of trust between this agent and a peer."""
+    received_bytes: int
+    """Bytes received from it in this run."""
+    sent_bytes: int
+    """Bytes sent to it in this run."""
+    streams: int
+    """Application streams open now."""
+    why: str | None = None
+    """Why the path is not direct."""
+    why_code: str | None = None
+    """The same as `path.reason`, but absent for a direct path."""
+    hint: str | None = None
+    """A suggested next step."""
+    instance: str | None = None
+    """The endpoint key of its current run."""
+    sequence: int | None = None
+    """The sequence of its newest known record."""
+    record_expires: datetime | None = None
+    """When the record expires."""
+    relays: list[str]
+    """The relays listed in the peer's record."""
+    software: str | None = None
+    """The program version that the peer reported; `None` without a link."""
+    dht: bool
+    """Whether the peer is in the DHT routing table."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class PeerSummary(Model):
+    """The identity of a peer."""
+
+    name: str | None = None
+    """The peer's alias or, without one, the name it claims."""
+    address: str
+    """Its address."""
+    node_id: str
+    """Its node ID."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Pending(Model):
+    """The response to `GET /v1/pending`."""
+
+    schema = "homing.pending/v1"
+    requests: list[PendingRequest]
+    """The requests, oldest first."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class PendingRequest(Model):
+    """A peer's request for trust."""
+
+    name: str | None = None
+    """The peer's alias or, without one, the name it claims."""
+    address: str
+    """Its address."""
+    node_id: str
+    """Its node ID."""
+    services: list[str] | None = None
+    """The services covered; `None` means all."""
+    expires: datetime | None = None
+    """The requested expiry; `None` means until revoked."""
+    reason: str | None = None
+    """The reason that the requester gave."""
+    asked: datetime
+    """When the request was made, by the peer's clock."""
+    seen_before: bool
+    """Whether there was trust or a request before."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Pong(Model):
+    """The result of a successful ping."""
+
+    schema = "homing.pong/v1"
+    peer: PeerSummary
+    """The identity of the peer."""
+    rtt_ms: float
+    """The measured round-trip time."""
+    path: Path
+    """The path that the answer took."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Published(Model):
+    """Confirms that an event was queued."""
+
+    schema = "homing.published/v1"
+    peers: int
+    """The number of subscribers that it was queued for."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class PublishedCard(Model):
+    """The response to `GET /v1/card`."""
+
+    schema = "homing.card/v1"
+    url: str
+    """The location in the record: a URL, or a path in the tunnel."""
+    sha256: str
+    """SHA-256 of `text`, 64 hexadecimal digits."""
+    text: str
+    """The card exactly as published."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ReceivedFile(Model):
+    """A file that was fetched."""
+
+    name: str
+    """The file name given by the sender; it must not be used as a path."""
+    size_bytes: int
+    """The size of the file."""
+    sha256: str
+    """SHA-256 of its content, verified; 64 hexadecimal digits."""
+    path: str
+    """The local path of the file."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class RecordFacts(Model):
+    """The published agent record."""
+
+    sequence: int
+    """The sequence number; the highest one takes precedence."""
+    issued: datetime
+    """When it was signed."""
+    expires: datetime
+    """When the record expires."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Reference(Model):
+    """A reference of this agent, or one that it keeps for another."""
+
+    schema = "homing.reference/v1"
+    reference: str
+    """The reference, as `NAME`, `AGENT/NAME` or an IPNS name."""
+    own: bool
+    """Whether this agent owns the reference."""
+    state: ReferenceState
+    """The availability of a reference."""
+    owner: PeerSummary | None = None
+    """The owner; `None` if only the IPNS name is known."""
+    name: str | None = None
+    """The name that the owner gave the reference."""
+    ipns: str | None = None
+    """Its IPNS name."""
+    value: str | None = None
+    """The value that the reference points to."""
+    sequence: int | None = None
+    """The sequence number, which increases with each value."""
+    expires: datetime | None = None
+    """When the latest signed record expires."""
+    remaining_s: int
+    """How long the reference stays resolvable without a renewal."""
+    lifetime_s: int
+    """How long one record is valid."""
+    ttl_s: int | None = None
+    """How long readers may cache the record."""
+    keepers: list[Keeper]
+    """The peers asked to keep announcing the reference."""
+    replicas: int | None = None
+    """The number of DHT nodes that accepted the latest announcement."""
+    replicas_asked: int | None = None
+    """The number of DHT nodes that it was sent to."""
+    next: datetime | None = None
+    """When the reference is next re-signed or announced."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ReferenceHistory(Model):
+    """The response to `GET /v1/references/history`."""
+
+    schema = "homing.reference_history/v1"
+    name: str
+    """The name that the owner gave the reference."""
+    versions: list[ReferenceVersion]
+    """Oldest first, at most 256; the audit log keeps all."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ReferenceList(Model):
+    """The response to `GET /v1/references`."""
+
+    schema = "homing.references/v1"
+    references: list[Reference]
+    """This agent's references sorted by name, followed by those kept for others."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ReferenceRecord(Model):
+    """The response to `GET /v1/references/export`."""
+
+    schema = "homing.reference_record/v1"
+    reference: str
+    """The reference as given in the request."""
+    ipns: str
+    """Its IPNS name."""
+    record: str
+    """The signed IPNS record, base64."""
+    binding: str | None = None
+    """The owner's statement about the name, base64."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ReferenceResolution(Model):
+    """A resolved reference with its proof."""
+
+    schema = "homing.reference_resolution/v1"
+    reference: str
+    """The reference as given in the request."""
+    value: str
+    """The value that the reference points to."""
+    sequence: int
+    """The sequence number, which increases with each value."""
+    ipns: str
+    """Its IPNS name."""
+    owner: PeerSummary | None = None
+    """The owner, as proven by a signed binding."""
+    name: str | None = None
+    """The name that the owner gave the reference."""
+    expires: datetime
+    """When the record expires."""
+    ttl_s: int
+    """How long readers may cache the record."""
+    layer: str
+    """The source of the record: `local`, `neighbours` or `dht`."""
+    replicas: int
+    """The number of DHT nodes that returned any version."""
+    agreed: int
+    """The number of DHT nodes that returned this version."""
+    peers: list[PeerSummary]
+    """The directly queried peers that returned this version."""
+    elapsed_ms: float
+    """The duration of the lookup."""
+    record: str
+    """The signed IPNS record, base64: any IPNS library verifies it against `ipns`."""
+    binding: str | None = None
+    """The owner's statement that `ipns` is its reference `name`, a COSE_Sign1 in base64."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ReferenceVersion(Model):
+    """One version in the history of a reference."""
+
+    sequence: int
+    """The record's sequence number."""
+    value: str
+    """The value that the reference points to."""
+    previous: str | None = None
+    """The previous value."""
+    published: datetime
+    """When it was published."""
+    ipns: str
+    """The IPNS name at the time."""
+    withdrawn: bool
+    """Whether this version withdrew the reference."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class RelayLink(Model):
+    """The state of this node's connection to a relay."""
+
+    relay: str
+    """The relay's URL and certificate pin."""
+    label: str
+    """Short form for tables: host and port."""
+    connected: bool
+    """Whether the relay is connected."""
+    home: bool
+    """Whether this is the home relay, which the record lists first."""
+    latency_ms: float | None = None
+    """The measured round-trip time."""
+    error: str | None = None
+    """Why it is not connected."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Resolution(Model):
+    """An agent's current verified record, and how it was found."""
+
+    schema = "homing.resolution/v1"
+    name: str | None = None
+    """The peer's alias or, without one, the name it claims."""
+    address: str
+    """Its address."""
+    node_id: str
+    """Its node ID."""
+    public_key: str
+    """The key that signed the record."""
+    instance: str
+    """The endpoint key of its current run."""
+    sequence: int
+    """The record's sequence."""
+    issued: datetime
+    """When the record was signed."""
+    expires: datetime
+    """When the record expires."""
+    relays: list[str]
+    """The relays listed in the peer's record."""
+    direct: list[str]
+    """Direct addresses that it publishes; usually none."""
+    services: list[str]
+    """Services it advertises."""
+    layer: str
+    """The source of the record: `local`, `neighbours`, `gossip` or `dht`."""
+    answered_by: PeerSummary | None = None
+    """The neighbour that answered."""
+    age_ms: int
+    """How long ago the record was issued."""
+    spent: list[LayerTime]
+    """Time spent in each layer that was asked, in order."""
+    card: CardFacts | None = None
+    """Its agent card."""
+    replicas: int | None = None
+    """The number of DHT nodes that had returned the record; set only if `layer` is `dht`."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Sent(Model):
+    """Confirms that a message is stored durably in the outbox."""
+
+    schema = "homing.sent/v1"
+    id: str
+    """The message's ID."""
+    to: PeerSummary
+    """The message's recipient."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ServedGateway(Model):
+    """The port through which programs on this machine reach peers."""
+
+    url: str
+    """The base URL, which is also the proxy URL, such as `http://127.0.0.1:7420`."""
+    listen: str
+    """The listening address."""
+    mesh_only: bool
+    """Whether the proxies refuse hosts outside the mesh."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ServedRegistry(Model):
+    """The registry that this node serves."""
+
+    url: str
+    """The registry's base URL."""
+    listen: str
+    """The listening address."""
+    database: str
+    """The database location, without its password."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ServedRelay(Model):
+    """The relay that this node serves."""
+
+    relay: str
+    """The value that clients pass to `--relay`, including the pin."""
+    listen: str
+    """The listening address."""
+    quic_listen: str | None = None
+    """Where QUIC address discovery listens."""
+    clients: int
+    """Connected clients."""
+    allowed: list[str]
+    """The node IDs that may use the relay; empty allows all."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ServiceView(Model):
+    """One exposed service."""
+
+    name: str
+    """The name that peers and `--allow` use."""
+    target: Target
+    """The local resource behind a service."""
+    mode: Mode
+    """How traffic to the target is handled."""
+    protocol: Protocol
+    """The protocol announced to connecting peers."""
+    keep_host: bool
+    """Whether `Host` and `Origin` are forwarded unchanged."""
+    listed: bool
+    """Whether the agent record lists the service; it lists at most 16."""
+    kept: bool
+    """Whether the service persists across restarts."""
+    since: datetime
+    """When the service was exposed."""
+    streams: int
+    """Streams open now."""
+    error: ApiError | None = None
+    """Why the service is currently unavailable."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Services(Model):
+    """The response to `GET /v1/services`."""
+
+    schema = "homing.services/v1"
+    services: list[ServiceView]
+    """The services, sorted by name."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class StatementFacts(Model):
+    """The user-visible fields of a signed statement."""
+
+    kind: str
+    """`request`, `grant`, `reject` or `revoke`."""
+    sequence: int
+    """The sequence number; the highest one takes precedence."""
+    issued: datetime
+    """When it was signed, by the signer's clock."""
+    expires: datetime | None = None
+    """When the statement expires."""
+    services: list[str] | None = None
+    """The services covered; `None` means all."""
+    reason: str | None = None
+    """The reason that the requester gave."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Status(Model):
+    """The response to `GET /v1/status[?peer=]`."""
+
+    schema = "homing.status/v1"
+    agent: PeerSummary
+    """This agent."""
+    online: bool
+    """Whether this agent is reachable."""
+    peers: list[PeerStatus]
+    """Peers with a link or a trust relationship; only the requested one if `peer` was given."""
+    health: list[HealthItem]
+    """The current health conditions."""
+    tun: TunFacts | None = None
+    """The network interface, when there is one."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class StreamOutcome(Model):
+    """The response to `GET /v1/streams/{id}`."""
+
+    schema = "homing.stream/v1"
+    id: int
+    """The stream's ID."""
+    peer: PeerSummary
+    """The identity of the peer."""
+    service: str
+    """The service that the stream was opened for."""
+    state: StreamState
+    """The state of a stream."""
+    error: ApiError | None = None
+    """Why it broke."""
+    received_bytes: int
+    """Bytes received from the peer."""
+    sent_bytes: int
+    """Bytes sent to the peer."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Target(Model):
+    """The local resource behind a service."""
+
+    kind: str
+    """One of `tcp`, `url`, `unix`, `directory`, `command`."""
+    host: str | None = None
+    """A host name or an IP address, IPv6 without brackets."""
+    port: int | None = None
+    """The port, from 1 to 65,535."""
+    url: str | None = None
+    """An `http` or `https` URL without credentials, query or fragment."""
+    path: str | None = None
+    """The absolute path."""
+    argv: list[str] | None = None
+    """The program and its arguments, executed without a shell."""
+    cwd: str | None = None
+    """The absolute working directory; defaults to the daemon's."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class TopicList(Model):
+    """The response to `GET /v1/topics`."""
+
+    schema = "homing.topics/v1"
+    subscriptions: list[TopicSubscription]
+    """This agent's subscriptions."""
+    subscribers: list[TopicSubscription]
+    """Peers' subscriptions to this agent's topics."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class TopicSubscription(Model):
+    """A subscription to a topic."""
+
+    topic: str
+    """The topic's name."""
+    keep: bool
+    """Whether events published while the subscriber is offline are delivered later."""
+    peer: PeerSummary | None = None
+    """The subscriber; absent for this agent's own subscriptions."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class TrustChange(Model):
+    """The result of a trust operation."""
+
+    schema = "homing.trust_change/v1"
+    peer: PeerSummary
+    """The identity of the peer."""
+    state: TrustState
+    """The resulting trust state."""
+    changed: bool
+    """Whether this request changed anything."""
+    delivered: bool
+    """Whether the peer has the statement already; if not it is delivered when both are online."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class TrustEntry(Model):
+    """Everything known about trust with one peer."""
+
+    name: str | None = None
+    """The peer's alias or, without one, the name it claims."""
+    address: str
+    """Its address."""
+    node_id: str
+    """Its node ID."""
+    trust: TrustFacts
+    """The state of trust between this agent and a peer."""
+    ours: StatementFacts | None = None
+    """Our newest statement."""
+    theirs: StatementFacts | None = None
+    """The peer's newest statement."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class TrustFacts(Model):
+    """A summary of trust with one peer."""
+
+    state: TrustState
+    """The state of trust between this agent and a peer."""
+    allowed: list[str] | None = None
+    """The local services that the peer may use; `None` means all."""
+    allowed_by_peer: list[str] | None = None
+    """The peer's services that we may use; `None` means all."""
+    expires: datetime | None = None
+    """When the earlier of the two grants expires; `None` if neither does."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class TrustList(Model):
+    """The response to `GET /v1/trust`."""
+
+    schema = "homing.trust/v1"
+    entries: list[TrustEntry]
+    """Every peer for which either side has issued a statement."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class TrustShow(Model):
+    """The response to `GET /v1/trust/{peer}`."""
+
+    schema = "homing.trust_entry/v1"
+    name: str | None = None
+    """The peer's alias or, without one, the name it claims."""
+    address: str
+    """Its address."""
+    node_id: str
+    """Its node ID."""
+    trust: TrustFacts
+    """The state of trust between this agent and a peer."""
+    ours: StatementFacts | None = None
+    """Our newest statement."""
+    theirs: StatementFacts | None = None
+    """The peer's newest statement."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class TunFacts(Model):
+    """This node's TUN interface and its traffic since the daemon started."""
+
+    name: str
+    """Its name, such as `homing0`."""
+    mtu: int
+    """The largest packet size, in bytes."""
+    sent_packets: int
+    """Packets sent to peers."""
+    sent_bytes: int
+    """Bytes sent to peers."""
+    received_packets: int
+    """Packets received from peers."""
+    received_bytes: int
+    """Bytes received from peers."""
+    dropped: dict[str, int]
+    """Packets dropped, by reason."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class VerifiedProof(Model):
+    """The contents of a valid proof. It says nothing about anchors, which `homing verify`
+    checks."""
+
+    schema = "homing.verified_proof/v1"
+    entry: AuditEntry
+    """The proven entry."""
+    owner: str
+    """The log's owner, which the caller must compare with the identity that it expects."""
+    origin: str
+    """The log's name."""
+    size: int
+    """The number of entries in the checkpoint."""
+    cosigned: list[AuditCosignature]
+    """The verified cosignatures."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Version(Model):
+    """The response to `GET /v1/version`."""
+
+    schema = "homing.version/v1"
+    version: str
+    """Program version."""
+    api_major: int
+    """The major version of the local API."""

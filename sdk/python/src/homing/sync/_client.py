@@ -1,0 +1,154 @@
+"""The blocking client. Its methods take their signatures and logic from the asyncio client."""
+
+from __future__ import annotations
+
+import functools
+import os
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Any
+
+from .. import _client
+from .._client import Client as Async
+from .._streams import LIMIT_BYTES
+from ._handles import Server, StreamReader, StreamWriter, wrap_events, wrap_messages, wrap_stream
+from ._portal import P, Portal, Wrapper, blocking, in_thread, portal_of, wrapping
+
+if TYPE_CHECKING:
+    import httpx
+
+
+class Client(Wrapper[Async], _client.Identity):
+    """An agent, controlled through its daemon. Create one with `connect`."""
+
+    def __init__(self, portal: Portal, inner: Async) -> None:
+        super().__init__(portal, inner)
+        self._info = inner._info
+
+    def __enter__(self) -> Client:
+        return self
+
+    def __exit__(self, failed: object, *_: object) -> None:
+        self._portal.run(lambda: self._inner.__aexit__(failed))
+
+    def serve(
+        self,
+        service: str | int,
+        handler: Callable[[StreamReader, StreamWriter], object],
+        *,
+        resume: bool = False,
+        limit: int = LIMIT_BYTES,
+    ) -> Server:
+        """Calls `handler(reader, writer)` on a new thread for each incoming stream.
+
+        The stream is closed when the handler returns, and aborted when it raises.
+        """
+
+        async def handle(reader: Any, writer: Any) -> None:
+            await in_thread(lambda: handler(*wrap_stream(self._portal, (reader, writer))))
+
+        serve = functools.partial(self._inner.serve, service, handle, resume=resume, limit=limit)
+        return Server(self._portal, self._portal.run(serve))
+
+    def transport(self) -> httpx.BaseTransport:
+        """Returns an httpx transport that reaches agents and refuses all other hosts."""
+        from ._http import Transport
+
+        return Transport(self._portal, self._inner.transport())
+
+    def httpx(self, **options: Any) -> httpx.Client:
+        """Returns `httpx.Client(**options)`, extended to reach agents."""
+        from httpx import Client
+
+        from .._http import client_options
+
+        return Client(**client_options(self.transport(), options))
+
+    open = wrapping(Async.open, wrap_stream)
+    serve_asgi = wrapping(Async.serve_asgi, Server)
+    expose_held = wrapping(Async.expose_held, Server)
+    inbox = wrapping(Async.inbox, wrap_messages)
+    subscribe = wrapping(Async.subscribe, wrap_messages)
+    events = wrapping(Async.events, wrap_events)
+
+    close = blocking(Async.close)
+
+    info = blocking(Async.info)
+    version = blocking(Async.version)
+    status = blocking(Async.status)
+    config = blocking(Async.config)
+    netcheck = blocking(Async.netcheck)
+    doctor = blocking(Async.doctor)
+    stop = blocking(Async.stop)
+    audit_log = blocking(Async.audit_log)
+    audit_proof = blocking(Async.audit_proof)
+    verify_proof = blocking(Async.verify_proof)
+    audit_consistency = blocking(Async.audit_consistency)
+    metrics = blocking(Async.metrics)
+    openapi = blocking(Async.openapi)
+    request = blocking(Async.request)
+
+    ping = blocking(Async.ping)
+    resolve = blocking(Async.resolve)
+    find = blocking(Async.find)
+    add_peer = blocking(Async.add_peer)
+    aliases = blocking(Async.aliases)
+    set_alias = blocking(Async.set_alias)
+    card = blocking(Async.card)
+    publish_card = blocking(Async.publish_card)
+    dht_peers = blocking(Async.dht_peers)
+    dht_lookup = blocking(Async.dht_lookup)
+    dht_stats = blocking(Async.dht_stats)
+    gossip_stats = blocking(Async.gossip_stats)
+    wait_online = blocking(Async.wait_online)
+
+    handshake = blocking(Async.handshake)
+    pending = blocking(Async.pending)
+    approve = blocking(Async.approve)
+    reject = blocking(Async.reject)
+    revoke = blocking(Async.revoke)
+    trust_list = blocking(Async.trust_list)
+    trust_show = blocking(Async.trust_show)
+    wait_trusted = blocking(Async.wait_trusted)
+
+    stream_outcome = blocking(Async.stream_outcome)
+    expose = blocking(Async.expose)
+    unexpose = blocking(Async.unexpose)
+    services = blocking(Async.services)
+
+    send_file = blocking(Async.send_file)
+    outbox = blocking(Async.outbox)
+    outbox_message = blocking(Async.outbox_message)
+    cancel_message = blocking(Async.cancel_message)
+    topics = blocking(Async.topics)
+    publish = blocking(Async.publish)
+    keep_topic = blocking(Async.keep_topic)
+    send = blocking(Async.send)
+    wait_delivered = blocking(Async.wait_delivered)
+    acknowledge = blocking(Async.acknowledge)
+
+    content = blocking(Async.content)
+    add_content = blocking(Async.add_content)
+    remove_content = blocking(Async.remove_content)
+    references = blocking(Async.references)
+    publish_reference = blocking(Async.publish_reference)
+    resolve_reference = blocking(Async.resolve_reference)
+    renew_reference = blocking(Async.renew_reference)
+    withdraw_reference = blocking(Async.withdraw_reference)
+    keep_reference = blocking(Async.keep_reference)
+    take_reference = blocking(Async.take_reference)
+    reference_history = blocking(Async.reference_history)
+    export_reference = blocking(Async.export_reference)
+    fetch_content = blocking(Async.fetch_content)
+
+
+def _connecting(open_client: Callable[P, Awaitable[Async]]) -> Callable[P, Client]:
+    @functools.wraps(open_client, assigned=())
+    def connect(*args: P.args, **kwargs: P.kwargs) -> Client:
+        """Connects to an agent's daemon. The arguments are those of `homing.connect`."""
+        portal = portal_of(os.getpid())
+        return Client(portal, portal.run(lambda: open_client(*args, **kwargs)))
+
+    return connect
+
+
+connect = _connecting(_client.connect)

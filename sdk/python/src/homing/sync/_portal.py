@@ -1,0 +1,102 @@
+"""Runs the asyncio client on a background thread, and derives blocking methods from its own."""
+
+from __future__ import annotations
+
+import asyncio
+import concurrent.futures
+import functools
+import os
+import threading
+from collections.abc import Awaitable, Callable
+from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
+
+from .. import errors
+
+P = ParamSpec("P")
+T = TypeVar("T")
+R = TypeVar("R")
+
+
+class Portal:
+    """An event loop that other threads can call into."""
+
+    def __init__(self) -> None:
+        self._pid = os.getpid()
+        self._loop = asyncio.new_event_loop()
+        self._thread = threading.Thread(target=self._loop.run_forever, name="homing", daemon=True)
+        self._thread.start()
+
+    def submit(self, work: Callable[[], Awaitable[T]]) -> concurrent.futures.Future[T]:
+        """Starts `work` on the loop."""
+
+        async def run() -> T:
+            return await work()
+
+        return asyncio.run_coroutine_threadsafe(run(), self._loop)
+
+    def run(self, work: Callable[[], Awaitable[T]]) -> T:
+        """Runs `work` on the loop. Ctrl-C cancels it."""
+        if self._pid != os.getpid():
+            raise errors.Usage("the client belongs to the parent process", hint="connect again")
+        if threading.current_thread() is self._thread:
+            raise errors.Usage("a blocking call cannot be made from a callback on the event loop")
+        future = self.submit(work)
+        try:
+            return future.result()
+        finally:
+            future.cancel()
+
+    def call(self, function: Callable[[], T]) -> T:
+        """Runs a plain function on the loop."""
+        return self.run(lambda: asyncio.sleep(0, function()))
+
+
+@functools.cache
+def portal_of(_pid: int) -> Portal:
+    """Returns the portal that a process shares. Threads do not survive a fork."""
+    return Portal()
+
+
+class Wrapper(Generic[T]):
+    """The blocking counterpart of an asyncio object."""
+
+    def __init__(self, portal: Portal, inner: T) -> None:
+        self._portal = portal
+        self._inner = inner
+
+
+def blocking(
+    method: Callable[Concatenate[Any, P], Awaitable[T]],
+) -> Callable[Concatenate[Any, P], T]:
+    """Derives a blocking method with the same signature and documentation."""
+    return wrapping(method, lambda _, result: result)
+
+
+def wrapping(
+    method: Callable[Concatenate[Any, P], Awaitable[T]], wrap: Callable[[Portal, T], R]
+) -> Callable[Concatenate[Any, P], R]:
+    """Works like `blocking`, and converts the result."""
+
+    def call(self: Wrapper[Any], /, *args: P.args, **kwargs: P.kwargs) -> R:
+        return wrap(self._portal, self._portal.run(lambda: method(self._inner, *args, **kwargs)))
+
+    functools.update_wrapper(call, method)
+    return call
+
+
+async def in_thread(function: Callable[[], T]) -> T:
+    """Runs a function on a thread of its own. A pool would limit the number of open streams."""
+    future: concurrent.futures.Future[T] = concurrent.futures.Future()
+
+    def run() -> None:
+        if future.set_running_or_notify_cancel():
+            try:
+                future.set_result(function())
+            except (SystemExit, KeyboardInterrupt, StopIteration) as error:
+                # An event loop cannot pass these on.
+                future.set_exception(RuntimeError(f"the thread ended with {error!r}"))
+            except BaseException as error:  # noqa: BLE001 (raised again in the caller)
+                future.set_exception(error)
+
+    threading.Thread(target=run, daemon=True).start()
+    return await asyncio.wrap_future(future)
