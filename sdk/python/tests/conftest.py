@@ -1,0 +1,49 @@
+"""One mesh is shared by the tests that leave its daemons and trust alone."""
+
+import itertools
+from collections.abc import AsyncIterator, Iterator
+
+import pytest
+
+import homing
+from homing.testing import Mesh
+
+SERVICE_NUMBERS = itertools.count()
+
+
+@pytest.fixture(scope="session")
+def anyio_backend() -> str:
+    return "asyncio"
+
+
+@pytest.fixture(scope="session")
+def shared_mesh() -> Iterator[Mesh]:
+    with Mesh(names=["planner", "worker"]) as mesh:
+        yield mesh
+
+
+@pytest.fixture
+def mesh(request: pytest.FixtureRequest) -> Iterator[Mesh]:
+    if request.node.get_closest_marker("own_mesh"):
+        with Mesh(names=["planner", "worker"]) as mesh:
+            yield mesh
+    else:
+        yield request.getfixturevalue("shared_mesh")
+
+
+@pytest.fixture
+async def me(mesh: Mesh) -> AsyncIterator[homing.Client]:
+    async with mesh["planner"].connect() as client:
+        yield client
+
+
+@pytest.fixture
+async def worker(mesh: Mesh) -> AsyncIterator[homing.Client]:
+    async with mesh["worker"].connect() as client:
+        yield client
+
+
+@pytest.fixture
+def service() -> str:
+    """Returns a service name that no other test uses."""
+    return f"test-{next(SERVICE_NUMBERS)}"

@@ -1,0 +1,36 @@
+"""Holds 1,000 streams open at once: `crowd.py SERVICE HARD-LIMIT`. The soft file limit is 1,024."""
+
+import asyncio
+import resource
+import sys
+
+import homing
+
+STREAMS = 1_000
+OPENS_MAX = 50
+
+
+async def main(service: str) -> None:
+    slots = asyncio.Semaphore(OPENS_MAX)
+
+    async def start() -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        async with slots:
+            reader, writer = await me.open("worker", service, timeout=60)
+            writer.write(b"\n")
+            await reader.readline()
+            return reader, writer
+
+    async def finish(
+        number: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> bool:
+        writer.write(b"%d" % number)
+        writer.write_eof()
+        return await reader.read() == b"%d" % number
+
+    async with homing.connect() as me:
+        streams = await asyncio.gather(*(start() for _ in range(STREAMS)))
+        print(sum(await asyncio.gather(*(finish(n, *pair) for n, pair in enumerate(streams)))))
+
+
+resource.setrlimit(resource.RLIMIT_NOFILE, (1_024, int(sys.argv[2])))
+asyncio.run(main(sys.argv[1]))

@@ -1,0 +1,66 @@
+"""Helpers that several test modules use."""
+
+import asyncio
+import contextlib
+import sys
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable
+from pathlib import Path
+from typing import TypeVar
+
+import homing
+from homing.testing import Agent
+
+T = TypeVar("T")
+PACKAGE = Path(__file__).resolve().parent.parent
+ROOT = PACKAGE.parent.parent
+WAIT = 60
+
+
+async def echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    while data := await reader.read(65536):
+        writer.write(data)
+        await writer.drain()
+
+
+class Accepted(asyncio.Queue):
+    """A handler that leaves its streams to the test."""
+
+    def __call__(self, reader: asyncio.StreamReader, writer: homing.StreamWriter) -> None:
+        self.put_nowait((reader, writer))
+
+
+async def eventually(check: Callable[[], Awaitable[T]], *also: type[Exception]) -> T:
+    """Repeats `check` until it stops failing."""
+    deadline = time.monotonic() + WAIT
+    while time.monotonic() < deadline:
+        with contextlib.suppress(AssertionError, homing.Error, *also):
+            return await check()
+        await asyncio.sleep(0.05)
+    return await check()
+
+
+@contextlib.asynccontextmanager
+async def running(agent: Agent, *command: object) -> AsyncIterator[asyncio.subprocess.Process]:
+    """Runs a program as an agent, and kills it afterwards."""
+    process = await asyncio.create_subprocess_exec(
+        *map(str, command),
+        env={**agent.env, "PYTHONPATH": str(PACKAGE / "src")},
+        stdin=asyncio.subprocess.PIPE,
+        stdout=asyncio.subprocess.PIPE,
+    )
+    try:
+        yield process
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            process.kill()
+        await process.communicate()
+
+
+async def python_output(agent: Agent, *arguments: object) -> str:
+    """Runs a Python program that must succeed."""
+    async with running(agent, sys.executable, *arguments) as process:
+        process.stdin.close()
+        output, _ = await process.communicate()
+        assert process.returncode == 0
+        return output.decode()

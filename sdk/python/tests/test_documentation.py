@@ -1,0 +1,75 @@
+"""Runs the README's snippets and the examples."""
+
+import ast
+import asyncio
+import re
+import sys
+from pathlib import Path
+
+import mcp
+import pytest
+from support import PACKAGE, ROOT, WAIT, eventually, python_output, running
+
+import homing.mcp
+from homing import Client
+from homing.testing import Mesh
+
+EXAMPLES = ROOT / "examples"
+SNIPPETS = re.findall(r"```python\n(.*?)```", (PACKAGE / "README.md").read_text("utf-8"), re.DOTALL)
+
+
+@pytest.mark.parametrize("snippet", SNIPPETS, ids=range(len(SNIPPETS)))
+async def test_readme(
+    snippet: str,
+    mesh: Mesh,
+    me: Client,
+    worker: Client,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    await worker.expose("echo", homing.models.Target(kind="command", argv=["cat"]))
+    if "asyncio.run" in snippet or "homing.sync" in snippet:
+        output = await python_output(mesh["planner"], "-c", snippet)
+        assert output == (f"{me.address} planner\nb'hello\\n'\n" if snippet is SNIPPETS[0] else "")
+    else:
+        names = {"asyncio": asyncio, "homing": homing, "Path": Path, "me": me, "worker": worker}
+        await eval(compile(snippet, "README.md", "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT), names)
+
+
+def test_examples_are_short() -> None:
+    assert max(len(path.read_bytes().splitlines()) for path in EXAMPLES.glob("*/*.py")) < 60
+
+
+@pytest.mark.own_mesh
+async def test_jobs_wait_for_an_offline_worker(mesh: Mesh) -> None:
+    mesh["worker"].stop()
+    command = sys.executable, EXAMPLES / "job-queue/submit.py", "worker", "a b c", "d e"
+    async with running(mesh["planner"], *command) as submit:
+        assert await submit.stdout.readline() == b"queued 2 jobs\n"
+        mesh["worker"].start()
+        async with running(mesh["worker"], sys.executable, EXAMPLES / "job-queue/worker.py"):
+            output = await submit.stdout.read()
+    assert output == b"worker: 3 words in 'a b c'\nworker: 2 words in 'd e'\n"
+
+
+@pytest.mark.own_mesh
+async def test_the_langchain_agent_consults_its_peer(mesh: Mesh) -> None:
+    folder = EXAMPLES / "langchain-a2a"
+    async with running(mesh["worker"], sys.executable, folder / "warehouse.py") as warehouse:
+        assert await warehouse.stdout.readline() == b"serving agent://worker/a2a\n"
+        output = await python_output(mesh["planner"], folder / "assistant.py", "worker", "Bolts?")
+    assert output == "The warehouse says: 420 bolts\n"
+
+
+@pytest.mark.own_mesh
+async def test_the_mcp_server_is_reached_after_a_move(mesh: Mesh, me: Client) -> None:
+    async def where() -> str:
+        async with mcp.Client(homing.mcp.transport(me, "agent://worker")) as client:
+            return (await client.call_tool("where")).content[0].text
+
+    mesh["worker"].move()
+    await me.wait_online("worker", timeout=WAIT)
+    async with running(mesh["worker"], sys.executable, EXAMPLES / "mcp-move/server.py") as server:
+        assert await server.stdout.readline() == b"serving agent://worker/mcp\n"
+        assert mesh["worker"].home.samefile(await eventually(where))

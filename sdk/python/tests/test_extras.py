@@ -1,0 +1,103 @@
+"""The official MCP and A2A SDKs, with each other and with the command line."""
+
+import asyncio
+import sys
+
+import httpx
+import mcp
+import pytest
+from a2a.client import Client as A2AClient
+from a2a.client import ClientConfig, create_client
+from a2a.helpers import get_stream_response_text, new_text_message
+from a2a.types import AgentCard, Role, SendMessageRequest
+from mcp.client.streamable_http import streamable_http_client
+from mcp.server.mcpserver import Context, MCPServer
+from support import ROOT
+from warehouse import CARD, Warehouse
+
+import homing.a2a
+import homing.mcp
+from homing import Client
+from homing.testing import Mesh
+
+
+def new_server() -> MCPServer:
+    server = MCPServer("test", log_level="WARNING")
+
+    @server.tool()
+    def caller(context: Context) -> str:
+        return context.request_context.request.scope["peer"].node_id
+
+    return server
+
+
+async def ask(client: A2AClient) -> list[str]:
+    request = SendMessageRequest(message=new_text_message("bolts?", role=Role.ROLE_USER))
+    return [get_stream_response_text(reply) async for reply in client.send_message(request)]
+
+
+@pytest.mark.parametrize("mode", ["auto", "legacy"])
+async def test_an_unchanged_mcp_application_knows_its_caller(
+    me: Client, worker: Client, service: str, mode: str
+) -> None:
+    url = f"agent://worker/{service}/mcp"
+    async with (
+        worker.serve_asgi(service, new_server().streamable_http_app()),
+        homing.mcp.http_client(me) as http,
+        mcp.Client(streamable_http_client(url, http_client=http), mode=mode) as client,
+    ):
+        assert (await client.call_tool("caller")).content[0].text == me.node_id
+
+
+async def test_the_cli_reaches_an_mcp_server(mesh: Mesh, worker: Client, service: str) -> None:
+    bridge = mcp.StdioServerParameters(
+        command=str(homing.find_binary()),
+        args=["mcp", "connect", f"worker/{service}"],
+        env=mesh["planner"].env,
+    )
+    async with (
+        homing.mcp.serve(worker, new_server(), service=service),
+        mcp.Client(mcp.stdio_client(bridge, sys.__stderr__)) as client,
+    ):
+        assert (await client.call_tool("caller")).content[0].text == mesh["planner"].node_id
+
+
+async def test_the_transport_reaches_a_stdio_server(mesh: Mesh, me: Client, service: str) -> None:
+    program = str(ROOT / "crates/homing/tests/python/mcp_server.py")
+    mesh["worker"].run("mcp", "expose", "--name", service, "--", sys.executable, program)
+    transport = homing.mcp.transport(me, f"agent://worker/{service}")
+    async with mcp.Client(transport, mode="legacy") as client:
+        assert (await client.call_tool("add", {"a": 1, "b": 2})).content[0].text == "3"
+
+
+async def test_connection_errors_keep_their_type(me: Client) -> None:
+    with pytest.raises(homing.NoSuchService):
+        await mcp.Client(homing.mcp.transport(me, "agent://worker/none")).__aenter__()
+    with pytest.raises(homing.NoSuchService):
+        await homing.a2a.connect(me, "agent://worker/none")
+
+
+async def test_unchanged_clients_reach_an_a2a_agent(
+    mesh: Mesh, me: Client, worker: Client, service: str
+) -> None:
+    async with (
+        homing.a2a.serve(worker, Warehouse(), CARD, service=service),
+        httpx.AsyncClient(transport=me.transport(), timeout=60) as http,
+    ):
+        client = await create_client(f"agent://worker/{service}", ClientConfig(httpx_client=http))
+        assert await ask(client) == ["420 bolts"]
+        command = "a2a", "call", "worker", "nuts?", "--service", service
+        assert (await asyncio.to_thread(mesh["planner"].run, *command))["text"] == "75 nuts"
+
+
+@pytest.mark.parametrize("url", ["http://other.invalid/rpc", "agent://other/a2a/rpc"])
+async def test_the_host_in_a_card_is_ignored(
+    me: Client, worker: Client, service: str, url: str
+) -> None:
+    card = AgentCard(name="Warehouse")
+    card.supported_interfaces.add(url=url, protocol_binding="JSONRPC", protocol_version="1.0")
+    async with (
+        homing.a2a.serve(worker, Warehouse(), card, service=service),
+        homing.a2a.connect(me, f"agent://worker/{service}") as client,
+    ):
+        assert await ask(client) == ["420 bolts"]
