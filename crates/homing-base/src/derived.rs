@@ -85,12 +85,17 @@ impl IdentityKey {
     /// Deterministically derives this identity's key for `purpose`.
     #[must_use]
     pub fn derive(&self, purpose: &str) -> DerivedKey {
+        DerivedKey(SigningKey::from_bytes(&self.derive_secret(purpose)))
+    }
+
+    /// Derives 32 secret bytes for `purpose`.
+    pub(crate) fn derive_secret(&self, purpose: &str) -> zeroize::Zeroizing<[u8; 32]> {
         let ikm = zeroize::Zeroizing::new(self.to_secret_seed());
         let hkdf = Hkdf::<Sha256>::new(Some(b"homing derived key v1"), ikm.as_slice());
         let mut seed = zeroize::Zeroizing::new([0; 32]);
         hkdf.expand(purpose.as_bytes(), seed.as_mut_slice())
             .expect("32 bytes are within HKDF's limit");
-        DerivedKey(SigningKey::from_bytes(&seed))
+        seed
     }
 
     /// Signs a delegation that lets `key` act as `name` for `purpose`.

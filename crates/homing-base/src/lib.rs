@@ -27,6 +27,7 @@ pub mod cbor;
 pub mod cid;
 pub mod content_id;
 pub mod derived;
+pub mod fleet;
 pub mod identity;
 pub mod ipns;
 pub mod jws;

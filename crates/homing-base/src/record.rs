@@ -5,7 +5,7 @@
 //!   1 public key bstr32 | 2 instance bstr32 | 3 sequence | 4 issued ms | 5 expires ms | 6 name?
 //!   7 relays [{1 url, 2 pin?, 3 quic port?}] | 8 direct [bstr 6|18] | 9 services [tstr]
 //!   10 card {1 url, 2 sha256}? | 11 tags [tstr] | 12 attestation bstr32? | 13 withdrawn?
-//!   14 trust floor ms? }
+//!   14 trust floor ms? | 15 fleet memberships [bstr]? }
 //! ```
 //! A signed record is at most 1,000 bytes and authorises one instance until `expires`. The highest
 //! sequence wins. Two different records with the same sequence are an equivocation, and the one
@@ -149,11 +149,21 @@ impl AgentRecord {
     /// # Errors
     /// Returns [`RecordError`] if `key` does not match or the content exceeds a limit.
     pub fn sign(self, key: &IdentityKey) -> Result<Record, RecordError> {
+        let payload = cbor::encode(&self);
+        self.sign_payload(key, &payload)
+    }
+
+    /// Signs `payload`, which is this record's encoding with any additional fields.
+    pub(crate) fn sign_payload(
+        self,
+        key: &IdentityKey,
+        payload: &[u8],
+    ) -> Result<Record, RecordError> {
         if key.public() != self.public_key {
             return Err(RecordError::Key { expected: key.public(), got: self.public_key });
         }
         self.check_limits()?;
-        let bytes = sign1::sign(key, Domain::AgentRecord, &cbor::encode(&self));
+        let bytes = sign1::sign(key, Domain::AgentRecord, payload);
         if bytes.len() > RECORD_BYTES_MAX {
             let max = RECORD_BYTES_MAX;
             return Err(RecordError::Encoding(CborError::TooLong { len: bytes.len(), max }));

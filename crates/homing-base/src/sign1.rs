@@ -56,7 +56,12 @@ impl Domain {
 /// Signs `payload` and returns the whole object.
 #[must_use]
 pub fn sign(key: &IdentityKey, domain: Domain, payload: &[u8]) -> Vec<u8> {
-    let signature = key.sign(&to_be_signed(domain, payload));
+    sign_with_aad(key, domain.aad(), payload)
+}
+
+/// Works like [`sign`] for a format whose domain is private to this crate.
+pub(crate) fn sign_with_aad(key: &IdentityKey, aad: &[u8], payload: &[u8]) -> Vec<u8> {
+    let signature = key.sign(&to_be_signed(aad, payload));
     let mut bytes = Vec::with_capacity(payload.len() + 80);
     let mut e = Encoder::new(&mut bytes);
     e.tag(Tag::new(TAG_SIGN1))
@@ -98,17 +103,17 @@ pub fn parse(bytes: &[u8], bytes_max: usize) -> Result<(&[u8], Signature), CborE
 /// Verifies a signature over `payload` in the given domain.
 #[must_use]
 pub fn verify(key: &PublicKey, domain: Domain, payload: &[u8], signature: &Signature) -> bool {
-    key.verifies(&to_be_signed(domain, payload), signature)
+    key.verifies(&to_be_signed(domain.aad(), payload), signature)
 }
 
 /// `Sig_structure` of RFC 9052 §4.4.
-fn to_be_signed(domain: Domain, payload: &[u8]) -> Vec<u8> {
+pub(crate) fn to_be_signed(aad: &[u8], payload: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(payload.len() + 64);
     let mut e = Encoder::new(&mut bytes);
     e.array(4)
         .and_then(|e| e.str("Signature1"))
         .and_then(|e| e.bytes(PROTECTED))
-        .and_then(|e| e.bytes(domain.aad()))
+        .and_then(|e| e.bytes(aad))
         .and_then(|e| e.bytes(payload))
         .expect("encoding to memory cannot fail");
     bytes

@@ -1,0 +1,118 @@
+//! Invitations: keys that may sign memberships within stated limits.
+
+use std::str::FromStr;
+
+use minicbor::{Decode, Encode};
+
+use super::error::{FleetError, within};
+use super::limits::{LIFETIME_DEFAULT_MS, LIFETIME_MIN_MS, MEMBER_TAGS_MAX, USES_MAX};
+use crate::limits::SERVICES_MAX;
+use crate::name::{LabelError, text_form};
+use crate::{Name, PublicKey, Service, Wall};
+
+/// An invitation key and the limits on the memberships that it signs.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+#[non_exhaustive]
+pub struct Invitation {
+    /// The key whose secret is in the token; it also identifies the invitation.
+    #[n(1)]
+    pub key: PublicKey,
+    /// The time at which the invitation and all its memberships end.
+    #[n(2)]
+    pub expires: Wall,
+    /// The longest time between two renewals of a membership.
+    #[n(3)]
+    pub lifetime_ms: u64,
+    /// The tags that its members have.
+    #[n(4)]
+    pub tags: Vec<Name>,
+    /// The services that its members may use; `None` leaves it to the policy.
+    #[n(5)]
+    pub uses: Option<Vec<Service>>,
+    /// The services that its members may offer; `None` leaves it to the policy.
+    #[n(6)]
+    pub offers: Option<Vec<Service>>,
+    /// The names that its members may have, which invitations without a pattern then cannot claim.
+    #[n(7)]
+    pub names: Option<NamePattern>,
+    /// Whether all its members are ephemeral.
+    #[n(8)]
+    pub ephemeral: Option<bool>,
+    /// A limit on the number of identities that may join.
+    #[n(9)]
+    pub limit: Option<UseLimit>,
+}
+
+/// A limit on an invitation's uses and the agent that enforces it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct UseLimit {
+    /// The number of identities that may join.
+    #[n(1)]
+    pub count: u32,
+    /// The identity that counts them and signs their memberships.
+    #[n(2)]
+    pub counter: PublicKey,
+}
+
+impl Invitation {
+    /// Creates an invitation without tags or further limits.
+    #[must_use]
+    pub fn new(key: PublicKey, expires: Wall) -> Self {
+        Self {
+            key,
+            expires,
+            lifetime_ms: LIFETIME_DEFAULT_MS,
+            tags: Vec::new(),
+            uses: None,
+            offers: None,
+            names: None,
+            ephemeral: None,
+            limit: None,
+        }
+    }
+
+    pub(super) fn check(&self) -> Result<(), FleetError> {
+        within("tags", self.tags.len(), MEMBER_TAGS_MAX)?;
+        for services in self.uses.iter().chain(&self.offers) {
+            within("services", services.len(), SERVICES_MAX)?;
+        }
+        if self.lifetime_ms < LIFETIME_MIN_MS {
+            let seconds = LIFETIME_MIN_MS / 1_000;
+            return Err(FleetError::Invalid(format!(
+                "a membership must last at least {seconds} s"
+            )));
+        }
+        if self.limit.is_some_and(|limit| !(1..=USES_MAX).contains(&limit.count)) {
+            return Err(FleetError::Invalid(format!("the use limit must be 1 to {USES_MAX}")));
+        }
+        Ok(())
+    }
+}
+
+/// One name, or a prefix followed by `*`.
+#[derive(Clone, PartialEq, Eq)]
+pub struct NamePattern(String);
+
+text_form!(NamePattern);
+
+impl NamePattern {
+    /// Returns whether the pattern covers `name`.
+    #[must_use]
+    pub fn matches(&self, name: &Name) -> bool {
+        match self.0.strip_suffix('*') {
+            Some(prefix) => name.as_str().starts_with(prefix),
+            None => name.as_str() == self.0,
+        }
+    }
+}
+
+impl FromStr for NamePattern {
+    type Err = LabelError;
+
+    fn from_str(text: &str) -> Result<Self, LabelError> {
+        let stem = text.strip_suffix("-*").or_else(|| text.strip_suffix('*')).unwrap_or(text);
+        stem.parse::<Name>().map(|_| Self(text.to_owned()))
+    }
+}

@@ -1,0 +1,374 @@
+//! Memberships: an invitation, terms signed with its key, and the member's countersignature.
+//!
+//! ```text
+//! membership  = COSE_Sign1 by the member { 1 certificate | 2 sealed invitation secret }
+//! certificate = COSE_Sign1 by the invitation key or its counter { 1 invitation | 2 terms | 3 counted? }
+//! ```
+//! The countersignature stops a token holder from enrolling somebody else's identity. The sealed
+//! secret lets the member renew on any host that has its identity key.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use minicbor::bytes::ByteVec;
+use minicbor::{Decode, Encode};
+
+use super::limits::{EPHEMERAL_LIFETIME, MEMBERSHIP_BYTES_MAX};
+use super::signed::Payload;
+use super::{FleetError, FleetId, Invitation, Notice, Party};
+use crate::limits::RECORD_BYTES_MAX;
+use crate::{
+    AgentRecord, IdentityKey, Name, NodeId, PublicKey, Record, Service, Wall, cbor, sign1,
+};
+
+/// What a membership states about its member.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+#[non_exhaustive]
+pub struct Terms {
+    /// The member's identity key.
+    #[n(1)]
+    pub member: PublicKey,
+    /// The name that it claims in the fleet.
+    #[n(2)]
+    pub name: Option<Name>,
+    /// The invitation's tags. None may be left out, because that could evade a deny rule.
+    #[n(3)]
+    pub tags: Vec<Name>,
+    /// The services that it may use; `None` leaves it to the policy.
+    #[n(4)]
+    pub uses: Option<Vec<Service>>,
+    /// The services that it may offer; `None` leaves it to the policy.
+    #[n(5)]
+    pub offers: Option<Vec<Service>>,
+    /// When it joined, which renewals do not change.
+    #[n(6)]
+    pub since: Wall,
+    /// The start of this period; the latest replaces the others.
+    #[n(7)]
+    pub from: Wall,
+    /// The end of this period.
+    #[n(8)]
+    pub until: Wall,
+    /// Whether it is dropped from lists soon after it disconnects.
+    #[n(9)]
+    pub ephemeral: Option<bool>,
+}
+
+impl Terms {
+    /// Returns the widest terms that the invitation allows, without a name.
+    #[must_use]
+    pub fn new(now: Wall, member: PublicKey, invitation: &Invitation) -> Self {
+        let Invitation { tags, uses, offers, ephemeral, .. } = invitation.clone();
+        Self {
+            member,
+            name: None,
+            tags,
+            uses,
+            offers,
+            since: now,
+            from: now,
+            until: now,
+            ephemeral,
+        }
+        .renewed(now, invitation)
+    }
+
+    /// Returns the same terms for a period that starts now.
+    #[must_use]
+    pub fn renewed(self, now: Wall, invitation: &Invitation) -> Self {
+        let mut lifetime = Duration::from_millis(invitation.lifetime_ms);
+        if self.is_ephemeral() && invitation.limit.is_none() {
+            lifetime = lifetime.min(EPHEMERAL_LIFETIME);
+        }
+        let until = now.after(lifetime).min(invitation.expires);
+        Self { since: self.since.min(now), from: now, until, ..self }
+    }
+
+    /// Returns whether the member is ephemeral.
+    #[must_use]
+    pub fn is_ephemeral(&self) -> bool {
+        self.ephemeral == Some(true)
+    }
+
+    /// Returns whether the member has exactly these tags, in any order.
+    #[must_use]
+    pub fn has_tags(&self, tags: &[Name]) -> bool {
+        is_subset(&self.tags, tags) && is_subset(tags, &self.tags)
+    }
+
+    fn check(&self, invitation: &Invitation) -> Result<(), FleetError> {
+        if self.from >= invitation.expires {
+            return Err(FleetError::InvitationExpired { at: invitation.expires });
+        }
+        let narrower = |claimed: &Option<Vec<Service>>, limit: &Option<Vec<Service>>| match limit {
+            Some(limit) => claimed.as_ref().is_some_and(|claimed| is_subset(claimed, limit)),
+            None => true,
+        };
+        let lifetime = Duration::from_millis(invitation.lifetime_ms);
+        let end = self.from.after(lifetime).min(invitation.expires);
+        let checks = [
+            ("tags", self.tags == invitation.tags),
+            ("services used", narrower(&self.uses, &invitation.uses)),
+            ("services offered", narrower(&self.offers, &invitation.offers)),
+            ("validity", self.since <= self.from && self.from < self.until && self.until <= end),
+            ("permanence", self.is_ephemeral() || invitation.ephemeral != Some(true)),
+        ];
+        if let Some((what, _)) = checks.into_iter().find(|(_, passed)| !passed) {
+            return Err(FleetError::Widened { what });
+        }
+        match (&self.name, &invitation.names) {
+            (Some(name), Some(pattern)) if !pattern.matches(name) => {
+                Err(FleetError::NameNotAllowed { name: name.clone(), pattern: pattern.clone() })
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn is_subset<T: PartialEq>(part: &[T], whole: &[T]) -> bool {
+    part.iter().all(|item| whole.contains(item))
+}
+
+#[derive(Encode, Decode)]
+#[cbor(map)]
+struct Certificate {
+    #[cbor(n(1), with = "minicbor::bytes")]
+    invitation: Vec<u8>,
+    #[n(2)]
+    terms: Terms,
+    #[n(3)]
+    counted: Option<bool>,
+}
+
+impl Payload for Certificate {
+    const AAD: &'static [u8] = b"homing fleet certificate v1";
+    const BYTES_MAX: usize = MEMBERSHIP_BYTES_MAX;
+}
+
+#[derive(Encode, Decode)]
+#[cbor(map)]
+struct Acceptance {
+    #[cbor(n(1), with = "minicbor::bytes")]
+    certificate: Vec<u8>,
+    #[cbor(n(2), with = "minicbor::bytes")]
+    sealed: [u8; 32],
+}
+
+impl Payload for Acceptance {
+    const AAD: &'static [u8] = b"homing fleet membership v1";
+    const BYTES_MAX: usize = MEMBERSHIP_BYTES_MAX;
+}
+
+/// Field 15 of an agent record. It is kept apart because callers build [`AgentRecord`] by literal.
+#[derive(Encode, Decode)]
+#[cbor(map)]
+struct RecordField {
+    #[n(15)]
+    memberships: Vec<ByteVec>,
+}
+
+/// A correctly signed membership within its invitation's limits. Anyone can sign an invitation, so
+/// it proves nothing until [`Ledger::check`](super::Ledger::check) accepts it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Membership(Arc<Parsed>);
+
+#[derive(Debug, PartialEq, Eq)]
+struct Parsed {
+    node_id: NodeId,
+    notice: Notice,
+    terms: Terms,
+    counted: bool,
+    sealed: [u8; 32],
+    bytes: Vec<u8>,
+}
+
+impl Membership {
+    /// Signs a membership for a period that starts now.
+    ///
+    /// # Errors
+    /// Fails if a key does not match, or the terms exceed the invitation.
+    pub fn issue(
+        now: Wall,
+        identity: &IdentityKey,
+        invitation: &Notice,
+        secret: &IdentityKey,
+        terms: Terms,
+    ) -> Result<Self, FleetError> {
+        let terms = terms.renewed(now, invitation_in(invitation)?);
+        Self::parse(&Self::sign_unchecked(identity, invitation, secret, terms))
+    }
+
+    /// Signs any terms with any keys, for test vectors and simulated adversaries.
+    #[must_use]
+    pub fn sign_unchecked(
+        identity: &IdentityKey,
+        invitation: &Notice,
+        secret: &IdentityKey,
+        terms: Terms,
+    ) -> Vec<u8> {
+        let invitation = invitation.bytes().to_vec();
+        let certificate = Certificate { invitation, terms, counted: None }.signed_by(secret);
+        let sealed = mask(identity, secret.public(), secret.to_secret_seed());
+        Acceptance { certificate, sealed }.signed_by(identity)
+    }
+
+    /// Parses a membership and verifies its signatures and limits.
+    ///
+    /// # Errors
+    /// Fails if it is malformed, forged or wider than its invitation.
+    pub fn parse(bytes: &[u8]) -> Result<Self, FleetError> {
+        let (Acceptance { certificate, sealed }, by_member) = Acceptance::open(bytes)?;
+        let (Certificate { invitation, terms, counted }, by_issuer) =
+            Certificate::open(&certificate)?;
+        let notice = Notice::parse(&invitation)?;
+        let invitation = invitation_in(&notice)?;
+        terms.check(invitation)?;
+        let counter = invitation.limit.filter(|_| counted == Some(true)).map(|limit| limit.counter);
+        by_issuer.verify(&counter.unwrap_or(invitation.key))?;
+        by_member.verify(&terms.member)?;
+        let (node_id, counted) = (terms.member.node_id(), counter.is_some());
+        Ok(Self(Arc::new(Parsed {
+            node_id,
+            notice,
+            terms,
+            counted,
+            sealed,
+            bytes: bytes.to_vec(),
+        })))
+    }
+
+    /// Signs the next period with the sealed invitation secret.
+    ///
+    /// # Errors
+    /// Fails if the invitation has expired or `identity` is not the member's.
+    pub fn renew(&self, now: Wall, identity: &IdentityKey) -> Result<Self, FleetError> {
+        let secret = IdentityKey::from_seed(mask(identity, self.invitation().key, self.0.sealed));
+        Self::issue(now, identity, self.notice(), &secret, self.0.terms.clone())
+    }
+
+    /// Returns whether the invitation's counter still has to sign these terms.
+    #[must_use]
+    pub fn awaits_counter(&self) -> bool {
+        self.invitation().limit.is_some() && !self.0.counted
+    }
+
+    /// Signs these terms as the invitation's counter and returns the certificate.
+    #[must_use]
+    pub fn certify(&self, counter: &IdentityKey) -> Vec<u8> {
+        let (invitation, terms) = (self.notice().bytes().to_vec(), self.0.terms.clone());
+        Certificate { invitation, terms, counted: Some(true) }.signed_by(counter)
+    }
+
+    /// Countersigns the certificate with which the counter answered this application.
+    ///
+    /// # Errors
+    /// Fails unless the counter has signed exactly these terms.
+    pub fn accept(&self, identity: &IdentityKey, certificate: Vec<u8>) -> Result<Self, FleetError> {
+        let accepted =
+            Self::parse(&Acceptance { certificate, sealed: self.0.sealed }.signed_by(identity))?;
+        let same = accepted.notice() == self.notice() && accepted.0.terms == self.0.terms;
+        if same && accepted.0.counted { Ok(accepted) } else { Err(FleetError::Uncounted) }
+    }
+
+    /// Signs the record again with as many memberships as fit. The original must not be published.
+    #[must_use]
+    pub fn attach(mut record: Record, key: &IdentityKey, memberships: &[Self]) -> Record {
+        let mut field = RecordField { memberships: Vec::new() };
+        for membership in memberships {
+            field.memberships.push(membership.bytes().to_vec().into());
+            let content = AgentRecord::clone(&record);
+            let mut payload = cbor::encode(&content);
+            // A map of fewer than 24 entries has its length in the first byte (RFC 8949 §3).
+            payload[0] += 1;
+            payload.extend(&cbor::encode(&field)[1..]);
+            match content.sign_payload(key, &payload) {
+                Ok(longer) => record = longer,
+                Err(_) => drop(field.memberships.pop()),
+            }
+        }
+        record
+    }
+
+    /// Returns the memberships in a record without parsing them.
+    #[must_use]
+    pub fn encoded_in(record: &Record) -> Vec<ByteVec> {
+        sign1::parse(record.bytes(), RECORD_BYTES_MAX)
+            .and_then(|(payload, _)| cbor::decode::<RecordField>(payload, RECORD_BYTES_MAX))
+            .map_or_else(|_| Vec::new(), |field| field.memberships)
+    }
+
+    /// Returns the correctly signed memberships of a record's owner.
+    #[must_use]
+    pub fn of_record(record: &Record) -> Vec<Self> {
+        let parsed =
+            Self::encoded_in(record).into_iter().filter_map(|bytes| Self::parse(&bytes).ok());
+        parsed.filter(|membership| membership.node_id() == record.node_id()).collect()
+    }
+
+    /// Returns the signed encoding.
+    #[must_use]
+    pub fn bytes(&self) -> &[u8] {
+        &self.0.bytes
+    }
+
+    /// Returns the member's node ID.
+    #[must_use]
+    pub fn node_id(&self) -> NodeId {
+        self.0.node_id
+    }
+
+    /// Returns the fleet that the invitation is for.
+    #[must_use]
+    pub fn fleet(&self) -> FleetId {
+        self.notice().fleet()
+    }
+
+    /// Returns the fleet's name as given in the invitation.
+    #[must_use]
+    pub fn fleet_name(&self) -> &Name {
+        self.notice().fleet_name()
+    }
+
+    /// Returns the signed invitation.
+    #[must_use]
+    pub fn notice(&self) -> &Notice {
+        &self.0.notice
+    }
+
+    /// Returns the invitation's limits.
+    #[must_use]
+    pub fn invitation(&self) -> &Invitation {
+        self.notice().invitation().expect("parsing has checked the notice's kind")
+    }
+
+    /// Describes the member for a policy, assuming that it holds the name it claims.
+    #[must_use]
+    pub fn party(&self) -> Party<'_> {
+        Party {
+            node_id: self.node_id(),
+            name: self.name.as_ref(),
+            tags: &self.tags,
+            uses: self.uses.as_deref(),
+            offers: self.offers.as_deref(),
+        }
+    }
+}
+
+impl std::ops::Deref for Membership {
+    type Target = Terms;
+
+    fn deref(&self) -> &Terms {
+        &self.0.terms
+    }
+}
+
+fn invitation_in(notice: &Notice) -> Result<&Invitation, FleetError> {
+    notice.invitation().ok_or_else(|| FleetError::Invalid("the notice is not an invitation".into()))
+}
+
+/// Seals or opens an invitation's secret. Each pad is only ever used for that one secret.
+fn mask(identity: &IdentityKey, invitation: PublicKey, bytes: [u8; 32]) -> [u8; 32] {
+    let pad = identity.derive_secret(&format!("fleet invitation {invitation}"));
+    std::array::from_fn(|index| bytes[index] ^ pad[index])
+}

@@ -1,0 +1,129 @@
+//! Tokens, which contain everything that an agent needs to join a fleet.
+//!
+//! A token is `homingfleet1` followed by a CBOR map in lowercase, unpadded base32. It is a secret.
+
+use std::fmt;
+use std::str::FromStr;
+
+use data_encoding::BASE32_NOPAD;
+use minicbor::bytes::ByteVec;
+use minicbor::{Decode, Encode};
+
+use super::error::{FleetError, within};
+use super::limits::{TOKEN_CHARS_MAX, TOKEN_PEERS_MAX, TOKEN_POLICY_BYTES_MAX};
+use super::{Body, Invitation, Ledger, Notice};
+use crate::limits::RELAYS_MAX;
+use crate::{IdentityKey, RelayRef, Ticket, cbor};
+
+/// An invitation with its secret key and the ways to reach the fleet.
+#[derive(Clone, Debug)]
+pub struct Token {
+    /// The fleet's relays.
+    pub relays: Vec<RelayRef>,
+    /// Nodes to join through.
+    pub peers: Vec<Ticket>,
+    secret: IdentityKey,
+    notice: Notice,
+    ledger: Ledger,
+}
+
+#[derive(Encode, Decode)]
+#[cbor(map)]
+struct Encoded {
+    #[cbor(n(1), with = "minicbor::bytes")]
+    secret: [u8; 32],
+    #[n(2)]
+    notices: Vec<ByteVec>,
+    #[n(3)]
+    relays: Vec<RelayRef>,
+    #[n(4)]
+    peers: Vec<Ticket>,
+}
+
+impl Token {
+    /// The text that every token starts with.
+    pub const PREFIX: &str = "homingfleet1";
+
+    /// Creates the token for the invitation whose key is `secret`.
+    ///
+    /// # Errors
+    /// Fails if the ledger has no such invitation.
+    pub fn new(ledger: &Ledger, secret: IdentityKey) -> Result<Self, FleetError> {
+        let found = ledger.invitations().find(|(_, invitation)| invitation.key == secret.public());
+        let (notice, _) = found.ok_or_else(damaged)?;
+        let policy = ledger.notices().filter(|notice| {
+            matches!(notice.body(), Body::Policy { .. })
+                && notice.bytes().len() <= TOKEN_POLICY_BYTES_MAX
+        });
+        let ledger =
+            Ledger::restore(ledger.authority().chain(policy).chain([notice]).cloned().collect())?;
+        Ok(Self { relays: Vec::new(), peers: Vec::new(), secret, notice: notice.clone(), ledger })
+    }
+
+    /// Returns the part of the ledger that the token carries.
+    #[must_use]
+    pub fn ledger(&self) -> &Ledger {
+        &self.ledger
+    }
+
+    /// Returns the signed invitation.
+    #[must_use]
+    pub fn notice(&self) -> &Notice {
+        &self.notice
+    }
+
+    /// Returns the invitation's limits.
+    #[must_use]
+    pub fn invitation(&self) -> &Invitation {
+        self.notice.invitation().expect("the notice was found among the invitations")
+    }
+
+    /// Returns the key that signs memberships.
+    #[must_use]
+    pub fn secret(&self) -> &IdentityKey {
+        &self.secret
+    }
+
+    fn decode(body: &str) -> Option<Self> {
+        let bytes = BASE32_NOPAD.decode(body.to_ascii_uppercase().as_bytes()).ok()?;
+        let Encoded { secret, notices, relays, peers } =
+            cbor::decode(&bytes, TOKEN_CHARS_MAX).ok()?;
+        let well_formed = relays.len() <= RELAYS_MAX
+            && peers.len() <= TOKEN_PEERS_MAX
+            && relays.iter().all(RelayRef::is_well_formed)
+            && peers.iter().all(|peer| peer.to_string().parse::<Ticket>().is_ok());
+        let notices: Result<_, _> = notices.iter().map(|bytes| Notice::parse(bytes)).collect();
+        let ledger = Ledger::restore(notices.ok()?).ok()?;
+        let token = Self::new(&ledger, IdentityKey::from_seed(secret)).ok()?;
+        well_formed.then_some(Self { relays, peers, ..token })
+    }
+}
+
+impl fmt::Display for Token {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let encoded = cbor::encode(&Encoded {
+            secret: self.secret.to_secret_seed(),
+            notices: self.ledger.notices().map(|notice| notice.bytes().to_vec().into()).collect(),
+            relays: self.relays.iter().take(RELAYS_MAX).cloned().collect(),
+            peers: self.peers.iter().take(TOKEN_PEERS_MAX).cloned().collect(),
+        });
+        write!(f, "{}{}", Self::PREFIX, BASE32_NOPAD.encode(&encoded).to_ascii_lowercase())
+    }
+}
+
+impl FromStr for Token {
+    type Err = FleetError;
+
+    fn from_str(text: &str) -> Result<Self, FleetError> {
+        let text: String = text.trim_start_matches('\u{feff}').split_whitespace().collect();
+        within("characters in the token", text.len(), TOKEN_CHARS_MAX)?;
+        let Some(body) = text.strip_prefix(Self::PREFIX) else {
+            return Err(FleetError::Token(format!("it must start with {}", Self::PREFIX)));
+        };
+        Self::decode(body).ok_or_else(damaged)
+    }
+}
+
+fn damaged() -> FleetError {
+    FleetError::Token("it is incomplete or has been altered".into())
+}
