@@ -1,0 +1,223 @@
+//! Read-only questions about fleets: who is a member, who holds a name, and who may use what.
+
+use homing_base::fleet::{FleetError, FleetId, Ledger, Membership, Verdict};
+use homing_base::{Name, NodeId, Now, Service, Wall};
+
+use super::directory::{Directory, Member};
+use super::queries::has_vanished;
+use super::{Fleet, Fleets, failure};
+use crate::io::{Failure, FleetCause, FleetView, RosterEntry};
+use crate::message::AskKey;
+
+impl Fleets {
+    /// Returns whether this node knows no fleet at all.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.fleets.is_empty()
+    }
+
+    /// Lists the fleets that this agent has joined or administers, optionally by name.
+    pub fn ids(&self, name: Option<&Name>) -> impl Iterator<Item = FleetId> {
+        self.named(name).map(|(id, _)| id)
+    }
+
+    pub(super) fn named(&self, name: Option<&Name>) -> impl Iterator<Item = (FleetId, &Fleet)> {
+        self.involved()
+            .filter(move |(_, fleet)| name.is_none_or(|name| fleet.directory.ledger.name() == name))
+    }
+
+    /// Returns the ledger of any fleet that this node knows.
+    #[must_use]
+    pub fn ledger(&self, id: FleetId) -> Option<&Ledger> {
+        self.fleets.get(&id).map(|fleet| &fleet.directory.ledger)
+    }
+
+    /// Returns whether a configured relay or peer is connected and follows the fleet.
+    #[must_use]
+    pub fn has_seed(&self, id: FleetId) -> bool {
+        self.followers(id).any(|(_, peer)| peer.info.seed)
+    }
+
+    /// Lists this agent's valid memberships.
+    pub fn own(&self, now: Now) -> impl Iterator<Item = &Membership> {
+        self.shared(now, self.me, self.me).map(|(_, own, _)| own)
+    }
+
+    /// Lists the fleets in which both identities are valid members.
+    fn shared(
+        &self,
+        now: Now,
+        a: NodeId,
+        b: NodeId,
+    ) -> impl Iterator<Item = (&Directory, &Membership, &Membership)> {
+        self.fleets.values().filter_map(move |fleet| {
+            let valid =
+                |node| fleet.directory.valid(now.wall, node).map(|member| &member.membership);
+            Some((&fleet.directory, valid(a)?, valid(b)?))
+        })
+    }
+
+    /// Returns when the first membership shared with `peer` expires, or `None` if there is none.
+    #[must_use]
+    pub fn shared_until(&self, now: Now, peer: NodeId) -> Option<Wall> {
+        self.shared(now, self.me, peer).map(|(_, ours, theirs)| ours.until.min(theirs.until)).min()
+    }
+
+    /// Applies the policy of each fleet that the two members share. One allowing verdict is enough.
+    pub fn verdicts(
+        &self,
+        now: Now,
+        from: NodeId,
+        to: NodeId,
+        service: &Service,
+    ) -> impl Iterator<Item = (&Name, Verdict)> {
+        self.shared(now, from, to).map(move |(directory, from, to)| {
+            let (from, to) = (directory.party(now.wall, from), directory.party(now.wall, to));
+            (directory.ledger.name(), directory.ledger.decide(from, to, service))
+        })
+    }
+
+    /// Explains why the policies do not let this agent use a fellow member's service, if so.
+    #[must_use]
+    pub fn denial(&self, now: Now, peer: NodeId, service: &Service) -> Option<Failure> {
+        let (fleet, verdict) = self
+            .verdicts(now, self.me, peer, service)
+            .max_by_key(|(_, verdict)| verdict.allowed)?;
+        let cause = FleetCause::Denied { peer, service: service.clone(), reason: verdict.reason };
+        (!verdict.allowed).then(|| failure(fleet, cause))
+    }
+
+    /// Explains why a peer that is known from a fleet is not a fellow member.
+    #[must_use]
+    pub fn exclusion(&self, now: Now, peer: NodeId) -> Option<Failure> {
+        self.involved().find_map(|(_, fleet)| {
+            let theirs = fleet.directory.check(now.wall, fleet.directory.member(peer)?);
+            let cause = match self.standing(now, fleet) {
+                None => FleetCause::Unknown,
+                Some((_, Err(error))) => FleetCause::Own(error),
+                Some(_) => FleetCause::Peer { peer, error: theirs.err()? },
+            };
+            Some(failure(fleet.directory.ledger.name(), cause))
+        })
+    }
+
+    /// Resolves a key among the known members of one or all of this agent's fleets.
+    ///
+    /// # Errors
+    /// Fails if several fleets have the name. With a `fleet`, also fails if that is unknown or the
+    /// membership has ended.
+    pub fn resolve(
+        &self,
+        now: Now,
+        fleet: Option<&Name>,
+        key: &AskKey,
+    ) -> Result<Option<NodeId>, Failure> {
+        if let Some(name) = fleet.filter(|_| self.named(fleet).next().is_none()) {
+            return Err(failure(name, FleetCause::Unknown));
+        }
+        let mut claimants = Vec::new();
+        for (_, Fleet { directory, .. }) in self.named(fleet) {
+            let Some(member) = directory.find(now.wall, key) else { continue };
+            let peer = member.membership.node_id();
+            match (directory.check(now.wall, member), fleet) {
+                (Ok(()), _) if !claimants.contains(&peer) => claimants.push(peer),
+                (Err(error), Some(name)) => {
+                    return Err(failure(name, FleetCause::Peer { peer, error }));
+                }
+                _ => {}
+            }
+        }
+        match key {
+            AskKey::Name(name) if claimants.len() > 1 => {
+                Err(Failure::Ambiguous { name: name.clone(), claimants })
+            }
+            _ => Ok(claimants.pop()),
+        }
+    }
+
+    /// Lists the other known members in ring order, starting after this agent.
+    pub fn successors(&self, now: Now, id: FleetId) -> impl Iterator<Item = NodeId> {
+        self.fleets.get(&id).into_iter().flat_map(move |fleet| {
+            let before =
+                fleet.directory.iter().take_while(|member| member.membership.node_id() < self.me);
+            let ring = fleet.directory.after(self.me).chain(before);
+            ring.filter(move |member| fleet.directory.check(now.wall, member).is_ok())
+                .map(|member| member.membership.node_id())
+        })
+    }
+
+    /// Lists an identity's valid memberships. Anyone can create a fleet that a public node carries.
+    #[must_use]
+    pub fn memberships(&self, now: Now, node: NodeId) -> Vec<RosterEntry> {
+        let directories = self.fleets.values().map(|fleet| &fleet.directory);
+        let entries = directories.filter_map(|directory| {
+            Some(self.entry(now, directory, directory.valid(now.wall, node)?))
+        });
+        entries.filter(|entry| !(self.public && has_vanished(now, entry))).collect()
+    }
+
+    pub(super) fn entry(&self, now: Now, directory: &Directory, member: &Member) -> RosterEntry {
+        let Member { membership, mut presence, .. } = member.clone();
+        if membership.node_id() == self.me {
+            (presence.online, presence.software) = (true, Some(self.software.clone()));
+        } else if let Some(peer) = self.peers.get(&membership.node_id()) {
+            (presence.online, presence.software) = (true, peer.info.software.clone());
+        }
+        RosterEntry {
+            holds_name: directory.holds_name(now.wall, &membership),
+            membership,
+            record: None,
+            presence,
+        }
+    }
+
+    /// Returns this agent's membership, or its application if it has no valid one.
+    fn standing<'a>(
+        &self,
+        now: Now,
+        fleet: &'a Fleet,
+    ) -> Option<(&'a Membership, Result<(), FleetError>)> {
+        let Fleet { directory, application, .. } = fleet;
+        let Some(open) =
+            application.as_ref().filter(|_| directory.valid(now.wall, self.me).is_none())
+        else {
+            return directory
+                .member(self.me)
+                .map(|own| (&own.membership, directory.check(now.wall, own)));
+        };
+        let refused = open.membership.invitation().limit.filter(|_| open.retry.is_none());
+        let standing = match (directory.ledger.check(now.wall, &open.membership), refused) {
+            (Err(FleetError::Uncounted | FleetError::Expired { .. }), Some(limit)) => {
+                Err(FleetError::UsedUp { count: limit.count })
+            }
+            (standing, _) => standing,
+        };
+        Some((&open.membership, standing))
+    }
+
+    /// Describes the fleets that this agent has joined or administers.
+    #[must_use]
+    pub fn views(&self, now: Now) -> Vec<FleetView> {
+        let view = |(id, fleet): (FleetId, &Fleet)| {
+            let (ledger, (own, standing)) =
+                (&fleet.directory.ledger, self.standing(now, fleet).unzip());
+            let digest = ledger.digest();
+            let counted = ledger.invitations().filter(|(_, invitation)| {
+                invitation.limit.is_some_and(|limit| limit.counter == self.key.public())
+            });
+            FleetView {
+                ledger: ledger.clone(),
+                membership: own.cloned(),
+                standing,
+                name_holder: own.and_then(|own| fleet.directory.holder_for(now.wall, own)),
+                administered: fleet.administered,
+                peers: self.followers(id).count(),
+                synced: self.followers(id).filter(|(_, peer)| peer.follows[&id] == digest).count(),
+                uses: counted
+                    .map(|(_, invitation)| (invitation.key, self.uses_of(id, invitation.key)))
+                    .collect(),
+            }
+        };
+        self.involved().map(view).collect()
+    }
+}

@@ -1,0 +1,144 @@
+//! One fleet's ledger and known members, and the rule that gives each name one holder.
+//!
+//! A name belongs to one set of tags: the set that it is named after (`db-1` for `db`), or else the
+//! set that claimed it first. Among members with those tags, the last to join holds it. The order of
+//! claims is observed locally, because a token holder can put any past date in its membership.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+
+use homing_base::fleet::{FleetError, Ledger, Membership, Party};
+use homing_base::{Mono, Name, NodeId, Wall};
+
+use crate::io::Presence;
+use crate::message::AskKey;
+
+/// A known member, whose membership may have become invalid.
+#[derive(Clone, Debug)]
+pub(super) struct Member {
+    pub membership: Membership,
+    /// The rank of its tags among the claims to its name; the lowest came first.
+    pub seniority: i64,
+    pub left: bool,
+    pub presence: Presence,
+    pub used: Mono,
+}
+
+#[derive(Debug)]
+pub(super) struct Directory {
+    pub ledger: Ledger,
+    members: BTreeMap<NodeId, Member>,
+    claims: BTreeSet<(Name, NodeId)>,
+}
+
+impl Directory {
+    pub(super) fn new(ledger: Ledger) -> Self {
+        Self { ledger, members: BTreeMap::new(), claims: BTreeSet::new() }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.members.len()
+    }
+
+    pub(super) fn member(&self, id: NodeId) -> Option<&Member> {
+        self.members.get(&id)
+    }
+
+    pub(super) fn member_mut(&mut self, id: NodeId) -> Option<&mut Member> {
+        self.members.get_mut(&id)
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &Member> {
+        self.members.values()
+    }
+
+    pub(super) fn after(&self, id: NodeId) -> impl Iterator<Item = &Member> {
+        self.members.range((Bound::Excluded(id), Bound::Unbounded)).map(|(_, member)| member)
+    }
+
+    pub(super) fn check(&self, now: Wall, member: &Member) -> Result<(), FleetError> {
+        self.ledger.check(now, &member.membership)?;
+        if member.left { Err(FleetError::Left) } else { Ok(()) }
+    }
+
+    pub(super) fn valid(&self, now: Wall, id: NodeId) -> Option<&Member> {
+        self.member(id).filter(|member| self.check(now, member).is_ok())
+    }
+
+    pub(super) fn insert(&mut self, member: Member) {
+        let id = member.membership.node_id();
+        self.remove(id);
+        self.claims.extend(member.membership.name.clone().map(|name| (name, id)));
+        self.members.insert(id, member);
+    }
+
+    pub(super) fn remove(&mut self, id: NodeId) {
+        if let Some(name) = self.members.remove(&id).and_then(|old| old.membership.name.clone()) {
+            self.claims.remove(&(name, id));
+        }
+    }
+
+    pub(super) fn claimants(&self, name: &Name) -> impl Iterator<Item = &Member> + Clone + use<'_> {
+        let range = (name.clone(), NodeId([0; 32]))..=(name.clone(), NodeId([0xff; 32]));
+        self.claims.range(range).filter_map(|(_, id)| self.member(*id))
+    }
+
+    /// Ranks a new claim with earlier claims by the same tags, or else after all others.
+    pub(super) fn seniority(&self, claim: &Membership) -> i64 {
+        let Some(name) = &claim.name else { return 0 };
+        let same = self.claimants(name).filter(|other| other.membership.has_tags(&claim.tags));
+        let last = self.claimants(name).map(|other| other.seniority + 1).max();
+        same.map(|other| other.seniority).min().or(last).unwrap_or(0)
+    }
+
+    pub(super) fn holder(&self, now: Wall, name: &Name) -> Option<&Member> {
+        let eligible = self.claimants(name).filter(|member| {
+            self.check(now, member).is_ok()
+                && self.ledger.check_name(now, &member.membership).is_ok()
+        });
+        let first = eligible.clone().min_by_key(|member| {
+            let named_after_tag =
+                member.membership.tags.iter().any(|tag| is_named_after(name, tag));
+            (!named_after_tag, member.seniority)
+        })?;
+        let same = eligible.filter(|member| member.membership.has_tags(&first.membership.tags));
+        same.max_by_key(|member| member.membership.since)
+    }
+
+    /// Returns the holder of the name that `claim` asks for.
+    pub(super) fn holder_for(&self, now: Wall, claim: &Membership) -> Option<NodeId> {
+        Some(self.holder(now, claim.name.as_ref()?)?.membership.node_id())
+    }
+
+    pub(super) fn holds_name(&self, now: Wall, claim: &Membership) -> bool {
+        self.holder_for(now, claim) == Some(claim.node_id())
+    }
+
+    /// Finds a member, or else a former one so that the failure can be explained.
+    pub(super) fn find(&self, now: Wall, key: &AskKey) -> Option<&Member> {
+        match key {
+            AskKey::NodeId(id) => self.member(*id),
+            AskKey::Address(prefix) => {
+                let least = NodeId(std::array::from_fn(|at| prefix.get(at).copied().unwrap_or(0)));
+                self.after(least)
+                    .next()
+                    .filter(|next| next.membership.node_id().0.starts_with(prefix))
+            }
+            AskKey::Name(name) => self.holder(now, name).or_else(|| {
+                let former = self.claimants(name).filter(|member| self.check(now, member).is_err());
+                former.max_by_key(|member| member.membership.since)
+            }),
+        }
+    }
+
+    /// Describes a member for the policy, without a name that it does not hold.
+    pub(super) fn party<'a>(&self, now: Wall, membership: &'a Membership) -> Party<'a> {
+        let party = membership.party();
+        Party { name: party.name.filter(|_| self.holds_name(now, membership)), ..party }
+    }
+}
+
+fn is_named_after(name: &Name, tag: &Name) -> bool {
+    let rest = name.as_str().strip_prefix(tag.as_str());
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('-'))
+}

@@ -1,0 +1,56 @@
+//! Limits of the fleet protocol; those of the formats are in [`homing_base::fleet::limits`].
+
+use std::time::Duration;
+
+use homing_base::fleet::limits::{LEDGER_BYTES_MAX, MEMBERSHIP_BYTES_MAX};
+use homing_base::limits::{MESSAGE_BYTES_MAX, RECORD_BYTES_MAX};
+
+/// Fleets that one agent joins or administers.
+pub const FLEETS_MAX: usize = 8;
+/// Fleets that a public node carries; one without connected members makes room for a new one.
+pub const CARRIED_MAX: usize = 64;
+/// Memberships that a member caches per fleet, besides those of its current peers.
+pub const MEMBERS_CACHED_MAX: usize = 256;
+/// Memberships that a public node or an administrator keeps across all fleets.
+pub const MEMBERS_MAX: usize = 65_536;
+/// Members in one answer.
+pub const PAGE_MEMBERS_MAX: usize = 16;
+/// Total size of the notices in one message.
+pub const BATCH_BYTES_MAX: usize = 48 * 1_024;
+/// Bytes of notices that one peer can request per [`ROUND`].
+pub const SYNC_BYTES_MAX: usize = 4 * LEDGER_BYTES_MAX;
+/// Names whose changes are pushed to one peer; the oldest is dropped.
+pub const WATCHES_MAX: usize = 256;
+/// Peers that one query is sent to.
+pub const SOURCES_MAX: usize = 4;
+/// Time allowed for the answer to a lookup.
+pub const FIND_TIMEOUT: Duration = Duration::from_millis(700);
+/// Time allowed for a page of the roster.
+pub const ROSTER_TIMEOUT: Duration = Duration::from_secs(3);
+/// Interval at which ledgers are compared and old memberships are dropped.
+pub const ROUND: Duration = Duration::from_secs(60);
+/// Interval at which an application is repeated until the counter answers.
+pub const APPLICATION_RETRY: Duration = Duration::from_secs(1);
+/// How long an ephemeral member stays listed after it disconnects.
+pub const EPHEMERAL_GRACE: Duration = Duration::from_secs(10);
+/// How long commands wait for a relay or seed after a start or a join.
+pub const STARTUP: Duration = Duration::from_secs(3);
+/// Members that are admitted to the main door; the least recently used is disconnected.
+pub const CONTACTS_MAX: usize = 900;
+/// How long a member stays admitted without a link or a stream.
+pub const CONTACT_IDLE: Duration = Duration::from_secs(600);
+/// Distinct services that one member uses here; beyond that, the streams of one are closed.
+pub const CONTACT_SERVICES_MAX: usize = 1_024;
+/// Members to stay connected to while no relay or seed follows the fleet.
+pub const RING_LINKS: usize = 3;
+/// Members that are tried for those links.
+pub const RING_CANDIDATES_MAX: usize = 12;
+/// Members to stay connected to for topics, and again for undelivered messages.
+pub const MAIL_LINKS_MAX: usize = 64;
+
+const _: () =
+    assert!(PAGE_MEMBERS_MAX * (MEMBERSHIP_BYTES_MAX + RECORD_BYTES_MAX + 512) < MESSAGE_BYTES_MAX);
+const _: () = assert!(
+    2 * FLEETS_MAX * MEMBERSHIP_BYTES_MAX + (CARRIED_MAX + FLEETS_MAX) * 128 < MESSAGE_BYTES_MAX
+);
+const _: () = assert!(CONTACTS_MAX < crate::limits::LINKS_MAX);

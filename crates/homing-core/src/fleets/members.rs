@@ -1,0 +1,224 @@
+//! Accepts memberships into the directories and keeps those bounded.
+//!
+//! Memberships from greetings, records and answers all pass through [`Fleets::learn`].
+
+use homing_base::fleet::{FleetError, FleetId, Membership};
+use homing_base::{NodeId, Now, Record};
+
+use super::Fleets;
+use super::directory::Member;
+use super::limits::{MEMBERS_CACHED_MAX, MEMBERS_MAX};
+use crate::io::FleetChange;
+
+/// Whether a membership is worth evicting another for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Interest {
+    /// It belongs to a peer or was looked up.
+    Needed,
+    /// It arrived by gossip or in a list.
+    Incidental,
+}
+
+impl Fleets {
+    /// Takes the memberships from a verified record.
+    pub fn handle_record(&mut self, now: Now, record: &Record, interest: Interest) {
+        let node = record.node_id();
+        let is_wanted = |(id, fleet): (FleetId, &super::Fleet)| {
+            let contested =
+                record.name.iter().any(|name| fleet.directory.claimants(name).next().is_some());
+            interest == Interest::Needed
+                || contested
+                || fleet.directory.member(node).is_some()
+                || !self.is_full(id)
+        };
+        if !(self.public || node == self.me || self.involved().any(is_wanted)) {
+            return;
+        }
+        for bytes in Membership::encoded_in(record) {
+            let Some(membership) = self.parse(node, &bytes).ok().filter(|m| m.node_id() == node)
+            else {
+                continue;
+            };
+            self.carry(membership.fleet(), membership.fleet_name());
+            if let Err(error) = self.learn(now, &membership, interest) {
+                tracing::debug!(peer = %node.fmt_short(), %error, "membership refused");
+            }
+        }
+    }
+
+    /// Notes that a member has restarted or moved.
+    pub fn handle_move(&mut self, now: Now, node: NodeId) {
+        self.handle_peer_down(now, node);
+        for id in self.fleets.keys().copied().collect::<Vec<_>>() {
+            if let Some(member) = self.fleet_mut(id).directory.member_mut(node) {
+                member.presence.moved = Some(now.wall);
+                self.write_member(id, node);
+            }
+        }
+    }
+
+    /// Exempts a member from eviction, or ends the exemption.
+    pub fn set_pinned(&mut self, node: NodeId, pinned: bool) {
+        if pinned {
+            self.pinned.insert(node);
+        } else {
+            self.pinned.remove(&node);
+        }
+    }
+
+    /// Parses a membership, skipping the signatures if it is the one known for `node`.
+    pub(super) fn parse(&self, node: NodeId, bytes: &[u8]) -> Result<Membership, FleetError> {
+        let mut known = self.fleets.values().filter_map(|fleet| fleet.directory.member(node));
+        match known.find(|member| member.membership.bytes() == bytes) {
+            Some(member) => Ok(member.membership.clone()),
+            None => Membership::parse(bytes),
+        }
+    }
+
+    /// Checks a membership and keeps it if it is the member's best. One that has ended is also kept
+    /// while there is room, so that errors can say why.
+    pub(super) fn learn(
+        &mut self,
+        now: Now,
+        membership: &Membership,
+        interest: Interest,
+    ) -> Result<(), FleetError> {
+        let (id, node) = (membership.fleet(), membership.node_id());
+        if node == self.me {
+            self.recover(now, membership);
+            return Ok(());
+        }
+        let directory = &self.fleets.get(&id).ok_or(FleetError::OtherFleet)?.directory;
+        let standing = directory.ledger.check(now.wall, membership);
+        if let Err(
+            FleetError::Unauthorized { .. }
+            | FleetError::Uncounted
+            | FleetError::FromTheFuture { .. },
+        ) = standing
+        {
+            return standing;
+        }
+        let is_better = match directory.member(node).map(|known| &known.membership) {
+            Some(known) => {
+                (standing.is_ok(), membership.from)
+                    > (directory.ledger.check(now.wall, known).is_ok(), known.from)
+            }
+            None => {
+                let contested = directory.holder_for(now.wall, membership).is_some();
+                !self.is_full(id)
+                    || (standing.is_ok() && (interest == Interest::Needed || contested))
+            }
+        };
+        if is_better {
+            self.keep(now, membership.clone());
+        }
+        standing
+    }
+
+    /// Stores a membership and reports an admission or a change of its name's holder.
+    pub(super) fn keep(&mut self, now: Now, membership: Membership) {
+        let (id, node) = (membership.fleet(), membership.node_id());
+        if self.fleets[&id].directory.member(node).is_none() && self.is_full(id) {
+            self.evict(now, id);
+        }
+        let directory = &mut self.fleet_mut(id).directory;
+        let old = directory.member(node);
+        let is_renewal = old.is_some_and(|old| {
+            old.membership.notice() == membership.notice()
+                && old.membership.since == membership.since
+        });
+        let presence = old.map(|old| old.presence.clone()).unwrap_or_default();
+        let seniority = directory.seniority(&membership);
+        let previous_holder = directory.holder_for(now.wall, &membership);
+        directory.insert(Member {
+            membership: membership.clone(),
+            seniority,
+            left: false,
+            presence,
+            used: now.mono,
+        });
+        let is_valid = directory.valid(now.wall, node).is_some();
+        let is_contested = previous_holder.is_some_and(|holder| holder != node);
+        self.write_member(id, node);
+        if is_valid && !is_renewal {
+            // A counter that has lost its store counts again from the memberships it signed.
+            self.count_use(&membership);
+            let (name, invitation) = (membership.name.clone(), membership.invitation().key);
+            self.notify(id, FleetChange::Admitted { member: node, name, invitation });
+        }
+        if let Some(name) = membership.name.as_ref().filter(|_| is_contested && !is_renewal) {
+            self.announce_holder(now, id, name);
+        }
+    }
+
+    pub(super) fn on_leave(&mut self, from: NodeId, id: FleetId) {
+        if let Some(peer) = self.peers.get_mut(&from) {
+            peer.follows.remove(&id);
+        }
+        if let Some(member) =
+            self.fleet_mut(id).directory.member_mut(from).filter(|member| !member.left)
+        {
+            member.left = true;
+            self.write_member(id, from);
+            self.notify(id, FleetChange::Left { member: from });
+        }
+    }
+
+    fn is_full(&self, id: FleetId) -> bool {
+        let fleet = &self.fleets[&id];
+        let total: usize = self.fleets.values().map(|fleet| fleet.directory.len()).sum();
+        let keeps_all = (self.public || fleet.administered) && total < MEMBERS_MAX;
+        !keeps_all && fleet.directory.len() >= MEMBERS_CACHED_MAX + self.pinned.len()
+    }
+
+    fn is_evictable(&self, member: &Member) -> bool {
+        let node = member.membership.node_id();
+        node != self.me && !self.pinned.contains(&node) && !self.peers.contains_key(&node)
+    }
+
+    /// Evicts a sixteenth of a directory: invalid memberships, then the least recently used.
+    fn evict(&mut self, now: Now, id: FleetId) {
+        let directory = &self.fleets[&id].directory;
+        let candidates = directory.iter().filter(|member| self.is_evictable(member));
+        let mut ranked: Vec<_> = candidates
+            .map(|member| {
+                (
+                    directory.check(now.wall, member).is_ok(),
+                    member.used,
+                    member.membership.node_id(),
+                )
+            })
+            .collect();
+        ranked.sort_unstable();
+        ranked.truncate(directory.len() / 16);
+        ranked.into_iter().for_each(|(.., node)| self.discard(id, node));
+    }
+
+    /// Drops memberships that have ended. Renewable ones stay, so that their owners can recover them.
+    pub(super) fn sweep(&mut self, now: Now) {
+        let has_ended = |membership: &Membership| {
+            let end = if membership.is_ephemeral() {
+                membership.until
+            } else {
+                membership.invitation().expires
+            };
+            end <= now.wall
+        };
+        let all = self.fleets.values().flat_map(|fleet| fleet.directory.iter());
+        let ended = all.filter(|member| has_ended(&member.membership) && self.is_evictable(member));
+        let ended: Vec<_> =
+            ended.map(|member| (member.membership.fleet(), member.membership.node_id())).collect();
+        ended.into_iter().for_each(|(id, node)| self.discard(id, node));
+    }
+
+    fn discard(&mut self, id: FleetId, node: NodeId) {
+        let fleet = self.fleet_mut(id);
+        if let Some(name) =
+            fleet.directory.member(node).and_then(|member| member.membership.name.as_ref())
+        {
+            fleet.watched.remove(name);
+        }
+        fleet.directory.remove(node);
+        self.write_member(id, node);
+    }
+}

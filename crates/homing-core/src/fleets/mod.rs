@@ -1,0 +1,263 @@
+//! The fleet protocol as a state machine. See `docs/design/fleets.md`.
+//!
+//! | module | job |
+//! |---|---|
+//! | `sync` | greetings, and the replication of ledgers |
+//! | `own` | joining, renewing, leaving, and counting an invitation's uses |
+//! | `members`, `directory` | the known memberships and their names |
+//! | `queries` | lookups and the roster |
+//! | `access` | read-only questions, such as who may use what |
+//! | `rows`, [`wire`] | the stored and the transmitted form |
+//!
+//! Links and streams are not handled here; `agent::fleets` applies the verdicts to them.
+
+mod access;
+mod directory;
+pub mod limits;
+mod members;
+mod own;
+mod queries;
+mod rows;
+mod sync;
+pub mod wire;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use homing_base::fleet::{FleetId, Ledger, Membership, NoticeId};
+use homing_base::{IdentityKey, Mono, Name, NodeId, Now, PublicKey, Record};
+
+use crate::io::{
+    Failure, FleetCause, FleetChange, FleetEvent, FleetFailure, FleetWrite, RequestId, Roster,
+};
+use directory::Directory;
+use limits::ROUND;
+pub use members::Interest;
+pub use rows::stored_memberships;
+use wire::{Exchange, FleetMessage};
+
+/// The fleets that one node has joined, administers or carries.
+pub struct Fleets {
+    key: IdentityKey,
+    me: NodeId,
+    /// Whether this node carries the fleets of its peers.
+    public: bool,
+    software: String,
+    fleets: BTreeMap<FleetId, Box<Fleet>>,
+    /// Fleets whose memberships must not be recovered from peers.
+    left: BTreeSet<FleetId>,
+    /// The identities admitted by each invitation that this node counts.
+    uses: BTreeSet<(FleetId, PublicKey, NodeId)>,
+    peers: BTreeMap<NodeId, Peer>,
+    /// Members that are exempt from eviction.
+    pinned: BTreeSet<NodeId>,
+    queries: BTreeMap<RequestId, queries::Query>,
+    next_round: Mono,
+    outputs: VecDeque<FleetsOutput>,
+}
+
+struct Fleet {
+    /// Includes this agent's own membership.
+    directory: Directory,
+    application: Option<Application>,
+    administered: bool,
+    /// Names that need no lookup, each with the peer that will announce a new holder.
+    watched: BTreeMap<Name, NodeId>,
+}
+
+/// A membership that is waiting for the counter's signature.
+struct Application {
+    membership: Membership,
+    /// `None` once the counter has refused.
+    retry: Option<Mono>,
+}
+
+/// What the link layer knows about a connected peer.
+#[derive(Clone, Debug, Default)]
+pub struct PeerInfo {
+    /// Whether it is a configured relay or peer.
+    pub seed: bool,
+    /// Whether it claims to be a public node.
+    pub public: bool,
+    /// Its program version.
+    pub software: Option<String>,
+}
+
+#[derive(Default)]
+struct Peer {
+    info: PeerInfo,
+    /// Whether it has sent a greeting. Older versions do not, and tolerate few unknown messages.
+    speaks: bool,
+    greeted: bool,
+    /// The fleets that it follows, with the digests of its ledgers.
+    follows: BTreeMap<FleetId, NoticeId>,
+    /// Its memberships whose signer may be authorised by a notice that is still on its way.
+    unverified: Vec<Membership>,
+    watches: VecDeque<(FleetId, Name)>,
+    /// Bytes of notices that it has requested in this round.
+    synced_bytes: usize,
+}
+
+/// An action for the caller to perform, in order.
+#[derive(Clone, Debug)]
+pub enum FleetsOutput {
+    /// Stores a row; consecutive writes form one batch.
+    Persist(FleetWrite),
+    /// Sends a message to a connected peer.
+    Send(NodeId, FleetMessage),
+    /// Reports a change to the user and the audit log.
+    Notify(FleetEvent),
+    /// Delivers the verified record of a member that was looked up.
+    Record(Box<Record>),
+    /// A lookup has ended, successfully or not.
+    Found(RequestId),
+    /// Answers a request for the roster.
+    Roster(RequestId, Roster),
+}
+
+impl Fleet {
+    fn new(ledger: Ledger) -> Self {
+        Self {
+            directory: Directory::new(ledger),
+            application: None,
+            administered: false,
+            watched: BTreeMap::new(),
+        }
+    }
+
+    /// Returns whether the agent has joined or administers the fleet, and does not just carry it.
+    fn involves(&self, me: NodeId) -> bool {
+        self.administered || self.application.is_some() || self.directory.member(me).is_some()
+    }
+}
+
+impl Application {
+    fn new(now: Now, membership: Membership) -> Self {
+        Self { membership, retry: Some(now.mono) }
+    }
+}
+
+impl Fleets {
+    /// Creates a node without fleets; a `public` one carries those of its peers.
+    #[must_use]
+    pub fn new(now: Now, key: IdentityKey, public: bool, software: String) -> Self {
+        Self {
+            me: key.node_id(),
+            key,
+            public,
+            software,
+            fleets: BTreeMap::new(),
+            left: BTreeSet::new(),
+            uses: BTreeSet::new(),
+            peers: BTreeMap::new(),
+            pinned: BTreeSet::new(),
+            queries: BTreeMap::new(),
+            next_round: now.mono.after(ROUND),
+            outputs: VecDeque::new(),
+        }
+    }
+
+    /// Returns the next action.
+    pub fn poll_output(&mut self) -> Option<FleetsOutput> {
+        self.outputs.pop_front()
+    }
+
+    /// Returns whether an action is waiting.
+    #[must_use]
+    pub fn has_output(&self) -> bool {
+        !self.outputs.is_empty()
+    }
+
+    /// Handles a message from a connected peer.
+    pub fn handle_message(&mut self, now: Now, from: NodeId, message: FleetMessage) {
+        let (id, exchange) = match message {
+            FleetMessage::Greeting(greeting) => return self.on_greeting(now, from, greeting),
+            FleetMessage::About(id, exchange) => (id, exchange),
+        };
+        if !self.fleets.contains_key(&id) || !self.follows(from, id) {
+            return;
+        }
+        match exchange {
+            Exchange::Have { ids, reply } => self.on_have(from, id, ids, reply),
+            Exchange::Notices { notices, digest } => {
+                self.on_notices(now, from, id, &notices, digest)
+            }
+            Exchange::Find(query, key) => self.on_find(now, from, id, query, key),
+            Exchange::List(query, after) => self.on_list(now, from, id, query, after),
+            Exchange::Members(query, listings) => {
+                self.on_members(now, from, id, RequestId(query), listings)
+            }
+            Exchange::Holder(listing) => self.on_holder(now, from, id, &listing),
+            Exchange::Apply(application) => self.on_application(now, from, id, &application),
+            Exchange::Certificate(certificate) => {
+                self.on_decision(now, from, id, Some(certificate.into()))
+            }
+            Exchange::UsedUp => self.on_decision(now, from, id, None),
+            Exchange::Leave => self.on_leave(from, id),
+        }
+    }
+
+    /// Runs the work that is due.
+    pub fn handle_wakeup(&mut self, now: Now) {
+        for id in self.involved().map(|(id, _)| id).collect::<Vec<_>>() {
+            self.renew(now, id);
+            self.apply(now, id);
+        }
+        self.finish_queries(now);
+        if self.next_round <= now.mono {
+            self.next_round = now.mono.after(ROUND);
+            self.sweep(now);
+            self.compare_ledgers();
+        }
+    }
+
+    /// Returns when [`Fleets::handle_wakeup`] is next needed.
+    #[must_use]
+    pub fn next_wakeup(&self, now: Now) -> Option<Mono> {
+        let own = self.involved().flat_map(|(_, fleet)| {
+            let renewal =
+                self.renewal(now, fleet).map(|(_, at)| now.mono.after(at.since(now.wall)));
+            renewal.into_iter().chain(fleet.application.as_ref().and_then(|open| open.retry))
+        });
+        let round = (!self.fleets.is_empty()).then_some(self.next_round);
+        own.chain(round).chain(self.queries.values().map(|query| query.deadline)).min()
+    }
+
+    fn involved(&self) -> impl Iterator<Item = (FleetId, &Fleet)> {
+        self.fleets
+            .iter()
+            .filter(|(_, fleet)| fleet.involves(self.me))
+            .map(|(id, fleet)| (*id, &**fleet))
+    }
+
+    fn follows(&self, peer: NodeId, id: FleetId) -> bool {
+        self.peers.get(&peer).is_some_and(|peer| peer.follows.contains_key(&id))
+    }
+
+    fn followers(&self, id: FleetId) -> impl Iterator<Item = (NodeId, &Peer)> {
+        let following = self.peers.iter().filter(move |(_, peer)| peer.follows.contains_key(&id));
+        following.map(|(node, peer)| (*node, peer))
+    }
+
+    fn open(&mut self, id: FleetId, name: &Name) -> &mut Fleet {
+        self.fleets.entry(id).or_insert_with(|| Box::new(Fleet::new(Ledger::new(id, name.clone()))))
+    }
+
+    fn fleet_mut(&mut self, id: FleetId) -> &mut Fleet {
+        self.fleets.get_mut(&id).expect("every entry point checks that the fleet exists")
+    }
+
+    fn send(&mut self, to: NodeId, id: FleetId, exchange: Exchange) {
+        self.outputs.push_back(FleetsOutput::Send(to, FleetMessage::About(id, exchange)));
+    }
+
+    fn notify(&mut self, id: FleetId, change: FleetChange) {
+        if let Some(fleet) = self.fleets.get(&id).filter(|fleet| fleet.involves(self.me)) {
+            let name = fleet.directory.ledger.name().clone();
+            self.outputs.push_back(FleetsOutput::Notify(FleetEvent { fleet: id, name, change }));
+        }
+    }
+}
+
+fn failure(fleet: &Name, cause: FleetCause) -> Failure {
+    Failure::Fleet(Box::new(FleetFailure { fleet: fleet.clone(), cause }))
+}

@@ -1,0 +1,266 @@
+//! This agent's own part in fleets: joining, renewing, leaving, publishing and counting uses.
+
+use homing_base::fleet::{FleetError, FleetId, Ledger, Membership, Notice, Terms, Token};
+use homing_base::{Name, NodeId, Now, PublicKey, Wall};
+
+use super::limits::{APPLICATION_RETRY, FLEETS_MAX};
+use super::rows::Row;
+use super::wire::Exchange;
+use super::{Application, Fleet, Fleets, failure};
+use crate::io::{Failure, FleetCause, FleetChange};
+
+impl Fleets {
+    /// Joins a fleet and returns whether anything changed.
+    ///
+    /// # Errors
+    /// Fails if the invitation is known to be unusable for this agent or name.
+    pub fn join(
+        &mut self,
+        now: Now,
+        token: &Token,
+        name: Option<Name>,
+        ephemeral: bool,
+    ) -> Result<bool, Failure> {
+        let notices: Vec<Notice> = token.ledger().notices().cloned().collect();
+        let ledger = self.preview(now, notices.clone())?;
+        let (id, invalid) = (ledger.id(), |error| failure(ledger.name(), FleetCause::Own(error)));
+        let old = self.fleets.get(&id).and_then(|fleet| fleet.directory.member(self.me));
+        let old = old.map(|member| member.membership.clone());
+        let mut terms = Terms::new(now.wall, self.key.public(), token.invitation());
+        terms.name = name.or_else(|| old.as_ref()?.name.clone());
+        terms.ephemeral = terms.ephemeral.filter(|forced| *forced).or(ephemeral.then_some(true));
+        // A replaced member must not take its name back just by restarting.
+        let same_claim =
+            old.as_ref().filter(|old| old.name == terms.name && old.has_tags(&terms.tags));
+        terms.since = same_claim.map_or(terms.since, |old| old.since);
+        let unchanged = same_claim
+            .is_some_and(|old| old.notice() == token.notice() && old.ephemeral == terms.ephemeral);
+        let start = Wall(now.wall.0 + u64::from(old.is_some_and(|old| old.from == now.wall)));
+        let membership = Membership::issue(start, &self.key, token.notice(), token.secret(), terms)
+            .map_err(invalid)?;
+        match ledger.check(now.wall, &membership) {
+            Ok(()) | Err(FleetError::Uncounted) => {
+                ledger.check_name(now.wall, &membership).map_err(invalid)?
+            }
+            Err(error) => return Err(invalid(error)),
+        }
+        self.open(id, ledger.name());
+        self.merge(now, id, notices, None);
+        if self.left.remove(&id) {
+            self.write(id, Row::Left, None);
+        }
+        if !unchanged {
+            self.adopt(now, membership);
+        }
+        Ok(!unchanged)
+    }
+
+    /// Adds and spreads one fleet's notices, and returns whether any was new.
+    ///
+    /// # Errors
+    /// Fails if the most recent notice is invalid. Older ones may have been superseded.
+    pub fn publish(&mut self, now: Now, notices: Vec<Notice>) -> Result<bool, Failure> {
+        let mut ledger = self.preview(now, notices.clone())?;
+        if let Some(latest) = notices.iter().max_by_key(|notice| notice.issued()) {
+            let inserted = ledger.insert(now.wall, latest.clone());
+            inserted.map_err(|error| failure(ledger.name(), FleetCause::Own(error)))?;
+        }
+        let id = ledger.id();
+        let is_new = !std::mem::replace(&mut self.open(id, ledger.name()).administered, true);
+        if is_new {
+            self.write(id, Row::Administered, Some(&[1]));
+        }
+        let changed = self.merge(now, id, notices, None);
+        if is_new {
+            self.greet_all();
+        }
+        Ok(changed)
+    }
+
+    /// Returns the ledger that would result from the notices, if this agent can take on the fleet.
+    fn preview(&self, now: Now, notices: Vec<Notice>) -> Result<Ledger, Failure> {
+        let first =
+            notices.first().ok_or_else(|| Failure::Invalid("no fleet notice was given".into()))?;
+        let empty = || Ledger::new(first.fleet(), first.fleet_name().clone());
+        let mut ledger = self.ledger(first.fleet()).cloned().unwrap_or_else(empty);
+        ledger.merge(now.wall, notices);
+        self.check_room(ledger.id(), ledger.name())?;
+        Ok(ledger)
+    }
+
+    fn check_room(&self, id: FleetId, name: &Name) -> Result<(), Failure> {
+        let others = || self.involved().filter(|(other, _)| *other != id);
+        if others().any(|(_, fleet)| fleet.directory.ledger.name() == name) {
+            return Err(failure(name, FleetCause::NameInUse));
+        }
+        if others().count() >= FLEETS_MAX {
+            return Err(Failure::Limit { what: "fleets", max: FLEETS_MAX });
+        }
+        Ok(())
+    }
+
+    /// Leaves a fleet and returns whether this agent was involved in it.
+    pub fn leave(&mut self, id: FleetId) -> bool {
+        if self.involved().all(|(other, _)| other != id) {
+            return false;
+        }
+        self.notify(id, FleetChange::Left { member: self.me });
+        self.forget(id);
+        self.left.insert(id);
+        self.write(id, Row::Left, Some(&[1]));
+        for node in self.followers(id).map(|(node, _)| node).collect::<Vec<_>>() {
+            self.send(node, id, Exchange::Leave);
+        }
+        true
+    }
+
+    /// Takes back a membership that this identity signed before it lost its store.
+    pub(super) fn recover(&mut self, now: Now, membership: &Membership) {
+        let (id, name) = (membership.fleet(), membership.fleet_name());
+        let is_lost = self.fleets.get(&id).is_none_or(|fleet| self.latest(fleet).is_none());
+        if is_lost && !self.left.contains(&id) && self.check_room(id, name).is_ok() {
+            self.open(id, name);
+            self.adopt(now, membership.clone());
+        }
+    }
+
+    /// Makes a membership this agent's own, or applies for it if the counter has to sign it.
+    fn adopt(&mut self, now: Now, membership: Membership) {
+        let id = membership.fleet();
+        if membership.awaits_counter() {
+            self.write(id, Row::Application, Some(membership.bytes()));
+            self.fleet_mut(id).application = Some(Application::new(now, membership));
+        } else {
+            if self.fleet_mut(id).application.take().is_some() {
+                self.write(id, Row::Application, None);
+            }
+            self.keep(now, membership);
+        }
+        self.greet_all();
+    }
+
+    /// Returns the open application, or else the membership.
+    fn latest<'a>(&self, fleet: &'a Fleet) -> Option<&'a Membership> {
+        let open = fleet.application.as_ref().filter(|application| application.retry.is_some());
+        let own = fleet.directory.member(self.me).map(|member| &member.membership);
+        open.map(|application| &application.membership).or(own)
+    }
+
+    /// Returns the membership to renew and the time for it, unless a renewal would not help.
+    pub(super) fn renewal<'a>(&self, now: Now, fleet: &'a Fleet) -> Option<(&'a Membership, Wall)> {
+        let own = self.latest(fleet)?;
+        let refused = fleet.application.as_ref().filter(|application| application.retry.is_none());
+        if refused.is_some_and(|refused| refused.membership.notice() == own.notice()) {
+            return None;
+        }
+        match fleet.directory.ledger.check(now.wall, own) {
+            Ok(()) | Err(FleetError::Expired { .. } | FleetError::Uncounted) => {
+                let halfway = own.from.after(own.until.since(own.from) / 2);
+                (own.until < own.invitation().expires).then_some((own, halfway))
+            }
+            // It was signed while this host's clock was ahead.
+            Err(FleetError::FromTheFuture { .. }) if own.notice().issued() <= now.wall => {
+                Some((own, now.wall))
+            }
+            Err(_) => None,
+        }
+    }
+
+    pub(super) fn renew(&mut self, now: Now, id: FleetId) {
+        let due = self.renewal(now, &self.fleets[&id]).filter(|(_, at)| *at <= now.wall);
+        if let Some(Ok(renewed)) = due.map(|(own, _)| own.renew(now.wall, &self.key)) {
+            self.adopt(now, renewed);
+        }
+    }
+
+    /// Lists the counters that this agent needs a link to.
+    pub fn counters(&self) -> impl Iterator<Item = NodeId> {
+        let applications = self.fleets.values().filter_map(|fleet| fleet.application.as_ref());
+        applications
+            .filter(|open| open.retry.is_some())
+            .filter_map(|open| counter_of(&open.membership))
+    }
+
+    /// Sends the application to the counter if it is due.
+    pub(super) fn apply(&mut self, now: Now, id: FleetId) {
+        let Fleet { application: Some(open), directory, .. } = self.fleet_mut(id) else { return };
+        if open.retry.is_none_or(|at| at > now.mono) {
+            return;
+        }
+        let is_hopeless = matches!(
+            directory.ledger.check(now.wall, &open.membership),
+            Err(FleetError::Removed { .. }
+                | FleetError::Revoked { .. }
+                | FleetError::InvitationExpired { .. })
+        );
+        open.retry = (!is_hopeless).then(|| now.mono.after(APPLICATION_RETRY));
+        let membership = open.membership.clone();
+        match counter_of(&membership) {
+            Some(counter) if counter == self.me => {
+                self.on_application(now, counter, id, membership.bytes())
+            }
+            Some(counter) if self.follows(counter, id) => {
+                self.send(counter, id, Exchange::Apply(membership.bytes().to_vec().into()));
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn on_application(&mut self, now: Now, from: NodeId, id: FleetId, bytes: &[u8]) {
+        let Ok(application) = Membership::parse(bytes) else { return };
+        let fleet = &self.fleets[&id];
+        let is_proper = fleet.involves(self.me)
+            && application.node_id() == from
+            && counter_of(&application) == Some(self.me)
+            && fleet.directory.ledger.check(now.wall, &application) == Err(FleetError::Uncounted);
+        if !is_proper {
+            return;
+        }
+        match self.count_use(&application).then(|| application.certify(&self.key)) {
+            decision if from == self.me => self.on_decision(now, from, id, decision),
+            Some(certificate) => self.send(from, id, Exchange::Certificate(certificate.into())),
+            None => self.send(from, id, Exchange::UsedUp),
+        }
+    }
+
+    /// Records a use if this agent is the counter, and returns whether it is within the limit.
+    pub(super) fn count_use(&mut self, membership: &Membership) -> bool {
+        let (id, node, invitation) =
+            (membership.fleet(), membership.node_id(), membership.invitation());
+        let is_counter =
+            counter_of(membership) == Some(self.me) && self.fleets[&id].involves(self.me);
+        let has_room =
+            invitation.limit.is_some_and(|limit| self.uses_of(id, invitation.key) < limit.count);
+        if is_counter && has_room && self.uses.insert((id, invitation.key, node)) {
+            self.write(id, Row::Use(invitation.key, node), Some(&[1]));
+        }
+        self.uses.contains(&(id, invitation.key, node))
+    }
+
+    pub(super) fn uses_of(&self, id: FleetId, invitation: PublicKey) -> u32 {
+        let range = (id, invitation, NodeId([0; 32]))..=(id, invitation, NodeId([0xff; 32]));
+        self.uses.range(range).count().try_into().unwrap_or(u32::MAX)
+    }
+
+    pub(super) fn on_decision(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        id: FleetId,
+        certificate: Option<Vec<u8>>,
+    ) {
+        let open = self.fleets.get_mut(&id).and_then(|fleet| fleet.application.as_mut());
+        let Some(open) = open.filter(|open| counter_of(&open.membership) == Some(from)) else {
+            return;
+        };
+        match certificate.map(|certificate| open.membership.accept(&self.key, certificate)) {
+            Some(Ok(membership)) => self.adopt(now, membership),
+            Some(Err(error)) => tracing::debug!(%error, "certificate refused"),
+            None => open.retry = None,
+        }
+    }
+}
+
+fn counter_of(membership: &Membership) -> Option<NodeId> {
+    membership.invitation().limit.map(|limit| limit.counter.node_id())
+}

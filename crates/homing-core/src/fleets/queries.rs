@@ -1,0 +1,336 @@
+//! Looks up members and lists them, so that a member need not store the whole fleet.
+//!
+//! Answers are verified like any other membership. Only a seed is believed about which tags claimed
+//! a name first.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use homing_base::fleet::{FleetId, Membership};
+use homing_base::{Mono, Name, NodeId, Now, Record, UnverifiedRecord};
+
+use super::directory::{Directory, Member};
+use super::limits::{
+    EPHEMERAL_GRACE, FIND_TIMEOUT, PAGE_MEMBERS_MAX, ROSTER_TIMEOUT, SOURCES_MAX, WATCHES_MAX,
+};
+use super::wire::{Exchange, Listing};
+use super::{Fleets, FleetsOutput, Interest, failure};
+use crate::io::{Failure, FleetCause, RequestId, Roster, RosterEntry};
+use crate::limits::SOFTWARE_CHARS_MAX;
+use crate::message::AskKey;
+
+/// A lookup or a request for a page of the roster.
+pub(super) struct Query {
+    pub deadline: Mono,
+    open: BTreeSet<(FleetId, NodeId)>,
+    /// `None` for a lookup.
+    page: Option<Page>,
+}
+
+/// The merged answers for one page.
+struct Page {
+    after: NodeId,
+    entries: BTreeMap<NodeId, RosterEntry>,
+    left: Vec<Membership>,
+    /// The position up to which every answer is complete.
+    next: Option<NodeId>,
+    sources: usize,
+}
+
+impl Fleets {
+    /// Returns whether `key` identifies a member without a lookup.
+    #[must_use]
+    pub fn is_settled(&self, now: Now, fleet: Option<&Name>, key: &AskKey) -> bool {
+        self.named(fleet).any(|(_, fleet)| {
+            let found = fleet.directory.find(now.wall, key);
+            let is_current =
+                !matches!(key, AskKey::Name(name) if !fleet.watched.contains_key(name));
+            is_current
+                && found.is_some_and(|member| fleet.directory.check(now.wall, member).is_ok())
+        })
+    }
+
+    /// Looks up a member in one or all of this agent's fleets; [`FleetsOutput::Found`] follows.
+    pub fn find(&mut self, now: Now, request: RequestId, fleet: Option<&Name>, key: &AskKey) {
+        let open = self.named(fleet).flat_map(|(id, _)| self.sources(now, id)).collect();
+        let query = Query { deadline: now.mono.after(FIND_TIMEOUT), open, page: None };
+        self.start(now, request, query, &Exchange::Find(request.0, key.clone()));
+    }
+
+    /// Requests a page of members; [`FleetsOutput::Roster`] follows.
+    ///
+    /// # Errors
+    /// Fails if the fleet is unknown.
+    pub fn list(
+        &mut self,
+        now: Now,
+        request: RequestId,
+        id: FleetId,
+        after: Option<NodeId>,
+    ) -> Result<(), Failure> {
+        if !self.fleets.contains_key(&id) {
+            let name = id.fmt_short().parse().expect("hexadecimal digits are a valid name");
+            return Err(failure(&name, FleetCause::Unknown));
+        }
+        let after = after.unwrap_or(NodeId([0; 32]));
+        let mut page =
+            Page { after, entries: BTreeMap::new(), left: Vec::new(), next: None, sources: 0 };
+        self.extend_page(now, self.me, id, &mut page, self.listings_after(now, id, after));
+        let open = self.sources(now, id).into_iter().collect();
+        let query = Query { deadline: now.mono.after(ROSTER_TIMEOUT), open, page: Some(page) };
+        self.start(now, request, query, &Exchange::List(request.0, after));
+        Ok(())
+    }
+
+    fn start(&mut self, now: Now, request: RequestId, query: Query, question: &Exchange) {
+        query.open.iter().for_each(|(id, node)| self.send(*node, *id, question.clone()));
+        self.queries.insert(request, query);
+        self.finish_queries(now);
+    }
+
+    /// Chooses the peers to ask: seeds if any follows the fleet, otherwise members.
+    fn sources(&self, now: Now, id: FleetId) -> Vec<(FleetId, NodeId)> {
+        let has_seed = self.has_seed(id);
+        let suitable = self.followers(id).filter(|(node, peer)| {
+            if has_seed {
+                peer.info.seed
+            } else {
+                self.fleets[&id].directory.valid(now.wall, *node).is_some()
+            }
+        });
+        suitable.take(SOURCES_MAX).map(|(node, _)| (id, node)).collect()
+    }
+
+    fn is_seed(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.info.seed)
+    }
+
+    pub(super) fn finish_queries(&mut self, now: Now) {
+        let ended = self.queries.iter().filter(|(_, query)| {
+            query.deadline <= now.mono
+                || !query.open.iter().any(|(id, node)| self.follows(*node, *id))
+        });
+        for request in ended.map(|(request, _)| *request).collect::<Vec<_>>() {
+            self.outputs.push_back(
+                match self.queries.remove(&request).and_then(|query| query.page) {
+                    Some(page) => FleetsOutput::Roster(request, page.finish(now)),
+                    None => FleetsOutput::Found(request),
+                },
+            );
+        }
+    }
+
+    fn listing(&self, now: Now, directory: &Directory, member: &Member) -> Listing {
+        let RosterEntry { membership, holds_name, presence, .. } =
+            self.entry(now, directory, member);
+        let (node, membership) = (membership.node_id(), membership.bytes().to_vec().into());
+        Listing { member: node, membership, record: None, holds_name, left: member.left, presence }
+    }
+
+    fn listings_after(&self, now: Now, id: FleetId, after: NodeId) -> Vec<Listing> {
+        let directory = &self.fleets[&id].directory;
+        let valid = directory
+            .after(after)
+            .filter(|member| directory.ledger.check(now.wall, &member.membership).is_ok());
+        valid.take(PAGE_MEMBERS_MAX).map(|member| self.listing(now, directory, member)).collect()
+    }
+
+    pub(super) fn on_list(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        id: FleetId,
+        query: u64,
+        after: NodeId,
+    ) {
+        self.send(from, id, Exchange::Members(query, self.listings_after(now, id, after)));
+    }
+
+    pub(super) fn on_find(&mut self, now: Now, from: NodeId, id: FleetId, query: u64, key: AskKey) {
+        let directory = &self.fleets[&id].directory;
+        let found = directory
+            .find(now.wall, &key)
+            .map(|member| (member, self.listing(now, directory, member)));
+        let name = found.as_ref().and_then(|(member, _)| member.membership.name.clone());
+        if let (Some(name), Some(peer)) = (name, self.peers.get_mut(&from)) {
+            let watch = (id, name);
+            peer.watches.retain(|other| *other != watch);
+            peer.watches.push_front(watch);
+            peer.watches.truncate(WATCHES_MAX);
+        }
+        let listings = found.into_iter().map(|(_, listing)| listing).collect();
+        self.send(from, id, Exchange::Members(query, listings));
+    }
+
+    /// Tells the watchers and the other claimants of a name who holds it.
+    pub(super) fn announce_holder(&mut self, now: Now, id: FleetId, name: &Name) {
+        let directory = &self.fleets[&id].directory;
+        let Some(holder) = directory.holder(now.wall, name) else { return };
+        let (listing, watch) = (self.listing(now, directory, holder), (id, name.clone()));
+        let claimants: BTreeSet<_> =
+            directory.claimants(name).map(|member| member.membership.node_id()).collect();
+        let concerned = self.followers(id).filter(|(node, peer)| {
+            *node != listing.member && (claimants.contains(node) || peer.watches.contains(&watch))
+        });
+        for node in concerned.map(|(node, _)| node).collect::<Vec<_>>() {
+            self.send(node, id, Exchange::Holder(listing.clone()));
+        }
+    }
+
+    pub(super) fn on_holder(&mut self, now: Now, from: NodeId, id: FleetId, listing: &Listing) {
+        if self.is_seed(from) || self.fleets[&id].watched.values().any(|source| *source == from) {
+            self.accept_found(now, from, id, listing);
+        }
+    }
+
+    pub(super) fn on_members(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        id: FleetId,
+        request: RequestId,
+        listings: Vec<Listing>,
+    ) {
+        let Some(mut query) = self.queries.remove(&request) else {
+            // An answer that missed its deadline still helps the next attempt.
+            return listings
+                .iter()
+                .take(1)
+                .for_each(|listing| self.on_holder(now, from, id, listing));
+        };
+        match (query.open.remove(&(id, from)), &mut query.page) {
+            (false, _) => {}
+            (true, Some(page)) => {
+                page.sources += 1;
+                self.extend_page(now, from, id, page, listings);
+            }
+            (true, None) => {
+                if let Some(found) =
+                    listings.first().and_then(|first| self.accept_found(now, from, id, first))
+                {
+                    query.open.retain(|(other, _)| *other != id);
+                    let watched = &mut self.fleet_mut(id).watched;
+                    let name = found
+                        .name
+                        .clone()
+                        .filter(|_| listings[0].holds_name && watched.len() < WATCHES_MAX);
+                    watched.extend(name.map(|name| (name, from)));
+                }
+            }
+        }
+        self.queries.insert(request, query);
+        self.finish_queries(now);
+    }
+
+    fn verify(
+        &mut self,
+        now: Now,
+        id: FleetId,
+        listing: &Listing,
+        interest: Interest,
+    ) -> Option<Membership> {
+        let membership = self.parse(listing.member, &listing.membership).ok()?;
+        if membership.fleet() != id || membership.node_id() != listing.member {
+            return None;
+        }
+        self.learn(now, &membership, interest).ok()?;
+        self.ledger(id)?.check(now.wall, &membership).is_ok().then_some(membership)
+    }
+
+    fn accept_found(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        id: FleetId,
+        listing: &Listing,
+    ) -> Option<Membership> {
+        let membership = self.verify(now, id, listing, Interest::Needed)?;
+        self.outputs.extend(record_in(now, listing).map(Box::new).map(FleetsOutput::Record));
+        let (is_seed, me) = (self.is_seed(from), self.me);
+        let directory = &mut self.fleet_mut(id).directory;
+        let claimants = membership.name.iter().flat_map(|name| directory.claimants(name));
+        let rival = claimants
+            .filter(|other| !other.membership.has_tags(&membership.tags))
+            .map(|other| other.seniority)
+            .min();
+        let member = directory.member_mut(listing.member)?;
+        member.used = now.mono;
+        let before = (member.seniority, member.left);
+        if is_seed && member.membership == membership {
+            member.left |= listing.left && listing.member != me;
+            if let Some(rival) = rival.filter(|_| listing.holds_name) {
+                member.seniority = member.seniority.min(rival - 1);
+            }
+        }
+        if before != (member.seniority, member.left) {
+            self.write_member(id, listing.member);
+        }
+        Some(membership)
+    }
+
+    fn extend_page(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        id: FleetId,
+        page: &mut Page,
+        listings: Vec<Listing>,
+    ) {
+        let (is_full, mut last) = (listings.len() == PAGE_MEMBERS_MAX, None);
+        for listing in listings {
+            let verified = self.verify(now, id, &listing, Interest::Incidental);
+            let Some(membership) = verified.filter(|_| listing.member > page.after) else {
+                continue;
+            };
+            last = last.max(Some(listing.member));
+            if listing.left {
+                page.left.push(membership.clone());
+            }
+            let (record, Listing { holds_name, presence, .. }) =
+                (record_in(now, &listing), listing);
+            page.add(RosterEntry { membership, holds_name, record, presence }, self.is_seed(from));
+        }
+        page.next = page.next.into_iter().chain(last.filter(|_| is_full)).min();
+    }
+}
+
+impl Page {
+    fn add(&mut self, mut new: RosterEntry, from_seed: bool) {
+        let printable = |text: String| {
+            text.chars().filter(|c| !c.is_control()).take(SOFTWARE_CHARS_MAX).collect()
+        };
+        new.presence.software = new.presence.software.map(printable);
+        if let Some(old) = self.entries.remove(&new.membership.node_id()) {
+            new.membership = std::cmp::max_by_key(old.membership, new.membership, |m| m.from);
+            new.holds_name &= from_seed || old.holds_name;
+            new.record = new.record.into_iter().chain(old.record).max_by(Record::precedence);
+            new.presence.online |= old.presence.online;
+            new.presence.last_seen = new.presence.last_seen.max(old.presence.last_seen);
+            new.presence.moved = new.presence.moved.max(old.presence.moved);
+            new.presence.software = new.presence.software.or(old.presence.software);
+        }
+        self.entries.insert(new.membership.node_id(), new);
+    }
+
+    fn finish(self, now: Now) -> Roster {
+        let Self { entries, left, next, sources, .. } = self;
+        let listed = entries.into_values().filter(|entry| {
+            next.is_none_or(|next| entry.membership.node_id() <= next)
+                && !left.contains(&entry.membership)
+                && !has_vanished(now, entry)
+        });
+        Roster { entries: listed.collect(), next, sources }
+    }
+}
+
+/// Returns whether an ephemeral member has been disconnected for too long to be listed.
+pub(super) fn has_vanished(now: Now, entry: &RosterEntry) -> bool {
+    let last_sign = entry.presence.last_seen.map(|seen| seen.max(entry.membership.from));
+    entry.membership.is_ephemeral()
+        && !entry.presence.online
+        && last_sign.is_some_and(|at| now.wall.since(at) > EPHEMERAL_GRACE)
+}
+
+fn record_in(now: Now, listing: &Listing) -> Option<Record> {
+    let record = UnverifiedRecord::parse(listing.record.as_ref()?).ok()?.verify(now).ok()?;
+    (record.node_id() == listing.member).then_some(record)
+}

@@ -1,0 +1,138 @@
+//! The stored form of fleets. A row's key is the fleet ID, a letter and the ID of its subject.
+
+use std::collections::BTreeMap;
+
+use homing_base::fleet::{FleetId, Ledger, Membership, Notice, NoticeId};
+use homing_base::{NodeId, Now, PublicKey};
+use minicbor::bytes::ByteVec;
+
+use super::directory::Member;
+use super::{Application, Fleet, Fleets, FleetsOutput};
+use crate::io::{FleetWrite, Presence};
+
+/// The subject of a row.
+#[derive(Clone, Copy)]
+pub(super) enum Row {
+    Notice(NoticeId),
+    Own,
+    Application,
+    Member(NodeId),
+    Use(PublicKey, NodeId),
+    Administered,
+    Left,
+}
+
+/// The membership, seniority, `left` flag and presence of a [`Member`].
+type StoredMember = (ByteVec, i64, bool, Presence);
+
+impl Row {
+    fn key(self, fleet: FleetId) -> Vec<u8> {
+        let (letter, subject) = match self {
+            Row::Notice(id) => (b'n', id.0.to_vec()),
+            Row::Own => (b'o', Vec::new()),
+            Row::Application => (b'a', Vec::new()),
+            Row::Member(id) => (b'm', id.0.to_vec()),
+            Row::Use(invitation, id) => (b'u', [invitation.0, id.0].concat()),
+            Row::Administered => (b'd', Vec::new()),
+            Row::Left => (b'x', Vec::new()),
+        };
+        [&fleet.0.0[..], &[letter], &subject].concat()
+    }
+
+    fn parse(key: &[u8]) -> Option<(FleetId, Self)> {
+        let (fleet, rest) = key.split_first_chunk()?;
+        let row = match rest.split_first()? {
+            (b'n', id) => Row::Notice(NoticeId(id.try_into().ok()?)),
+            (b'o', _) => Row::Own,
+            (b'a', _) => Row::Application,
+            (b'm', id) => Row::Member(NodeId(id.try_into().ok()?)),
+            (b'u', both) => Row::Use(PublicKey(*both.first_chunk()?), NodeId(*both.last_chunk()?)),
+            (b'd', _) => Row::Administered,
+            (b'x', _) => Row::Left,
+            _ => return None,
+        };
+        Some((FleetId(PublicKey(*fleet)), row))
+    }
+}
+
+fn parse_member(value: &[u8]) -> Option<Member> {
+    let (bytes, seniority, left, presence): StoredMember = minicbor::decode(value).ok()?;
+    let membership = Membership::parse(&bytes).ok()?;
+    Some(Member { membership, seniority, left, presence, used: Default::default() })
+}
+
+/// Returns this agent's stored memberships and applications, which may need renewing.
+#[must_use]
+pub fn stored_memberships(rows: &BTreeMap<Vec<u8>, Vec<u8>>) -> Vec<Membership> {
+    let own = rows.iter().filter_map(|(key, value)| match Row::parse(key)? {
+        (id, Row::Own) => Some((id, parse_member(value)?.membership)),
+        (id, Row::Application) => Some((id, Membership::parse(value).ok()?)),
+        _ => None,
+    });
+    own.collect::<BTreeMap<_, _>>().into_values().collect()
+}
+
+impl Fleets {
+    /// Loads the stored rows, skipping any that cannot be read.
+    pub fn restore(&mut self, now: Now, rows: &BTreeMap<Vec<u8>, Vec<u8>>) {
+        let rows = || rows.iter().filter_map(|(key, value)| Some((Row::parse(key)?, value)));
+        let mut notices: BTreeMap<FleetId, Vec<Notice>> = BTreeMap::new();
+        for ((id, _), value) in rows().filter(|((_, row), _)| matches!(row, Row::Notice(_))) {
+            notices.entry(id).or_default().extend(Notice::parse(value));
+        }
+        for ledger in notices.into_values().flat_map(Ledger::restore) {
+            self.fleets.insert(ledger.id(), Box::new(Fleet::new(ledger)));
+        }
+        for ((id, row), value) in rows() {
+            match (row, self.fleets.get_mut(&id)) {
+                (Row::Left, _) => {
+                    self.left.insert(id);
+                }
+                (Row::Use(invitation, member), _) => {
+                    self.uses.insert((id, invitation, member));
+                }
+                (Row::Own | Row::Member(_), _) => {
+                    let Some(member) = parse_member(value) else { continue };
+                    self.open(id, member.membership.fleet_name()).directory.insert(member);
+                }
+                (Row::Application, Some(fleet)) => {
+                    let membership = Membership::parse(value).ok();
+                    fleet.application =
+                        membership.map(|membership| Application::new(now, membership));
+                }
+                (Row::Administered, Some(fleet)) => fleet.administered = true,
+                _ => {}
+            }
+        }
+    }
+
+    pub(super) fn write(&mut self, id: FleetId, row: Row, value: Option<&[u8]>) {
+        let write = FleetWrite { key: row.key(id), value: value.map(<[u8]>::to_vec) };
+        self.outputs.push_back(FleetsOutput::Persist(write));
+    }
+
+    /// Stores a member, or deletes its row if the directory no longer has it.
+    pub(super) fn write_member(&mut self, id: FleetId, node: NodeId) {
+        let value =
+            self.fleets.get(&id).and_then(|fleet| fleet.directory.member(node)).map(|member| {
+                let bytes = member.membership.bytes().to_vec().into();
+                let stored: StoredMember =
+                    (bytes, member.seniority, member.left, member.presence.clone());
+                homing_base::cbor::encode(&stored)
+            });
+        let row = if node == self.me { Row::Own } else { Row::Member(node) };
+        self.write(id, row, value.as_deref());
+    }
+
+    /// Deletes a fleet, except for the counted uses, which must survive a later return.
+    pub(super) fn forget(&mut self, id: FleetId) {
+        let Some(fleet) = self.fleets.remove(&id) else { return };
+        let notices = fleet.directory.ledger.notices().map(|notice| Row::Notice(notice.id()));
+        for row in notices.chain([Row::Application, Row::Administered]) {
+            self.write(id, row, None);
+        }
+        for member in fleet.directory.iter() {
+            self.write_member(id, member.membership.node_id());
+        }
+    }
+}

@@ -1,0 +1,303 @@
+//! Greets peers and replicates ledgers.
+//!
+//! ```text
+//! Greeting {digest} ──►  differs  ◄── Have {ids}      Notices ──►  new ones go to all other followers
+//! ```
+
+use std::collections::BTreeSet;
+
+use homing_base::fleet::{Body, FleetError, FleetId, Membership, Notice, NoticeId};
+use homing_base::{Name, NodeId, Now};
+use minicbor::bytes::ByteVec;
+
+use super::limits::{BATCH_BYTES_MAX, CARRIED_MAX, FLEETS_MAX, SYNC_BYTES_MAX};
+use super::rows::Row;
+use super::wire::{Exchange, FleetMessage, Greeting, Summary};
+use super::{Fleets, FleetsOutput, Interest, PeerInfo};
+use crate::io::FleetChange;
+
+/// The occasion for a greeting.
+#[derive(Clone, Copy, PartialEq)]
+enum Occasion {
+    Open,
+    Reply,
+    /// Carries only the digests.
+    Refresh,
+}
+
+impl Fleets {
+    /// Registers a peer, or its new link, and greets it if there is anything to say.
+    pub fn handle_peer_up(&mut self, node: NodeId, info: PeerInfo) {
+        let peer = self.peers.entry(node).or_default();
+        (peer.info, peer.greeted) = (info, false);
+        self.unwatch(node);
+        self.greet(node, Occasion::Open);
+    }
+
+    /// Forgets a peer whose last link has closed.
+    pub fn handle_peer_down(&mut self, now: Now, node: NodeId) {
+        let Some(peer) = self.peers.remove(&node) else { return };
+        self.unwatch(node);
+        for member in self.fleets.values_mut().filter_map(|fleet| fleet.directory.member_mut(node))
+        {
+            member.presence.last_seen = Some(now.wall);
+            member.presence.software.clone_from(&peer.info.software);
+            member.used = now.mono;
+        }
+    }
+
+    fn unwatch(&mut self, source: NodeId) {
+        self.fleets.values_mut().for_each(|fleet| fleet.watched.retain(|_, at| *at != source));
+    }
+
+    /// Sends the ledger digests to a peer that speaks this protocol.
+    pub fn refresh(&mut self, node: NodeId) {
+        if self.has_greeted(node) {
+            self.greet(node, Occasion::Refresh);
+        }
+    }
+
+    /// Returns whether a connected peer has sent a greeting.
+    #[must_use]
+    pub fn has_greeted(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.speaks)
+    }
+
+    pub(super) fn greet_all(&mut self) {
+        for node in self.peers.keys().copied().collect::<Vec<_>>() {
+            self.greet(node, Occasion::Open);
+        }
+    }
+
+    /// Repairs the effects of lost messages. Between a member and a carrier, the member starts.
+    pub(super) fn compare_ledgers(&mut self) {
+        self.fleets.values_mut().for_each(|fleet| fleet.watched.clear());
+        self.peers.values_mut().for_each(|peer| peer.synced_bytes = 0);
+        let due = self.peers.iter().filter(|(_, peer)| !self.public || peer.info.public);
+        for node in due.map(|(node, _)| *node).collect::<Vec<_>>() {
+            self.refresh(node);
+        }
+    }
+
+    fn greet(&mut self, node: NodeId, occasion: Occasion) {
+        let Some(peer) = self.peers.get_mut(&node).filter(|peer| peer.speaks || !peer.greeted)
+        else {
+            return;
+        };
+        let (mut fleets, mut own, mut lost) = (Vec::new(), Vec::new(), Vec::new());
+        for (id, fleet) in &self.fleets {
+            let (ledger, followed) = (&fleet.directory.ledger, peer.follows.contains_key(id));
+            let theirs = fleet.directory.member(node).filter(|member| !member.left);
+            if fleet.involves(self.me) || followed || theirs.is_some() || peer.info.public {
+                fleets.push(Summary {
+                    fleet: *id,
+                    name: ledger.name().clone(),
+                    digest: ledger.digest(),
+                });
+            }
+            own.extend(fleet.directory.member(self.me));
+            lost.extend(theirs.filter(|_| !followed && occasion == Occasion::Reply));
+        }
+        if fleets.is_empty() && occasion != Occasion::Reply {
+            return;
+        }
+        peer.greeted = true;
+        let shown = own
+            .into_iter()
+            .chain(lost)
+            .take(2 * FLEETS_MAX)
+            .filter(|_| occasion != Occasion::Refresh);
+        let memberships = shown.map(|member| member.membership.bytes().to_vec().into()).collect();
+        let greeting = Greeting { fleets, memberships, reply: occasion == Occasion::Open };
+        self.outputs.push_back(FleetsOutput::Send(node, FleetMessage::Greeting(greeting)));
+    }
+
+    pub(super) fn on_greeting(&mut self, now: Now, from: NodeId, greeting: Greeting) {
+        let Some(peer) = self.peers.get_mut(&from) else { return };
+        let is_first = !std::mem::replace(&mut peer.speaks, true);
+        peer.follows =
+            greeting.fleets.iter().map(|summary| (summary.fleet, summary.digest)).collect();
+        let allowance = if peer.info.seed { CARRIED_MAX } else { FLEETS_MAX };
+        for summary in greeting.fleets.iter().take(allowance) {
+            self.carry(summary.fleet, &summary.name);
+        }
+        for bytes in &greeting.memberships {
+            self.on_presented(now, from, bytes);
+        }
+        // Our first greeting may be outdated by now, and it did not return lost memberships.
+        if greeting.reply || is_first {
+            self.greet(from, Occasion::Reply);
+        }
+        for Summary { fleet: id, digest, .. } in greeting.fleets {
+            if !greeting.reply && self.ledger(id).is_some_and(|ledger| ledger.digest() != digest) {
+                self.send_have(from, id, true);
+            }
+            if let Some(application) = self.fleets.get_mut(&id).and_then(|f| f.application.as_mut())
+            {
+                application.retry = application.retry.and(Some(now.mono));
+            }
+        }
+    }
+
+    fn on_presented(&mut self, now: Now, from: NodeId, bytes: &[u8]) {
+        let Ok(membership) = self.parse(from, bytes) else { return };
+        if membership.node_id() != from && membership.node_id() != self.me {
+            return;
+        }
+        let result = self.learn(now, &membership, Interest::Needed);
+        if let (Err(FleetError::Unauthorized { .. }), Some(peer)) =
+            (result, self.peers.get_mut(&from))
+        {
+            peer.unverified.retain(|other| other.fleet() != membership.fleet());
+            peer.unverified.truncate(FLEETS_MAX - 1);
+            peer.unverified.push(membership);
+        }
+    }
+
+    /// Starts to carry a fleet if this node is public and has room.
+    pub(super) fn carry(&mut self, id: FleetId, name: &Name) {
+        if !self.public || self.fleets.contains_key(&id) {
+            return;
+        }
+        if self.fleets.len() >= CARRIED_MAX {
+            let unused = self.fleets.iter().filter(|(id, fleet)| {
+                let is_member = |(node, _)| fleet.directory.member(node).is_some();
+                !fleet.involves(self.me) && !self.followers(**id).any(is_member)
+            });
+            let Some((smallest, _)) = unused.min_by_key(|(_, fleet)| fleet.directory.len()) else {
+                return;
+            };
+            self.forget(*smallest);
+            // Other carriers hear of it in the next round, so that full ones do not trade forever.
+            self.open(id, name);
+            return;
+        }
+        self.open(id, name);
+        let carriers = self.peers.iter().filter(|(_, peer)| peer.info.public);
+        for node in carriers.map(|(node, _)| *node).collect::<Vec<_>>() {
+            self.greet(node, Occasion::Open);
+        }
+    }
+
+    fn send_have(&mut self, to: NodeId, id: FleetId, reply: bool) {
+        let ids = self.fleets[&id].directory.ledger.notices().map(Notice::id).collect();
+        self.send(to, id, Exchange::Have { ids, reply });
+    }
+
+    pub(super) fn on_have(&mut self, from: NodeId, id: FleetId, ids: Vec<NoticeId>, reply: bool) {
+        let Some(peer) =
+            self.peers.get_mut(&from).filter(|peer| peer.synced_bytes < SYNC_BYTES_MAX)
+        else {
+            return;
+        };
+        let ledger = &self.fleets[&id].directory.ledger;
+        let theirs: BTreeSet<NoticeId> = ids.into_iter().collect();
+        let missing: Vec<_> =
+            ledger.notices().filter(|notice| !theirs.contains(&notice.id())).cloned().collect();
+        peer.synced_bytes += missing.iter().map(|notice| notice.bytes().len()).sum::<usize>();
+        if reply && theirs.iter().any(|notice| !ledger.contains(*notice)) {
+            self.send_have(from, id, false);
+        }
+        self.send_notices(&[from], id, &missing);
+    }
+
+    /// Sends at least one message, so that the recipients learn our digest.
+    fn send_notices(&mut self, recipients: &[NodeId], id: FleetId, notices: &[Notice]) {
+        let digest = self.fleets[&id].directory.ledger.digest();
+        let (mut batches, mut batch, mut size) = (Vec::new(), Vec::<ByteVec>::new(), 0);
+        for bytes in notices.iter().map(Notice::bytes) {
+            if size + bytes.len() > BATCH_BYTES_MAX {
+                batches.push(std::mem::take(&mut batch));
+                size = 0;
+            }
+            size += bytes.len();
+            batch.push(bytes.to_vec().into());
+        }
+        for notices in batches.into_iter().chain([batch]) {
+            for to in recipients {
+                self.send(*to, id, Exchange::Notices { notices: notices.clone(), digest });
+            }
+        }
+    }
+
+    pub(super) fn on_notices(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        id: FleetId,
+        notices: &[ByteVec],
+        digest: NoticeId,
+    ) {
+        if let Some(peer) = self.peers.get_mut(&from) {
+            peer.follows.insert(id, digest);
+        }
+        let ledger = &self.fleets[&id].directory.ledger;
+        let unknown = notices.iter().filter(|bytes| !ledger.contains(NoticeId::of(bytes)));
+        let parsed = unknown.filter_map(|bytes| Notice::parse(bytes).ok()).collect();
+        self.merge(now, id, parsed, Some(from));
+        if !notices.is_empty() {
+            self.send_notices(&[from], id, &[]);
+        }
+    }
+
+    /// Stores, reports and forwards the new notices, and returns whether there were any.
+    pub(super) fn merge(
+        &mut self,
+        now: Now,
+        id: FleetId,
+        notices: Vec<Notice>,
+        from: Option<NodeId>,
+    ) -> bool {
+        if notices.is_empty() {
+            return false;
+        }
+        let directory = &mut self.fleet_mut(id).directory;
+        let before = directory.ledger.clone();
+        let added = directory.ledger.merge(now.wall, notices);
+        if added.is_empty() {
+            return false;
+        }
+        let dropped: Vec<_> =
+            before.notices().map(Notice::id).filter(|id| !directory.ledger.contains(*id)).collect();
+        let mut changes: Vec<_> = added.iter().flat_map(changes_in).collect();
+        // Members that lose their invitation are not named in any notice.
+        changes.extend(directory.iter().filter_map(|member| {
+            let error = directory.ledger.check(now.wall, &member.membership).err()?;
+            let lost = !matches!(error, FleetError::Removed { .. })
+                && before.check(now.wall, &member.membership).is_ok();
+            lost.then(|| FleetChange::Removed { member: member.membership.node_id() })
+        }));
+        dropped.into_iter().for_each(|notice| self.write(id, Row::Notice(notice), None));
+        added
+            .iter()
+            .for_each(|notice| self.write(id, Row::Notice(notice.id()), Some(notice.bytes())));
+        changes.into_iter().for_each(|change| self.notify(id, change));
+        let others: Vec<_> =
+            self.followers(id).map(|(node, _)| node).filter(|node| Some(*node) != from).collect();
+        self.send_notices(&others, id, &added);
+        let waiting: Vec<Membership> = self
+            .peers
+            .values_mut()
+            .flat_map(|peer| peer.unverified.extract_if(.., |m| m.fleet() == id))
+            .collect();
+        for membership in waiting {
+            self.on_presented(now, membership.node_id(), membership.bytes());
+        }
+        true
+    }
+}
+
+fn changes_in(notice: &Notice) -> Vec<FleetChange> {
+    match notice.body() {
+        Body::Rotation { key, .. } => vec![FleetChange::Rotated { key: *key }],
+        Body::Dismissal { key, .. } => vec![FleetChange::Dismissed { key: *key }],
+        Body::Delegation { key, .. } => vec![FleetChange::Delegated { key: *key }],
+        Body::Revocation { invitation } => vec![FleetChange::Revoked { invitation: *invitation }],
+        Body::Removal { members } => {
+            members.iter().map(|&member| FleetChange::Removed { member }).collect()
+        }
+        Body::Policy { version, .. } => vec![FleetChange::Policy { version: *version }],
+        Body::Invitation(invitation) => vec![FleetChange::Invited { invitation: invitation.key }],
+        _ => Vec::new(),
+    }
+}

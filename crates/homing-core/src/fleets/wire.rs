@@ -1,0 +1,159 @@
+//! The messages of the fleet protocol, carried in `Message::Fleet`. See `spec/20-fleets.md`.
+
+use homing_base::cbor::{self, CborError};
+use homing_base::fleet::{FleetId, NoticeId};
+use homing_base::limits::MESSAGE_BYTES_MAX;
+use homing_base::{Name, NodeId};
+use minicbor::bytes::ByteVec;
+use minicbor::{Decode, Encode};
+
+use super::limits::{CARRIED_MAX, FLEETS_MAX, PAGE_MEMBERS_MAX};
+use crate::io::Presence;
+use crate::message::AskKey;
+
+/// A message of the fleet protocol.
+#[derive(Clone, Debug, PartialEq, Encode, Decode)]
+pub enum FleetMessage {
+    /// Lists the sender's fleets and subscribes to their notices.
+    #[n(1)]
+    Greeting(#[n(0)] Greeting),
+    /// Concerns one fleet that both sides have listed.
+    #[n(2)]
+    About(#[n(0)] FleetId, #[n(1)] Exchange),
+}
+
+/// The first fleet message on a link, repeated after changes.
+#[derive(Clone, Debug, PartialEq, Encode, Decode)]
+#[cbor(map)]
+pub struct Greeting {
+    /// The fleets that the sender follows.
+    #[n(1)]
+    pub fleets: Vec<Summary>,
+    /// The sender's memberships, and any of the receiver's that it seems to have lost.
+    #[n(2)]
+    pub memberships: Vec<ByteVec>,
+    /// Whether the sender asks for a greeting in return.
+    #[n(3)]
+    pub reply: bool,
+}
+
+/// The state of the sender's ledger.
+#[derive(Clone, Debug, PartialEq, Encode, Decode)]
+#[cbor(map)]
+pub struct Summary {
+    /// The fleet's ID.
+    #[n(1)]
+    pub fleet: FleetId,
+    /// The fleet's name.
+    #[n(2)]
+    pub name: Name,
+    /// The digest of its ledger.
+    #[n(3)]
+    pub digest: NoticeId,
+}
+
+/// A message about one fleet.
+#[derive(Clone, Debug, PartialEq, Encode, Decode)]
+pub enum Exchange {
+    /// Requests the notices that the sender lacks.
+    #[n(1)]
+    Have {
+        /// The sender's notices.
+        #[n(0)]
+        ids: Vec<NoticeId>,
+        /// Whether the receiver may answer with its own list.
+        #[n(1)]
+        reply: bool,
+    },
+    /// Delivers notices; an empty list acknowledges a delivery.
+    #[n(2)]
+    Notices {
+        /// The signed notices.
+        #[n(0)]
+        notices: Vec<ByteVec>,
+        /// The digest of the sender's ledger.
+        #[n(1)]
+        digest: NoticeId,
+    },
+    /// Looks up one member under a query ID. A name is also watched for a new holder.
+    #[n(3)]
+    Find(#[n(0)] u64, #[n(1)] AskKey),
+    /// Requests, under a query ID, the members whose node IDs are greater than this one.
+    #[n(4)]
+    List(#[n(0)] u64, #[n(1)] NodeId),
+    /// Answers the query with this ID. A full page means that more members may follow.
+    #[n(5)]
+    Members(#[n(0)] u64, #[n(1)] Vec<Listing>),
+    /// Announces the new holder of a watched name.
+    #[n(6)]
+    Holder(#[n(0)] Listing),
+    /// Asks an invitation's counter to sign this membership.
+    #[n(7)]
+    Apply(#[n(0)] ByteVec),
+    /// Grants an application with the counter's certificate.
+    #[n(8)]
+    Certificate(#[n(0)] ByteVec),
+    /// Refuses an application because the invitation has no uses left.
+    #[n(9)]
+    UsedUp,
+    /// Announces that the sender has left the fleet.
+    #[n(10)]
+    Leave,
+}
+
+/// One member in an answer.
+#[derive(Clone, Debug, PartialEq, Encode, Decode)]
+#[cbor(map)]
+pub struct Listing {
+    /// The member's node ID.
+    #[n(1)]
+    pub member: NodeId,
+    /// Its signed membership.
+    #[n(2)]
+    pub membership: ByteVec,
+    /// Its signed record, which the agent adds on sending.
+    #[n(3)]
+    pub record: Option<ByteVec>,
+    /// Whether the sender regards it as the holder of its name.
+    #[n(4)]
+    pub holds_name: bool,
+    /// Whether it has told the sender that it left.
+    #[n(5)]
+    pub left: bool,
+    /// The sender's observations.
+    #[n(6)]
+    pub presence: Presence,
+}
+
+impl FleetMessage {
+    /// Encodes the message.
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        cbor::encode(self)
+    }
+
+    /// Decodes a message.
+    ///
+    /// # Errors
+    /// Fails if the message is malformed or one of its lists is too long.
+    pub fn decode(bytes: &[u8]) -> Result<Self, CborError> {
+        let message = cbor::decode(bytes, MESSAGE_BYTES_MAX)?;
+        let within = match &message {
+            Self::Greeting(Greeting { fleets, memberships, .. }) => {
+                fleets.len() <= CARRIED_MAX + FLEETS_MAX && memberships.len() <= 2 * FLEETS_MAX
+            }
+            Self::About(_, Exchange::Members(_, listings)) => listings.len() <= PAGE_MEMBERS_MAX,
+            Self::About(..) => true,
+        };
+        if within { Ok(message) } else { Err(CborError::OutOfBounds) }
+    }
+
+    /// Returns the members that the message lists.
+    pub fn listings_mut(&mut self) -> &mut [Listing] {
+        match self {
+            Self::About(_, Exchange::Members(_, listings)) => listings,
+            Self::About(_, Exchange::Holder(listing)) => std::slice::from_mut(listing),
+            _ => &mut [],
+        }
+    }
+}

@@ -1,0 +1,281 @@
+//! The commands, answers, events and stored state of fleets.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use homing_base::fleet::{
+    FleetError, FleetId, Ledger, Membership, Notice, Reason, Token, short_key,
+};
+use homing_base::{Name, NodeId, PublicKey, Record, Service, Wall};
+use minicbor::{Decode, Encode};
+
+/// A local command about fleets.
+#[derive(Clone, Debug)]
+pub enum FleetCommand {
+    /// Joins a fleet under this agent's name. The token's relays become seeds for this run.
+    Join {
+        /// The invitation and its secret.
+        token: Box<Token>,
+        /// Whether to be dropped from lists soon after stopping.
+        ephemeral: bool,
+    },
+    /// Gives up the membership and forgets the fleet.
+    Leave(FleetId),
+    /// Spreads one fleet's notices, and from then on keeps track of all its members.
+    Publish(Vec<Notice>),
+    /// Fetches one page of a fleet's members.
+    Roster {
+        /// The fleet to list.
+        fleet: FleetId,
+        /// The previous page's [`Roster::next`].
+        after: Option<NodeId>,
+    },
+    /// Reports the peers with open streams, so that their links stay up.
+    InUse(Vec<NodeId>),
+}
+
+/// A page of members, ordered by node ID.
+#[derive(Clone, Debug)]
+pub struct Roster {
+    /// The members; a page other than the last may also be empty.
+    pub entries: Vec<RosterEntry>,
+    /// The position of the next page, if there is one.
+    pub next: Option<NodeId>,
+    /// The number of peers that answered.
+    pub sources: usize,
+}
+
+/// A member of a fleet.
+#[derive(Clone, Debug)]
+pub struct RosterEntry {
+    /// Its valid membership.
+    pub membership: Membership,
+    /// Whether the name in the membership resolves to this member.
+    pub holds_name: bool,
+    /// Its newest known record.
+    pub record: Option<Record>,
+    /// What connected nodes have observed.
+    pub presence: Presence,
+}
+
+/// Unsigned observations of a member, for display only.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
+#[cbor(map)]
+pub struct Presence {
+    /// Whether the observer has a link to it.
+    #[n(1)]
+    pub online: bool,
+    /// When its last link closed.
+    #[n(2)]
+    pub last_seen: Option<Wall>,
+    /// When it last restarted or moved.
+    #[n(3)]
+    pub moved: Option<Wall>,
+    /// The program version that it reported.
+    #[n(4)]
+    pub software: Option<String>,
+}
+
+/// A fleet that this agent has joined or administers.
+#[derive(Clone, Debug)]
+pub struct FleetView {
+    /// The fleet's notices.
+    pub ledger: Ledger,
+    /// This agent's membership or application, which may be invalid.
+    pub membership: Option<Membership>,
+    /// The validity of that membership.
+    pub standing: Option<Result<(), FleetError>>,
+    /// The member that holds the name which this agent claims.
+    pub name_holder: Option<NodeId>,
+    /// Whether notices were published through this agent.
+    pub administered: bool,
+    /// The number of connected nodes that follow the fleet.
+    pub peers: usize,
+    /// How many of them have confirmed that they have the same ledger.
+    pub synced: usize,
+    /// The uses of each invitation that this agent counts.
+    pub uses: Vec<(PublicKey, u32)>,
+}
+
+/// A command failed because of a fleet.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+#[error("fleet {fleet}: {cause}")]
+pub struct FleetFailure {
+    /// The fleet's name, or its short ID if it is unknown.
+    pub fleet: Name,
+    /// What went wrong.
+    pub cause: FleetCause,
+}
+
+/// The cause of a [`FleetFailure`].
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+pub enum FleetCause {
+    /// This agent neither belongs to the fleet nor administers it.
+    #[error("this agent is not a member")]
+    Unknown,
+    /// Names would be ambiguous.
+    #[error("this agent is already in another fleet with that name")]
+    NameInUse,
+    /// The token, the notice or this agent's membership is invalid.
+    #[error("{0}")]
+    Own(FleetError),
+    /// The peer's membership is invalid.
+    #[error("{} is not a member: {error}", peer.fmt_short())]
+    Peer {
+        /// The former member.
+        peer: NodeId,
+        /// Why its membership is invalid.
+        error: FleetError,
+    },
+    /// The policy denies access.
+    #[error("access to {service} is denied: {reason}")]
+    Denied {
+        /// The member that offers the service.
+        peer: NodeId,
+        /// The requested service.
+        service: Service,
+        /// The deciding rule or default.
+        reason: Reason,
+    },
+}
+
+/// A change in a fleet that this agent has joined or administers.
+#[derive(Clone, Debug, PartialEq)]
+pub struct FleetEvent {
+    /// The fleet's ID.
+    pub fleet: FleetId,
+    /// The fleet's name.
+    pub name: Name,
+    /// What changed.
+    pub change: FleetChange,
+}
+
+/// The content of a [`FleetEvent`].
+#[derive(Clone, Debug, PartialEq)]
+pub enum FleetChange {
+    /// This agent accepted a new membership, which may be its own.
+    Admitted {
+        /// The new member.
+        member: NodeId,
+        /// The name that it claims.
+        name: Option<Name>,
+        /// The invitation that it used.
+        invitation: PublicKey,
+    },
+    /// A member was removed, on its own or with its invitation.
+    Removed {
+        /// The former member.
+        member: NodeId,
+    },
+    /// A member left.
+    Left {
+        /// The former member.
+        member: NodeId,
+    },
+    /// An invitation was revoked.
+    Revoked {
+        /// The invitation's key.
+        invitation: PublicKey,
+    },
+    /// An invitation was issued.
+    Invited {
+        /// The invitation's key.
+        invitation: PublicKey,
+    },
+    /// A new policy applies.
+    Policy {
+        /// Its version.
+        version: u32,
+    },
+    /// A key may sign for the fleet.
+    Delegated {
+        /// The delegate's key.
+        key: PublicKey,
+    },
+    /// A delegation has ended.
+    Dismissed {
+        /// The delegate's key.
+        key: PublicKey,
+    },
+    /// The fleet's key was replaced.
+    Rotated {
+        /// The new key.
+        key: PublicKey,
+    },
+}
+
+impl FleetChange {
+    /// Returns a stable name for events and the audit log.
+    #[must_use]
+    pub fn label(&self) -> &'static str {
+        match self {
+            Self::Admitted { .. } => "admitted",
+            Self::Removed { .. } => "removed",
+            Self::Left { .. } => "left",
+            Self::Revoked { .. } => "revoked",
+            Self::Invited { .. } => "invited",
+            Self::Policy { .. } => "policy",
+            Self::Delegated { .. } => "delegated",
+            Self::Dismissed { .. } => "dismissed",
+            Self::Rotated { .. } => "rotated",
+        }
+    }
+
+    /// Returns the node ID, key or policy that the change concerns.
+    #[must_use]
+    pub fn subject(&self) -> String {
+        match self {
+            Self::Admitted { member, .. } | Self::Removed { member } | Self::Left { member } => {
+                member.to_string()
+            }
+            Self::Revoked { invitation } | Self::Invited { invitation } => invitation.to_string(),
+            Self::Delegated { key } | Self::Dismissed { key } | Self::Rotated { key } => {
+                key.to_string()
+            }
+            Self::Policy { .. } => "policy".to_owned(),
+        }
+    }
+}
+
+impl fmt::Display for FleetChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Admitted { member, name, invitation } => {
+                write!(f, "{} admitted", member.fmt_short())?;
+                name.iter().try_for_each(|name| write!(f, " as {name}"))?;
+                write!(f, " by invitation {}", short_key(invitation))
+            }
+            Self::Removed { member } => write!(f, "{} removed", member.fmt_short()),
+            Self::Left { member } => write!(f, "{} left", member.fmt_short()),
+            Self::Revoked { invitation } => {
+                write!(f, "invitation {} revoked", short_key(invitation))
+            }
+            Self::Invited { invitation } => {
+                write!(f, "invitation {} issued", short_key(invitation))
+            }
+            Self::Policy { version } => write!(f, "policy version {version} applied"),
+            Self::Delegated { key } => write!(f, "delegate {} added", short_key(key)),
+            Self::Dismissed { key } => write!(f, "delegate {} dismissed", short_key(key)),
+            Self::Rotated { key } => write!(f, "key rotated to {}", short_key(key)),
+        }
+    }
+}
+
+/// A change to one row of [`Stored::fleets`](super::Stored::fleets), which only the core reads.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FleetWrite {
+    /// The row's key.
+    pub key: Vec<u8>,
+    /// The new value; `None` deletes the row.
+    pub value: Option<Vec<u8>>,
+}
+
+impl FleetWrite {
+    /// Applies the change to rows in memory.
+    pub fn apply(self, rows: &mut BTreeMap<Vec<u8>, Vec<u8>>) {
+        match self.value {
+            Some(value) => rows.insert(self.key, value),
+            None => rows.remove(&self.key),
+        };
+    }
+}
