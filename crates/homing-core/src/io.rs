@@ -5,11 +5,13 @@
 mod audit;
 mod commands;
 mod discovery;
+mod fleets;
 mod gossip;
 pub(crate) mod messages;
 mod ports;
 mod references;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -27,6 +29,10 @@ pub use commands::{
 };
 pub use discovery::{
     Convergence, DhtContactView, DhtKey, DhtLookup, DhtRole, DhtSettings, DhtView,
+};
+pub use fleets::{
+    FleetCause, FleetChange, FleetCommand, FleetEvent, FleetFailure, FleetView, FleetWrite,
+    Presence, Roster, RosterEntry,
 };
 pub use gossip::{GossipSettings, GossipView};
 pub use messages::{
@@ -307,6 +313,8 @@ pub enum Write {
     ForgetGossip(NodeId),
     /// A change to the outbox, inbox or subscriptions.
     Message(MessageWrite),
+    /// A change to the stored fleets.
+    Fleet(FleetWrite),
     /// A log that this node witnesses, or evidence about one.
     Witness(WitnessWrite),
     /// A change to this agent's references or to those it keeps for others.
@@ -336,6 +344,8 @@ pub struct Stored {
     pub gossip: Vec<(Record, bool)>,
     /// Messages between agents.
     pub messages: StoredMessages,
+    /// The rows written by [`Write::Fleet`].
+    pub fleets: BTreeMap<Vec<u8>, Vec<u8>>,
     /// This agent's references and those it keeps for others.
     pub references: StoredReferences,
     /// Heads of others' logs that this node cosigned.
@@ -479,6 +489,8 @@ pub enum Event {
     },
     /// A message arrived, was delivered or failed.
     Message(MessageEvent),
+    /// A fleet's members, policy or keys changed.
+    Fleet(FleetEvent),
     /// A reference was published, renewed or changed.
     Reference(ReferenceEvent),
     /// A peer violated the protocol.

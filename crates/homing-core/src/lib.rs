@@ -21,6 +21,7 @@ pub mod audit;
 pub(crate) mod chance;
 pub mod cluster;
 pub mod dht;
+pub mod fleets;
 pub mod gossip;
 mod ids;
 pub mod io;

@@ -6,7 +6,7 @@
 //!                              ◄───────────  Hello      accepted until the peer is authenticated
 //!   Trust {mine, yours}        ◄──────────►            both sides, on every new link and change
 //!   Candidates {endpoint, …}   ◄──────────►            only between peers that trust each other
-//!   Records · Ask/Answer · Watch · Ping/Pong · Echo/EchoReply · Dht · Gossip · Mail · Reference · Audit · Port · Bye
+//!   Records · Ask/Answer · Watch · Ping/Pong · Echo/EchoReply · Dht · Gossip · Mail · Reference · Audit · Port · Fleet · Bye
 //! ```
 //! Enum encoding: `[index, [fields…]]`; structs are integer-keyed maps. Unknown keys are skipped,
 //! an unknown index is a message to ignore. Normative: `spec/04-mesh.md`.
@@ -79,6 +79,9 @@ pub enum Message {
     /// An encoded [`crate::ports::wire`] message.
     #[n(18)]
     Port(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
+    /// An encoded [`crate::fleets::wire`] message.
+    #[n(19)]
+    Fleet(#[cbor(n(0), with = "minicbor::bytes")] Vec<u8>),
 }
 
 /// The first message on a link; its record authenticates the sender.
@@ -328,6 +331,7 @@ impl Message {
             Message::Bye(_) => "bye",
             Message::Dht(_) => "dht",
             Message::Gossip(_) => "gossip",
+            Message::Fleet(_) => "fleet",
             Message::Mail(_) => "mail",
             Message::Reference(_) => "reference",
             Message::Audit(_) => "audit",

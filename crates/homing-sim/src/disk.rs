@@ -35,6 +35,7 @@ pub struct Disk {
     pub mailbox: Mailbox,
     /// Published and kept references.
     pub references: StoredReferences,
+    fleets: BTreeMap<Vec<u8>, Vec<u8>>,
     heads: BTreeMap<String, Held>,
     /// Evidence of forked audit logs.
     pub forks: Vec<Fork>,
@@ -124,6 +125,7 @@ impl Disk {
             }
             Write::Message(write) => self.mailbox.write(write),
             Write::Reference(write) => self.references.apply(write),
+            Write::Fleet(write) => write.apply(&mut self.fleets),
             Write::Witness(WitnessWrite::Head { origin, held }) => {
                 self.heads.insert(origin, held);
             }
@@ -175,6 +177,7 @@ impl Disk {
             last_seen: self.last_seen.iter().map(|(p, at)| (*p, *at)).collect(),
             dht_contacts: self.dht_contacts.clone(),
             gossip: self.gossip.values().cloned().collect(),
+            fleets: self.fleets.clone(),
             messages: self.mailbox.stored(),
             references: self.references.clone(),
             heads: self.heads.values().cloned().collect(),

@@ -34,6 +34,7 @@ impl Agent {
             Command::DhtLookup { key, timeout } => {
                 return self.look_up_in_dht(now, request, key, timeout);
             }
+            Command::Fleet(command) => return self.on_fleet_command(now, request, command),
             Command::DhtMode(mode) => Ok(self.set_dht_mode(now, mode)),
             Command::ResolveReference { key, timeout } => {
                 return self.resolve_reference(now, request, key, timeout);
@@ -68,13 +69,23 @@ impl Agent {
 
     /// Starts a command, resolving its peer first if necessary.
     fn begin(&mut self, now: Now, request: RequestId, command: Command) {
-        if self.pending_commands.len() >= COMMANDS_MAX {
+        if self.pending_commands.len() + self.member_lookups() >= COMMANDS_MAX {
             let failure = Failure::Limit { what: "commands in progress", max: COMMANDS_MAX };
             return self.reply(request, Err(failure));
         }
-        let Some(reference) = command.peer().cloned() else { return };
         let patience = command.timeout().unwrap_or(2 * LOOKUP_TIMEOUT_JOINING);
-        let ends = now.mono.after(patience);
+        self.begin_with_fleets(now, request, command, now.mono.after(patience));
+    }
+
+    /// Runs a command as soon as the ordinary layers have resolved its peer.
+    pub(super) fn locate_and_run(
+        &mut self,
+        now: Now,
+        request: RequestId,
+        command: Command,
+        ends: Mono,
+    ) {
+        let Some(reference) = command.peer().cloned() else { return };
         match self.locate(&reference) {
             Located::Found(meaning) => self.run(now, request, command, meaning, ends, None),
             Located::Failed(failure) => self.reply(request, Err(failure)),
@@ -120,7 +131,7 @@ impl Agent {
             }
             Command::Alias { name, .. } => self.alias(name, peer),
             Command::Send { draft, .. } => self.send_message(now, peer, draft),
-            Command::Ping { .. } => match self.check_trusted(now, peer) {
+            Command::Ping { .. } => match self.check_ping(now, peer) {
                 Ok(()) => {
                     let stage = Stage::Echo { peer, echoes: Echoes::default() };
                     return self.wait_for_peer(now, request, peer, stage, ends);
@@ -148,6 +159,7 @@ impl Agent {
         ends: Mono,
     ) {
         self.wait(now, request, stage, ends);
+        self.add_contact(now, peer);
         self.hurry(now.mono, peer);
     }
 
@@ -320,7 +332,7 @@ impl Agent {
             return Err(Failure::Myself);
         }
         let ours = self.trust.pair(peer).and_then(|p| p.ours.as_ref());
-        let changed = ours.is_some_and(|s| is_consent(s));
+        let changed = ours.is_some_and(|s| is_consent(s)) || self.is_fellow_member(now, peer);
         if changed {
             self.issue_restriction(now, peer, Terms::no(StatementKind::Revoke))
                 .map_err(|e| Failure::Invalid(e.to_string()))?;
@@ -328,10 +340,10 @@ impl Agent {
         Ok(Answer::Trust { peer, state: self.trust.state(now, peer), changed })
     }
 
-    fn authorize(&self, now: Now, endpoint: InstanceId, service: Service) -> Outcome {
+    fn authorize(&mut self, now: Now, endpoint: InstanceId, service: Service) -> Outcome {
         let unproven = Failure::Unproven { endpoint };
         let peer = self.admission.owner(endpoint).ok_or(unproven)?;
-        match self.trust.state(now, peer) {
+        match self.effective_trust(now, peer) {
             TrustState::Mutual => {}
             TrustState::Expired => {
                 return Err(Failure::Refused { peer, refusal: Refusal::TrustExpired });
@@ -339,18 +351,22 @@ impl Agent {
             state => return Err(Failure::NotTrusted { peer, state }),
         }
         if self.allows(peer, &service) {
+            self.note_stream(now, peer, service);
             Ok(Answer::Authorized { peer })
         } else {
             Err(Failure::ScopeDenied { peer, service, scope: self.allowed(peer) })
         }
     }
 
-    /// Whether our grant to a peer covers a service.
+    /// Whether our grant to a peer, or else a fleet's policy, covers a service.
     pub(super) fn allows(&self, peer: NodeId, service: &Service) -> bool {
-        self.allowed(peer).admits(service)
+        if self.trust.is_mutual(self.last, peer) {
+            return self.allowed(peer).admits(service);
+        }
+        !self.fleet_requirements(self.last, peer, service).is_empty()
     }
 
-    fn allowed(&self, peer: NodeId) -> Scope {
+    pub(super) fn allowed(&self, peer: NodeId) -> Scope {
         let ours = self.trust.pair(peer).and_then(|p| p.ours.as_ref());
         ours.map_or(Scope::Only([].into()), |s| s.scope())
     }

@@ -44,6 +44,14 @@ impl Agent {
         self.seeds.truncate(SEEDS_MAX);
     }
 
+    /// Adds a relay's node as a seed, unless it is one already.
+    pub(super) fn add_relay_seed(&mut self, relay: RelayRef) {
+        let same = |seed: &Seed| matches!(&seed.target, SeedTarget::Relay(r) if r.url == relay.url);
+        if self.seeds.len() < SEEDS_MAX && !self.seeds.iter().any(same) {
+            self.seeds.push(Seed { target: SeedTarget::Relay(relay), peer: None });
+        }
+    }
+
     /// Adds a seed; returns `false` if it already exists.
     pub(super) fn add_seed(&mut self, now: Now, hint: PeerHint) -> bool {
         let target = SeedTarget::Hint(hint.clone());
@@ -99,6 +107,7 @@ impl Agent {
         match named {
             PeerRef::NodeId(id) => *id == peer,
             PeerRef::Address(address) => address.matches(&peer),
+            PeerRef::Member(_) => self.meaning(self.last, named) == Ok(peer),
             PeerRef::Name(name) => match self.meaning(self.last, named) {
                 Ok(id) => id == peer,
                 Err(_) => {
@@ -118,13 +127,17 @@ impl Agent {
         let lasting = trusted.iter().copied().take(TRUSTED_CONNECTED_MAX);
         let waited =
             self.pending_commands.values().filter_map(super::pending::PendingCommand::needs_link);
-        let peers = lasting.chain(self.trust.undelivered(now)).chain(waited);
+        let peers = lasting
+            .chain(self.trust.undelivered(now))
+            .chain(waited)
+            .chain(self.wanted_members(now));
         let mut goals: BTreeSet<Goal> =
             peers.filter(|peer| *peer != self.me).map(Goal::Peer).collect();
         goals.extend((0..self.seeds.len()).map(Goal::Seed));
-        let doors =
-            trusted.iter().filter(|p| self.candidates.contains_key(p) && self.links.carries(**p));
-        goals.extend(doors.map(|peer| Goal::Main(*peer)));
+        let contacts = self.contacts().filter(|peer| self.links.has_lasting(*peer));
+        let admitted = trusted.into_iter().chain(contacts);
+        let doors = admitted.filter(|p| self.candidates.contains_key(p) && self.links.carries(*p));
+        goals.extend(doors.map(Goal::Main));
         goals
     }
 
@@ -219,7 +232,7 @@ impl Agent {
 
     /// Lists all current routes to a peer.
     pub(super) fn routes_to(&self, now: Now, peer: NodeId) -> Vec<Route> {
-        let trusted = self.trust.is_mutual(now, peer);
+        let trusted = self.is_admitted(now, peer);
         let mut routes: Vec<Route> = Vec::new();
         let main = self.route_to_main(peer).filter(|_| trusted);
         let record = self.known.valid(now, peer);

@@ -102,7 +102,7 @@ impl Agent {
 
     fn on_candidates(&mut self, now: Now, id: LinkId, peer: NodeId, told: Candidates) {
         // The peer resends its candidates once trust is mutual here too.
-        if !self.trust.is_mutual(now, peer) {
+        if !self.is_admitted(now, peer) {
             return;
         }
         let Some(record) = self.known.record(peer) else { return };
@@ -136,7 +136,7 @@ impl Agent {
     }
 
     fn on_ask(&mut self, now: Now, id: LinkId, peer: NodeId, ask: &Ask) {
-        if !self.settings.public && !self.trust.is_mutual(now, peer) {
+        if !self.settings.public && !self.is_admitted(now, peer) {
             return;
         }
         let records = self.records_for(now, &ask.key);
@@ -172,7 +172,7 @@ impl Agent {
     }
 
     fn on_watch(&mut self, now: Now, id: LinkId, peer: NodeId, keys: Vec<NodeId>) {
-        if !self.settings.public && !self.trust.is_mutual(now, peer) {
+        if !self.settings.public && !self.is_admitted(now, peer) {
             return;
         }
         if let Some(link) = self.links.link_mut(id) {
@@ -181,7 +181,7 @@ impl Agent {
     }
 
     fn on_echo(&mut self, now: Now, id: LinkId, peer: NodeId, token: u64) {
-        let refused = match self.trust.state(now, peer) {
+        let refused = match self.effective_trust(now, peer) {
             TrustState::Mutual if self.allows(peer, &ping()) => None,
             TrustState::Mutual => Some(Refusal::ScopeDenied),
             TrustState::Expired => Some(Refusal::TrustExpired),

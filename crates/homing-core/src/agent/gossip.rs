@@ -12,6 +12,7 @@ use tracing::debug;
 use super::Agent;
 use super::protocols::Protocol;
 use crate::dht::{DhtCommand, Slot};
+use crate::fleets::Interest;
 use crate::gossip::{Config, Gossip, GossipInput, GossipOutput, wire};
 use crate::io::{
     Answer, Batch, Event, Failure, GossipSettings, GossipView, LinkId, Output, Settings, Write,
@@ -72,8 +73,7 @@ impl Agent {
 
     /// Returns the link for gossip with `peer`, if the peer is eligible.
     fn gossip_link(&self, now: Now, peer: NodeId) -> Option<LinkId> {
-        let may =
-            self.settings.public || self.is_neighbour(peer) || self.trust.is_mutual(now, peer);
+        let may = self.settings.public || self.is_neighbour(peer) || self.is_admitted(now, peer);
         let main = self.candidates.get(&peer).map(|door| door.endpoint);
         let link = self.links.best(peer, main).filter(|_| may && self.links.has_lasting(peer))?;
         (!link.brief && link.last_sent.record.is_some()).then_some(link.id)
@@ -159,6 +159,7 @@ impl Agent {
 
     /// Hands a record to the DHT and to gossip. The caller drains the gossip outputs.
     fn publish_registered(&mut self, now: Now, record: Record) {
+        self.learn_memberships(now, &record, Interest::Incidental);
         if self.is_related(record.node_id()) {
             self.accept_record(now, record.clone(), None);
         }
@@ -214,6 +215,7 @@ impl Agent {
         if peer == self.me {
             return self.on_own_seen(now, &record);
         }
+        self.learn_memberships(now, &record, Interest::Incidental);
         self.outputs.push_back(Output::Heard { record: Box::new(record.clone()), from, hops });
         let by_name = record.name.clone().filter(|_| !record.is_withdrawn()).map(AskKey::Name);
         let by_id = [AskKey::NodeId(peer), AskKey::Address(Address::of(&peer).prefix())];

@@ -158,7 +158,7 @@ impl Agent {
         if is_first {
             self.notify(Event::PeerConnected { peer, link: id });
         }
-        let trusted = self.trust.is_mutual(now, peer);
+        let trusted = self.is_admitted(now, peer);
         if self.admission.note(remote, peer, trusted) {
             self.outputs.push_back(Output::Admit { endpoint: remote, peer });
         }
@@ -367,7 +367,7 @@ impl Agent {
             return;
         }
         self.drained = true;
-        let mutual: Vec<NodeId> = self.mutual_peers(now).collect();
+        let mutual: Vec<NodeId> = self.mutual_peers(now).chain(self.contacts()).collect();
         for peer in mutual {
             self.outputs.push_back(Output::Sever { peer });
         }

@@ -44,9 +44,12 @@ impl Agent {
     ) -> Result<Meaning, Failure> {
         let not_found = || Failure::NotFound { what: reference.to_string(), asked };
         let settled = |peer| Meaning { peer, settled: true, pin: false };
+        if let Some(member) = self.member_meaning(now, reference)? {
+            return Ok(settled(member));
+        }
         match reference {
             PeerRef::NodeId(id) if *id == self.me || self.knows(*id) => Ok(settled(*id)),
-            PeerRef::NodeId(_) => Err(not_found()),
+            PeerRef::NodeId(_) | PeerRef::Member(_) => Err(not_found()),
             PeerRef::Address(address) => {
                 let mut ids = self.known_ids().into_iter().chain([self.me]);
                 ids.find(|id| address.matches(id)).map(settled).ok_or_else(not_found)
@@ -175,7 +178,7 @@ impl Agent {
         } else if !self.seeds_of(peer).is_empty() {
             Some(1)
         } else {
-            self.trust.is_mutual(now, peer).then_some(2)
+            self.is_admitted(now, peer).then_some(2)
         }
     }
 
@@ -259,6 +262,7 @@ pub(super) fn ask_key(reference: &PeerRef) -> AskKey {
         PeerRef::NodeId(id) => AskKey::NodeId(*id),
         PeerRef::Address(address) => AskKey::Address(address.prefix()),
         PeerRef::Name(name) => AskKey::Name(name.clone()),
+        PeerRef::Member(name) => AskKey::Name(name.member.clone()),
     }
 }
 

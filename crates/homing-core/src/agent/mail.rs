@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use homing_base::{InstanceId, MessageId, Mono, NodeId, Now, Scope, Service};
+use homing_base::{InstanceId, MessageId, Mono, NodeId, Now, Service};
 
 use super::Agent;
 use super::protocols::Protocol;
@@ -48,7 +48,7 @@ impl Agent {
         let main = self.candidates.get(&peer).map(|door| door.endpoint);
         let link =
             self.links.best(peer, main).filter(|l| !l.brief && l.last_sent.record.is_some())?;
-        let proven = link.proven.filter(|_| self.trust.is_mutual(now, peer))?;
+        let proven = link.proven.filter(|_| self.is_admitted(now, peer))?;
         Some((link.id, proven.instance))
     }
 
@@ -73,13 +73,11 @@ impl Agent {
         self.pump_messages(now);
     }
 
-    /// Returns the rights that our statement grants to a peer.
+    /// Returns the rights that our statement or a fleet grants to a peer.
     fn rights_of(&self, now: Now, peer: NodeId) -> Rights {
-        let trusted = self.trust.is_mutual(now, peer);
-        let ours = self.trust.pair(peer).and_then(|p| p.ours.as_ref());
-        let scope = ours.map_or(Scope::Only([].into()), |s| s.scope());
+        let trusted = self.is_trusted(now, peer);
         let covers = |service: &str| {
-            trusted && service.parse::<Service>().is_ok_and(|service| scope.covers(&service))
+            trusted && service.parse::<Service>().is_ok_and(|service| self.allows(peer, &service))
         };
         Rights { trusted, message: covers(Service::MESSAGE), topic: covers(Service::TOPIC) }
     }

@@ -6,7 +6,7 @@
 //! | `trust`, `recovery` | statements, and getting them back after a lost store |
 //! | `records`, `standby`, `lookups` | publish, receive and resolve records; duplicate instances |
 //! | `commands`, `pending`, `views` | local commands and read-only queries |
-//! | `protocols` | the interface and list of `dht`, `gossip`, `mail`, `references`, `witness`, `ports` |
+//! | `protocols` | the interface and list of `fleets`, `dht`, `gossip`, `mail`, `references`, `witness`, `ports` |
 //! | `audit_log` | entries for the audit log |
 //!
 //! After every input, `Agent::settle` runs the work that is due and computes the next wakeup.
@@ -16,6 +16,7 @@ mod commands;
 mod dht;
 mod dialer;
 mod dispatch;
+mod fleets;
 mod gossip;
 mod links;
 mod lookups;
@@ -92,6 +93,7 @@ pub struct Agent {
     dht: Option<Box<DhtState>>,
     /// `None` when gossip is disabled.
     gossip: Option<Box<GossipState>>,
+    fleets: Box<fleets::FleetState>,
     mail: Box<MailState>,
     references: Box<ReferenceState>,
     ports: Box<crate::ports::Ports>,
@@ -186,6 +188,7 @@ impl Agent {
             resolver: Resolver::default(),
             dht,
             gossip,
+            fleets: fleets::FleetState::new(&settings, &key, &stored.fleets, now),
             mail,
             references,
             ports,
@@ -209,6 +212,7 @@ impl Agent {
             settings,
             key,
         };
+        agent.update_own_memberships(now);
         agent.add_seeds(now);
         for fork in stored.forks {
             if let Some((owner, _)) = crate::audit::witness::proves_fork(&fork) {
@@ -396,9 +400,10 @@ impl Agent {
         self.drop_link(now, link, reason.label());
     }
 
-    /// Whether the peer has a statement, name, seed or pending command here.
+    /// Whether the peer is a contact or has a statement, name, seed or pending command here.
     fn is_related(&self, peer: NodeId) -> bool {
         self.trust.pair(peer).is_some()
+            || self.is_contact(peer)
             || self.names.mentions(peer)
             || self.seeds.iter().any(|seed| seed.peer == Some(peer))
             || self.pending_commands.values().any(|wait| wait.peer() == Some(peer))
@@ -409,7 +414,12 @@ impl Agent {
         let pairs = self.trust.iter().map(|(peer, _)| peer);
         let named = self.names.aliases().values().chain(self.names.pins().values()).copied();
         let waited = self.pending_commands.values().filter_map(PendingCommand::peer);
-        pairs.chain(named).chain(waited).filter(|peer| *peer != self.me).collect()
+        pairs
+            .chain(named)
+            .chain(waited)
+            .chain(self.contacts())
+            .filter(|peer| *peer != self.me)
+            .collect()
     }
 
     fn active(&self) -> bool {

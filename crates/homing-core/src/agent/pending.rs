@@ -66,6 +66,11 @@ impl PendingCommand {
         }
     }
 
+    /// Returns the peer that the command's reference was resolved to.
+    pub(super) fn target(&self) -> Option<NodeId> {
+        if let Stage::Statement { peer, .. } = self.stage { Some(peer) } else { self.peer() }
+    }
+
     /// Returns the peer that this command needs a link to.
     pub(super) fn needs_link(&self) -> Option<NodeId> {
         self.peer().filter(|_| !matches!(self.stage, Stage::Record { .. }))
@@ -209,7 +214,7 @@ impl Agent {
         mut echoes: Echoes,
         is_over: bool,
     ) {
-        if let Err(failure) = self.check_trusted(now, peer) {
+        if let Err(failure) = self.check_ping(now, peer) {
             return self.reply(request, Err(failure));
         }
         let main = self.candidates.get(&peer).map(|c| c.endpoint);
@@ -342,10 +347,23 @@ impl Agent {
     }
 
     pub(super) fn check_trusted(&self, now: Now, peer: NodeId) -> Result<(), Failure> {
-        match self.trust.state(now, peer) {
+        match self.effective_trust(now, peer) {
             TrustState::Mutual => Ok(()),
+            state @ TrustState::None => Err(self
+                .fleets
+                .machine
+                .exclusion(now, peer)
+                .unwrap_or(Failure::NotTrusted { peer, state })),
             state => Err(Failure::NotTrusted { peer, state }),
         }
+    }
+
+    /// Checks a ping against a fleet's policy. A pairwise grant is checked by the peer alone.
+    pub(super) fn check_ping(&self, now: Now, peer: NodeId) -> Result<(), Failure> {
+        if self.trust.is_mutual(now, peer) {
+            return Ok(());
+        }
+        self.check_scope(now, peer, &Service::PING.parse().expect("a service name"))
     }
 
     /// Whether the peer lets us use `service`, as far as we know.
@@ -356,6 +374,9 @@ impl Agent {
         service: &Service,
     ) -> Result<(), Failure> {
         self.check_trusted(now, peer)?;
+        if !self.trust.is_mutual(now, peer) {
+            return self.fleets.machine.denial(now, peer, service).map_or(Ok(()), Err);
+        }
         let theirs = self.trust.pair(peer).and_then(|p| p.theirs.as_ref());
         match theirs.map(|s| s.scope()) {
             Some(scope) if !service.is_for_all_trusted() && !scope.covers(service) => {

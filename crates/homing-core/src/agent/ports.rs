@@ -36,7 +36,7 @@ impl Agent {
     fn on_port_message(&mut self, now: Now, id: LinkId, peer: NodeId, bytes: &[u8]) {
         let Ok(word) = PortMessage::decode(bytes) else { return self.on_garbage(now, id) };
         self.tick_ports(now);
-        if self.active() && self.trust.is_mutual(now, peer) {
+        if self.active() && self.is_admitted(now, peer) {
             self.ports.on_message(now.mono, peer, word);
         }
         self.pump_ports(now);
@@ -70,7 +70,7 @@ impl Agent {
                 dialled: link.dial.is_some(),
                 named: named.collect(),
             };
-            self.trust.is_mutual(now, *peer).then_some((*peer, pair))
+            self.is_admitted(now, *peer).then_some((*peer, pair))
         };
         told.filter_map(pair).collect()
     }
@@ -81,7 +81,7 @@ impl Agent {
                 PortsOutput::Order(order) => self.outputs.push_back(Output::Ports(order)),
                 PortsOutput::Send(peer, word) => {
                     let link = self.main_link(peer).map(|link| link.id);
-                    if let Some(link) = link.filter(|_| self.trust.is_mutual(now, peer)) {
+                    if let Some(link) = link.filter(|_| self.is_admitted(now, peer)) {
                         self.send(link, Message::Port(word.encode()));
                     }
                 }

@@ -5,7 +5,7 @@
 
 use homing_base::{Mono, NodeId, Now};
 
-use super::{Agent, dht, gossip, mail, ports, references, witness};
+use super::{Agent, dht, fleets, gossip, mail, ports, references, witness};
 use crate::io::LinkId;
 use crate::links::rate::Bucket;
 use crate::message::Message;
@@ -15,7 +15,12 @@ use crate::view::Counters;
 ///
 /// Separate budgets keep one protocol from starving another; excess messages are dropped and
 /// counted. A protocol without a budget shares the control budget, whose excess closes the link.
-pub(super) const PROTOCOLS: [(Protocol, Option<Budget>); 6] = [
+pub(super) const PROTOCOLS: [(Protocol, Option<Budget>); 7] = [
+    // Fleets come first, because the other protocols depend on who is a member.
+    (
+        fleets::PROTOCOL,
+        Some(Budget { per_second: 64, burst: 1_024, shed: |c| c.messages_shed += 1 }),
+    ),
     (dht::PROTOCOL, Some(Budget { per_second: 100, burst: 400, shed: |c| c.dht_shed += 1 })),
     (gossip::PROTOCOL, Some(Budget { per_second: 64, burst: 512, shed: |c| c.gossip_shed += 1 })),
     (mail::PROTOCOL, Some(Budget { per_second: 64, burst: 256, shed: |c| c.mail_shed += 1 })),

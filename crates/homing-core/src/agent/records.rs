@@ -9,6 +9,7 @@ use tracing::{debug, info, warn};
 use super::Agent;
 use super::protocols::PeerEvent;
 use crate::dht::Reach;
+use crate::fleets::Interest;
 use crate::io::{EndpointFacts, Event, LinkId, Write};
 use crate::limits::{RECORDS_CACHED_MAX, RECORDS_SWEEP, WATCHES_MAX};
 use crate::links::redial::Goal;
@@ -194,6 +195,7 @@ impl Agent {
         if old.is_some_and(|old| old.instance != record.instance) {
             self.on_moved(now, &record);
         }
+        self.learn_memberships(now, &record, Interest::Needed);
         self.forward(&record, from);
         self.resolver.on_known(&AskKey::NodeId(peer));
         self.resolver.on_known(&AskKey::Address(homing_base::Address::of(&peer).prefix()));
@@ -228,6 +230,7 @@ impl Agent {
         let peer = new.node_id();
         info!(peer = %peer.fmt_short(), seq = new.sequence.0, "peer moved");
         self.candidates.remove(&peer);
+        self.on_member_moved(now, peer);
         self.on_peer_event(now, PeerEvent::Changed);
         let stands = |endpoint| self.links.iter().any(|link| link.remote == endpoint);
         self.admission.drain(now.mono, peer, new.instance, stands);
@@ -265,6 +268,7 @@ impl Agent {
         if self.own.raise_floor(seen.trust_floor) {
             self.dirty = true;
         }
+        self.learn_memberships(now, seen, Interest::Needed);
         let before = self.superseded_by();
         match self.own.on_seen(now, seen, &self.settings) {
             OwnRecordOutcome::Known | OwnRecordOutcome::Old => {}
@@ -297,7 +301,7 @@ impl Agent {
             self.links.iter().map(|l| (l.id, l.peer())).collect();
         for (id, peer) in all {
             self.send(id, Message::Records(vec![newer.bytes().to_vec().into()]));
-            if !peer.is_some_and(|peer| self.trust.is_mutual(now, peer)) {
+            if !peer.is_some_and(|peer| self.is_admitted(now, peer)) {
                 self.close(now, id, ByeReason::Idle);
             }
         }

@@ -100,7 +100,8 @@ impl Agent {
             Command::Ping { .. } | Command::Connect { .. } | Command::Send { .. }
         );
         // `Pending` means that the peer's statement has arrived and ours is held back.
-        let open = matches!(self.trust.state(now, peer), TrustState::None | TrustState::Pending);
+        let open =
+            matches!(self.effective_trust(now, peer), TrustState::None | TrustState::Pending);
         let until = self.recovery.as_ref()?.until;
         (needs_trust && open && peer != self.me && until > now.mono).then_some(until)
     }

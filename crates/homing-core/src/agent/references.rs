@@ -79,7 +79,7 @@ impl Agent {
     }
 
     fn standing(&self, now: Now, peer: NodeId) -> Option<(PeerRole, LinkId)> {
-        let trusted = self.trust.is_mutual(now, peer);
+        let trusted = self.is_admitted(now, peer);
         let standing = PeerRole { trusted, public: self.is_neighbour(peer) };
         let matters = self.settings.public || standing != PeerRole::default();
         let link = self.reference_link(peer).filter(|_| matters)?;
@@ -259,10 +259,10 @@ impl Agent {
         self.references.machine.newest(&key.slot())
     }
 
-    /// Whether trust with a peer is mutual.
+    /// Whether a peer is trusted, pairwise or as a fellow member.
     #[must_use]
     pub fn is_trusted(&self, now: Now, peer: NodeId) -> bool {
-        self.trust.is_mutual(now, peer)
+        self.trust.is_mutual(now, peer) || self.is_fellow_member(now, peer)
     }
 
     /// The IPNS name of a reference of ours, published or not.

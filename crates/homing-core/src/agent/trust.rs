@@ -38,13 +38,17 @@ impl Agent {
         self.send_trust(now, peer);
         if !before && confirmed(&self.trust) {
             // The peer ignored candidates that were sent before it accepted our statement.
-            for id in self.links.ids_of(peer) {
-                if let Some(link) = self.links.link_mut(id) {
-                    link.last_sent.candidates = None;
-                }
-            }
-            self.send_candidates(now, peer);
+            self.resend_candidates(now, peer);
         }
+    }
+
+    pub(super) fn resend_candidates(&mut self, now: Now, peer: NodeId) {
+        for id in self.links.ids_of(peer) {
+            if let Some(link) = self.links.link_mut(id) {
+                link.last_sent.candidates = None;
+            }
+        }
+        self.send_candidates(now, peer);
     }
 
     pub(super) fn apply_trust_sync(&mut self, now: Now, peer: NodeId, synced: SyncOutcome) {
@@ -132,7 +136,7 @@ impl Agent {
         }
     }
 
-    fn expel_peer(&mut self, peer: NodeId) {
+    pub(super) fn expel_peer(&mut self, peer: NodeId) {
         self.outputs.push_back(Output::Sever { peer });
         for endpoint in self.admission.expel(peer) {
             self.outputs.push_back(Output::Expel { endpoint });
@@ -140,7 +144,7 @@ impl Agent {
         self.candidates.remove(&peer);
     }
 
-    fn admit_peer(&mut self, now: Now, peer: NodeId) {
+    pub(super) fn admit_peer(&mut self, now: Now, peer: NodeId) {
         for endpoint in self.admission.admit(peer) {
             self.outputs.push_back(Output::Admit { endpoint, peer });
         }
@@ -193,7 +197,7 @@ impl Agent {
     /// Sends our main door's addresses to a trusted peer on every link that has not carried them
     /// yet.
     pub(super) fn send_candidates(&mut self, now: Now, peer: NodeId) {
-        if !self.trust.is_mutual(now, peer) || !self.active() || self.own.record().is_none() {
+        if !self.is_admitted(now, peer) || !self.active() || self.own.record().is_none() {
             return;
         }
         let Some(facts) = &self.facts else { return };

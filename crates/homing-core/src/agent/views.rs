@@ -28,7 +28,10 @@ impl Agent {
             alias: self.names.alias_of(peer).cloned(),
             name: self.claimed_name(peer),
             trust: TrustView {
-                state: pair.state(now),
+                state: match pair.state(now) {
+                    TrustState::None => self.effective_trust(now, peer),
+                    state => state,
+                },
                 ours: pair.ours.clone(),
                 theirs: pair.theirs.clone(),
             },

@@ -66,7 +66,12 @@ impl Agent {
             return;
         }
         let link = |peer| Some((peer, self.mail_link(now, peer)?.0));
-        let up: BTreeMap<NodeId, LinkId> = self.links.peers().filter_map(link).collect();
+        let up: BTreeMap<NodeId, LinkId> = self
+            .links
+            .peers()
+            .filter(|peer| self.trust.is_mutual(now, *peer))
+            .filter_map(link)
+            .collect();
         let gone: Vec<NodeId> = self.witness.up().filter(|peer| !up.contains_key(peer)).collect();
         gone.into_iter().for_each(|peer| self.witness.peer_down(peer));
         up.into_iter().for_each(|(peer, link)| self.witness.peer_up(peer, link));

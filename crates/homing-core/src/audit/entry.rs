@@ -42,6 +42,9 @@ pub enum Fact {
     /// The author enabled or disabled a role.
     #[n(6)]
     Role(#[n(0)] RoleChange),
+    /// The author accepted a change to a fleet.
+    #[n(7)]
+    Fleet(#[n(0)] FleetFact),
 }
 
 /// A new agent record; renewals that change nothing but times are not logged.
@@ -164,6 +167,27 @@ pub struct RoleChange {
     pub on: bool,
 }
 
+/// An admission, a removal or another change to a fleet.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode, Serialize)]
+#[cbor(map)]
+pub struct FleetFact {
+    /// The fleet's ID.
+    #[n(1)]
+    pub fleet: PublicKey,
+    /// The fleet's name.
+    #[n(2)]
+    pub name: String,
+    /// The kind of change, such as `admitted` or `removed`.
+    #[n(3)]
+    pub event: String,
+    /// The affected node ID or key, or `policy`.
+    #[n(4)]
+    pub subject: String,
+    /// A description of the change.
+    #[n(5)]
+    pub detail: String,
+}
+
 fn hex<S: Serializer>(bytes: &[u8], s: S) -> Result<S::Ok, S::Error> {
     s.serialize_str(&HEXLOWER.encode(bytes))
 }
@@ -177,7 +201,8 @@ fn optional_text<S: Serializer>(key: &Option<DerivedPublic>, s: S) -> Result<S::
 
 impl Fact {
     /// The names of all kinds, as used in filters.
-    pub const KINDS: [&str; 6] = ["record", "reference", "trust", "key", "evidence", "role"];
+    pub const KINDS: [&str; 7] =
+        ["record", "reference", "trust", "key", "evidence", "role", "fleet"];
 
     /// Returns the name of the fact's kind.
     #[must_use]
@@ -189,6 +214,7 @@ impl Fact {
             Fact::Key(_) => Self::KINDS[3],
             Fact::Evidence(_) => Self::KINDS[4],
             Fact::Role(_) => Self::KINDS[5],
+            Fact::Fleet(_) => Self::KINDS[6],
         }
     }
 
@@ -202,6 +228,7 @@ impl Fact {
             Fact::Key(event) => event.purpose.clone(),
             Fact::Evidence(verdict) => verdict.subject.to_string(),
             Fact::Role(change) => change.role.clone(),
+            Fact::Fleet(change) => change.subject.clone(),
         }
     }
 
@@ -216,6 +243,7 @@ impl Fact {
             Fact::Key(e) => vec![&e.event, &e.purpose],
             Fact::Evidence(v) => vec![&v.evidence, &v.verdict],
             Fact::Role(c) => vec![&c.role],
+            Fact::Fleet(c) => vec![&c.name, &c.event, &c.subject, &c.detail],
         }
     }
 

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use homing_base::fleet::MemberName;
 use homing_base::record::CardRef;
 use homing_base::{Address, InstanceId, MessageId, Name, NodeId, Record, Scope, Service, Wall};
 
 use super::{
-    DhtKey, DhtLookup, DialTarget, Draft, LinkId, MessageCommand, PeerHint, ReferenceCommand,
-    ReferenceKey, ReferenceResolution, ReferenceView,
+    DhtKey, DhtLookup, DialTarget, Draft, FleetCommand, FleetFailure, LinkId, MessageCommand,
+    PeerHint, ReferenceCommand, ReferenceKey, ReferenceResolution, ReferenceView, Roster,
 };
 use crate::dht::Mode;
 use crate::message::Refusal;
@@ -21,6 +22,8 @@ pub enum PeerRef {
     Address(Address),
     /// An alias, a claimed name or a unique node ID prefix of at least 8 digits.
     Name(Name),
+    /// The holder of a name in a fleet.
+    Member(MemberName),
 }
 
 impl std::fmt::Display for PeerRef {
@@ -29,6 +32,7 @@ impl std::fmt::Display for PeerRef {
             PeerRef::NodeId(id) => id.fmt(f),
             PeerRef::Address(address) => address.fmt(f),
             PeerRef::Name(name) => name.fmt(f),
+            PeerRef::Member(name) => name.fmt(f),
         }
     }
 }
@@ -43,7 +47,7 @@ impl std::str::FromStr for PeerRef {
         if let Ok(address) = text.parse() {
             return Ok(PeerRef::Address(address));
         }
-        text.parse().map(PeerRef::Name)
+        text.parse().map(PeerRef::Member).or_else(|_| text.parse().map(PeerRef::Name))
     }
 }
 
@@ -119,6 +123,8 @@ pub enum Command {
     },
     /// Manages the inbox, outbox and topics.
     Messages(MessageCommand),
+    /// Joins, administers or lists a fleet.
+    Fleet(FleetCommand),
     /// Sets or removes a local name for a peer.
     Alias {
         /// The name.
@@ -207,6 +213,8 @@ pub enum Answer {
     },
     /// The result of a DHT lookup.
     DhtLookup(Box<DhtLookup>),
+    /// A page of a fleet's members.
+    Roster(Box<Roster>),
     /// The message is stored in the outbox.
     Sent {
         /// The recipient.
@@ -386,6 +394,8 @@ pub enum Failure {
     },
     /// The command cannot target this agent itself.
     Myself,
+    /// A membership is invalid, or a fleet's policy denies access.
+    Fleet(Box<FleetFailure>),
     /// A newer instance of this identity is running elsewhere.
     Superseded {
         /// The newer instance.

@@ -83,6 +83,11 @@ impl Admission {
         }
     }
 
+    /// Forgets the endpoints of a peer that has been expelled and has no links.
+    pub(crate) fn forget(&mut self, peer: NodeId) {
+        self.endpoints.retain(|_, entry| entry.peer != peer);
+    }
+
     /// Forgets a closed link's endpoint unless it is admitted.
     pub(crate) fn on_link_gone(&mut self, endpoint: InstanceId) {
         if self.endpoints.get(&endpoint).is_some_and(|g| !g.admitted) {

@@ -11,6 +11,7 @@
 use std::time::Duration;
 
 use homing_base::cbor::CborError;
+use homing_base::fleet::Membership;
 use homing_base::limits::{DIRECT_ADDRESSES_MAX, RECORD_LIFETIME_MAX, RELAYS_MAX, SERVICES_MAX};
 use homing_base::record::CardRef;
 use homing_base::{AgentRecord, IdentityKey, Mono, Now, Record, RecordError, Seq, Service, Wall};
@@ -29,6 +30,10 @@ pub(crate) struct Own {
     previous: Seq,
     /// Grants issued before this time are void unless they are still stored.
     pub floor: Option<Wall>,
+    /// The memberships for the next record.
+    pub memberships: Vec<Membership>,
+    /// The memberships at the time of the current record.
+    attached: Vec<Membership>,
     pub services: Vec<Service>,
     pub card: Option<CardRef>,
     started: Mono,
@@ -60,6 +65,8 @@ impl Own {
         Self {
             record: None,
             wanted: None,
+            memberships: Vec::new(),
+            attached: Vec::new(),
             previous: stored.map_or(Seq(0), |r| r.sequence),
             floor: stored.and_then(|r| r.trust_floor),
             services: settings.services.clone(),
@@ -168,7 +175,7 @@ impl Own {
         if self.outbid || aged || clock_went_back {
             return true;
         }
-        self.differs(key, settings, facts)
+        self.memberships != self.attached || self.differs(key, settings, facts)
     }
 
     /// Applies the rate limit, which only affects content changes.
@@ -189,7 +196,7 @@ impl Own {
     ) -> AgentRecord {
         let mut content =
             AgentRecord::new(key.public(), settings.instance, Seq::default(), Wall::default());
-        content.name = settings.name.clone();
+        content.name = settings.name.clone().or_else(|| self.memberships.first()?.name.clone());
         content.relays = facts.relays.iter().take(RELAYS_MAX).cloned().collect();
         if facts.publish_direct {
             content.direct = facts.direct.iter().take(DIRECT_ADDRESSES_MAX).copied().collect();
@@ -221,7 +228,10 @@ impl Own {
             match record.clone().sign(key) {
                 Err(RecordError::Encoding(CborError::TooLong { .. })) if shrink(&mut record) => {}
                 Err(e) => return Err(e),
-                Ok(record) => return Ok(Signed { record, content }),
+                Ok(record) => {
+                    let record = Membership::attach(record, key, &self.memberships);
+                    return Ok(Signed { record, content });
+                }
             }
         }
     }
@@ -231,6 +241,7 @@ impl Own {
         self.previous = self.previous.max(signed.record.sequence);
         self.record = Some(signed.record);
         self.wanted = Some(signed.content);
+        self.attached.clone_from(&self.memberships);
         self.published = Some(now.mono);
         self.outbid = false;
     }

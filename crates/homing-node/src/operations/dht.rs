@@ -54,6 +54,7 @@ impl Node {
             PeerRef::NodeId(id) => (DhtKeyKind::NodeId, DhtKey::NodeId(id)),
             PeerRef::Address(address) => (DhtKeyKind::Address, DhtKey::Address(address)),
             PeerRef::Name(name) => (DhtKeyKind::Name, DhtKey::Name(name)),
+            PeerRef::Member(name) => (DhtKeyKind::Name, DhtKey::Name(name.member)),
         };
         match self.command(&text, Command::DhtLookup { key, timeout }).await? {
             Answer::DhtLookup(found) => {

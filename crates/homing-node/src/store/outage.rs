@@ -239,6 +239,7 @@ fn row(write: &Write) -> Option<String> {
         Write::Reference(R::Own(own)) => format!("own reference {}", own.reference.point()),
         Write::Reference(R::Known(known)) => format!("reference {}", known.slot.key),
         Write::Reference(R::Forget(slot)) => format!("reference {}", slot.key),
+        Write::Fleet(write) => format!("fleet {:?}", write.key),
         Write::Witness(WitnessWrite::Head { origin, .. }) => format!("head {origin}"),
         Write::Evidence { .. } | Write::Reference(R::Version { .. }) | Write::Witness(_) => {
             return None;

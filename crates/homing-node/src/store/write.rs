@@ -68,6 +68,7 @@ fn one(t: &Transaction<'_>, write: &Write) -> rusqlite::Result<()> {
         }
         Write::Message(write) => messages::write(t, write),
         Write::Reference(write) => references::write(t, write),
+        Write::Fleet(_) => Ok(()),
         Write::Witness(write) => witness::write(t, write),
     }
 }

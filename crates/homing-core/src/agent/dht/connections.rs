@@ -290,17 +290,23 @@ impl Agent {
         let promoted: Vec<(LinkId, NodeId)> =
             self.links.iter().filter(wanted).filter_map(|l| Some((l.id, l.peer()?))).collect();
         for (id, peer) in promoted {
-            let is_first = !self.links.has_lasting(peer);
-            if let Some(link) = self.links.link_mut(id) {
-                link.brief = false;
-                link.liveness.forgive(now.mono);
-                self.on_peer_event(now, PeerEvent::Changed);
-            }
-            if is_first {
-                self.notify(Event::PeerConnected { peer, link: id });
-            }
-            self.ask_new_neighbour(now, id, peer);
+            self.promote_link(now, id, peer);
+            self.sync_fleet_peers(now);
         }
+    }
+
+    /// Turns a brief link into an ordinary one.
+    pub(in crate::agent) fn promote_link(&mut self, now: Now, id: LinkId, peer: NodeId) {
+        let is_first = !self.links.has_lasting(peer);
+        if let Some(link) = self.links.link_mut(id) {
+            link.brief = false;
+            link.liveness.forgive(now.mono);
+            self.on_peer_event(now, PeerEvent::Changed);
+        }
+        if is_first {
+            self.notify(Event::PeerConnected { peer, link: id });
+        }
+        self.ask_new_neighbour(now, id, peer);
     }
 
     /// Returns the time at which a brief link expires.

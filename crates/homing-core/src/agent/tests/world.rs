@@ -466,6 +466,7 @@ fn apply(disk: &mut Stored, write: Write) {
             disk.gossip.push((record, local));
         }
         Write::ForgetGossip(peer) => disk.gossip.retain(|(r, _)| r.node_id() != peer),
+        Write::Fleet(write) => write.apply(&mut disk.fleets),
         Write::Message(write) => apply_message(&mut disk.messages, write),
         Write::Reference(write) => disk.references.apply(write),
         Write::Witness(WitnessWrite::Head { held, .. }) => disk.heads.push(held),

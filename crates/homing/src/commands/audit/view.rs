@@ -85,6 +85,7 @@ impl EntryView {
             Fact::Trust(change) => format!("{} → {}", change.from, change.to),
             Fact::Key(event) => event.event.clone(),
             Fact::Evidence(verdict) => format!("{}: {}", verdict.evidence, verdict.verdict),
+            Fact::Fleet(change) => format!("{}: {}", change.name, change.detail),
             Fact::Role(change) => if change.on { "on" } else { "off" }.into(),
         }
     }
