@@ -37,6 +37,7 @@ pub struct Claims {
     /// Versions and identifiers, for display.
     pub details: BTreeMap<String, String>,
     /// The earliest expiry among the certificates and collateral that were used.
+    #[serde(serialize_with = "as_text")]
     pub valid_until: Wall,
 }
 
@@ -98,6 +99,10 @@ impl fmt::Display for SkippedCheck {
         };
         write!(f, "{check} not checked: {}", self.reason)
     }
+}
+
+pub(crate) fn as_text<S: Serializer>(time: &Wall, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(time)
 }
 
 fn as_hex<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {

@@ -155,7 +155,9 @@ pub fn verify(
     if let Some(found) = Platform::of_report(report).filter(|found| *found != platform) {
         return Err(VerifyError::rejected(format!("expected {platform} evidence, found {found}")));
     }
-    let context = Context { roots, local: collateral, stapled: &evidence.stapled()?, now };
+    let mut collateral = collateral.clone();
+    collateral.merge_untrusted(now, evidence.stapled()?);
+    let context = Context { roots, collateral, now };
     match platform {
         Platform::Tdx | Platform::Sgx => intel::verify(platform, report, &context),
         Platform::Snp => snp::verify(report, &context),
@@ -167,16 +169,14 @@ pub fn verify(
 /// Everything that a report is verified against.
 pub(crate) struct Context<'a> {
     pub(crate) roots: &'a Roots,
-    /// The verifier's own collateral.
-    pub(crate) local: &'a Collateral,
-    /// The collateral that came with the evidence.
-    pub(crate) stapled: &'a Collateral,
+    /// The verifier's own collateral and the attester's endorsements.
+    collateral: Collateral,
     pub(crate) now: Wall,
 }
 
 impl Context<'_> {
     pub(crate) fn items(&self, kind: Kind) -> impl Iterator<Item = &Item> {
-        self.stapled.of_kind(kind).chain(self.local.of_kind(kind))
+        self.collateral.of_kind(kind)
     }
 
     /// Returns all certificates, those that are currently valid first.
@@ -186,13 +186,9 @@ impl Context<'_> {
         items.iter().map(|item| item.bytes().to_vec()).collect()
     }
 
-    /// Returns the newest version of an item, preferring one that is current and then a local one,
-    /// so that an attester cannot hide a revocation behind older collateral.
+    /// Returns the newest version of an item, preferring one that is current.
     pub(crate) fn best(&self, kind: Kind, subject: &str) -> Option<&Item> {
-        let stapled = self.stapled.of_kind(kind).map(|item| (false, item));
-        let all = stapled.chain(self.local.of_kind(kind).map(|item| (true, item)));
-        all.filter(|(_, item)| item.subject == subject)
-            .max_by_key(|(local, item)| (item.is_current(self.now), *local, item.valid_from))
-            .map(|(_, item)| item)
+        let versions = self.items(kind).filter(|item| item.subject == subject);
+        versions.max_by_key(|item| (item.is_current(self.now), item.valid_from))
     }
 }

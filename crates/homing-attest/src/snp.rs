@@ -143,7 +143,8 @@ fn matching_keys<'a>(
 
 /// Checks that the chain fits the key type and the processor, and returns the product's name.
 fn check_chain(report: &AttestationReport, chain: &Chain<'_>) -> Result<String, VerifyError> {
-    let product = product_of(chain.leaf()).unwrap_or_default();
+    let product = product_of(chain.leaf())
+        .ok_or_else(|| VerifyError::rejected("the processor is not a Milan, Genoa or Turin"))?;
     if !possible_products(report).contains(&product) {
         let reason =
             format!("the certificate is for \"{product}\", which is not the report's processor");
@@ -192,21 +193,25 @@ fn add_guest(claims: &mut Claims, report: &AttestationReport) {
 /// Lists what AMD's service can supply for a report.
 pub(crate) fn queries(bytes: &[u8], certificates: &[Vec<u8>]) -> Result<Vec<Query>, VerifyError> {
     let report = parse(bytes)?;
-    let mut products = possible_products(&report);
-    let (id, vlek) = (KeyId::of_report(&report), uses_vlek(&report));
+    let id = KeyId::of_report(&report);
     let mut queries = Vec::new();
-    if let Some(key) = matching_keys(&report, certificates).next() {
-        products.retain(|product| product_of(&key).as_ref() == Some(product));
-    }
     if let Some(chip) = id.chip.as_ref().filter(|_| !id.is_masked()) {
         let path = format!("{}?{}", HEXLOWER.encode(chip), id.tcb_text("&"));
-        queries.push(Query::Vcek { products: products.clone(), path, subject: id.to_string() });
+        queries.push(Query::Vcek {
+            products: possible_products(&report),
+            path,
+            subject: id.to_string(),
+        });
     }
-    for product in products {
-        queries.push(Query::AmdChain { product: product.clone(), vlek });
-        queries.push(Query::AmdCrl { product, vlek });
-    }
+    queries.extend(matching_keys(&report, certificates).flat_map(|key| key_queries(&key)));
     Ok(queries)
+}
+
+/// Lists the queries for the chain and the CRL behind a VCEK or VLEK.
+pub(crate) fn key_queries(key: &X509Certificate<'_>) -> Vec<Query> {
+    let Some(product) = product_of(key) else { return Vec::new() };
+    let vlek = x509::extension(key, OID_PROVIDER).is_some();
+    vec![Query::AmdChain { product: product.clone(), vlek }, Query::AmdCrl { product, vlek }]
 }
 
 /// Returns the common name of a product's ASK or ASVK.
@@ -291,7 +296,8 @@ fn possible_products(report: &AttestationReport) -> Vec<String> {
 fn product_of(key: &X509Certificate<'_>) -> Option<String> {
     match text_extension(key, OID_PRODUCT)?.split('-').next()? {
         "Bergamo" | "Siena" => Some("Genoa".into()),
-        product => Some(product.into()),
+        product @ ("Milan" | "Genoa" | "Turin") => Some(product.into()),
+        _ => None,
     }
 }
 

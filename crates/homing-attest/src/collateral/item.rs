@@ -63,8 +63,10 @@ pub struct Item {
     /// The hardware, version or certificate that the item is about.
     pub subject: String,
     /// The start of the validity period.
+    #[serde(serialize_with = "crate::claims::as_text")]
     pub valid_from: Wall,
     /// The end of the validity period.
+    #[serde(serialize_with = "crate::claims::as_text")]
     pub valid_until: Wall,
     #[serde(skip)]
     bytes: Arc<[u8]>,

@@ -16,7 +16,7 @@ mod services;
 use std::collections::BTreeMap;
 
 use data_encoding::BASE64;
-use homing_base::text;
+use homing_base::{Wall, text};
 use serde_json::{Value, json};
 
 pub use self::cache::{Cache, CacheError};
@@ -64,6 +64,18 @@ impl Collateral {
     /// Adds the items of another set.
     pub fn merge(&mut self, other: Self) {
         self.items.extend(other.items);
+    }
+
+    /// Adds the items that an attester chose, except those that would displace current ones. An
+    /// attester could otherwise combine Intel's parts into a set that looks newer than it is.
+    pub fn merge_untrusted(&mut self, now: Wall, mut other: Self) {
+        let is_covered = |item: &Item| {
+            self.of_kind(item.kind).any(|own| own.subject == item.subject && own.is_current(now))
+        };
+        other
+            .items
+            .retain(|_, item| !(matches!(item.kind, Kind::Intel | Kind::Rim) && is_covered(item)));
+        self.merge(other);
     }
 
     /// Returns the items in the order of their IDs.

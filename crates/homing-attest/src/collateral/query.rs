@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Collateral, Item, Kind};
 use crate::limits::REFRESH_AGE;
-use crate::{Evidence, Platform, VerifyError, intel, nvidia, snp};
+use crate::{Evidence, Platform, VerifyError, intel, nvidia, snp, x509};
 
 /// A request for one item. It never names a host, so evidence cannot choose whom we contact.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,10 +80,14 @@ impl Query {
         collateral.of_kind(kind).filter(move |item| item.subject == subject)
     }
 
-    /// Returns the queries that the answers lead to: the status of a RIM's certificates.
+    /// Returns the queries that the answers lead to: a VCEK's chain, or a RIM signer's status.
     pub(super) fn follow_ups(&self, collateral: &Collateral) -> Vec<Self> {
-        let rims = self.answers(collateral).filter(|item| item.kind == Kind::Rim);
-        rims.flat_map(|rim| nvidia::rim_queries(rim.bytes()).unwrap_or_default()).collect()
+        let follow = |item: &Item| match item.kind {
+            Kind::Rim => nvidia::rim_queries(item.bytes()),
+            Kind::Certificate => x509::parse(item.bytes()).map(|key| snp::key_queries(&key)),
+            _ => Ok(Vec::new()),
+        };
+        self.answers(collateral).flat_map(|item| follow(item).unwrap_or_default()).collect()
     }
 
     /// Returns whether the answer is missing, has expired or may have been superseded.
