@@ -29,3 +29,6 @@ pub use collateral::Collateral;
 pub use error::VerifyError;
 pub use evidence::{Evidence, Platform, verify};
 pub use roots::Roots;
+
+#[cfg(test)]
+mod tests;

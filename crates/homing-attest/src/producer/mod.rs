@@ -7,6 +7,8 @@
 mod devices;
 mod gramine;
 mod nvattest;
+#[cfg(test)]
+mod tests;
 mod tsm;
 
 use std::ffi::OsStr;
