@@ -6,6 +6,7 @@
 mod audit;
 mod calls;
 mod content;
+mod fleets;
 mod messages;
 mod references;
 mod upgrade;

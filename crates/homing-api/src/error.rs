@@ -81,6 +81,9 @@ table! {
     PeerNotTrusted      "peer_not_trusted"      5 403 false "There is no mutual trust with the peer.";
     TrustExpired        "trust_expired"         5 403 false "Trust with the peer has expired.";
     ScopeDenied         "scope_denied"          5 403 false "The peer's grant does not cover this service.";
+    PolicyDenied        "policy_denied"         5 403 false "The fleet's policy does not allow this access.";
+    NotAMember          "not_a_member"          5 403 false "The agent is not a member of the fleet, or was removed.";
+    InvitationInvalid   "invitation_invalid"    5 403 false "The invitation has expired, was revoked or is used up.";
     Timeout             "timeout"               6 504 true  "The operation timed out.";
     PeerOffline         "peer_offline"          7 502 true  "The peer is known but is not responding.";
     NoRoute             "no_route"              7 502 true  "No relay or address is available to reach the peer.";
@@ -113,6 +116,20 @@ impl Code {
             "code": self, "exit": self.exit(), "http_status": self.http_status(),
             "retryable": self.retryable(), "meaning": self.meaning(),
         })
+    }
+
+    /// Returns whether pairwise trust or a fleet's rules deny access to a peer.
+    #[must_use]
+    pub fn denies_access(self) -> bool {
+        matches!(
+            self,
+            Self::PeerNotTrusted
+                | Self::TrustExpired
+                | Self::ScopeDenied
+                | Self::PolicyDenied
+                | Self::NotAMember
+                | Self::InvitationInvalid
+        )
     }
 }
 

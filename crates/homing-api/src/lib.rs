@@ -23,6 +23,7 @@ pub mod error;
 pub mod events;
 pub mod exposures;
 pub mod find;
+pub mod fleets;
 pub mod gossip;
 pub mod handover;
 pub mod messages;

@@ -48,6 +48,17 @@ pub struct TrustFacts {
     pub expires: Option<Stamp>,
 }
 
+impl TrustFacts {
+    /// Returns whether the peer is trusted as a fellow fleet member, without any pairwise grant.
+    #[must_use]
+    pub fn is_by_fleet(&self) -> bool {
+        let is_empty = |scope: &Option<Vec<Service>>| scope.as_ref().is_some_and(Vec::is_empty);
+        self.state == TrustState::Mutual
+            && is_empty(&self.allowed)
+            && is_empty(&self.allowed_by_peer)
+    }
+}
+
 /// The request body of `POST /v1/handshake`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
