@@ -58,7 +58,8 @@ async fn connect(
 ) -> Result<Response<Body>, ApiError> {
     let authority = request.uri().authority().ok_or_else(no_port)?;
     let port = authority.port_u16().ok_or_else(no_port)?;
-    let destination = Destination::of(authority.host(), port)?;
+    let destination =
+        Destination::resolve(authority.host(), port, |name| gateway.mesh.is_fleet(name))?;
     if matches!(destination, Destination::Mesh(_)) {
         guard::proxied(request.headers(), authority.host(), port)?;
     }
@@ -85,7 +86,8 @@ async fn proxy(
             .hint("use CONNECT for HTTPS and other protocols"));
     }
     let port = authority.port_u16().unwrap_or(80);
-    let destination = Destination::of(authority.host(), port)?;
+    let destination =
+        Destination::resolve(authority.host(), port, |name| gateway.mesh.is_fleet(name))?;
     let mesh_only = mesh_only(gateway, request.headers());
     let host = without_user(authority);
     match destination {

@@ -29,6 +29,11 @@ impl MeshStream for Box<dyn MeshStream> {
 /// Opens streams to peers.
 #[async_trait]
 pub trait Mesh: Send + Sync + 'static {
+    /// Returns whether this agent is in a fleet of that name.
+    fn is_fleet(&self, _name: &homing_base::Name) -> bool {
+        false
+    }
+
     /// Opens a stream to a trusted peer's service, with a timeout.
     ///
     /// # Errors

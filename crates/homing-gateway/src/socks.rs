@@ -47,8 +47,9 @@ enum Reply {
 }
 
 pub(crate) async fn serve(gateway: &Gateway, mut stream: TcpStream) {
-    let handshake =
-        async { io::Result::Ok((negotiate(&mut stream).await?, request(&mut stream).await?)) };
+    let handshake = async {
+        io::Result::Ok((negotiate(&mut stream).await?, request(gateway, &mut stream).await?))
+    };
     let Ok(Ok((user, asked))) = timeout(GREETING_MAX, handshake).await else { return };
     let mesh_only = gateway.settings.mesh_only || user == MESH_ONLY_USER.as_bytes();
     let opened = match asked {
@@ -96,7 +97,10 @@ async fn length_prefixed(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
 }
 
 /// Reads the request. The inner error is sent as a reply; the outer one closes the connection.
-async fn request(stream: &mut TcpStream) -> io::Result<Result<Destination, Reply>> {
+async fn request(
+    gateway: &Gateway,
+    stream: &mut TcpStream,
+) -> io::Result<Result<Destination, Reply>> {
     let mut head = [0; 4];
     stream.read_exact(&mut head).await?;
     let [version, command, _, kind] = head;
@@ -106,7 +110,8 @@ async fn request(stream: &mut TcpStream) -> io::Result<Result<Destination, Reply
     let Some(host) = address(stream, kind).await? else { return Ok(Err(Reply::NoSuchAddressType)) };
     let port = stream.read_u16().await?;
     match command {
-        1 => Ok(Destination::of(&host, port).map_err(|error| reply_of(&error))),
+        1 => Ok(Destination::resolve(&host, port, |name| gateway.mesh.is_fleet(name))
+            .map_err(|error| reply_of(&error))),
         _ => Ok(Err(Reply::NoSuchCommand)),
     }
 }
@@ -125,9 +130,7 @@ async fn address(stream: &mut TcpStream, kind: u8) -> io::Result<Option<String>>
 
 fn reply_of(error: &ApiError) -> Reply {
     match error.code {
-        Code::PeerNotTrusted | Code::TrustExpired | Code::ScopeDenied | Code::PermissionDenied => {
-            Reply::NotAllowed
-        }
+        code if code.denies_access() || code == Code::PermissionDenied => Reply::NotAllowed,
         Code::NoRoute | Code::RelayUnavailable => Reply::NetworkUnreachable,
         Code::NotFound
         | Code::AmbiguousName

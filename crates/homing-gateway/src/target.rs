@@ -4,6 +4,7 @@
 //! /@PEER/SERVICE/rest?query            PEER: name, address, node ID
 //! NAME.agent.internal:PORT             service "PORT"; 80 means "http", 443 means "https"
 //! SERVICE.NAME.agent.internal          that service, whatever the port
+//! [SERVICE.]NAME.FLEET.agent.internal  a member of a fleet; fleets take precedence over peers
 //! SERVICE.fd3a-…-d04e.address.agent.internal    by address, written with hyphens
 //! SERVICE.64-HEX-DIGITS.id.agent.internal       by node ID
 //! [fd3a:…:d04e]:PORT                   by address
@@ -15,6 +16,7 @@ use std::fmt;
 use std::str::FromStr;
 
 use homing_api::{ApiError, Code};
+use homing_base::fleet::MemberName;
 use homing_base::{Address, Name, NodeId, Service};
 
 /// The DNS zone of agent host names.
@@ -25,6 +27,8 @@ pub const ZONE: &str = "agent.internal";
 pub enum Peer {
     /// An alias or claimed name.
     Name(Name),
+    /// A name qualified by its fleet.
+    Member(MemberName),
     /// An agent address.
     Address(Address),
     /// A full node ID.
@@ -35,6 +39,7 @@ impl fmt::Display for Peer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Peer::Name(name) => name.fmt(f),
+            Peer::Member(name) => name.fmt(f),
             Peer::Address(address) => address.fmt(f),
             Peer::NodeId(id) => id.fmt(f),
         }
@@ -51,6 +56,9 @@ impl FromStr for Peer {
         }
         if let Ok(address) = bare.parse() {
             return Ok(Peer::Address(address));
+        }
+        if let Ok(name) = bare.to_ascii_lowercase().parse() {
+            return Ok(Peer::Member(name));
         }
         bare.to_ascii_lowercase().parse().map(Peer::Name).map_err(|why| {
             ApiError::new(
@@ -79,6 +87,7 @@ impl Target {
         let service = &self.service;
         match &self.peer {
             Peer::Name(name) => format!("{service}.{name}.{ZONE}"),
+            Peer::Member(name) => format!("{service}.{name}.{ZONE}"),
             Peer::Address(address) => {
                 format!("{service}.{}.address.{ZONE}", address.to_string().replace(':', "-"))
             }
@@ -102,6 +111,7 @@ impl Target {
                 (address.replace('-', ":").parse()?, self::service(service)?)
             }
             [service, id, "id"] => (id.parse()?, self::service(service)?),
+            [service, name, fleet] => (format!("{name}.{fleet}").parse()?, self::service(service)?),
             _ => {
                 return Err(ApiError::new(
                     Code::Usage,
@@ -131,6 +141,22 @@ pub(crate) enum Destination {
 }
 
 impl Destination {
+    /// Classifies a client's host. `A.B` means a member if `B` is a fleet, and otherwise a service.
+    pub(crate) fn resolve(
+        host: &str,
+        port: u16,
+        is_fleet: impl Fn(&Name) -> bool,
+    ) -> Result<Self, ApiError> {
+        let lower = host.trim_end_matches('.').to_ascii_lowercase();
+        let labels = lower.strip_suffix(ZONE).and_then(|rest| rest.strip_suffix('.'));
+        match labels.and_then(|labels| labels.parse::<MemberName>().ok()) {
+            Some(name) if is_fleet(&name.fleet) => {
+                Ok(Self::Mesh(Target { peer: Peer::Member(name), service: service_of_port(port) }))
+            }
+            _ => Self::of(host, port),
+        }
+    }
+
     /// Classifies a host, which may be in brackets.
     pub(crate) fn of(host: &str, port: u16) -> Result<Self, ApiError> {
         let bare = host.strip_prefix('[').and_then(|h| h.strip_suffix(']')).unwrap_or(host);
@@ -254,7 +280,7 @@ mod tests {
     #[test]
     fn malformed_agent_hosts_are_not_forwarded() {
         for host in
-            ["agent.internal", "a.b.c.agent.internal", "_x.agent.internal", ".agent.internal", ""]
+            ["agent.internal", "a.b.c.d.agent.internal", "_x.agent.internal", ".agent.internal", ""]
         {
             assert_eq!(Destination::of(host, 80).unwrap_err().code, Code::Usage, "{host}");
         }
