@@ -5,7 +5,17 @@
 
 mod derive;
 
+use homing_base::fleet::FleetId;
 use serde::{Deserialize, Serialize};
+
+/// The beginning of every [`fleet_tag`].
+pub(crate) const FLEET_TAG_PREFIX: &str = "fleet-id:";
+
+/// Returns the hidden tag that indexes the records which claim to belong to a fleet.
+#[must_use]
+pub fn fleet_tag(fleet: FleetId) -> String {
+    format!("{FLEET_TAG_PREFIX}{:.20}", fleet.to_string())
+}
 
 /// The type of an entity.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use homing_base::fleet::Membership;
 use homing_base::{IpnsName, IpnsRecord, NodeId, Record, Service};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -163,6 +164,11 @@ pub trait Network: Send + Sync + 'static {
     /// Returns the key (vkey) that verifies the signatures of [`Network::cosign`].
     async fn witness_key(&self) -> Option<String> {
         None
+    }
+
+    /// Returns those memberships that their fleet's latest notices confirm.
+    async fn valid_memberships(&self, _claimed: Vec<Membership>) -> Vec<Membership> {
+        Vec::new()
     }
 
     /// Returns node statistics.

@@ -14,11 +14,14 @@ use axum::http::HeaderValue;
 use homing_base::{Name, NodeId, Now, Wall};
 use sha2::{Digest, Sha256};
 
-use super::views::{EntityView, StatusView};
+use super::views::{EntityView, MembershipView, StatusView};
 use crate::entity::{Entity, HEARTBEAT_LIFE_MS};
+use crate::listing::FLEET_TAG_PREFIX;
 
 /// Maximum cached responses, about 2 kB each.
 const ANSWERS_MAX: usize = 32_768;
+/// How long the response about a fleet member is cached.
+const MEMBER_CACHE_MS: u64 = 1_000;
 
 /// A serialised entity.
 #[derive(Debug)]
@@ -39,8 +42,8 @@ pub(super) struct Rendered {
 }
 
 impl Rendered {
-    pub(super) fn of(entity: &Entity, now: Now) -> Self {
-        let view = EntityView::of(entity, now);
+    pub(super) fn of(entity: &Entity, now: Now, fleets: Vec<MembershipView>) -> Self {
+        let view = EntityView { fleets, ..EntityView::of(entity, now) };
         let mut json = serde_json::to_vec(&view).expect("plain values serialise");
         json.pop();
         let hex = |bytes: &[u8]| data_encoding::HEXLOWER.encode(&Sha256::digest(bytes)[..16]);
@@ -49,6 +52,10 @@ impl Rendered {
         let silent =
             entity.heartbeat.map_or(Wall(u64::MAX), |at| Wall(at.0 + HEARTBEAT_LIFE_MS + 1));
         let valid_until = match view.status {
+            // A member can be removed at any time.
+            _ if entity.listing.tags.iter().any(|tag| tag.starts_with(FLEET_TAG_PREFIX)) => {
+                Wall(now.wall.0 + MEMBER_CACHE_MS).min(record.expires)
+            }
             StatusView::Active => record.expires.min(silent),
             StatusView::Inactive => record.expires,
             StatusView::Expired | StatusView::Withdrawn => Wall(u64::MAX),
@@ -167,7 +174,7 @@ mod tests {
             updated: wall,
             heartbeat: None,
         };
-        Arc::new(Rendered::of(&entity, now()))
+        Arc::new(Rendered::of(&entity, now(), Vec::new()))
     }
 
     #[test]

@@ -18,7 +18,7 @@ use super::lookup::{self, Found};
 use super::problem::{Outcome, Problem, Refusal};
 use super::request::{self, NoParams, Params, Segments};
 use super::views::{EntityPage, EntityView, FoundView, HistoryPage, KindView, StatusView};
-use super::{App, Shared, card_queue, clock, describe};
+use super::{App, Shared, card_queue, clock, describe, fleets};
 use crate::entity::{Entity, EntityKey, Source, StoredCard};
 use crate::limits::{CARD_BYTES_MAX, PAGE_DEFAULT, PAGE_MAX, PAGE_READS_MAX};
 use crate::storage::{Browse, Cursor, Filter, Page, Put, Registration};
@@ -232,7 +232,8 @@ async fn answer(app: &App, id: &NodeId, status: StatusCode) -> Outcome {
     let entity = app.storage.entity(id).await?;
     // A record that just expired may be swept between the write and this read.
     let entity = entity.ok_or_else(|| Box::new(Problem::not_found(&id.to_string())))?;
-    let rendered = Rendered::of(&entity, now);
+    let fleets = fleets::verified(&*app.network, &entity.record).await;
+    let rendered = Rendered::of(&entity, now, fleets);
     let mut json = rendered.json.to_vec();
     json.push(b'}');
     let mut response = (status, json).into_response();
@@ -351,13 +352,14 @@ pub(super) struct ListParams {
     kind: Option<KindView>,
     status: Option<StatusView>,
     owner: Option<String>,
+    fleet: Option<String>,
 }
 
 impl ListParams {
     fn filter(&self) -> Outcome<Filter> {
         Ok(Filter {
             category: self.category.as_deref().map(category).transpose()?,
-            tags: request::words(self.tags.as_deref())?,
+            tags: fleets::with_tag(request::words(self.tags.as_deref())?, self.fleet.as_deref())?,
             skills: request::words(self.skills.as_deref())?,
             protocols: request::words(self.protocols.as_deref())?,
             kind: self.kind.map(Into::into),
@@ -395,9 +397,15 @@ pub(super) async fn list(
     let now = clock::now();
     let page = app.storage.page(now, &filter, cursor.as_ref(), limit).await;
     let page = page.map_err(Box::<Problem>::from)?;
+    let mut items = Vec::new();
+    for entity in &page.items {
+        let fleets = fleets::verified(&*app.network, &entity.record).await;
+        items.push(EntityView { fleets, ..EntityView::of(entity, now) });
+    }
+    items.retain(|item| fleets::matches(item, params.fleet.as_deref()));
     let view = EntityPage {
         schema: "homing.entities/v1",
-        items: page.items.iter().map(|e| EntityView::of(e, now)).collect(),
+        items,
         next: page.next.as_ref().map(request::cursor_text),
     };
     Ok(uncached(&view))

@@ -140,6 +140,10 @@ pub(super) async fn search(app: &App, body: &SearchBody) -> Outcome<HitsView> {
         local.peers.push(view);
     }
     local.peers.sort_by(|a, b| a.peer.cmp(&b.peer));
+    for (record, hit) in merged.values_mut().filter(|(_, hit)| hit.origin != "local") {
+        hit.entity.fleets = super::fleets::verified(&*app.network, record).await;
+    }
+    merged.retain(|_, (_, hit)| super::fleets::matches(&hit.entity, body.fleet.as_deref()));
     local.hits = page(merged, &query);
     Ok(local)
 }

@@ -16,7 +16,7 @@ use homing_base::{Address, Mono, Name, NodeId, Now, Record};
 use super::answers::Rendered;
 use super::problem::{Candidate, Outcome, Problem};
 use super::views::{LayerView, SpentView, StatusView, time};
-use super::{App, Shared, clock, describe};
+use super::{App, Shared, clock, describe, fleets};
 use crate::entity::{Entity, EntityKey, Source};
 use crate::network::{Layer, NetworkError};
 use crate::storage::{Put, Registration};
@@ -154,7 +154,8 @@ pub(super) async fn find(app: &App, text: &str, outside: bool) -> Outcome<Found>
     let ticket = app.answers.ticket();
     let mut taken = Vec::new();
     if let Some(entity) = local(app, &key, began).await? {
-        let answer = Arc::new(Rendered::of(&entity, began));
+        let fleets = fleets::verified(&*app.network, &entity.record).await;
+        let answer = Arc::new(Rendered::of(&entity, began, fleets));
         taken.push(spent(LayerView::Local, began));
         if answer.status != StatusView::Expired {
             let name = if let EntityKey::Name(name) = &key { Some(name) } else { None };
@@ -189,7 +190,8 @@ async fn ask(app: &App, text: &str, key: &EntityKey, mut taken: Vec<SpentView>) 
     let began = clock::now();
     // A concurrent lookup may have stored it.
     if let Some(entity) = local(app, key, began).await? {
-        let answer = Arc::new(Rendered::of(&entity, began));
+        let fleets = fleets::verified(&*app.network, &entity.record).await;
+        let answer = Arc::new(Rendered::of(&entity, began, fleets));
         if answer.status != StatusView::Expired {
             return finish(answer, LayerView::Local, taken);
         }
@@ -214,7 +216,8 @@ async fn ask(app: &App, text: &str, key: &EntityKey, mut taken: Vec<SpentView>) 
     let now = clock::now();
     match local(app, key, now).await? {
         Some(entity) => {
-            let answer = Arc::new(Rendered::of(&entity, now));
+            let fleets = fleets::verified(&*app.network, &entity.record).await;
+            let answer = Arc::new(Rendered::of(&entity, now, fleets));
             if answer.status == StatusView::Expired {
                 return Err(Problem::not_found(text).into());
             }

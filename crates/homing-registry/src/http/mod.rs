@@ -21,6 +21,7 @@ mod entities;
 mod events;
 mod exchange;
 mod federation;
+mod fleets;
 mod guard;
 mod health;
 mod heartbeat;

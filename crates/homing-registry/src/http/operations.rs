@@ -163,7 +163,7 @@ const CURSOR: Param = query(
     "The cursor returned with the previous page",
 );
 const WORD_LIST: &str = r#"{"type":"string","minLength":1,"maxLength":1024}"#;
-const FILTERS: [Param; 7] = [
+const FILTERS: [Param; 8] = [
     query("category", r#"{"type":"string","minLength":1,"maxLength":128}"#, "Required category"),
     query("tags", WORD_LIST, "All of these tags, separated by commas"),
     query("skills", WORD_LIST, "All of these skills, separated by commas"),
@@ -178,6 +178,11 @@ const FILTERS: [Param; 7] = [
         "owner",
         r#"{"type":"string","pattern":"^[0-9a-f]{64}$"}"#,
         "Node ID of the verified owner",
+    ),
+    query(
+        "fleet",
+        r#"{"type":"string","pattern":"^[0-9a-f]{64}$"}"#,
+        "ID of a fleet that the agent is a verified member of",
     ),
 ];
 const DELETED: Param = query(

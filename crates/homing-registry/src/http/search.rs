@@ -12,7 +12,7 @@ use super::entities::{self, uncached};
 use super::problem::{Outcome, Problem, Refusal};
 use super::request::{self, NoParams, Params};
 use super::views::{EntityView, KindView, StatusView};
-use super::{App, clock, federation};
+use super::{App, clock, federation, fleets};
 use crate::limits::{HITS_MAX, QUERY_BYTES_MAX};
 use crate::storage::{Filter, Hit, Query, Score};
 
@@ -55,6 +55,10 @@ pub(super) struct SearchBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, pattern = "^[0-9a-f]{64}$")]
     pub(super) owner: Option<String>,
+    /// The ID of a fleet that the agent must be a verified member of.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false, pattern = "^[0-9a-f]{64}$")]
+    pub(super) fleet: Option<String>,
     /// Maximum number of hits.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, minimum = 1, maximum = 100)]
@@ -174,7 +178,7 @@ impl SearchBody {
         };
         let filter = Filter {
             category: self.category.as_deref().map(entities::category).transpose()?,
-            tags: lower(&self.tags)?,
+            tags: fleets::with_tag(lower(&self.tags)?, self.fleet.as_deref())?,
             skills: lower(&self.skills)?,
             protocols: lower(&self.protocols)?,
             kind: self.kind.map(Into::into),
@@ -227,13 +231,13 @@ pub(super) async fn search_local(app: &App, body: &SearchBody, query: &Query) ->
         });
         local_hit(hit, now, card)
     });
-    Ok(HitsView {
-        schema: "homing.hits/v1",
-        hits: hits.collect(),
-        total: found.total,
-        partial: false,
-        peers: Vec::new(),
-    })
+    let mut hits: Vec<_> = hits.collect();
+    for (view, hit) in hits.iter_mut().zip(&found.hits) {
+        view.entity.fleets = fleets::verified(&*app.network, &hit.entity.record).await;
+    }
+    hits.retain(|hit| fleets::matches(&hit.entity, body.fleet.as_deref()));
+    let total = found.total.saturating_sub((found.hits.len() - hits.len()) as u64);
+    Ok(HitsView { schema: "homing.hits/v1", hits, total, partial: false, peers: Vec::new() })
 }
 
 fn local_hit(hit: &Hit, now: homing_base::Now, card: Option<String>) -> HitView {

@@ -8,7 +8,7 @@ use serde_json::Value;
 use utoipa::ToSchema;
 
 use crate::entity::{Entity, Source, Status};
-use crate::listing::{EntityKind, Listing, Skill};
+use crate::listing::{EntityKind, FLEET_TAG_PREFIX, Listing, Skill};
 use crate::storage::Version;
 
 /// A registered agent.
@@ -79,6 +79,10 @@ pub(super) struct EntityView {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) owner: Option<String>,
+    /// The fleet memberships that this registry has verified.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    pub(super) fleets: Vec<MembershipView>,
     /// Named services that it offers to peers it trusts.
     pub(super) services: Vec<String>,
     /// Relays at which it can be reached, home relay first.
@@ -89,6 +93,23 @@ pub(super) struct EntityView {
     pub(super) card: Option<CardView>,
     /// The signed record, base64url of the COSE object.
     pub(super) record: String,
+}
+
+/// A verified membership of a fleet.
+#[derive(Clone, Debug, Serialize, ToSchema)]
+pub(super) struct MembershipView {
+    /// The fleet's ID, 64 hexadecimal digits.
+    pub(super) id: String,
+    /// The fleet's name, which other fleets may also have.
+    pub(super) name: String,
+    /// The tags that the fleet gave the agent.
+    pub(super) tags: Vec<String>,
+    /// When the agent joined.
+    #[schema(format = DateTime)]
+    pub(super) since: String,
+    /// When the membership expires unless it is renewed.
+    #[schema(format = DateTime)]
+    pub(super) expires: String,
 }
 
 /// A record's reference to an agent card.
@@ -248,7 +269,13 @@ impl EntityView {
             title: listing.title.clone(),
             summary: listing.summary.clone(),
             category: listing.category.clone(),
-            tags: listing.tags.clone(),
+            tags: listing
+                .tags
+                .iter()
+                .filter(|tag| !tag.starts_with(FLEET_TAG_PREFIX))
+                .cloned()
+                .collect(),
+            fleets: Vec::new(),
             skills: listing.skills.iter().map(SkillView::from).collect(),
             protocols: listing.protocols.clone(),
             service_url: listing.service_url.clone(),

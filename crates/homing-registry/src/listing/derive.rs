@@ -5,8 +5,9 @@
 
 use std::net::IpAddr;
 
+use homing_base::fleet::Membership;
 use homing_base::limits::{TAG_BYTES_MAX, TAGS_MAX as RECORD_TAGS_MAX};
-use homing_base::{Address, Record};
+use homing_base::{Address, Name, Record};
 use serde_json::{Map, Value};
 
 use super::{EntityKind, Listing, Skill};
@@ -34,6 +35,10 @@ impl Listing {
             ..Self::default()
         };
         add_words(&mut listing.tags, record.tags.iter().map(String::as_str), TAGS_MAX);
+        let memberships = Membership::of_record(record);
+        let fleets: Vec<_> = memberships.iter().map(|m| super::fleet_tag(m.fleet())).collect();
+        let tags = memberships.iter().flat_map(|m| &m.tags).map(Name::as_str);
+        add_words(&mut listing.tags, fleets.iter().map(String::as_str).chain(tags), TAGS_MAX);
         if let Some(card) = card {
             listing.describe(card);
             listing.place(card, &Address::of(&record.node_id()));
