@@ -4,6 +4,7 @@
 mod scan;
 
 use homing_api::sse::SseDecoder;
+use homing_node::fleet::{policy_file, update};
 use homing_node::transport::stream::{StreamHeader, StreamReply};
 use homing_node::{config, identity_file, spelling};
 
@@ -12,6 +13,8 @@ use crate::replay::Target;
 /// The targets in this file, keyed by corpus name.
 pub const TARGETS: &[Target] = &[
     ("config_file", config_file),
+    ("fleet_update", fleet_update),
+    ("fleet_policy_file", fleet_policy_file),
     ("json_scan", json_scan),
     ("key_file", key_file),
     ("peer_spelling", peer_spelling),
@@ -74,6 +77,20 @@ pub fn sse_events(data: &[u8]) {
         std::iter::from_fn(|| decoder.poll_event()).collect::<Vec<_>>()
     };
     assert_eq!(decode(1), decode(usize::MAX));
+}
+
+/// Checks that an accepted fleet update survives a round trip.
+pub fn fleet_update(data: &[u8]) {
+    if let Ok(notices) = update::decode(&String::from_utf8_lossy(data)) {
+        assert_eq!(update::decode(&update::encode(notices.iter())), Ok(notices));
+    }
+}
+
+/// Checks that an accepted policy file survives a round trip.
+pub fn fleet_policy_file(data: &[u8]) {
+    if let Ok(policy) = policy_file::parse(&String::from_utf8_lossy(data)) {
+        assert_eq!(policy_file::parse(&policy_file::print(&policy)), Ok(policy));
+    }
 }
 
 /// Fuzzes stream headers and their replies.

@@ -30,6 +30,7 @@ use crate::driver::{Driver, HEARD_MAX};
 use crate::events::Events;
 use crate::exposure::Exposures;
 use crate::files::Files;
+use crate::fleet::startup::Startup;
 use crate::gateway_role::GatewayRole;
 use crate::handle::{AgentHandle, ExitStatus, Request};
 use crate::health::Health;
@@ -155,11 +156,12 @@ impl Builder {
             None => Home::locate(None)?,
         };
         let layers = self.layers(&home)?;
-        let config = crate::ticket_relays::adopt(layers.resolve()?);
+        let mut config = crate::ticket_relays::adopt(layers.resolve()?);
         let home = with_configured_identity(home, &layers)?;
         let socket = if self.no_api { None } else { Some(home.socket()?) };
         home.ensure()?;
         let lock = home.lock()?;
+        let fleets = Startup::prepare(&home, &layers, self.environment, &mut config)?;
         let key = load_or_create(&home)?;
         layers.check_owner(&config.dht, key.node_id())?;
         let (store, contents) = Store::open(&home.database(), key.node_id(), clock.now())?;
@@ -176,6 +178,7 @@ impl Builder {
             false => None,
         };
         let resources = Resources {
+            fleets,
             tun,
             clock,
             home,
@@ -246,6 +249,7 @@ fn open_interface(wanted: &TunConfig, key: &IdentityKey) -> Result<Arc<Interface
 
 /// The resources that are acquired before any task runs.
 struct Resources {
+    fleets: Startup,
     tun: Option<Arc<Interface>>,
     clock: Clock,
     home: Home,
@@ -288,6 +292,7 @@ impl Resources {
         );
         self.audit_roles(&audit).await;
         let relay = self.relay.take().map(Arc::new);
+        relay.iter().for_each(|role| role.admit_fleets(&self.fleets.relay_fleets, &agent));
         let (registry, prepared) = self.registry.take().unzip();
         let services = self.services();
         let (down_sender, down) = watch::channel(false);
@@ -373,7 +378,12 @@ impl Resources {
         }
         node.shared.exposures.restore();
         let serving = api.map(|socket| api::serve(node.clone(), socket));
-        tokio::spawn(supervise(driver, queue, wire, serving, (lock, down_sender), ended_sender));
+        let join = self.fleets.run(driver.agent.fleets(agent.now()), node.fleet_monitor());
+        let run = supervise(driver, queue, wire, serving, (lock, down_sender), ended_sender);
+        if let (Err(error), ()) = tokio::join!(biased; join, async { drop(tokio::spawn(run)) }) {
+            let _ = node.stop().await;
+            return Err(error.into());
+        }
         Ok(node)
     }
 

@@ -1,6 +1,6 @@
 //! Opens streams to peers and explains why a peer cannot be reached.
 
-use std::sync::Arc;
+use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use homing_api::{ApiError, Code};
@@ -25,6 +25,8 @@ const CORE_AHEAD: Duration = Duration::from_millis(100);
 #[derive(Clone)]
 pub(crate) struct Dialer {
     pub(crate) agent: AgentHandle,
+    /// The names of this agent's fleets, for parsing host names without a query.
+    pub(crate) fleet_names: Arc<RwLock<Vec<Name>>>,
     transport: Transport,
     streams: Arc<Streams>,
     health: Arc<Health>,
@@ -37,7 +39,7 @@ impl Dialer {
         streams: Arc<Streams>,
         health: Arc<Health>,
     ) -> Self {
-        Self { agent, transport, streams, health }
+        Self { agent, fleet_names: Arc::default(), transport, streams, health }
     }
 
     /// Opens a stream, retrying once in case the peer has moved.

@@ -1,5 +1,6 @@
 //! Free disk space, and the reserve that files and content must leave for the database and logs.
 
+use std::io::{self, Write};
 use std::path::Path;
 
 use nix::sys::statvfs::{FsFlags, statvfs};
@@ -54,6 +55,16 @@ pub(crate) fn check_space(path: &Path, bytes: u64) -> Result<(), String> {
         )),
         _ => Ok(()),
     }
+}
+
+/// Replaces a file atomically and durably. The new file has mode 0600.
+pub(crate) fn replace_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
+    let mut file = tempfile::Builder::new().suffix(".tmp").tempfile_in(dir)?;
+    file.write_all(bytes)?;
+    file.as_file().sync_all()?;
+    file.persist(path).map_err(|error| error.error)?;
+    std::fs::File::open(dir)?.sync_all()
 }
 
 /// Formats a size as `512 bytes` or `38.1 MiB`.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use homing_base::{Mono, Record};
 use homing_core::io::{
-    Event, LinkId, LogEvent, MessageCommand, PortEvent, RequestId, StorageFault,
+    Event, FleetCommand, LinkId, LogEvent, MessageCommand, PortEvent, RequestId, StorageFault,
 };
 use homing_core::{Agent, Answer, Batch, Command, Failure, Input, Output};
 use tokio::sync::{broadcast, mpsc, oneshot};
@@ -165,8 +165,12 @@ impl Driver {
         if durable {
             self.retry_writes().await?;
         }
-        // A revocation must lock the peer out even if it cannot be saved yet.
-        let refusable = durable && !matches!(command, Command::Revoke { .. });
+        // A revocation or removal must lock the peer out even if it cannot be saved yet.
+        let refusable = durable
+            && !matches!(
+                command,
+                Command::Revoke { .. } | Command::Fleet(FleetCommand::Publish(_))
+            );
         match self.lasting_fault().filter(|_| refusable) {
             Some(fault) => drop(sender.send(Err(Failure::Storage { fault, applied: false }))),
             None => self.command(command, Some(PendingReply { sender, durable })),

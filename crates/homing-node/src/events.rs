@@ -8,7 +8,7 @@ use homing_api::trust::TrustState as ApiTrustState;
 use homing_api::{Schema, Stamp};
 use homing_base::{Address, NodeId, Now, RelayRef};
 use homing_core::Agent;
-use homing_core::io::{Event, MessageEvent, ReferenceEvent, TrustState};
+use homing_core::io::{Event, FleetChange, FleetEvent, MessageEvent, ReferenceEvent, TrustState};
 use homing_core::view::PeerView;
 use serde_json::{Map, Value, json};
 use tokio::sync::broadcast;
@@ -157,6 +157,7 @@ fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> Described {
             about("name_moved", pinned, &say, json!({"name": name, "claimant": claimant}))
         }
         Event::Message(event) => describe_message(event, who),
+        Event::Fleet(event) => describe_fleet(event, who),
         Event::Reference(event) => describe_reference(event),
         other => describe_general(other, who),
     }
@@ -189,6 +190,30 @@ fn describe_message(event: &MessageEvent, who: &dyn Fn(&NodeId) -> PeerSummary) 
             json!({"id": id, "why": why}),
         ),
     }
+}
+
+fn describe_fleet(event: &FleetEvent, who: &dyn Fn(&NodeId) -> PeerSummary) -> Described {
+    use FleetChange as C;
+    let (kind, peer, mut detail) = match &event.change {
+        C::Admitted { member, name, invitation } => {
+            let peer = PeerSummary { name: name.clone(), ..who(member) };
+            ("fleet_member_admitted", Some(peer), json!({"invitation": invitation}))
+        }
+        C::Removed { member } => ("fleet_member_removed", Some(who(member)), json!({})),
+        C::Left { member } => ("fleet_member_left", Some(who(member)), json!({})),
+        C::Invited { invitation } => {
+            ("fleet_invitation_created", None, json!({"invitation": invitation}))
+        }
+        C::Revoked { invitation } => {
+            ("fleet_invitation_revoked", None, json!({"invitation": invitation}))
+        }
+        C::Policy { version } => ("fleet_policy_changed", None, json!({"version": version})),
+        C::Delegated { key } | C::Dismissed { key } | C::Rotated { key } => {
+            ("fleet_keys_changed", None, json!({"key": key, "change": event.change.label()}))
+        }
+    };
+    detail["fleet"] = json!(event.name);
+    (kind, peer, format!("fleet {}: {}", event.name, event.change), detail)
 }
 
 fn describe_reference(event: &ReferenceEvent) -> Described {

@@ -87,6 +87,10 @@ async fn bind(addr: SocketAddr) -> io::Result<(SocketAddr, TcpListener)> {
 
 #[async_trait]
 impl Mesh for Dialer {
+    fn is_fleet(&self, name: &homing_base::Name) -> bool {
+        self.fleet_names.read().is_ok_and(|names| names.contains(name))
+    }
+
     async fn open(&self, target: &Target) -> Result<Box<dyn MeshStream>, ApiError> {
         let stream =
             self.connect_for_user(&target.peer.to_string(), &target.service, OPEN_MAX).await?;

@@ -1,5 +1,6 @@
 //! The handle through which roles send commands and queries to the agent's driver.
 
+use homing_api::fleets::Membership;
 use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code};
 use homing_base::{NodeId, Now};
@@ -79,6 +80,21 @@ impl AgentHandle {
     pub(crate) async fn summary(&self, peer: NodeId) -> Result<PeerSummary, ApiError> {
         let now = self.now();
         self.query(move |agent| crate::events::summary(agent, peer, now)).await
+    }
+
+    /// Looks up a caller's name and address, and its memberships in this agent's fleets.
+    pub(crate) async fn caller(
+        &self,
+        peer: NodeId,
+    ) -> Result<(PeerSummary, Vec<Membership>), ApiError> {
+        let now = self.now();
+        self.query(move |agent| {
+            (
+                crate::events::summary(agent, peer, now),
+                crate::fleet::view::shared_memberships(agent, now, peer),
+            )
+        })
+        .await
     }
 
     /// Asks the agent to stop, without waiting for it.

@@ -65,6 +65,23 @@ items! {
     "no_relay" Info after 0, None,
         "no relay is configured",
         "peers may be unreachable across NATs; run `homing relay serve` on a public host and pass its URL to --relay";
+    "fleet_membership_ended" Warning after 0, None,
+        "this agent is no longer a member of its fleet",
+        "get a new token, then: homing fleet join TOKEN; or forget the fleet: homing fleet leave";
+    "fleet_invitation_expiring" Warning after 0, None,
+        "the invitation that renews this agent's fleet membership expires soon",
+        "get a new token, then: homing fleet join TOKEN";
+    "fleet_admission_pending" Warning after 10, None,
+        "this agent is waiting to be admitted to a fleet",
+        "start the agent that counts the invitation's uses";
+    "fleet_name_taken" Warning after 0, None,
+        "another fleet member holds this agent's name",
+        "stop this agent if it was replaced, or rename it: homing restart --hostname NAME --join TOKEN";
+    "fleet_unreachable" Warning after 30, Some("relay_unreachable"),
+        "no member or relay of the fleet is connected",
+        "connect through any member: homing up --peer TICKET (from homing info --ticket)";
+    "fleet_relay_unused" Warning after 0, None,
+        "this agent joined a fleet while running and does not use its relay yet", "homing restart";
     "dht_slow" Warning after 30, None,
         "the DHT is converging slowly around this node",
         "check for churn or packet loss: homing dht stats";

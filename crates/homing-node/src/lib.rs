@@ -24,6 +24,7 @@ mod driver;
 mod events;
 mod exposure;
 mod files;
+pub mod fleet;
 mod gateway_role;
 mod gossip_restore;
 mod handle;

@@ -12,7 +12,6 @@ use crate::config::{ConfigError, Origin};
 use crate::home::HomeError;
 use crate::identity_file::IdentityFileError;
 use crate::key_format::KeyFormatError;
-use crate::relay::RelayError;
 use crate::text_file::SAVE_AS_UTF_8;
 use crate::transport::health::RelayHealth;
 use crate::transport::{StreamError, TransportError};
@@ -74,6 +73,7 @@ pub(crate) fn of_failure(what: &str, failure: &Failure, now: Wall) -> ApiError {
                 .hint("bring its owner back online, which renews the reference automatically")
         }
         Failure::Storage { fault, applied } => crate::store::unsaved(*fault, *applied),
+        Failure::Fleet(failure) => crate::fleet::problem::of_failure(what, failure),
         Failure::Disabled { .. } => dht_disabled(),
         Failure::Invalid(why) => ApiError::new(Code::Usage, why),
         other => ApiError::new(Code::Internal, format!("{what}: {other:?}")),
@@ -448,32 +448,18 @@ impl From<&TransportError> for homing_api::ApiError {
 pub(crate) fn trust_ended(peer: homing_base::NodeId) -> ApiError {
     let peer = peer.fmt_short();
     ApiError::new(Code::PeerNotTrusted, format!("trust with {peer} ended"))
-        .why("it was revoked or has expired, which closes its streams")
+        .why("it was revoked or has expired, or a fleet membership ended; this closes its streams")
         .hint(format!("homing trust show {peer}"))
 }
 
 pub(crate) fn scope_narrowed(service: &Service) -> ApiError {
     ApiError::new(Code::ScopeDenied, format!("this peer is no longer allowed to use {service}"))
-        .why("its grant was narrowed, which closes streams to the removed services")
+        .why("its grant or the fleet's policy was narrowed, which closes streams to the removed services")
         .hint(format!("homing approve PEER --allow {service}"))
 }
 
 pub(crate) fn stopping() -> ApiError {
     ApiError::new(Code::DaemonNotRunning, "the daemon is stopping").hint("homing up")
-}
-
-impl From<&RelayError> for homing_api::ApiError {
-    fn from(error: &RelayError) -> Self {
-        match error {
-            RelayError::PortInUse { .. } => ApiError::new(Code::PortInUse, error.to_string()).hint(
-                "choose other ports with --listen IP:PORT and --quic-port PORT (which also uses PORT+1), or set relay.listen and relay.quic_port",
-            ),
-            RelayError::Bind { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
-                .hint("use an address of this machine: homing config set relay.listen IP:PORT"),
-            _ => ApiError::new(Code::ConfigInvalid, error.to_string())
-                .hint("check relay.cert and relay.key: homing config list"),
-        }
-    }
 }
 
 #[cfg(test)]

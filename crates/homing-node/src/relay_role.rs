@@ -5,11 +5,14 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::num::NonZeroU32;
 use std::sync::{Mutex, PoisonError};
 
+use homing_base::fleet::FleetId;
 use homing_base::{NodeId, Record, RelayRef};
 use tokio::sync::watch;
 
 use crate::config::{RelayAccess as Access, RelayConfig as Wanted};
+use crate::handle::AgentHandle;
 use crate::home::Home;
+use crate::relay::fleet_access::FleetAccess;
 use crate::relay::{RelayAccess, RelayConfig, RelayCounts, RelayError, RelayServer, RelayTls};
 use crate::transport::WellKnown;
 
@@ -48,6 +51,13 @@ impl RelayRole {
         let host = wanted.hostname.clone().unwrap_or_else(|| own_host(listen).to_string());
         let reference = server.relay_ref(&host);
         Ok(Self { server: Mutex::new(Some(server)), listen, reference, allowed, well_known })
+    }
+
+    /// Admits the members of these fleets in addition to the allow-list.
+    pub(crate) fn admit_fleets(&self, fleets: &[FleetId], agent: &AgentHandle) {
+        if let Some(server) = self.server().as_ref().filter(|_| !fleets.is_empty()) {
+            server.admit_fleets(FleetAccess { fleets: fleets.to_vec(), agent: agent.clone() });
+        }
     }
 
     /// Returns the value that clients pass to `--relay`.

@@ -47,6 +47,9 @@ pub enum StartError {
     /// The registry cannot be started.
     #[error(transparent)]
     Registry(#[from] RegistryStartError),
+    /// The agent cannot join the fleet of its invitation token.
+    #[error(transparent)]
+    Join(#[from] ApiError),
     /// The network interface cannot be created.
     #[error("cannot create the network interface {name}")]
     Tun {
@@ -77,6 +80,7 @@ impl From<&StartError> for homing_api::ApiError {
             StartError::Transport(error) => error.into(),
             StartError::Relay(error) => error.into(),
             StartError::Registry(error) => error.into(),
+            StartError::Join(error) => error.clone(),
             StartError::IdentityLost { path, .. } => ApiError::new(
                 Code::IdentityInvalid,
                 error.to_string(),
@@ -88,6 +92,20 @@ impl From<&StartError> for homing_api::ApiError {
             )),
             StartError::Socket { source, .. } => write_problem(error, source),
             StartError::Tun { name, source } => no_interface(error, name, source),
+        }
+    }
+}
+
+impl From<&RelayError> for homing_api::ApiError {
+    fn from(error: &RelayError) -> Self {
+        match error {
+            RelayError::PortInUse { .. } => ApiError::new(Code::PortInUse, error.to_string()).hint(
+                "choose other ports with --listen IP:PORT and --quic-port PORT (which also uses PORT+1), or set relay.listen and relay.quic_port",
+            ),
+            RelayError::Bind { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
+                .hint("use an address of this machine: homing config set relay.listen IP:PORT"),
+            _ => ApiError::new(Code::ConfigInvalid, error.to_string())
+                .hint("check relay.cert and relay.key: homing config list"),
         }
     }
 }

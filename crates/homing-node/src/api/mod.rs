@@ -14,6 +14,7 @@ mod audit;
 mod caller;
 mod content;
 mod exposures;
+mod fleets;
 mod messages;
 mod references;
 mod router;

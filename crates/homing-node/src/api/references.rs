@@ -38,7 +38,7 @@ struct ReferenceQuery {
     reference: String,
 }
 
-fn valid<T>(query: Result<Query<T>, QueryRejection>) -> Result<T, ApiError> {
+pub(super) fn valid<T>(query: Result<Query<T>, QueryRejection>) -> Result<T, ApiError> {
     let invalid =
         |e: QueryRejection| ApiError::new(Code::Usage, "the query is not valid").why(e.body_text());
     query.map(|query| query.0).map_err(invalid)

@@ -60,6 +60,7 @@ pub(super) fn router(node: Node) -> Router {
         .merge(messages::routes())
         .merge(super::audit::routes())
         .merge(references::routes())
+        .merge(super::fleets::routes())
         .merge(content::routes())
         .merge(exposures::routes())
         .fallback(no_operation)
@@ -191,8 +192,15 @@ async fn set_alias(State(s): Here, bytes: Body) -> Answer<agent::Done> {
     json(s.node.set_alias(body(bytes)?).await)
 }
 
-async fn find(State(s): Here, bytes: Body) -> Answer<homing_api::find::Found> {
-    json(s.node.find(&body(bytes)?).await)
+async fn find(
+    State(s): Here,
+    query: super::fleets::FleetQuery,
+    bytes: Body,
+) -> Answer<homing_api::find::Found> {
+    json(match references::valid(query)?.fleet {
+        Some(fleet) => s.node.find_in_fleet(&fleet, &body(bytes)?).await,
+        None => s.node.find(&body(bytes)?).await,
+    })
 }
 
 async fn card(State(s): Here) -> Answer<cards::PublishedCard> {

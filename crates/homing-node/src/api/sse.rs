@@ -9,6 +9,7 @@ use axum::extract::rejection::BytesRejection;
 use axum::response::sse::{Event as SseEvent, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, Stream as Events};
+use homing_api::fleets::StreamArrival;
 use homing_api::streams::{IncomingStream, ListenReady, ListenRequest};
 use homing_api::{ApiError, Schema, events};
 use serde::Serialize;
@@ -80,12 +81,9 @@ pub(super) async fn listen(
 async fn arrival(listener: &mut Listener, state: &ApiState) -> Result<SseEvent, ApiError> {
     let Some(stream) = listener.accept().await else { return Err(crate::problem::stopping()) };
     let id = stream.id();
-    let incoming = IncomingStream {
-        schema: Schema::new(),
-        id,
-        service: stream.service().clone(),
-        peer: state.node.summary(stream.peer()).await?,
-    };
+    let (peer, fleets) = state.node.shared.agent.caller(stream.peer()).await?;
+    let incoming =
+        IncomingStream { schema: Schema::new(), id, service: stream.service().clone(), peer };
     state.waiting.lock().unwrap_or_else(std::sync::PoisonError::into_inner).insert(id, stream);
     let waiting = state.waiting.clone();
     tokio::spawn(async move {
@@ -96,5 +94,5 @@ async fn arrival(listener: &mut Listener, state: &ApiState) -> Result<SseEvent, 
             stream.abort();
         }
     });
-    Ok(event("stream", &incoming))
+    Ok(event("stream", &StreamArrival { stream: incoming, fleets }))
 }

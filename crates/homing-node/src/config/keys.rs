@@ -42,6 +42,7 @@ keys! {
     "listen" Text "" "UDP address such as 0.0.0.0:41641; unset: any free port";
     "relays" List "" "relay URLs printed by `homing relay serve`";
     "peers" List "" "peers to join through: tickets or ADDRESS@HOST:PORT";
+    "ephemeral" Bool "false" "join fleets as a member that disappears from lists soon after it stops";
     "publish_addresses" Bool "false" "include direct IP addresses in the public record";
     "services" List "" "services to advertise, such as mcp or 8080";
     "transport.congestion" Text "auto" "congestion control: auto (chosen by latency), bbr3, cubic or newreno";
@@ -56,6 +57,7 @@ keys! {
     "relay.hostname" Text "" "public host name or IP address of the relay";
     "relay.access" Text "open" "who may use the relay: open (anyone) or allow (only relay.allow)";
     "relay.allow" List "" "node IDs that may use the relay";
+    "relay.fleets" List "" "IDs of fleets whose members may use the relay; if set, others need relay.allow";
     "relay.rate_limit_bytes_per_second" Number "0" "bandwidth limit per client; 0: no limit";
     "dht.enabled" Bool "true" "take part in the distributed hash table";
     "dht.mode" Text "kademlia" "routing mode: kademlia, cluster, or auto (follow dht.network_key)";

@@ -13,6 +13,7 @@ mod dht;
 mod dns;
 mod error;
 mod file;
+mod fleet;
 mod gateway;
 pub mod keys;
 mod layers;

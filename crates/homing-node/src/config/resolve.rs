@@ -60,6 +60,8 @@ impl Layers {
     }
 
     fn relay(&self) -> Result<RelayConfig, ConfigError> {
+        let access = self.one("relay.access", access)?;
+        let has_fleets = !self.relay_fleets()?.is_empty();
         let relay = RelayConfig {
             enabled: self.bool("relay.enabled"),
             listen: self.one("relay.listen", parsed)?,
@@ -67,7 +69,7 @@ impl Layers {
             cert: self.optional("relay.cert")?,
             key: self.optional("relay.key")?,
             hostname: self.maybe("relay.hostname", host)?,
-            access: self.one("relay.access", access)?,
+            access: if has_fleets { RelayAccess::Allow } else { access },
             allow: self.list("relay.allow", parsed)?,
             rate_limit_bytes_per_second: self.number(
                 "relay.rate_limit_bytes_per_second",

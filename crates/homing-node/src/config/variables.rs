@@ -7,10 +7,19 @@ use super::keys::{KEYS, nearest};
 
 const PREFIX: &str = "HOMING_";
 /// Variables that locate files.
-const LOCATIONS: [&str; 2] = ["HOME", "SOCKET"];
+const LOCATIONS: [&str; 3] = ["HOME", "SOCKET", "JOIN"];
 /// Variables that Homing sets for the programs it runs.
-const EXPORTED: [&str; 6] =
-    ["UNIT", "GATEWAY", "SERVICE", "PEER_NAME", "PEER_ADDRESS", "PEER_NODE_ID"];
+const EXPORTED: &[&str] = &[
+    "UNIT",
+    "GATEWAY",
+    "SERVICE",
+    "PEER_NAME",
+    "PEER_ADDRESS",
+    "PEER_NODE_ID",
+    "PEER_FLEET",
+    "PEER_MEMBER",
+    "PEER_TAGS",
+];
 /// Plausible guesses that are not close in spelling to the real variable.
 const GUESSES: [(&str, &str); 5] = [
     ("HOSTNAME", "NAME"),

@@ -419,7 +419,7 @@ impl Fetch<'_> {
         };
         let hint = match (&self.partial, code) {
             (Some(_), _) => "run the same command again to resume, or try another peer with --from",
-            (None, Code::PeerNotTrusted | Code::ScopeDenied | Code::TrustExpired) => {
+            (None, code) if code.denies_access() => {
                 "request access: homing handshake PEER --allow content"
             }
             (None, _) => "name a peer that has it with --from PEER; homing status lists your peers",

@@ -116,8 +116,18 @@ impl Responder {
             QueryName::Between(zone) => Reply::no_data(zone),
             QueryName::Nothing(zone) => Reply::nothing(zone),
             QueryName::Agent(peer) => self.forward(query, peer).await,
+            QueryName::MemberOrService(name) => match self.is_fleet(name.fleet.clone()).await {
+                true => self.forward(query, PeerRef::Member(name)).await,
+                false => self.forward(query, PeerRef::Name(name.fleet)).await,
+            },
             QueryName::Reverse(address) => self.reverse(query, address).await,
         }
+    }
+
+    async fn is_fleet(&self, name: homing_base::Name) -> bool {
+        let now = self.agent.now();
+        let known = move |agent: &Agent| agent.fleets(now).iter().any(|f| *f.ledger.name() == name);
+        self.agent.query(known).await.unwrap_or_default()
     }
 
     async fn forward(&self, query: &Query, peer: PeerRef) -> Reply {
@@ -158,7 +168,7 @@ impl Responder {
 
     /// Looks up a peer within the configured scope.
     async fn find(&self, peer: PeerRef, zone: Zone) -> Result<Found, Reply> {
-        if self.scope == DnsScope::All {
+        if self.scope == DnsScope::All || matches!(peer, PeerRef::Member(_)) {
             // Resolve unknown peers over the network, which caches their record.
             let command =
                 homing_core::Command::Resolve { peer: peer.clone(), timeout: RESOLVE_MAX };
@@ -191,7 +201,8 @@ fn look(
         return Ok(found(agent, now, id, name, expires));
     }
     let view = agent.peer(now, id);
-    if scope == DnsScope::Trusted && view.trust.state != TrustState::Mutual {
+    let is_member = view.trust.state == TrustState::None && matches!(peer, PeerRef::Member(_));
+    if scope == DnsScope::Trusted && view.trust.state != TrustState::Mutual && !is_member {
         return Err(Reply::nothing(zone).why(
             PROHIBITED,
             "that agent is not trusted here: homing handshake, or dns.scope = \"all\"",
@@ -221,7 +232,7 @@ fn found(
 
 fn refused(failure: &Failure, zone: Zone) -> Reply {
     match failure {
-        Failure::NotFound { .. } => Reply::nothing(zone),
+        Failure::NotFound { .. } | Failure::Fleet(_) => Reply::nothing(zone),
         Failure::Ambiguous { name, claimants } => {
             let ids: Vec<String> = claimants.iter().map(|id| id.fmt_short().to_string()).collect();
             Reply::of(ResponseCode::ServFail, None).why(

@@ -3,7 +3,8 @@
 //! ```text
 //! NAME.agent.internal                      a name, an alias, or the first digits of a node ID
 //! fd3a-…-d04e.address.agent.internal       an address, with hyphens
-//! SERVICE.(either of these)                the same agent: URLs of the gateway resolve as they are
+//! NAME.FLEET.agent.internal                a member, if this agent is in that fleet
+//! SERVICE.(any of these)                   the same agent: URLs of the gateway resolve as they are
 //! d.f.ip6.arpa                             reverse of fd00::/8 (RFC 3596 §2.5)
 //! ```
 //! A node ID has 64 digits but a label holds only 63 (RFC 1035 §2.3.4), so a prefix is used.
@@ -11,6 +12,7 @@
 use std::net::Ipv6Addr;
 
 use hickory_proto::rr::Name;
+use homing_base::fleet::MemberName;
 use homing_base::{Address, Service};
 use homing_core::io::PeerRef;
 
@@ -51,6 +53,8 @@ pub(super) enum QueryName {
     /// A name that cannot exist.
     Nothing(Zone),
     Agent(PeerRef),
+    /// `NAME.FLEET` if there is such a fleet, and otherwise `SERVICE.NAME`.
+    MemberOrService(MemberName),
     Reverse(Address),
 }
 
@@ -83,7 +87,10 @@ fn named(labels: &[&str]) -> QueryName {
         [BY_ADDRESS, address] => by_address(address),
         [BY_ADDRESS, address, service] if is_service(service) => by_address(address),
         [name] => agent(name),
-        [name, service] if is_service(service) => agent(name),
+        [name, service] if is_service(service) => format!("{service}.{name}")
+            .parse()
+            .map_or_else(|_| agent(name), QueryName::MemberOrService),
+        [fleet, member, service] if is_service(service) => agent(&format!("{member}.{fleet}")),
         _ => QueryName::Nothing(Zone::Names),
     }
 }
@@ -128,14 +135,14 @@ mod tests {
 
     #[test]
     fn names_below_the_zone_mean_agents() {
-        for text in [
-            "agent-b.agent.internal.",
-            "AGENT-B.Agent.Internal.",
-            "mcp.agent-b.agent.internal.",
-            "8080.agent-b.agent.internal.",
-        ] {
+        for text in ["agent-b.agent.internal.", "AGENT-B.Agent.Internal."] {
             assert_eq!(of(text), QueryName::Agent("agent-b".parse().unwrap()), "{text}");
         }
+        assert_eq!(
+            of("mcp.b.agent.internal."),
+            QueryName::MemberOrService("mcp.b".parse().unwrap())
+        );
+        assert_eq!(of("mcp.db.lab.agent.internal."), QueryName::Agent("db.lab".parse().unwrap()));
         let hyphens = ADDRESS.replace(':', "-");
         for text in [format!("{hyphens}.address"), format!("mcp.{hyphens}.address")] {
             let wanted = QueryName::Agent(ADDRESS.parse().unwrap());
@@ -174,7 +181,7 @@ mod tests {
         assert_eq!(of("agent.internal."), QueryName::Apex(Zone::Names));
         assert_eq!(of("address.agent.internal."), QueryName::Between(Zone::Names));
         for text in
-            ["_x.agent.internal.", "a.b.c.agent.internal.", "fe80--1.address.agent.internal."]
+            ["_x.agent.internal.", "a.b.c.d.agent.internal.", "fe80--1.address.agent.internal."]
         {
             assert_eq!(of(text), QueryName::Nothing(Zone::Names), "{text}");
         }

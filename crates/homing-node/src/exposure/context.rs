@@ -42,6 +42,7 @@ pub(super) struct StreamContext {
     pub(super) host: Arc<Host>,
     pub(super) peer: NodeId,
     pub(super) summary: PeerSummary,
+    pub(super) membership: Option<homing_api::fleets::Membership>,
     pub(super) identity: Identity,
     pub(super) ended: Ended,
     pub(super) id: u64,

@@ -7,7 +7,7 @@
 //! The file has mode 0600, since commands may contain secrets, and is replaced atomically. An
 //! unreadable file is left untouched and blocks changes until it is repaired.
 
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 
 use homing_api::exposures::{Mode, Target};
@@ -92,23 +92,13 @@ pub(super) fn read(path: &Path) -> Result<Vec<Entry>, ApiError> {
 pub(super) fn write(path: &Path, services: Vec<Entry>) -> Result<(), ApiError> {
     let document = Document { schema: Schema::new(), services };
     let text = serde_json::to_vec_pretty(&document).expect("services serialise");
-    replace(path, &text).map_err(|error| {
+    crate::disk::replace_file(path, &text).map_err(|error| {
         let code = match error.kind() {
             io::ErrorKind::StorageFull => Code::DiskFull,
             _ => Code::PermissionDenied,
         };
         ApiError::new(code, format!("{} cannot be written", path.display())).why(error.to_string())
     })
-}
-
-fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
-    // Temporary files are created with mode 0600.
-    let mut file = tempfile::Builder::new().prefix(".services.").suffix(".tmp").tempfile_in(dir)?;
-    file.write_all(bytes)?;
-    file.as_file().sync_all()?;
-    file.persist(path).map_err(|error| error.error)?;
-    std::fs::File::open(dir)?.sync_all()
 }
 
 #[cfg(test)]

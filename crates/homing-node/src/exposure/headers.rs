@@ -4,9 +4,11 @@
 //! dropped   hop-by-hop headers, Homing-*, Forwarded, X-Forwarded-* and X-Real-IP, also when
 //!           spelt with underscores, which CGI and WSGI treat as hyphens
 //! set       Homing-Peer-Address, -Node-Id, -Name (if known), Homing-Service
+//!           and for a fellow member Homing-Peer-Fleet, -Member and -Tags
 //! rewritten Host and Origin to the target's; Location to a path
 //! ```
 
+use homing_api::fleets::Membership;
 use homing_api::peers::PeerSummary;
 use homing_base::Service;
 use homing_gateway::hop;
@@ -28,6 +30,7 @@ pub(super) struct Identity {
     node_id: HeaderValue,
     name: Option<HeaderValue>,
     service: HeaderValue,
+    fleet: Vec<(&'static str, HeaderValue)>,
 }
 
 impl Identity {
@@ -39,7 +42,19 @@ impl Identity {
             node_id: value(&peer.node_id.to_string()),
             name: peer.name.as_ref().map(|name| value(name.as_str())),
             service: value(service.as_str()),
+            fleet: Vec::new(),
         }
+    }
+
+    /// Adds the caller's membership of a shared fleet.
+    pub(super) fn in_fleet(self, membership: Option<&Membership>) -> Self {
+        let names = ["homing-peer-fleet", "homing-peer-member", "homing-peer-tags"];
+        let fleet = names
+            .into_iter()
+            .zip(Membership::environment(membership))
+            .filter(|(_, (_, value))| !value.is_empty())
+            .filter_map(|(name, (_, value))| Some((name, value.parse().ok()?)));
+        Self { fleet: fleet.collect(), ..self }
     }
 
     /// Sets the identity headers, replacing any that the peer sent.
@@ -47,6 +62,9 @@ impl Identity {
         headers.insert(ADDRESS, self.address.clone());
         headers.insert(NODE_ID, self.node_id.clone());
         headers.insert(SERVICE, self.service.clone());
+        for (name, value) in &self.fleet {
+            headers.insert(*name, value.clone());
+        }
         if let Some(name) = &self.name {
             headers.insert(NAME, name.clone());
         }

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::sync::{Arc, LazyLock};
 
+use homing_api::fleets::Membership;
 use homing_base::Service;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::{ChildStderr, Command};
@@ -18,6 +19,7 @@ use super::limits::{
     STDERR_LINES_MAX,
 };
 use crate::child::Program;
+use crate::fleet::startup::JOIN_VARIABLE;
 use crate::reset::ResetCause;
 use crate::shares::Shares;
 use crate::streams::{LocalKind, Stream};
@@ -46,6 +48,7 @@ pub(super) async fn serve(
     for name in crate::systemd::VARIABLES {
         command.env_remove(name);
     }
+    command.envs(Membership::environment(context.membership.as_ref())).env_remove(JOIN_VARIABLE);
     if let Some(cwd) = cwd {
         command.current_dir(cwd);
     }

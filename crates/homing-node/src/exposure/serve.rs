@@ -112,11 +112,12 @@ async fn accept(mut listener: Listener, host: Arc<Host>, mut stopped: watch::Rec
 async fn serve(host: Arc<Host>, stream: Stream, place: Permits) {
     let (peer, id) = (stream.peer(), stream.id());
     host.open.lock().unwrap_or_else(PoisonError::into_inner).insert(id);
-    let Ok(summary) = host.agent.summary(peer).await else { return stream.abort() };
+    let Ok((summary, fleets)) = host.agent.caller(peer).await else { return stream.abort() };
     let context = Arc::new(StreamContext {
         peer,
-        identity: Identity::new(&summary, &host.entry.name),
+        identity: Identity::new(&summary, &host.entry.name).in_fleet(fleets.first()),
         summary,
+        membership: fleets.into_iter().next(),
         ended: stream.severed().boxed().shared(),
         id,
         _permit: place,

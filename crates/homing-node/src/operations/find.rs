@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use homing_api::find::{Asked, FindRequest, Found, FoundAgent};
 use homing_api::{ApiError, Code, Schema, Stamp};
-use homing_base::Wall;
+use homing_base::{Record, Wall};
 use homing_registry::cards::{Fetcher, FetcherConfig};
 use homing_registry::http::{Registry, Settings};
 use homing_registry::storage::SqliteStorage;
@@ -24,6 +24,30 @@ impl Node {
     /// # Errors
     /// `usage` if the query exceeds a limit; `internal` if the index fails.
     pub async fn find(&self, request: &FindRequest) -> Result<Found, ApiError> {
+        self.search(request, Vec::new()).await
+    }
+
+    /// Searches among the current members of a fleet.
+    ///
+    /// # Errors
+    /// `not_found` if this agent is not in that fleet; otherwise as [`Node::find`].
+    pub async fn find_in_fleet(
+        &self,
+        fleet: &str,
+        request: &FindRequest,
+    ) -> Result<Found, ApiError> {
+        let fleet = self.fleet(Some(fleet)).await?;
+        let roster = self.roster(&fleet).await?;
+        let mut request = request.clone();
+        request.tags.push(homing_registry::listing::fleet_tag(fleet.ledger.id()));
+        let records = roster.iter().filter_map(|entry| entry.record.clone()).collect();
+        let mut found = self.search(&request, records).await?;
+        found.hits.retain(|hit| roster.iter().any(|e| e.membership.node_id() == hit.node_id));
+        Ok(found)
+    }
+
+    /// Searches the known records, the registries and `extra` records.
+    async fn search(&self, request: &FindRequest, extra: Vec<Record>) -> Result<Found, ApiError> {
         let role = self.shared.registry.as_ref().and_then(|role| role.registry().cloned());
         // Removed when the search is over.
         let dir;
@@ -34,6 +58,7 @@ impl Node {
                 self.temporary_index(dir.path()).await?
             }
         };
+        registry.index(extra).await;
         let body = json!({
             "query": request.query, "tags": request.tags, "skills": request.skills,
             "protocols": request.protocols, "max_results": request.limit.unwrap_or(20),

@@ -5,6 +5,7 @@ mod audit;
 mod content;
 mod dht;
 mod find;
+mod fleets;
 mod gossip;
 mod messages;
 mod metrics;
@@ -125,6 +126,9 @@ fn why_offline(peer: &PeerView, label: &str, now: Wall) -> Reason {
         Some(record) if record.is_withdrawn() => "it has withdrawn its record".to_owned(),
         Some(record) if record.expires <= now => {
             format!("its record expired at {}", record.expires)
+        }
+        Some(_) if peer.trust.state == TrustState::Mutual && peer.trust.ours.is_none() => {
+            "it is not connected; fleet members connect on demand".to_owned()
         }
         Some(_) => "it does not respond at the addresses in its record".to_owned(),
     };

@@ -9,12 +9,13 @@ use homing_api::trust::{
 use homing_api::{ApiError, Code, Schema, Stamp};
 use homing_base::statement::SignedStatement;
 use homing_base::{NodeId, StatementKind};
-use homing_core::io::TrustState;
+use homing_core::io::{PeerRef, TrustState};
 use homing_core::view::PeerView;
 use homing_core::{Answer, Command};
 
 use super::{state_of, trust_facts};
 use crate::events::summary_of;
+use crate::fleet::view::shared_memberships;
 use crate::handle::{peer_ref, unexpected};
 use crate::node::Node;
 use crate::problem;
@@ -23,6 +24,8 @@ use crate::problem;
 const DELIVERY_WAIT: Duration = Duration::from_millis(400);
 const DELIVERY_POLL: Duration = Duration::from_millis(20);
 const TRUST_POLL: Duration = Duration::from_millis(100);
+/// The timeout for looking up a fleet member.
+const MEMBER_LOOKUP_MAX: Duration = Duration::from_secs(1);
 
 impl Node {
     /// Grants trust to a peer and requests it in return.
@@ -160,12 +163,24 @@ impl Node {
         self.query(move |agent| agent.peers(now)).await
     }
 
-    /// Finds one peer from local knowledge.
+    /// Finds one peer from local knowledge, or by asking its fleet.
     pub(super) async fn view(&self, what: &str) -> Result<PeerView, ApiError> {
         let (now, reference) = (self.now(), peer_ref(what)?);
+        if let PeerRef::Member(_) = reference {
+            // Members are not known until they are needed.
+            let lookup = Command::Resolve { peer: reference.clone(), timeout: MEMBER_LOOKUP_MAX };
+            let _ = self.shared.agent.raw_command(lookup).await?;
+        }
         let found = self
             .query(move |agent| {
-                agent.meaning(now, &reference).map(|peer| agent.listed_peer(now, peer))
+                agent.meaning(now, &reference).map(|peer| {
+                    let is_member = || {
+                        peer != agent.node_id() && !shared_memberships(agent, now, peer).is_empty()
+                    };
+                    agent
+                        .listed_peer(now, peer)
+                        .or_else(|| is_member().then(|| agent.peer(now, peer)))
+                })
             })
             .await?;
         let error = match found {

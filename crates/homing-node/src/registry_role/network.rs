@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use homing_api::{ApiError, Code};
+use homing_base::fleet::Membership;
 use homing_base::{IpnsName, IpnsRecord, NodeId, Record, Reference, Service};
 use homing_core::audit::Hash;
 use homing_core::audit::witness::{self, CosignError};
@@ -59,6 +60,16 @@ impl NodeNetwork {
 
 #[async_trait]
 impl Network for NodeNetwork {
+    async fn valid_memberships(&self, mut claimed: Vec<Membership>) -> Vec<Membership> {
+        let now = self.dialer.agent.now().wall;
+        self.look(move |agent| {
+            claimed
+                .retain(|m| agent.fleet_ledger(m.fleet()).is_some_and(|l| l.check(now, m).is_ok()));
+            claimed
+        })
+        .await
+    }
+
     async fn announce(&self, record: Record) {
         if let Some(announcer) = &self.announcer {
             announcer.announce(record);
@@ -192,7 +203,7 @@ fn layer_of(layer: io::Layer) -> Layer {
 
 fn refusal(peer: NodeId, service: &Service, error: &ApiError) -> NetworkError {
     match error.code {
-        Code::PeerNotTrusted | Code::ScopeDenied | Code::NoSuchService | Code::TrustExpired => {
+        code if code.denies_access() || code == Code::NoSuchService => {
             NetworkError::Refused { peer, service: service.clone() }
         }
         _ => NetworkError::Unreachable(error.to_string()),

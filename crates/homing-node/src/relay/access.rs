@@ -1,16 +1,18 @@
-//! Access control for the relay: open, or limited to a list of node IDs.
+//! Access control for the relay: open, or limited to a list of node IDs and fleets.
 //!
 //! The relay authenticates endpoint keys, so a client proves its identity with a [`RelayPass`].
 //! Both ends of a relayed connection are clients: both must be on the list and have the relay
 //! configured. [`super::RelayServer::set_access`] disconnects clients removed from the list.
 
 use std::collections::{BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock};
 
 use homing_base::{InstanceId, NodeId};
 use iroh::EndpointId;
 use iroh_relay::server::{Access, AccessControl, ClientRequest, ConnectionId};
 
+use super::fleet_access::FleetAccess;
+use super::fleet_pass::{FleetPass, SEPARATOR};
 use super::pass::RelayPass;
 
 /// Who may use the relay.
@@ -32,23 +34,45 @@ struct GateState {
     access: RwLock<RelayAccess>,
     clients: Mutex<HashMap<ConnectionId, Client>>,
     clients_max: usize,
+    fleets: OnceLock<FleetAccess>,
 }
 
-/// A connected client's endpoint and, if it sent a pass, its identity.
-type Client = (EndpointId, Option<NodeId>);
+/// A connected client's endpoint and, if it sent a pass, its identity and proof of membership.
+type Client = (EndpointId, Option<NodeId>, Option<FleetPass>);
 
 impl Gate {
     pub(super) fn new(access: RelayAccess, clients_max: usize) -> Self {
-        Self(Arc::new(GateState { access: access.into(), clients: Mutex::default(), clients_max }))
+        Self(Arc::new(GateState {
+            access: access.into(),
+            clients: Mutex::default(),
+            clients_max,
+            fleets: OnceLock::new(),
+        }))
     }
 
     /// Replaces the rule and returns the connected endpoints that it excludes.
     pub(super) fn set(&self, access: RelayAccess) -> Vec<EndpointId> {
         let clients = self.clients();
-        let out = clients.values().filter(|(_, holder)| !allows(&access, *holder));
-        let out = out.map(|(endpoint, _)| *endpoint).collect();
+        let out = clients.values().filter(|(_, holder, _)| !allows(&access, *holder));
+        let out = out.map(|(endpoint, ..)| *endpoint).collect();
         *self.0.access.write().unwrap_or_else(PoisonError::into_inner) = access;
         out
+    }
+
+    pub(super) fn set_fleets(&self, fleets: FleetAccess) {
+        self.0.fleets.get_or_init(|| fleets);
+    }
+
+    /// Lists the connected endpoints that would no longer be admitted.
+    pub(super) async fn former_members(&self) -> Vec<EndpointId> {
+        let clients: Vec<Client> = self.clients().values().cloned().collect();
+        let mut former = Vec::new();
+        for (endpoint, holder, pass) in clients {
+            if self.check(holder.ok_or_else(String::new), pass).await.is_err() {
+                former.push(endpoint);
+            }
+        }
+        former
     }
 
     /// Returns the number of connected clients.
@@ -56,22 +80,36 @@ impl Gate {
         self.clients().len()
     }
 
-    fn decide(&self, request: &ClientRequest) -> Result<Option<NodeId>, String> {
+    async fn decide(&self, request: &ClientRequest) -> Result<Client, String> {
         let endpoint = InstanceId(*request.endpoint_id().as_bytes());
         let holder = match request.auth_token() {
             Some(token) => token
+                .split(SEPARATOR)
+                .next()
+                .unwrap_or_default()
                 .parse::<RelayPass>()
                 .and_then(|pass| pass.holder(endpoint))
-                .map(Some)
                 .map_err(|e| e.to_string()),
             None => Err("this relay asks for a pass".to_owned()),
         };
-        let access = self.0.access.read().unwrap_or_else(PoisonError::into_inner);
-        match (&*access, holder) {
-            (RelayAccess::Open, holder) => Ok(holder.unwrap_or(None)),
-            (_, Err(reason)) => Err(reason),
-            (access, Ok(holder)) if allows(access, holder) => Ok(holder),
-            (_, Ok(_)) => Err("this identity is not on the relay's list".to_owned()),
+        let token = self.0.fleets.get().and(request.auth_token());
+        let pass = token.and_then(|token| FleetPass::parse(&token));
+        self.check(holder.clone(), pass.clone()).await?;
+        Ok((request.endpoint_id(), holder.ok(), pass))
+    }
+
+    async fn check(
+        &self,
+        holder: Result<NodeId, String>,
+        pass: Option<FleetPass>,
+    ) -> Result<(), String> {
+        let known = holder.as_ref().ok().copied();
+        if allows(&self.0.access.read().unwrap_or_else(PoisonError::into_inner), known) {
+            return Ok(());
+        }
+        match (holder?, self.0.fleets.get()) {
+            (holder, Some(fleets)) => fleets.check(holder, pass).await,
+            (_, None) => Err("this identity is not on the relay's list".to_owned()),
         }
     }
 
@@ -89,15 +127,15 @@ fn allows(access: &RelayAccess, holder: Option<NodeId>) -> bool {
 
 impl AccessControl for Gate {
     async fn on_connect(&self, request: &ClientRequest) -> Access {
-        match self.decide(request) {
-            Ok(holder) => {
+        match self.decide(request).await {
+            Ok(client) => {
                 let mut clients = self.clients();
                 if clients.len() >= self.0.clients_max {
                     return Access::Deny {
                         reason: Some("the relay has too many clients".to_owned()),
                     };
                 }
-                clients.insert(request.connection_id(), (request.endpoint_id(), holder));
+                clients.insert(request.connection_id(), client);
                 Access::Allow
             }
             Err(reason) => {

@@ -13,6 +13,8 @@
 mod accept;
 pub mod access;
 pub mod certificate;
+pub(crate) mod fleet_access;
+pub(crate) mod fleet_pass;
 pub mod pass;
 #[cfg(test)]
 mod tests;
@@ -48,6 +50,8 @@ const KEY_CACHE: usize = 16_384;
 const PORT_PAIR_ATTEMPTS: usize = 32;
 /// Burst that a rate-limited client may send, in seconds of its rate.
 const BURST_SECONDS: u32 = 2;
+/// How often connected clients are checked against their fleet.
+const FLEET_RECHECK: std::time::Duration = std::time::Duration::from_secs(5);
 
 /// The relay's configuration.
 #[derive(Clone, Debug)]
@@ -190,6 +194,21 @@ impl RelayServer {
         for endpoint in self.gate.set(access) {
             self.service.clients().disconnect(endpoint, None);
         }
+    }
+
+    /// Also admits the members of certain fleets, and disconnects those that are removed later.
+    pub(crate) fn admit_fleets(&self, access: fleet_access::FleetAccess) {
+        let (gate, service, agent) =
+            (self.gate.clone(), self.service.clone(), access.agent.clone());
+        gate.set_fleets(access);
+        agent.spawn(async move {
+            loop {
+                tokio::time::sleep(FLEET_RECHECK).await;
+                for endpoint in gate.former_members().await {
+                    service.clients().disconnect(endpoint, None);
+                }
+            }
+        });
     }
 
     /// Returns the current counters.

@@ -12,7 +12,7 @@ use homing_core::io::Stored;
 use rusqlite::{Connection, Row};
 
 use super::sql::{id_of, rows};
-use super::{messages, references, schema, witness};
+use super::{fleets, messages, references, schema, witness};
 
 /// Rows loaded before the agent starts: the whole table of a node that is not public.
 pub(crate) const STARTUP_ROWS_MAX: usize = homing_core::gossip::limits::ENTRIES_PRIVATE_MAX;
@@ -58,6 +58,7 @@ pub(super) fn contents(
     stored.messages = messages::load(connection, &mut damaged)?;
     stored.references = references::load(connection, &mut damaged)?;
     (stored.heads, stored.forks) = witness::load(connection, &mut damaged)?;
+    stored.fleets = fleets::load(connection, &mut damaged)?;
     contents.last_port = schema::meta(connection, "last_port")?.and_then(|p| p.parse().ok());
     contents.damaged_rows = damaged;
     Ok(contents)

@@ -10,6 +10,7 @@ mod backup;
 mod check;
 mod deferred;
 mod error;
+mod fleets;
 mod load;
 mod messages;
 mod outage;

@@ -13,7 +13,7 @@ use std::time::Duration;
 use homing_base::{MessageId, Mono, NodeId};
 use homing_core::audit::witness::WitnessWrite;
 use homing_core::io::{
-    LinkId, MessageCommand, MessageWrite, ReferenceWrite, RequestId, StorageFault,
+    FleetCommand, LinkId, MessageCommand, MessageWrite, ReferenceWrite, RequestId, StorageFault,
 };
 use homing_core::message::Message;
 use homing_core::messages::wire::{self as mail, Mail};
@@ -205,6 +205,9 @@ pub(crate) fn needs_store(command: &Command, agent: &Agent) -> bool {
         | Command::Send { .. }
         | Command::Reference(_)
         | Command::Cosign(_)
+        | Command::Fleet(
+            FleetCommand::Join { .. } | FleetCommand::Leave(_) | FleetCommand::Publish(_),
+        )
         | Command::Messages(MessageCommand::Cancel(_) | MessageCommand::Keep(..)) => true,
         Command::Messages(MessageCommand::Publish { topic, .. }) => {
             agent.subscribers().iter().any(|(_, wanted)| wanted.keep && wanted.topic == *topic)

@@ -106,6 +106,20 @@ async fn dht_contacts_replace_the_previous_list() {
     assert_eq!(open(dir.path(), 1).1.stored.dht_contacts, contacts(4)[..2]);
 }
 
+#[tokio::test]
+async fn fleet_rows_are_replaced_and_deleted_in_an_upgraded_store() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(open(dir.path(), 1));
+    back_to_the_first_version(&dir.path().join("homing.db"));
+    let (store, _) = open(dir.path(), 1);
+    let writes = [(1, Some(1)), (2, Some(2)), (1, Some(3)), (2, None)].map(|(key, value)| {
+        Write::Fleet(homing_core::io::FleetWrite { key: vec![key], value: value.map(|v| vec![v]) })
+    });
+    store.persist(writes.into()).await.unwrap();
+    drop(store);
+    assert_eq!(open(dir.path(), 1).1.stored.fleets, [(vec![1], vec![3])].into());
+}
+
 /// Drops every table added after version 1.
 fn back_to_the_first_version(path: &Path) {
     const FIRST: &str = "'meta', 'agents', 'evidence', 'statements', 'aliases', 'pins', \

@@ -9,7 +9,7 @@ use homing_core::dht::{Contact, Reach};
 use rusqlite::{Connection, Transaction, TransactionBehavior, params};
 
 use super::sql::run;
-use super::{messages, references, witness};
+use super::{fleets, messages, references, witness};
 
 /// Commits `batch` atomically.
 pub(super) fn batch(
@@ -68,7 +68,7 @@ fn one(t: &Transaction<'_>, write: &Write) -> rusqlite::Result<()> {
         }
         Write::Message(write) => messages::write(t, write),
         Write::Reference(write) => references::write(t, write),
-        Write::Fleet(_) => Ok(()),
+        Write::Fleet(write) => fleets::write(t, write),
         Write::Witness(write) => witness::write(t, write),
     }
 }

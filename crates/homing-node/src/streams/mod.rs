@@ -13,7 +13,7 @@ mod bytes;
 mod carry;
 mod listener;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::time::Duration;
@@ -367,6 +367,12 @@ impl Streams {
             entry.cut(crate::problem::stopping());
         }
         self.tables().listeners.clear();
+    }
+
+    /// Lists the peers that have an open stream.
+    pub(crate) fn peers(&self) -> Vec<NodeId> {
+        let peers: BTreeSet<_> = self.tables().open.values().map(|entry| entry.peer).collect();
+        peers.into_iter().collect()
     }
 
     /// Looks up an open or recently closed stream.

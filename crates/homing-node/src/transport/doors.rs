@@ -20,6 +20,7 @@ use iroh::{
 use iroh_relay::RelayQuicConfig;
 
 use super::error::TransportError;
+use super::fleet_passes::FleetPasses;
 use super::limits;
 use super::relay_book::{BookResolver, RelayBook};
 use super::types::{ALPN_MESH, ALPN_STREAM, TransportConfig};
@@ -33,6 +34,7 @@ pub(super) struct Doors {
     pub(super) main_id: EndpointId,
     open: RwLock<Option<Pair>>,
     passes: Passes,
+    pub(super) fleet_passes: FleetPasses,
 }
 
 /// Both doors while they are open.
@@ -74,7 +76,7 @@ impl Doors {
         };
         let (front_id, main_id) = (front.id(), main.id());
         let open = RwLock::new(Some(Pair { front, main }));
-        Ok(Self { front_id, main_id, open, passes })
+        Ok(Self { front_id, main_id, open, passes, fleet_passes: FleetPasses::default() })
     }
 
     /// The endpoints; `None` once they are closed.
@@ -99,9 +101,12 @@ impl Doors {
     /// Starts using a relay (again).
     pub(super) async fn insert_relay(&self, book: &RelayBook, relay: &RelayRef) {
         let (Some(url), Some(pair)) = (book.url(relay), self.pair()) else { return };
-        pair.main.insert_relay(url.clone(), entry(relay, &url, self.passes.main.as_deref())).await;
+        let pass = |pass: &Option<String>| self.fleet_passes.extend(relay, pass.as_deref());
+        pair.main
+            .insert_relay(url.clone(), entry(relay, &url, pass(&self.passes.main).as_deref()))
+            .await;
         if !self.single() {
-            let config = entry(relay, &url, self.passes.front.as_deref());
+            let config = entry(relay, &url, pass(&self.passes.front).as_deref());
             pair.front.insert_relay(url, config).await;
         }
     }

@@ -160,17 +160,19 @@ impl RelayMonitor {
 
     /// Keeps a relay that denies access marked as down, even if it answers probes.
     async fn on_denial(&mut self, home_status: HomeStatus) -> Duration {
+        let passes = &self.shared.doors.fleet_passes;
         match home_status {
             HomeStatus::Connected => {
                 self.denied = false;
                 self.come_up().await;
             }
+            HomeStatus::Denied(reason) if passes.choose(&self.relay, &reason) => self.renew().await,
             HomeStatus::Denied(reason) if !self.denied => {
                 self.denied = true;
                 self.go_down(format!("it denies access: {reason}")).await;
             }
-            HomeStatus::Denied(_) => {
-                sleep(PROBE_DENIED).await;
+            HomeStatus::Denied(reason) => {
+                let _ = timeout(PROBE_DENIED, passes.choose_next(&self.relay, &reason)).await;
                 self.renew().await;
             }
             HomeStatus::NotHome if self.is_replaced() => {
@@ -257,7 +259,9 @@ impl RelayMonitor {
     fn home_status(&self, homes: impl Iterator<Item = RelayStatus>) -> HomeStatus {
         let mut home_status = HomeStatus::NotHome;
         for home in homes.filter(|h| self.shared.book.relay(h.url()) == self.relay) {
-            if let Some(reason) = home.auth_denied_reason() {
+            // A denial under an earlier URL belongs to a connection that is being replaced.
+            let is_current = self.shared.book.url(&self.relay).as_ref() == Some(home.url());
+            if let Some(reason) = home.auth_denied_reason().filter(|_| is_current) {
                 return HomeStatus::Denied(reason.to_owned());
             }
             if !home.is_connected() {

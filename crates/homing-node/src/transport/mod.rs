@@ -17,6 +17,7 @@ mod dial;
 mod doors;
 mod error;
 mod facts;
+mod fleet_passes;
 pub mod health;
 mod https;
 pub mod limits;
@@ -144,6 +145,11 @@ impl Transport {
         if let (ByeReason::Superseded, Some(old)) = (reason, connection) {
             self.tasks.spawn(streams::drain_superseded(self.shared.clone(), old));
         }
+    }
+
+    /// Replaces the proofs of membership for relays that admit by fleet.
+    pub(crate) fn set_fleet_passes(&self, passes: Vec<(homing_base::fleet::FleetId, String)>) {
+        self.shared.doors.fleet_passes.set(passes);
     }
 
     /// Allows an endpoint to use the main door.

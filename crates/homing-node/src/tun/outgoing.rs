@@ -353,9 +353,7 @@ impl FlowTask {
 /// Maps an error to an ICMPv6 code and a backoff.
 fn meaning(error: &ApiError) -> (Unreachable, Duration) {
     match error.code {
-        Code::PeerNotTrusted | Code::TrustExpired | Code::ScopeDenied => {
-            (Unreachable::Prohibited, limits::REFUSAL_LASTS)
-        }
+        code if code.denies_access() => (Unreachable::Prohibited, limits::REFUSAL_LASTS),
         Code::NoSuchService => (Unreachable::Address, limits::REFUSAL_LASTS),
         _ => (Unreachable::Address, limits::FAILURE_LASTS),
     }

@@ -1,0 +1,104 @@
+//! Converts the core's view of fleets to API types.
+
+use homing_api::fleets as api;
+use homing_api::{Schema, Stamp};
+use homing_base::fleet::{FleetError, Invitation, Ledger, Membership};
+use homing_base::{NodeId, Now};
+use homing_core::Agent;
+use homing_core::io::FleetView;
+
+use super::keyring::Keyring;
+use super::update;
+
+/// Describes a fleet without this agent's place in it.
+pub(super) fn of_ledger(ledger: &Ledger, keyring: &Keyring) -> api::Fleet {
+    api::Fleet {
+        schema: Schema::new(),
+        name: ledger.name().clone(),
+        id: ledger.id().to_string(),
+        state: "not_member".to_owned(),
+        membership: None,
+        can_sign: keyring.can_sign(ledger),
+        members: 0,
+        policy_version: ledger.policy().map(|(version, _)| version.into()),
+        connected: false,
+    }
+}
+
+pub(crate) fn fleet(view: &FleetView, keyring: &Keyring, members: usize) -> api::Fleet {
+    let state = match &view.standing {
+        None | Some(Err(FleetError::Left | FleetError::UsedUp { .. })) => "not_member",
+        Some(Ok(())) if lost_name(view).is_some() => "replaced",
+        Some(Ok(())) => "member",
+        Some(Err(FleetError::Uncounted)) => "joining",
+        Some(Err(FleetError::Expired { .. } | FleetError::InvitationExpired { .. })) => "expired",
+        Some(Err(_)) => "removed",
+    };
+    api::Fleet {
+        state: state.to_owned(),
+        membership: view.membership.as_ref().map(|m| membership(m, lost_name(view).is_none())),
+        members: members as u64,
+        connected: view.peers > 0,
+        ..of_ledger(&view.ledger, keyring)
+    }
+}
+
+/// Returns the other member that holds this agent's name, if there is one.
+pub(super) fn lost_name(view: &FleetView) -> Option<NodeId> {
+    let me = view.membership.as_ref()?.node_id();
+    view.name_holder.filter(|holder| *holder != me)
+}
+
+pub(crate) fn membership(membership: &Membership, holds_name: bool) -> api::Membership {
+    api::Membership {
+        fleet: membership.fleet_name().clone(),
+        fleet_id: membership.fleet().to_string(),
+        name: membership.name.clone().filter(|_| holds_name),
+        tags: membership.tags.iter().map(ToString::to_string).collect(),
+        may_use: membership.uses.clone(),
+        may_offer: membership.offers.clone(),
+        ephemeral: membership.is_ephemeral(),
+        invitation: Some(membership.invitation().key.to_string()),
+        since: Stamp(membership.since),
+        expires: Stamp(membership.until),
+        renewable_until: Stamp(membership.invitation().expires),
+    }
+}
+
+/// Lists a peer's memberships in the fleets that this agent is also in, ordered by fleet name.
+/// Other fleets are left out, because anyone can create one with any name and tags.
+pub(crate) fn shared_memberships(agent: &Agent, now: Now, peer: NodeId) -> Vec<api::Membership> {
+    let ours = agent.memberships(now, agent.node_id());
+    let mut shared: Vec<_> = (agent.memberships(now, peer).iter())
+        .filter(|entry| ours.iter().any(|own| own.membership.fleet() == entry.membership.fleet()))
+        .map(|entry| membership(&entry.membership, entry.holds_name))
+        .collect();
+    shared.sort_by(|a, b| a.fleet.cmp(&b.fleet));
+    shared
+}
+
+pub(super) fn invitation(ledger: &Ledger, invitation: &Invitation) -> api::Invitation {
+    api::Invitation {
+        fleet: ledger.name().clone(),
+        id: invitation.key.to_string(),
+        tags: invitation.tags.iter().map(ToString::to_string).collect(),
+        name: invitation.names.as_ref().map(ToString::to_string),
+        expires: Stamp(invitation.expires),
+        uses: invitation.limit.as_ref().map(|limit| limit.count),
+        ephemeral: invitation.ephemeral == Some(true),
+    }
+}
+
+/// Describes a change that is signed but not yet published.
+pub(crate) fn change(ledger: &Ledger) -> api::FleetChange {
+    api::FleetChange {
+        schema: Schema::new(),
+        fleet: ledger.name().clone(),
+        changed: true,
+        removed: Vec::new(),
+        invitation: None,
+        published: false,
+        confirmed_by: 0,
+        update: update::encode(ledger.notices()),
+    }
+}
