@@ -117,6 +117,7 @@ pub(crate) enum Command {
     Approve(trust::ApproveArgs),
     Reject(trust::RejectArgs),
     Trust(trust::TrustArgs),
+    Fleet(crate::commands::fleet::FleetArgs),
     #[command(hide = true)]
     Untrust(trust::RevokeArgs),
     // CONNECT
@@ -168,7 +169,7 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
             "record",
         ],
     ),
-    ("Trust", &["handshake", "pending", "approve", "reject", "trust"]),
+    ("Trust", &["handshake", "pending", "approve", "reject", "trust", "fleet"]),
     (
         "Connect",
         &[

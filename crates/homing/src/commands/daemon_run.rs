@@ -88,6 +88,7 @@ pub(crate) async fn run(session: &Session, args: &RunArgs) -> Outcome {
 /// Returns the settings for this run. With `--save`, new peers are added to the known ones.
 fn settings(session: &Session, args: &RunArgs) -> Result<Settings, ApiError> {
     args.start.prepare(session)?;
+    args.start.join.stage(session)?;
     let mut settings = args.start.settings();
     if args.save && !args.start.peer.is_empty() {
         let known = config::layers(session)?.settings().into_iter().find(|s| s.key == "peers");

@@ -24,6 +24,9 @@ pub(crate) struct FindArgs {
     /// Require one of these protocols, such as mcp or a2a; may be repeated
     #[arg(long, value_name = "PROTOCOL")]
     protocol: Vec<String>,
+    /// Search only the members of this fleet
+    #[arg(long, value_name = "FLEET")]
+    fleet: Option<String>,
     /// Maximum number of results
     #[arg(long, value_name = "N", default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=100))]
     limit: u32,
@@ -38,7 +41,10 @@ pub(crate) async fn run(session: &Session, args: &FindArgs) -> Outcome {
         limit: Some(args.limit),
         timeout_ms: session.timeout.map(|t| t.as_millis().clamp(1, 10_000) as u64),
     };
-    let found = session.client()?.find(&request).await?;
+    let found = match &args.fleet {
+        Some(fleet) => session.client()?.find_in_fleet(fleet, &request).await?,
+        None => session.client()?.find(&request).await?,
+    };
     let names = || found.hits.iter().map(|hit| hit.address.to_string()).collect();
     session.out.result(&found, names, || text(&found));
     Ok(OK)

@@ -86,6 +86,7 @@ pub(super) async fn spawn(
     args: &StartArgs,
     variables: &[(String, String)],
 ) -> Result<(), ApiError> {
+    args.join.stage(session)?;
     let mut child =
         command(session, args)?.envs(variables.iter().cloned()).spawn().map_err(cannot_run)?;
     let mut lines = BufReader::new(child.stdout.take().expect("stdout is piped")).lines();

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use homing_api::streams::{IncomingStream, ListenRequest, Protocol};
+use homing_api::fleets::StreamArrival;
+use homing_api::streams::{ListenRequest, Protocol};
 use homing_api::{ApiError, Client, Code};
 use homing_base::Service;
 use homing_core::session::Reason;
@@ -169,13 +170,9 @@ impl Server {
                     *announced = true;
                 }
                 "stream" => {
-                    let stream: IncomingStream =
-                        serde_json::from_str(&event.data).map_err(|e| {
-                            ApiError::new(
-                                Code::Internal,
-                                format!("invalid event from the daemon: {e}"),
-                            )
-                        })?;
+                    let stream: StreamArrival = serde_json::from_str(&event.data).map_err(|e| {
+                        ApiError::new(Code::Internal, format!("invalid event from the daemon: {e}"))
+                    })?;
                     self.admit(stream).await;
                 }
                 _ => {}
@@ -193,7 +190,7 @@ impl Server {
     }
 
     /// Spawns a task for a stream, within the limits.
-    async fn admit(self: &Arc<Self>, stream: IncomingStream) {
+    async fn admit(self: &Arc<Self>, stream: StreamArrival) {
         let server = self.clone();
         let Some(share) = self.shares.take(stream.peer.node_id) else {
             tokio::spawn(async move { abort(&server.client, stream.id, ResetCause::Busy).await });
@@ -215,7 +212,7 @@ impl Server {
         }
     }
 
-    async fn one(&self, stream: IncomingStream) {
+    async fn one(&self, stream: StreamArrival) {
         let ended = match &self.sessions {
             Some(sessions) => self.session(sessions, &stream).await,
             None => self.plain(&stream).await,
@@ -238,7 +235,7 @@ impl Server {
         }
     }
 
-    async fn plain(&self, stream: &IncomingStream) -> Option<Ended> {
+    async fn plain(&self, stream: &StreamArrival) -> Option<Ended> {
         if let Target::To(LocalAddress::Udp(to)) = &self.target {
             let served =
                 async { packets::serve(self.client.take_stream(stream.id).await?, to).await };
@@ -272,7 +269,7 @@ impl Server {
     }
 
     /// Runs a new session. Returns `None` if the stream resumed one or was refused.
-    async fn session(&self, sessions: &Sessions, stream: &IncomingStream) -> Option<Ended> {
+    async fn session(&self, sessions: &Sessions, stream: &StreamArrival) -> Option<Ended> {
         let accepted = match sessions.accept(&self.client, stream).await {
             Ok(accepted) => accepted?,
             Err(error) => {
@@ -298,7 +295,7 @@ impl Server {
     }
 
     /// Creates the local end. Returns `None` if stdio is already in use.
-    async fn end(&self, stream: &IncomingStream) -> Option<Result<End, ApiError>> {
+    async fn end(&self, stream: &StreamArrival) -> Option<Result<End, ApiError>> {
         match &self.target {
             Target::Exec(command) => Some(End::program(command, stream)),
             Target::To(place) => Some(place.connect().await.map(End::Socket)),

@@ -16,9 +16,11 @@ pub(crate) mod doctor;
 pub(crate) mod expose;
 pub(crate) mod fetch;
 pub(crate) mod find;
+pub(crate) mod fleet;
 pub(crate) mod forward;
 pub(crate) mod gossip;
 pub(crate) mod info;
+mod join_flags;
 pub(crate) mod key;
 pub(crate) mod lab;
 mod launch;
@@ -92,6 +94,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> Outcome {
         Command::Approve(args) => trust::approve(session, &args).await,
         Command::Reject(args) => trust::reject(session, &args).await,
         Command::Trust(args) => trust::run(session, args).await,
+        Command::Fleet(args) => fleet::run(session, args).await,
         Command::Untrust(args) => trust::revoke(session, &args).await,
         Command::Ping(args) => ping::run(session, &args).await,
         Command::Connect(args) => streams::connect(session, &args).await,

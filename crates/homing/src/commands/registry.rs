@@ -104,7 +104,7 @@ pub(super) fn settings(args: &ServeArgs) -> Settings {
     all.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
 }
 
-fn print(out: Output, info: &Info) -> Result<(), ApiError> {
+fn print(out: Output, info: &Info, _: &homing_api::agent::ConfigView) -> Result<(), ApiError> {
     let served = info.serving_registry.as_ref().ok_or_else(|| {
         ApiError::new(Code::Internal, "the node is running without the registry role")
             .hint("homing doctor")

@@ -7,8 +7,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use homing_api::agent::{Info, ServedRelay};
+use homing_api::agent::{ConfigView, Info, ServedRelay};
 use homing_api::{ApiError, Code};
+use homing_base::fleet::FleetId;
 use homing_base::{Address, NodeId, RelayRef};
 use serde::Serialize;
 
@@ -16,7 +17,7 @@ use super::Outcome;
 use super::role;
 use super::start::Settings;
 use crate::output::{self, Output};
-use crate::render::fields;
+use crate::render::{fields, words};
 use crate::session::Session;
 
 /// Run a relay for agents that cannot connect directly
@@ -59,9 +60,18 @@ pub(super) struct ServeArgs {
     /// Allow only this agent; may be repeated [default: allow all]
     #[arg(long, value_name = "NODEID")]
     allow: Vec<NodeId>,
+    /// Allow only the members of this fleet, besides --allow; may be repeated
+    #[arg(long, value_name = "FLEET_ID", value_parser = fleet_id)]
+    fleet: Vec<FleetId>,
     /// Bytes per second that one client may send [default: no limit]
     #[arg(long, value_name = "BYTES")]
     rate: Option<u32>,
+}
+
+fn fleet_id(text: &str) -> Result<FleetId, &'static str> {
+    text.trim()
+        .parse()
+        .map_err(|_| "names are not unique, so use the fleet's ID: homing fleet show -o name")
 }
 
 /// `homing.relay/v1`: printed once the relay is ready.
@@ -76,6 +86,10 @@ struct Ready {
     node_id: NodeId,
     pid: u32,
     home: String,
+    /// `open`, `allow_list` or `fleet`.
+    access: &'static str,
+    allowed: Vec<NodeId>,
+    fleets: Vec<FleetId>,
 }
 
 pub(crate) async fn run(session: &Session, args: RelayArgs) -> Outcome {
@@ -86,6 +100,7 @@ pub(crate) async fn run(session: &Session, args: RelayArgs) -> Outcome {
 pub(super) fn settings(args: &ServeArgs) -> Settings {
     let text = |path: &PathBuf| path.display().to_string();
     let ids: Vec<_> = args.allow.iter().map(ToString::to_string).collect();
+    let fleets: Vec<_> = args.fleet.iter().map(ToString::to_string).collect();
     let limited = !ids.is_empty();
     let all = [
         ("relay.enabled", Some("true".to_owned())),
@@ -98,17 +113,18 @@ pub(super) fn settings(args: &ServeArgs) -> Settings {
         ("relay.key", args.key.as_ref().map(text)),
         ("relay.access", limited.then(|| "allow".to_owned())),
         ("relay.allow", limited.then(|| ids.join(","))),
+        ("relay.fleets", (!fleets.is_empty()).then(|| fleets.join(","))),
         ("relay.rate_limit_bytes_per_second", args.rate.map(|r| r.to_string())),
     ];
     all.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
 }
 
-fn print(out: Output, info: &Info) -> Result<(), ApiError> {
+fn print(out: Output, info: &Info, config: &ConfigView) -> Result<(), ApiError> {
     let served = info.serving_relay.as_ref().ok_or_else(|| {
         ApiError::new(Code::Internal, "the node is running, but not as a relay")
             .hint("homing doctor")
     })?;
-    let ready = ready(info, served);
+    let ready = ready(info, served, config);
     if out.format.is_json() {
         out.line(&ready);
         return Ok(());
@@ -118,7 +134,15 @@ fn print(out: Output, info: &Info) -> Result<(), ApiError> {
     Ok(())
 }
 
-fn ready(info: &Info, served: &ServedRelay) -> Ready {
+fn ready(info: &Info, served: &ServedRelay, config: &ConfigView) -> Ready {
+    let fleets = config.values.iter().find(|setting| setting.key == "relay.fleets");
+    let fleets: Vec<FleetId> =
+        fleets.and_then(|s| serde_json::from_value(s.value.clone()).ok()).unwrap_or_default();
+    let access = match (fleets.is_empty(), served.allowed.is_empty()) {
+        (false, _) => "fleet",
+        (true, false) => "allow_list",
+        (true, true) => "open",
+    };
     Ready {
         schema: "homing.relay/v1",
         relay: served.relay.clone(),
@@ -129,7 +153,28 @@ fn ready(info: &Info, served: &ServedRelay) -> Ready {
         node_id: info.node_id,
         pid: info.pid,
         home: info.home.clone(),
+        access,
+        allowed: served.allowed.iter().copied().filter(|id| *id != info.node_id).collect(),
+        fleets,
     }
+}
+
+fn admits(ready: &Ready) -> String {
+    if ready.access == "open" {
+        return "anyone (open); restrict it with --fleet or --allow".to_owned();
+    }
+    let mut groups: Vec<_> = ready
+        .fleets
+        .iter()
+        .map(|fleet| format!("members of fleet {}", fleet.fmt_short()))
+        .collect();
+    if groups.is_empty() || !ready.allowed.is_empty() {
+        groups.push(format!(
+            "{} on the allow-list",
+            words::count(ready.allowed.len() as u64, "agent")
+        ));
+    }
+    groups.join(" and ")
 }
 
 fn block(ready: &Ready) -> String {
@@ -137,6 +182,7 @@ fn block(ready: &Ready) -> String {
     fields(&[
         ("relay", ready.relay.to_string()),
         ("listening", format!("tcp {}{quic}", ready.listen)),
+        ("admits", admits(ready)),
         ("address", ready.address.to_string()),
         ("node ID", ready.node_id.to_string()),
         ("home", super::info::tilde(&ready.home)),

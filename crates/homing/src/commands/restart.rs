@@ -47,7 +47,7 @@ pub(crate) async fn run(session: &Session, args: RestartArgs) -> Outcome {
     }
     daemon::shut_down(session).await?;
     lifecycle::start(session, &args, &variables).await?;
-    start::report(session, true).await
+    start::report(session, &args, true).await
 }
 
 fn lacks_flag(daemon: &Info, flag: &str) -> bool {
@@ -123,7 +123,7 @@ async fn in_place(session: &Session, args: &StartArgs, old: &Info) -> Outcome {
         Ok(())
     };
     launch::wait_for_start(session, restarted).await??;
-    start::report(session, true).await
+    start::report(session, args, true).await
 }
 
 /// Returns whether the daemon's own flags or variables could take precedence over `args`.

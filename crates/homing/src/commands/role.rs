@@ -4,7 +4,7 @@
 //! alongside.
 
 use homing_api::ApiError;
-use homing_api::agent::Info;
+use homing_api::agent::{ConfigView, Info};
 use homing_node::home::Home;
 use homing_node::logs::LogTarget;
 
@@ -15,7 +15,7 @@ use crate::output::{self, Output};
 use crate::session::{Session, told};
 
 /// Prints the role's details once it is ready.
-pub(super) type Announcement = fn(Output, &Info) -> Result<(), ApiError>;
+pub(super) type Announcement = fn(Output, &Info, &ConfigView) -> Result<(), ApiError>;
 
 /// Runs the node until it is told to stop.
 pub(super) async fn serve(
@@ -31,7 +31,8 @@ pub(super) async fn serve(
     let out = session.out;
     let ready = move |client: homing_api::Client| {
         drop(tokio::spawn(async move {
-            let said = client.info().await.and_then(|info| announcement(out, &info));
+            let said =
+                async { announcement(out, &client.info().await?, &client.config().await?) }.await;
             if let Err(error) = said {
                 output::fail(&error, out.format);
             }

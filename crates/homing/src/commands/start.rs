@@ -17,6 +17,7 @@ use homing_node::spelling;
 use serde::Serialize;
 use tokio::time::Instant;
 
+use super::join_flags::{self, JoinFlags};
 use super::launch::running;
 use super::service::lifecycle;
 use super::{OK, Outcome, config, info};
@@ -42,6 +43,8 @@ pub(crate) struct StartArgs {
     /// A peer to join through: TICKET, ADDRESS@HOST:PORT, NODEID@HOST:PORT or HOST:PORT; may be repeated
     #[arg(long, value_name = "PEER")]
     pub(crate) peer: Vec<String>,
+    #[command(flatten)]
+    pub(crate) join: JoinFlags,
     /// Take over from an instance running elsewhere, without downtime
     #[arg(long)]
     pub(crate) takeover: bool,
@@ -88,6 +91,15 @@ pub(crate) struct DaemonState {
     pub(crate) info: Option<Info>,
 }
 
+/// The result of a start, with the fleet that `--join` named.
+#[derive(Serialize)]
+struct Started<'a> {
+    #[serde(flatten)]
+    state: &'a DaemonState,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    fleet: Option<&'a homing_api::fleets::Fleet>,
+}
+
 impl StartArgs {
     /// Converts the flags to configuration keys, joining lists with commas.
     pub(crate) fn settings(&self) -> Settings {
@@ -107,6 +119,9 @@ impl StartArgs {
         }
         if self.tun {
             settings.push(("tun.enabled", "true".to_owned()));
+        }
+        if self.join.ephemeral {
+            settings.push(("ephemeral", "true".to_owned()));
         }
         settings.extend(self.set.iter().cloned());
         settings
@@ -139,6 +154,7 @@ impl StartArgs {
             SavedFlags::reset(&session.home).map_err(told)?;
         }
         self.save(session).map_err(told)?;
+        self.join.stage(session)?;
         Ok(previous)
     }
 
@@ -147,6 +163,7 @@ impl StartArgs {
         if self.reset {
             SavedFlags::reset(&session.home).map_err(told)?;
         }
+        self.join.token()?;
         config::resolved(session, &self.settings())?;
         expect_key(session)
     }
@@ -165,6 +182,9 @@ impl StartArgs {
         self.set.iter().for_each(|(key, value)| push("--set", format!("{key}={value}")));
         if self.tun {
             flags.push("--tun".into());
+        }
+        if self.join.ephemeral {
+            flags.push("--ephemeral".into());
         }
         if self.takeover {
             flags.push("--takeover".into());
@@ -188,18 +208,21 @@ pub(crate) async fn up(session: &Session, args: &StartArgs) -> Outcome {
     if !changed {
         note_unapplied(session).await?;
     }
-    report(session, changed).await
+    report(session, args, changed).await
 }
 
-/// Prints the state of the running daemon, followed by any warnings.
-pub(super) async fn report(session: &Session, changed: bool) -> Outcome {
+/// Completes `--join`, and prints the state of the running daemon and any warnings.
+pub(super) async fn report(session: &Session, args: &StartArgs, changed: bool) -> Outcome {
+    let fleet = args.join.complete(session).await?;
     let info = wait_until_online(session).await?;
     let pid = Some(info.pid);
     let head = match changed {
         true => format!("{} daemon running (pid {})\n", session.out.good("✓"), info.pid),
         false => format!("unchanged: daemon running (pid {})\n", info.pid),
     };
-    let text = format!("{head}{}", info::block(&info));
+    let joined =
+        fleet.as_ref().map(|fleet| join_flags::summary(session, fleet)).unwrap_or_default();
+    let text = format!("{head}{}{joined}", info::block(&info));
     let state = DaemonState {
         schema: "homing.daemon/v1",
         running: true,
@@ -208,12 +231,12 @@ pub(super) async fn report(session: &Session, changed: bool) -> Outcome {
         info: Some(info),
     };
     let names = || state.info.iter().map(|i| i.node_id.to_string()).collect();
-    session.out.result(&state, names, || text);
+    session.out.result(&Started { state: &state, fleet: fleet.as_ref() }, names, || text);
     config::warn_about_saved_flags(session)?;
     for item in state.info.iter().flat_map(|info| &info.health) {
         let notable = item.severity != Severity::Info
             || ["no_relay", "key_group_readable"].contains(&item.code.as_str());
-        if changed && notable && !session.out.format.is_json() {
+        if (changed || fleet.is_some()) && notable && !session.out.format.is_json() {
             output::say(&format!("warning: {}: {}", item.title, item.text));
         }
     }

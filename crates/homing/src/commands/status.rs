@@ -16,17 +16,24 @@ use crate::session::Session;
 /// Show the path, latency and trust state of each peer
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  homing status\n  homing status agent-b\n  homing status --watch -o jsonl"
+    after_help = "Examples:\n  homing status\n  homing status agent-b\n  homing status --fleet research\n  homing status --watch -o jsonl"
 )]
 pub(crate) struct StatusArgs {
     /// Name, address or node ID of one peer
     peer: Option<String>,
+    /// List the members of a fleet instead [default: the only fleet]
+    #[arg(long, value_name = "FLEET", num_args = 0..=1, default_missing_value = "", conflicts_with = "peer")]
+    fleet: Option<String>,
     /// Print again after every change, until interrupted
     #[arg(long, short)]
     watch: bool,
 }
 
 pub(crate) async fn run(session: &Session, args: &StatusArgs) -> Outcome {
+    if let Some(fleet) = args.fleet.as_deref() {
+        let fleet = (!fleet.is_empty()).then_some(fleet);
+        return super::fleet::members::run(session, fleet, &[], args.watch).await;
+    }
     if args.watch {
         return watch(session, args).await;
     }

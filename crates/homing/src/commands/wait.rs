@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use homing_api::peers::PathKind;
+use homing_api::peers::{PathKind, PeerStatus};
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, Code};
+use homing_base::Service;
+use homing_base::fleet::MemberName;
 use serde::Serialize;
 use tokio::time::Instant;
 
@@ -14,6 +16,7 @@ use crate::render::words;
 use crate::session::Session;
 
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(60);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Wait for a connection, an approval or a direct path
@@ -109,10 +112,24 @@ fn has_ended(trust: TrustState) -> bool {
     !matches!(trust, None | Requested | Pending | Mutual)
 }
 
+/// Returns a peer's status. A fleet member may not have joined yet, and is dialled only on demand.
+async fn path_status(session: &Session, peer: &str) -> Result<Option<PeerStatus>, ApiError> {
+    let is_member = homing_node::spelling::peer(peer).parse::<MemberName>().is_ok();
+    let status = match status::of(session, peer).await {
+        Err(error) if is_member && error.code == Code::NotFound => None,
+        status => status?,
+    };
+    if status.as_ref().is_some_and(|s| s.trust.is_by_fleet() && s.path.kind == PathKind::Offline) {
+        // Every policy allows this service.
+        let _ = session.client()?.connect(peer, Service::CARD, DIAL_TIMEOUT).await;
+    }
+    Ok(status)
+}
+
 async fn path(session: &Session, peer: &str, wanted: &[PathKind]) -> Result<(), ApiError> {
     let deadline = Instant::now() + session.timeout.unwrap_or(TIMEOUT_DEFAULT);
     loop {
-        let status = status::of(session, peer).await?;
+        let status = path_status(session, peer).await?;
         if status
             .as_ref()
             .is_some_and(|s| wanted.contains(&s.path.kind) && !has_ended(s.trust.state))

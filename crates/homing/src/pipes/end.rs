@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use homing_api::streams::IncomingStream;
+use homing_api::fleets::{Membership, StreamArrival};
 use homing_api::{ApiError, Code};
 use homing_node::child::{Group, Program};
+use homing_node::fleet::startup::JOIN_VARIABLE;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::process::Command;
 
@@ -29,11 +30,17 @@ impl End {
     }
 
     /// Starts a shell command for an incoming stream, with the peer's identity in its environment.
-    pub(crate) fn program(command: &str, stream: &IncomingStream) -> Result<Self, ApiError> {
-        let environment = stream.peer.environment(&stream.service);
-        Program::spawn(Command::new("/bin/sh").args(["-c", command]).envs(environment))
-            .map(|program| End::Program(Box::new(program)))
-            .map_err(|e| ApiError::new(Code::Internal, format!("cannot start {command}: {e}")))
+    pub(crate) fn program(command: &str, stream: &StreamArrival) -> Result<Self, ApiError> {
+        let fleet = Membership::environment(stream.fleets.first());
+        let environment = stream.peer.environment(&stream.service).into_iter().chain(fleet);
+        Program::spawn(
+            Command::new("/bin/sh")
+                .args(["-c", command])
+                .envs(environment)
+                .env_remove(JOIN_VARIABLE),
+        )
+        .map(|program| End::Program(Box::new(program)))
+        .map_err(|e| ApiError::new(Code::Internal, format!("cannot start {command}: {e}")))
     }
 
     /// Returns the byte stream and, for a process, its group.

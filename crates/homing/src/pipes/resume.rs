@@ -443,7 +443,7 @@ async fn write_local(
 }
 
 fn is_trust(error: &ApiError) -> bool {
-    matches!(error.code, Code::PeerNotTrusted | Code::TrustExpired | Code::ScopeDenied)
+    error.code.denies_access()
 }
 
 fn session_error(ending: SessionFailure) -> ApiError {

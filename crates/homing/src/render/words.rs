@@ -46,6 +46,9 @@ pub(crate) fn trust_state(state: TrustState) -> &'static str {
 
 /// Summarises trust, such as `mutual (mcp), 21d left`.
 pub(crate) fn trust(facts: &TrustFacts) -> String {
+    if facts.is_by_fleet() {
+        return "fleet policy".to_owned();
+    }
     let mut text = trust_state(facts.state).to_owned();
     let granted = facts.allowed.as_ref().filter(|services| !services.is_empty());
     if let Some(services) = granted {

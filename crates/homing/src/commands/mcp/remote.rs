@@ -70,6 +70,5 @@ impl Remote {
 
 /// Returns whether every later message would fail in the same way, so that the command should exit.
 pub(super) fn is_fatal(error: &ApiError) -> bool {
-    [Code::PeerNotTrusted, Code::TrustExpired, Code::ScopeDenied, Code::DaemonNotRunning]
-        .contains(&error.code)
+    error.code.denies_access() || error.code == Code::DaemonNotRunning
 }

@@ -90,6 +90,13 @@ pub(super) struct Unexpose {
     name: String,
 }
 
+#[derive(Debug, Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct MaybeFleet {
+    /// The fleet's name [default: the only fleet]
+    fleet: Option<String>,
+}
+
 #[tool_router(router = reading, vis = "pub(super)")]
 impl Agent {
     #[tool(
@@ -154,6 +161,22 @@ impl Agent {
     )]
     async fn trust(&self) -> CallToolResult {
         answer(self.client.trust_list().await)
+    }
+
+    #[tool(
+        description = "List the members of this agent's fleet with their tags; reach one as NAME.FLEET",
+        annotations(title = "Fleet members", read_only_hint = true, open_world_hint = true)
+    )]
+    async fn fleet_members(&self, Parameters(of): Parameters<MaybeFleet>) -> CallToolResult {
+        answer(self.client.fleet_members(of.fleet.as_deref()).await)
+    }
+
+    #[tool(
+        description = "Show which fleet members may use which services",
+        annotations(title = "Fleet policy", read_only_hint = true, open_world_hint = false)
+    )]
+    async fn fleet_policy(&self, Parameters(of): Parameters<MaybeFleet>) -> CallToolResult {
+        answer(self.client.fleet_policy(of.fleet.as_deref()).await)
     }
 
     #[tool(

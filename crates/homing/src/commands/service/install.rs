@@ -275,7 +275,8 @@ async fn apply(
     let Target { unit, account, .. } = target;
     start::expect_key(session)?;
     account.impersonate(|| session.home.ensure().map_err(told))?;
-    let mut changed = !unit.is_enabled();
+    // The token file may be readable only before switching to the service's user.
+    let mut changed = flags.join.token()?.is_some() || !unit.is_enabled();
     for (path, text) in files {
         changed |= systemctl::write(path, text)?;
     }

@@ -1,0 +1,79 @@
+//! `homing fleet`: creates, joins and administers fleets.
+//!
+//! Commands sign in this process, so they work without a daemon. A running daemon supplies the
+//! member list and publishes the result.
+
+mod args;
+mod changes;
+mod invite;
+mod join;
+pub(super) mod members;
+mod overview;
+mod policy;
+
+use std::path::Path;
+
+use homing_api::{ApiError, Client};
+use homing_node::fleet::{Admin, Daemon, Keyring};
+use homing_node::text_file;
+
+pub(crate) use args::FleetArgs;
+use args::FleetCommand;
+
+use super::{Outcome, launch};
+use crate::output;
+use crate::session::{Session, told};
+
+/// The state that all fleet commands share.
+struct Context<'a> {
+    session: &'a Session,
+    /// The client, if the daemon is running.
+    daemon: Option<&'a Client>,
+    admin: Admin<'a>,
+    /// The fleet that the user selected.
+    fleet: Option<String>,
+}
+
+pub(crate) async fn run(session: &Session, args: FleetArgs) -> Outcome {
+    let keyring = args.keys.map_or_else(|| Keyring::of(&session.home), Keyring::at);
+    let daemon = launch::running(session).await?.and(Some(session.client()?));
+    let context = &Context {
+        session,
+        daemon,
+        admin: Admin::new(keyring, daemon.map(|client| client as &dyn Daemon)),
+        fleet: args.command.fleet().or(args.fleet),
+    };
+    match args.command {
+        FleetCommand::Create(args) => changes::create(context, args).await,
+        FleetCommand::Invite(args) => invite::run(context, *args).await,
+        FleetCommand::Join { token, ephemeral } => join::run(context, token, ephemeral).await,
+        FleetCommand::Leave(_) => join::leave(context).await,
+        FleetCommand::List => overview::list(context).await,
+        FleetCommand::Show(_) => overview::show(context).await,
+        FleetCommand::Members { tag, watch, .. } => {
+            members::run(session, context.fleet.as_deref(), &tag, watch).await
+        }
+        FleetCommand::Policy(command) => policy::run(context, command).await,
+        FleetCommand::Remove { agents, .. } => changes::remove(context, agents).await,
+        FleetCommand::Revoke { invitation, .. } => changes::revoke(context, invitation).await,
+        FleetCommand::Delegate { name, to } => changes::delegate(context, &name, to).await,
+        FleetCommand::Rotate(_) => changes::rotate(context).await,
+        FleetCommand::Export(_) => changes::export(context).await,
+        FleetCommand::Import { file } => changes::import(context, &file).await,
+    }
+}
+
+impl Context<'_> {
+    /// Prints advice to stderr, except in JSON mode.
+    fn advise(&self, text: &str) {
+        if !self.session.out.format.is_json() {
+            output::say(text);
+        }
+    }
+}
+
+/// Reads a text file, or standard input for `-`.
+fn read_input(path: &Path, bytes_max: u64) -> Result<String, ApiError> {
+    let path = if path == Path::new("-") { Path::new("/dev/stdin") } else { path };
+    text_file::read(path, bytes_max).map_err(told)
+}

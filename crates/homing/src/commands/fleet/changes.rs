@@ -1,0 +1,110 @@
+//! Commands that create a fleet, or sign or carry a change to one.
+
+use std::path::{Path, PathBuf};
+
+use homing_api::fleets::{CreateFleet, FleetChange, RevokeInvitation};
+use homing_base::Name;
+use homing_node::fleet::{policy_file, startup, update};
+use serde_json::json;
+
+use super::args::CreateArgs;
+use super::{Context, read_input};
+use crate::commands::{OK, Outcome, join_flags};
+use crate::render::{fields, words};
+
+pub(super) async fn create(context: &Context<'_>, args: CreateArgs) -> Outcome {
+    let policy = args.policy.as_ref().map(|file| read_input(file, policy_file::BYTES_MAX));
+    let request = CreateFleet { name: args.name, policy: policy.transpose()? };
+    let fleet = context.admin.create(&request, !args.no_join).await?;
+    let (name, out) = (&fleet.name, context.session.out);
+    let policy = match args.policy {
+        Some(file) => file.display().to_string(),
+        None => "all members can reach each other; to restrict that: homing fleet policy edit"
+            .to_owned(),
+    };
+    let mut pairs = vec![
+        ("ID", fleet.id.clone()),
+        ("key", context.admin.keyring().key_file(name).display().to_string()),
+        ("policy", policy),
+    ];
+    pairs.extend(fleet.membership.iter().map(|own| ("this agent", join_flags::describe(own))));
+    let text = || format!("{} created fleet {name}\n{}", out.good("✓"), fields(&pairs));
+    out.result(&fleet, || vec![fleet.id.clone()], text);
+    context.advise(&format!(
+        "Back up the key's directory. To add agents: homing fleet invite {name} --tag worker"
+    ));
+    Ok(OK)
+}
+
+pub(super) async fn remove(context: &Context<'_>, agents: Vec<String>) -> Outcome {
+    let change = context.admin.remove_all(context.fleet.as_deref(), &agents).await?;
+    report(context, &change, &format!("removed {}", agents.join(", ")));
+    if let Some(invitation) = &change.invitation {
+        context.advise(&format!(
+            "note: its token can still admit new keys. To revoke the token and remove everyone who used it: homing fleet revoke {invitation:.10} --fleet {}",
+            change.fleet
+        ));
+    }
+    Ok(OK)
+}
+
+pub(super) async fn revoke(context: &Context<'_>, mut invitation: String) -> Outcome {
+    if invitation == "-" || Path::new(&invitation).is_file() {
+        // A file that holds no token may just share its name with a delegate.
+        invitation = startup::read_token(&invitation).map_or(invitation, |token| token.to_string());
+    }
+    let request = RevokeInvitation { fleet: context.fleet.clone(), invitation };
+    let change = context.admin.revoke(&request).await?;
+    let members = words::count(change.removed.len() as u64, "known member");
+    report(context, &change, &format!("revoked, which removes {members}"));
+    Ok(OK)
+}
+
+pub(super) async fn delegate(context: &Context<'_>, name: &Name, to: Option<PathBuf>) -> Outcome {
+    let path = to.unwrap_or_else(|| format!("{name}.key").into());
+    let change = context.admin.delegate(context.fleet.as_deref(), name, &path).await?;
+    report(context, &change, &format!("wrote the key of delegate {name} to {}", path.display()));
+    context
+        .advise("Keep the file secret. On the machine that will use it: homing fleet import FILE");
+    Ok(OK)
+}
+
+pub(super) async fn rotate(context: &Context<'_>) -> Outcome {
+    let change = context.admin.rotate(context.fleet.as_deref()).await?;
+    report(context, &change, "replaced the fleet key");
+    let path = context.admin.keyring().key_file(&change.fleet);
+    context.advise(&format!(
+        "Earlier copies can no longer sign. Back up the directory of {}",
+        path.display()
+    ));
+    Ok(OK)
+}
+
+pub(super) async fn export(context: &Context<'_>) -> Outcome {
+    let ledger = context.admin.ledger(context.fleet.as_deref()).await?;
+    let text = update::encode(ledger.notices());
+    let value = json!({"schema": "homing.fleet_update/v1", "fleet": ledger.name(), "update": text});
+    context.session.out.value(&value, &text);
+    Ok(OK)
+}
+
+pub(super) async fn import(context: &Context<'_>, file: &Path) -> Outcome {
+    let change = context.admin.import(&read_input(file, update::BYTES_MAX)?).await?;
+    report(context, &change, "imported");
+    Ok(OK)
+}
+
+/// Prints a change, and says so if the fleet has not received it.
+pub(super) fn report(context: &Context<'_>, change: &FleetChange, what: &str) {
+    let (out, fleet) = (context.session.out, &change.fleet);
+    let mark = if change.changed { out.good("✓") } else { "unchanged:".to_owned() };
+    let names = || change.removed.iter().map(ToString::to_string).collect();
+    out.result(change, names, || format!("{mark} fleet {fleet}: {what}\n"));
+    if !change.published {
+        context.advise(&format!(
+            "note: the daemon is not running, so members have not received this. Pass the output of `homing fleet export {fleet}` to `homing fleet import -` on any running member."
+        ));
+    } else if change.confirmed_by == 0 {
+        context.advise("note: no other node has confirmed this yet; keep the daemon running until one connects");
+    }
+}

@@ -1,0 +1,35 @@
+//! `homing fleet join` and `homing fleet leave`.
+
+use homing_api::fleets::LeaveFleet;
+
+use super::Context;
+use crate::commands::join_flags::{self, JoinFlags};
+use crate::commands::service::lifecycle;
+use crate::commands::start::StartArgs;
+use crate::commands::{OK, Outcome};
+
+pub(super) async fn run(context: &Context<'_>, token: String, ephemeral: bool) -> Outcome {
+    let session = context.session;
+    let start = StartArgs { join: JoinFlags::new(token, ephemeral), ..StartArgs::default() };
+    if context.daemon.is_none() {
+        start.prepare(session)?;
+        lifecycle::start(session, &start, &[]).await?;
+    }
+    let fleet = start.join.complete(session).await?.expect("a token was given");
+    session.out.result(&fleet, || vec![fleet.id.clone()], || join_flags::summary(session, &fleet));
+    let health = session.client()?.info().await?.health;
+    for item in health.iter().filter(|item| item.code.starts_with("fleet_")) {
+        context.advise(&format!("warning: {}: {}", item.title, item.text));
+    }
+    Ok(OK)
+}
+
+pub(super) async fn leave(context: &Context<'_>) -> Outcome {
+    let session = context.session;
+    let done = session.client()?.leave_fleet(&LeaveFleet { fleet: context.fleet.clone() }).await?;
+    session.out.result(&done, Vec::new, || match done.changed {
+        true => format!("{} left the fleet\n", session.out.good("✓")),
+        false => "unchanged: this agent is not a member\n".to_owned(),
+    });
+    Ok(OK)
+}
