@@ -21,7 +21,7 @@ fn answering(name: &str, relay: &str) -> (Home, SocketAddr) {
 }
 
 /// Runs `dig`, or reports a skip if it is not installed.
-fn dig(server: SocketAddr, question: &[&str]) -> Option<String> {
+pub(crate) fn dig(server: SocketAddr, question: &[&str]) -> Option<String> {
     let mut command = Command::new("dig");
     command.args([&format!("@{}", server.ip()), "-p", &server.port().to_string()]);
     command.args(["+tries=2", "+time=20"]).args(question).env("HOME", "/nonexistent");

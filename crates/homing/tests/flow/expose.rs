@@ -10,13 +10,13 @@ use serde_json::Value;
 use crate::support::{Home, PATIENCE, agent, establish_trust, relay};
 
 /// `tests/python/web_server.py`, killed on drop.
-struct Web {
+pub(crate) struct Web {
     child: Child,
-    port: u16,
+    pub(crate) port: u16,
 }
 
 impl Web {
-    fn start(gate: &Path) -> Self {
+    pub(crate) fn start(gate: &Path) -> Self {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/python/web_server.py");
         let mut child = Command::new("python3")
             .args([script.as_path(), gate])
@@ -98,7 +98,7 @@ fn get(home: &Home, service: &str, path: &str) -> (String, String) {
 }
 
 /// Returns a header as the web server received it.
-fn seen(body: &str, name: &str) -> Option<String> {
+pub(crate) fn seen(body: &str, name: &str) -> Option<String> {
     let seen: Value = serde_json::from_str(body).unwrap_or_else(|e| panic!("{e}: {body}"));
     let mut all = seen["headers"].as_array().unwrap().iter();
     let found = all.find(|h| h[0].as_str().unwrap().eq_ignore_ascii_case(name))?;

@@ -14,6 +14,7 @@ mod dht;
 mod disks;
 mod dns;
 mod expose;
+mod fleet;
 mod forward;
 mod gateway;
 mod gossip;

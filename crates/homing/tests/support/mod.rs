@@ -51,7 +51,8 @@ impl Home {
 
     /// Builds a command for this home that ignores the developer's own settings.
     pub(crate) fn command(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_homing"));
+        let program = std::env::var("HOMING_TEST_BINARY");
+        let mut command = Command::new(program.as_deref().unwrap_or(env!("CARGO_BIN_EXE_homing")));
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with("HOMING_") {
                 command.env_remove(name);

@@ -1,0 +1,89 @@
+//! The policy, and members that move, are replaced or leave.
+
+use std::time::Instant;
+
+use serde_json::json;
+
+use super::{
+    Fleet, LOOPBACK, expose_echo, invite, member, open, ping, set_policy, text, until, until_json,
+    until_members, until_refused, until_state, wait_until_closed, write,
+};
+use crate::support::{Home, finished};
+
+const POLICY: &str = "# Only the database.\ndefault = 'deny'\n[[rule]]\nfrom = 'tag:worker'\nto = 'tag:db'\nservices = ['5432']\n";
+
+#[test]
+fn the_policy_is_explained_enforced_and_overridden_by_a_revocation() {
+    let Fleet { admin, .. } = &Fleet::new();
+    let worker = member("worker-3", &invite(admin, &["--tag", "worker"]));
+    let db = member("db-1", &invite(admin, &["--tag", "db"]));
+    expose_echo(&db, &["5432", "22"]);
+    let ssh = until(|| open(&worker, "db-1.research", "22"));
+
+    let editor = format!("cp {}", write(admin, "draft.toml", POLICY));
+    let edit = admin.command(&["fleet", "policy", "edit"]).env("VISUAL", editor).output();
+    assert_eq!(finished(edit.unwrap()).code, 0);
+    assert_eq!(admin.run(&["fleet", "policy", "show"]).stdout, POLICY);
+    assert_eq!(set_policy(admin, POLICY)["changed"], false);
+    assert_eq!(admin.json(&["fleet", "policy", "check"])["warnings"], json!([]));
+    wait_until_closed(&ssh);
+    let denied = until_refused(&worker, "db-1", "22", "policy_denied");
+    assert!(text(&denied["message"]).contains("fleet research"), "{denied}");
+    assert!(text(&denied["why"]).contains("default"), "{denied}");
+
+    let verdict = worker.until_ok(&["fleet", "policy", "test", "worker-3", "db-1", "5432"]);
+    assert_eq!((&verdict["allowed"], &verdict["rule"]["number"]), (&json!(true), &json!(1)));
+    assert_eq!(worker.run(&["fleet", "policy", "test", "tag:db", "tag:worker", "5432"]).code, 5);
+    for command in
+        [&["fleet", "invite"][..], &["fleet", "remove", "db-1"], &["fleet", "policy", "edit"]]
+    {
+        assert_eq!(worker.failure(command)["code"], "permission_denied");
+    }
+
+    let query = until(|| open(&worker, "db-1.research", "5432"));
+    db.json(&["trust", "revoke", "worker-3.research", "--yes"]);
+    wait_until_closed(&query);
+    until_refused(&worker, "db-1.research", "5432", "peer_not_trusted");
+}
+
+#[test]
+fn a_member_moves_with_its_key_and_a_lost_one_is_replaced_by_token() {
+    let Fleet { admin, url, .. } = &Fleet::new();
+    let token = invite(admin, &["--tag", "db", "--name", "db-1"]);
+    let peer = member("worker", &invite(admin, &[]));
+    let mut first = member("db-1", &token);
+    let since = until_state(&first, "member")["membership"]["since"].take();
+    ping(&peer, "db-1.research");
+
+    first.kill();
+    let mut moved = first.with_same_key();
+    moved.start(&[&["--relay", url], &LOOPBACK[..]].concat());
+    assert_eq!(until_state(&moved, "member")["membership"]["since"], since);
+    ping(&peer, "db-1.research");
+    ping(&moved, "worker.research");
+
+    moved.kill();
+    let (replacement, began) = (Home::new(), Instant::now());
+    replacement.json(&[&["up", "--join", &token], &LOOPBACK[..]].concat());
+    ping(&peer, "db-1.research");
+    println!("the replacement answered {:.2?} after its start", began.elapsed());
+    assert_eq!(peer.json(&["resolve", "db-1.research"])["node_id"], replacement.node_id());
+}
+
+#[test]
+fn members_that_leave_or_are_ephemeral_disappear() {
+    let Fleet { admin, .. } = &Fleet::new();
+    let token = invite(admin, &[]);
+    let (mut job, mut guest) = (Home::new(), Home::new());
+    job.start(&[&["--hostname", "job", "--ephemeral", "--join", &token], &LOOPBACK[..]].concat());
+    guest.start(&[&["--hostname", "guest"], &LOOPBACK[..]].concat());
+    assert_eq!(guest.json(&["fleet", "join", &token])["state"], "member");
+    ping(&guest, "laptop.research");
+    let members = until_members(admin, 3);
+    assert_eq!((&members[1]["name"], &members[1]["ephemeral"]), (&json!("job"), &json!(true)));
+
+    job.kill();
+    assert_eq!(guest.json(&["fleet", "leave"])["changed"], true);
+    until_json(&guest, &["fleet", "list"], |list| list["fleets"][0]["state"] != "member");
+    until_members(admin, 1);
+}

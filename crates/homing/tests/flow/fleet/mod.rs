@@ -1,0 +1,157 @@
+//! Tests fleets with real daemons. This file has the shared setup.
+
+mod keys;
+mod members;
+mod names;
+mod scale;
+mod tokens;
+
+use std::io::{Read, Write};
+use std::net::TcpListener;
+use std::os::unix::net::UnixStream;
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use crate::support::{Home, PATIENCE, agent, relay};
+
+const LOOPBACK: [&str; 2] = ["--listen", "127.0.0.1:0"];
+
+/// A relay, and an agent that has created the fleet `research`.
+struct Fleet {
+    admin: Home,
+    url: String,
+    _relay: Home,
+}
+
+impl Fleet {
+    fn new() -> Self {
+        let (relay, url) = relay();
+        let admin = agent("laptop", &url);
+        assert_eq!(admin.json(&["fleet", "create", "research"])["state"], "member");
+        Self { admin, url, _relay: relay }
+    }
+}
+
+fn invite(admin: &Home, flags: &[&str]) -> String {
+    text(&admin.json(&[&["fleet", "invite", "research"], flags].concat())["token"])
+}
+
+/// Starts an agent that knows nothing but its name and a token.
+fn member(name: &str, token: &str) -> Home {
+    let mut home = Home::new();
+    home.start(&[&["--hostname", name, "--join", token], &LOOPBACK[..]].concat());
+    home
+}
+
+fn set_policy(admin: &Home, policy: &str) -> Value {
+    admin.json(&["fleet", "policy", "set", &write(admin, "policy.toml", policy)])
+}
+
+/// Writes a file into a home and returns its path.
+fn write(home: &Home, file: &str, contents: &str) -> String {
+    std::fs::write(home.path(file), contents).unwrap();
+    home.path(file).display().to_string()
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_else(|| panic!("not a string: {value}")).to_owned()
+}
+
+#[track_caller]
+fn until<T>(mut attempt: impl FnMut() -> Result<T, Value>) -> T {
+    let deadline = Instant::now() + 2 * PATIENCE;
+    loop {
+        match attempt() {
+            Ok(value) => return value,
+            Err(last) => assert!(Instant::now() < deadline, "gave up at: {last}"),
+        }
+        std::thread::sleep(Duration::from_millis(50));
+    }
+}
+
+/// Repeats a command until its result passes `check`.
+#[track_caller]
+fn until_json(home: &Home, args: &[&str], check: impl Fn(&Value) -> bool) -> Value {
+    until(|| {
+        let value = home.until_ok(args);
+        if check(&value) { Ok(value) } else { Err(value) }
+    })
+}
+
+#[track_caller]
+fn until_state(home: &Home, state: &str) -> Value {
+    until_json(home, &["fleet", "list"], |list| list["fleets"][0]["state"] == state)["fleets"][0]
+        .take()
+}
+
+#[track_caller]
+fn until_members(home: &Home, count: usize) -> Value {
+    let is_complete = |list: &Value| list["members"].as_array().unwrap().len() == count;
+    until_json(home, &["status", "--fleet", "research"], is_complete)["members"].take()
+}
+
+#[track_caller]
+fn until_health(home: &Home, text: &str) {
+    until_json(home, &["status"], |status| status["health"].to_string().contains(text));
+}
+
+fn ping(from: &Home, to: &str) {
+    from.until_ok(&["ping", to, "-c", "1"]);
+}
+
+/// Exposes an echo server under each service name.
+fn expose_echo(home: &Home, services: &[&str]) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            std::thread::spawn(move || std::io::copy(&mut &stream, &mut &stream));
+        }
+    });
+    for service in services {
+        home.json(&["expose", &address, "--name", service, "--tcp"]);
+    }
+}
+
+/// Opens a stream to an echo service and checks that it answers, or returns the API's error.
+fn open(home: &Home, peer: &str, service: &str) -> Result<UnixStream, Value> {
+    let mut stream = UnixStream::connect(home.path("homing.sock")).unwrap();
+    stream.set_read_timeout(Some(2 * PATIENCE)).unwrap();
+    let request = format!(
+        "POST /v1/connect?peer={peer}&service={service}&timeout_ms=5000 HTTP/1.1\r\nHost: homing\r\nConnection: Upgrade\r\nUpgrade: homing-stream\r\n\r\n"
+    );
+    stream.write_all(request.as_bytes()).unwrap();
+    let (mut head, mut byte) = (Vec::new(), [0]);
+    while !head.ends_with(b"\r\n\r\n") {
+        stream.read_exact(&mut byte).unwrap();
+        head.extend(byte);
+    }
+    if !head.starts_with(b"HTTP/1.1 101") {
+        return Err(serde_json::Deserializer::from_reader(stream)
+            .into_iter()
+            .next()
+            .unwrap()
+            .unwrap());
+    }
+    if echoes(&stream) { Ok(stream) } else { Err("the stream broke".into()) }
+}
+
+fn echoes(mut stream: &UnixStream) -> bool {
+    stream.write_all(b"x").and_then(|()| stream.read_exact(&mut [0])).is_ok()
+}
+
+#[track_caller]
+fn wait_until_closed(mut stream: &UnixStream) {
+    let end = stream.read(&mut [0]).map_err(|error| error.kind());
+    assert!(matches!(end, Ok(0) | Err(std::io::ErrorKind::ConnectionReset)), "{end:?}");
+}
+
+/// Waits until a stream is refused with `code`.
+#[track_caller]
+fn until_refused(home: &Home, peer: &str, service: &str, code: &str) -> Value {
+    until(|| match open(home, peer, service) {
+        Err(error) if error["code"] == code => Ok(error),
+        other => Err(other.err().unwrap_or_else(|| "the stream opened".into())),
+    })
+}

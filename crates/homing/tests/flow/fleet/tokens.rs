@@ -1,0 +1,89 @@
+//! The ways to pass a token, its limits, and relays that admit by fleet.
+
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+
+use serde_json::{Value, json};
+
+use super::{Fleet, LOOPBACK, invite, member, ping, text, until_health, until_state, write};
+use crate::support::{Home, Running, finished};
+
+#[test]
+fn a_token_works_from_every_source_and_leaves_no_trace() {
+    let mut admin = Home::new();
+    admin.json(&["fleet", "create", "research"]);
+    admin.start(&[&["--hostname", "laptop"], &LOOPBACK[..]].concat());
+    let token = invite(&admin, &["--tag", "worker"]);
+    let file = write(&admin, "join", &format!("\u{feff}{token}\r\n"));
+    let credentials = admin.dir().to_str().unwrap();
+    let sources: [(&[&str], _); 4] = [
+        (&["--join", &token], None),
+        (&["--join", &file], None),
+        (&[], Some(("HOMING_JOIN", token.as_str()))),
+        (&[], Some(("CREDENTIALS_DIRECTORY", credentials))),
+    ];
+    for (flags, variable) in sources {
+        let home = Home::new();
+        let start = |verb| {
+            let mut command = home.command(&[&[verb, "--json"], flags, &LOOPBACK].concat());
+            let done = finished(command.envs(variable).output().unwrap());
+            serde_json::from_str::<Value>(&done.stdout).unwrap_or_else(|_| panic!("{done:?}"))
+        };
+        let (first, second) = (start("up"), start("restart"));
+        assert_eq!(first["fleet"]["membership"]["tags"], json!(["worker"]));
+        assert_eq!(first["fleet"]["membership"], second["fleet"]["membership"]);
+        ping(&home, "laptop.research");
+        let mut grep = Command::new("grep");
+        grep.args(["-rl", &token[..60], &format!("/proc/{}/cmdline", second["pid"])]);
+        assert_eq!(finished(grep.arg(home.dir()).output().unwrap()).stdout, "");
+    }
+
+    for damaged in [&token[..token.len() - 9], &token[3..]] {
+        let error = Home::new().failure(&["up", "--join", damaged]);
+        assert!(error["code"] == "usage" && !error.to_string().contains(&token[20..60]), "{error}");
+    }
+}
+
+#[test]
+fn a_token_can_be_used_up_and_revoked_with_its_members() {
+    let Fleet { admin, .. } = &Fleet::new();
+    let token = invite(admin, &["--uses", "1"]);
+    let mut first = member("first", &token);
+    ping(&first, "laptop.research");
+    let second = Home::new();
+    let refused = second
+        .until_error(&[&["up", "--join", &token], &LOOPBACK[..]].concat(), "invitation_invalid");
+    assert!(text(&refused["why"]).contains("use limit"), "{refused}");
+    assert_eq!(admin.json(&["fleet", "show"])["invitations"][1]["used"], 1);
+
+    assert_eq!(admin.json(&["fleet", "revoke", &token])["removed"], json!([first.node_id()]));
+    until_state(&first, "removed");
+    first.kill();
+    first.start(&[&["--hostname", "first", "--join", &token], &LOOPBACK[..]].concat());
+    until_health(&first, "fleet_membership_ended");
+    assert_eq!(first.failure(&["ping", "laptop.research"])["code"], "invitation_invalid");
+    first.json(&["fleet", "join", &invite(admin, &[])]);
+    ping(admin, "first.research");
+}
+
+#[test]
+fn a_relay_admits_only_current_members_of_its_fleet() {
+    let (relay, mut admin, mut stranger) = (Home::new(), Home::new(), Home::new());
+    let id = text(&admin.json(&["fleet", "create", "research"])["id"]);
+    let mut command =
+        relay.command(&["relay", "serve", "--json", "--fleet", &id, "--quic-port", "0"]);
+    command.args(LOOPBACK).env("HOMING_LISTEN", LOOPBACK[1]).stdout(Stdio::piped());
+    let mut server = Running(command.spawn().unwrap());
+    let line = BufReader::new(server.0.stdout.as_mut().unwrap()).lines().next().unwrap();
+    let ready: Value = serde_json::from_str(&line.unwrap()).unwrap();
+    assert_eq!((&ready["access"], &ready["fleets"]), (&json!("fleet"), &json!([id])));
+    let url = text(&ready["relay"]);
+
+    stranger.spawn(&[&["daemon", "run", "--relay", &url], &LOOPBACK[..]].concat());
+    admin.start(&[&["--relay", &url], &LOOPBACK[..]].concat());
+    let worker = member("worker", &invite(&admin, &[]));
+    ping(&admin, "worker.research");
+    admin.json(&["fleet", "remove", "worker"]);
+    until_health(&stranger, "admits only members of fleet");
+    until_health(&worker, "admits only members of fleet");
+}
