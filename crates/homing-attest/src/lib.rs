@@ -9,9 +9,13 @@
 //! caller decides whether that is acceptable. `docs/design/attestation-checks.md` lists every
 //! check.
 
+pub mod binding;
 pub mod collateral;
 pub mod limits;
 pub mod producer;
+pub mod software;
+pub mod statement;
+pub mod tpm;
 pub mod x509;
 
 mod claims;

@@ -59,8 +59,9 @@ pub fn sign(key: &IdentityKey, domain: Domain, payload: &[u8]) -> Vec<u8> {
     sign_with_aad(key, domain.aad(), payload)
 }
 
-/// Works like [`sign`] for a format whose domain is private to this crate.
-pub(crate) fn sign_with_aad(key: &IdentityKey, aad: &[u8], payload: &[u8]) -> Vec<u8> {
+/// Works like [`sign`] for a format that defines its own domain string.
+#[must_use]
+pub fn sign_with_aad(key: &IdentityKey, aad: &[u8], payload: &[u8]) -> Vec<u8> {
     let signature = key.sign(&to_be_signed(aad, payload));
     let mut bytes = Vec::with_capacity(payload.len() + 80);
     let mut e = Encoder::new(&mut bytes);
@@ -103,7 +104,13 @@ pub fn parse(bytes: &[u8], bytes_max: usize) -> Result<(&[u8], Signature), CborE
 /// Verifies a signature over `payload` in the given domain.
 #[must_use]
 pub fn verify(key: &PublicKey, domain: Domain, payload: &[u8], signature: &Signature) -> bool {
-    key.verifies(&to_be_signed(domain.aad(), payload), signature)
+    verify_with_aad(key, domain.aad(), payload, signature)
+}
+
+/// Verifies a signature made by [`sign_with_aad`].
+#[must_use]
+pub fn verify_with_aad(key: &PublicKey, aad: &[u8], payload: &[u8], signature: &Signature) -> bool {
+    key.verifies(&to_be_signed(aad, payload), signature)
 }
 
 /// `Sig_structure` of RFC 9052 §4.4.

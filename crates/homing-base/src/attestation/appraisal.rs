@@ -18,6 +18,8 @@ pub struct Appraisal {
     pub invalid: BTreeMap<EvidenceKind, String>,
     /// The kinds that the agent could not produce, with its own explanation.
     pub unavailable: BTreeMap<EvidenceKind, String>,
+    /// Why the TPM's key could not be traced to its manufacturer, if that was tried.
+    pub unendorsed: Option<String>,
     /// The earliest expiry of the certificates and collateral used.
     pub valid_until: Option<Wall>,
 }
@@ -47,6 +49,9 @@ impl Appraisal {
     }
 
     fn explain(&self, mismatch: &Mismatch) -> String {
+        if let (Mismatch::UnknownKey(_), Some(reason)) = (mismatch, &self.unendorsed) {
+            return format!("{mismatch}; {reason}");
+        }
         let Mismatch::Missing(kind) = mismatch else { return mismatch.to_string() };
         match (self.invalid.get(kind), self.unavailable.get(kind)) {
             (Some(reason), _) => reason.clone(),

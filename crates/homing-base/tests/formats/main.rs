@@ -4,6 +4,7 @@
 //! deliberate change.
 
 mod arbitrary;
+mod attestation;
 mod cbor;
 mod foreign_cose;
 mod foreign_ipns;
