@@ -2,6 +2,7 @@
 //!
 //! Commands, their answers and each protocol's data types are in the submodules.
 
+mod attestation;
 mod audit;
 mod commands;
 mod discovery;
@@ -23,6 +24,10 @@ use crate::audit::witness::{Fork, Held, WitnessWrite};
 pub use crate::dht::{Contact, Kind, Reach, Slot};
 pub use crate::ids::{DialId, LinkId, RequestId};
 use crate::message::{ByeReason, Message, Network};
+pub use attestation::{
+    AttestationCommand, AttestationRequest, AttestationView, Challenge, Report,
+    ServiceRequirements, Standing,
+};
 pub use audit::{LogEvent, LogRequest};
 pub use commands::{
     Answer, Command, Failure, Layer, PeerRef, Resolution, StorageFault, TrustState,
@@ -237,6 +242,8 @@ pub enum Output {
     },
     /// An instruction for this agent's audit log.
     AuditLog(LogRequest),
+    /// Challenges a peer, or applies a changed verdict to open streams.
+    Attestation(AttestationRequest),
     /// An instruction for the port prediction sockets.
     Ports(PortRequest),
     /// Reports a new, verified record from gossip so that a registry can list it.
@@ -491,6 +498,15 @@ pub enum Event {
     Message(MessageEvent),
     /// A fleet's members, policy or keys changed.
     Fleet(FleetEvent),
+    /// A peer's evidence was judged, or its verdict changed.
+    Attestation {
+        /// The attester.
+        peer: NodeId,
+        /// The [`Standing::label`] of the verdict.
+        state: &'static str,
+        /// The reason for the verdict.
+        reason: String,
+    },
     /// A reference was published, renewed or changed.
     Reference(ReferenceEvent),
     /// A peer violated the protocol.

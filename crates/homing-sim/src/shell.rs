@@ -70,7 +70,7 @@ impl World {
             Output::Close { link, reason } => self.close(run, link, &format!("{reason:?}")),
             Output::Sever { peer } => self.sever(run, peer),
             // All simulated streams use the same service.
-            Output::Confine { .. } => {}
+            Output::Confine { .. } | Output::Attestation(_) => {}
             Output::Admit { endpoint, peer } => {
                 self.runs[run.0].admitted.insert(endpoint, peer);
             }
@@ -333,7 +333,7 @@ impl World {
             Output::Send { .. } => return,
             Output::Close { link, .. } => (35, link.0.to_be_bytes().to_vec()),
             Output::Sever { peer } => (36, peer.0.to_vec()),
-            Output::Confine { .. } => return,
+            Output::Confine { .. } | Output::Attestation(_) => return,
             Output::Admit { endpoint, .. } => (37, endpoint.0.to_vec()),
             Output::Expel { endpoint } => (38, endpoint.0.to_vec()),
             Output::Reply { request, .. } => (39, request.0.to_be_bytes().to_vec()),

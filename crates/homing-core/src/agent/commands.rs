@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use homing_base::attestation::Requirement;
 use homing_base::limits::{CARD_URL_BYTES_MAX, SERVICES_MAX};
 use homing_base::record::CardRef;
 use homing_base::{InstanceId, Mono, Name, NodeId, Now, Scope, Seq, Service, StatementKind, Wall};
@@ -41,11 +42,17 @@ impl Agent {
             }
             Command::Reference(command) => self.on_reference_command(now, command),
             Command::Approve { peer, services, lifetime } => {
-                self.approve(now, &peer, services, lifetime)
+                self.approve(now, &peer, services, lifetime, None)
             }
+            Command::ApproveIf { peer, services, lifetime, requirement } => {
+                self.approve(now, &peer, services, lifetime, Some(requirement))
+            }
+            Command::Attestation(command) => Ok(self.on_attestation_command(now, command)),
             Command::Reject { peer } => self.reject(now, &peer),
             Command::Revoke { peer } => self.revoke(now, &peer),
-            Command::Authorize { endpoint, service } => self.authorize(now, endpoint, service),
+            Command::Authorize { endpoint, service } => {
+                return self.authorize_stream(now, request, endpoint, service);
+            }
             Command::Alias { name, peer: None } => Ok(self.set_alias(name, None)),
             Command::AddPeer(hint) => self.add_peer(now, hint),
             Command::SetServices(services) => self.set_services(services),
@@ -218,7 +225,16 @@ impl Agent {
         let previous = pair.and_then(|p| p.ours.as_ref()).filter(|s| is_consent(s));
         let services = scope.or(previous.map(|s| s.scope())).and_then(services_of);
         let kind = StatementKind::Request;
-        let terms = Terms { kind, services, expires, reason, name, above: Seq(0), requested: None };
+        let terms = Terms {
+            kind,
+            services,
+            expires,
+            reason,
+            name,
+            above: Seq(0),
+            requested: None,
+            require: None,
+        };
         if self.already_asks(peer, state, &terms, lifetime) {
             return Ok(Answer::Trust { peer, state, changed: false });
         }
@@ -264,12 +280,14 @@ impl Agent {
         reference: &PeerRef,
         services: Option<Vec<Service>>,
         lifetime: Option<Duration>,
+        require: Option<Option<Requirement>>,
     ) -> Outcome {
         self.check_active()?;
         let peer = self.requester(now, reference)?;
         let state = self.trust.state(now, peer);
         let pair = self.trust.pair(peer).cloned().unwrap_or_default();
         let scope = checked_scope(services)?;
+        let new_condition = require.clone().is_some_and(|new| new.map(Ok) != pair.required);
         let (default_scope, default_end) = match (state, &pair.ours, &pair.theirs) {
             (TrustState::Pending, _, Some(asked)) => {
                 (asked.services.clone().map_or(Scope::All, scope_of), asked.expires)
@@ -280,7 +298,7 @@ impl Agent {
             (TrustState::Mutual, Some(ours), _) => {
                 let more = pair.requested_by_peer(now);
                 let same_scope = scope.as_ref().is_none_or(|scope| *scope == ours.scope());
-                if same_scope && more.is_none() && lifetime.is_none() {
+                if same_scope && more.is_none() && lifetime.is_none() && !new_condition {
                     return Ok(Answer::Trust { peer, state, changed: false });
                 }
                 (union(ours.scope(), more), ours.expires)
@@ -296,18 +314,20 @@ impl Agent {
             name: self.settings.name.clone(),
             above: Seq(0),
             requested: pair.requested_by_us(now),
+            require,
         };
-        let Some(old) = pair.ours.filter(|_| state == TrustState::Mutual) else {
+        let Some(old) = pair.ours.filter(|_| state == TrustState::Mutual || new_condition) else {
             return self.give(now, peer, terms);
         };
         let shorter = terms.expires.is_some_and(|end| old.expires.is_none_or(|old| end < old));
-        let issued = match shorter || union(scope.clone(), Some(old.scope())) != scope {
-            true => self.issue_restriction(now, peer, terms),
-            false => self.issue_statement(now, peer, terms),
-        };
+        let issued =
+            match shorter || new_condition || union(scope.clone(), Some(old.scope())) != scope {
+                true => self.issue_restriction(now, peer, terms),
+                false => self.issue_statement(now, peer, terms),
+            };
         issued.map_err(|e| Failure::Invalid(e.to_string()))?;
         self.outputs.push_back(Output::Confine { peer, scope });
-        Ok(Answer::Trust { peer, state, changed: true })
+        Ok(Answer::Trust { peer, state: self.trust.state(now, peer), changed: true })
     }
 
     fn reject(&mut self, now: Now, reference: &PeerRef) -> Outcome {
@@ -340,7 +360,12 @@ impl Agent {
         Ok(Answer::Trust { peer, state: self.trust.state(now, peer), changed })
     }
 
-    fn authorize(&mut self, now: Now, endpoint: InstanceId, service: Service) -> Outcome {
+    pub(super) fn authorize(
+        &mut self,
+        now: Now,
+        endpoint: InstanceId,
+        service: Service,
+    ) -> Outcome {
         let unproven = Failure::Unproven { endpoint };
         let peer = self.admission.owner(endpoint).ok_or(unproven)?;
         match self.effective_trust(now, peer) {

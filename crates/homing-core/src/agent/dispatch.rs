@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use homing_base::limits::{DIRECT_ADDRESSES_MAX, RECORDS_PER_MESSAGE_MAX, RELAYS_MAX};
 use homing_base::{NodeId, Now, Service};
 
+use super::attestation::{Call, Gate};
 use super::protocols::PROTOCOLS;
 use super::protocols::PeerEvent;
 use super::{Agent, MainDoor};
@@ -180,9 +181,15 @@ impl Agent {
         }
     }
 
-    fn on_echo(&mut self, now: Now, id: LinkId, peer: NodeId, token: u64) {
+    pub(super) fn on_echo(&mut self, now: Now, id: LinkId, peer: NodeId, token: u64) {
         let refused = match self.effective_trust(now, peer) {
-            TrustState::Mutual if self.allows(peer, &ping()) => None,
+            TrustState::Mutual if self.allows(peer, &ping()) => {
+                match self.link_gate(now, id, Some(Service::PING)) {
+                    Gate::Open => None,
+                    Gate::Wait => return self.hold_call(now, peer, Call::Echo { link: id, token }),
+                    Gate::Closed(_) => Some(Refusal::ScopeDenied),
+                }
+            }
             TrustState::Mutual => Some(Refusal::ScopeDenied),
             TrustState::Expired => Some(Refusal::TrustExpired),
             _ => Some(Refusal::NotTrusted),

@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 use homing_base::{InstanceId, MessageId, Mono, NodeId, Now, Service};
 
 use super::Agent;
+use super::attestation::{Call, Gate};
 use super::protocols::Protocol;
 use crate::io::{
     Answer, Batch, Draft, Event, Failure, Incoming, LinkId, MessageCommand, MessagesView, Outgoing,
-    OutgoingState, StoredMessages, Subscription, Write,
+    OutgoingState, StoredMessages, Subscription, Verdict, Write,
 };
 use crate::message::Message;
 use crate::messages::wire::{self, Mail, Receipt};
@@ -82,7 +83,7 @@ impl Agent {
         Rights { trusted, message: covers(Service::MESSAGE), topic: covers(Service::TOPIC) }
     }
 
-    fn on_mail(&mut self, now: Now, id: LinkId, peer: NodeId, bytes: &[u8]) {
+    pub(super) fn on_mail(&mut self, now: Now, id: LinkId, peer: NodeId, bytes: &[u8]) {
         if !self.active() {
             return;
         }
@@ -97,18 +98,31 @@ impl Agent {
         let rights = self.rights_of(now, peer);
         if !rights.trusted {
             self.counters.mail_refused += 1;
-            return self.refuse_mail(id, &mail);
+            return self.refuse_mail(id, &mail, Verdict::NotTrusted);
+        }
+        if let Mail::Deliver(parcels) = &mail {
+            let is_message = rights.message && parcels.iter().any(|parcel| parcel.topic.is_none());
+            match self.link_gate(now, id, is_message.then_some(Service::MESSAGE)) {
+                Gate::Open => {}
+                Gate::Wait => {
+                    return self.hold_call(
+                        now,
+                        peer,
+                        Call::Mail { link: id, bytes: bytes.to_vec() },
+                    );
+                }
+                Gate::Closed(_) => return self.refuse_mail(id, &mail, Verdict::ScopeDenied),
+            }
         }
         self.mail.machine.handle(now, MessagesInput::Mail { from: peer, mail, rights });
         self.pump_messages(now);
     }
 
-    /// Refuses a batch from an untrusted sender with a single receipt.
-    fn refuse_mail(&mut self, id: LinkId, mail: &Mail) {
+    /// Refuses a batch with a single receipt.
+    fn refuse_mail(&mut self, id: LinkId, mail: &Mail, verdict: Verdict) {
         if let Mail::Deliver(parcels) = mail
             && let Some(first) = parcels.first()
         {
-            let verdict = crate::io::Verdict::NotTrusted;
             let receipts = Mail::Receipts(vec![Receipt { id: first.id, verdict }]);
             self.send(id, Message::Mail(wire::encode(&receipts)));
         }
@@ -154,7 +168,10 @@ impl Agent {
             MessageCommand::Publish { topic, body } => {
                 let subscribers = messages.subscribers();
                 let mut allowed: Vec<NodeId> = subscribers.into_iter().map(|(p, _)| p).collect();
-                allowed.retain(|peer| self.rights_of(now, *peer).topic);
+                allowed.retain(|peer| {
+                    self.rights_of(now, *peer).topic
+                        && !self.is_rejected_for(now, *peer, Service::TOPIC)
+                });
                 let messages = &mut self.mail.machine;
                 let told = messages.publish(now, &topic, &body, |peer| allowed.contains(&peer));
                 told.map(|peers| Answer::Published { peers }).map_err(failure)
@@ -170,6 +187,21 @@ impl Agent {
         self.pump_messages(now);
     }
 
+    /// Sends a connected peer's messages again, as if it had just connected.
+    pub(super) fn restart_delivery(&mut self, now: Now, peer: NodeId) {
+        if let Some(&(_, instance)) = self.mail.up.get(&peer) {
+            self.mail.machine.handle(now, MessagesInput::PeerUp { peer, instance });
+            self.pump_messages(now);
+        }
+    }
+
+    /// Returns whether the peer's evidence lets it receive this mail. If not, the outbox retries.
+    fn may_deliver(&mut self, now: Now, link: LinkId, mail: &Mail) -> bool {
+        let Mail::Deliver(parcels) = mail else { return true };
+        let has_event = parcels.iter().any(|parcel| parcel.topic.is_some());
+        self.link_gate(now, link, has_event.then_some(Service::TOPIC)) == Gate::Open
+    }
+
     fn pump_messages(&mut self, now: Now) {
         let mut batch = Batch::new();
         while let Some(output) = self.mail.machine.poll_output() {
@@ -178,7 +210,9 @@ impl Agent {
                 MessagesOutput::Send { to, mail } => {
                     // Messages and receipts are persisted before they are sent.
                     self.persist(std::mem::take(&mut batch));
-                    if let Some((link, _)) = self.mail_link(now, to) {
+                    if let Some((link, _)) = self.mail_link(now, to)
+                        && self.may_deliver(now, link, &mail)
+                    {
                         self.send(link, Message::Mail(wire::encode(&mail)));
                     }
                 }

@@ -7,10 +7,12 @@
 //! | `records`, `standby`, `lookups` | publish, receive and resolve records; duplicate instances |
 //! | `commands`, `pending`, `views` | local commands and read-only queries |
 //! | `protocols` | the interface and list of `fleets`, `dht`, `gossip`, `mail`, `references`, `witness`, `ports` |
+//! | `attestation` | make access depend on evidence |
 //! | `audit_log` | entries for the audit log |
 //!
 //! After every input, `Agent::settle` runs the work that is due and computes the next wakeup.
 
+mod attestation;
 mod audit_log;
 mod commands;
 mod dht;
@@ -80,6 +82,7 @@ pub struct Agent {
     own: Own,
     known: Known,
     trust: Trust,
+    attestation: attestation::AttestationState,
     names: Names,
     links: Links,
     admission: Admission,
@@ -177,6 +180,7 @@ impl Agent {
                 records_max,
             ),
             trust: Trust::new(now, me, stored.statements),
+            attestation: attestation::AttestationState::default(),
             names: Names::new(stored.aliases, stored.pins),
             links: Links::default(),
             admission: Admission::default(),
@@ -319,6 +323,7 @@ impl Agent {
         for (protocol, _) in &PROTOCOLS {
             (protocol.tick)(self, now);
         }
+        self.tick_attestation(now);
         self.finish_lookups(now);
         self.reconcile_goals(now);
         self.advance_pending(now);
@@ -340,6 +345,7 @@ impl Agent {
             expiry,
             own,
             sweep,
+            self.attestation.wakeup,
             self.links_deadline(now),
             self.admission.deadline(),
             self.drain_deadline(),

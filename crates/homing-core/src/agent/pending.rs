@@ -11,6 +11,7 @@ use std::time::Duration;
 use homing_base::{Mono, NodeId, Now, Service};
 
 use super::Agent;
+use super::attestation::Gate;
 use super::lookups::{ask_key, came_from};
 use crate::io::{
     Answer, Command, DialTarget, Door, Failure, Layer, LinkId, Output, PeerRef, RequestId,
@@ -288,7 +289,14 @@ impl Agent {
                 relays: door.relays.clone(),
                 direct: door.direct.clone(),
             };
-            return self.reply(request, Ok(Answer::Connected { peer, link, target }));
+            let exempt = service.as_str() == Service::ATTEST;
+            let outcome = match if exempt { Gate::Open } else { self.link_gate(now, link, None) } {
+                Gate::Open => Ok(Answer::Connected { peer, link, target }),
+                Gate::Wait if !is_over => return,
+                Gate::Wait => Err(Failure::Timeout { what: "attestation evidence".into() }),
+                Gate::Closed(reason) => Err(Failure::Unattested { peer, reason }),
+            };
+            return self.reply(request, outcome);
         }
         if !self.links.is_connected(peer) {
             self.advance_unconnected(now, request, peer, is_over);

@@ -298,6 +298,7 @@ impl Agent {
             name: ours.name.clone(),
             above: Seq(0),
             requested: pair.requested_by_us(now),
+            require: None,
         };
         self.trust.sign(now, &self.key, peer, terms).ok()
     }

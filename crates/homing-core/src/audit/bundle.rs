@@ -96,7 +96,7 @@ impl ProofBundle {
         if !bounded {
             return Err(BundleError::Shape("too many delegations, witnesses or anchors"));
         }
-        let delegations = self.read_delegations()?;
+        let delegations = read_delegations(&self.delegations)?;
         let log: NoteKey = self.log_key.parse().map_err(BundleError::LogKey)?;
         let owner = delegated(&delegations, &log, PURPOSE_LOG).ok_or(BundleError::Undelegated)?;
         let proof = TlogProof::parse(&self.proof)?;
@@ -106,35 +106,11 @@ impl ProofBundle {
             return Err(BundleError::OtherLog { origin: log.name });
         }
         let checkpoint = proof.verify(&bytes, &log)?;
-        let cosignatures = self.read_cosignatures(&proof.checkpoint, &delegations)?;
+        let cosignatures = read_cosignatures(&self.witnesses, &proof.checkpoint, &delegations)?;
         check_times(entry.time, &cosignatures)?;
         let anchored = self.read_anchors(&checkpoint, &log)?;
         let index = proof.inclusion.index;
         Ok(Verified { entry, index, checkpoint, owner, cosignatures, anchored })
-    }
-
-    fn read_delegations(&self) -> Result<Vec<Delegation>, BundleError> {
-        let read = |text: &String| {
-            let bytes = decode(text).ok_or(BundleError::Shape("a delegation is not base64"))?;
-            Ok(Delegation::verify(&bytes)?)
-        };
-        self.delegations.iter().map(read).collect()
-    }
-
-    fn read_cosignatures(
-        &self,
-        note: &SignedNote,
-        delegations: &[Delegation],
-    ) -> Result<Vec<(NodeId, Cosignature)>, BundleError> {
-        let mut found = Vec::new();
-        for text in &self.witnesses {
-            let key: NoteKey = text.parse().map_err(BundleError::Cosignature)?;
-            let who = delegated(delegations, &key, PURPOSE_COSIGNER)
-                .ok_or_else(|| BundleError::Witness { name: key.name.clone() })?;
-            let cosignature = Cosignature::find(note, &key).map_err(BundleError::Cosignature)?;
-            found.extend(cosignature.map(|cosignature| (who, cosignature)));
-        }
-        Ok(found)
     }
 
     fn read_anchors(
@@ -157,6 +133,45 @@ impl ProofBundle {
         };
         self.anchors.iter().enumerate().map(read).collect()
     }
+}
+
+/// Verifies the cosignatures on a checkpoint by the witnesses with these base64 delegations.
+///
+/// # Errors
+/// Fails if the checkpoint is malformed, or a delegation or cosignature is invalid.
+pub fn cosignatures(
+    checkpoint: &str,
+    delegations: &[String],
+) -> Result<Vec<(NodeId, Cosignature)>, BundleError> {
+    let note = SignedNote::parse(checkpoint).map_err(BundleError::Cosignature)?;
+    let delegations = read_delegations(&delegations[..delegations.len().min(NOTE_SIGNATURES_MAX)])?;
+    let keys =
+        delegations.iter().filter_map(|d| NoteKey::new(&d.name, KeyType::CosignatureV1, d.key));
+    read_cosignatures(&keys.map(|key| key.to_string()).collect::<Vec<_>>(), &note, &delegations)
+}
+
+fn read_delegations(texts: &[String]) -> Result<Vec<Delegation>, BundleError> {
+    let read = |text: &String| {
+        let bytes = decode(text).ok_or(BundleError::Shape("a delegation is not base64"))?;
+        Ok(Delegation::verify(&bytes)?)
+    };
+    texts.iter().map(read).collect()
+}
+
+fn read_cosignatures(
+    witnesses: &[String],
+    note: &SignedNote,
+    delegations: &[Delegation],
+) -> Result<Vec<(NodeId, Cosignature)>, BundleError> {
+    let mut found = Vec::new();
+    for text in witnesses {
+        let key: NoteKey = text.parse().map_err(BundleError::Cosignature)?;
+        let who = delegated(delegations, &key, PURPOSE_COSIGNER)
+            .ok_or_else(|| BundleError::Witness { name: key.name.clone() })?;
+        let cosignature = Cosignature::find(note, &key).map_err(BundleError::Cosignature)?;
+        found.extend(cosignature.map(|cosignature| (who, cosignature)));
+    }
+    Ok(found)
 }
 
 fn decode(text: &str) -> Option<Vec<u8>> {

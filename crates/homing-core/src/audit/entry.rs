@@ -144,7 +144,7 @@ pub struct EvidenceVerdict {
     /// The identity that the evidence concerns.
     #[n(1)]
     pub subject: NodeId,
-    /// The kind of evidence: `tpm2`, `record_equivocation` or `log_fork`.
+    /// The kind of evidence: `attestation`, `record_equivocation` or `log_fork`.
     #[n(2)]
     pub evidence: String,
     /// SHA-256 of the evidence.
@@ -153,6 +153,20 @@ pub struct EvidenceVerdict {
     /// A short verdict.
     #[n(4)]
     pub verdict: String,
+}
+
+impl EvidenceVerdict {
+    /// Creates the entry for an attestation statement, such as `rejected: REASON`.
+    #[must_use]
+    pub fn attestation(subject: NodeId, digest: Option<Hash>, state: &str, reason: &str) -> Self {
+        let digest = digest.unwrap_or_else(|| Hash::digest(&[]));
+        Self {
+            subject,
+            evidence: "attestation".into(),
+            digest,
+            verdict: format!("{state}: {reason}"),
+        }
+    }
 }
 
 /// A change of role, such as `relay`, `registry` or `dht_server`.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use homing_base::attestation::Requirement;
 use homing_base::fleet::MemberName;
 use homing_base::record::CardRef;
 use homing_base::{Address, InstanceId, MessageId, Name, NodeId, Record, Scope, Service, Wall};
@@ -156,6 +157,19 @@ pub enum Command {
     SetServices(Vec<Service>),
     /// Sets or removes the agent card in the record.
     SetCard(Option<CardRef>),
+    /// Reports on evidence or changes what is required.
+    Attestation(super::AttestationCommand),
+    /// Works like [`Command::Approve`] and replaces the grant's requirement.
+    ApproveIf {
+        /// The peer to approve.
+        peer: PeerRef,
+        /// The services to allow; `None` means those requested.
+        services: Option<Vec<Service>>,
+        /// The lifetime of the grant; `None` means as requested.
+        lifetime: Option<Duration>,
+        /// The evidence that the peer must present, if any.
+        requirement: Option<Requirement>,
+    },
     /// Spreads a record that this node's registry accepted, by gossip and in the DHT.
     Offer {
         /// The record, verified.
@@ -396,6 +410,13 @@ pub enum Failure {
     Myself,
     /// A membership is invalid, or a fleet's policy denies access.
     Fleet(Box<FleetFailure>),
+    /// The peer lacks the attestation evidence that this agent requires.
+    Unattested {
+        /// The attester.
+        peer: NodeId,
+        /// What is missing or wrong.
+        reason: String,
+    },
     /// A newer instance of this identity is running elsewhere.
     Superseded {
         /// The newer instance.

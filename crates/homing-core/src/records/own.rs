@@ -36,6 +36,8 @@ pub(crate) struct Own {
     attached: Vec<Membership>,
     pub services: Vec<Service>,
     pub card: Option<CardRef>,
+    /// The digest of this instance's published evidence.
+    pub attestation: Option<[u8; 32]>,
     started: Mono,
     published: Option<Mono>,
     adoptions: u8,
@@ -71,6 +73,7 @@ impl Own {
             floor: stored.and_then(|r| r.trust_floor),
             services: settings.services.clone(),
             card: stored.and_then(|r| r.card.clone()),
+            attestation: None,
             started: now.mono,
             published: None,
             adoptions: 0,
@@ -203,6 +206,7 @@ impl Own {
         }
         content.services = self.services.iter().take(SERVICES_MAX).cloned().collect();
         content.card = self.card.clone();
+        content.attestation = self.attestation;
         content.trust_floor = self.floor;
         content
     }

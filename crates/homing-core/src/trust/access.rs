@@ -71,6 +71,7 @@ impl Pair {
             name: ours.name.clone(),
             above: Seq(0),
             requested: self.requested_by_us(now),
+            require: None,
         })
     }
 

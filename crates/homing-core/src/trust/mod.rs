@@ -16,6 +16,8 @@ mod tests;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use homing_base::attestation::Requirement;
+use homing_base::cbor::CborError;
 use homing_base::statement::SignedStatement;
 use homing_base::{
     IdentityKey, Name, NodeId, Now, Scope, Seq, Service, Statement, StatementError, StatementKind,
@@ -31,6 +33,8 @@ use state::{derive, is_consent};
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pair {
     pub ours: Option<SignedStatement>,
+    /// The evidence that `ours` requires; an error if this version cannot read it.
+    pub required: Option<Result<Requirement, CborError>>,
     pub theirs: Option<SignedStatement>,
     /// Whether the peer has confirmed `ours` since this daemon started.
     pub confirmed: bool,
@@ -56,6 +60,8 @@ pub(crate) struct Terms {
     pub above: Seq,
     /// Additional services that we ask to use.
     pub requested: Option<Scope>,
+    /// Replaces the required evidence; `None` keeps that of our previous statement.
+    pub require: Option<Option<Requirement>>,
 }
 
 impl Terms {
@@ -69,6 +75,7 @@ impl Terms {
             name: None,
             above: Seq(0),
             requested: None,
+            require: Some(None),
         }
     }
 }
@@ -155,7 +162,9 @@ impl Trust {
         let ours = newest(pair.and_then(|p| p.ours.as_ref()));
         // Exceeding the peer's sequence too distinguishes a new request from an answered one.
         let theirs = newest(pair.and_then(|p| p.theirs.as_ref()));
-        let Terms { kind, services, expires, reason, name, above, requested } = terms;
+        let Terms { kind, services, expires, reason, name, above, requested, require } = terms;
+        let require =
+            require.map_or_else(|| pair.and_then(|p| p.required.clone()).transpose(), Ok)?;
         Statement {
             kind,
             from: key.public(),
@@ -167,13 +176,14 @@ impl Trust {
             reason,
             name,
         }
-        .sign_requesting(key, requested.as_ref())
+        .sign_requiring(key, requested.as_ref(), require)
     }
 
     /// Records our statement once it has been persisted.
     pub(crate) fn keep_ours(&mut self, statement: SignedStatement) {
         let pair = self.pairs.entry(statement.to).or_default();
         if pair.ours.as_ref().is_none_or(|old| outranks(&statement, old)) {
+            pair.required = statement.requirement().transpose();
             pair.ours = Some(statement);
             pair.confirmed = false;
         }

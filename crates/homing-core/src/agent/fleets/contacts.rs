@@ -111,6 +111,9 @@ impl Agent {
             }
         }
         for peer in self.contacts().collect::<Vec<_>>() {
+            for service in self.fleets.contacts[&peer].granted.clone() {
+                self.track_service(now, peer, &service);
+            }
             let contact = &self.fleets.contacts[&peer];
             if !self.is_fellow_member(now, peer) || now.mono.since(contact.used) >= CONTACT_IDLE {
                 self.drop_contact(now, peer);

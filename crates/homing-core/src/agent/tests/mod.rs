@@ -1,5 +1,6 @@
 //! Tests of several agents connected in memory.
 
+mod attestation;
 mod cards;
 mod dht;
 mod gossip;

@@ -252,7 +252,7 @@ impl World {
             }
             Output::Close { link, .. } => self.cut(link),
             Output::Heard { .. } | Output::Audit { .. } | Output::AuditLog(_) => {}
-            Output::Ports(_) => {}
+            Output::Ports(_) | Output::Attestation(_) => {}
             Output::Reply { request, answer } => {
                 let twice = self.replies.insert(request.0, answer);
                 assert!(twice.is_none(), "a command was answered twice");
