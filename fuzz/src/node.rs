@@ -4,6 +4,10 @@
 mod scan;
 
 use homing_api::sse::SseDecoder;
+use homing_attest::statement::Statement;
+use homing_attest::tpm::Quote;
+use homing_base::attestation::Requirement;
+use homing_base::cbor;
 use homing_node::fleet::{policy_file, update};
 use homing_node::transport::stream::{StreamHeader, StreamReply};
 use homing_node::{config, identity_file, spelling};
@@ -12,6 +16,7 @@ use crate::replay::Target;
 
 /// The targets in this file, keyed by corpus name.
 pub const TARGETS: &[Target] = &[
+    ("attestation", attestation),
     ("config_file", config_file),
     ("fleet_update", fleet_update),
     ("fleet_policy_file", fleet_policy_file),
@@ -22,6 +27,17 @@ pub const TARGETS: &[Target] = &[
     ("stream_header", stream_header),
     ("time_stamp", time_stamp),
 ];
+
+/// Checks that requirements survive both forms, and that no statement or TPM quote causes a panic.
+pub fn attestation(data: &[u8]) {
+    let text = String::from_utf8_lossy(data).parse::<Requirement>();
+    for requirement in text.into_iter().chain(cbor::decode::<Requirement>(data, data.len())) {
+        assert_eq!(requirement.to_string().parse().as_ref(), Ok(&requirement));
+        assert_eq!(cbor::decode(&cbor::encode(&requirement), usize::MAX), Ok(requirement));
+    }
+    drop(Statement::parse(data));
+    drop(Quote::parse(data).and_then(|quote| quote.verify(&[0; 32])));
+}
 
 /// Checks that outlines are bounded and that neither JSON scan damages valid input.
 pub fn json_scan(data: &[u8]) {

@@ -3,13 +3,16 @@
 //! Requirements are strings such as `tdx,mrtd=91eb…`; see [`Requirement`].
 
 use homing_base::attestation::{Claims, EvidenceKind, Requirement};
-use homing_base::{InstanceId, Service};
+use homing_base::{InstanceId, NodeId, Service};
 use serde::{Deserialize, Serialize};
 
-use crate::peers::PeerSummary;
+use crate::peers::{PeerSummary, Resolution};
 use crate::schema::{Schema, described};
 use crate::stamp::Stamp;
 use crate::trust::ApproveRequest;
+
+/// The value of [`ConditionalApproval::require`] that removes a requirement.
+pub const NO_REQUIREMENT: &str = "none";
 
 /// The response to `GET /v1/attestation`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -22,6 +25,20 @@ pub struct AttestationStatus {
     pub peers: Vec<PeerAttestation>,
     /// The local services that require evidence.
     pub services: Vec<ServiceRequirement>,
+}
+
+impl AttestationStatus {
+    /// Returns the verdict on one peer.
+    #[must_use]
+    pub fn verdict_on(&self, peer: NodeId) -> Option<&PeerAttestation> {
+        self.peers.iter().find(|verdict| verdict.peer.node_id == peer)
+    }
+
+    /// Returns what a local service requires.
+    #[must_use]
+    pub fn requirement_of(&self, service: &Service) -> Option<&Requirement> {
+        self.services.iter().find(|entry| entry.service == *service)?.require.as_ref()
+    }
 }
 
 /// The evidence whose digest is in this agent's record.
@@ -54,6 +71,19 @@ pub enum VerdictState {
     Rejected,
     /// The evidence is too old and has not been renewed.
     Expired,
+}
+
+impl VerdictState {
+    /// Returns the name used in JSON.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Unchecked => "unchecked",
+            Self::Verified => "verified",
+            Self::Rejected => "rejected",
+            Self::Expired => "expired",
+        }
+    }
 }
 
 /// This agent's verdict on one peer.
@@ -144,6 +174,17 @@ pub struct ConditionalApproval {
     /// The evidence that the peer must present. `null` keeps the requirement; `none` removes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub require: Option<String>,
+}
+
+/// The response to `POST /v1/resolve`, including its attestation field.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct AttestedResolution {
+    /// The record and how it was found.
+    #[serde(flatten)]
+    pub resolution: Resolution,
+    /// The digest of the evidence that the agent publishes. It has not been verified.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attestation: Option<String>,
 }
 
 described! {

@@ -3,6 +3,7 @@
 //! Every method fails with an [`ApiError`]: either the daemon's own, or `daemon_not_running`,
 //! `version_incompatible`, `timeout` or `internal` for a transport failure.
 
+mod attestation;
 mod audit;
 mod calls;
 mod content;

@@ -126,6 +126,7 @@ impl Code {
             Self::PeerNotTrusted
                 | Self::TrustExpired
                 | Self::ScopeDenied
+                | Self::AttestationRejected
                 | Self::PolicyDenied
                 | Self::NotAMember
                 | Self::InvitationInvalid

@@ -64,6 +64,10 @@ operations! {
     TRUST     "GET"  "/v1/trust"        [], None, "homing.trust/v1" Json "List the trust state of all peers";
     TRUST_ONE "GET"  "/v1/trust/{peer}" [], None, "homing.trust_entry/v1" Json "Get the trust state of one peer";
     REVOKE    "POST" "/v1/trust/revoke" [], Some("PeerRequest"), "homing.trust_change/v1" Json "Revoke a peer's trust and close its streams";
+    ATTESTATION "GET" "/v1/attestation" [], None, "homing.attestation/v1" Json "Get this agent's evidence, verdicts and requirements";
+    ATTESTATION_PUBLISH "POST" "/v1/attestation" [], Some("PublishEvidenceRequest"), "homing.evidence_published/v1" Json "Publish attestation evidence, or withdraw it";
+    ATTESTATION_CHECK "POST" "/v1/attestation/check" [], Some("AttestPeerRequest"), "homing.attestation_verdict/v1" Json "Fetch and verify a trusted peer's evidence";
+    ATTESTATION_REQUIRE "POST" "/v1/attestation/services" [], Some("ServiceRequirement"), "homing.done/v1" Json "Set the evidence that callers of a service must present";
     RESOLVE   "POST" "/v1/resolve"      [], Some("ResolveRequest"), "homing.resolution/v1" Json "Look up an agent's current verified record";
     FIND      "POST" "/v1/find"         ["[fleet]"], Some("FindRequest"), "homing.found/v1" Json "Search for agents locally and in registries";
     CONNECT   "POST" "/v1/connect"      ["peer", "service", "[timeout_ms]"], None, "raw bytes" Upgrade "Open a stream to a trusted peer's service";

@@ -18,6 +18,7 @@ use tracing::{info, warn};
 
 use crate::VERSION;
 use crate::api::{self, ApiSocket};
+use crate::attestation::{AttestSettings, Attester, Verifier};
 use crate::audit::AuditLog;
 use crate::cards::Cards;
 use crate::clock::Clock;
@@ -297,7 +298,8 @@ impl Resources {
         let services = self.services();
         let (down_sender, down) = watch::channel(false);
         let heard = tokio::sync::broadcast::Sender::new(HEARD_MAX);
-        let driver = Driver {
+        let attester = self.attester(&dialer, &transport, &health);
+        let mut driver = Driver {
             agent: self.agent(&transport, relay.as_deref()),
             clock: self.clock,
             transport: transport.clone(),
@@ -305,6 +307,7 @@ impl Resources {
             events: events.clone(),
             health: health.clone(),
             mailroom: mailroom.clone(),
+            verifier: attester.verifier.clone(),
             audit,
             relay: relay.clone(),
             replies: BTreeMap::new(),
@@ -318,6 +321,7 @@ impl Resources {
             store_counts: self.store.counts(),
             store: self.store,
         };
+        driver.agent.set_service_requirements(attester.file.requirements());
         let exposures = Arc::new(Exposures::load(
             &self.home,
             services,
@@ -341,6 +345,7 @@ impl Resources {
             started: self.clock.now().wall,
             agent,
             dialer,
+            attester,
             cards,
             transport,
             streams,
@@ -457,6 +462,18 @@ impl Resources {
         Agent::new(settings, self.key.clone(), stored, seed, self.clock.now())
     }
 
+    fn attester(
+        &self,
+        dialer: &Dialer,
+        transport: &Transport,
+        health: &Arc<Health>,
+    ) -> Arc<Attester> {
+        let settings = AttestSettings::new(&self.settings, self.home.dir());
+        let verifier = Verifier::start(dialer.clone(), settings, self.home.dir());
+        let instance_key = transport.instance_key().expect("the transport has just been bound");
+        Attester::new(verifier, &self.home, instance_key, health.clone())
+    }
+
     /// Logs the roles that were enabled or disabled since the last run.
     async fn audit_roles(&self, audit: &AuditLog) {
         let roles =
@@ -489,6 +506,7 @@ impl Resources {
 /// Starts the built-in services and the tasks that manage the DHT mode.
 fn start_services(shared: &Shared) {
     let Shared { agent, dialer, streams, health, config, .. } = shared;
+    shared.attester.start(streams);
     tokio::spawn(shared.cards.clone().serve(streams.clone()));
     let files = Files {
         dialer: dialer.clone(),

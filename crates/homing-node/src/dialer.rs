@@ -8,6 +8,7 @@ use homing_base::{Name, NodeId, Service};
 use homing_core::io::DialTarget;
 use homing_core::{Answer, Command, Failure};
 
+use crate::attestation_wire::{self, Request};
 use crate::config::keys::nearest;
 use crate::handle::{AgentHandle, peer_ref, unexpected};
 use crate::health::Health;
@@ -20,6 +21,9 @@ const SILENCE_MIN: Duration = Duration::from_secs(1);
 
 /// The core times out this much earlier, because its error lists the routes it tried.
 const CORE_AHEAD: Duration = Duration::from_millis(100);
+
+/// The time allowed for asking a peer why it refused a call.
+const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The handle for roles that open streams.
 #[derive(Clone)]
@@ -63,12 +67,36 @@ impl Dialer {
         timeout: Duration,
     ) -> Result<Stream, ApiError> {
         let first = match self.connect_once(peer, service, timeout).await? {
-            Err(StreamError::Refused(refusal)) => return Err(problem::of_refusal(peer, refusal)),
+            Err(StreamError::Refused(refusal)) => {
+                let refused = Err(problem::of_refusal(peer, refusal));
+                return self.with_evidence_reason(peer, service, refused).await;
+            }
             Err(StreamError::Reset(cause)) => return Err(cause.error()),
             Err(_) => self.connect_once(peer, service, timeout).await?,
             opened => opened,
         };
         first.map_err(|e| problem::of_stream(peer, &e))
+    }
+
+    /// Asks a peer that denied a service whether our attestation evidence is the reason.
+    pub(crate) async fn with_evidence_reason<T>(
+        &self,
+        peer: &str,
+        service: &Service,
+        result: Result<T, ApiError>,
+    ) -> Result<T, ApiError> {
+        let denied = match result {
+            Err(error) if error.code == Code::ScopeDenied => error,
+            other => return other,
+        };
+        let reason = async {
+            let opened =
+                self.connect_once(peer, &attestation_wire::service(), EXPLAIN_TIMEOUT).await;
+            let request = Request::Explain(service.clone());
+            attestation_wire::ask(&mut opened.ok()?.ok()?, &request).await.ok()?.err()
+        };
+        let reason = tokio::time::timeout(EXPLAIN_TIMEOUT, reason).await.ok().flatten();
+        Err(reason.map_or(denied, |reason| problem::evidence_refused(peer, &reason)))
     }
 
     async fn connect_once(

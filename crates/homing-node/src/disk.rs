@@ -1,8 +1,9 @@
-//! Free disk space, and the reserve that files and content must leave for the database and logs.
+//! Atomic writes, free disk space, and the reserve that is kept for the database and logs.
 
 use std::io::{self, Write};
 use std::path::Path;
 
+use homing_api::{ApiError, Code};
 use nix::sys::statvfs::{FsFlags, statvfs};
 
 /// The reserve is a tenth of the file system, up to this size.
@@ -77,4 +78,15 @@ pub fn size_text(bytes: u64) -> String {
         }
         None => format!("{bytes} bytes"),
     }
+}
+
+/// Works like [`replace_file`] and describes a failure for the user.
+pub(crate) fn save(path: &Path, bytes: &[u8]) -> Result<(), ApiError> {
+    replace_file(path, bytes).map_err(|error| {
+        let code = match error.kind() {
+            io::ErrorKind::StorageFull => Code::DiskFull,
+            _ => Code::PermissionDenied,
+        };
+        ApiError::new(code, format!("{} cannot be written", path.display())).why(error.to_string())
+    })
 }

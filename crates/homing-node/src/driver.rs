@@ -11,12 +11,14 @@ use std::sync::Arc;
 
 use homing_base::{Mono, Record};
 use homing_core::io::{
-    Event, FleetCommand, LinkId, LogEvent, MessageCommand, PortEvent, RequestId, StorageFault,
+    AttestationRequest, Event, FleetCommand, LinkId, LogEvent, MessageCommand, PortEvent,
+    RequestId, StorageFault,
 };
 use homing_core::{Agent, Answer, Batch, Command, Failure, Input, Output};
 use tokio::sync::{broadcast, mpsc, oneshot};
 use tracing::{debug, error, info, warn};
 
+use crate::attestation::Verifier;
 use crate::audit::AuditLog;
 use crate::clock::Clock;
 use crate::dht_watch::DhtWatch;
@@ -47,6 +49,7 @@ pub(crate) struct Driver {
     pub(crate) events: Arc<Events>,
     pub(crate) health: Arc<Health>,
     pub(crate) mailroom: Arc<Mailroom>,
+    pub(crate) verifier: Arc<Verifier>,
     pub(crate) audit: Arc<AuditLog>,
     pub(crate) relay: Option<Arc<RelayRole>>,
     pub(crate) store_counts: Arc<StoreCounts>,
@@ -279,6 +282,12 @@ impl Driver {
             // Most nodes have no subscriber.
             Output::Heard { record, .. } => drop(self.heard.send(*record)),
             Output::Ports(order) => self.transport.ports(order),
+            Output::Attestation(AttestationRequest::Challenge(challenge)) => {
+                self.verifier.spawn_challenge(challenge)
+            }
+            Output::Attestation(AttestationRequest::Enforce) => {
+                self.streams.enforce_evidence(self.clock.now(), &self.agent)
+            }
             Output::AuditLog(order) => {
                 if let Some(news) = self.audit.perform(order) {
                     self.agent.handle(self.clock.now(), Input::Audit(Box::new(news)));

@@ -148,6 +148,10 @@ fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> Described {
             &|p| format!("{p} signed two different records with the same sequence"),
             json!({"sequence": sequence.0}),
         ),
+        Event::Attestation { peer, state, reason } => {
+            let say = |p: &str| format!("attestation of {p} is {state}: {reason}");
+            about("attestation", peer, &say, json!({"state": state, "reason": reason}))
+        }
         Event::LogForked { owner } => {
             let say = |p: &str| format!("the audit log of {p} shows two histories");
             about("audit_fork", owner, &say, json!({}))

@@ -146,3 +146,10 @@ pub(crate) fn peer_ref(text: &str) -> Result<PeerRef, ApiError> {
 pub(crate) fn unexpected(answer: &Answer) -> ApiError {
     ApiError::new(Code::Internal, format!("unexpected answer: {answer:?}"))
 }
+
+/// Runs blocking work off the async threads.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, ApiError> {
+    tokio::task::spawn_blocking(work).await.map_err(|_| problem::stopping())
+}

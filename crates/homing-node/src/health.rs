@@ -55,6 +55,12 @@ items! {
         "run homing down on the one you do not need; this one resumes if the other stops";
     "clock_skew" Error after 0, None,
         "this machine's clock or a peer's clock is wrong", "enable NTP: timedatectl set-ntp true";
+    "attestation_damaged" Error after 0, None,
+        "attestation.json is damaged, so every service is closed",
+        "repair or remove the file, then: homing restart";
+    "attestation_failed" Warning after 0, None,
+        "this agent's evidence cannot be renewed",
+        "see why with homing attest, or stop with homing attest --off";
     "relay_unreachable" Warning after 3, None,
         "no relay is reachable", "check the connection: homing netcheck";
     "relay_degraded" Info after 10, Some("relay_unreachable"),

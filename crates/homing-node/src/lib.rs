@@ -5,6 +5,8 @@
 
 pub mod anchoring;
 mod api;
+pub mod attestation;
+mod attestation_wire;
 mod audit;
 pub mod audit_error;
 pub mod builder;

@@ -14,6 +14,7 @@ use homing_core::{Agent, Answer, Command};
 use tokio::sync::watch;
 
 use crate::anchoring::AnchorWatch;
+use crate::attestation::Attester;
 use crate::cards::Cards;
 use crate::clock::Clock;
 use crate::config::{Config, Setting};
@@ -67,6 +68,7 @@ pub(crate) struct Shared {
     pub(crate) dns: Option<DnsRole>,
     pub(crate) tun: Option<Arc<Interface>>,
     pub(crate) exposures: Arc<Exposures>,
+    pub(crate) attester: Arc<Attester>,
     pub(crate) cards: Cards,
     /// Files kept under their hash.
     pub(crate) content: Arc<Content>,

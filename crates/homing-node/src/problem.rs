@@ -37,6 +37,7 @@ pub(crate) fn of_failure(what: &str, failure: &Failure, now: Wall) -> ApiError {
             Code::PeerNotTrusted,
             format!("no peer has authenticated for endpoint {endpoint}"),
         ),
+Failure::Unattested { reason, .. } => unattested(what, reason),
         Failure::NotTrusted { state, .. } => not_trusted(what, *state),
         Failure::Refused { refusal, .. } => of_refusal(what, *refusal),
         Failure::ScopeDenied { service, scope, .. } => {
@@ -456,6 +457,23 @@ pub(crate) fn scope_narrowed(service: &Service) -> ApiError {
     ApiError::new(Code::ScopeDenied, format!("this peer is no longer allowed to use {service}"))
         .why("its grant or the fleet's policy was narrowed, which closes streams to the removed services")
         .hint(format!("homing approve PEER --allow {service}"))
+}
+
+/// Describes a peer that lacks the evidence that this agent requires.
+fn unattested(peer: &str, reason: &str) -> ApiError {
+    ApiError::new(Code::AttestationRejected, format!("{peer} failed attestation"))
+        .why(reason)
+        .hint("see what is required: homing attest status")
+}
+
+/// Describes a peer's refusal of this agent's evidence.
+pub(crate) fn evidence_refused(peer: &str, reason: &str) -> ApiError {
+    ApiError::new(
+        Code::AttestationRejected,
+        format!("{peer} requires attestation, which this agent failed"),
+    )
+    .why(reason)
+    .hint("see what this machine can present: homing attest")
 }
 
 pub(crate) fn stopping() -> ApiError {

@@ -24,6 +24,8 @@ pub enum ResetCause {
     Withdrawn = 7,
     /// The service's command could not be started.
     StartFailed = 8,
+    /// The required attestation evidence expired or was rejected.
+    Unattested = 17,
 }
 
 impl ResetCause {
@@ -39,6 +41,7 @@ impl ResetCause {
             Self::Busy,
             Self::Withdrawn,
             Self::StartFailed,
+            Self::Unattested,
         ]
         .into_iter()
         .find(|cause| cause.code() == code)
@@ -68,6 +71,9 @@ impl ResetCause {
             }
             Self::Withdrawn => broken("the peer withdrew the service")
                 .why("it was removed, or this agent is no longer allowed to use it"),
+            Self::Unattested => broken("the peer closed the stream")
+                .why("this agent's attestation evidence is missing, expired or rejected")
+                .hint("connect again, which repeats the check"),
             Self::StartFailed => {
                 ApiError::new(Code::TargetDown, "the peer could not start the service's command")
                     .hint("check the daemon log on the peer")

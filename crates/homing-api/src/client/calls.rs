@@ -260,6 +260,6 @@ fn connect_path(peer: &str, service: &str, timeout: Duration) -> String {
     with_query(op::CONNECT, &query)
 }
 
-fn millis(duration: Duration) -> u64 {
+pub(super) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -10,6 +10,7 @@
 //! has full control.
 
 mod answer;
+mod attestation;
 mod audit;
 mod caller;
 mod content;

@@ -61,6 +61,7 @@ pub(super) fn router(node: Node) -> Router {
         .merge(super::audit::routes())
         .merge(references::routes())
         .merge(super::fleets::routes())
+        .merge(super::attestation::routes())
         .merge(content::routes())
         .merge(exposures::routes())
         .fallback(no_operation)
@@ -139,7 +140,7 @@ async fn pending(State(s): Here) -> Answer<trust::Pending> {
 }
 
 async fn approve(State(s): Here, bytes: Body) -> Answer<trust::TrustChange> {
-    json(s.node.approve(body(bytes)?).await)
+    json(s.node.approve_if(body(bytes)?).await)
 }
 
 async fn reject(State(s): Here, bytes: Body) -> Answer<trust::TrustChange> {
@@ -160,8 +161,11 @@ async fn revoke(State(s): Here, bytes: Body) -> Answer<trust::TrustChange> {
     json(s.node.revoke(&request.peer).await)
 }
 
-async fn resolve(State(s): Here, bytes: Body) -> Answer<peers::Resolution> {
-    json(s.node.resolve(body(bytes)?).await)
+async fn resolve(
+    State(s): Here,
+    bytes: Body,
+) -> Answer<homing_api::attestation::AttestedResolution> {
+    json(s.node.resolve_with_evidence(body(bytes)?).await)
 }
 
 async fn add_peer(State(s): Here, bytes: Body) -> Answer<agent::Done> {

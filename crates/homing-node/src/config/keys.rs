@@ -70,6 +70,14 @@ keys! {
     "dht.alpha" Number "3" "requests in flight per lookup, 1 to 10";
     "dht.republish_interval_seconds" Number "3600" "how often this agent republishes its record, 60 or more";
     "dht.expiry_seconds" Number "86400" "how long other agents' records are stored, at most 86400";
+    "attest.respond" Bool "true" "answer attestation challenges from trusted peers";
+    "attest.tcti" Text "" "how to reach the TPM, such as swtpm:port=2321; unset: $TPM2TOOLS_TCTI or device:/dev/tpmrm0";
+    "attest.tpm_authorities" List "" "files with the CA certificates of trusted TPM manufacturers";
+    "attest.refresh" Bool "false" "let the daemon download collateral from Intel, AMD and NVIDIA";
+    "attest.intel_url" Text "" "source of Intel collateral; unset: Intel's service";
+    "attest.amd_url" Text "" "source of AMD certificates and CRLs; unset: AMD's service";
+    "attest.nvidia_rim_url" Text "" "source of NVIDIA reference measurements; unset: NVIDIA's service";
+    "attest.nvidia_ocsp_url" Text "" "OCSP responder for NVIDIA certificates; unset: NVIDIA's service";
     "audit.enabled" Bool "true" "keep an audit log in the home directory";
     "audit.bytes_max" Number "1073741824" "maximum size of the audit log on disk, in bytes";
     "audit.witnesses" List "" "external C2SP witnesses that cosign the audit log, each as URL#VKEY";

@@ -92,13 +92,7 @@ pub(super) fn read(path: &Path) -> Result<Vec<Entry>, ApiError> {
 pub(super) fn write(path: &Path, services: Vec<Entry>) -> Result<(), ApiError> {
     let document = Document { schema: Schema::new(), services };
     let text = serde_json::to_vec_pretty(&document).expect("services serialise");
-    crate::disk::replace_file(path, &text).map_err(|error| {
-        let code = match error.kind() {
-            io::ErrorKind::StorageFull => Code::DiskFull,
-            _ => Code::PermissionDenied,
-        };
-        ApiError::new(code, format!("{} cannot be written", path.display())).why(error.to_string())
-    })
+    crate::disk::save(path, &text)
 }
 
 #[cfg(test)]

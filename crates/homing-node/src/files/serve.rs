@@ -37,8 +37,10 @@ impl Files {
             let slot = slots.clone().acquire_owned().await.expect("never closed");
             let files = self.clone();
             tokio::spawn(async move {
-                let peer = stream.peer().fmt_short();
-                if let Err(error) = serve(&files, stream).await {
+                let (peer, severed) = (stream.peer().fmt_short(), stream.severed());
+                let served =
+                    tokio::select! { r = serve(&files, stream) => r, () = severed => Ok(()) };
+                if let Err(error) = served {
                     debug!(%peer, %error, "file upload interrupted");
                 }
                 drop((slot, share));

@@ -1,6 +1,7 @@
 //! The node's operations in API types; the HTTP API, the CLI and embedding programs all use these.
 
 mod agent;
+mod attestation;
 mod audit;
 mod content;
 mod dht;

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use data_encoding::HEXLOWER;
 use homing_api::agent::Done;
+use homing_api::attestation::AttestedResolution;
 use homing_api::cards::CardFacts;
 use homing_api::peers::{
     AddPeerRequest, AliasEntry, AliasKind, AliasRequest, Aliases, LayerTime, Path, PathKind,
@@ -59,7 +61,9 @@ impl Node {
     pub async fn ping(&self, request: PingRequest) -> Result<Pong, ApiError> {
         let timeout = within(request.timeout_ms)?;
         let command = Command::Ping { peer: peer_ref(&request.peer)?, timeout };
-        match self.command(&request.peer, command).await? {
+        let answer = self.command(&request.peer, command).await;
+        let ping = homing_base::Service::PING.parse().expect("a service name");
+        match self.shared.dialer.with_evidence_reason(&request.peer, &ping, answer).await? {
             Answer::Pinged { peer, rtt, link } => {
                 let now = self.now();
                 let view = self.query(move |agent| agent.peer(now, peer)).await?;
@@ -82,10 +86,24 @@ impl Node {
     /// # Errors
     /// `not_found`, `ambiguous_name`, `name_taken`, `timeout`.
     pub async fn resolve(&self, request: ResolveRequest) -> Result<Resolution, ApiError> {
+        Ok(self.resolve_with_evidence(request).await?.resolution)
+    }
+
+    /// Works like [`Node::resolve`] and includes the record's evidence digest.
+    ///
+    /// # Errors
+    /// The same as [`Node::resolve`].
+    pub async fn resolve_with_evidence(
+        &self,
+        request: ResolveRequest,
+    ) -> Result<AttestedResolution, ApiError> {
         let timeout = within(request.timeout_ms)?;
         let command = Command::Resolve { peer: peer_ref(&request.what)?, timeout };
         match self.command(&request.what, command).await? {
-            Answer::Resolved(resolved) => self.resolution(&resolved).await,
+            Answer::Resolved(resolved) => Ok(AttestedResolution {
+                resolution: self.resolution(&resolved).await?,
+                attestation: resolved.record.attestation.map(|digest| HEXLOWER.encode(&digest)),
+            }),
             other => Err(unexpected(&other)),
         }
     }

@@ -30,12 +30,14 @@ impl Node {
         self.shared.exposures.expose_held(request).await
     }
 
-    /// Removes a service and resets its streams.
+    /// Removes a service and its attestation requirement, and resets its streams.
     ///
     /// # Errors
     /// `not_found`; or `disk_full` or `permission_denied`, in which case the service remains.
     pub async fn unexpose(&self, name: &Service) -> Result<Done, ApiError> {
-        self.shared.exposures.unexpose(name).await
+        let done = self.shared.exposures.unexpose(name).await?;
+        self.shared.attester.file.update(|state| drop(state.services.remove(name))).await?;
+        Ok(done)
     }
 
     /// Lists the exposed services by name.

@@ -2,11 +2,13 @@
 
 use std::time::Duration;
 
+use homing_api::attestation::{ConditionalApproval, NO_REQUIREMENT};
 use homing_api::trust::{
     ApproveRequest, HandshakeRequest, Pending, PendingRequest, StatementFacts, TrustChange,
     TrustEntry, TrustList, TrustShow,
 };
 use homing_api::{ApiError, Code, Schema, Stamp};
+use homing_base::attestation::Requirement;
 use homing_base::statement::SignedStatement;
 use homing_base::{NodeId, StatementKind};
 use homing_core::io::{PeerRef, TrustState};
@@ -44,17 +46,34 @@ impl Node {
     /// # Errors
     /// `not_found` if the peer has no pending request.
     pub async fn approve(&self, request: ApproveRequest) -> Result<TrustChange, ApiError> {
-        let ApproveRequest { peer, mut services, lifetime_s } = request;
-        // Changing only the expiry must not also grant a pending request for more access.
+        self.approve_if(ConditionalApproval { approval: request, require: None }).await
+    }
+
+    /// Approves a request on the condition that the peer presents attestation evidence.
+    ///
+    /// # Errors
+    /// `not_found` if the peer has no pending request, `usage` for an invalid requirement.
+    pub async fn approve_if(&self, request: ConditionalApproval) -> Result<TrustChange, ApiError> {
+        let ApproveRequest { peer, mut services, lifetime_s } = request.approval;
+        // Changing the expiry or requirement must not also grant a request for more access.
         if services.is_none()
-            && lifetime_s.is_some()
+            && (lifetime_s.is_some() || request.require.is_some())
             && let Ok(view) = self.view(&peer).await
             && view.trust.state == TrustState::Mutual
         {
             services = view.trust.ours.and_then(|grant| grant.services.clone());
         }
         let lifetime = lifetime_s.map(Duration::from_secs).or(self.shared.config.trust.lifetime);
-        let command = Command::Approve { peer: peer_ref(&peer)?, services, lifetime };
+        let command = match request.require {
+            None => Command::Approve { peer: peer_ref(&peer)?, services, lifetime },
+            Some(text) => {
+                let parsed =
+                    (text != NO_REQUIREMENT).then(|| text.parse::<Requirement>()).transpose();
+                let requirement =
+                    parsed.map_err(|e| ApiError::new(homing_api::Code::Usage, e.to_string()))?;
+                Command::ApproveIf { peer: peer_ref(&peer)?, services, lifetime, requirement }
+            }
+        };
         self.trust_command(&peer, command).await
     }
 

@@ -199,6 +199,7 @@ pub(crate) fn needs_store(command: &Command, agent: &Agent) -> bool {
     match command {
         Command::Handshake { .. }
         | Command::Approve { .. }
+        | Command::ApproveIf { .. }
         | Command::Reject { .. }
         | Command::Revoke { .. }
         | Command::Alias { .. }

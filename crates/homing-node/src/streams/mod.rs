@@ -11,6 +11,7 @@
 
 mod bytes;
 mod carry;
+mod evidence;
 mod listener;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -20,7 +21,7 @@ use std::time::Duration;
 
 use homing_api::ApiError;
 use homing_api::streams::{Protocol, StreamState};
-use homing_base::{NodeId, Scope, Service};
+use homing_base::{InstanceId, NodeId, Scope, Service};
 use homing_core::io::TrustState;
 use homing_core::message::Refusal;
 use homing_core::{Answer, Command, Failure};
@@ -67,6 +68,11 @@ impl Stream {
     #[must_use]
     pub fn peer(&self) -> NodeId {
         self.open.entry.peer
+    }
+
+    /// Returns the peer's endpoint key.
+    pub(crate) fn endpoint(&self) -> InstanceId {
+        self.open.entry.endpoint
     }
 
     /// Returns the service that the stream was opened for.
@@ -137,6 +143,7 @@ impl Drop for OpenStream {
 pub(crate) struct Entry {
     pub(crate) id: u64,
     pub(crate) peer: NodeId,
+    endpoint: InstanceId,
     pub(crate) service: Service,
     pub(crate) protocol: Protocol,
     /// The peer opened it.
@@ -207,6 +214,8 @@ struct Tables {
     order: VecDeque<u64>,
     /// The current scopes of peers whose grant has changed.
     scopes: BTreeMap<NodeId, Scope>,
+    /// Whether attestation has been enforced in this run.
+    enforces_evidence: bool,
     /// Bytes received from and sent to a peer over streams that have ended.
     totals: BTreeMap<NodeId, (u64, u64)>,
 }
@@ -300,6 +309,7 @@ impl Streams {
         let entry = Arc::new(Entry {
             id: self.next_id.fetch_add(1, Ordering::Relaxed),
             peer,
+            endpoint: InstanceId(*connection.remote_id().as_bytes()),
             service,
             protocol,
             incoming,
@@ -314,6 +324,9 @@ impl Streams {
         // The grant may have changed since the stream was authorised.
         if tables.scopes.get(&peer).is_some_and(|scope| is_outside(&entry, peer, scope)) {
             entry.reset(ResetCause::Withdrawn, crate::problem::scope_narrowed(&entry.service));
+        }
+        if tables.enforces_evidence {
+            self.recheck_evidence(entry.clone());
         }
         drop(tables);
         let open = OpenStream { entry, streams: self.me.clone() };
@@ -443,7 +456,8 @@ fn is_outside(entry: &Entry, peer: NodeId, scope: &Scope) -> bool {
 fn refusal_of(failure: &Failure) -> Refusal {
     match failure {
         Failure::NotTrusted { state: TrustState::Expired, .. } => Refusal::TrustExpired,
-        Failure::ScopeDenied { .. } => Refusal::ScopeDenied,
+        // Older peers would read an unknown refusal as an acceptance.
+        Failure::ScopeDenied { .. } | Failure::Unattested { .. } => Refusal::ScopeDenied,
         Failure::Limit { .. } => Refusal::RateLimited,
         Failure::Refused { refusal, .. } => *refusal,
         _ => Refusal::NotTrusted,
@@ -459,6 +473,7 @@ mod tests {
         let entry = Arc::new(Entry {
             id: 1,
             peer: NodeId([1; 32]),
+            endpoint: InstanceId([2; 32]),
             service: "raw".parse().unwrap(),
             protocol: Protocol::Bytes,
             incoming: true,

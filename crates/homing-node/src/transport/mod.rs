@@ -126,6 +126,12 @@ impl Transport {
         doors::instance_of(self.shared.doors.main_id)
     }
 
+    /// Returns the secret key of [`Transport::instance`], which signs attestation statements.
+    pub(crate) fn instance_key(&self) -> Option<homing_base::IdentityKey> {
+        let seed = self.shared.doors.pair()?.front.secret_key().to_bytes();
+        Some(homing_base::IdentityKey::from_seed(seed))
+    }
+
     /// Starts an attempt to connect. Ends in `Input::LinkUp` or `Input::DialFailed` within 10 s.
     pub fn dial(&self, dial: DialId, target: DialTarget) {
         self.tasks.spawn(dial::run(self.shared.clone(), dial, target));

@@ -91,6 +91,10 @@ pub(super) struct EntityView {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub(super) card: Option<CardView>,
+    /// SHA-256 of the attestation evidence that its record names. The registry has not verified it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(super) attestation: Option<String>,
     /// The signed record, base64url of the COSE object.
     pub(super) record: String,
 }
@@ -284,6 +288,7 @@ impl EntityView {
             owner: listing.owner.clone(),
             services: record.services.iter().map(ToString::to_string).collect(),
             relays: record.relays.iter().map(|r| r.url.clone()).collect(),
+            attestation: record.attestation.map(|digest| HEXLOWER.encode(&digest)),
             card: record.card.as_ref().map(|card| CardView {
                 url: card.url.clone(),
                 sha256: HEXLOWER.encode(&card.sha256),

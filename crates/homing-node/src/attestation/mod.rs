@@ -1,0 +1,20 @@
+//! The attestation role: presents this agent's evidence and verifies that of its peers.
+//!
+//! | module | job |
+//! |---|---|
+//! | `attester` | finds the devices, answers peers and keeps the published evidence fresh |
+//! | `verifier` | challenges peers for the core and for users |
+//! | `file` | `attestation.json`: what is published and what services require |
+//! | [`bundle`] | exports evidence and verifies it offline |
+//!
+//! No device, root certificate or collateral is touched until evidence is needed.
+
+mod attester;
+pub mod bundle;
+mod file;
+mod settings;
+mod verifier;
+
+pub(crate) use attester::Attester;
+pub(crate) use settings::AttestSettings;
+pub(crate) use verifier::Verifier;
