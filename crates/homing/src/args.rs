@@ -10,8 +10,8 @@ use clap::builder::{EnumValueParser, TypedValueParser, ValueParser};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use crate::commands::{
-    a2a, audit, card, completions, config, content, daemon, demo, dht, dns, doctor, expose, fetch,
-    find, forward, gossip, info, key, lab, listen, mcp, name, ping, record, recv, reference,
+    a2a, attest, audit, card, completions, config, content, daemon, demo, dht, dns, doctor, expose,
+    fetch, find, forward, gossip, info, key, lab, listen, mcp, name, ping, record, recv, reference,
     registry, relay, resolve, restart, run, send, service, start, status, streams, tools, topic,
     trust, url, wait,
 };
@@ -138,6 +138,7 @@ pub(crate) enum Command {
     #[command(name = "a2a")]
     A2a(a2a::A2aArgs),
     // PROOF
+    Attest(attest::AttestArgs),
     Audit(audit::AuditArgs),
     Verify(audit::VerifyArgs),
     // NETWORK
@@ -178,7 +179,7 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
         ],
     ),
     ("Agents", &["mcp", "a2a"]),
-    ("Proof", &["audit", "verify"]),
+    ("Proof", &["attest", "audit", "verify"]),
     ("Network", &["netcheck", "relay", "registry", "dns", "events", "metrics", "lab"]),
     ("Tools", &["config", "api", "schema", "completions"]),
 ];
@@ -202,7 +203,7 @@ impl Command {
                 | Schema(_)
                 | Verify(_)
         );
-        !offline && !self.serves()
+        !offline && !self.serves() && !matches!(self, Command::Attest(args) if args.signs())
     }
 
     /// Returns whether this command runs a node, which needs a multi-threaded runtime.

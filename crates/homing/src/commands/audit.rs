@@ -117,19 +117,21 @@ struct LogArgs {
     follow: bool,
 }
 
-/// Verify a proof from `homing audit prove`, offline unless --rpc is given
+/// Verify an audit proof or attestation bundle, offline unless --rpc is given
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  homing verify entry-17.json\n  homing audit prove 17 | homing verify - --json\n  homing verify entry-17.json --rpc https://rpc.example --contract 0x5fbdb2315678afecb367f032d93f642f64180aa3"
+    after_help = "Examples:\n  homing verify entry-17.json\n  homing audit prove 17 | homing verify - --json\n  homing verify evidence.json --require tdx\n  homing verify entry-17.json --rpc https://rpc.example --contract 0x5fbdb2315678afecb367f032d93f642f64180aa3"
 )]
 pub(crate) struct VerifyArgs {
-    /// The proof, or - for standard input
+    /// A file from `homing audit prove` or `homing attest --to`, or - for standard input
     bundle: PathBuf,
     /// Require a cosignature by this witness key; may be repeated
     #[arg(long, value_name = "VKEY")]
     witness: Vec<NoteKey>,
     #[command(flatten)]
     anchors: anchor::AuditorArgs,
+    #[command(flatten)]
+    attestation: super::attest::bundle::BundleArgs,
 }
 
 pub(crate) async fn run(session: &Session, args: AuditArgs) -> Outcome {
@@ -281,6 +283,9 @@ fn export_log(session: &Session, dir: &Path) -> Outcome {
 /// Runs `homing verify`.
 pub(crate) async fn verify(session: &Session, args: &VerifyArgs) -> Outcome {
     let json = input::text(&args.bundle)?;
+    if args.attestation.applies_to(&json) {
+        return args.attestation.verify(session, &json, &args.witness);
+    }
     let what = args.bundle.display();
     let invalid = |why: String| {
         ApiError::new(Code::AuditChainBroken, format!("{what} is not a valid proof"))

@@ -1,6 +1,7 @@
 //! `homing expose`: manages the services that the daemon offers to peers.
 
 use clap::{Args, Subcommand};
+use homing_api::attestation::AttestationStatus;
 use homing_api::exposures::{
     ExposeRequest, Exposed, Mode, ServiceView, Services, Target, UnexposeRequest,
 };
@@ -8,6 +9,8 @@ use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code};
 use homing_base::Service;
 
+use super::attest::require::RequireArgs;
+use super::attest::view::{self, WithAttestation};
 use super::{OK, Outcome};
 use crate::output;
 use crate::render::{Table, time};
@@ -43,6 +46,8 @@ pub(crate) struct ExposeArgs {
     /// Expose the service only while this command runs
     #[arg(long)]
     foreground: bool,
+    #[command(flatten)]
+    require: RequireArgs,
     /// Command to run for each stream, connected through stdin and stdout
     #[arg(last = true, value_name = "CMD", conflicts_with = "target")]
     process: Vec<String>,
@@ -66,16 +71,20 @@ pub(crate) async fn run(session: &Session, args: ExposeArgs) -> Outcome {
         Some(ExposeCommand::List) => {
             let services = session.client()?.services().await?;
             let names = || services.services.iter().map(|s| s.name.to_string()).collect();
-            session.out.result(&services, names, || table(&services));
+            let attestation = view::fetch(session).await;
+            let required = Some(&attestation.services).filter(|list| !list.is_empty());
+            let all = WithAttestation { output: &services, attestation: required };
+            session.out.result(&all, names, || table(&services, &attestation));
         }
         Some(ExposeCommand::Rm { name }) => {
             let request = UnexposeRequest { name: name.clone() };
             let done = session.client()?.unexpose(&request).await?;
             session.out.result(&done, Vec::new, || format!("✓ {name} is no longer exposed\n"));
         }
-        None if args.foreground => return hold(session, &request(&args)?).await,
+        None if args.foreground => return hold(session, &request(&args)?, &args.require).await,
         None => {
-            let exposed = session.client()?.expose(&request(&args)?).await?;
+            let (client, request) = (session.client()?, request(&args)?);
+            let exposed = args.require.guard(session, &request, client.expose(&request)).await?;
             show(session, &exposed).await;
         }
     }
@@ -114,8 +123,9 @@ fn tidy(target: Target) -> Target {
 }
 
 /// Exposes the service until Ctrl-C or until the daemon stops.
-async fn hold(session: &Session, request: &ExposeRequest) -> Outcome {
-    let mut events = session.client()?.expose_held(request).await?;
+async fn hold(session: &Session, request: &ExposeRequest, require: &RequireArgs) -> Outcome {
+    let mut events =
+        require.guard(session, request, session.client()?.expose_held(request)).await?;
     loop {
         let event = tokio::select! {
             event = events.recv() => event?,
@@ -148,6 +158,9 @@ async fn show(session: &Session, exposed: &Exposed) {
         && let Ok(info) = client.info().await
     {
         let me = info.name.map_or_else(|| info.address.to_string(), |name| name.to_string());
+        if let Some(requirement) = view::fetch(session).await.requirement_of(&service.name) {
+            output::print(&format!("  requires:   {requirement}\n"));
+        }
         output::print(&usage(&me, service));
     }
 }
@@ -163,7 +176,7 @@ fn usage(me: &str, service: &ServiceView) -> String {
     text
 }
 
-fn table(services: &Services) -> String {
+fn table(services: &Services, attestation: &AttestationStatus) -> String {
     let mut table = Table::new(&["NAME", "TARGET", "PROTOCOL", "LISTED", "STREAMS", "SINCE"]);
     for service in &services.services {
         table.row(vec![
@@ -176,6 +189,9 @@ fn table(services: &Services) -> String {
         ]);
         if let Some(error) = &service.error {
             table.note(format!("not exposed: {error}"));
+        }
+        if let Some(requirement) = attestation.requirement_of(&service.name) {
+            table.note(format!("requires {requirement}"));
         }
         if !service.kept {
             table.note("temporary: exposed with --foreground".to_owned());

@@ -5,6 +5,7 @@ use homing_api::agent::{Info, Severity};
 use homing_api::dht::DhtBrief;
 use homing_api::{ApiError, Code};
 
+use super::attest::view::{self, WithAttestation};
 use super::{OK, Outcome};
 use crate::render::{fields, time, words};
 use crate::session::Session;
@@ -25,8 +26,11 @@ pub(crate) async fn run(session: &Session, args: &InfoArgs) -> Outcome {
         crate::output::print(&format!("{ticket}\n"));
         return Ok(OK);
     }
-    let text = || format!("{}{}", block(&info), health(&info));
-    session.out.result(&info, || vec![info.node_id.to_string()], text);
+    let own = view::fetch(session).await.own;
+    let evidence = own.iter().map(|own| ("evidence", view::own_line(own)));
+    let text = || fields(&[details(&info), evidence.collect()].concat()) + &health(&info);
+    let all = WithAttestation { output: &info, attestation: own.as_ref() };
+    session.out.result(&all, || vec![info.node_id.to_string()], text);
     Ok(OK)
 }
 
@@ -38,6 +42,10 @@ fn no_ticket() -> ApiError {
 
 /// Formats the agent's details as aligned lines.
 pub(crate) fn block(info: &Info) -> String {
+    fields(&details(info))
+}
+
+fn details(info: &Info) -> Vec<(&'static str, String)> {
     let name = info.name.as_ref().map_or_else(|| "none".to_owned(), ToString::to_string);
     let address = format!("{} (permanent)", info.address);
     let mut pairs = vec![
@@ -60,7 +68,7 @@ pub(crate) fn block(info: &Info) -> String {
         let url = &gateway.url;
         pairs.push(("gateway", format!("{url}/@NAME/SERVICE/ for local programs")));
     }
-    fields(&pairs)
+    pairs
 }
 
 /// Summarises the DHT state, such as `server, 37 contacts`.

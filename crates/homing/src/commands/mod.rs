@@ -1,6 +1,7 @@
 //! The commands. Each file holds the arguments, logic and output of one group.
 
 pub(crate) mod a2a;
+pub(crate) mod attest;
 pub(crate) mod audit;
 pub(crate) mod card;
 pub(crate) mod completions;
@@ -109,6 +110,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> Outcome {
         Command::Mcp(args) => mcp::run(session, args).await,
         Command::Run(args) => run::run(session, &args).await,
         Command::Url(args) => url::run(session, &args).await,
+        Command::Attest(args) => attest::run(session, args).await,
         Command::Audit(args) => audit::run(session, args).await,
         Command::Verify(args) => audit::verify(session, &args).await,
         Command::Netcheck(args) => tools::netcheck(session, &args).await,

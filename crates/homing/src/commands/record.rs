@@ -135,6 +135,7 @@ struct RecordView {
     tags: Vec<String>,
     services: Vec<Service>,
     card: Option<CardView>,
+    attestation: Option<String>,
     bytes: usize,
     sha256: String,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -299,6 +300,7 @@ impl RecordView {
             name: record.name.clone(),
             tags: record.tags.clone(),
             services: record.services.clone(),
+            attestation: record.attestation.map(|digest| hex(&digest)),
             card: record
                 .card
                 .as_ref()
@@ -328,6 +330,7 @@ impl RecordView {
             ("tags", list(self.tags.clone())),
             ("services", list(self.services.iter().map(ToString::to_string).collect())),
             ("card", list(card.into_iter().collect())),
+            ("evidence", list(self.attestation.iter().cloned().collect())),
             ("bytes", self.bytes.to_string()),
         ])
     }

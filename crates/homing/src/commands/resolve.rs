@@ -1,8 +1,9 @@
 //! `homing resolve`: the current, proven record behind a name, address, node ID or reference.
 
 use clap::Args;
-use homing_api::peers::Resolution;
+use homing_api::attestation::AttestedResolution;
 
+use super::attest::view::digest_line;
 use super::{OK, Outcome};
 use crate::render::{fields, time};
 use crate::session::Session;
@@ -24,8 +25,9 @@ pub(crate) async fn run(session: &Session, args: &ResolveArgs) -> Outcome {
     if is_own_reference(session, &args.what).await? {
         return super::reference::resolve(session, &args.what).await;
     }
-    let found = session.client()?.resolve(&args.what, session.answer_timeout()).await?;
-    session.out.result(&found, || vec![found.peer.node_id.to_string()], || text(&found));
+    let found =
+        session.client()?.resolve_with_evidence(&args.what, session.answer_timeout()).await?;
+    session.out.result(&found, || vec![found.resolution.peer.node_id.to_string()], || text(&found));
     Ok(OK)
 }
 
@@ -43,7 +45,7 @@ fn is_reference(what: &str) -> bool {
     homing_node::spelling::peer(what).contains('/') || what.parse::<homing_base::IpnsName>().is_ok()
 }
 
-fn text(found: &Resolution) -> String {
+fn text(AttestedResolution { resolution: found, attestation }: &AttestedResolution) -> String {
     let join = |list: Vec<String>| if list.is_empty() { "–".to_owned() } else { list.join(", ") };
     let valid = found.expires.0.since(homing_node::clock::wall());
     let shown = found.replicas.map(|n| match n {
@@ -58,7 +60,7 @@ fn text(found: &Resolution) -> String {
         .unwrap_or_default();
     let spent: Vec<_> =
         found.spent.iter().map(|l| format!("{} {}", l.layer, time::millis(l.elapsed_ms))).collect();
-    fields(&[
+    let mut pairs = vec![
         ("name", found.peer.name.as_ref().map_or_else(|| "–".to_owned(), ToString::to_string)),
         ("address", found.peer.address.to_string()),
         ("node ID", found.peer.node_id.to_string()),
@@ -71,5 +73,7 @@ fn text(found: &Resolution) -> String {
             "found",
             format!("{}{by}, {} old · {}", found.layer, time::age(found.issued), spent.join(", ")),
         ),
-    ])
+    ];
+    pairs.extend(attestation.iter().map(|d| ("evidence", digest_line(d, &found.peer.label()))));
+    fields(&pairs)
 }

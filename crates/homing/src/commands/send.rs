@@ -113,7 +113,13 @@ async fn wait_for_delivery(
     let mut cancelled = std::pin::pin!(cancelled(session.timeout));
     let mut progress = Progress::new();
     let mut message = client.outbox_message(id).await?;
+    let mut explained = false;
     while !message.state.is_final() {
+        if message.why.as_deref() == Some("scope_denied")
+            && !std::mem::replace(&mut explained, true)
+        {
+            check_evidence(session, &message).await?;
+        }
         if message.fetched_bytes > 0 {
             progress.show(message.fetched_bytes, message.size_bytes);
         }
@@ -132,6 +138,21 @@ async fn wait_for_delivery(
         }
     }
     Ok(message)
+}
+
+/// Fails if attestation is the reason for a refusal. Unlike a receipt, a refused stream says so.
+async fn check_evidence(session: &Session, message: &OutboxMessage) -> Result<(), ApiError> {
+    let (peer, id) = (message.to.node_id.to_string(), message.id);
+    match session
+        .client()?
+        .connect(&peer, homing_base::Service::MESSAGE, session.answer_timeout())
+        .await
+    {
+        Err(error) if error.code == Code::AttestationRejected => {
+            Err(error.hint(format!("delivery continues; to stop it: homing outbox cancel {id}")))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Explains why a message has not been delivered.

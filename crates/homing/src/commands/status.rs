@@ -5,9 +5,11 @@ use std::time::Duration;
 use clap::Args;
 use homing_api::ApiError;
 use homing_api::agent::TunFacts;
+use homing_api::attestation::PeerAttestation;
 use homing_api::peers::{PathKind, PeerStatus, Status};
 use homing_api::trust::TrustState;
 
+use super::attest::view::{self, WithAttestation};
 use super::{OK, Outcome};
 use crate::hints::with_home;
 use crate::render::{Table, fields, time, words};
@@ -37,25 +39,40 @@ pub(crate) async fn run(session: &Session, args: &StatusArgs) -> Outcome {
     if args.watch {
         return watch(session, args).await;
     }
-    let status = session.client()?.status(args.peer.as_deref()).await?;
+    let status = overview(session, args).await?;
     show(session, args, &status);
     Ok(OK)
 }
 
-fn show(session: &Session, args: &StatusArgs, status: &Status) {
+/// The peers, and this agent's verdicts on their evidence.
+type Overview = WithAttestation<Status, Vec<PeerAttestation>>;
+
+async fn overview(session: &Session, args: &StatusArgs) -> Result<Overview, ApiError> {
+    let output = session.client()?.status(args.peer.as_deref()).await?;
+    let mut verdicts = view::fetch(session).await.peers;
+    verdicts.retain(|verdict| output.peers.iter().any(|p| p.peer.node_id == verdict.peer.node_id));
+    Ok(Overview { output, attestation: Some(verdicts).filter(|list| !list.is_empty()) })
+}
+
+fn verdict(overview: &Overview, peer: &PeerStatus) -> Option<String> {
+    let mut verdicts = overview.attestation.iter().flatten();
+    verdicts.find(|verdict| verdict.peer.node_id == peer.peer.node_id).map(view::verdict_line)
+}
+
+fn show(session: &Session, args: &StatusArgs, overview: &Overview) {
+    let status = &overview.output;
     let names = || status.peers.iter().map(|p| p.peer.node_id.to_string()).collect();
-    session.out.result(status, names, || match (&args.peer, status.peers.first()) {
-        (Some(_), Some(peer)) => one(peer),
-        _ => table(status),
+    session.out.result(overview, names, || match (&args.peer, status.peers.first()) {
+        (Some(_), Some(peer)) => one(peer, verdict(overview, peer)),
+        _ => table(overview),
     });
 }
 
 async fn watch(session: &Session, args: &StatusArgs) -> Outcome {
-    let client = session.client()?;
     let started = tokio::time::Instant::now();
     let mut shown = String::new();
     loop {
-        let status = client.status(args.peer.as_deref()).await?;
+        let status = overview(session, args).await?;
         let now = signature(&status);
         if now != shown {
             match session.out.format.is_json() {
@@ -72,20 +89,24 @@ async fn watch(session: &Session, args: &StatusArgs) -> Outcome {
 }
 
 /// Summarises the status for change detection, ignoring counters and times.
-fn signature(status: &Status) -> String {
+fn signature(overview: &Overview) -> String {
+    let status = &overview.output;
     let peer = |p: &PeerStatus| {
         format!("{}{:?}{:?}{:?}{:?}", p.peer.node_id, p.path, p.trust, p.why, p.instance)
+            + &verdict(overview, p).unwrap_or_default()
     };
     let peers: Vec<_> = status.peers.iter().map(peer).collect();
     format!("{}{}{:?}", peers.join("\n"), status.online, status.health)
 }
 
-fn table(status: &Status) -> String {
+fn table(overview: &Overview) -> String {
+    let status = &overview.output;
     let headings = ["NAME", "ADDRESS", "PATH", "RTT", "LAST", "TRUST", "RX/TX"];
     let mut table = Table::new(&headings);
     let (dht_only, known): (Vec<_>, Vec<_>) = status.peers.iter().partition(|p| only_dht(p));
     for peer in known {
         table.row(row(peer));
+        verdict(overview, peer).iter().for_each(|line| table.note(format!("attestation {line}")));
         if let Some(why) = &peer.why {
             table.note(format!("why: {why}"));
             peer.hint.iter().for_each(|hint| table.note(format!("try: {}", with_home(hint))));
@@ -161,7 +182,7 @@ fn row(peer: &PeerStatus) -> Vec<String> {
     ]
 }
 
-fn one(peer: &PeerStatus) -> String {
+fn one(peer: &PeerStatus, verdict: Option<String>) -> String {
     let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "–".into());
     let seen = peer.last_seen.map_or_else(|| "never".to_owned(), time::ago);
     let mut pairs = vec![
@@ -178,6 +199,7 @@ fn one(peer: &PeerStatus) -> String {
         ("record", peer.sequence.map_or_else(|| "–".to_owned(), |s| format!("sequence {s}"))),
         ("software", text(&peer.software)),
     ];
+    pairs.extend(verdict.map(|line| ("attestation", line)));
     if let Some(why) = &peer.why {
         let code = peer.why_code.as_ref().map(|code| format!(" ({code})")).unwrap_or_default();
         pairs.push(("why", format!("{why}{code}")));

@@ -4,6 +4,7 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use homing_api::attestation::ConditionalApproval;
 use homing_api::trust::{
     ApproveRequest, HandshakeRequest, Pending, StatementFacts, TrustChange, TrustEntry, TrustList,
     TrustState,
@@ -12,6 +13,7 @@ use homing_api::{ApiError, Code};
 use homing_base::Service;
 use tokio::time::Instant;
 
+use super::attest::require::{RequireArgs, report_verdict};
 use super::{OK, Outcome};
 use crate::output;
 use crate::render::{Table, fields, time, words};
@@ -50,7 +52,7 @@ pub(crate) struct PendingArgs {}
 /// Approve a request, or change what a trusted peer may use
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Examples:\n  homing approve my-agent\n  homing approve 3a91c277e0 --allow ping\n  homing approve agent-a agent-b --expires 30d"
+    after_help = "Examples:\n  homing approve my-agent\n  homing approve 3a91c277e0 --allow ping\n  homing approve agent-a agent-b --expires 30d\n  homing approve worker --require tdx --max-age 5m"
 )]
 pub(crate) struct ApproveArgs {
     /// Name, address or node ID; several may be given
@@ -62,6 +64,8 @@ pub(crate) struct ApproveArgs {
     /// Let the trust expire after this long [default: as requested]
     #[arg(long, value_name = "DURATION", value_parser = time::parse_duration)]
     expires: Option<Duration>,
+    #[command(flatten)]
+    require: RequireArgs,
 }
 
 /// Reject a request
@@ -280,12 +284,13 @@ fn pending_text(pending: &Pending) -> String {
 
 pub(crate) async fn approve(session: &Session, args: &ApproveArgs) -> Outcome {
     for peer in &args.peers {
-        let request = ApproveRequest {
+        let approval = ApproveRequest {
             peer: peer.clone(),
             services: given(&args.allow),
             lifetime_s: args.expires.map(|d| d.as_secs()),
         };
-        let change = session.client()?.approve(&request).await?;
+        let request = ConditionalApproval { approval, require: args.require.for_approval()? };
+        let change = session.client()?.approve_if(&request).await?;
         let entry = session.client()?.trust_show(&change.peer.node_id.to_string()).await?.entry;
         let allowed = words::services(&entry.trust.allowed);
         print_change(session, &change, |c| {
@@ -297,6 +302,9 @@ pub(crate) async fn approve(session: &Session, args: &ApproveArgs) -> Outcome {
                 ),
             }
         });
+        if args.require.is_given() {
+            report_verdict(session, &change.peer).await;
+        }
     }
     Ok(OK)
 }

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::files::{CardFile, fetch_error, hex, invalid_card, print_raw, read_card, save};
 use super::{FetchArgs, ShowArgs};
+use crate::commands::attest::view::digest_line;
 use crate::commands::{OK, Outcome};
 use crate::render::fields;
 use crate::session::Session;
@@ -43,6 +44,9 @@ struct CardView<'c> {
     protocol: &'static str,
     sha256: String,
     signature: &'c Verdict,
+    /// The digest of the evidence in the record that names this card.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    attestation: Option<String>,
     interfaces: Vec<Value>,
     skills: Vec<&'c Map<String, Value>>,
     card: &'c Map<String, Value>,
@@ -70,6 +74,7 @@ pub(super) async fn show(session: &Session, args: &ShowArgs) -> Outcome {
         },
         sha256: hex(&card.sha256()),
         signature: &verdict,
+        attestation: evidence_digest(session, found.identity).await,
         interfaces: interfaces
             .iter()
             .map(|i| json!({ "url": i.url, "binding": i.binding }))
@@ -84,6 +89,11 @@ pub(super) async fn show(session: &Session, args: &ShowArgs) -> Outcome {
     })
 }
 
+async fn evidence_digest(session: &Session, agent: Option<PublicKey>) -> Option<String> {
+    let (id, client) = (agent?.node_id().to_string(), session.client().ok()?);
+    client.resolve_with_evidence(&id, session.answer_timeout()).await.ok()?.attestation
+}
+
 fn view_text(card: &Card, view: &CardView<'_>) -> String {
     let plain = |text: &str| text.replace(char::is_control, " ");
     let mut pairs = vec![
@@ -94,6 +104,7 @@ fn view_text(card: &Card, view: &CardView<'_>) -> String {
         ("signature", verdict_text(view.signature)),
         ("SHA-256", view.sha256.clone()),
     ];
+    pairs.extend(view.attestation.iter().map(|digest| ("evidence", digest_line(digest, "PEER"))));
     for interface in card.interfaces() {
         pairs.push(("served at", plain(&format!("{}  {}", interface.url, interface.binding))));
     }

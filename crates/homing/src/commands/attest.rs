@@ -1,0 +1,161 @@
+//! `homing attest`: publishes this agent's evidence or checks a peer's.
+
+pub(crate) mod bundle;
+pub(crate) mod require;
+mod software;
+pub(crate) mod view;
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use homing_api::attestation::{AttestPeerRequest, PublishEvidenceRequest, VerdictState};
+use homing_api::{ApiError, Code};
+use homing_base::Service;
+
+use super::card::save;
+use super::{OK, Outcome};
+use crate::output;
+use crate::session::Session;
+use require::RequireArgs;
+
+/// Publish evidence of this machine's hardware, or check a peer's
+#[derive(Debug, Args)]
+#[command(
+    args_conflicts_with_subcommands = true,
+    after_help = "Without a peer, finds the TPM or confidential-computing device, puts the digest\nof its evidence in the agent record and keeps it fresh across restarts.\n\nExamples:\n  homing attest\n  homing attest --to evidence.json     # for homing verify\n  homing attest --software             # no hardware: a signed claim only\n  homing attest worker                 # challenge a trusted peer\n  homing attest worker --require tdx\n  homing attest status"
+)]
+pub(crate) struct AttestArgs {
+    #[command(subcommand)]
+    command: Option<AttestCommand>,
+    /// Name, address or node ID of a trusted peer [default: this agent]
+    peer: Option<String>,
+    /// Save the evidence as a bundle for `homing verify`
+    #[arg(long, value_name = "FILE")]
+    to: Option<PathBuf>,
+    /// Check the evidence that the peer's record names, without a challenge
+    #[arg(long, requires = "peer")]
+    published: bool,
+    /// Add a software statement from `homing attest sign` [default: self-signed]
+    #[arg(long, value_name = "FILE", conflicts_with = "peer")]
+    software: Option<Option<PathBuf>>,
+    /// Withdraw the published evidence and the software statement
+    #[arg(long, conflicts_with_all = ["peer", "to", "software"])]
+    off: bool,
+    #[command(flatten)]
+    require: RequireArgs,
+}
+
+#[derive(Debug, Subcommand)]
+enum AttestCommand {
+    /// Show this agent's evidence, its verdicts and what its services require
+    #[command(after_help = "Examples:\n  homing attest status\n  homing attest status --json")]
+    Status,
+    /// Require evidence from the callers of a service
+    #[command(
+        after_help = "Examples:\n  homing attest service mcp --require tdx\n  homing attest service mcp --require none"
+    )]
+    Service {
+        /// Service name, or ping, message, topic, content or tun
+        service: Service,
+        #[command(flatten)]
+        require: RequireArgs,
+    },
+    Sign(software::SignArgs),
+}
+
+impl AttestArgs {
+    /// Returns whether `--identity` selects a signing key rather than the running agent.
+    pub(crate) fn signs(&self) -> bool {
+        matches!(self.command, Some(AttestCommand::Sign(_)))
+    }
+}
+
+pub(crate) async fn run(session: &Session, mut args: AttestArgs) -> Outcome {
+    match args.command.take() {
+        Some(AttestCommand::Status) => status(session).await,
+        Some(AttestCommand::Service { service, require }) => {
+            require::run(session, service, &require).await
+        }
+        Some(AttestCommand::Sign(args)) => software::sign(session, &args).await,
+        None => {
+            let work = async {
+                match &args.peer {
+                    Some(peer) => check(session, peer, &args).await,
+                    None => publish(session, &args).await,
+                }
+            };
+            let Some(limit) = session.timeout else { return work.await };
+            let late = |_| {
+                ApiError::new(Code::Timeout, "the evidence did not arrive in time")
+                    .hint("use a longer --timeout")
+            };
+            tokio::time::timeout(limit, work).await.map_err(late)?
+        }
+    }
+}
+
+async fn status(session: &Session) -> Outcome {
+    let status = session.client()?.attestation().await?;
+    let verified = status.peers.iter().filter(|peer| peer.state == VerdictState::Verified);
+    let names = || verified.map(|verdict| verdict.peer.node_id.to_string()).collect();
+    session.out.result(&status, names, || view::status(&status));
+    Ok(OK)
+}
+
+async fn publish(session: &Session, args: &AttestArgs) -> Outcome {
+    if args.require.is_given() {
+        return Err(ApiError::new(Code::Usage, "--require needs a peer")
+            .hint("homing attest PEER --require tpm"));
+    }
+    let software = match &args.software {
+        Some(file) => Some(software::statement(session, file.as_deref()).await?),
+        None => None,
+    };
+    let mut published = session
+        .client()?
+        .publish_evidence(&PublishEvidenceRequest { off: args.off, software })
+        .await?;
+    export(args, published.bundle.take())?;
+    let (own, mark) = (published.own.as_ref(), session.out.good("✓"));
+    session.out.result(
+        &published,
+        || own.iter().map(|own| own.digest.clone()).collect(),
+        || match own {
+            Some(own) => {
+                format!("{mark} evidence published; the daemon keeps it fresh\n{}", view::own(own))
+            }
+            None => format!("{mark} evidence withdrawn\n"),
+        },
+    );
+    Ok(OK)
+}
+
+async fn check(session: &Session, peer: &str, args: &AttestArgs) -> Outcome {
+    let request = AttestPeerRequest {
+        peer: peer.to_owned(),
+        require: args.require.requirement()?,
+        published: args.published,
+    };
+    let mut checked = session.client()?.attest_peer(&request).await?;
+    export(args, checked.bundle.take())?;
+    let verdict = &checked.verdict;
+    if verdict.state != VerdictState::Verified {
+        return Err(ApiError::new(Code::AttestationRejected, format!("{peer} failed attestation"))
+            .why(&verdict.reason)
+            .hint("ask its owner to check its devices and measurements: homing attest"));
+    }
+    let names = || vec![verdict.peer.node_id.to_string()];
+    session.out.result(&checked, names, || {
+        let (mark, name) = (session.out.good("✓"), verdict.peer.label());
+        format!("{mark} {name}: {}\n{}", verdict.reason, view::measurements(&verdict.claims))
+    });
+    Ok(OK)
+}
+
+fn export(args: &AttestArgs, bundle: Option<String>) -> Result<(), ApiError> {
+    if let Some((file, bundle)) = args.to.as_ref().zip(bundle) {
+        save(file, bundle.as_bytes())?;
+        output::say(&format!("saved; to check it anywhere: homing verify {}", file.display()));
+    }
+    Ok(())
+}

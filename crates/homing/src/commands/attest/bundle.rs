@@ -1,0 +1,79 @@
+//! `homing verify` for attestation bundles.
+
+use clap::Args;
+use homing_api::{ApiError, Code, Described};
+use homing_attest::collateral::Cache;
+use homing_base::{NodeId, Wall};
+use homing_core::audit::NoteKey;
+use homing_node::attestation::bundle::{Bundle, VerifiedBundle};
+
+use super::require::RequireArgs;
+use crate::commands::{OK, Outcome};
+use crate::render::{fields, time};
+use crate::session::Session;
+
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Attestation bundles")]
+pub(crate) struct BundleArgs {
+    /// Require the evidence to belong to this agent
+    #[arg(long, value_name = "NODE_ID")]
+    agent: Option<NodeId>,
+    /// Verify as of this time instead of now: a date, or an age such as 2h
+    #[arg(long, value_name = "TIME", value_parser = time::parse_since)]
+    at: Option<Wall>,
+    #[command(flatten)]
+    require: RequireArgs,
+}
+
+impl BundleArgs {
+    /// Returns whether the file is an attestation bundle or the options expect one.
+    pub(crate) fn applies_to(&self, json: &str) -> bool {
+        let value = serde_json::from_str::<serde_json::Value>(json);
+        let is_bundle =
+            value.map_or(json.contains(Bundle::SCHEMA), |v| v["schema"] == Bundle::SCHEMA);
+        is_bundle || self.require.is_given() || self.agent.is_some() || self.at.is_some()
+    }
+
+    pub(crate) fn verify(&self, session: &Session, json: &str, witnesses: &[NoteKey]) -> Outcome {
+        let rejected = |why: String| {
+            ApiError::new(Code::AttestationRejected, "the attestation bundle was rejected")
+                .why(homing_base::attestation::printable(&why))
+                .hint("ask for a new bundle, or check an expired one with --at TIME")
+        };
+        let bundle: Bundle = serde_json::from_str(json).map_err(|e| rejected(e.to_string()))?;
+        let cached = Cache::in_home(session.home.dir()).load().unwrap_or_default();
+        let now = self.at.unwrap_or_else(homing_node::clock::wall);
+        let verified =
+            bundle.verify(now, self.require.requirement()?.as_ref(), cached).map_err(rejected)?;
+        if self.agent.is_some_and(|agent| agent != verified.node_id) {
+            return Err(rejected(format!("it belongs to another agent, {}", verified.node_id)));
+        }
+        let cosigned = |key: &NoteKey| verified.witnesses.iter().any(|w| w.key == key.to_string());
+        if let Some(key) = witnesses.iter().find(|key| !cosigned(key)) {
+            return Err(rejected(format!("it has no cosignature by {}", key.name)));
+        }
+        session.out.result(
+            &verified,
+            || vec![verified.node_id.to_string()],
+            || format!("{} {}\n{}", session.out.good("✓"), verified.summary, text(&verified)),
+        );
+        Ok(OK)
+    }
+}
+
+fn text(verified: &VerifiedBundle) -> String {
+    let freshness = match verified.witnesses.iter().max_by_key(|witness| witness.time) {
+        Some(w) => {
+            format!("not older than {}, according to witness {}", w.time, w.node_id.fmt_short())
+        }
+        None => "not proven: only the agent's own clock dates it".to_owned(),
+    };
+    fields(&[
+        ("address", verified.address.to_string()),
+        ("node ID", verified.node_id.to_string()),
+        ("instance", verified.instance.to_string()),
+        ("digest", verified.digest.clone()),
+        ("valid", format!("{} to {} ({} mode)", verified.issued, verified.expires, verified.mode)),
+        ("freshness", freshness),
+    ]) + &super::view::measurements(&verified.claims)
+}

@@ -1,0 +1,98 @@
+//! Formats evidence and verdicts, also for `status`, `info` and `expose`.
+
+use homing_api::attestation::{AttestationStatus, OwnEvidence, PeerAttestation};
+use homing_base::attestation::{Claims, EvidenceKind};
+use serde::Serialize;
+
+use crate::render::{Table, fields, time};
+use crate::session::Session;
+
+/// Another command's JSON output with an `attestation` field.
+#[derive(Serialize)]
+pub(crate) struct WithAttestation<T, A> {
+    #[serde(flatten)]
+    pub(crate) output: T,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) attestation: Option<A>,
+}
+
+/// Fetches the state to show next to other output. An older daemon has none.
+pub(crate) async fn fetch(session: &Session) -> AttestationStatus {
+    async { session.client()?.attestation().await }.await.unwrap_or_default()
+}
+
+pub(crate) fn verdict_line(verdict: &PeerAttestation) -> String {
+    format!("{}: {}", verdict.state.as_str(), verdict.reason)
+}
+
+pub(crate) fn own_line(own: &OwnEvidence) -> String {
+    let name = |kind: &EvidenceKind| match kind {
+        EvidenceKind::Software => "software (self-declared, no hardware)",
+        kind => kind.as_str(),
+    };
+    let kinds: Vec<_> = own.kinds.iter().map(name).collect();
+    format!("{}, produced {}", kinds.join(", "), time::ago(own.issued))
+}
+
+/// Describes the digest in a record, which by itself proves nothing.
+pub(crate) fn digest_line(digest: &str, peer: &str) -> String {
+    format!("{digest} (to check it: homing attest {peer})")
+}
+
+pub(super) fn own(own: &OwnEvidence) -> String {
+    let witnesses = match own.witnesses {
+        0 => "none yet, so its age cannot be proven".to_owned(),
+        count => count.to_string(),
+    };
+    let mut text = fields(&[
+        ("evidence", own_line(own)),
+        ("digest", own.digest.clone()),
+        ("witnesses", witnesses),
+    ]);
+    text += &measurements(&own.claims);
+    if own.claims.len() < own.kinds.len() {
+        text += "some evidence cannot be verified here yet: homing attest collateral refresh\n";
+    }
+    text
+}
+
+/// Lists measurements in the form that `--measurement` takes, leaving out unused registers.
+pub(super) fn measurements(evidence: &[Claims]) -> String {
+    let mut text = String::new();
+    for claims in evidence {
+        text += &format!("{} measurements:\n", claims.kind);
+        let is_unused = |value: &str| ['0', 'f'].iter().any(|c| value.trim_matches(*c).is_empty());
+        for (name, value) in claims.measurements.iter().filter(|(_, value)| !is_unused(value)) {
+            text += &format!("  {name}={value}\n");
+        }
+        text.extend(
+            claims.advisories.iter().chain(&claims.problems).map(|w| format!("  warning: {w}\n")),
+        );
+    }
+    text
+}
+
+pub(super) fn status(status: &AttestationStatus) -> String {
+    let none = || "this agent publishes no evidence; to start: homing attest\n".to_owned();
+    let mut text = status.own.as_ref().map_or_else(none, own);
+    let mut table = Table::new(&["PEER", "STATE", "CHECKED", "EXPIRES"]);
+    for verdict in &status.peers {
+        table.row(vec![
+            verdict.peer.label(),
+            verdict.state.as_str().to_owned(),
+            verdict.checked.map(time::ago).unwrap_or_default(),
+            verdict.expires.map(time::left).unwrap_or_default(),
+        ]);
+        table.note(verdict.reason.clone());
+        verdict.required.iter().for_each(|required| table.note(format!("requires {required}")));
+    }
+    if !table.is_empty() {
+        text += &format!("\n{}", table.render());
+    }
+    for entry in &status.services {
+        text.extend(
+            entry.require.iter().map(|r| format!("service {} requires {r}\n", entry.service)),
+        );
+    }
+    text
+}
