@@ -34,6 +34,9 @@ const LAB_TOOLS: [(&str, &str); 2] = [("ip", "iproute2"), ("nft", "nftables")];
 const LAB_CLIENTS: [(&str, &str); 2] = [("ping", "iputils-ping"), ("curl", "curl")];
 /// The path and package of the SSH server.
 const SSHD: (&str, &str) = ("/usr/sbin/sshd", "openssh-server");
+/// The software TPM and its tools, with their packages.
+const TPM_TOOLS: [(&str, &str); 3] =
+    [("swtpm", "swtpm"), ("swtpm_setup", "swtpm-tools"), ("tpm2_quote", "tpm2-tools")];
 /// The name and package of the DNS client.
 const DIG: (&str, &str) = ("dig", "bind9-dnsutils");
 /// The package needed for the registry's PostgreSQL tests.
@@ -89,6 +92,7 @@ fn missing_packages(members: &Workspace, with_lab: bool) -> Vec<&'static str> {
     for (program, package) in [SSHD, PGBOUNCER] {
         packages.extend((!Path::new(program).is_file()).then_some(package));
     }
+    packages.extend(absent(&TPM_TOOLS).map(|(_, package)| package));
     if !run::is_installed(DIG.0) {
         packages.push(DIG.1);
     }

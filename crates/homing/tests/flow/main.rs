@@ -6,6 +6,7 @@
 mod a2a;
 mod agents;
 mod anchor;
+mod attestation;
 mod audit;
 mod cards;
 mod chain;
@@ -35,6 +36,7 @@ mod start;
 mod stream_failures;
 #[path = "../support/mod.rs"]
 mod support;
+mod swtpm;
 mod tampering;
 mod terminal;
 mod transfers;

@@ -1,5 +1,6 @@
 //! Tests fleets with real daemons. This file has the shared setup.
 
+mod attestation;
 mod keys;
 mod members;
 mod names;
