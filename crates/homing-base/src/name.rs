@@ -119,6 +119,16 @@ impl Service {
 
     /// Permission to send packets to the agent's network interface.
     pub const TUN: &str = "tun";
+    /// Permission to view the agent's web console.
+    pub const CONSOLE: &str = "console";
+    /// Permission to make changes in the agent's web console.
+    pub const CONSOLE_ADMIN: &str = "console-admin";
+
+    /// Returns whether this is one of the web console's services.
+    #[must_use]
+    pub fn is_console(&self) -> bool {
+        [Self::CONSOLE, Self::CONSOLE_ADMIN].contains(&self.as_str())
+    }
 
     /// The built-in service through which trusted peers request attestation evidence.
     pub const ATTEST: &str = "homing-attest";

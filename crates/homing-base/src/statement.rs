@@ -123,6 +123,17 @@ impl Statement {
         }
     }
 
+    /// Returns the scope that a later grant inherits. A request offers the services it asks for,
+    /// but asking for a peer's console must not open the requester's own.
+    #[must_use]
+    pub fn approved_scope(&self) -> Scope {
+        let mut scope = self.scope();
+        if let (StatementKind::Request, Scope::Only(services)) = (self.kind, &mut scope) {
+            services.retain(|service| !service.is_console());
+        }
+        scope
+    }
+
     /// Returns whether this is an unexpired request or grant.
     #[must_use]
     pub fn consents(&self, now: Now) -> bool {

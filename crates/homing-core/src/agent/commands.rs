@@ -293,15 +293,15 @@ impl Agent {
                 (asked.services.clone().map_or(Scope::All, scope_of), asked.expires)
             }
             (TrustState::Expired, Some(ours), Some(asked)) if asked.consents(now) => {
-                (ours.scope(), asked.expires)
+                (ours.approved_scope(), asked.expires)
             }
             (TrustState::Mutual, Some(ours), _) => {
                 let more = pair.requested_by_peer(now);
-                let same_scope = scope.as_ref().is_none_or(|scope| *scope == ours.scope());
+                let same_scope = scope.as_ref().is_none_or(|s| *s == ours.approved_scope());
                 if same_scope && more.is_none() && lifetime.is_none() && !new_condition {
                     return Ok(Answer::Trust { peer, state, changed: false });
                 }
-                (union(ours.scope(), more), ours.expires)
+                (union(ours.approved_scope(), more), ours.expires)
             }
             _ => return Err(Failure::NoRequest { what: reference.to_string() }),
         };

@@ -15,6 +15,7 @@
 mod attestation;
 mod audit_log;
 mod commands;
+mod console;
 mod dht;
 mod dialer;
 mod dispatch;

@@ -15,6 +15,7 @@ use crate::limits::{CLOCK_EVENT_INTERVAL, REDIAL_MAX, TRUST_REPEAT_FIRST};
 use crate::links::Link;
 use crate::links::redial::Goal;
 use crate::message::{ByeReason, Candidates, Message, TrustSync};
+use crate::trust::access::services_of;
 use crate::trust::{Refused, SyncOutcome, Terms, Trust, is_undelivered};
 
 impl Agent {
@@ -292,7 +293,7 @@ impl Agent {
         let redated = life.filter(|_| misdated).map(|life| now.wall.after(life));
         let terms = Terms {
             kind: if mutual { StatementKind::Grant } else { ours.kind },
-            services: ours.services.clone(),
+            services: services_of(if mutual { ours.approved_scope() } else { ours.scope() }),
             expires: redated.or(ours.expires),
             reason: ours.reason.clone().filter(|_| !mutual),
             name: ours.name.clone(),

@@ -65,7 +65,7 @@ impl Pair {
         let ours = self.ours.as_ref()?;
         Some(Terms {
             kind: StatementKind::Grant,
-            services: ours.services.clone(),
+            services: services_of(ours.approved_scope()),
             expires: ours.expires,
             reason: None,
             name: ours.name.clone(),

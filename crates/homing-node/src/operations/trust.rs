@@ -10,7 +10,7 @@ use homing_api::trust::{
 use homing_api::{ApiError, Code, Schema, Stamp};
 use homing_base::attestation::Requirement;
 use homing_base::statement::SignedStatement;
-use homing_base::{NodeId, StatementKind};
+use homing_base::{NodeId, Scope, StatementKind};
 use homing_core::io::{PeerRef, TrustState};
 use homing_core::view::PeerView;
 use homing_core::{Answer, Command};
@@ -60,8 +60,10 @@ impl Node {
             && (lifetime_s.is_some() || request.require.is_some())
             && let Ok(view) = self.view(&peer).await
             && view.trust.state == TrustState::Mutual
+            && view.trust.pending_services().is_some()
+            && let Some(Scope::Only(approved)) = view.trust.ours.map(|ours| ours.approved_scope())
         {
-            services = view.trust.ours.and_then(|grant| grant.services.clone());
+            services = Some(approved.into_iter().collect());
         }
         let lifetime = lifetime_s.map(Duration::from_secs).or(self.shared.config.trust.lifetime);
         let command = match request.require {
