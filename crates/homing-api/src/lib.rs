@@ -17,8 +17,10 @@ pub mod attestation;
 pub mod audit;
 pub mod cards;
 pub mod client;
+pub mod console;
 pub mod content;
 pub mod dht;
+pub mod directory;
 pub mod error;
 pub mod events;
 pub mod exposures;
@@ -26,6 +28,7 @@ pub mod find;
 pub mod fleets;
 pub mod gossip;
 pub mod handover;
+pub mod lab;
 pub mod messages;
 pub mod network;
 #[cfg(test)]

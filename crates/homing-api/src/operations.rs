@@ -131,6 +131,13 @@ operations! {
     CARD      "GET"  "/v1/card"         [], None, "homing.card/v1" Json "Get the published agent card";
     CARD_SET  "POST" "/v1/card"         [], Some("PublishCardRequest"), "homing.done/v1" Json "Publish an agent card, or withdraw it";
     CONFIG    "GET"  "/v1/config"       [], None, "homing.config/v1" Json "Get the effective settings and their origins";
+    AGENTS    "GET"  "/v1/agents"       ["[q]", "[filter]", "[sort]", "[offset]", "[limit]"], None, "homing.agents/v1" Json "List every agent that this node knows";
+    AGENT     "GET"  "/v1/agents/{peer}" [], None, "homing.agent/v1" Json "Get an agent's path from both ends, record, card and history";
+    HISTORY   "GET"  "/v1/history"      [], None, "homing.history/v1" Json "List recent changes of paths, locations and trust";
+    CONSOLE   "POST" "/v1/console"      [], Some("OpenConsole"), "homing.console/v1" Json "Create a one-time link to the web console";
+    CONSOLE_STOP "POST" "/v1/console/stop" [], None, "homing.done/v1" Json "Sign all browsers out of the web console";
+    LAB_PLAN  "GET"  "/v1/lab/plan"     [], None, "homing.lab_run/v1" Json "Get the latest lab plan";
+    LAB_PLAN_START "POST" "/v1/lab/plan" [], Some("PlanRequest"), "homing.lab_run/v1" Json "Start a lab plan in the background";
     NETCHECK  "GET"  "/v1/netcheck"     ["[peer]"], None, "homing.netcheck/v1" Json "Check NAT behaviour and connectivity";
     DOCTOR    "GET"  "/v1/doctor"       [], None, "homing.doctor/v1" Json "Run the daemon's self-checks";
     METRICS   "GET"  "/v1/metrics"      [], None, "text/plain; version=0.0.4" Text "Get metrics in the Prometheus text format";
