@@ -1,0 +1,111 @@
+//! Turns submitted forms into API calls.
+
+use homing_api::trust::{Pending, PendingRequest};
+use homing_api::{ApiError, Code, operations as op};
+use homing_base::Service;
+use homing_base::time::parse_duration;
+use serde_json::{Value, json};
+
+use crate::backend::Backend;
+use crate::session::{Notice, hash};
+use crate::visit::Fields;
+
+/// Performs the action at `path` and describes the results.
+pub(crate) async fn perform(backend: &Backend, path: &str, form: &Fields) -> Notice {
+    let results = match path {
+        "/approve" | "/reject" => decide(backend, form, path == "/approve").await,
+        _ => change(backend, path, form).await.map(|message| vec![Ok(message)]),
+    };
+    results.unwrap_or_else(|error| vec![Err(error)])
+}
+
+/// Identifies a request together with its terms, so that a peer cannot widen them unseen.
+pub(crate) fn request_id(request: &PendingRequest) -> String {
+    let terms = hash(&json!([request.services, request.expires]).to_string());
+    format!("{}-{terms}", request.peer.node_id)
+}
+
+/// Approves or rejects the request whose button was pressed, or else all selected ones.
+async fn decide(backend: &Backend, form: &Fields, approve: bool) -> Result<Notice, ApiError> {
+    let mut selected = form.optional("only").map_or_else(|| form.all("request"), |id| vec![id]);
+    if selected.is_empty() {
+        return Err(ApiError::new(Code::Usage, "select at least one request"));
+    }
+    let (path, verb, terms) = match approve {
+        true => (op::APPROVE, "Approved", terms(form)?),
+        false => (op::REJECT, "Rejected", json!({})),
+    };
+    selected.sort_unstable();
+    selected.dedup();
+    let (mut results, mut names) = (Notice::new(), Vec::new());
+    for id in selected {
+        // Fetched each time, because a request can change while earlier ones are being decided.
+        let pending = backend.fetch::<Pending>(op::PENDING).await?.requests;
+        let Some(request) = pending.iter().find(|request| request_id(request) == id) else {
+            let message = format!("the request from {id:.10} has changed or was already decided");
+            results.push(Err(ApiError::new(Code::NotFound, message)));
+            continue;
+        };
+        let mut body = terms.clone();
+        body["peer"] = request.peer.node_id.to_string().into();
+        match backend.post(path, body).await {
+            Ok(_) => names.push(request.peer.label()),
+            Err(error) => results.push(Err(error)),
+        }
+    }
+    results.extend((!names.is_empty()).then(|| Ok(format!("{verb} {}", names.join(", ")))));
+    Ok(results)
+}
+
+async fn change(backend: &Backend, path: &str, form: &Fields) -> Result<String, ApiError> {
+    let (peer, name, fleet) = (form.text("peer"), form.text("name"), form.text("fleet"));
+    let (operation, body, message) = match path {
+        "/grant" if form.optional("services").is_none() => {
+            return Err(ApiError::new(Code::Usage, "enter at least one service, or all"));
+        }
+        "/grant" => {
+            let mut body = terms(form)?;
+            body["peer"] = peer.into();
+            (op::APPROVE, body, format!("Updated the access of {name}"))
+        }
+        "/revoke" => (op::REVOKE, json!({"peer": peer}), format!("Revoked trust in {name}")),
+        "/remove" => {
+            let body = json!({"fleet": fleet, "member": peer});
+            (op::FLEET_REMOVE, body, format!("Removed {name} from the fleet"))
+        }
+        "/renew" => (op::REFERENCE_RENEW, json!({"name": name}), format!("Renewed {name}")),
+        "/plan" => (op::LAB_PLAN, plan(form)?, "Started the simulations".to_owned()),
+        _ => return Err(ApiError::new(Code::NotFound, "this action does not exist")),
+    };
+    backend.post(operation, body).await.map(|_| message)
+}
+
+fn terms(form: &Fields) -> Result<Value, ApiError> {
+    let names = form.text("services").split([',', ' ']).filter(|name| !name.is_empty());
+    let services: Result<Vec<Service>, _> = names.map(str::parse).collect();
+    let services = services.map_err(|error| invalid("list of services", &error))?;
+    let services = form.optional("services").map(|_| services);
+    Ok(json!({"services": services, "lifetime_s": seconds(form, "expiry")?}))
+}
+
+fn plan(form: &Fields) -> Result<Value, ApiError> {
+    let agents = form.text("agents").parse::<u64>();
+    Ok(json!({
+        "agents": agents.map_err(|error| invalid("number of agents", &error))?,
+        "lifetime_s": seconds(form, "lifetime")?.unwrap_or(0),
+        "budget_s": seconds(form, "budget")?,
+        "model": form.optional("model"),
+        "audit": form.optional("audit").is_some(),
+        "content": form.optional("content").is_some(),
+        "self_contained": form.optional("self_contained").is_some(),
+    }))
+}
+
+fn seconds(form: &Fields, name: &str) -> Result<Option<u64>, ApiError> {
+    let duration = form.optional(name).map(parse_duration).transpose();
+    Ok(duration.map_err(|error| invalid(name, &error))?.map(|duration| duration.as_secs()))
+}
+
+fn invalid(what: &str, error: &dyn std::fmt::Display) -> ApiError {
+    ApiError::new(Code::Usage, format!("the {what} is invalid")).why(error.to_string())
+}

@@ -1,0 +1,99 @@
+//! The source of a console's data: the local API, or a peer's console through the tunnel.
+//!
+//! A peer supplies only JSON. The pages, and the scripts that verify its proofs, are always ours.
+
+use axum::body::{Body, Bytes, to_bytes};
+use axum::http::{Request, Response, header};
+use homing_api::{ApiError, BODY_BYTES_MAX, Client, Code};
+use homing_base::NodeId;
+use hyper_util::rt::TokioIo;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio::time::timeout;
+
+use crate::limits::REQUEST_TIMEOUT;
+
+/// A client of the agent that the console shows.
+#[derive(Clone)]
+pub(crate) struct Backend {
+    pub(crate) client: Client,
+    /// The peer and the name of its console service; `None` for this agent.
+    pub(crate) remote: Option<(NodeId, &'static str)>,
+}
+
+impl Backend {
+    pub(crate) async fn fetch<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {
+        parse(&self.call(path, None).await?)
+    }
+
+    pub(crate) async fn post(&self, path: &str, body: Value) -> Result<Vec<u8>, ApiError> {
+        self.call(path, Some(body.to_string().into_bytes())).await
+    }
+
+    /// Calls an operation, with `POST` if there is a body.
+    pub(crate) async fn call(
+        &self,
+        path: &str,
+        body: Option<Vec<u8>>,
+    ) -> Result<Vec<u8>, ApiError> {
+        let method = if body.is_some() { "POST" } else { "GET" };
+        let exchange = Box::pin(async {
+            let Some(remote) = self.remote else {
+                return self.client.raw(method, path, body).await.map(|r| (r.status, r.body));
+            };
+            let (head, body) = self.ask_peer(remote, method, path, body).await?.into_parts();
+            let bytes = to_bytes(body, BODY_BYTES_MAX).await.map_err(|e| unreadable(&e))?;
+            Ok((head.status.as_u16(), bytes.into()))
+        });
+        let late = |_| ApiError::new(Code::Timeout, "the agent did not respond in time");
+        match timeout(REQUEST_TIMEOUT, exchange).await.map_err(late)?? {
+            (200, body) => Ok(body),
+            (_, body) => Err(parse(&body)?),
+        }
+    }
+
+    /// Returns Server-Sent Events that signal each change but say nothing about it.
+    pub(crate) async fn changes(&self) -> Result<Body, ApiError> {
+        if let Some(remote) = self.remote {
+            return Ok(self.ask_peer(remote, "GET", "/events", None).await?.into_body());
+        }
+        let events = self.client.events().await?;
+        Ok(Body::from_stream(futures_util::stream::unfold(events, |mut events| async {
+            let frame = match timeout(REQUEST_TIMEOUT, events.recv()).await {
+                Ok(Ok(Some(_))) => "data: changed\n\n",
+                Ok(_) => return None,
+                Err(_) => ": idle\n\n",
+            };
+            Some((Ok::<_, ApiError>(Bytes::from(frame)), events))
+        })))
+    }
+
+    async fn ask_peer(
+        &self,
+        (peer, service): (NodeId, &str),
+        method: &str,
+        path: &str,
+        body: Option<Vec<u8>>,
+    ) -> Result<Response<Body>, ApiError> {
+        let stream = self.client.connect(&peer.to_string(), service, REQUEST_TIMEOUT / 3).await?;
+        let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream.io));
+        let (mut sender, connection) = handshake.await.map_err(|e| unreadable(&e))?;
+        tokio::spawn(connection);
+        let request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(header::HOST, "localhost")
+            .header(header::CONTENT_TYPE, "application/json")
+            .body(Body::from(body.unwrap_or_default()))
+            .map_err(|e| unreadable(&e))?;
+        Ok(sender.send_request(request).await.map_err(|e| unreadable(&e))?.map(Body::new))
+    }
+}
+
+pub(crate) fn parse<T: DeserializeOwned>(json: &[u8]) -> Result<T, ApiError> {
+    serde_json::from_slice(json).map_err(|error| unreadable(&error))
+}
+
+fn unreadable(error: &dyn std::fmt::Display) -> ApiError {
+    ApiError::new(Code::AgentFailed, "cannot read the agent's response").why(error.to_string())
+}

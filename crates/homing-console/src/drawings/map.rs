@@ -1,0 +1,58 @@
+//! A map of the peers around this agent, at distances that show their round-trip times.
+
+use homing_api::directory::KnownAgent;
+use homing_api::peers::PathKind;
+use maud::{Markup, html};
+
+use super::{Point, figure, line};
+use crate::ui::format::truncate;
+use crate::ui::{Tone, peers};
+
+/// Beyond this number of peers, labels would overlap.
+const LABELS_MAX: usize = 24;
+/// The radius at which disconnected peers and all labels are drawn.
+const RIM: f64 = 165.0;
+
+pub(crate) fn draw(me: &str, agents: &[KnownAgent]) -> Markup {
+    let linked: Vec<_> = agents.iter().filter_map(|a| Some((a, a.path.as_ref()?.kind))).collect();
+    let centre = Point(0, 0);
+    let shapes = html! {
+        @for ms in [1_000, 100, 10, 1] { (centre.dot("zone", radius(f64::from(ms)) as i32)) }
+        @for (index, (agent, kind)) in linked.iter().enumerate() {
+            @let turn = (index as f64 + 0.5) / linked.len() as f64;
+            g.(peers::path_status(*kind).0) {
+                title { (agent.peer.label()) }
+                (spoke(turn, agent.rtt_ms.map_or(RIM, radius), *kind))
+                @if linked.len() <= LABELS_MAX {
+                    (Point::polar(turn, RIM).outer_label(&truncate(&agent.peer.label(), 12)))
+                }
+            }
+        }
+        @for ms in [100, 10, 1] { (Point::polar(0.0, radius(f64::from(ms))).text("note", &format!("{ms} ms"))) }
+        g.info { title { (me) } (centre.node(10)) }
+    };
+    let key = [
+        (Tone::Info, me),
+        (Tone::Good, "Direct"),
+        (Tone::Warn, "Relayed (dashed)"),
+        (Tone::Quiet, "Away"),
+    ];
+    figure("Peers by path and round-trip time", "-300 -200 600 400", shapes, &key)
+}
+
+/// Maps a round-trip time to a radius on a logarithmic scale.
+fn radius(ms: f64) -> f64 {
+    RIM - 32.0 * (3.0 - ms.clamp(0.3, 1_000.0).log10())
+}
+
+fn spoke(turn: f64, radius: f64, kind: PathKind) -> Markup {
+    let (peer, relay) = (Point::polar(turn, radius), Point::polar(turn + 0.05, radius * 0.6));
+    html! {
+        (line("guide", &format!("M{peer}L{}", Point::polar(turn, RIM + 8.0))))
+        @match kind {
+            PathKind::Direct => { (line("link", &format!("M0 0L{peer}"))) (peer.node(5)) }
+            PathKind::Relay => { (line("link dashed", &format!("M0 0Q{relay} {peer}"))) (peer.node(5)) }
+            PathKind::Connecting | PathKind::Offline => (peer.dot("hollow", 5)),
+        }
+    }
+}

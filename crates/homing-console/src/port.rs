@@ -1,0 +1,75 @@
+//! A loopback port, which stays open while a link or session for it is valid.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use tokio::net::TcpListener;
+use tokio::task::{JoinHandle, JoinSet};
+
+use crate::limits::CONNECTIONS_MAX;
+use crate::server::{self, Entrance, Logins};
+use crate::session::{Session, locked};
+
+/// The interval between checks of whether the port is still needed.
+const IDLE_CHECK: Duration = Duration::from_secs(60);
+/// The delay after a failed accept, which usually means that file descriptors ran out.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
+
+/// A listening port. Dropping it closes its connections.
+pub(crate) struct Port {
+    address: SocketAddr,
+    permanent: bool,
+    logins: Arc<Mutex<Logins>>,
+    task: JoinHandle<()>,
+}
+
+impl Port {
+    pub(crate) async fn bind(address: SocketAddr, permanent: bool) -> io::Result<Self> {
+        let listener = TcpListener::bind(address).await?;
+        let address = listener.local_addr()?;
+        let logins = Arc::new(Mutex::new(Logins::new(address.port())));
+        let task = tokio::spawn(accept(listener, logins.clone(), permanent));
+        Ok(Self { address, permanent, logins, task })
+    }
+
+    pub(crate) fn link(&self, session: Session) -> String {
+        let token = locked(&self.logins).links.issue(Instant::now(), session);
+        format!("http://{}/login?token={token}", self.address)
+    }
+
+    pub(crate) fn is_needed(&self) -> bool {
+        self.permanent || locked(&self.logins).any_valid()
+    }
+
+    /// Invalidates all links and sessions, and returns whether there were any.
+    pub(crate) fn sign_out(&self) -> bool {
+        std::mem::replace(&mut *locked(&self.logins), Logins::new(self.address.port())).any_valid()
+    }
+}
+
+impl Drop for Port {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+async fn accept(listener: TcpListener, logins: Arc<Mutex<Logins>>, permanent: bool) {
+    let mut connections = JoinSet::new();
+    loop {
+        if connections.len() >= CONNECTIONS_MAX {
+            connections.join_next().await;
+        }
+        match tokio::time::timeout(IDLE_CHECK, listener.accept()).await {
+            Ok(Ok((stream, _))) => {
+                let _ = stream.set_nodelay(true);
+                let entrance = Entrance::Loopback(logins.clone());
+                connections.spawn(server::serve(Box::new(stream), entrance));
+            }
+            Ok(Err(_)) => tokio::time::sleep(ACCEPT_BACKOFF).await,
+            Err(_) if permanent || locked(&logins).any_valid() => {}
+            Err(_) => return,
+        }
+    }
+}

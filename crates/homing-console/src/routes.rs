@@ -1,0 +1,160 @@
+//! Routes an authenticated request to a screen, an action or the JSON behind them.
+
+use axum::body::{Body, Bytes, to_bytes};
+use axum::extract::Request;
+use axum::http::header::CONTENT_TYPE;
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
+use axum::response::{Html, IntoResponse, Redirect, Response};
+use homing_api::{ApiError, Code, operations as op};
+use maud::Markup;
+
+use crate::guard::{self, denied};
+use crate::limits::{BODY_BYTES_MAX, REQUEST_TIMEOUT};
+use crate::session::{Role, Session, hash};
+use crate::ui::{self, layout};
+use crate::visit::{Fields, Screen, Visit};
+use crate::{actions, screens};
+
+/// The operations whose results the screens show. Messages, streams and files stay out of reach.
+const READS: &[&str] = &[
+    op::AGENT,
+    op::AGENTS,
+    op::ATTESTATION,
+    op::AUDIT,
+    op::AUDIT_PROOF,
+    op::CONFIG,
+    op::CONTENT,
+    op::DHT_PEERS,
+    op::DHT_STATS,
+    op::FLEETS,
+    op::FLEET_MEMBERS,
+    op::FLEET_POLICY,
+    op::HISTORY,
+    op::INFO,
+    op::LAB_PLAN,
+    op::NETCHECK,
+    op::PENDING,
+    op::REFERENCES,
+    op::REFERENCE_EXPORT,
+    op::REFERENCE_HISTORY,
+    op::STATUS,
+    op::TRUST,
+];
+
+/// The operations behind the actions, which an admin's own daemon calls through the tunnel.
+const WRITES: &[&str] =
+    &[op::APPROVE, op::REJECT, op::REVOKE, op::FLEET_REMOVE, op::REFERENCE_RENEW, op::LAB_PLAN];
+
+pub(crate) async fn answer(
+    session: Session,
+    request: Request,
+    in_tunnel: bool,
+) -> Result<Response, ApiError> {
+    let (head, body) = request.into_parts();
+    let path = head.uri.path();
+    match (&head.method, path.starts_with("/v1/")) {
+        (&Method::GET, true) if READS.iter().any(|pattern| matches(pattern, path)) => {
+            let target = head.uri.path_and_query().map_or(path, |target| target.as_str());
+            Ok(json(StatusCode::OK, session.backend.call(target, None).await?))
+        }
+        (&Method::POST, true) if in_tunnel => call(&session, &head, body).await,
+        (_, true) => Err(unavailable()),
+        (&Method::GET, _) if path == "/events" => {
+            let changes = session.backend.changes().await?;
+            Ok(([(CONTENT_TYPE, "text/event-stream")], changes).into_response())
+        }
+        (&Method::GET | &Method::HEAD, _) => show(session, &head).await,
+        (&Method::POST, _) => submit(&session, path, &Fields::parse(&read(body).await?)).await,
+        _ => Err(unavailable()),
+    }
+}
+
+async fn show(session: Session, head: &Parts) -> Result<Response, ApiError> {
+    let query = Fields::parse(head.uri.query().unwrap_or_default().as_bytes());
+    let visit = Visit::load(session, head.uri.path(), query).await?;
+    let (status, screen) = match screens::render(&visit).await {
+        Ok(screen) => (StatusCode::OK, screen),
+        Err(error) => {
+            let screen = Screen::new("Cannot show this page", "", ui::problem(&error));
+            (status_of(&error), screen)
+        }
+    };
+    Ok(html(status, layout::page(&visit, &screen)))
+}
+
+/// Performs a form's action and redirects to the screen that it came from.
+async fn submit(session: &Session, path: &str, form: &Fields) -> Result<Response, ApiError> {
+    check_admin(session)?;
+    if hash(form.text("csrf")) != hash(&session.csrf) {
+        return Err(denied("the form's CSRF token is missing or out of date")
+            .hint("reload the page and try again"));
+    }
+    let notice = session.notices.put(actions::perform(&session.backend, path, form).await);
+    let back = form.optional("back").filter(|back| is_local_path(back)).unwrap_or("/");
+    let separator = if back.contains('?') { '&' } else { '?' };
+    Ok(Redirect::to(&format!("{back}{separator}notice={notice}")).into_response())
+}
+
+/// Forwards a `POST` from a peer's daemon. Browsers add `Origin` to every `POST`, so its absence
+/// takes the place of the CSRF token.
+async fn call(session: &Session, head: &Parts, body: Body) -> Result<Response, ApiError> {
+    let is_json = guard::text(&head.headers, "content-type") == Some("application/json");
+    match head.uri.path() {
+        _ if !is_json || head.headers.contains_key("origin") => return Err(unavailable()),
+        op::DHT_LOOKUP => {}
+        path if WRITES.contains(&path) => check_admin(session)?,
+        _ => return Err(unavailable()),
+    }
+    let body = read(body).await?.into();
+    Ok(json(StatusCode::OK, session.backend.call(head.uri.path(), Some(body)).await?))
+}
+
+fn check_admin(session: &Session) -> Result<(), ApiError> {
+    match session.role {
+        Role::Admin => Ok(()),
+        Role::Viewer => Err(denied("this console is read-only")
+            .why("changes require a link made without --read-only and, for a peer, the scope console-admin")),
+    }
+}
+
+async fn read(body: Body) -> Result<Bytes, ApiError> {
+    let read = tokio::time::timeout(REQUEST_TIMEOUT, to_bytes(body, BODY_BYTES_MAX)).await;
+    let failed = || ApiError::new(Code::Usage, "the request is too large or incomplete");
+    read.ok().and_then(Result::ok).ok_or_else(failed)
+}
+
+/// Compares a path with a pattern in which `{name}` stands for one segment.
+fn matches(pattern: &str, path: &str) -> bool {
+    let mut segments = path.split('/');
+    let mut next = |part: &str| segments.next().is_some_and(|s| s == part || part.starts_with('{'));
+    pattern.split('/').all(&mut next) && segments.next().is_none()
+}
+
+fn is_local_path(text: &str) -> bool {
+    let is_plain = text.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
+    is_plain && text.starts_with('/') && !text.starts_with("//")
+}
+
+fn unavailable() -> ApiError {
+    denied("this operation is not available through the console").hint("homing api --help")
+}
+
+pub(crate) fn failure(error: &ApiError, as_json: bool) -> Response {
+    match as_json {
+        true => json(status_of(error), serde_json::to_vec(error).unwrap_or_default()),
+        false => html(status_of(error), layout::standalone(error)),
+    }
+}
+
+fn status_of(error: &ApiError) -> StatusCode {
+    StatusCode::from_u16(error.code.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR)
+}
+
+pub(crate) fn html(status: StatusCode, page: Markup) -> Response {
+    (status, Html(page.into_string())).into_response()
+}
+
+fn json(status: StatusCode, body: Vec<u8>) -> Response {
+    (status, [(CONTENT_TYPE, "application/json")], body).into_response()
+}

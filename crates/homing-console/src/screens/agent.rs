@@ -1,0 +1,185 @@
+//! One agent: its path from both ends, identity, services, access and history.
+
+use homing_api::directory::AgentDetails;
+use homing_api::events::Event;
+use homing_api::peers::{PathKind, PeerStatus};
+use homing_api::trust::TrustState;
+use homing_api::{ApiError, operations as op};
+use homing_base::Service;
+use maud::{Markup, html};
+use serde_json::{Value, json};
+
+use super::attestation;
+use crate::drawings::timeline::Mark;
+use crate::drawings::{path, timeline};
+use crate::limits::PAGE_ROWS;
+use crate::ui::format::{self, NONE, untrusted};
+use crate::ui::{self, Tone, card, cells, empty, forms, peers, proofs};
+use crate::visit::{Screen, Visit};
+
+pub(super) async fn render(visit: &Visit, peer: &str) -> Result<Screen, ApiError> {
+    let source = op::AGENT.replace("{peer}", peer);
+    let agent: AgentDetails = visit.fetch(&source).await?;
+    let peer = &agent.status.peer;
+    let evidence = attestation::of_peer(visit, peer.node_id).await?;
+    let body = html! { div.columns {
+        div.stack {
+            (card("Path", both_ends(visit, &agent)))
+            (card("Paths and moves", html! {
+                (timeline::draw("Paths and moves over time", &marks(&agent.history), format::now()))
+                (peers::events(&agent.history, PAGE_ROWS))
+            }))
+            @if let Some(document) = &agent.card { (card("Agent card", agent_card(document))) }
+        }
+        div.stack {
+            (card("Identity", identity(&agent)))
+            (evidence)
+            (card("Services", services(visit, &agent)))
+            (card("Access", access(visit, &agent)))
+        }
+    } };
+    Ok(Screen::new(&peer.label(), &summary(&agent.status), body)
+        .source(&format!("homing netcheck {}", peer.address), &source)
+        .source(&format!("homing resolve {}", peer.address), ""))
+}
+
+fn summary(status: &PeerStatus) -> String {
+    let rtt = format::millis(status.rtt_ms);
+    match (status.path.kind, &status.why) {
+        (PathKind::Direct, _) => format!("Connected directly, with a round trip of {rtt}."),
+        (PathKind::Relay, Some(why)) => format!("Relayed, with a round trip of {rtt}: {why}."),
+        (PathKind::Relay, None) => format!("Relayed, with a round trip of {rtt}."),
+        (PathKind::Connecting, _) => "Connecting.".to_owned(),
+        (PathKind::Offline, Some(why)) if status.last_seen.is_some() => {
+            format!("Not connected: {why}.")
+        }
+        (PathKind::Offline, _) => "There is no link to this agent.".to_owned(),
+    }
+}
+
+fn both_ends(visit: &Visit, agent: &AgentDetails) -> Markup {
+    let status = &agent.status;
+    let ours = status.path.reason_text.as_deref().filter(|_| status.last_seen.is_some());
+    let theirs =
+        agent.their_why.as_deref().or(ours.filter(|_| status.path.kind == PathKind::Direct));
+    let ends = [
+        (visit.label(), Some(&visit.info.network), ours),
+        (status.peer.label(), agent.their_network.as_ref(), theirs),
+    ];
+    let rows = html! { @for (name, network, reason) in ends {
+        @let (tone, text) = peers::network(network);
+        tr { (cells(&[&name, &ui::badge(tone, text), &untrusted(reason.unwrap_or("not reported"))])) }
+    } };
+    let (received, sent) = (format::bytes(status.received_bytes), format::bytes(status.sent_bytes));
+    html! {
+        (path::draw(&visit.label(), &visit.info.network, agent))
+        (ui::table("Both ends", &["Seen from", "Network", "Reason"], rows, html! {}))
+        @if let Some(hint) = &status.hint { (ui::callout(Tone::Info, "What to try", html! { p { (ui::hint(hint)) } })) }
+        (ui::facts(&[
+            ("Reached at", &ui::code(status.path.remote.as_deref().unwrap_or(NONE))),
+            ("Traffic", &format!("{received} received, {sent} sent")),
+            ("Last seen", &format::time_or(status.last_seen, NONE)),
+        ]))
+    }
+}
+
+/// Turns events into the periods spent on each kind of path, and the moments of moves.
+fn marks(history: &[Event]) -> Vec<Mark<'static>> {
+    let (mut marks, mut end) = (Vec::new(), format::now());
+    for event in history.iter().rev() {
+        let start = event.at.0;
+        let kind = match event.kind.as_str() {
+            "path_changed" if event.detail.get("path").is_some_and(|p| p["kind"] == "direct") => {
+                PathKind::Direct
+            }
+            "path_changed" => PathKind::Relay,
+            "peer_disconnected" => PathKind::Offline,
+            "peer_moved" => {
+                marks.push(Mark { lane: "Moved", tone: Tone::Info, start, end: None });
+                continue;
+            }
+            _ => continue,
+        };
+        let (tone, lane) = peers::path_status(kind);
+        marks.push(Mark { lane, tone, start, end: Some(std::mem::replace(&mut end, start)) });
+    }
+    marks
+}
+
+fn identity(agent: &AgentDetails) -> Markup {
+    let status = &agent.status;
+    let (address, node_id) = (status.peer.address.to_string(), status.peer.node_id.to_string());
+    html! { div.stack data-claims {
+        (ui::facts(&[
+            ("Address", &proofs::signed_as("address", &address, ui::command(&address))),
+            ("Node ID", &proofs::signed_as("node_id", &node_id, ui::identifier(&node_id))),
+            ("Version", &untrusted(status.software.as_deref().unwrap_or(NONE))),
+            ("Record expires", &format::time_or(status.record_expires, NONE)),
+        ]))
+        @match &agent.record {
+            Some(record) => (proofs::checks("record", &json!({"record": record}).to_string())),
+            None => (empty("Its record is not known here.", &format!("homing resolve {address}"))),
+        }
+        p.muted { "Anyone can claim a name. Only the address identifies an agent." }
+    } }
+}
+
+fn services(visit: &Visit, agent: &AgentDetails) -> Markup {
+    let address = agent.status.peer.address;
+    let rows = html! { @for service in &agent.services {
+        @let target = match &visit.info.gateway {
+            Some(gateway) => format!("{}/@{address}/{service}/", gateway.url),
+            None => format!("homing connect {address} {service}"),
+        };
+        tr { td { span.tag { (service) } } td { (ui::command(&target)) } }
+    } };
+    let from = format!("How to reach it from {}", visit.label());
+    ui::table("Services", &["Service", &from], rows, empty("Its record lists no services.", ""))
+}
+
+fn agent_card(document: &Value) -> Markup {
+    let text = |value: &Value| untrusted(value.as_str().unwrap_or(NONE));
+    let skills = html! { @for skill in document["skills"].as_array().into_iter().flatten().take(PAGE_ROWS) {
+        tr { (cells(&[&text(&skill["name"]), &text(&skill["description"])])) }
+    } };
+    html! {
+        (ui::facts(&[("Name", &text(&document["name"])), ("Description", &text(&document["description"]))]))
+        (ui::table("Skills", &["Skill", "Description"], skills, html! {}))
+    }
+}
+
+fn access(visit: &Visit, agent: &AgentDetails) -> Markup {
+    let PeerStatus { peer, trust, .. } = &agent.status;
+    let (id, name) = (peer.node_id.to_string(), peer.label());
+    let values = [("peer", id.as_str()), ("name", name.as_str())];
+    // Console access is never prefilled, so that saving the form cannot grant it by accident.
+    let listed = trust.allowed.iter().flatten().filter(|s| !s.is_console()).map(Service::as_str);
+    let allowed = if trust.allowed.is_some() {
+        listed.collect::<Vec<_>>().join(", ")
+    } else {
+        "all".to_owned()
+    };
+    html! {
+        p.inline {
+            @if agent.fleets.is_empty() || trust.state != TrustState::None { (peers::trust(trust.state)) }
+            @for fleet in &agent.fleets { (ui::badge(Tone::Info, &format!("Member of {fleet}"))) }
+            a href={ "/audit?subject=" (id) } { "Audit history" }
+            @if trust.state == TrustState::Pending { a href="/trust" { "Review its request" } }
+        }
+        @if !agent.fleets.is_empty() && trust.allowed.as_ref().is_some_and(Vec::is_empty) {
+            p { "The " a href="/trust" { "fleet's policy" } " decides what it may use." }
+        } @else if trust.state == TrustState::Mutual {
+            (ui::facts(&[
+                ("It may use", &peers::scope(trust.allowed.as_deref())),
+                ("We may use", &peers::scope(trust.allowed_by_peer.as_deref())),
+                ("Expires", &format::time_or(trust.expires, "never")),
+            ]))
+            (forms::action(visit, "/grant", &values, html! { div.toolbar {
+                (forms::field("Allowed services", "services", &allowed, "mcp, 8080"))
+                (forms::field("Expires after", "expiry", "", "unchanged, or: 30d"))
+                button { "Update access" }
+            } }))
+            (forms::action(visit, "/revoke", &values, forms::confirm("Revoke", &name, "Its open streams close immediately.")))
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//! Attestation verdicts, for the trust screen and for one agent.
+
+use homing_api::attestation::{AttestationStatus, PeerAttestation, VerdictState};
+use homing_api::{ApiError, operations as op};
+use homing_base::NodeId;
+use homing_base::attestation::EvidenceKind;
+use maud::{Markup, html};
+
+use crate::limits::PAGE_ROWS;
+use crate::ui::format::{NONE, time_or, untrusted};
+use crate::ui::{self, Tone, card, cells, peers};
+use crate::visit::Visit;
+
+/// Lists the verdicts on all peers, if there are any.
+pub(super) async fn of_all(visit: &Visit) -> Result<Markup, ApiError> {
+    let verdicts = visit.fetch::<AttestationStatus>(op::ATTESTATION).await?.peers;
+    let rows = html! { @for peer in verdicts.iter().skip(visit.offset("verdicts")).take(PAGE_ROWS) {
+        tr { (cells(&[&peers::link(&peer.peer), &verdict(peer), &untrusted(&peer.reason), &time_or(peer.checked, NONE)])) }
+    } };
+    Ok(html! { @if !verdicts.is_empty() { (card("Attestation", html! {
+        (ui::table("Verdicts", &["Agent", "Verdict", "Reason", "Checked"], rows, html! {}))
+        (ui::pager(visit, "verdicts", verdicts.len()))
+    })) } })
+}
+
+/// Shows the verdict on one peer with its measurements, if there is one.
+pub(super) async fn of_peer(visit: &Visit, id: NodeId) -> Result<Markup, ApiError> {
+    let verdicts = visit.fetch::<AttestationStatus>(op::ATTESTATION).await?.peers;
+    let Some(peer) = verdicts.iter().find(|peer| peer.peer.node_id == id) else {
+        return Ok(html! {});
+    };
+    let rows = html! { @for claims in &peer.claims { @for (name, value) in &claims.measurements {
+        tr { (cells(&[&claims.kind.as_str(), &untrusted(name), &ui::identifier(value)])) }
+    } } };
+    Ok(card(
+        "Attestation",
+        html! {
+            (ui::facts(&[
+                ("Daemon's verdict", &verdict(peer)),
+                ("Reason", &untrusted(&peer.reason)),
+                ("Required", &html! {
+                    @if peer.required.is_empty() { "nothing" }
+                    @for required in &peer.required { p { (ui::code(&required.to_string())) } }
+                }),
+                ("Expires", &time_or(peer.expires, NONE)),
+            ]))
+            (ui::table("Measurements", &["Evidence", "Measurement", "Value"], rows, html! {}))
+        },
+    ))
+}
+
+fn verdict(peer: &PeerAttestation) -> Markup {
+    let has_hardware = peer.claims.iter().any(|claims| claims.kind != EvidenceKind::Software);
+    let (tone, text) = match peer.state {
+        VerdictState::Verified if has_hardware => (Tone::Good, "Attested"),
+        VerdictState::Verified => (Tone::Info, "Self-declared, no hardware"),
+        VerdictState::Rejected => (Tone::Bad, "Rejected"),
+        VerdictState::Expired => (Tone::Warn, "Expired"),
+        _ => (Tone::Quiet, "Not checked"),
+    };
+    ui::badge(tone, text)
+}

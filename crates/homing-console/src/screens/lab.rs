@@ -1,0 +1,136 @@
+//! `homing lab plan` as a form and a report.
+
+use homing_api::lab::{PlanRequest, PlanRun};
+use homing_api::{ApiError, Code, operations as op};
+use maud::{Markup, html};
+use serde_json::Value;
+
+use crate::ui::format::{self, millis};
+use crate::ui::{self, Tone, card, cells, forms};
+use crate::visit::{Screen, Visit};
+
+const MODELS: [&str; 5] = ["exponential", "weibull", "log-normal", "pareto", "fixed"];
+const EXAMPLE: PlanRequest = PlanRequest {
+    agents: 200,
+    lifetime_s: 3_600,
+    model: None,
+    audit: false,
+    content: false,
+    self_contained: false,
+    budget_s: None,
+};
+
+pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
+    let run = match visit.fetch::<PlanRun>(op::LAB_PLAN).await {
+        Err(error) if error.code == Code::NotFound => None,
+        run => Some(run?),
+    };
+    let request = run.as_ref().map_or(EXAMPLE, |run| run.request.clone());
+    let body = html! {
+        @if visit.is_admin() { (card("Your fleet", forms::action(visit, "/plan", &[], form(&request)))) }
+        @match &run {
+            None => (ui::empty("No plan yet. A plan simulates the daemon's own DHT code at your fleet's size and churn.", "")),
+            Some(PlanRun { report: Some(plan), .. }) => (report(plan)),
+            Some(PlanRun { error: Some(error), .. }) => (ui::problem(error)),
+            Some(run) => (card("Simulating", html! {
+                progress aria-label="Simulating" {}
+                p.muted { "Started " (format::time(run.started)) ". The plan keeps running if you leave this page." }
+                noscript { p { a.button href="/lab" { "Check again" } } }
+            })),
+        }
+    };
+    let arguments: Vec<_> = request.arguments().iter().map(|text| format::argument(text)).collect();
+    Ok(Screen::new(
+        "Lab",
+        "Find the discovery settings that suit your fleet before you deploy it.",
+        body,
+    )
+    .source(
+        &format!("homing lab plan {}", arguments.join(" ")),
+        if run.is_some() { op::LAB_PLAN } else { "" },
+    ))
+}
+
+fn form(request: &PlanRequest) -> Markup {
+    let options = [
+        ("audit", "Needs an audit trail", request.audit),
+        ("content", "Shares content", request.content),
+        ("self_contained", "Avoids external services", request.self_contained),
+    ];
+    html! { div.stack {
+        div.toolbar {
+            (forms::field("Number of agents", "agents", &request.agents.to_string(), "200"))
+            (forms::field("Median lifetime", "lifetime", &exact(request.lifetime_s), "40m"))
+            label.field { span { "Distribution" } select name="model" { @for model in MODELS {
+                option selected[request.model.as_deref() == Some(model)] { (model) }
+            } } }
+            (forms::field("Time budget", "budget", &request.budget_s.map(exact).unwrap_or_default(), "90s"))
+        }
+        div.toolbar {
+            @for (name, label, checked) in options { label.check { input type="checkbox" name=(name) checked[checked]; (label) } }
+            button.primary { "Run plan" }
+        }
+    } }
+}
+
+/// Formats a duration in the largest unit that needs no rounding.
+fn exact(seconds: u64) -> String {
+    let units = [(86_400, 'd'), (3_600, 'h'), (60, 'm')];
+    let (size, unit) =
+        units.into_iter().find(|(size, _)| seconds.is_multiple_of(*size)).unwrap_or((1, 's'));
+    format!("{}{unit}", seconds / size)
+}
+
+fn report(plan: &Value) -> Markup {
+    let (advice, config) = (&plan["advice"], text(&plan["config"]));
+    let expected = &advice["expected"];
+    let basis = if expected["extrapolated"] == true { "extrapolated" } else { "simulated" };
+    let list = |value| html! { ul.prose { @for item in items(value) { li { (text(item)) } } } };
+    html! {
+        (ui::callout(Tone::Good, "Recommendation", html! { p { (text(&plan["recommendation"])) } }))
+        (ui::tiles(&[
+            ("Strategy", &text(&advice["strategy"]), &format!("from {} of {} trials", advice["trials"][0], advice["trials"][1])),
+            ("Failed lookups", &format!("< {:.2} %", number(&expected["failure_below"]) * 100.0), &basis),
+            ("Median lookup", &millis(expected["latency_p50_ms"].as_f64()), &basis),
+            ("Upkeep", &format!("{:.0} B/s", number(&expected["upkeep_bytes"])), &"per agent"),
+        ]))
+        div.columns {
+            (card("Reasoning", html! { (list(&advice["steps"])) h3 { "Limitations" } (list(&advice["limits"])) }))
+            (card("Settings", html! { p.inline { code { "config.toml" } (ui::copy(config)) } pre { (config) } }))
+        }
+        (card("Evidence", html! { @for candidate in items(&advice["candidates"]) {
+            details open[candidate["strategy"] == advice["strategy"]] {
+                summary { span.strategy { (text(&candidate["strategy"])) } (score(&candidate["total"])) }
+                (scores(candidate))
+            }
+        } }))
+    }
+}
+
+fn scores(candidate: &Value) -> Markup {
+    let rows = html! { @for item in items(&candidate["scores"]) {
+        tr { (cells(&[&text(&item["criterion"]), &score(&item["points"]), &text(&item["evidence"])])) }
+    } };
+    ui::table(
+        text(&candidate["strategy"]),
+        &["Criterion", "Score out of 10", "Evidence"],
+        rows,
+        html! {},
+    )
+}
+
+fn score(points: &Value) -> Markup {
+    html! { span.gauge { (ui::bar(Tone::Info, number(points) / 10.0)) (format!("{:.1}", number(points))) } }
+}
+
+fn items(value: &Value) -> &[Value] {
+    value.as_array().map_or(&[], Vec::as_slice)
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn number(value: &Value) -> f64 {
+    value.as_f64().unwrap_or_default()
+}

@@ -1,0 +1,100 @@
+//! One audit entry with its proof, and a form for proofs from elsewhere.
+
+use homing_api::audit::AuditLog;
+use homing_api::{ApiError, Code, operations as op};
+use maud::{Markup, html};
+use serde_json::Value;
+
+use super::audit::{Names, change, field};
+use crate::drawings::merkle;
+use crate::ui::format::{NONE, untrusted};
+use crate::ui::proofs::{self, signed, signed_as};
+use crate::ui::{self, card, cells, empty};
+use crate::visit::{Screen, Visit};
+
+pub(super) async fn render(visit: &Visit, index: u64) -> Result<Screen, ApiError> {
+    let path = op::AUDIT_PROOF.replace("{index}", &index.to_string());
+    let bundle: Value = visit.fetch(&path).await?;
+    let log: AuditLog = visit.fetch(&format!("{}?start={index}&limit=1", op::AUDIT)).await?;
+    let entry = log
+        .entries
+        .first()
+        .ok_or_else(|| ApiError::new(Code::NotFound, "this entry does not exist"))?;
+    let (names, owner, text) =
+        (Names::load(visit).await?, visit.node_id().to_string(), format!("{bundle:#}"));
+    let body = html! { div.columns data-claims {
+        div.stack {
+            (card("Entry", ui::facts(&[
+                ("Number", &signed("index", &index.to_string())),
+                ("Time", &signed("time", &entry.time.to_string())),
+                ("Kind", &signed("kind", field(entry, "kind"))),
+                ("Subject", &names.subject(entry)),
+                ("Change", &change(entry)),
+                ("Log owner", &signed_as("owner", &owner, ui::identifier(&owner))),
+            ])))
+            (card("Verification", proofs::checks("audit", &text)))
+            (card("Anchors", anchors(&bundle)))
+        }
+        div.stack {
+            (card("Inclusion", inclusion(index, bundle["proof"].as_str().unwrap_or_default())))
+            (card("Proof", html! {
+                (editor("Proof bundle (edit it to see which check fails)", &text))
+                p { a.button href=(path) download={ "entry-" (index) ".json" } { "Download" } }
+            }))
+        }
+    } };
+    let screen = Screen::new(
+        &format!("Audit entry {index}"),
+        "Your browser checks this proof from the signed bytes.",
+        body,
+    );
+    Ok(Screen {
+        live: false,
+        ..screen.source(&format!("homing audit prove {index} | homing verify -"), &path)
+    })
+}
+
+pub(super) fn render_blank() -> Screen {
+    let body = html! { div.columns {
+        (card("Proof", html! {
+            label.field { span { "Open a file" } input #file type="file"; }
+            (editor("Proof bundle", ""))
+        }))
+        (card("Verification", proofs::checks("audit", "")))
+    } };
+    let screen = Screen::new(
+        "Verify a proof",
+        "Check any agent's audit proof. It never leaves your browser.",
+        body,
+    );
+    Screen { live: false, ..screen.source("homing verify FILE", "") }
+}
+
+fn editor(label: &str, text: &str) -> Markup {
+    html! { div.field { label for="bundle" { (label) } textarea #bundle rows="10" spellcheck="false" autocomplete="off" { (text) } } }
+}
+
+/// Illustrates a C2SP tlog-proof.
+fn inclusion(index: u64, proof: &str) -> Markup {
+    let (path, checkpoint) = proof.split_once("\n\n").unwrap_or_default();
+    let size = checkpoint.lines().nth(1).and_then(|size| size.parse().ok()).unwrap_or(0);
+    let siblings = merkle::siblings(index, size);
+    let rows = html! { @for (entries, hash) in siblings.iter().zip(path.lines().rev()) {
+        tr { (cells(&[&merkle::describe(entries), &ui::identifier(hash)])) }
+    } };
+    html! { (merkle::draw(index, &siblings)) (ui::table("Hashes of the proof", &["Covers", "Hash"], rows, html! {})) }
+}
+
+fn anchors(bundle: &Value) -> Markup {
+    let text = |value: &Value| value.as_str().unwrap_or(NONE).to_owned();
+    let rows = html! { @for anchor in bundle["anchors"].as_array().into_iter().flatten() {
+        @for (name, value) in anchor["body"].as_object().into_iter().flatten() {
+            tr { (cells(&[&untrusted(&text(&anchor["type"])), &untrusted(name), &ui::identifier(&text(value))])) }
+        }
+    } };
+    let none = empty(
+        "No blockchain or time-stamp authority has recorded this entry.",
+        "homing audit anchor status",
+    );
+    ui::table("Anchors", &["Anchor", "Field", "Value"], rows, none)
+}

@@ -1,0 +1,218 @@
+//! References and stored content.
+
+use homing_api::client::with_query;
+use homing_api::content::ContentList;
+use homing_api::references::{
+    Reference, ReferenceHistory, ReferenceList, ReferenceState, ReferenceVersion,
+};
+use homing_api::{ApiError, Code, operations as op};
+use maud::{Markup, html};
+
+use crate::drawings::timeline::{self, Mark};
+use crate::limits::PAGE_ROWS;
+use crate::ui::format::{self, NONE, bytes, count, time, time_or};
+use crate::ui::{self, Tone, card, cells, empty, forms, identifier, peers, proofs};
+use crate::visit::{Screen, Visit};
+
+pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
+    let references = visit.fetch::<ReferenceList>(op::REFERENCES).await?.references;
+    let content: ContentList = visit.fetch(op::CONTENT).await?;
+    let mut rows = Vec::new();
+    for reference in references.iter().skip(visit.offset("offset")).take(PAGE_ROWS) {
+        rows.push(row(visit, reference, &versions(visit, reference).await));
+    }
+    let columns = [
+        "Reference",
+        "State",
+        "Points to",
+        "Since",
+        "Kept alive by",
+        "Time left",
+        "Signature",
+        "Action",
+    ];
+    let none = empty(
+        "A reference is a signed name for content that changes.",
+        "homing publish NAME --file FILE",
+    );
+    let body = html! {
+        (card("References", html! {
+            (ui::table("References", &columns, html! { @for row in &rows { (row) } }, none))
+            (ui::pager(visit, "offset", references.len()))
+        }))
+        (card("Content", files(visit, &content, &references)))
+    };
+    let summary = format!(
+        "{}, {} at risk. {} stored.",
+        count(references.len(), "reference", "references"),
+        references.iter().filter(|r| matches!(tone(r), Tone::Warn | Tone::Bad)).count(),
+        count(content.items.len(), "file", "files"),
+    );
+    Ok(Screen::new("References and content", &summary, body)
+        .source("homing ref list", op::REFERENCES)
+        .source("homing content list", op::CONTENT))
+}
+
+pub(super) async fn render_one(visit: &Visit, name: &str) -> Result<Screen, ApiError> {
+    let references = visit.fetch::<ReferenceList>(op::REFERENCES).await?.references;
+    let missing = || {
+        ApiError::new(Code::NotFound, "this reference is not known here").hint("homing ref list")
+    };
+    let reference = references.iter().find(|r| r.reference == name).ok_or_else(missing)?;
+    let proof = visit.session.backend.call(&export(reference), None).await;
+    let versions = versions(visit, reference).await;
+    let body = html! {
+        div.columns data-claims {
+            (card("Current version", html! {
+                (ui::facts(&[
+                    ("Name", &signed_name(visit, reference)),
+                    ("State", &state(reference)),
+                    ("Points to", &signed("value", reference.value.as_deref())),
+                    ("IPNS name", &signed("ipns", reference.ipns.as_deref())),
+                    ("Kept alive by", &keepers(reference)),
+                    ("Time left", &remaining(reference)),
+                    ("Next refresh", &time_or(reference.next, NONE)),
+                ]))
+                (renew(visit, reference))
+            }))
+            (card("Signature", html! { @match &proof {
+                Ok(proof) => (proofs::checks("reference", &String::from_utf8_lossy(proof))),
+                Err(error) => (ui::problem(error)),
+            } }))
+        }
+        (card("History", history(&versions)))
+    };
+    let summary = format!(
+        "It stays resolvable for {} without a renewal.",
+        format::duration(reference.remaining_s)
+    );
+    Ok(Screen::new(name, &summary, body)
+        .source(&format!("homing resolve {}", format::argument(name)), &export(reference)))
+}
+
+pub(super) fn link(reference: &Reference) -> Markup {
+    html! { a.name href={ "/references/" (reference.reference) } { (reference.reference) } }
+}
+
+fn export(reference: &Reference) -> String {
+    with_query(op::REFERENCE_EXPORT, &[("reference", Some(&reference.reference))])
+}
+
+/// Returns the past values, which only the owner has.
+async fn versions(visit: &Visit, reference: &Reference) -> Vec<ReferenceVersion> {
+    let path = with_query(op::REFERENCE_HISTORY, &[("name", Some(&reference.reference))]);
+    visit.fetch::<ReferenceHistory>(&path).await.map(|history| history.versions).unwrap_or_default()
+}
+
+fn row(visit: &Visit, reference: &Reference, versions: &[ReferenceVersion]) -> Markup {
+    let version = format!("{:?}{:?}", reference.sequence, reference.expires);
+    let has_record =
+        !matches!(reference.state, ReferenceState::Unknown | ReferenceState::Withdrawn);
+    html! { tr id={ "reference-" (reference.reference) } data-claims { (cells(&[
+        &signed_name(visit, reference),
+        &state(reference),
+        &signed("value", reference.value.as_deref()),
+        &time_or(versions.last().map(|version| version.published), NONE),
+        &keepers(reference),
+        &remaining(reference),
+        &html! { @if has_record { (proofs::verdict("reference", &export(reference), &version)) } },
+        &renew(visit, reference),
+    ])) } }
+}
+
+/// Shows the name as a claim about the owner's binding or, without one, about the IPNS key.
+fn signed_name(visit: &Visit, reference: &Reference) -> Markup {
+    let owner = reference.owner.as_ref().map(|owner| owner.node_id);
+    let (field, value) = match owner.zip(reference.name.as_ref()) {
+        _ if reference.own => ("binding", format!("{}/{}", visit.node_id(), reference.reference)),
+        Some((owner, name)) => ("binding", format!("{owner}/{name}")),
+        None => ("ipns", reference.reference.clone()),
+    };
+    proofs::signed_as(field, &value, link(reference))
+}
+
+fn signed(field: &str, value: Option<&str>) -> Markup {
+    value.map_or_else(
+        || html! { (NONE) },
+        |value| proofs::signed_as(field, value, identifier(value)),
+    )
+}
+
+fn tone(reference: &Reference) -> Tone {
+    match reference.state {
+        ReferenceState::Ok => Tone::Good,
+        ReferenceState::Announcing => Tone::Info,
+        ReferenceState::Alone | ReferenceState::Expiring | ReferenceState::Unknown => Tone::Warn,
+        ReferenceState::Expired => Tone::Bad,
+        ReferenceState::Withdrawn => Tone::Quiet,
+    }
+}
+
+fn state(reference: &Reference) -> Markup {
+    let text = match reference.state {
+        ReferenceState::Ok => "healthy",
+        ReferenceState::Alone => "no replicas",
+        other => other.as_str(),
+    };
+    ui::badge(tone(reference), &format::capitalize(text))
+}
+
+fn keepers(reference: &Reference) -> Markup {
+    html! {
+        @for keeper in &reference.keepers { p { (peers::link(&keeper.peer)) @if keeper.holds_until.is_none() { " (unconfirmed)" } } }
+        (count(reference.replicas.unwrap_or(0) as usize, "DHT node", "DHT nodes"))
+    }
+}
+
+fn remaining(reference: &Reference) -> Markup {
+    let share = reference.remaining_s as f64 / reference.lifetime_s.max(1) as f64;
+    html! { span.gauge { (ui::bar(tone(reference), share)) (format::duration(reference.remaining_s)) } }
+}
+
+fn renew(visit: &Visit, reference: &Reference) -> Markup {
+    let name = &reference.reference;
+    html! { @if reference.own && reference.state != ReferenceState::Withdrawn {
+        (forms::action(visit, "/renew", &[("name", name)], html! { button aria-label={ "Renew " (name) } { "Renew" } }))
+    } }
+}
+
+fn history(versions: &[ReferenceVersion]) -> Markup {
+    let mark = |v: &ReferenceVersion| Mark {
+        lane: "Published",
+        tone: Tone::Info,
+        start: v.published.0,
+        end: None,
+    };
+    let marks: Vec<_> = versions.iter().map(mark).collect();
+    let rows = html! { @for version in versions.iter().rev() { tr {
+        td { (time(version.published)) }
+        td { @if version.withdrawn { "withdrawn" } @else { (ui::code(&version.value)) } }
+        td { a href={ "/audit?subject=" (version.ipns) } { (version.sequence) } }
+    } } };
+    html! {
+        (timeline::draw("Versions over time", &marks, format::now()))
+        (ui::table("Versions", &["Published", "Value", "Sequence"], rows, empty("Only the owner keeps the history.", "")))
+    }
+}
+
+fn files(visit: &Visit, content: &ContentList, references: &[Reference]) -> Markup {
+    let rows = html! { @for item in content.items.iter().skip(visit.offset("files")).take(PAGE_ROWS) {
+        @let cid = item.cid.to_string();
+        @let users = references.iter().filter(|r| r.value.as_ref().is_some_and(|value| value.ends_with(&cid)));
+        tr { (cells(&[
+            &identifier(&cid),
+            &if item.whole { ui::badge(Tone::Good, "Complete") } else { ui::badge(Tone::Warn, "Partial") },
+            &bytes(item.size_bytes),
+            &time(item.since),
+            &html! { @for reference in users { (link(reference)) " " } },
+        ])) }
+    } };
+    html! {
+        p.gauge.muted {
+            (ui::bar(Tone::Info, content.used_bytes as f64 / content.max_bytes.max(1) as f64))
+            (bytes(content.used_bytes)) " of " (bytes(content.max_bytes)) " used"
+        }
+        (ui::table("Content", &["CID", "State", "Size", "Stored", "Referenced by"], rows, empty("No files are stored.", "")))
+        (ui::pager(visit, "files", content.items.len()))
+    }
+}

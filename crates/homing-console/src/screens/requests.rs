@@ -1,0 +1,62 @@
+//! The form for deciding on pending trust requests.
+
+use homing_api::trust::PendingRequest;
+use homing_base::Service;
+use maud::{Markup, html};
+
+use crate::actions::request_id;
+use crate::ui::format::{time, untrusted};
+use crate::ui::{self, Tone, card, forms, peers};
+use crate::visit::Visit;
+
+const TITLE: &str = "Waiting for approval";
+
+pub(super) fn render(visit: &Visit) -> Markup {
+    if visit.pending.is_empty() {
+        let command = format!("homing handshake {}", visit.info.address);
+        return card(
+            TITLE,
+            ui::empty("No requests. Another agent can ask for access with:", &command),
+        );
+    }
+    let list = html! { ul.requests { @for request in &visit.pending { (item(request, visit.is_admin())) } } };
+    if !visit.is_admin() {
+        return card(TITLE, list);
+    }
+    // These buttons come first, so that Enter in a field never approves an unselected request.
+    let controls = html! {
+        div.toolbar {
+            label.check.scripted { input type="checkbox" data-select-all; "Select all" }
+            (forms::field("Allowed services", "services", "", "as requested, or: mcp, 8080"))
+            (forms::field("Expires after", "expiry", "", "as requested, or: 30d"))
+            button { "Approve selected" }
+            button formaction="/reject" { "Reject selected" }
+        }
+        (list)
+    };
+    card(TITLE, forms::action(visit, "/approve", &[], controls))
+}
+
+fn item(request: &PendingRequest, is_admin: bool) -> Markup {
+    let (id, name) = (request_id(request), request.peer.label());
+    html! { li id={ "request-" (id) } {
+        @if is_admin { label.check { input type="checkbox" name="request" value=(id); span.unseen { "Select " (name) } } }
+        div.request {
+            p.inline {
+                (peers::link(&request.peer))
+                (ui::identifier(&request.peer.address.to_string()))
+                @if request.seen_before { (ui::badge(Tone::Quiet, "Known")) } @else { (ui::badge(Tone::Info, "New identity")) }
+                @if request.services.iter().flatten().any(Service::is_console) { (ui::badge(Tone::Warn, "Wants this console")) }
+            }
+            p.muted {
+                "Asked " (time(request.asked)) " for " (peers::scope(request.services.as_deref()))
+                @if let Some(end) = request.expires { " expiring " (time(end)) } @else { " until revoked" }
+            }
+            @if let Some(reason) = &request.reason { blockquote { (untrusted(reason)) } }
+        }
+        @if is_admin { div.inline {
+            button.primary name="only" value=(id) aria-label={ "Approve " (name) } { "Approve" }
+            button name="only" value=(id) formaction="/reject" aria-label={ "Reject " (name) } { "Reject" }
+        } }
+    } }
+}

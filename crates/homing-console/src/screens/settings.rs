@@ -1,0 +1,66 @@
+//! Every setting with its value and origin.
+
+use homing_api::agent::{ConfigValue, ConfigView, Origin};
+use homing_api::{ApiError, operations as op};
+use maud::{Markup, html};
+use serde_json::Value;
+
+use crate::ui::{self, Tone, card, format, forms};
+use crate::visit::{Screen, Visit};
+
+pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
+    let config: ConfigView = visit.fetch(op::CONFIG).await?;
+    let (defaults, changed): (Vec<_>, Vec<_>) =
+        config.values.iter().partition(|s| s.origin == Origin::Default);
+    let body = html! {
+        form.toolbar role="search" data-instant {
+            (forms::field("Search", "q", visit.query.text("q"), "key or description"))
+            button.unscripted { "Search" }
+        }
+        (table(visit, "Configured", &changed))
+        (table(visit, "Defaults", &defaults))
+    };
+    let count = format::count(changed.len(), "setting is", "settings are");
+    let summary = format!(
+        "{count} configured. Flags override the environment, which overrides {}.",
+        config.file
+    );
+    Ok(Screen::new("Settings", &summary, body)
+        .source("homing config list", op::CONFIG)
+        .source("homing config set KEY VALUE", ""))
+}
+
+fn table(visit: &Visit, title: &str, settings: &[&ConfigValue]) -> Markup {
+    let wanted = visit.query.text("q").to_lowercase();
+    let rows = html! { @for setting in settings {
+        @let about = (visit.session.describe)(&setting.key).unwrap_or_default();
+        @if setting.key.contains(&wanted) || about.to_lowercase().contains(&wanted) { tr.setting {
+            td { code.name { (setting.key) } p.muted { (about) } }
+            td { (value(&setting.value)) }
+            td { @match setting.origin {
+                Origin::Default => (ui::badge(Tone::Quiet, "Default")),
+                Origin::File => (ui::badge(Tone::Good, "File")),
+                Origin::Env => (ui::badge(Tone::Warn, "Environment")),
+                Origin::Flag => (ui::badge(Tone::Info, "Flag")),
+            } }
+        } }
+    } };
+    card(
+        title,
+        ui::table(
+            title,
+            &["Setting", "Value", "Origin"],
+            rows,
+            ui::empty("No setting matches.", ""),
+        ),
+    )
+}
+
+fn value(setting: &Value) -> Markup {
+    html! { @match setting {
+        Value::Array(items) if !items.is_empty() => @for item in items { p { (value(item)) } },
+        Value::Null | Value::Array(_) => span.muted { "not set" },
+        Value::String(text) => (ui::code(text)),
+        other => (ui::code(&other.to_string())),
+    } }
+}

@@ -1,0 +1,75 @@
+//! Who can reach this agent, why, and until when.
+
+use homing_api::fleets::FleetList;
+use homing_api::trust::{TrustEntry, TrustList, TrustState};
+use homing_api::{ApiError, operations as op};
+use maud::{Markup, html};
+
+use super::{attestation, fleets, requests};
+use crate::limits::PAGE_ROWS;
+use crate::ui::format::{NONE, count, time, time_or, untrusted};
+use crate::ui::{self, card, empty, peers};
+use crate::visit::{Screen, Visit};
+
+pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
+    let mut entries = visit.fetch::<TrustList>(op::TRUST).await?.entries;
+    entries.retain(|entry| entry.trust.state != TrustState::Pending);
+    entries.sort_by_cached_key(|entry| (!is_trusted(entry), entry.peer.label()));
+    let joined = visit.fetch::<FleetList>(op::FLEETS).await?.fleets;
+    let mut cards = Vec::new();
+    for fleet in &joined {
+        cards.push(fleets::render(visit, fleet).await);
+    }
+    if joined.is_empty() {
+        let text =
+            "This agent is in no fleet. Members of a fleet trust each other without approvals.";
+        cards.push(card("Fleets", empty(text, "homing fleet create NAME")));
+    }
+    cards.push(attestation::of_all(visit).await?);
+    let body = html! { (requests::render(visit)) (card("Peers", table(visit, &entries))) @for card in &cards { (card) } };
+    let summary = format!(
+        "{} has {}, {} and {}.",
+        visit.label(),
+        count(
+            entries.iter().filter(|entry| is_trusted(entry)).count(),
+            "trusted peer",
+            "trusted peers"
+        ),
+        count(joined.len(), "fleet", "fleets"),
+        count(visit.pending.len(), "pending request", "pending requests"),
+    );
+    let screen = Screen::new("Trust and fleets", &summary, body)
+        .source("homing pending", op::PENDING)
+        .source("homing approve PEER --allow mcp --expires 30d", "")
+        .source("homing trust list", op::TRUST);
+    Ok(joined.iter().fold(screen, |screen, fleet| {
+        let command = format!("homing fleet members {}", fleet.name);
+        screen.source(&command, &fleets::source(op::FLEET_MEMBERS, fleet))
+    }))
+}
+
+fn is_trusted(entry: &TrustEntry) -> bool {
+    entry.trust.state == TrustState::Mutual
+}
+
+fn table(visit: &Visit, entries: &[TrustEntry]) -> Markup {
+    let rows = html! { @for entry in entries.iter().skip(visit.offset("offset")).take(PAGE_ROWS) {
+        @let scope = |services| peers::scope(if is_trusted(entry) { services } else { Some(&[]) });
+        @let reason = entry.theirs.iter().chain(&entry.ours).find_map(|s| s.reason.as_deref());
+        tr { (ui::cells(&[
+            &peers::link(&entry.peer),
+            &peers::trust(entry.trust.state),
+            &scope(entry.trust.allowed.as_deref()),
+            &scope(entry.trust.allowed_by_peer.as_deref()),
+            &untrusted(reason.unwrap_or(NONE)),
+            &html! { @if let Some(ours) = &entry.ours { a href={ "/audit?subject=" (entry.peer.node_id) } { (time(ours.issued)) } } },
+            &time_or(entry.trust.expires, if is_trusted(entry) { "never" } else { NONE }),
+        ])) }
+    } };
+    let columns =
+        ["Agent", "State", "It may use", "We may use", "Reason given", "Decided", "Expires"];
+    html! {
+        (ui::table("Peers", &columns, rows, empty("No peer has been approved yet.", "")))
+        (ui::pager(visit, "offset", entries.len()))
+    }
+}

@@ -1,0 +1,122 @@
+//! Serves one connection and finds the session of each request.
+
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex};
+use std::time::Instant;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::{HeaderMap, Method, StatusCode, header};
+use axum::response::{IntoResponse, Redirect, Response};
+use homing_api::ApiError;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::io::{AsyncRead, AsyncWrite};
+
+use crate::limits::{LINK_LIFETIME, REQUEST_TIMEOUT, SESSION_IDLE_MAX};
+use crate::session::{Session, Tokens, locked};
+use crate::ui::layout;
+use crate::visit::Fields;
+use crate::{assets, guard, routes};
+
+/// A byte stream that carries HTTP.
+pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
+
+/// How a connection reached the console.
+pub(crate) enum Entrance {
+    /// Through a port, where browsers have to sign in.
+    Loopback(Arc<Mutex<Logins>>),
+    /// Through the tunnel, which has authenticated the peer.
+    Tunnel(Session),
+}
+
+/// The unused links and the sessions of one port.
+pub(crate) struct Logins {
+    /// The cookie's name and `=`. It includes the port, because all ports share their cookies.
+    cookie: String,
+    pub(crate) links: Tokens<Session>,
+    sessions: Tokens<Session>,
+}
+
+impl Logins {
+    pub(crate) fn new(port: u16) -> Self {
+        let (links, sessions) = (Tokens::new(LINK_LIFETIME), Tokens::new(SESSION_IDLE_MAX));
+        Self { cookie: format!("homing-console-{port}="), links, sessions }
+    }
+
+    pub(crate) fn any_valid(&self) -> bool {
+        self.links.any_valid(Instant::now()) || self.sessions.any_valid(Instant::now())
+    }
+
+    /// Exchanges a link's token for a cookie.
+    fn sign_in(&mut self, request: &Request) -> Response {
+        let query = Fields::parse(request.uri().query().unwrap_or_default().as_bytes());
+        let Some(session) = self.links.redeem(Instant::now(), query.text("token")) else {
+            return match self.session(request.headers()) {
+                Some(_) => Redirect::to("/").into_response(),
+                None => signed_out("this link has expired or has already been used"),
+            };
+        };
+        let token = self.sessions.issue(Instant::now(), session);
+        let cookie = format!("{}{token}; Path=/; HttpOnly; SameSite=Strict", self.cookie);
+        // After a click on another site, a browser would follow a redirect without the cookie.
+        let next = match guard::check_origin(request.headers()) {
+            Ok(()) => Redirect::to("/").into_response(),
+            Err(_) => routes::html(StatusCode::OK, layout::forward()),
+        };
+        ([(header::SET_COOKIE, cookie)], next).into_response()
+    }
+
+    fn session(&mut self, headers: &HeaderMap) -> Option<Session> {
+        let cookies = String::from_utf8_lossy(headers.get(header::COOKIE)?.as_bytes());
+        let mut tokens = cookies.split(';').filter_map(|c| c.trim().strip_prefix(&self.cookie));
+        tokens.find_map(|token| self.sessions.renew(Instant::now(), token))
+    }
+}
+
+pub(crate) async fn serve(connection: Box<dyn Connection>, entrance: Entrance) {
+    let entrance = &entrance;
+    let service = service_fn(|request: Request<Incoming>| async move {
+        let wants_json = request.uri().path().starts_with("/v1/");
+        let answered = Box::pin(answer(entrance, request.map(Body::new))).await;
+        let mut response = answered.unwrap_or_else(|error| routes::failure(&error, wants_json));
+        guard::protect(response.headers_mut());
+        Ok::<_, Infallible>(response)
+    });
+    // A stream carries one request, so that each is authorised against the current grant.
+    let in_tunnel = matches!(entrance, Entrance::Tunnel(_));
+    let mut http = http1::Builder::new();
+    http.timer(TokioTimer::new()).header_read_timeout(REQUEST_TIMEOUT).keep_alive(!in_tunnel);
+    // A client that disconnects is not an error.
+    let _ = http.serve_connection(TokioIo::new(connection), service).await;
+}
+
+async fn answer(entrance: &Entrance, request: Request) -> Result<Response, ApiError> {
+    let in_tunnel = matches!(entrance, Entrance::Tunnel(_));
+    guard::check_host(request.headers(), in_tunnel)?;
+    if let Some(asset) = assets::find(request.uri().path()) {
+        return Ok(asset);
+    }
+    let is_login = request.method() == Method::GET && request.uri().path() == "/login";
+    let session = match entrance {
+        Entrance::Loopback(logins) if is_login => return Ok(locked(logins).sign_in(&request)),
+        Entrance::Loopback(logins) => locked(logins).session(request.headers()),
+        Entrance::Tunnel(session) => Some(session.clone()),
+    };
+    guard::check_origin(request.headers())?;
+    match session {
+        Some(session) => routes::answer(session, request, in_tunnel).await,
+        None => Ok(signed_out("you are not signed in")),
+    }
+}
+
+fn signed_out(message: &str) -> Response {
+    let error = guard::denied(message)
+        .why("run this command on the agent's machine to get a new link")
+        .hint("homing console");
+    routes::html(StatusCode::UNAUTHORIZED, layout::standalone(&error))
+}

@@ -1,0 +1,116 @@
+//! The frame around every screen: navigation, notices and equivalent commands.
+
+use homing_api::ApiError;
+use maud::{DOCTYPE, Markup, html};
+
+use super::format::untrusted;
+use super::{Tone, badge, callout, command, identifier, problem};
+use crate::visit::{Screen, Visit};
+
+/// The path, label and icon of each section. Icons are SVG paths on a 16 × 16 grid.
+const SECTIONS: [(&str, &str, &str); 9] = [
+    ("/", "Overview", "M2 2h5v6H2zM10 2h4v3h-4zM2 11h5v3H2zM10 8h4v6h-4z"),
+    ("/agents", "Agents", "M2 2.5h12v4H2zM2 9.5h12v4H2zM4.5 4.5h.1M4.5 11.5h.1"),
+    (
+        "/trust",
+        "Trust and fleets",
+        "M8 1.5l5.5 2v4Q13.5 12 8 14.5 2.5 12 2.5 7.5v-4zM6 8l1.5 1.5L10 6",
+    ),
+    ("/references", "References", "M4 2h8v12l-4-3-4 3z"),
+    ("/audit", "Audit", "M3 1.5h7l3 3v10H3zM6 8h4M6 11h4"),
+    ("/dht", "DHT", "M8 2a6 6 0 1 0 .01 0M8 2q0 6 5 9M8 2q0 5-5.5 8"),
+    ("/network", "Network", "M6 2h4v4H6zM1.5 10h4v4h-4zM10.5 10h4v4h-4zM7 6l-3 4M9 6l3 4"),
+    ("/lab", "Lab", "M5 2h6M6 2v4l-4 8h12l-4-8V2M4 10h8"),
+    ("/settings", "Settings", "M2 4h12M2 8h12M2 12h12M5 2.5v3M11 6.5v3M7 10.5v3"),
+];
+
+pub(crate) fn page(visit: &Visit, screen: &Screen) -> Markup {
+    let notice = visit.session.notices.take(visit.query.text("notice")).unwrap_or_default();
+    let body = html! { body.app {
+        a.skip href="#main" { "Skip to content" }
+        header.sidebar {
+            (brand())
+            (navigation(visit))
+            div.identity {
+                strong { (visit.label()) }
+                (identifier(&visit.info.address.to_string()))
+                @if visit.session.backend.remote.is_some() { (badge(Tone::Info, "Remote")) }
+                @if !visit.is_admin() { (badge(Tone::Info, "Read-only")) }
+                @if screen.live { button #live .scripted type="button" title="Pause or resume live updates" { "Live" } }
+            }
+        }
+        main #main tabindex="-1" {
+            div #connection role="alert" {}
+            div #notice role="status" tabindex="-1" { @for result in &notice { @match result {
+                Ok(message) => (callout(Tone::Good, message, html! {})),
+                Err(error) => (problem(error)),
+            } } }
+            div #screen {
+                div.heading { h1 { (untrusted(&screen.title)) } p { (untrusted(&screen.summary)) } }
+                (screen.body)
+                (sources(screen))
+            }
+            div #announcer .unseen role="status" {}
+        }
+        script type="module" src="/assets/main.js" {}
+    } };
+    document(&format!("{} · {}", screen.title, visit.label()), html! {}, body)
+}
+
+/// Shows an error without revealing anything about the agent.
+pub(crate) fn standalone(error: &ApiError) -> Markup {
+    let body = html! { body { main.standalone {
+        h1 { (brand()) }
+        (problem(error))
+        p { a href="/" { "Go to the overview" } }
+    } } };
+    document("Console", html! {}, body)
+}
+
+/// Sends the browser to the overview with a navigation of our own origin.
+pub(crate) fn forward() -> Markup {
+    let head = html! { meta http-equiv="refresh" content="0;url=/"; };
+    document("Signed in", head, html! { body { main.standalone { a href="/" { "Continue" } } } })
+}
+
+fn document(title: &str, head: Markup, body: Markup) -> Markup {
+    html! { (DOCTYPE) html lang="en" {
+        head {
+            meta charset="utf-8";
+            meta name="viewport" content="width=device-width, initial-scale=1";
+            meta name="color-scheme" content="light dark";
+            title { (title) " · Homing" }
+            link rel="icon" href="/assets/icon.svg";
+            @for name in ["layout", "components", "drawings"] { link rel="stylesheet" href={ "/assets/" (name) ".css" }; }
+            (head)
+        }
+        (body)
+    } }
+}
+
+fn brand() -> Markup {
+    html! { span.brand { img src="/assets/icon.svg" alt="" width="28" height="28"; "Homing" } }
+}
+
+fn navigation(visit: &Visit) -> Markup {
+    let section = visit.path.split('/').nth(1).unwrap_or_default();
+    html! { nav #sections aria-label="Sections" { @for (path, label, icon) in SECTIONS {
+        a href=(path) aria-current=[(path[1..] == *section).then_some("page")] {
+            svg viewBox="0 0 16 16" aria-hidden="true" { path d=(icon) {} }
+            (label)
+            @if path == "/trust" && !visit.pending.is_empty() {
+                span.count { (visit.pending.len()) span.unseen { " pending" } }
+            }
+        }
+    } } }
+}
+
+fn sources(screen: &Screen) -> Markup {
+    html! { @if !screen.sources.is_empty() { section #sources {
+        h2 { "On the command line" }
+        ul { @for (text, path) in &screen.sources { li {
+            (command(text))
+            @if !path.is_empty() { a href=(path) aria-label={ "JSON for " (text) } { "JSON" } }
+        } } }
+    } } }
+}

@@ -1,0 +1,126 @@
+//! The components that screens are built from.
+
+pub(crate) mod format;
+pub(crate) mod forms;
+pub(crate) mod layout;
+pub(crate) mod peers;
+pub(crate) mod proofs;
+
+use homing_api::ApiError;
+use maud::{Markup, Render, html};
+
+use crate::limits::PAGE_ROWS;
+use crate::visit::Visit;
+use format::{abbreviate, capitalize, number, untrusted};
+
+/// The colour of a status. It always accompanies a word or a shape.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Tone {
+    Good,
+    Warn,
+    Bad,
+    Info,
+    Quiet,
+}
+
+impl Render for Tone {
+    fn render_to(&self, class: &mut String) {
+        class.push_str(["good", "warn", "bad", "info", "quiet"][*self as usize]);
+    }
+}
+
+pub(crate) fn card(title: &str, body: Markup) -> Markup {
+    let id = title.to_lowercase().replace(' ', "-");
+    html! { section.card id={ "card-" (id) } { h2 { (title) } (body) } }
+}
+
+pub(crate) fn badge(tone: Tone, text: &str) -> Markup {
+    html! { span.badge.(tone) { (text) } }
+}
+
+/// Shows a row of key figures, each as a label, a value and a remark.
+pub(crate) fn tiles(figures: &[(&str, &dyn Render, &dyn Render)]) -> Markup {
+    html! { dl.tiles { @for (label, value, remark) in figures {
+        div { dt { (label) } dd.figure { (value) } dd.muted { (remark) } }
+    } } }
+}
+
+pub(crate) fn facts(facts: &[(&str, &dyn Render)]) -> Markup {
+    html! { dl.facts { @for (label, value) in facts { dt { (label) } dd { (value) } } } }
+}
+
+/// Wraps rows in a scrollable table, or shows `otherwise` if there are none.
+pub(crate) fn table(label: &str, columns: &[&str], rows: Markup, otherwise: Markup) -> Markup {
+    if rows.0.is_empty() {
+        return otherwise;
+    }
+    html! { div.scroll tabindex="0" role="group" aria-label=(label) { table aria-label=(label) {
+        thead { tr { @for column in columns { th scope="col" { (column) } } } }
+        tbody { (rows) }
+    } } }
+}
+
+pub(crate) fn cells(cells: &[&dyn Render]) -> Markup {
+    html! { @for cell in cells { td { (cell) } } }
+}
+
+/// Links to the previous and next page of a table whose offset is the query parameter `name`.
+pub(crate) fn pager(visit: &Visit, name: &str, total: usize) -> Markup {
+    let start = visit.offset(name);
+    let link = |offset: usize| visit.link(name, &offset.to_string());
+    html! { @if total > PAGE_ROWS || start > 0 { p.pager {
+        span.muted { (number(total.min(start + 1))) "–" (number(total.min(start + PAGE_ROWS))) " of " (number(total)) }
+        @if start > 0 { a.button href=(link(start.min(total).saturating_sub(PAGE_ROWS))) { "Previous" } }
+        @if start + PAGE_ROWS < total { a.button href=(link(start + PAGE_ROWS)) { "Next" } }
+    } } }
+}
+
+/// Explains why there is nothing to show, with the command that changes it, if any.
+pub(crate) fn empty(text: &str, next: &str) -> Markup {
+    html! { div.empty { p { (text) } @if !next.is_empty() { (command(next)) } } }
+}
+
+pub(crate) fn callout(tone: Tone, title: &str, body: Markup) -> Markup {
+    html! { div.callout.(tone) { strong { (untrusted(&capitalize(title))) } (body) } }
+}
+
+pub(crate) fn problem(error: &ApiError) -> Markup {
+    let details = html! {
+        @if let Some(why) = &error.why { p { (untrusted(&capitalize(why))) } }
+        @if let Some(text) = &error.hint { p { (hint(text)) } }
+    };
+    callout(Tone::Bad, &error.message, details)
+}
+
+/// Shows advice, setting any command at its end as code.
+pub(crate) fn hint(text: &str) -> Markup {
+    let (advice, command) = text.split_at(text.find("homing ").unwrap_or(text.len()));
+    html! { (untrusted(&capitalize(advice))) @if !command.is_empty() { code { (untrusted(command)) } } }
+}
+
+pub(crate) fn command(text: &str) -> Markup {
+    html! { span.command { code { (untrusted(text)) } (copy(text)) } }
+}
+
+/// Shows an identifier abbreviated and copies it in full.
+pub(crate) fn identifier(text: &str) -> Markup {
+    html! { span.identifier { code title=(text) { (untrusted(&abbreviate(text))) } (copy(text)) } }
+}
+
+pub(crate) fn copy(text: &str) -> Markup {
+    html! { button.copy.scripted type="button" data-copy=(text) aria-label={ "Copy " (abbreviate(text)) } {} }
+}
+
+pub(crate) fn code(text: &str) -> Markup {
+    html! { code { (untrusted(text)) } }
+}
+
+pub(crate) fn tags(tags: &[String]) -> Markup {
+    html! { @for tag in tags { span.tag { (untrusted(tag)) } " " } }
+}
+
+/// Draws a share between 0 and 1 as a bar, to accompany a number.
+pub(crate) fn bar(tone: Tone, share: f64) -> Markup {
+    let percent = (share.clamp(0.0, 1.0) * 100.0).ceil() as u8;
+    html! { svg.bar.(tone) aria-hidden="true" { rect width={ (percent) "%" } height="100%" {} } }
+}
