@@ -68,6 +68,7 @@ pub struct Builder {
     flags: Vec<(String, String)>,
     relays: Vec<String>,
     peers: Vec<String>,
+    program: Option<PathBuf>,
     environment: bool,
     takeover: bool,
     no_api: bool,
@@ -125,6 +126,12 @@ impl Builder {
     pub fn set(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.flags.push((key.into(), value.into()));
         self
+    }
+
+    /// Sets the path of the `homing` binary, which runs the simulations of [`Node::start_plan`].
+    #[must_use]
+    pub fn program(self, program: Option<PathBuf>) -> Self {
+        Self { program, ..self }
     }
 
     /// Sets whether `HOMING_*` variables are read; by default they are not.
@@ -185,6 +192,8 @@ impl Builder {
             home,
             config,
             settings: layers.settings(),
+            console: layers.console_listen()?,
+            program: self.program.clone(),
             key,
             store,
             contents,
@@ -256,6 +265,8 @@ struct Resources {
     home: Home,
     config: Config,
     settings: Vec<Setting>,
+    console: Option<SocketAddr>,
+    program: Option<PathBuf>,
     key: IdentityKey,
     store: Store,
     contents: Contents,
@@ -269,7 +280,7 @@ impl Resources {
     async fn run(mut self, lock: HomeLock, socket: Option<PathBuf>) -> Result<Node, StartError> {
         let (transport, wire) = self.bind().await?;
         self.remember_port(&transport).await;
-        let api = socket.map(|path| ApiSocket::bind(&path)).transpose()?;
+        let api = socket.as_deref().map(ApiSocket::bind).transpose()?;
         let health = Arc::new(Health::default());
         self.initial_health(&health);
         // An embedded node must not open a port unasked.
@@ -282,6 +293,8 @@ impl Resources {
         let (agent, queue, ended_sender) = AgentHandle::new(self.key.node_id(), self.clock);
         let streams = Streams::new(agent.clone());
         let dialer = Dialer::new(agent.clone(), transport.clone(), streams.clone(), health.clone());
+        let console =
+            crate::console_role::start(socket, self.console, &agent, &streams, &health).await;
         let events = Arc::new(Events::default());
         let mailroom = Arc::new(Mailroom::new(agent.clone()));
         let audit = AuditLog::open(
@@ -358,6 +371,9 @@ impl Resources {
             relay,
             registry,
             gateway,
+            console,
+            members: crate::member_cache::MemberCache::new(),
+            planner: crate::planner::Planner::new(self.program),
             dns,
             tun: self.tun,
             exposures,

@@ -233,9 +233,6 @@ impl Driver {
 
     fn on_path(&mut self, link: LinkId) {
         self.tell_path(link);
-        if !self.events.is_heard() {
-            return;
-        }
         let peer =
             self.agent.peer_on(link).and_then(|p| self.agent.listed_peer(self.clock.now(), p));
         if let (Some(peer), Some(path)) = (&peer, self.transport.path(link)) {

@@ -14,6 +14,7 @@ use serde_json::{Map, Value, json};
 use tokio::sync::broadcast;
 
 use crate::clock;
+use crate::history::History;
 use crate::transport::PathView;
 
 /// Events kept for slow subscribers.
@@ -23,11 +24,12 @@ pub(crate) const BACKLOG_MAX: usize = 1_024;
 #[derive(Debug)]
 pub(crate) struct Events {
     sender: broadcast::Sender<ApiEvent>,
+    pub(crate) history: History,
 }
 
 impl Default for Events {
     fn default() -> Self {
-        Self { sender: broadcast::Sender::new(BACKLOG_MAX) }
+        Self { sender: broadcast::Sender::new(BACKLOG_MAX), history: History::default() }
     }
 }
 
@@ -77,7 +79,7 @@ impl Events {
 
     /// Reports an event from the core.
     pub(crate) fn notice(&self, event: &Event, agent: &Agent, now: Now) {
-        if !self.is_heard() {
+        if !self.is_heard() && !History::wants(event) {
             return;
         }
         let who = |peer: &NodeId| summary(agent, *peer, now);
@@ -92,7 +94,9 @@ impl Events {
         };
         let at = Stamp(clock::wall());
         let schema = Schema::new();
-        let _ = self.sender.send(ApiEvent { schema, at, kind: kind.into(), peer, message, detail });
+        let event = ApiEvent { schema, at, kind: kind.into(), peer, message, detail };
+        self.history.record(&event);
+        let _ = self.sender.send(event);
     }
 }
 

@@ -147,6 +147,9 @@ items! {
     "metrics_off" Warning after 0, None,
         "the metrics endpoint is not listening",
         "free the port, or change metrics.listen and restart the daemon";
+    "console_off" Warning after 0, None,
+        "the web console is not listening at its configured address",
+        "free the port or change console.listen, then: homing restart";
     "dns_off" Warning after 0, None,
         "the DNS server for agent names is not running",
         "choose a free port: homing config set dns.listen 127.0.0.1:5355, then: homing restart";

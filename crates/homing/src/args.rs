@@ -150,6 +150,7 @@ pub(crate) enum Command {
     Metrics(tools::MetricsArgs),
     Lab(lab::LabArgs),
     // TOOLS
+    Console(crate::commands::console::ConsoleArgs),
     Config(config::ConfigArgs),
     Api(tools::ApiArgs),
     Schema(tools::SchemaArgs),
@@ -181,7 +182,7 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
     ("Agents", &["mcp", "a2a"]),
     ("Proof", &["attest", "audit", "verify"]),
     ("Network", &["netcheck", "relay", "registry", "dns", "events", "metrics", "lab"]),
-    ("Tools", &["config", "api", "schema", "completions"]),
+    ("Tools", &["console", "config", "api", "schema", "completions"]),
 ];
 
 impl Command {

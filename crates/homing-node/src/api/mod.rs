@@ -13,6 +13,7 @@ mod answer;
 mod attestation;
 mod audit;
 mod caller;
+mod console;
 mod content;
 mod exposures;
 mod fleets;

@@ -57,6 +57,7 @@ pub(super) fn router(node: Node) -> Router {
         .route(op::METRICS, get(metrics))
         .route(op::EVENTS, get(sse::events))
         .route(op::STOP, post(stop))
+        .merge(super::console::routes())
         .merge(messages::routes())
         .merge(super::audit::routes())
         .merge(references::routes())

@@ -1,4 +1,4 @@
-//! The `[gateway]` settings, explained in `docs/gateway.md`.
+//! The `[gateway]` and `[console]` settings, explained in `docs/gateway.md` and `docs/console.md`.
 
 use std::net::SocketAddr;
 
@@ -17,6 +17,10 @@ pub struct GatewayConfig {
 }
 
 impl Layers {
+    pub(crate) fn console_listen(&self) -> Result<Option<SocketAddr>, ConfigError> {
+        self.maybe("console.listen", on_loopback)
+    }
+
     pub(super) fn gateway(&self) -> Result<GatewayConfig, ConfigError> {
         Ok(GatewayConfig {
             enabled: self.bool("gateway.enabled"),
@@ -26,7 +30,7 @@ impl Layers {
     }
 }
 
-/// Requires a loopback address, because clients of the gateway act as this agent.
+/// Requires a loopback address, because clients act as this agent.
 fn on_loopback(text: &str) -> Result<SocketAddr, String> {
     let expected = "expected a loopback address such as 127.0.0.1:7420";
     match text.parse::<SocketAddr>() {

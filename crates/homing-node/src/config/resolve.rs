@@ -19,6 +19,7 @@ impl Layers {
     /// [`ConfigError::Value`] for the first invalid value.
     pub fn resolve(&self) -> Result<Config, ConfigError> {
         self.metrics_listen()?;
+        self.console_listen()?;
         Ok(Config {
             name: self.maybe("name", spelling::name)?,
             listen: self.optional("listen")?,

@@ -195,7 +195,7 @@ impl Node {
         Ok(entries)
     }
 
-    fn member(&self, entry: &RosterEntry, path: Option<Path>) -> FleetMember {
+    pub(super) fn member(&self, entry: &RosterEntry, path: Option<Path>) -> FleetMember {
         let RosterEntry { membership, record, presence, holds_name } = entry;
         let relays = record.iter().flat_map(|r| &r.relays).map(|r| r.authority().to_owned());
         let direct = record.iter().flat_map(|r| &r.direct).map(ToString::to_string);

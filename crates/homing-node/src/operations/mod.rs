@@ -3,8 +3,10 @@
 mod agent;
 mod attestation;
 mod audit;
+mod console;
 mod content;
 mod dht;
+mod directory;
 mod find;
 mod fleets;
 mod gossip;

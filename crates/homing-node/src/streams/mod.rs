@@ -12,6 +12,7 @@
 mod bytes;
 mod carry;
 mod evidence;
+mod console;
 mod listener;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -208,6 +209,7 @@ pub(crate) struct StreamCounts {
 #[derive(Debug, Default)]
 struct Tables {
     listeners: BTreeMap<Service, (Protocol, mpsc::Sender<Stream>)>,
+    console: Option<mpsc::Sender<Stream>>,
     open: BTreeMap<u64, Arc<Entry>>,
     ended: BTreeMap<u64, Arc<Entry>>,
     /// The IDs of closed streams, oldest first.
@@ -252,7 +254,7 @@ impl Streams {
     async fn admit(&self, incoming: IncomingStream) {
         let service = incoming.header.service.clone();
         let listener = match self.authorize(&incoming).await {
-            Ok(peer) => self.listener(&service).map(|listener| (peer, listener)),
+            Ok(peer) => self.route(peer, &service).await.map(|listener| (peer, listener)),
             Err(refusal) => Err(refusal),
         };
         let listener = listener.and_then(|(peer, listener)| {

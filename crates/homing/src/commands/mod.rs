@@ -6,6 +6,7 @@ pub(crate) mod audit;
 pub(crate) mod card;
 pub(crate) mod completions;
 pub(crate) mod config;
+pub(crate) mod console;
 pub(crate) mod content;
 pub(crate) mod daemon;
 pub(crate) mod daemon_run;
@@ -120,6 +121,7 @@ pub(crate) async fn run(session: &Session, command: Command) -> Outcome {
         Command::Events(args) => tools::events(session, &args).await,
         Command::Metrics(_) => tools::metrics(session).await,
         Command::Lab(args) => lab::run(session, args).await,
+        Command::Console(args) => console::run(session, args).await,
         Command::Config(args) => config::run(session, args),
         Command::Api(args) => tools::api(session, &args).await,
         Command::Schema(args) => tools::schema(session, &args),

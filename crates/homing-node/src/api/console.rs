@@ -1,0 +1,56 @@
+//! Routes for the web console, the list of agents and lab plans.
+
+use axum::Router;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Path, Query, State};
+use axum::routing::{get, post};
+use homing_api::agent::Done;
+use homing_api::console::ConsoleLink;
+use homing_api::directory::{AgentDetails, AgentList, AgentQuery, History};
+use homing_api::lab::PlanRun;
+use homing_api::operations as op;
+
+use super::answer::{Answer, body, json};
+use super::references::valid;
+use super::state::{ApiState, Body, Here};
+
+pub(super) fn routes() -> Router<ApiState> {
+    Router::new()
+        .route(op::CONSOLE, post(open))
+        .route(op::CONSOLE_STOP, post(stop))
+        .route(op::AGENTS, get(agents))
+        .route(op::AGENT, get(agent))
+        .route(op::HISTORY, get(history))
+        .route(op::LAB_PLAN, get(plan).post(start_plan))
+}
+
+async fn open(State(s): Here, bytes: Body) -> Answer<ConsoleLink> {
+    json(s.node.open_console(body(bytes)?).await)
+}
+
+async fn stop(State(s): Here) -> Answer<Done> {
+    json(s.node.stop_console().await)
+}
+
+async fn agents(
+    State(s): Here,
+    query: Result<Query<AgentQuery>, QueryRejection>,
+) -> Answer<AgentList> {
+    json(s.node.agents(&valid(query)?).await)
+}
+
+async fn agent(State(s): Here, Path(peer): Path<String>) -> Answer<AgentDetails> {
+    json(s.node.agent_details(&peer).await)
+}
+
+async fn history(State(s): Here) -> Answer<History> {
+    json(Ok(s.node.history()))
+}
+
+async fn plan(State(s): Here) -> Answer<PlanRun> {
+    json(s.node.plan())
+}
+
+async fn start_plan(State(s): Here, bytes: Body) -> Answer<PlanRun> {
+    json(s.node.start_plan(body(bytes)?))
+}
