@@ -33,6 +33,7 @@ pub fn all(root: &Path) -> Result<bool> {
         report.skip("ruff", "it could not be installed");
     }
     report.part("tidy", || tidy::check(root));
+    crate::console::check(root, &mut report);
     if run::is_installed("cargo-deny") || home_has_cargo_deny() {
         report.part("deny", || {
             whole(run::cargo(root, &["deny", "check", "bans", "licenses", "sources"]))

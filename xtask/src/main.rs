@@ -5,6 +5,7 @@
 
 mod bench;
 mod ci;
+mod console;
 mod foreign;
 mod package;
 mod run;
@@ -25,6 +26,7 @@ usage: cargo xtask <command>
   ci                 Check formatting, lints, documentation, tidy and licences
   static             Build only the static binary and print its path
   tidy               Check the repository's conventions
+  screenshots [DIR]  Save every screen of the web console in light and dark
   texts [--seed N]   Print 60 random texts for a wording review
   package [KIND]     Build the packages, or one of: tar, deb, wheel, image
     --binary PATH    Package this binary instead of building the static one
@@ -56,6 +58,7 @@ fn dispatch(args: &[String]) -> Result<bool> {
             Ok(true)
         }
         ("tidy", []) => tidy::all(&root),
+        ("screenshots", [] | [_]) => console::screenshots(&root, rest.first()),
         ("texts", []) => texts::print_sample(&root, None),
         ("texts", [flag, seed]) if flag == "--seed" => {
             texts::print_sample(&root, Some(seed.parse().context("--seed must be a number")?))

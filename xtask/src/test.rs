@@ -10,6 +10,7 @@ use std::thread;
 
 use anyhow::{Result, anyhow, ensure};
 
+use crate::console;
 use crate::foreign::{self, Tools};
 use crate::package::install_tests;
 use crate::run::{self, Completion, Run};
@@ -70,6 +71,7 @@ pub fn all(root: &Path, extent: Extent) -> Result<bool> {
         });
     }
     if is_full {
+        console::test(root, &built("homing")?, &mut report);
         install_tests::quick(root, &built("homing")?, &mut report);
     }
     if is_full && has_lab {
@@ -82,6 +84,7 @@ pub fn all(root: &Path, extent: Extent) -> Result<bool> {
 fn missing_packages(members: &Workspace, with_lab: bool) -> Vec<&'static str> {
     let mut packages = Vec::new();
     if with_lab {
+        packages.extend((!run::is_installed(console::BROWSER)).then_some(console::BROWSER));
         packages.extend(missing_tools().iter().map(|(_, package)| *package));
         packages.extend(absent(&install_tests::TOOLS).map(|(_, package)| package));
         packages.extend(absent(&LAB_CLIENTS).map(|(_, package)| package));
@@ -105,6 +108,7 @@ fn build(root: &Path, packages: &[&str], is_full: bool) -> (Result<bool>, Tools)
         let installing = scope.spawn(|| {
             prepare(root, packages);
             if is_full {
+                console::install(root);
                 install_tests::prepare(root);
             }
             foreign::install(root)

@@ -33,6 +33,10 @@ pub fn all(root: &Path, args: &[String]) -> Result<bool> {
         println!("== congestion: controllers over links with delay, loss and a bottleneck");
         return congestion::measure(root, rest);
     }
+    if args == ["console"] {
+        println!("== console: 10,000 agents in the table, in headless Chromium");
+        return crate::console::bench(root);
+    }
     if let Some(unknown) = args.iter().find(|a| {
         ![
             "streams", "agent", "registry", "gateway", "expose", "audit", "anchor", "swarm",
@@ -41,7 +45,7 @@ pub fn all(root: &Path, args: &[String]) -> Result<bool> {
         .contains(&a.as_str())
     }) {
         bail!(
-            "unknown benchmark `{unknown}`; expected streams, agent, registry, gateway, expose, audit, anchor, swarm, clusters, forecast, dht or congestion"
+            "unknown benchmark `{unknown}`; expected streams, agent, registry, gateway, expose, audit, anchor, swarm, clusters, forecast, console, dht or congestion"
         );
     }
     let wanted = |name: &str| args.is_empty() || args.iter().any(|a| a == name);

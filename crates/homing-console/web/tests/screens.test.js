@@ -1,0 +1,114 @@
+// Every screen, filled with awkward text: accessibility, small screens, size, and no JavaScript.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { gzipSync } from "node:zlib";
+import { assertAccessible, NARROW, sees, visit } from "./support/browser.js";
+import { crowdName, startCrowd } from "./support/crowd.js";
+import { browser, cleanUpAfterTests, mesh } from "./support/fixture.js";
+import { buildScene, runPlan, SCREENS } from "./support/scene.js";
+
+const MARKUP = `"><img src=x id=injected><script>throw 1</script>`;
+const AWKWARD = `${MARKUP}\u202eשלום\u200f`;
+const texts = { title: AWKWARD, description: AWKWARD.padEnd(10_000, "W"), reason: AWKWARD.padEnd(260, "W") };
+const { planner } = await buildScene(mesh, texts);
+cleanUpAfterTests();
+
+/** A fact that each screen must show. */
+const FACTS = {
+  overview: MARKUP,
+  agents: "indexer",
+  agent: MARKUP,
+  trust: MARKUP,
+  references: "200.0 kB",
+  reference: "/ipfs/",
+  audit: "pending → mutual",
+  "audit-entry": "signed root",
+  verify: "Proof bundle",
+  dht: "kademlia mode",
+  "dht-lookup": "No record found",
+  network: "of 1 configured",
+  lab: "churn resistance",
+  settings: "dht.server",
+};
+
+test("a lab plan runs from the form to its report", async () => {
+  const page = await browser.signIn(planner);
+  await runPlan(page);
+  await sees(page, "homing lab plan --agents=150");
+});
+
+for (const [name, path] of Object.entries(SCREENS)) {
+  test(`${name} is accessible when wide and light, and when narrow and dark`, async () => {
+    const page = await browser.signIn(planner);
+    assert.equal((await visit(page, path)).status(), 200);
+    await assertAccessible(page);
+    await page.setViewportSize(NARROW);
+    await page.emulateMedia({ colorScheme: "dark" });
+    await assertAccessible(page, [
+      "color-contrast",
+      "target-size",
+      "link-in-text-block",
+      "scrollable-region-focusable",
+    ]);
+    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), NARROW.width);
+  });
+}
+
+test("without JavaScript, every screen shows its facts as text, its command and its JSON", async () => {
+  const page = await browser.signIn(planner, { javaScriptEnabled: false });
+  for (const [name, path] of Object.entries(SCREENS)) {
+    const response = await page.goto(path);
+    const text = await page.locator("main").innerText();
+    assert(text.includes(FACTS[name]), `${name}: ${text}`);
+    assert.doesNotMatch(text, /\u202e|W{500}|Verified/);
+    assert.equal(await page.locator("#injected").count(), 0);
+    assert(gzipSync(await response.body()).length < 50_000, name);
+    await sees(page.locator("#sources"), /^homing /);
+    for (const link of await page.locator("#sources a").all()) {
+      const json = await page.request.get(await link.getAttribute("href"));
+      assert(json.ok() && (await json.json()).schema, json.url());
+    }
+  }
+});
+
+test("a new agent's screens say what to do next, and bad input says what is wrong", async () => {
+  const page = await browser.signIn(await mesh.isolated("new", { HOMING_DHT_ENABLED: "false" }));
+  const states = [
+    ["/", 200, "No other agents yet"],
+    ["/references", 200, "homing publish NAME"],
+    ["/network", 200, "homing relay serve"],
+    ["/dht", 200, "The DHT is off"],
+    [`/agents?q=${encodeURIComponent(texts.description)}`, 200, "No agent matches"],
+    ["/agents?filter=x", 400, "The filter must be"],
+    [`/agents/${encodeURIComponent(AWKWARD)}`, 400, "not a valid name"],
+    ["/audit/99999", 404, "homing audit log"],
+  ];
+  for (const [path, status, text] of states) {
+    assert.equal((await page.goto(path)).status(), status, path);
+    await sees(page, text);
+    assert.equal(await page.locator("#injected").count(), 0);
+  }
+  await assertAccessible(page);
+});
+
+test("a long table scrolls with few rows in the document, and has pages without JavaScript", async () => {
+  const hub = await startCrowd(mesh, 450);
+  const page = await browser.signIn(hub);
+  await page.goto("/agents");
+  await page.getByRole("link", { name: crowdName(1) }).press("ArrowDown");
+  await sees(page.locator(":focus"), crowdName(2));
+  await page.locator("#agent-table").evaluate((box) => box.scrollTo(0, box.scrollHeight));
+  await sees(page.locator('[aria-rowindex="451"]'), crowdName(450));
+  assert((await page.locator("tr").count()) < 60);
+  await page.keyboard.press("Control+k");
+  await page.keyboard.insertText("agent-0033");
+  await sees(page.locator('[aria-rowindex="2"]'), crowdName(330));
+  assert.equal(await page.evaluate(() => location.search), "?q=agent-0033");
+
+  const plain = await browser.signIn(hub, { javaScriptEnabled: false });
+  await plain.goto("/agents");
+  await plain.getByRole("link", { name: "Next" }).click();
+  await sees(plain, crowdName(200));
+  await sees(plain, "<b>spot");
+});
