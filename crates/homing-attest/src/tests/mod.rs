@@ -1,5 +1,6 @@
 //! Tests of the hardware verifiers, with the vendors' samples and with simulated machines.
 
+mod binding;
 mod cache;
 mod checks;
 mod fixtures;
