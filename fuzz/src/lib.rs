@@ -7,6 +7,8 @@
 pub mod base;
 pub mod core;
 #[cfg(feature = "node")]
+pub mod evidence;
+#[cfg(feature = "node")]
 pub mod node;
 #[cfg(feature = "node")]
 pub mod registry;
