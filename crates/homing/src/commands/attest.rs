@@ -1,6 +1,8 @@
 //! `homing attest`: publishes this agent's evidence or checks a peer's.
 
 pub(crate) mod bundle;
+mod collateral;
+mod evidence;
 pub(crate) mod require;
 mod software;
 pub(crate) mod view;
@@ -61,6 +63,8 @@ enum AttestCommand {
         require: RequireArgs,
     },
     Sign(software::SignArgs),
+    Verify(evidence::EvidenceArgs),
+    Collateral(collateral::CollateralArgs),
 }
 
 impl AttestArgs {
@@ -77,6 +81,8 @@ pub(crate) async fn run(session: &Session, mut args: AttestArgs) -> Outcome {
             require::run(session, service, &require).await
         }
         Some(AttestCommand::Sign(args)) => software::sign(session, &args).await,
+        Some(AttestCommand::Verify(args)) => evidence::verify(session, &args),
+        Some(AttestCommand::Collateral(args)) => collateral::run(session, args).await,
         None => {
             let work = async {
                 match &args.peer {

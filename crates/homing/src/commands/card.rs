@@ -15,7 +15,7 @@ use homing_registry::cards::{Fetcher, FetcherConfig};
 
 pub(crate) use view::of_trusted_peer;
 
-pub(super) use files::{hex, read, read_text, save, write_error};
+pub(super) use files::{hex, read, read_text, read_up_to, save, write_error};
 pub(super) use write::warn_about_local_urls;
 
 use super::Outcome;

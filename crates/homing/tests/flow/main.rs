@@ -14,6 +14,7 @@ mod content;
 mod dht;
 mod disks;
 mod dns;
+mod evidence;
 mod expose;
 mod fleet;
 mod forward;

@@ -30,12 +30,17 @@ impl CardFile {
 
 /// Reads a file, or standard input for `-`, up to one byte past the size limit for cards.
 pub(crate) fn read(file: &Path) -> Result<Vec<u8>, ApiError> {
+    read_up_to(file, CARD_BYTES_MAX)
+}
+
+/// Reads a file, or standard input for `-`, up to one byte past `bytes_max`.
+pub(crate) fn read_up_to(file: &Path, bytes_max: usize) -> Result<Vec<u8>, ApiError> {
     let failed = |e: io::Error| {
         let code = if e.kind() == io::ErrorKind::NotFound { Code::NotFound } else { Code::Usage };
         ApiError::new(code, format!("cannot read {}", file.display())).why(e.to_string())
     };
     let mut bytes = Vec::new();
-    let limit = CARD_BYTES_MAX as u64 + 1;
+    let limit = bytes_max as u64 + 1;
     if file == Path::new("-") {
         io::stdin().take(limit).read_to_end(&mut bytes).map_err(failed)?;
     } else {
