@@ -11,11 +11,12 @@ tests=(
   the_unit_takes_over_from_a_background_daemon
   up_down_and_restart_agree_with_systemd
   exposed_commands_and_files_work_in_the_sandbox
+  a_failed_install_is_undone
   a_hung_daemon_is_restarted
   a_second_agent_uses_the_template
   sudo_installs_the_agent_of_the_user
   a_user_service_needs_no_root
-  the_key_can_be_a_credential
+  the_key_and_an_invitation_can_be_credentials
   a_relay_and_a_registry_run_as_services
   everything_returns_after_a_power_cut
   the_units_are_valid_and_hardened
@@ -26,7 +27,6 @@ tests=(
 peer() { "$work/package/usr/bin/homing" --home "$work/peer" "$@" 3>&-; }
 property() { root systemctl show --value --property "$1" "${2:-homing}"; }
 reachable() { eventually peer ping worker -c 1; }
-signal() { root sh -c "kill -$1 $2"; }
 install_deb() { root apt-get install --yes --allow-downgrades "$1"; }
 is_supervised() { [[ $(root homing info --json | field pid) == "$(property MainPID)" ]]; }
 has_replaced() { [[ $(property MainPID) != "$1" && $(property ActiveState) == active ]] && is_supervised; }
@@ -47,7 +47,7 @@ the_unit_brings_back_the_agent_that_up_started() {
   started=$(now_ms)
   root systemctl start homing
   report "systemctl start to ready: $(($(now_ms) - started)) ms"
-  peer ping worker -c 1 --timeout 60s || { report "the first ping failed" && reachable; }
+  peer ping worker -c 1 || { report "the first ping failed" && reachable; }
   report "systemctl start to reachable: $(($(now_ms) - started)) ms"
   report "apt install to reachable: $(($(now_ms) - began)) ms ($(root getconf GNU_LIBC_VERSION))"
   is_supervised
@@ -67,7 +67,7 @@ the_unit_takes_over_from_a_background_daemon() {
 up_down_and_restart_agree_with_systemd() {
   root homing down --timeout 60s
   eventually prints '^dead' property SubState
-  prints 192.0.2.1 root homing up --listen 192.0.2.1:1
+  eventually prints 192.0.2.1 root homing up --listen 192.0.2.1:1
   root homing up --set dht.k=7
   is_supervised
   root homing restart --set dht.k=9
@@ -91,14 +91,20 @@ exposed_commands_and_files_work_in_the_sandbox() {
   eventually grep -rq hello "$work/peer/inbox"
 }
 
+a_failed_install_is_undone() {
+  fails root homing service install --credential identity=/etc/passwd --hostname lost
+  is_supervised
+  prints 'running as worker' property StatusText
+}
+
 a_hung_daemon_is_restarted() {
-  local pid drop_in=$machine/etc/systemd/system/homing.service.d/watchdog.conf
+  local drop_in=$machine/etc/systemd/system/homing.service.d/watchdog.conf
   printf '[Service]\nWatchdogSec=2\nWatchdogSignal=KILL\n' >"$drop_in"
   root systemctl daemon-reload
   root systemctl restart homing
-  pid=$(property MainPID)
-  signal STOP "$pid"
-  eventually has_replaced "$pid"
+  eventually root systemctl kill --kill-who=main --signal=STOP homing
+  eventually prints 'Watchdog timeout' root journalctl -u homing
+  eventually is_supervised
   rm "$drop_in"
   root systemctl daemon-reload
   root systemctl restart homing
@@ -140,13 +146,17 @@ a_user_service_needs_no_root() {
   prints "running as laptop $address" as alice homing service status
 }
 
-the_key_can_be_a_credential() {
+the_key_and_an_invitation_can_be_credentials() {
   local address
   address=$(root homing key init --home /srv/vault --json | field address)
   root useradd --system --create-home --base-dir /var/lib spot
-  root homing service install --run-as spot --instance spot --credential identity=/srv/vault/identity.json
+  peer fleet create research
+  (umask 077 && peer fleet invite research >"$machine/srv/token")
+  root homing service install --run-as spot --instance spot \
+    --credential join=/srv/token --credential identity=/srv/vault/identity.json
   prints "$address" property StatusText homing@spot
-  root homing doctor --home /var/lib/spot/.homing-spot
+  fails prints '"code": "key_' root homing info --json --home /var/lib/spot/.homing-spot
+  eventually prints '"state": "member"' root homing fleet list --json --home /var/lib/spot/.homing-spot
   root test ! -e /var/lib/spot/.homing-spot/identity.json
   root homing service remove --instance spot
 }

@@ -11,7 +11,7 @@ run() {
     set +e
     (
       set -eE
-      trap 'echo "failed at line $LINENO: $BASH_COMMAND" >&2' ERR
+      trap 'echo "failed at line $LINENO (called from ${BASH_LINENO[*]}): $BASH_COMMAND" >&2' ERR
       "$name"
     ) 3>&1 >"${work:?}/test.log" 2>&1
     status=$?

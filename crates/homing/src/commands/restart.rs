@@ -50,7 +50,7 @@ pub(crate) async fn run(session: &Session, args: RestartArgs) -> Outcome {
     start::report(session, &args, true).await
 }
 
-fn lacks_flag(daemon: &Info, flag: &str) -> bool {
+pub(super) fn lacks_flag(daemon: &Info, flag: &str) -> bool {
     let line = std::fs::read(format!("/proc/{}/cmdline", daemon.pid));
     line.is_ok_and(|line| !line.split(|byte| *byte == 0).any(|word| word == flag.as_bytes()))
 }

@@ -3,9 +3,10 @@
 //! A service uses the same home directory and account as `homing up`, and its unit holds no
 //! settings. It is therefore the same agent however it was started.
 //!
-//! `target` picks the unit, `unit_file` renders it, `install` applies it through `systemctl`, and
-//! `lifecycle` keeps `up`, `down` and `restart` in step with it.
+//! `target` picks the unit, `unit_file` renders it, `activation` starts it through `systemctl`,
+//! and `lifecycle` keeps `up`, `down` and `restart` in step with it.
 
+mod activation;
 mod install;
 pub(crate) mod lifecycle;
 mod systemctl;

@@ -1,7 +1,7 @@
 //! Units, `sd_notify`, second agents and rollback. `packaging/tests` runs them under real systemd.
 
 use std::os::unix::net::UnixDatagram;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use homing_node::store::SCHEMA_VERSION;
@@ -39,7 +39,7 @@ fn the_daemon_reports_its_state_to_a_supervisor() {
     };
     let mut command = home.command(&["daemon", "run"]);
     command.env("NOTIFY_SOCKET", home.path("notify")).env("WATCHDOG_USEC", "6000000");
-    let mut daemon = Running(command.spawn().unwrap());
+    let mut daemon = Running(command.stderr(Stdio::null()).spawn().unwrap());
     assert!(expect("READY=1").contains(home.json(&["info"])["address"].as_str().unwrap()));
     expect("WATCHDOG=1");
     home.json(&["restart", "--hostname", "renamed"]);

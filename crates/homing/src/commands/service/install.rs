@@ -1,6 +1,5 @@
 //! `homing service install`: writes a unit, saves the agent's settings and hands it to systemd.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
@@ -11,12 +10,13 @@ use homing_node::home::Home;
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
+use super::activation::{Files, activate};
 use super::systemctl::{self, HEADER, Scope, Unit};
 use super::target::{self, Role, Selection, Target};
 use super::unit_file::{self, UnitFile, escape};
-use super::{Report, lifecycle, usage};
-use crate::commands::start::{self, StartArgs};
-use crate::commands::{OK, Outcome, config, daemon, launch, registry, relay, restart};
+use super::{Report, usage};
+use crate::commands::start::StartArgs;
+use crate::commands::{OK, Outcome, config, launch, registry, relay, restart};
 use crate::output;
 use crate::session::{Session, told};
 
@@ -78,9 +78,6 @@ enum RoleArgs {
     Registry(registry::ServeArgs),
 }
 
-/// The contents of a unit and its drop-ins by path. The unit sorts first.
-type Files = BTreeMap<PathBuf, String>;
-
 fn credential(text: &str) -> Result<(String, PathBuf), String> {
     match text.split_once('=') {
         Some((name @ ("identity" | "join"), file)) if !file.is_empty() => {
@@ -122,7 +119,7 @@ pub(super) async fn run(session: &Session, selection: &Selection, args: &Install
         }
         return Ok(OK);
     }
-    let changed = apply(session, &target, &flags, &files, args.no_start).await?;
+    let changed = activate(session, &target, &flags, &files, args.no_start).await?;
     let heading =
         if changed { "✓ service installed\n" } else { "unchanged: service installed\n" };
     Report::read(&target, Some(changed)).await.print(session, heading);
@@ -262,40 +259,6 @@ fn copied_variable(name: &str) -> Option<String> {
         ));
     }
     assignment
-}
-
-/// Installs the files and starts the service. Returns whether anything changed.
-async fn apply(
-    session: &Session,
-    target: &Target,
-    flags: &StartArgs,
-    files: &Files,
-    no_start: bool,
-) -> Result<bool, ApiError> {
-    let Target { unit, account, .. } = target;
-    start::expect_key(session)?;
-    account.impersonate(|| session.home.ensure().map_err(told))?;
-    // The token file may be readable only before switching to the service's user.
-    let mut changed = flags.join.token()?.is_some() || !unit.is_enabled();
-    for (path, text) in files {
-        changed |= systemctl::write(path, text)?;
-    }
-    let before = std::fs::read(session.home.saved_flags()).ok();
-    let previous = account.impersonate(|| flags.save_ahead(session))?;
-    changed |= before != std::fs::read(session.home.saved_flags()).ok();
-    unit.scope.reload().await?;
-    if !no_start && unit.scope.is_running() && (changed || !unit.is_active().await) {
-        changed = true;
-        unit.control("stop").await?;
-        daemon::shut_down(session).await?;
-        if let Err(error) = lifecycle::start_unit(session, unit).await? {
-            account.impersonate(|| previous.write().map_err(told))?;
-            return Err(error);
-        }
-    }
-    unit.enable()?;
-    unit.scope.reload().await?;
-    Ok(changed)
 }
 
 fn advise(target: &Target, has_sandboxed_services: bool) {

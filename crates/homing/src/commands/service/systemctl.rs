@@ -184,8 +184,6 @@ impl Unit {
 
     /// Disables and stops the unit, and deletes `files`.
     pub(super) async fn uninstall(&self, files: &[PathBuf]) -> Result<(), ApiError> {
-        let delete =
-            |file: &PathBuf| fs::remove_file(file).map_err(|error| cannot_change(file, &error));
         if self.is_enabled() {
             delete(&self.scope.enabled_dir().join(&self.name))?;
         }
@@ -194,7 +192,7 @@ impl Unit {
             // This fails if systemd has already unloaded the unit.
             let _ = self.control("reset-failed").await;
         }
-        files.iter().try_for_each(delete)?;
+        files.iter().try_for_each(|file| delete(file))?;
         // The directory stays if it holds the user's own drop-ins.
         let _ = fs::remove_dir(self.drop_in_dir());
         self.scope.reload().await
@@ -234,6 +232,10 @@ pub(super) fn write(path: &Path, text: &str) -> Result<bool, ApiError> {
         Ok(true)
     };
     replace().map_err(|error| cannot_change(path, &error))
+}
+
+pub(super) fn delete(path: &Path) -> Result<(), ApiError> {
+    fs::remove_file(path).map_err(|error| cannot_change(path, &error))
 }
 
 fn cannot_change(path: &Path, error: &io::Error) -> ApiError {

@@ -16,16 +16,16 @@ use crate::session::Session;
 #[derive(Debug, Args)]
 pub(super) struct Selection {
     /// Use a system service [default for root]
-    #[arg(long, global = true, conflicts_with = "user")]
+    #[arg(long, global = true, display_order = 100, conflicts_with = "user")]
     system: bool,
     /// Use a user service [default for other users]
-    #[arg(long, global = true)]
+    #[arg(long, global = true, display_order = 100)]
     user: bool,
     /// The account that runs a system service [default: the owner of the agent's directory]
-    #[arg(long, global = true, value_name = "USER", conflicts_with = "user")]
+    #[arg(long, global = true, display_order = 100, value_name = "USER", conflicts_with = "user")]
     run_as: Option<String>,
     /// Use the unit homing@NAME, and ~/.homing-NAME unless --home is given
-    #[arg(long, global = true, value_name = "NAME", value_parser = instance_name)]
+    #[arg(long, global = true, display_order = 100, value_name = "NAME", value_parser = instance_name)]
     instance: Option<String>,
 }
 
@@ -58,7 +58,7 @@ impl Role {
 pub(super) struct Account {
     pub(super) name: String,
     pub(super) dir: Option<PathBuf>,
-    uid: Uid,
+    pub(super) uid: Uid,
     gid: Gid,
 }
 

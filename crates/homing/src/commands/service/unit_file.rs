@@ -101,7 +101,8 @@ WantedBy={target}
             return String::new();
         }
         let privileges = match self.scope {
-            Scope::System => "CapabilityBoundingSet=CAP_NET_BIND_SERVICE",
+            // `ProtectKernelLogs` breaks user services in containers.
+            Scope::System => "ProtectKernelLogs=yes\nCapabilityBoundingSet=CAP_NET_BIND_SERVICE",
             // A user's service manager can only build a sandbox in a user namespace.
             Scope::User => "PrivateUsers=yes\nCapabilityBoundingSet=",
         };

@@ -1,0 +1,117 @@
+//! Hands an agent over to its unit, and undoes the changes if the unit does not start.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::PathBuf;
+
+use homing_api::ApiError;
+use homing_node::fleet::startup;
+
+use super::target::Target;
+use super::{lifecycle, systemctl};
+use crate::commands::start::{self, StartArgs};
+use crate::commands::{daemon, launch, restart};
+use crate::output;
+use crate::session::{Session, told};
+
+/// The contents of a unit and its drop-ins by path. The unit sorts first.
+pub(super) type Files = BTreeMap<PathBuf, String>;
+
+/// Writes the files, saves the flags, then starts and enables the service. Returns whether anything
+/// changed.
+pub(super) async fn activate(
+    session: &Session,
+    target: &Target,
+    flags: &StartArgs,
+    files: &Files,
+    no_start: bool,
+) -> Result<bool, ApiError> {
+    let Target { unit, account, .. } = target;
+    start::expect_key(session)?;
+    // The token file may be readable only before switching to the service's user.
+    let token = flags.join.token()?;
+    account.impersonate(|| session.home.ensure().map_err(told))?;
+    let snapshot = Snapshot::take(session, target, files).await?;
+    let mut changed = token.is_some() || !unit.is_enabled();
+    for (path, text) in files {
+        changed |= systemctl::write(path, text)?;
+    }
+    let saved = fs::read(session.home.saved_flags()).ok();
+    let previous = account.impersonate(|| {
+        // A token from the environment would not reach the service otherwise.
+        token.map_or(Ok(()), |token| startup::stage(&session.home, token))?;
+        flags.save_ahead(session)
+    })?;
+    changed |= saved != fs::read(session.home.saved_flags()).ok();
+    let starts = !no_start && unit.scope.is_running() && (changed || !unit.is_active().await);
+    if starts {
+        unit.scope.reload().await?;
+        unit.control("stop").await?;
+        daemon::shut_down(session).await?;
+        if let Err(error) = lifecycle::start_unit(session, unit).await? {
+            account.impersonate(|| previous.write().map_err(told))?;
+            if let Err(failure) = snapshot.restore(session, target).await {
+                output::say(&format!("warning: the agent is stopped: {}", failure.message));
+            }
+            return Err(error);
+        }
+    }
+    unit.enable()?;
+    unit.scope.reload().await?;
+    if starts {
+        flags.join.complete(session).await?;
+    }
+    Ok(changed || starts)
+}
+
+/// The state before an installation.
+struct Snapshot {
+    files: Vec<(PathBuf, Option<String>)>,
+    daemon: Option<DaemonKind>,
+}
+
+enum DaemonKind {
+    Service,
+    /// Started by this user's `homing up`.
+    Background,
+    /// Started in the foreground or by another user, so this command cannot start it again.
+    Other,
+}
+
+impl Snapshot {
+    async fn take(session: &Session, target: &Target, files: &Files) -> Result<Self, ApiError> {
+        let is_owner = target.account.uid == nix::unistd::geteuid();
+        let daemon = match launch::running(session).await? {
+            None => None,
+            Some(_) if target.unit.is_active().await => Some(DaemonKind::Service),
+            Some(info) if is_owner && !restart::lacks_flag(&info, "--detached") => {
+                Some(DaemonKind::Background)
+            }
+            Some(_) => Some(DaemonKind::Other),
+        };
+        let files =
+            files.keys().map(|path| (path.clone(), fs::read_to_string(path).ok())).collect();
+        Ok(Self { files, daemon })
+    }
+
+    async fn restore(self, session: &Session, target: &Target) -> Result<(), ApiError> {
+        for (path, text) in &self.files {
+            match text {
+                Some(text) => _ = systemctl::write(path, text)?,
+                None => systemctl::delete(path)?,
+            }
+        }
+        target.unit.scope.reload().await?;
+        match self.daemon {
+            Some(DaemonKind::Service) => target.unit.control("start").await?,
+            Some(DaemonKind::Background) => {
+                launch::spawn(session, &StartArgs::default(), &[]).await?
+            }
+            Some(DaemonKind::Other) => {
+                output::say("warning: the previous daemon was stopped; start it again as before")
+            }
+            None => {}
+        }
+        Ok(())
+    }
+}
