@@ -60,8 +60,8 @@ async fn decide(backend: &Backend, form: &Fields, approve: bool) -> Result<Notic
 async fn change(backend: &Backend, path: &str, form: &Fields) -> Result<String, ApiError> {
     let (peer, name, fleet) = (form.text("peer"), form.text("name"), form.text("fleet"));
     let (operation, body, message) = match path {
-        "/grant" if form.optional("services").is_none() => {
-            return Err(ApiError::new(Code::Usage, "enter at least one service, or all"));
+        "/grant" if form.optional("services").or(form.optional("expiry")).is_none() => {
+            return Err(ApiError::new(Code::Usage, "enter services such as mcp, or an expiry such as 30d"));
         }
         "/grant" => {
             let mut body = terms(form)?;

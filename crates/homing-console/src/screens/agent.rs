@@ -5,7 +5,6 @@ use homing_api::events::Event;
 use homing_api::peers::{PathKind, PeerStatus};
 use homing_api::trust::TrustState;
 use homing_api::{ApiError, operations as op};
-use homing_base::Service;
 use maud::{Markup, html};
 use serde_json::{Value, json};
 
@@ -152,13 +151,6 @@ fn access(visit: &Visit, agent: &AgentDetails) -> Markup {
     let PeerStatus { peer, trust, .. } = &agent.status;
     let (id, name) = (peer.node_id.to_string(), peer.label());
     let values = [("peer", id.as_str()), ("name", name.as_str())];
-    // Console access is never prefilled, so that saving the form cannot grant it by accident.
-    let listed = trust.allowed.iter().flatten().filter(|s| !s.is_console()).map(Service::as_str);
-    let allowed = if trust.allowed.is_some() {
-        listed.collect::<Vec<_>>().join(", ")
-    } else {
-        "all".to_owned()
-    };
     html! {
         p.inline {
             @if agent.fleets.is_empty() || trust.state != TrustState::None { (peers::trust(trust.state)) }
@@ -175,11 +167,15 @@ fn access(visit: &Visit, agent: &AgentDetails) -> Markup {
                 ("Expires", &format::time_or(trust.expires, "never")),
             ]))
             (forms::action(visit, "/grant", &values, html! { div.toolbar {
-                (forms::field("Allowed services", "services", &allowed, "mcp, 8080"))
-                (forms::field("Expires after", "expiry", "", "unchanged, or: 30d"))
+                (forms::field("Allowed services", "services", "", "unchanged"))
+                (forms::field("Expires after", "expiry", "", "unchanged"))
                 button { "Update access" }
             } }))
             (forms::action(visit, "/revoke", &values, forms::confirm("Revoke", &name, "Its open streams close immediately.")))
+        }
+        @for fleet in &agent.fleets {
+            @let confirm = forms::confirm("Remove", &format!("from {fleet}"), "This requires the fleet's key.");
+            (forms::action(visit, "/remove", &[values[0], values[1], ("fleet", fleet.as_str())], confirm))
         }
     }
 }

@@ -1,5 +1,6 @@
 // Saves every screen in light and dark, wide and narrow. Run it with `cargo xtask screenshots`.
 
+import { networkInterfaces } from "node:os";
 import { join } from "node:path";
 import { Browser, NARROW, visit, WIDE } from "../tests/support/browser.js";
 import { eventually, Mesh } from "../tests/support/mesh.js";
@@ -32,6 +33,12 @@ const names = ["archiver", "crawler", "gpu-7", "reviewer", "translator"];
 const peers = await Promise.all(names.map((name) => mesh.agent(name, SERVER)));
 for (const peer of peers) await peer.befriend(planner, "--allow", "mcp", "--allow", "ping");
 await Promise.all([peers[0].stop(), indexer.stop()]);
+// Without a common address family, this peer stays on the relay.
+const hasIpv6 = Object.values(networkInterfaces())
+  .flat()
+  .some(({ address }) => address === "::1");
+const edge = await mesh.agent("edge-1", hasIpv6 ? { HOMING_LISTEN: "[::1]:0" } : {});
+await edge.befriend(planner, "--expires", "12h", "--reason", "collects sensor data");
 await (await mesh.agent("laptop")).ask(planner, "--allow", "console", "--reason", "On call this week");
 await indexer.start();
 await eventually(() => planner.run("ping", "indexer", "--count", "1"));
@@ -40,7 +47,7 @@ const page = await browser.signIn(planner);
 await runPlan(page);
 for (const [name, path] of Object.entries({
   ...SCREENS,
-  "agent-relayed": "/agents/laptop",
+  "agent-relayed": "/agents/edge-1",
   error: "/agents/nobody",
 })) {
   await visit(page, path);
