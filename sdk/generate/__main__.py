@@ -5,6 +5,7 @@ import sys
 from pathlib import Path
 
 import document
+
 import go
 import python
 

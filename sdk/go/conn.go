@@ -1,0 +1,177 @@
+package homing
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"strings"
+	"time"
+
+	"agent.internal/homing/internal/session"
+)
+
+// Conn is an encrypted connection to an authenticated peer. It is the type behind every [net.Conn]
+// that this package returns.
+//
+// Read returns [io.EOF] only if the peer finished sending. If the peer aborts or exits without
+// closing, a daemon stops, or trust ends, Read and Write return an [*Error] instead.
+type Conn struct {
+	pipe          pipe
+	local, remote *Addr
+}
+
+// pipe is a stream or a session.
+type pipe interface {
+	io.ReadWriteCloser
+	CloseWrite() error
+	Abort() error
+	SetReadDeadline(time.Time) error
+	SetWriteDeadline(time.Time) error
+}
+
+// Addr is an agent and a service. It is the type behind every [net.Addr] that this package returns.
+type Addr struct {
+	PeerSummary
+	// The service's name or port.
+	Service string
+}
+
+// Network returns "homing".
+func (a *Addr) Network() string { return "homing" }
+
+// String returns the agent's address and the service as "[ADDRESS]:SERVICE".
+func (a *Addr) String() string { return net.JoinHostPort(a.Address, a.Service) }
+
+// StreamOption configures [Client.Dial] and [Client.Listen].
+type StreamOption func(*Protocol)
+
+// Resumable makes connections survive daemon restarts and network outages of up to ten minutes,
+// without losing or repeating a byte. Both sides must choose it; the command line calls it --resume.
+func Resumable() StreamOption { return func(p *Protocol) { *p = ProtocolSessions } }
+
+// AsHTTP makes a listener announce that it speaks HTTP, which "homing mcp connect" relies on.
+func AsHTTP() StreamOption { return func(p *Protocol) { *p = ProtocolHTTP } }
+
+func protocolOf(opts []StreamOption) (protocol Protocol) {
+	for _, apply := range opts {
+		apply(&protocol)
+	}
+	return protocol
+}
+
+// Dial connects to a service of a trusted peer. The result is a [*Conn].
+func (c *Client) Dial(
+	ctx context.Context, peer, service string, opts ...StreamOption,
+) (net.Conn, error) {
+	resumable := protocolOf(opts) == ProtocolSessions
+	s, err := c.dialStream(ctx, peer, service, resumable)
+	if err != nil {
+		return nil, err
+	}
+	conn := c.newConn(s, service)
+	if resumable {
+		conn.pipe, err = session.Open(ctx, s, c.redialer(s.peer.NodeID, service))
+		if err != nil {
+			return nil, sessionError(err)
+		}
+	}
+	return conn, nil
+}
+
+// ContextDialer returns a function that dials the given service of any peer, for
+// grpc.WithContextDialer and similar hooks. A port after the peer is ignored.
+func (c *Client) ContextDialer(
+	service string, opts ...StreamOption,
+) func(ctx context.Context, peer string) (net.Conn, error) {
+	return func(ctx context.Context, peer string) (net.Conn, error) {
+		if host, _, err := net.SplitHostPort(peer); err == nil {
+			peer = host
+		}
+		return c.Dial(ctx, strings.TrimSuffix(peer, zone), service, opts...)
+	}
+}
+
+func (c *Client) dialStream(
+	ctx context.Context, peer, service string, resumable bool,
+) (*stream, error) {
+	path := query{"peer": peer, "service": service}.on("/v1/connect")
+	s, err := c.upgrade(ctx, path)
+	if err != nil {
+		return nil, err
+	}
+	const hint = "use homing.Resumable() or --resume on both sides, or on neither"
+	switch {
+	case s.protocol == ProtocolDatagrams:
+		err = newError(ErrUsage, service+" only accepts datagrams", "",
+			"homing forward udp:PORT PEER:SERVICE")
+	case s.protocol == ProtocolSessions && !resumable:
+		err = newError(ErrUsage, service+" only accepts resumable connections", "", hint)
+	case s.protocol != ProtocolSessions && resumable:
+		err = newError(ErrUsage, service+" does not accept resumable connections", "", hint)
+	default:
+		return s, nil
+	}
+	s.Abort()
+	return nil, err
+}
+
+func (c *Client) newConn(s *stream, service string) *Conn {
+	return &Conn{
+		pipe:   s,
+		local:  &Addr{PeerSummary: c.self, Service: service},
+		remote: &Addr{PeerSummary: s.peer, Service: service},
+	}
+}
+
+// Peer returns the other side's identity. Its address and node ID are authenticated; its name is a
+// local alias or the peer's own claim.
+func (c *Conn) Peer() PeerSummary { return c.remote.PeerSummary }
+
+// Read implements [net.Conn].
+func (c *Conn) Read(p []byte) (int, error) {
+	n, err := c.pipe.Read(p)
+	return n, sessionError(err)
+}
+
+// Write implements [net.Conn].
+func (c *Conn) Write(p []byte) (int, error) {
+	n, err := c.pipe.Write(p)
+	return n, sessionError(err)
+}
+
+// CloseWrite signals the end of the data to the peer, which can still reply.
+func (c *Conn) CloseWrite() error { return sessionError(c.pipe.CloseWrite()) }
+
+// Close ends the connection cleanly. Written data is delivered even if the process then exits.
+// A resumable connection waits up to 30 s for the peer's confirmation, and fails without it.
+func (c *Conn) Close() error { return sessionError(c.pipe.Close()) }
+
+// Abort closes the connection so that the peer gets an error rather than the end of the data.
+func (c *Conn) Abort() error { return c.pipe.Abort() }
+
+// Outcome returns the daemon's state and byte counts for the connection, also after Close.
+// It is not available for resumable connections.
+func (c *Conn) Outcome(ctx context.Context) (StreamOutcome, error) {
+	if s, ok := c.pipe.(*stream); ok {
+		return s.outcome(ctx)
+	}
+	return StreamOutcome{}, newError(ErrUsage, "a resumable connection has no single outcome", "", "")
+}
+
+// LocalAddr returns this agent's [*Addr].
+func (c *Conn) LocalAddr() net.Addr { return c.local }
+
+// RemoteAddr returns the peer's [*Addr].
+func (c *Conn) RemoteAddr() net.Addr { return c.remote }
+
+// SetDeadline implements [net.Conn].
+func (c *Conn) SetDeadline(t time.Time) error {
+	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
+}
+
+// SetReadDeadline implements [net.Conn].
+func (c *Conn) SetReadDeadline(t time.Time) error { return c.pipe.SetReadDeadline(t) }
+
+// SetWriteDeadline implements [net.Conn].
+func (c *Conn) SetWriteDeadline(t time.Time) error { return c.pipe.SetWriteDeadline(t) }

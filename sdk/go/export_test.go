@@ -1,0 +1,8 @@
+package homing
+
+import "net/http"
+
+var ParseHost = parseHost
+
+// WrapAPI lets a test observe the client's requests.
+func WrapAPI(c *Client, wrap func(http.RoundTripper) http.RoundTripper) { c.api = wrap(c.api) }

@@ -1,0 +1,3 @@
+module agent.internal/homing
+
+go 1.24

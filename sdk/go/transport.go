@@ -1,0 +1,116 @@
+package homing
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+)
+
+const zone = ".agent.internal"
+
+// Transport returns a new HTTP transport that reaches agents, and no other hosts:
+//
+//	http://PEER.agent.internal/path          the service "http"
+//	http://PEER.agent.internal:8080/path     the service "8080"
+//	http://SERVICE.PEER.agent.internal/path
+//	agent://PEER/SERVICE/path
+//	http://[ADDRESS]:8080/path
+//
+// The scheme https means the same as http, because the tunnel is encrypted and authenticated.
+func (c *Client) Transport() *http.Transport {
+	transport := &http.Transport{
+		DialContext:         c.DialContext,
+		DialTLSContext:      c.DialContext,
+		IdleConnTimeout:     idleTimeout,
+		MaxIdleConnsPerHost: idleConnectionsMax,
+	}
+	transport.RegisterProtocol("agent", agentScheme{transport})
+	return transport
+}
+
+// DialContext is [Client.Dial] with the signature of [net.Dialer.DialContext], for database drivers
+// and other libraries. The address is a host and port as in the URLs of [Client.Transport].
+func (c *Client) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
+	peer, service := parseHost(address)
+	if peer == "" || strings.HasPrefix(network, "udp") {
+		return nil, newError(ErrUsage, fmt.Sprintf("%s %q is not an agent's service", network, address),
+			"", "use tcp with PEER"+zone+":PORT or SERVICE.PEER"+zone)
+	}
+	return c.Dial(ctx, peer, service)
+}
+
+// parseHost follows docs/gateway.md. The peer is empty if the host is not an agent.
+func parseHost(address string) (peer, service string) {
+	parsed := url.URL{Host: strings.ToLower(address)}
+	host, service := strings.TrimSuffix(parsed.Hostname(), "."), parsed.Port()
+	if service == "" || service == "80" || service == "443" {
+		service = "http"
+	}
+	if ip := net.ParseIP(host); ip != nil && ip[0] == 0xfd {
+		return host, service
+	}
+	name, isAgent := strings.CutSuffix(host, zone)
+	switch labels := strings.Split(name, "."); {
+	case !isAgent || len(labels) > 3:
+		return "", ""
+	case len(labels) == 1:
+		return name, service
+	case len(labels) == 3 && (labels[2] == "address" || labels[2] == "id"):
+		return strings.ReplaceAll(labels[1], "-", ":"), labels[0]
+	default:
+		return strings.Join(labels[1:], "."), labels[0]
+	}
+}
+
+// agentScheme rewrites agent:// URLs to http:// ones.
+type agentScheme struct{ next http.RoundTripper }
+
+func (a agentScheme) RoundTrip(request *http.Request) (*http.Response, error) {
+	rewritten := request.Clone(request.Context())
+	target := rewritten.URL
+	peer, service := strings.TrimSuffix(target.Hostname(), zone), target.Port()
+	if service == "" {
+		service, _, _ = strings.Cut(strings.TrimPrefix(target.Path, "/"), "/")
+		target.Path = strings.TrimPrefix(target.Path, "/"+service)
+		target.RawPath = strings.TrimPrefix(target.RawPath, "/"+service)
+	}
+	if strings.Contains(service, ".") {
+		if request.Body != nil {
+			request.Body.Close()
+		}
+		return nil, newError(ErrUsage, fmt.Sprintf("%q is not a valid service name", service), "",
+			"use agent://PEER/SERVICE/path")
+	}
+	if strings.Contains(peer, ":") {
+		peer = strings.ReplaceAll(peer, ":", "-") + ".address"
+	}
+	target.Scheme, target.Host = "http", cmp.Or(service, "http")+"."+peer+zone
+	rewritten.Host = ""
+	response, err := a.next.RoundTrip(rewritten)
+	if err != nil {
+		return nil, err
+	}
+	// Relative to the original URL, a redirect would lose the service.
+	if location, err := response.Location(); err == nil {
+		response.Header.Set("Location", location.String())
+	}
+	return response, nil
+}
+
+type callerKey struct{}
+
+// ConnContext is a value for [http.Server.ConnContext] that enables [Caller].
+func ConnContext(ctx context.Context, conn net.Conn) context.Context {
+	return context.WithValue(ctx, callerKey{}, conn.RemoteAddr())
+}
+
+// Caller returns the authenticated sender of an HTTP request, given the request's context.
+// It reports false unless the server uses [ConnContext] and a listener from [Client.Listen].
+func Caller(ctx context.Context) (*Addr, bool) {
+	addr, ok := ctx.Value(callerKey{}).(*Addr)
+	return addr, ok
+}

@@ -1,0 +1,41 @@
+package homing
+
+import (
+	"context"
+	"net/url"
+)
+
+// Handshake requests mutual trust with a peer. [Client.WaitFor] waits for the approval.
+func (c *Client) Handshake(ctx context.Context, request HandshakeRequest) (TrustChange, error) {
+	return post[TrustChange](ctx, c, "/v1/handshake", request)
+}
+
+// Pending lists the trust requests that await a decision.
+func (c *Client) Pending(ctx context.Context) (Pending, error) {
+	return get[Pending](ctx, c, "/v1/pending")
+}
+
+// Approve approves a request, or changes what a trusted peer may use.
+func (c *Client) Approve(ctx context.Context, request ApproveRequest) (TrustChange, error) {
+	return post[TrustChange](ctx, c, "/v1/approve", request)
+}
+
+// Reject rejects a peer's request.
+func (c *Client) Reject(ctx context.Context, peer string) (TrustChange, error) {
+	return post[TrustChange](ctx, c, "/v1/reject", PeerRequest{Peer: peer})
+}
+
+// Revoke ends trust with a peer and closes its connections.
+func (c *Client) Revoke(ctx context.Context, peer string) (TrustChange, error) {
+	return post[TrustChange](ctx, c, "/v1/trust/revoke", PeerRequest{Peer: peer})
+}
+
+// TrustList lists the trust state of all peers.
+func (c *Client) TrustList(ctx context.Context) (TrustList, error) {
+	return get[TrustList](ctx, c, "/v1/trust")
+}
+
+// TrustShow returns the trust state of one peer.
+func (c *Client) TrustShow(ctx context.Context, peer string) (TrustShow, error) {
+	return get[TrustShow](ctx, c, "/v1/trust/"+url.PathEscape(peer))
+}
