@@ -32,6 +32,7 @@ pub fn all(root: &Path) -> Result<bool> {
     } else {
         report.skip("ruff", "it could not be installed");
     }
+    crate::sdk::lint(root, &mut report);
     report.part("tidy", || tidy::check(root));
     crate::console::check(root, &mut report);
     if run::is_installed("cargo-deny") || home_has_cargo_deny() {

@@ -108,19 +108,27 @@ pub fn install(root: &Path) -> Tools {
 fn install_python(root: &Path, environment: &Environment) -> PathBuf {
     let folder = run::target_dir(root).join(environment.name);
     let is_whole = environment.marks.iter().all(|mark| folder.join(mark).is_file());
-    if is_whole || !run::is_installed("python3") {
-        return folder;
-    }
-    let path = folder.to_string_lossy().into_owned();
-    let pip = folder.join("bin/pip").to_string_lossy().into_owned();
-    let quick = ["install", "--quiet", "--retries", "1", "--timeout", "20"];
-    let args = [&quick[..], environment.packages].concat();
-    if !run::program(root, "python3", &["-m", "venv", &path]).succeeds()
-        || !run::program(root, &pip, &args).succeeds()
-    {
-        could_not(&environment.packages.join(", "));
+    if !is_whole && run::is_installed("python3") {
+        pip_install(root, &folder, environment.packages);
     }
     folder
+}
+
+/// Installs packages into the virtual environment `folder`, and returns whether that worked.
+pub fn pip_install(root: &Path, folder: &Path, packages: &[&str]) -> bool {
+    let pip = folder.join("bin/pip").to_string_lossy().into_owned();
+    let quick = ["install", "--quiet", "--retries", "1", "--timeout", "20"];
+    let is_installed = run::program(root, "python3", &["-m", "venv"]).arg(folder).succeeds()
+        && run::program(root, &pip, &[&quick[..], packages].concat()).succeeds();
+    if !is_installed {
+        could_not(&packages.join(" "));
+    }
+    is_installed
+}
+
+/// Installs only the OpenAPI tools.
+pub fn install_api_tools(root: &Path) -> Tools {
+    vec![(API.variable, install_python(root, &API).into())]
 }
 
 fn install_ipns(root: &Path) -> PathBuf {

@@ -9,6 +9,7 @@ mod console;
 mod foreign;
 mod package;
 mod run;
+mod sdk;
 mod static_binary;
 mod tally;
 mod test;
@@ -25,6 +26,8 @@ usage: cargo xtask <command>
   test [--quick]     Run all tests; --quick skips the simulator sweep and NAT lab
   ci                 Check formatting, lints, documentation, tidy and licences
   static             Build only the static binary and print its path
+  sdk                Test and lint only the SDKs, with $HOMING_BIN if it is set
+  generate           Regenerate the local API's OpenAPI document and the SDKs' models
   tidy               Check the repository's conventions
   screenshots [DIR]  Save every screen of the web console in light and dark
   texts [--seed N]   Print 60 random texts for a wording review
@@ -57,6 +60,8 @@ fn dispatch(args: &[String]) -> Result<bool> {
             println!("{}", static_binary::build(&root)?.display());
             Ok(true)
         }
+        ("sdk", []) => sdk::all(&root),
+        ("generate", []) => sdk::generate(&root),
         ("tidy", []) => tidy::all(&root),
         ("screenshots", [] | [_]) => console::screenshots(&root, rest.first()),
         ("texts", []) => texts::print_sample(&root, None),

@@ -37,6 +37,24 @@ impl Tally {
         tally.or_failed(ended.success)
     }
 
+    /// Counts the verdicts that `go test -v` prints.
+    pub fn of_go(ended: &Completion) -> Self {
+        let count = |mark| ended.lines.iter().filter(|l| l.trim_start().starts_with(mark)).count();
+        let [passed, failed, skipped] = ["--- PASS", "--- FAIL", "--- SKIP"].map(count);
+        Self { passed, failed, skipped }.or_failed(ended.success)
+    }
+
+    /// Reads pytest's last line, such as `1 failed, 5 passed, 2 errors in 3.2s`.
+    pub fn of_pytest(ended: &Completion) -> Self {
+        let words: Vec<_> = ended.lines.last().map_or("", String::as_str).split(' ').collect();
+        let count = |verdict: &str| -> usize {
+            let pair = words.windows(2).find(|pair| pair[1].starts_with(verdict));
+            pair.and_then(|pair| pair[0].parse().ok()).unwrap_or(0)
+        };
+        let failed = count("failed") + count("error");
+        Self { passed: count("passed"), failed, skipped: count("skipped") }.or_failed(ended.success)
+    }
+
     /// A program that failed without naming a failed test counts as one failure.
     fn or_failed(mut self, success: bool) -> Self {
         if !success && self.failed == 0 {
@@ -148,6 +166,15 @@ mod tests {
             ],
         );
         assert_eq!(Tally::of_libtest(&run), Tally { passed: 3, failed: 0, skipped: 1 });
+    }
+
+    #[test]
+    fn go_and_pytest_results_are_counted() {
+        let expected = Tally { passed: 1, failed: 2, skipped: 1 };
+        let go = ["--- FAIL: A", "    --- FAIL: A/b", "--- PASS: C", "--- SKIP: D", "FAIL"];
+        assert_eq!(Tally::of_go(&ended(false, &go)), expected);
+        let pytest = ["F.sE", "1 failed, 1 passed, 1 skipped, 3 warnings, 1 error in 2.1s"];
+        assert_eq!(Tally::of_pytest(&ended(false, &pytest)), expected);
     }
 
     #[test]

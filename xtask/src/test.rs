@@ -63,6 +63,7 @@ pub fn all(root: &Path, extent: Extent) -> Result<bool> {
     }
     let sweeping = is_full.then(|| start_sweep(root));
     report.part("workspace tests", || workspace(root, &tools, has_lab));
+    crate::sdk::test(root, &built("homing")?, &tools, &mut report);
     if let Some(sweeping) = sweeping {
         report.part("simulator sweep", || {
             let ended = sweeping.join().map_err(|_| anyhow!("the sweep panicked"))??;
@@ -111,6 +112,7 @@ fn build(root: &Path, packages: &[&str], is_full: bool) -> (Result<bool>, Tools)
                 console::install(root);
                 install_tests::prepare(root);
             }
+            crate::sdk::install_python(root);
             foreign::install(root)
         });
         let built = run::cargo(root, &["test", "--workspace", "--no-run"]).stream();

@@ -1,7 +1,7 @@
 //! `cargo xtask bench [NAME…]` runs benchmarks and prints their results.
 //!
-//! The default set is `streams`, `agent`, `audit`, `registry`, `gateway` and `expose`. The slower
-//! `anchor`, `swarm`, `clusters` and `forecast` run only when named, as do `dht [ARGS]` and
+//! The default set is `streams`, `agent`, `audit`, `registry`, `gateway`, `expose` and `sdk`. The
+//! slower `anchor`, `swarm`, `clusters` and `forecast` run only when named, as do `dht [ARGS]` and
 //! `congestion [SECONDS [ROUNDS]]`. Results are never asserted, because they depend on machine
 //! load.
 
@@ -40,12 +40,12 @@ pub fn all(root: &Path, args: &[String]) -> Result<bool> {
     if let Some(unknown) = args.iter().find(|a| {
         ![
             "streams", "agent", "registry", "gateway", "expose", "audit", "anchor", "swarm",
-            "clusters", "forecast",
+            "clusters", "forecast", "sdk",
         ]
         .contains(&a.as_str())
     }) {
         bail!(
-            "unknown benchmark `{unknown}`; expected streams, agent, registry, gateway, expose, audit, anchor, swarm, clusters, forecast, console, dht or congestion"
+            "unknown benchmark `{unknown}`; expected streams, agent, registry, gateway, expose, audit, anchor, swarm, clusters, forecast, console, sdk, dht or congestion"
         );
     }
     let wanted = |name: &str| args.is_empty() || args.iter().any(|a| a == name);
@@ -59,6 +59,10 @@ pub fn all(root: &Path, args: &[String]) -> Result<bool> {
         println!("== agent: the release binary, real daemons on loopback");
         good &= run::cargo(root, &["build", "--release", "-p", "homing"]).stream()?.success;
         agent::measure(&run::target_dir(root).join("release/homing"))?;
+    }
+    if wanted("sdk") {
+        println!("== sdk: Go and Python streams through two daemons, interleaved rounds, medians");
+        good &= crate::sdk::bench(root)?;
     }
     if wanted("audit") {
         println!("== audit: a million entries, compared with raw disk and CPU speed");

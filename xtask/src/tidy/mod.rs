@@ -4,6 +4,7 @@
 //! reporting a false one.
 
 mod code;
+mod conformance;
 mod crates;
 mod imports;
 mod prose;
@@ -105,6 +106,11 @@ const RULES: &[Rule] = &[
         name: "doc comments",
         reason: "a one-word comment explains nothing",
         check: wording::doc_comments,
+    },
+    Rule {
+        name: "conformance",
+        reason: "both SDKs must support every operation of the local API",
+        check: conformance::coverage,
     },
     Rule { name: "links", reason: "relative links must resolve", check: prose::links },
     Rule {

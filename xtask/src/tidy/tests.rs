@@ -219,3 +219,14 @@ fn every_rule_has_its_own_name() {
     let names: std::collections::BTreeSet<_> = RULES.iter().map(|r| r.name).collect();
     assert_eq!(names.len(), RULES.len());
 }
+
+#[test]
+fn an_operation_without_a_conformance_case_is_found() {
+    use conformance::{CASES, DOCUMENT, OPERATIONS, coverage};
+    let operation = (OPERATIONS, r#"INFO "GET" "/v1/info" [], None"#);
+    let document = (DOCUMENT, r#"{"paths": {"/v1/info": {"get": {"operationId": "info"}}}}"#);
+    let cases = (CASES, r#"{"cases": [{"steps": [{"call": "info"}]}]}"#);
+    assert!(coverage(&tree(&[operation, document, cases])).is_empty());
+    assert_eq!(coverage(&tree(&[operation, document])), [format!("{CASES}: no step calls info")]);
+    assert!(coverage(&tree(&[operation, cases]))[0].contains("GET /v1/info is missing"));
+}

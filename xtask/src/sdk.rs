@@ -1,0 +1,142 @@
+//! Generates, tests, lints and measures the Python and Go SDKs.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+use crate::foreign::{self, Tools};
+use crate::run::{self, Run};
+use crate::tally::{Report, Tally};
+
+const GO_DIR: &str = "sdk/go";
+const PYTHON_DIR: &str = "sdk/python";
+const REQUIREMENTS: &str = "sdk/python/requirements-dev.txt";
+const STATICCHECK_VERSION: &str = "v0.8.2";
+const NO_GO: &str = "Go is missing, or older than sdk/go/go.mod requires";
+const NO_PYTHON: &str = "the packages in sdk/python/requirements-dev.txt could not be installed";
+
+/// Rewrites the local API's OpenAPI document, then the SDKs' models.
+pub fn generate(root: &Path) -> Result<bool> {
+    let document = run::cargo(root, &["test", "--quiet", "-p", "homing-api", "--lib", "openapi"]);
+    Ok(document.env("HOMING_BLESS", "1").stream()?.success
+        && run::program(root, "python3", &["sdk/generate"]).stream()?.success)
+}
+
+/// Tests and lints only the SDKs.
+pub fn all(root: &Path) -> Result<bool> {
+    let mut report = Report::default();
+    test(root, &binary(root, "debug")?, &foreign::install_api_tools(root), &mut report);
+    lint(root, &mut report);
+    Ok(report.finish())
+}
+
+/// Runs each SDK's own tests against daemons of `binary`.
+pub fn test(root: &Path, binary: &Path, tools: &Tools, report: &mut Report) {
+    let environment = install_python(root);
+    if has_go(root) {
+        let tests = go(root, &["test", "-v", "-count=1", "-parallel=4", "./..."])
+            .env("HOMING_BIN", binary)
+            .env("HOMING_SDK_TOOLS", environment.clone().unwrap_or_default());
+        let tests = tools.iter().fold(tests, |run, (name, value)| run.env(name, value));
+        report.part("Go SDK", || Ok(Tally::of_go(&tests.stream()?)));
+    } else {
+        report.skip("Go SDK", NO_GO);
+    }
+    let Some(environment) = environment else { return report.skip("Python SDK", NO_PYTHON) };
+    let tests = python(root, &environment, &["-m", "pytest", "-q", "-ra", "--color=no"]);
+    report.part("Python SDK", || Ok(Tally::of_pytest(&tests.env("HOMING_BIN", binary).stream()?)));
+}
+
+/// Runs the formatters, linters and type checker, and checks that the generated files are current.
+pub fn lint(root: &Path, report: &mut Report) {
+    if has_go(root) {
+        lint_go(root, report);
+    } else {
+        report.skip("Go SDK lints", NO_GO);
+    }
+    let Some(environment) = install_python(root) else {
+        return report.skip("Python SDK lints", NO_PYTHON);
+    };
+    let python = |args: &[&str]| python(root, &environment, args);
+    let ruff = |args: &[&str]| {
+        let folders = ["..", "../../examples", "../../bench/sdk"];
+        python(&[&["-m", "ruff"], args, &["--no-cache"], &folders].concat())
+    };
+    report.part("generated models", || each([python(&["../generate", "--check"])]));
+    report.part("Python SDK lints", || {
+        each([ruff(&["check"]), ruff(&["format", "--check"]), python(&["-m", "mypy"])])
+    });
+}
+
+fn lint_go(root: &Path, report: &mut Report) {
+    report.part("Go SDK lints", || {
+        let unformatted = run::program(root, "gofmt", &["-d", GO_DIR, "bench/sdk"]).stream()?;
+        let mut tally = Tally::one(unformatted.success && unformatted.lines.is_empty());
+        tally += each([go(root, &["vet", "./..."]), go(root, &["-C", "../../bench/sdk", "vet"])])?;
+        Ok(tally)
+    });
+    let folder = root.join(run::target_dir(root)).join(format!("go-tools-{STATICCHECK_VERSION}"));
+    let package = format!("honnef.co/go/tools/cmd/staticcheck@{STATICCHECK_VERSION}");
+    let program = folder.join("staticcheck");
+    if program.is_file() || go(root, &["install", &package]).env("GOBIN", &folder).succeeds() {
+        let check = run::program(&root.join(GO_DIR), &program.to_string_lossy(), &["./..."]);
+        report.part("staticcheck", || each([check]));
+    } else {
+        report.skip("staticcheck", "it could not be installed");
+    }
+}
+
+/// Compares the SDKs' streams with a Unix socket and `homing connect`.
+pub fn bench(root: &Path) -> Result<bool> {
+    let environment = install_python(root).context(NO_PYTHON)?;
+    let bench = python(root, &environment, &["../../bench/sdk/run.py"])
+        .env("PYTHONPATH", root.join(PYTHON_DIR).join("src"))
+        .env("HOMING_BIN", binary(root, "release")?);
+    Ok(bench.stream()?.success)
+}
+
+/// Returns `$HOMING_SDK_TOOLS`, or installs the pinned packages into a virtual environment.
+pub fn install_python(root: &Path) -> Option<PathBuf> {
+    if let Some(folder) = std::env::var_os("HOMING_SDK_TOOLS") {
+        return std::path::absolute(folder).ok();
+    }
+    let folder = root.join(run::target_dir(root)).join("sdk-tools");
+    let (wanted, mark) = (fs::read(root.join(REQUIREMENTS)).ok()?, folder.join("installed.txt"));
+    let is_ready = fs::read(&mark).is_ok_and(|installed| installed == wanted)
+        || (foreign::pip_install(root, &folder, &["--requirement", REQUIREMENTS])
+            && fs::write(&mark, wanted).is_ok());
+    is_ready.then_some(folder)
+}
+
+/// Returns `$HOMING_BIN`, or builds the `debug` or `release` binary.
+fn binary(root: &Path, profile: &str) -> Result<PathBuf> {
+    if let Some(path) = std::env::var_os("HOMING_BIN") {
+        return Ok(std::path::absolute(path)?);
+    }
+    let name = if profile == "debug" { "dev" } else { profile };
+    run::cargo(root, &["build", "-p", "homing", "--profile", name]).text()?;
+    Ok(root.join(run::target_dir(root)).join(profile).join("homing"))
+}
+
+/// Checks for a package that Go 1.24 added, so that a broken SDK is never counted as skipped.
+fn has_go(root: &Path) -> bool {
+    run::program(root, "go", &["list", "weak"]).succeeds()
+}
+
+fn go(root: &Path, args: &[&str]) -> Run {
+    run::program(&root.join(GO_DIR), "go", args)
+}
+
+fn python(root: &Path, environment: &Path, args: &[&str]) -> Run {
+    run::program(&root.join(PYTHON_DIR), &environment.join("bin/python").to_string_lossy(), args)
+}
+
+/// Counts each command as one check.
+fn each(commands: impl IntoIterator<Item = Run>) -> Result<Tally> {
+    let mut tally = Tally::default();
+    for command in commands {
+        tally += Tally::one(command.stream()?.success);
+    }
+    Ok(tally)
+}
