@@ -80,10 +80,8 @@ pub(super) async fn listen(
 /// Waits for an incoming stream and holds it until a caller accepts it.
 async fn arrival(listener: &mut Listener, state: &ApiState) -> Result<SseEvent, ApiError> {
     let Some(stream) = listener.accept().await else { return Err(crate::problem::stopping()) };
-    let id = stream.id();
-    let (peer, fleets) = state.node.shared.agent.caller(stream.peer()).await?;
-    let incoming =
-        IncomingStream { schema: Schema::new(), id, service: stream.service().clone(), peer };
+    let (id, peer, service) = (stream.id(), stream.peer(), stream.service().clone());
+    // Stored before the next await: if that is cancelled, dropping the stream would end it cleanly.
     state.waiting.lock().unwrap_or_else(std::sync::PoisonError::into_inner).insert(id, stream);
     let waiting = state.waiting.clone();
     tokio::spawn(async move {
@@ -94,5 +92,7 @@ async fn arrival(listener: &mut Listener, state: &ApiState) -> Result<SseEvent, 
             stream.abort();
         }
     });
+    let (peer, fleets) = state.node.shared.agent.caller(peer).await?;
+    let incoming = IncomingStream { schema: Schema::new(), id, service, peer };
     Ok(event("stream", &StreamArrival { stream: incoming, fleets }))
 }

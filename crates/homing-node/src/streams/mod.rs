@@ -267,7 +267,13 @@ impl Streams {
                 let Ok(Ok(opened)) = opened else { return };
                 self.counts.accepted.fetch_add(1, Ordering::Relaxed);
                 debug!(peer = %peer.fmt_short(), %service, "stream accepted");
-                slot.send(self.register(peer, service, opened, true));
+                let stream = self.register(peer, service, opened, true);
+                let id = stream.id();
+                let queue = slot.send(stream);
+                // A closed queue drops the stream, which the peer would see as a clean end.
+                if queue.is_closed() {
+                    self.abort(id, ResetCause::Withdrawn);
+                }
             }
             Err(refusal) => {
                 self.counts.refused.fetch_add(1, Ordering::Relaxed);
