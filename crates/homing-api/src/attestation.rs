@@ -16,6 +16,7 @@ pub const NO_REQUIREMENT: &str = "none";
 
 /// The response to `GET /v1/attestation`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AttestationStatus {
     /// The schema tag, `homing.attestation/v1`.
     pub schema: Schema<AttestationStatus>,
@@ -43,8 +44,10 @@ impl AttestationStatus {
 
 /// The evidence whose digest is in this agent's record.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct OwnEvidence {
     /// The kinds of evidence.
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub kinds: Vec<EvidenceKind>,
     /// The digest in the record, 64 hexadecimal digits.
     pub digest: String,
@@ -55,11 +58,13 @@ pub struct OwnEvidence {
     /// The number of witnesses that cosigned the checkpoint it is bound to.
     pub witnesses: usize,
     /// The measurements, for the kinds that this agent can verify itself.
+    #[cfg_attr(test, schemars(with = "Vec<crate::openapi::Claims>"))]
     pub claims: Vec<Claims>,
 }
 
 /// The outcome of checking a peer's evidence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum VerdictState {
@@ -88,6 +93,7 @@ impl VerdictState {
 
 /// This agent's verdict on one peer.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PeerAttestation {
     /// The identity of the peer.
     #[serde(flatten)]
@@ -97,29 +103,36 @@ pub struct PeerAttestation {
     /// The reason for the state. It may quote the peer.
     pub reason: String,
     /// The requirements that the evidence was compared with.
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub required: Vec<Requirement>,
     /// The instance that the verdict applies to.
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub instance: Option<InstanceId>,
     /// When the evidence was requested.
     pub checked: Option<Stamp>,
     /// When the verdict expires unless it is renewed.
     pub expires: Option<Stamp>,
     /// The facts that the evidence establishes.
+    #[cfg_attr(test, schemars(with = "Vec<crate::openapi::Claims>"))]
     pub claims: Vec<Claims>,
 }
 
 /// The request body of `POST /v1/attestation/services`, and an entry of [`AttestationStatus`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ServiceRequirement {
     /// The service, which does not have to be exposed yet.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub service: Service,
     /// The evidence that callers must present; `null` removes the requirement.
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub require: Option<Requirement>,
 }
 
 /// The request body of `POST /v1/attestation`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct PublishEvidenceRequest {
     /// Withdraws the published evidence and the software statement.
@@ -130,6 +143,7 @@ pub struct PublishEvidenceRequest {
 
 /// The response to `POST /v1/attestation`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PublishedEvidence {
     /// The schema tag, `homing.evidence_published/v1`.
     pub schema: Schema<PublishedEvidence>,
@@ -141,12 +155,14 @@ pub struct PublishedEvidence {
 
 /// The request body of `POST /v1/attestation/check`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct AttestPeerRequest {
     /// The name, address or node ID of a trusted peer.
     pub peer: String,
     /// What to compare the evidence with; `null` means the requirement of our grant.
     #[serde(default)]
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub require: Option<Requirement>,
     /// Fetches the evidence that the peer's record names instead of sending a challenge.
     #[serde(default)]
@@ -155,6 +171,7 @@ pub struct AttestPeerRequest {
 
 /// The response to `POST /v1/attestation/check`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AttestedPeer {
     /// The schema tag, `homing.attestation_verdict/v1`.
     pub schema: Schema<AttestedPeer>,
@@ -167,6 +184,7 @@ pub struct AttestedPeer {
 
 /// The request body of `POST /v1/approve`, including its attestation field.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ApproveRequest"))]
 pub struct ConditionalApproval {
     /// The peer, services and lifetime.
     #[serde(flatten)]
@@ -178,6 +196,7 @@ pub struct ConditionalApproval {
 
 /// The response to `POST /v1/resolve`, including its attestation field.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "Resolution"))]
 pub struct AttestedResolution {
     /// The record and how it was found.
     #[serde(flatten)]

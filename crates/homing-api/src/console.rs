@@ -8,6 +8,7 @@ use crate::stamp::Stamp;
 
 /// The request body of `POST /v1/console`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct OpenConsole {
     /// The name, address or node ID of the peer to show; `null` means this agent.
@@ -18,6 +19,7 @@ pub struct OpenConsole {
 
 /// A link that signs one browser in to the console.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ConsoleLink {
     /// The schema tag, `homing.console/v1`.
     pub schema: Schema<ConsoleLink>,

@@ -12,6 +12,7 @@ use crate::trust::TrustState;
 
 /// The query of `GET /v1/agents`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 #[non_exhaustive]
 pub struct AgentQuery {
@@ -29,6 +30,7 @@ pub struct AgentQuery {
 
 /// The response to `GET /v1/agents`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AgentList {
     /// The schema tag, `homing.agents/v1`.
     pub schema: Schema<AgentList>,
@@ -42,6 +44,7 @@ pub struct AgentList {
 
 /// The number of agents that each filter selects.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AgentCounts {
     /// All agents.
     pub all: usize,
@@ -59,6 +62,7 @@ pub struct AgentCounts {
 
 /// One agent in the list.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct KnownAgent {
     /// The identity of the agent.
     #[serde(flatten)]
@@ -72,8 +76,10 @@ pub struct KnownAgent {
     /// The state of trust, which is mutual between members of a fleet.
     pub trust: TrustState,
     /// The fleets that it shares with this agent.
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub fleets: Vec<Name>,
     /// The services in its record.
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub services: Vec<Service>,
     /// The tags in its record and its memberships.
     pub tags: Vec<String>,
@@ -87,18 +93,21 @@ pub struct KnownAgent {
 
 /// The response to `GET /v1/agents/{peer}`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct AgentDetails {
     /// The schema tag, `homing.agent/v1`.
     pub schema: Schema<AgentDetails>,
     /// The path, trust and traffic.
     pub status: PeerStatus,
     /// The fleets that it shares with this agent.
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub fleets: Vec<Name>,
     /// The network properties that the peer reported.
     pub their_network: Option<NetworkFacts>,
     /// Why the path is relayed from the peer's point of view, derived from what it reported.
     pub their_why: Option<String>,
     /// The services in its record.
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub services: Vec<Service>,
     /// Its signed record, in base64.
     pub record: Option<String>,
@@ -110,6 +119,7 @@ pub struct AgentDetails {
 
 /// The response to `GET /v1/history`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct History {
     /// The schema tag, `homing.history/v1`.
     pub schema: Schema<History>,

@@ -15,6 +15,7 @@ use crate::streams::IncomingStream;
 
 /// The response to `GET /v1/fleets`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FleetList {
     /// The schema tag, `homing.fleets/v1`.
     pub schema: Schema<FleetList>,
@@ -24,10 +25,12 @@ pub struct FleetList {
 
 /// A fleet and this agent's place in it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Fleet {
     /// The schema tag, `homing.fleet/v1`.
     pub schema: Schema<Fleet>,
     /// The fleet's name.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub name: Name,
     /// The fleet's permanent ID: 64 hex digits.
     pub id: String,
@@ -47,18 +50,23 @@ pub struct Fleet {
 
 /// An agent's verified membership of a fleet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Membership {
     /// The fleet's name.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub fleet: Name,
     /// The fleet's ID.
     pub fleet_id: String,
     /// The member's name within the fleet; it is reachable as `NAME.FLEET`.
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub name: Option<Name>,
     /// The tags that the policy refers to.
     pub tags: Vec<String>,
     /// The only services that it may use; `null` leaves that to the policy.
+    #[cfg_attr(test, schemars(with = "Option<Vec<String>>"))]
     pub may_use: Option<Vec<Service>>,
     /// The only services that it may offer; `null` leaves that to the policy.
+    #[cfg_attr(test, schemars(with = "Option<Vec<String>>"))]
     pub may_offer: Option<Vec<Service>>,
     /// Whether the member disappears from lists soon after it stops.
     pub ephemeral: bool,
@@ -94,6 +102,7 @@ impl Membership {
 
 /// The `stream` event of `POST /v1/listen`: an incoming stream and its caller's memberships.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "IncomingStream"))]
 pub struct StreamArrival {
     /// The stream.
     #[serde(flatten)]
@@ -113,9 +122,11 @@ impl std::ops::Deref for StreamArrival {
 
 /// The request body of `POST /v1/fleets`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CreateFleet {
     /// The fleet's name.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub name: Name,
     /// The first policy, as TOML; by default all members can reach each other.
     #[serde(default)]
@@ -124,6 +135,7 @@ pub struct CreateFleet {
 
 /// The request body of `POST /v1/fleets/join`.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct JoinFleet {
     /// The invitation token, which is a secret.
@@ -141,6 +153,7 @@ impl std::fmt::Debug for JoinFleet {
 
 /// The request body of `POST /v1/fleets/leave`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct LeaveFleet {
     /// The fleet's name or ID.
@@ -149,10 +162,12 @@ pub struct LeaveFleet {
 
 /// The response to `GET /v1/fleets/members`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FleetMembers {
     /// The schema tag, `homing.fleet_members/v1`.
     pub schema: Schema<FleetMembers>,
     /// The fleet's name.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub fleet: Name,
     /// The members that this agent knows, ordered by name.
     pub members: Vec<FleetMember>,
@@ -160,10 +175,13 @@ pub struct FleetMembers {
 
 /// A member of a fleet, from this agent's view.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FleetMember {
     /// Its node ID.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub node_id: NodeId,
     /// Its address.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub address: Address,
     /// Its membership.
     #[serde(flatten)]
@@ -186,6 +204,7 @@ pub struct FleetMember {
 
 /// The request body of `POST /v1/fleets/invite`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct InviteRequest {
     /// The fleet's name or ID.
@@ -201,14 +220,18 @@ pub struct InviteRequest {
     /// The name, or a pattern such as `db-*`, that is reserved for new members.
     pub name: Option<String>,
     /// The only services that new members may use; `null` leaves that to the policy.
+    #[cfg_attr(test, schemars(with = "Option<Vec<String>>"))]
     pub may_use: Option<Vec<Service>>,
     /// The only services that new members may offer; `null` leaves that to the policy.
+    #[cfg_attr(test, schemars(with = "Option<Vec<String>>"))]
     pub may_offer: Option<Vec<Service>>,
     /// How long a membership lasts between renewals.
     pub membership_lifetime_s: Option<u64>,
     /// The public key of the member that counts the uses; defaults to this agent.
+    #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub counter: Option<PublicKey>,
     /// The relays for new members; defaults to this agent's.
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub relays: Vec<RelayRef>,
     /// Tickets of agents to join through; defaults to this agent's if there is no relay.
     pub peers: Vec<String>,
@@ -216,6 +239,7 @@ pub struct InviteRequest {
 
 /// A new invitation and its token.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Invited {
     /// The schema tag, `homing.fleet_invitation/v1`.
     pub schema: Schema<Invited>,
@@ -234,8 +258,10 @@ impl std::fmt::Debug for Invited {
 
 /// The public part of an invitation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Invitation {
     /// The fleet's name.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub fleet: Name,
     /// The ID by which it can be revoked.
     pub id: String,
@@ -253,6 +279,7 @@ pub struct Invitation {
 
 /// The request body of `POST /v1/fleets/remove`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RemoveMember {
     /// The fleet's name or ID.
@@ -264,6 +291,7 @@ pub struct RemoveMember {
 
 /// The request body of `POST /v1/fleets/revoke`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RevokeInvitation {
     /// The fleet's name or ID.
@@ -275,14 +303,17 @@ pub struct RevokeInvitation {
 
 /// The result of a change to a fleet.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FleetChange {
     /// The schema tag, `homing.fleet_change/v1`.
     pub schema: Schema<FleetChange>,
     /// The fleet's name.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub fleet: Name,
     /// Whether this request changed anything.
     pub changed: bool,
     /// The known members that lost their membership.
+    #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub removed: Vec<NodeId>,
     /// The invitation that a removed member joined with, which still admits new keys.
     pub invitation: Option<String>,
@@ -296,6 +327,7 @@ pub struct FleetChange {
 
 /// The response to `GET /v1/fleets/export`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FleetLedgers {
     /// The schema tag, `homing.fleet_ledgers/v1`.
     pub schema: Schema<FleetLedgers>,
@@ -307,14 +339,17 @@ pub struct FleetLedgers {
 
 /// The response to `GET /v1/fleets/details`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FleetDetails {
     /// The schema tag, `homing.fleet_details/v1`.
     pub schema: Schema<FleetDetails>,
     /// The fleet's name.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub name: Name,
     /// The fleet's permanent ID.
     pub id: String,
     /// The current fleet key, which differs from the ID after a rotation.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub key: PublicKey,
     /// The other keys that can sign.
     pub delegates: Vec<FleetDelegate>,
@@ -326,15 +361,19 @@ pub struct FleetDetails {
 
 /// A key that can invite, remove and set the policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FleetDelegate {
     /// The name by which it can be revoked.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub name: Name,
     /// Its public key.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub key: PublicKey,
 }
 
 /// An invitation and its current state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct InvitationStatus {
     /// The invitation's limits.
     #[serde(flatten)]
@@ -347,8 +386,10 @@ pub struct InvitationStatus {
 
 /// The removal of a member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FleetRemoval {
     /// The former member.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub node_id: NodeId,
     /// When it was removed.
     pub at: Stamp,
@@ -356,6 +397,7 @@ pub struct FleetRemoval {
 
 /// The request body of `POST /v1/fleets/apply`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ApplyUpdate {
     /// Changes that were signed elsewhere.
@@ -364,10 +406,12 @@ pub struct ApplyUpdate {
 
 /// The response to `GET /v1/fleets/policy`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FleetPolicy {
     /// The schema tag, `homing.fleet_policy/v1`.
     pub schema: Schema<FleetPolicy>,
     /// The fleet's name.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub fleet: Name,
     /// The policy's version; the highest one takes precedence.
     pub version: u64,
@@ -381,6 +425,7 @@ pub struct FleetPolicy {
 
 /// A rule of a fleet's policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PolicyRule {
     /// Its position, counted from 1.
     pub number: u32,
@@ -391,6 +436,7 @@ pub struct PolicyRule {
     /// The members being called, in the same form.
     pub to: Vec<String>,
     /// The services covered; `null` means all.
+    #[cfg_attr(test, schemars(with = "Option<Vec<String>>"))]
     pub services: Option<Vec<Service>>,
     /// The attestation that callers must present, if any.
     pub require: Option<String>,
@@ -398,6 +444,7 @@ pub struct PolicyRule {
 
 /// The request body of `POST /v1/fleets/policy`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct SetPolicy {
     /// The fleet's name or ID.
@@ -409,6 +456,7 @@ pub struct SetPolicy {
 
 /// The request body of `POST /v1/fleets/policy/test`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct TestPolicy {
     /// The fleet's name or ID.
@@ -419,6 +467,7 @@ pub struct TestPolicy {
     /// The member being called, in the same form.
     pub to: String,
     /// The service or port.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub service: Service,
     /// A draft policy to test instead of the fleet's, as TOML.
     #[serde(default)]
@@ -427,16 +476,19 @@ pub struct TestPolicy {
 
 /// Whether one member may use a service of another, and why.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PolicyVerdict {
     /// The schema tag, `homing.fleet_verdict/v1`.
     pub schema: Schema<PolicyVerdict>,
     /// The fleet's name.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub fleet: Name,
     /// The caller, as given.
     pub from: String,
     /// The member being called, as given.
     pub to: String,
     /// The service or port.
+    #[cfg_attr(test, schemars(with = "String"))]
     pub service: Service,
     /// Whether access is allowed.
     pub allowed: bool,

@@ -8,6 +8,7 @@ use crate::stamp::Stamp;
 
 /// The request body of `POST /v1/lab/plan`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct PlanRequest {
     /// The number of concurrent agents, from 2 to 10,000,000.
@@ -48,6 +49,7 @@ impl PlanRequest {
 
 /// The latest plan. It is still running if it has neither a `report` nor an `error`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PlanRun {
     /// The schema tag, `homing.lab_run/v1`.
     pub schema: Schema<PlanRun>,

@@ -3,6 +3,7 @@
 //!
 //! The daemon serves that file, so this module and the schema derives exist only in tests.
 
+mod claims;
 mod parameters;
 mod schemas;
 mod signatures;
@@ -14,6 +15,7 @@ use crate::{
     API_MAJOR, ApiError, Code, HEADER_PEER, HEADER_PEER_ADDRESS, HEADER_PEER_NAME, HEADER_PROTOCOL,
     HEADER_STREAM, OPERATIONS, Operation,
 };
+pub(crate) use claims::Claims;
 use schemas::Schemas;
 use signatures::Signature;
 
