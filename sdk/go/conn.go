@@ -35,6 +35,9 @@ type Addr struct {
 	PeerSummary
 	// The service's name or port.
 	Service string
+	// A caller's verified names and tags in the fleets that it shares with this agent. Set only in
+	// the remote address of an accepted connection.
+	Fleets []Membership
 }
 
 // Network returns "homing".
@@ -127,6 +130,9 @@ func (c *Client) newConn(s *stream, service string) *Conn {
 // Peer returns the other side's identity. Its address and node ID are authenticated; its name is a
 // local alias or the peer's own claim.
 func (c *Conn) Peer() PeerSummary { return c.remote.PeerSummary }
+
+// Fleets returns the caller's verified memberships, if the connection came from a listener.
+func (c *Conn) Fleets() []Membership { return c.remote.Fleets }
 
 // Read implements [net.Conn].
 func (c *Conn) Read(p []byte) (int, error) {

@@ -62,6 +62,12 @@ const (
 	ErrTrustExpired Code = "trust_expired"
 	// The peer's grant does not cover this service.
 	ErrScopeDenied Code = "scope_denied"
+	// The fleet's policy does not allow this access.
+	ErrPolicyDenied Code = "policy_denied"
+	// The agent is not a member of the fleet, or was removed.
+	ErrNotAMember Code = "not_a_member"
+	// The invitation has expired, was revoked or is used up.
+	ErrInvitationInvalid Code = "invitation_invalid"
 	// The operation timed out.
 	ErrTimeout Code = "timeout"
 	// The peer is known but is not responding.
@@ -293,6 +299,20 @@ const (
 	TrustStateRevokedByPeer TrustState = "revoked_by_peer"
 )
 
+// VerdictState is the outcome of checking a peer's evidence.
+type VerdictState string
+
+const (
+	// The peer's current instance has not been checked.
+	VerdictStateUnchecked VerdictState = "unchecked"
+	// The evidence is valid and meets the requirements.
+	VerdictStateVerified VerdictState = "verified"
+	// The evidence is missing, is invalid or does not meet the requirements.
+	VerdictStateRejected VerdictState = "rejected"
+	// The evidence is too old and has not been renewed.
+	VerdictStateExpired VerdictState = "expired"
+)
+
 var catalogue = map[Code]Error{
 	ErrInternal:            {Exit: 1, Retryable: false},
 	ErrDiskFull:            {Exit: 1, Retryable: true},
@@ -309,6 +329,9 @@ var catalogue = map[Code]Error{
 	ErrPeerNotTrusted:      {Exit: 5, Retryable: false},
 	ErrTrustExpired:        {Exit: 5, Retryable: false},
 	ErrScopeDenied:         {Exit: 5, Retryable: false},
+	ErrPolicyDenied:        {Exit: 5, Retryable: false},
+	ErrNotAMember:          {Exit: 5, Retryable: false},
+	ErrInvitationInvalid:   {Exit: 5, Retryable: false},
 	ErrTimeout:             {Exit: 6, Retryable: true},
 	ErrPeerOffline:         {Exit: 7, Retryable: true},
 	ErrNoRoute:             {Exit: 7, Retryable: true},

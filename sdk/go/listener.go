@@ -78,6 +78,7 @@ func (l *listener) take(incoming IncomingStream) {
 		return
 	}
 	conn := l.client.newConn(s, incoming.Service)
+	conn.remote.Fleets = incoming.Fleets
 	if l.sessions != nil {
 		opened := l.sessions.Accept(ctx, incoming.Peer.NodeID, s)
 		if opened == nil {

@@ -35,6 +35,52 @@ type AddedContent struct {
 	Changed bool `json:"changed"`
 }
 
+// AgentCounts is the number of agents that each filter selects.
+type AgentCounts struct {
+	// All agents.
+	All int `json:"all"`
+	// Agents with a direct path.
+	Direct int `json:"direct"`
+	// Agents reached through a relay.
+	Relayed int `json:"relayed"`
+	// Trusted peers and fleet members that are not online.
+	Away int `json:"away"`
+	// Agents without mutual trust.
+	Untrusted int `json:"untrusted"`
+	// Agents that run an older version than this one.
+	Outdated int `json:"outdated"`
+}
+
+// AgentDetails is the response to GET /v1/agents/{peer}.
+type AgentDetails struct {
+	// The path, trust and traffic.
+	Status PeerStatus `json:"status"`
+	// The fleets that it shares with this agent.
+	Fleets []string `json:"fleets"`
+	// The network properties that the peer reported.
+	TheirNetwork *NetworkFacts `json:"their_network,omitzero"`
+	// Why the path is relayed from the peer's point of view, derived from what it reported.
+	TheirWhy string `json:"their_why,omitzero"`
+	// The services in its record.
+	Services []string `json:"services"`
+	// Its signed record, in base64.
+	Record string `json:"record,omitzero"`
+	// Its agent card, if the peer is connected and the card matches the digest in its record.
+	Card json.RawMessage `json:"card"`
+	// Its recent connections, paths and moves, oldest first.
+	History []Event `json:"history"`
+}
+
+// AgentList is the response to GET /v1/agents.
+type AgentList struct {
+	// The number of agents that match the search and the filter.
+	Total int `json:"total"`
+	// The number of agents that match the search, for each filter.
+	Counts AgentCounts `json:"counts"`
+	// The requested page.
+	Agents []KnownAgent `json:"agents"`
+}
+
 // AliasEntry is a local mapping from a name to a peer.
 type AliasEntry struct {
 	// The name.
@@ -77,7 +123,13 @@ type Error struct {
 	RetryAfterMs *uint64 `json:"retry_after_ms,omitzero"`
 }
 
-// ApproveRequest is the request body of POST /v1/approve.
+// ApplyUpdate is the request body of POST /v1/fleets/apply.
+type ApplyUpdate struct {
+	// Changes that were signed elsewhere.
+	Update string `json:"update"`
+}
+
+// ApproveRequest is the request body of POST /v1/approve, including its attestation field.
 type ApproveRequest struct {
 	// The name, address or node ID of the peer.
 	Peer string `json:"peer"`
@@ -85,6 +137,8 @@ type ApproveRequest struct {
 	Services []string `json:"services,omitzero"`
 	// The lifetime of the grant; unset means as requested.
 	LifetimeS uint64 `json:"lifetime_s,omitzero"`
+	// The evidence that the peer must present. unset keeps the requirement; none removes it.
+	Require string `json:"require,omitzero"`
 }
 
 // Asked is a registry that was asked.
@@ -97,6 +151,52 @@ type Asked struct {
 	ElapsedMs uint64 `json:"elapsed_ms"`
 	// Why it did not answer.
 	Why string `json:"why,omitzero"`
+}
+
+// AttestPeerRequest is the request body of POST /v1/attestation/check.
+type AttestPeerRequest struct {
+	// The name, address or node ID of a trusted peer.
+	Peer string `json:"peer"`
+	// What to compare the evidence with; unset means the requirement of our grant.
+	Require string `json:"require,omitzero"`
+	// Fetches the evidence that the peer's record names instead of sending a challenge.
+	Published bool `json:"published,omitzero"`
+}
+
+// AttestationStatus is the response to GET /v1/attestation.
+type AttestationStatus struct {
+	// This agent's published evidence; unset if there is none.
+	Own *OwnEvidence `json:"own,omitzero"`
+	// The peers that must present evidence or have been asked for it.
+	Peers []PeerAttestation `json:"peers"`
+	// The local services that require evidence.
+	Services []ServiceRequirement `json:"services"`
+}
+
+// AttestedPeer is the response to POST /v1/attestation/check.
+type AttestedPeer struct {
+	// The peer's alias or, without one, the name it claims.
+	Name string `json:"name,omitzero"`
+	// Its address.
+	Address string `json:"address"`
+	// Its node ID.
+	NodeID string `json:"node_id"`
+	// The outcome of the last check.
+	State VerdictState `json:"state"`
+	// The reason for the state. It may quote the peer.
+	Reason string `json:"reason"`
+	// The requirements that the evidence was compared with.
+	Required []string `json:"required"`
+	// The instance that the verdict applies to.
+	Instance string `json:"instance,omitzero"`
+	// When the evidence was requested.
+	Checked time.Time `json:"checked,omitzero"`
+	// When the verdict expires unless it is renewed.
+	Expires time.Time `json:"expires,omitzero"`
+	// The facts that the evidence establishes.
+	Claims []Claims `json:"claims"`
+	// The bundle for homing verify, as the text of a file; unset if the peer sent none.
+	Bundle string `json:"bundle,omitzero"`
 }
 
 // AuditAnchor is a third party's evidence that a checkpoint existed.
@@ -195,6 +295,20 @@ type Check struct {
 	Hint string `json:"hint,omitzero"`
 }
 
+// Claims is the facts that a verified piece of evidence establishes.
+type Claims struct {
+	// The technology that produced the evidence, such as tdx or tpm.
+	Kind string `json:"kind"`
+	// The measured values by name, in lowercase hexadecimal.
+	Measurements map[string]string `json:"measurements"`
+	// The platform's open security advisories.
+	Advisories []string `json:"advisories"`
+	// Findings that no requirement accepts, such as debug mode.
+	Problems []string `json:"problems"`
+	// Whether the signing key chains to a trusted manufacturer.
+	Endorsed bool `json:"endorsed"`
+}
+
 // ConfigValue is one configuration value and where it came from.
 type ConfigValue struct {
 	// The dotted key, such as relay.enabled.
@@ -211,6 +325,18 @@ type ConfigView struct {
 	File string `json:"file"`
 	// The value of every configuration key.
 	Values []ConfigValue `json:"values"`
+}
+
+// ConsoleLink is a link that signs one browser in to the console.
+type ConsoleLink struct {
+	// The loopback URL, which works once.
+	URL string `json:"url"`
+	// When the link expires if it is not used.
+	Expires time.Time `json:"expires"`
+	// The agent that the console shows.
+	Agent PeerSummary `json:"agent"`
+	// Whether changes are forbidden.
+	ReadOnly bool `json:"read_only"`
 }
 
 // ContentItem is a stored file.
@@ -233,6 +359,14 @@ type ContentList struct {
 	UsedBytes uint64 `json:"used_bytes"`
 	// The limit set by content.max_bytes.
 	MaxBytes uint64 `json:"max_bytes"`
+}
+
+// CreateFleet is the request body of POST /v1/fleets.
+type CreateFleet struct {
+	// The fleet's name.
+	Name string `json:"name"`
+	// The first policy, as TOML; by default all members can reach each other.
+	Policy string `json:"policy,omitzero"`
 }
 
 // DHTBrief is the one-line DHT summary in homing info.
@@ -567,6 +701,156 @@ type FindRequest struct {
 	TimeoutMs uint64 `json:"timeout_ms,omitzero"`
 }
 
+// Fleet is a fleet and this agent's place in it.
+type Fleet struct {
+	// The fleet's name.
+	Name string `json:"name"`
+	// The fleet's permanent ID: 64 hex digits.
+	ID string `json:"id"`
+	// member, joining, expired, removed, replaced or not_member.
+	State string `json:"state"`
+	// This agent's membership, if it has one.
+	Membership *Membership `json:"membership,omitzero"`
+	// Whether this home directory holds a key that can sign for the fleet.
+	CanSign bool `json:"can_sign"`
+	// The number of known members. Only GET /v1/fleets counts others than this agent.
+	Members uint64 `json:"members"`
+	// The version of the policy; unset if none is known.
+	PolicyVersion *uint64 `json:"policy_version,omitzero"`
+	// Whether a member, relay or registry that follows the fleet is connected.
+	Connected bool `json:"connected"`
+}
+
+// FleetChange is the result of a change to a fleet.
+type FleetChange struct {
+	// The fleet's name.
+	Fleet string `json:"fleet"`
+	// Whether this request changed anything.
+	Changed bool `json:"changed"`
+	// The known members that lost their membership.
+	Removed []string `json:"removed"`
+	// The invitation that a removed member joined with, which still admits new keys.
+	Invitation string `json:"invitation,omitzero"`
+	// Whether a running member has the change and is passing it on.
+	Published bool `json:"published"`
+	// The number of other nodes that have confirmed the change so far.
+	ConfirmedBy uint64 `json:"confirmed_by"`
+	// Everything that the fleet has signed; POST /v1/fleets/apply accepts it on any member.
+	Update string `json:"update"`
+}
+
+// FleetDelegate is a key that can invite, remove and set the policy.
+type FleetDelegate struct {
+	// The name by which it can be revoked.
+	Name string `json:"name"`
+	// Its public key.
+	Key string `json:"key"`
+}
+
+// FleetDetails is the response to GET /v1/fleets/details.
+type FleetDetails struct {
+	// The fleet's name.
+	Name string `json:"name"`
+	// The fleet's permanent ID.
+	ID string `json:"id"`
+	// The current fleet key, which differs from the ID after a rotation.
+	Key string `json:"key"`
+	// The other keys that can sign.
+	Delegates []FleetDelegate `json:"delegates"`
+	// The known invitations.
+	Invitations []InvitationStatus `json:"invitations"`
+	// The removed members.
+	Removals []FleetRemoval `json:"removals"`
+}
+
+// FleetLedgers is the response to GET /v1/fleets/export.
+type FleetLedgers struct {
+	// One update per fleet, as POST /v1/fleets/apply accepts it.
+	Updates []string `json:"updates"`
+	// The uses that this agent has counted, by invitation ID.
+	Uses map[string]int `json:"uses"`
+}
+
+// FleetList is the response to GET /v1/fleets.
+type FleetList struct {
+	// The fleets that this agent has joined or can sign for.
+	Fleets []Fleet `json:"fleets"`
+}
+
+// FleetMember is a member of a fleet, from this agent's view.
+type FleetMember struct {
+	// Its node ID.
+	NodeID string `json:"node_id"`
+	// Its address.
+	Address string `json:"address"`
+	// The fleet's name.
+	Fleet string `json:"fleet"`
+	// The fleet's ID.
+	FleetID string `json:"fleet_id"`
+	// The member's name within the fleet; it is reachable as NAME.FLEET.
+	Name string `json:"name,omitzero"`
+	// The tags that the policy refers to.
+	Tags []string `json:"tags"`
+	// The only services that it may use; unset leaves that to the policy.
+	MayUse []string `json:"may_use,omitzero"`
+	// The only services that it may offer; unset leaves that to the policy.
+	MayOffer []string `json:"may_offer,omitzero"`
+	// Whether the member disappears from lists soon after it stops.
+	Ephemeral bool `json:"ephemeral"`
+	// The ID of the invitation that it joined with.
+	Invitation string `json:"invitation,omitzero"`
+	// When it joined.
+	Since time.Time `json:"since"`
+	// When the membership expires unless it is renewed.
+	Expires time.Time `json:"expires"`
+	// When its invitation expires, which ends automatic renewal.
+	RenewableUntil time.Time `json:"renewable_until"`
+	// Whether it is this agent.
+	IsSelf bool `json:"is_self"`
+	// Whether it is connected to this agent or to one of its neighbours.
+	Online bool `json:"online"`
+	// When it was last connected, if known.
+	LastSeen time.Time `json:"last_seen,omitzero"`
+	// The current path; unset without a link, because members connect only on demand.
+	Path *Path `json:"path,omitzero"`
+	// The relays and direct addresses in its record, each as host:port.
+	Locations []string `json:"locations"`
+	// Its program version, if known.
+	Software string `json:"software,omitzero"`
+	// When it last started or changed its location, if known.
+	Moved time.Time `json:"moved,omitzero"`
+}
+
+// FleetMembers is the response to GET /v1/fleets/members.
+type FleetMembers struct {
+	// The fleet's name.
+	Fleet string `json:"fleet"`
+	// The members that this agent knows, ordered by name.
+	Members []FleetMember `json:"members"`
+}
+
+// FleetPolicy is the response to GET /v1/fleets/policy.
+type FleetPolicy struct {
+	// The fleet's name.
+	Fleet string `json:"fleet"`
+	// The policy's version; the highest one takes precedence.
+	Version uint64 `json:"version"`
+	// What happens if no rule matches: allow or deny.
+	Default string `json:"default"`
+	// The rules, in order.
+	Rules []PolicyRule `json:"rules"`
+	// The policy as TOML.
+	Text string `json:"text"`
+}
+
+// FleetRemoval is the removal of a member.
+type FleetRemoval struct {
+	// The former member.
+	NodeID string `json:"node_id"`
+	// When it was removed.
+	At time.Time `json:"at"`
+}
+
 // FollowReady is the first event of a message stream; no later message is missed.
 type FollowReady struct {
 }
@@ -705,6 +989,12 @@ type HealthItem struct {
 	Since time.Time `json:"since"`
 }
 
+// History is the response to GET /v1/history.
+type History struct {
+	// Up to 1,024 changes of paths, locations and trust since the daemon started, oldest first.
+	Events []Event `json:"events"`
+}
+
 // InboxList is the response to GET /v1/inbox: unacknowledged messages, oldest first.
 type InboxList struct {
 	// The messages.
@@ -736,7 +1026,8 @@ type InboxMessage struct {
 	File *ReceivedFile `json:"file,omitzero"`
 }
 
-// IncomingStream is a stream that a peer has opened.
+// IncomingStream is the stream event of POST /v1/listen: an incoming stream and its caller's
+// memberships.
 type IncomingStream struct {
 	// The stream's ID.
 	ID uint64 `json:"id"`
@@ -744,6 +1035,8 @@ type IncomingStream struct {
 	Service string `json:"service"`
 	// The authenticated peer that opened the stream.
 	Peer PeerSummary `json:"peer"`
+	// The caller's memberships in the fleets that this agent is also in.
+	Fleets []Membership `json:"fleets,omitzero"`
 }
 
 // Info is the response to GET /v1/info.
@@ -807,6 +1100,84 @@ type Info struct {
 	UDPPort *int `json:"udp_port,omitzero"`
 }
 
+// InvitationStatus is an invitation and its current state.
+type InvitationStatus struct {
+	// The fleet's name.
+	Fleet string `json:"fleet"`
+	// The ID by which it can be revoked.
+	ID string `json:"id"`
+	// The tags that new members get.
+	Tags []string `json:"tags"`
+	// The name or pattern that is reserved for new members.
+	Name string `json:"name,omitzero"`
+	// When it expires.
+	Expires time.Time `json:"expires"`
+	// How many agents can join; unset means any number.
+	Uses *int `json:"uses,omitzero"`
+	// Whether all new members are ephemeral.
+	Ephemeral bool `json:"ephemeral"`
+	// Whether it was revoked.
+	Revoked bool `json:"revoked"`
+	// How many agents have used it; unset unless this agent has counted any.
+	Used *int `json:"used,omitzero"`
+}
+
+// InviteRequest is the request body of POST /v1/fleets/invite.
+type InviteRequest struct {
+	// The fleet's name or ID.
+	Fleet string `json:"fleet,omitzero"`
+	// The tags that new members get.
+	Tags []string `json:"tags,omitzero"`
+	// How long agents can join and renew their membership; defaults to 30 days.
+	LifetimeS uint64 `json:"lifetime_s,omitzero"`
+	// How many agents can join; unset means any number.
+	Uses int `json:"uses,omitzero"`
+	// Whether all new members are ephemeral.
+	Ephemeral bool `json:"ephemeral,omitzero"`
+	// The name, or a pattern such as db-*, that is reserved for new members.
+	Name string `json:"name,omitzero"`
+	// The only services that new members may use; unset leaves that to the policy.
+	MayUse []string `json:"may_use,omitzero"`
+	// The only services that new members may offer; unset leaves that to the policy.
+	MayOffer []string `json:"may_offer,omitzero"`
+	// How long a membership lasts between renewals.
+	MembershipLifetimeS uint64 `json:"membership_lifetime_s,omitzero"`
+	// The public key of the member that counts the uses; defaults to this agent.
+	Counter string `json:"counter,omitzero"`
+	// The relays for new members; defaults to this agent's.
+	Relays []string `json:"relays,omitzero"`
+	// Tickets of agents to join through; defaults to this agent's if there is no relay.
+	Peers []string `json:"peers,omitzero"`
+}
+
+// Invited is a new invitation and its token.
+type Invited struct {
+	// The secret to pass to homing up --join. It is not stored.
+	Token string `json:"token"`
+	// The fleet's name.
+	Fleet string `json:"fleet"`
+	// The ID by which it can be revoked.
+	ID string `json:"id"`
+	// The tags that new members get.
+	Tags []string `json:"tags"`
+	// The name or pattern that is reserved for new members.
+	Name string `json:"name,omitzero"`
+	// When it expires.
+	Expires time.Time `json:"expires"`
+	// How many agents can join; unset means any number.
+	Uses *int `json:"uses,omitzero"`
+	// Whether all new members are ephemeral.
+	Ephemeral bool `json:"ephemeral"`
+}
+
+// JoinFleet is the request body of POST /v1/fleets/join.
+type JoinFleet struct {
+	// The invitation token, which is a secret.
+	Token string `json:"token"`
+	// Whether this agent should disappear from lists soon after it stops.
+	Ephemeral bool `json:"ephemeral,omitzero"`
+}
+
 // KeepReference is the request body of POST /v1/references/keep.
 type KeepReference struct {
 	// The reference, as NAME, AGENT/NAME or an IPNS name.
@@ -833,12 +1204,48 @@ type Keeper struct {
 	Trusted bool `json:"trusted"`
 }
 
+// KnownAgent is one agent in the list.
+type KnownAgent struct {
+	// The peer's alias or, without one, the name it claims.
+	Name string `json:"name,omitzero"`
+	// Its address.
+	Address string `json:"address"`
+	// Its node ID.
+	NodeID string `json:"node_id"`
+	// How packets reach it; unset if this agent does not keep a link to it.
+	Path *Path `json:"path,omitzero"`
+	// Whether it is connected to this agent or, for a fleet member, reported to be online.
+	Online bool `json:"online"`
+	// The measured round-trip time.
+	RTTMs *float64 `json:"rtt_ms,omitzero"`
+	// The state of trust, which is mutual between members of a fleet.
+	Trust TrustState `json:"trust"`
+	// The fleets that it shares with this agent.
+	Fleets []string `json:"fleets"`
+	// The services in its record.
+	Services []string `json:"services"`
+	// The tags in its record and its memberships.
+	Tags []string `json:"tags"`
+	// The program version that it reported.
+	Software string `json:"software,omitzero"`
+	// Whether that version is older than this agent's.
+	Outdated bool `json:"outdated"`
+	// When it was last heard from or, failing that, when it signed its record.
+	LastSeen time.Time `json:"last_seen,omitzero"`
+}
+
 // LayerTime: Time spent in one layer.
 type LayerTime struct {
 	// The name of the lookup layer.
 	Layer string `json:"layer"`
 	// The time spent in the layer.
 	ElapsedMs float64 `json:"elapsed_ms"`
+}
+
+// LeaveFleet is the request body of POST /v1/fleets/leave.
+type LeaveFleet struct {
+	// The fleet's name or ID.
+	Fleet string `json:"fleet,omitzero"`
 }
 
 // ListenReady is the first event of a listener, sent once peers can connect.
@@ -853,6 +1260,32 @@ type ListenRequest struct {
 	Service string `json:"service"`
 	// The protocol to announce to connecting peers; defaults to raw bytes.
 	Protocol Protocol `json:"protocol,omitzero"`
+}
+
+// Membership is an agent's verified membership of a fleet.
+type Membership struct {
+	// The fleet's name.
+	Fleet string `json:"fleet"`
+	// The fleet's ID.
+	FleetID string `json:"fleet_id"`
+	// The member's name within the fleet; it is reachable as NAME.FLEET.
+	Name string `json:"name,omitzero"`
+	// The tags that the policy refers to.
+	Tags []string `json:"tags"`
+	// The only services that it may use; unset leaves that to the policy.
+	MayUse []string `json:"may_use,omitzero"`
+	// The only services that it may offer; unset leaves that to the policy.
+	MayOffer []string `json:"may_offer,omitzero"`
+	// Whether the member disappears from lists soon after it stops.
+	Ephemeral bool `json:"ephemeral"`
+	// The ID of the invitation that it joined with.
+	Invitation string `json:"invitation,omitzero"`
+	// When it joined.
+	Since time.Time `json:"since"`
+	// When the membership expires unless it is renewed.
+	Expires time.Time `json:"expires"`
+	// When its invitation expires, which ends automatic renewal.
+	RenewableUntil time.Time `json:"renewable_until"`
 }
 
 // MessageRef: Identifies a message in the inbox.
@@ -891,6 +1324,14 @@ type NetworkFacts struct {
 	MappingVaries *bool `json:"mapping_varies,omitzero"`
 }
 
+// OpenConsole is the request body of POST /v1/console.
+type OpenConsole struct {
+	// The name, address or node ID of the peer to show; unset means this agent.
+	Peer string `json:"peer,omitzero"`
+	// Whether to forbid changes in this session.
+	ReadOnly bool `json:"read_only,omitzero"`
+}
+
 // OutboxList is the response to GET /v1/outbox: undelivered messages, oldest first for each
 // peer.
 type OutboxList struct {
@@ -923,6 +1364,22 @@ type OutboxMessage struct {
 	FetchedBytes uint64 `json:"fetched_bytes"`
 }
 
+// OwnEvidence is the evidence whose digest is in this agent's record.
+type OwnEvidence struct {
+	// The kinds of evidence.
+	Kinds []string `json:"kinds"`
+	// The digest in the record, 64 hexadecimal digits.
+	Digest string `json:"digest"`
+	// When the evidence was produced.
+	Issued time.Time `json:"issued"`
+	// When it expires unless it is renewed.
+	Expires time.Time `json:"expires"`
+	// The number of witnesses that cosigned the checkpoint it is bound to.
+	Witnesses int `json:"witnesses"`
+	// The measurements, for the kinds that this agent can verify itself.
+	Claims []Claims `json:"claims"`
+}
+
 // Path is the path in use.
 type Path struct {
 	// The type of path.
@@ -934,6 +1391,30 @@ type Path struct {
 	Reason string `json:"reason,omitzero"`
 	// The human-readable form of reason.
 	ReasonText string `json:"reason_text,omitzero"`
+}
+
+// PeerAttestation: This agent's verdict on one peer.
+type PeerAttestation struct {
+	// The peer's alias or, without one, the name it claims.
+	Name string `json:"name,omitzero"`
+	// Its address.
+	Address string `json:"address"`
+	// Its node ID.
+	NodeID string `json:"node_id"`
+	// The outcome of the last check.
+	State VerdictState `json:"state"`
+	// The reason for the state. It may quote the peer.
+	Reason string `json:"reason"`
+	// The requirements that the evidence was compared with.
+	Required []string `json:"required"`
+	// The instance that the verdict applies to.
+	Instance string `json:"instance,omitzero"`
+	// When the evidence was requested.
+	Checked time.Time `json:"checked,omitzero"`
+	// When the verdict expires unless it is renewed.
+	Expires time.Time `json:"expires,omitzero"`
+	// The facts that the evidence establishes.
+	Claims []Claims `json:"claims"`
 }
 
 // PeerDiagnosis is the diagnosis of the path to one peer.
@@ -1046,6 +1527,70 @@ type PingRequest struct {
 	TimeoutMs uint64 `json:"timeout_ms,omitzero"`
 }
 
+// PlanRequest is the request body of POST /v1/lab/plan.
+type PlanRequest struct {
+	// The number of concurrent agents, from 2 to 10,000,000.
+	Agents uint64 `json:"agents"`
+	// The median lifetime of an agent, at least a minute.
+	LifetimeS uint64 `json:"lifetime_s"`
+	// The lifetime distribution; unset means exponential.
+	Model string `json:"model,omitzero"`
+	// Whether a verifiable audit trail is required.
+	Audit bool `json:"audit,omitzero"`
+	// Whether the agents share content.
+	Content bool `json:"content,omitzero"`
+	// Whether to avoid external services.
+	SelfContained bool `json:"self_contained,omitzero"`
+	// The time after which no trial starts, from 1 to 600; unset means 90.
+	BudgetS uint64 `json:"budget_s,omitzero"`
+}
+
+// PlanRun is the latest plan. It is still running if it has neither a report nor an error.
+type PlanRun struct {
+	// The fleet that is being planned.
+	Request PlanRequest `json:"request"`
+	// When the simulations started.
+	Started time.Time `json:"started"`
+	// The output of homing lab plan --json.
+	Report json.RawMessage `json:"report"`
+	// Why the plan failed.
+	Error *Error `json:"error,omitzero"`
+}
+
+// PolicyRule is a rule of a fleet's policy.
+type PolicyRule struct {
+	// Its position, counted from 1.
+	Number int `json:"number"`
+	// allow or deny.
+	Action string `json:"action"`
+	// The callers: *, tag:TAG, names or node IDs.
+	From []string `json:"from"`
+	// The members being called, in the same form.
+	To []string `json:"to"`
+	// The services covered; unset means all.
+	Services []string `json:"services,omitzero"`
+	// The attestation that callers must present, if any.
+	Require string `json:"require,omitzero"`
+}
+
+// PolicyVerdict: Whether one member may use a service of another, and why.
+type PolicyVerdict struct {
+	// The fleet's name.
+	Fleet string `json:"fleet"`
+	// The caller, as given.
+	From string `json:"from"`
+	// The member being called, as given.
+	To string `json:"to"`
+	// The service or port.
+	Service string `json:"service"`
+	// Whether access is allowed.
+	Allowed bool `json:"allowed"`
+	// The deciding rule; unset if the default or a limit outside the policy decided.
+	Rule *PolicyRule `json:"rule,omitzero"`
+	// A one-line explanation.
+	Reason string `json:"reason"`
+}
+
 // Pong is the result of a successful ping.
 type Pong struct {
 	// The identity of the peer.
@@ -1062,6 +1607,14 @@ type PublishCardRequest struct {
 	Text string `json:"text,omitzero"`
 	// The card's public URL; unset serves it only through this agent's tunnel.
 	URL string `json:"url,omitzero"`
+}
+
+// PublishEvidenceRequest is the request body of POST /v1/attestation.
+type PublishEvidenceRequest struct {
+	// Withdraws the published evidence and the software statement.
+	Off bool `json:"off,omitzero"`
+	// A signed software statement to present from now on, in base64.
+	Software string `json:"software,omitzero"`
 }
 
 // PublishReference is the request body of POST /v1/references.
@@ -1100,6 +1653,14 @@ type PublishedCard struct {
 	SHA256 string `json:"sha256"`
 	// The card exactly as published.
 	Text string `json:"text"`
+}
+
+// PublishedEvidence is the response to POST /v1/attestation.
+type PublishedEvidence struct {
+	// The evidence; unset after it was withdrawn.
+	Own *OwnEvidence `json:"own,omitzero"`
+	// The bundle for homing verify, as the text of a file.
+	Bundle string `json:"bundle,omitzero"`
 }
 
 // ReceivedFile is a file that was fetched.
@@ -1264,7 +1825,15 @@ type RemoveContentRequest struct {
 	CID string `json:"cid"`
 }
 
-// Resolution is an agent's current verified record, and how it was found.
+// RemoveMember is the request body of POST /v1/fleets/remove.
+type RemoveMember struct {
+	// The fleet's name or ID.
+	Fleet string `json:"fleet,omitzero"`
+	// The member's name, address or node ID.
+	Member string `json:"member"`
+}
+
+// Resolution is the response to POST /v1/resolve, including its attestation field.
 type Resolution struct {
 	// The peer's alias or, without one, the name it claims.
 	Name string `json:"name,omitzero"`
@@ -1300,6 +1869,8 @@ type Resolution struct {
 	Card *CardFacts `json:"card,omitzero"`
 	// The number of DHT nodes that had returned the record; set only if layer is dht.
 	Replicas *int `json:"replicas,omitzero"`
+	// The digest of the evidence that the agent publishes. It has not been verified.
+	Attestation string `json:"attestation,omitzero"`
 }
 
 // ResolveReference is the request body of POST /v1/references/resolve.
@@ -1316,6 +1887,14 @@ type ResolveRequest struct {
 	What string `json:"what"`
 	// The timeout, at most 60,000 ms; defaults to 10,000.
 	TimeoutMs uint64 `json:"timeout_ms,omitzero"`
+}
+
+// RevokeInvitation is the request body of POST /v1/fleets/revoke.
+type RevokeInvitation struct {
+	// The fleet's name or ID.
+	Fleet string `json:"fleet,omitzero"`
+	// The invitation's ID or token, or a delegate's name.
+	Invitation string `json:"invitation"`
 }
 
 // SendRequest is the request body of POST /v1/messages; exactly one of text, json and file
@@ -1375,6 +1954,15 @@ type ServedRelay struct {
 	Allowed []string `json:"allowed"`
 }
 
+// ServiceRequirement is the request body of POST /v1/attestation/services, and an entry of
+// AttestationStatus.
+type ServiceRequirement struct {
+	// The service, which does not have to be exposed yet.
+	Service string `json:"service"`
+	// The evidence that callers must present; unset removes the requirement.
+	Require string `json:"require,omitzero"`
+}
+
 // ServiceView is one exposed service.
 type ServiceView struct {
 	// The name that peers and --allow use.
@@ -1403,6 +1991,14 @@ type ServiceView struct {
 type Services struct {
 	// The services, sorted by name.
 	Services []ServiceView `json:"services"`
+}
+
+// SetPolicy is the request body of POST /v1/fleets/policy.
+type SetPolicy struct {
+	// The fleet's name or ID.
+	Fleet string `json:"fleet,omitzero"`
+	// The new policy, as TOML.
+	Policy string `json:"policy"`
 }
 
 // StatementFacts is the user-visible fields of a signed statement.
@@ -1476,6 +2072,20 @@ type Target struct {
 	Argv []string `json:"argv,omitzero"`
 	// The absolute working directory; defaults to the daemon's.
 	Cwd string `json:"cwd,omitzero"`
+}
+
+// TestPolicy is the request body of POST /v1/fleets/policy/test.
+type TestPolicy struct {
+	// The fleet's name or ID.
+	Fleet string `json:"fleet,omitzero"`
+	// The caller: a member's name, address or node ID, or tag:TAG.
+	From string `json:"from"`
+	// The member being called, in the same form.
+	To string `json:"to"`
+	// The service or port.
+	Service string `json:"service"`
+	// A draft policy to test instead of the fleet's, as TOML.
+	Policy string `json:"policy,omitzero"`
 }
 
 // TopicList is the response to GET /v1/topics.

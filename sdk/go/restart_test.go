@@ -30,6 +30,21 @@ func TestStreamsBreakAndServicesReturn(t *testing.T) {
 	equal(t, readAll(t, accept(t, listener)), "back")
 }
 
+func TestACompleteReplyCanBeReadAfterTheDaemonStops(t *testing.T) {
+	planner, worker := pair(t)
+	go serveEcho(listen(t, worker, "echo"))
+	conn := dial(t, planner, "echo")
+	sendAll(conn, "complete")
+	homingtest.Eventually(t, func(ctx context.Context) error {
+		if must(conn.Outcome(ctx))(t).State != homing.StreamStateClosed {
+			return errors.New("the stream has not ended")
+		}
+		return nil
+	})
+	planner.Stop()
+	equal(t, readAll(t, conn), "complete")
+}
+
 func TestAResumableConnectionSurvivesBothDaemons(t *testing.T) {
 	planner, worker := pair(t)
 	go serveEcho(listen(t, worker, "echo", homing.Resumable()))

@@ -146,6 +146,8 @@ func (s *stream) failureOr(clean error) error {
 	defer cancel()
 	outcome, err := s.outcome(ctx)
 	switch {
+	case err != nil && s.endedCleanly():
+		return clean
 	case hasCode(err, ErrDaemonNotRunning, ErrNotFound),
 		outcome.Error != nil && outcome.Error.Code == ErrDaemonNotRunning:
 		return newError(ErrStreamBroken, "the stream broke", "the local daemon stopped",
@@ -157,6 +159,13 @@ func (s *stream) failureOr(clean error) error {
 	default:
 		return clean
 	}
+}
+
+// endedCleanly looks for the daemon's final byte, which outlasts its memory of the stream.
+func (s *stream) endedCleanly() bool {
+	s.control.SetReadDeadline(time.Now().Add(time.Second))
+	n, _ := s.control.Read(make([]byte, 1))
+	return n == 1
 }
 
 func (s *stream) outcome(ctx context.Context) (StreamOutcome, error) {

@@ -35,7 +35,9 @@ func within(t *testing.T) context.Context {
 
 func check(t *testing.T, err error) {
 	t.Helper()
-	wantError(t, err, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 // must unwraps a result, as in must(os.Open(name))(t).
@@ -138,7 +140,7 @@ func output(t *testing.T, command *exec.Cmd) string {
 // python returns the interpreter of a virtual environment in which module is installed.
 func python(t *testing.T, variable, module string) string {
 	path := filepath.Join(os.Getenv(variable), "bin", "python")
-	if exec.Command(path, "-c", "import "+module).Run() != nil {
+	if found, _ := filepath.Glob(os.Getenv(variable) + "/lib/*/site-packages/" + module); found == nil {
 		t.Skipf("%s is not installed in $%s; run: cargo xtask sdk", module, variable)
 	}
 	return path

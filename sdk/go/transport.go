@@ -20,6 +20,7 @@ const zone = ".agent.internal"
 //	agent://PEER/SERVICE/path
 //	http://[ADDRESS]:8080/path
 //
+// PEER can be NAME.FLEET, which takes precedence over SERVICE.PEER.
 // The scheme https means the same as http, because the tunnel is encrypted and authenticated.
 func (c *Client) Transport() *http.Transport {
 	transport := &http.Transport{
@@ -35,7 +36,14 @@ func (c *Client) Transport() *http.Transport {
 // DialContext is [Client.Dial] with the signature of [net.Dialer.DialContext], for database drivers
 // and other libraries. The address is a host and port as in the URLs of [Client.Transport].
 func (c *Client) DialContext(ctx context.Context, network, address string) (net.Conn, error) {
-	peer, service := parseHost(address)
+	var err error
+	peer, service := parseHost(address, func(name string) (isFleet bool) {
+		isFleet, err = c.isFleet(ctx, name)
+		return isFleet
+	})
+	if err != nil {
+		return nil, err
+	}
 	if peer == "" || strings.HasPrefix(network, "udp") {
 		return nil, newError(ErrUsage, fmt.Sprintf("%s %q is not an agent's service", network, address),
 			"", "use tcp with PEER"+zone+":PORT or SERVICE.PEER"+zone)
@@ -44,7 +52,7 @@ func (c *Client) DialContext(ctx context.Context, network, address string) (net.
 }
 
 // parseHost follows docs/gateway.md. The peer is empty if the host is not an agent.
-func parseHost(address string) (peer, service string) {
+func parseHost(address string, isFleet func(string) bool) (peer, service string) {
 	parsed := url.URL{Host: strings.ToLower(address)}
 	host, service := strings.TrimSuffix(parsed.Hostname(), "."), parsed.Port()
 	if service == "" || service == "80" || service == "443" {
@@ -57,7 +65,7 @@ func parseHost(address string) (peer, service string) {
 	switch labels := strings.Split(name, "."); {
 	case !isAgent || len(labels) > 3:
 		return "", ""
-	case len(labels) == 1:
+	case len(labels) == 1, len(labels) == 2 && isFleet(labels[1]):
 		return name, service
 	case len(labels) == 3 && (labels[2] == "address" || labels[2] == "id"):
 		return strings.ReplaceAll(labels[1], "-", ":"), labels[0]

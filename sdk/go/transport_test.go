@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"agent.internal/homing"
+	"agent.internal/homing/homingtest"
 )
 
 func TestTransport(t *testing.T) {
@@ -50,12 +51,29 @@ func TestTransport(t *testing.T) {
 	equal(t, adopt(t, conn).Peer(), self)
 }
 
+func TestFleetMembersAreReachedByNameAndShowTheirTags(t *testing.T) {
+	t.Parallel()
+	mesh, ctx := homingtest.New(t), within(t)
+	db, me := mesh.Add("db"), mesh.Add("worker").Client
+	must(db.Client.CreateFleet(ctx, homing.CreateFleet{Name: "lab"}))(t)
+	invitation := must(db.Client.Invite(ctx, homing.InviteRequest{Tags: []string{"gpu"}}))(t)
+	must(me.JoinFleet(ctx, homing.JoinFleet{Token: invitation.Token}))(t)
+	listener := listen(t, db, "5432")
+	check(t, me.WaitFor(ctx, "db.lab"))
+	for _, host := range []string{"db.lab.agent.internal:5432", "5432.db.lab.agent.internal"} {
+		adopt(t, must(me.DialContext(ctx, "tcp", host))(t))
+		equal(t, accept(t, listener).Fleets()[0].Tags, []string{"gpu"})
+	}
+	found := must(me.FindInFleet(ctx, "lab", homing.FindRequest{Query: "db"}))(t)
+	equal(t, found.Hits[0].NodeID, db.Client.Self().NodeID)
+}
+
 func FuzzOnlyAgentHostsAreAccepted(f *testing.F) {
 	for _, host := range []string{"a.b.agent.internal:1", "[fd00::1]:2", "[::1]", "253.0.0.1", ":"} {
 		f.Add(host)
 	}
 	f.Fuzz(func(t *testing.T, host string) {
-		peer, _ := homing.ParseHost(host)
+		peer, _ := homing.ParseHost(host, func(string) bool { return false })
 		inZone := strings.Contains(strings.ToLower(host), ".agent.internal")
 		equal(t, peer == "" || inZone || strings.HasPrefix(peer, "fd"), true)
 	})

@@ -19,15 +19,18 @@ __all__ = [
     "IdentityInvalid",
     "Internal",
     "Interrupted",
+    "InvitationInvalid",
     "KeyPermissions",
     "LimitReached",
     "NameTaken",
     "NoRoute",
     "NoSuchService",
+    "NotAMember",
     "NotFound",
     "PeerNotTrusted",
     "PeerOffline",
     "PermissionDenied",
+    "PolicyDenied",
     "PortInUse",
     "RateLimited",
     "RecordExpired",
@@ -136,6 +139,24 @@ class ScopeDenied(Error):
     """The peer's grant does not cover this service."""
 
     code = "scope_denied"
+
+
+class PolicyDenied(Error):
+    """The fleet's policy does not allow this access."""
+
+    code = "policy_denied"
+
+
+class NotAMember(Error):
+    """The agent is not a member of the fleet, or was removed."""
+
+    code = "not_a_member"
+
+
+class InvitationInvalid(Error):
+    """The invitation has expired, was revoked or is used up."""
+
+    code = "invitation_invalid"
 
 
 class Timeout(Error, TimeoutError):

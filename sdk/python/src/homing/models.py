@@ -11,11 +11,16 @@ from ._model import Model
 
 __all__ = [
     "AddedContent",
+    "AgentCounts",
+    "AgentDetails",
+    "AgentList",
     "AliasEntry",
     "AliasKind",
     "Aliases",
     "ApiError",
     "Asked",
+    "AttestationStatus",
+    "AttestedPeer",
     "AuditAnchor",
     "AuditConsistency",
     "AuditCosignature",
@@ -25,9 +30,11 @@ __all__ = [
     "BodyKind",
     "CardFacts",
     "Check",
+    "Claims",
     "Code",
     "ConfigValue",
     "ConfigView",
+    "ConsoleLink",
     "ContentItem",
     "ContentList",
     "DeliveryState",
@@ -51,6 +58,16 @@ __all__ = [
     "Exposed",
     "FetchProgress",
     "Fetched",
+    "Fleet",
+    "FleetChange",
+    "FleetDelegate",
+    "FleetDetails",
+    "FleetLedgers",
+    "FleetList",
+    "FleetMember",
+    "FleetMembers",
+    "FleetPolicy",
+    "FleetRemoval",
     "FollowReady",
     "Found",
     "FoundAgent",
@@ -59,13 +76,18 @@ __all__ = [
     "GossipStats",
     "GossipTraffic",
     "HealthItem",
+    "History",
     "InboxList",
     "InboxMessage",
     "IncomingStream",
     "Info",
+    "InvitationStatus",
+    "Invited",
     "Keeper",
+    "KnownAgent",
     "LayerTime",
     "ListenReady",
+    "Membership",
     "Mode",
     "Model",
     "Netcheck",
@@ -74,17 +96,24 @@ __all__ = [
     "OutboxList",
     "OutboxMessage",
     "Outcome",
+    "OwnEvidence",
     "Path",
     "PathKind",
+    "PeerAttestation",
     "PeerDiagnosis",
     "PeerStatus",
     "PeerSummary",
     "Pending",
     "PendingRequest",
+    "PlanRequest",
+    "PlanRun",
+    "PolicyRule",
+    "PolicyVerdict",
     "Pong",
     "Protocol",
     "Published",
     "PublishedCard",
+    "PublishedEvidence",
     "ReceivedFile",
     "RecordFacts",
     "Reference",
@@ -100,6 +129,7 @@ __all__ = [
     "ServedGateway",
     "ServedRegistry",
     "ServedRelay",
+    "ServiceRequirement",
     "ServiceView",
     "Services",
     "Severity",
@@ -117,6 +147,7 @@ __all__ = [
     "TrustShow",
     "TrustState",
     "TunFacts",
+    "VerdictState",
     "VerifiedProof",
     "Version",
 ]
@@ -152,6 +183,9 @@ Code = Literal[
     "peer_not_trusted",
     "trust_expired",
     "scope_denied",
+    "policy_denied",
+    "not_a_member",
+    "invitation_invalid",
     "timeout",
     "peer_offline",
     "no_route",
@@ -282,6 +316,14 @@ TrustState = Literal[
 ]
 """The state of trust between this agent and a peer."""
 
+VerdictState = Literal[
+    "unchecked",
+    "verified",
+    "rejected",
+    "expired",
+]
+"""The outcome of checking a peer's evidence."""
+
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class AddedContent(Model):
@@ -294,6 +336,60 @@ class AddedContent(Model):
     """The size of the file."""
     changed: bool
     """Whether the content was new to this agent."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class AgentCounts(Model):
+    """The number of agents that each filter selects."""
+
+    all: int
+    """All agents."""
+    direct: int
+    """Agents with a direct path."""
+    relayed: int
+    """Agents reached through a relay."""
+    away: int
+    """Trusted peers and fleet members that are not online."""
+    untrusted: int
+    """Agents without mutual trust."""
+    outdated: int
+    """Agents that run an older version than this one."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class AgentDetails(Model):
+    """The response to `GET /v1/agents/{peer}`."""
+
+    schema = "homing.agent/v1"
+    status: PeerStatus
+    """The path, trust and traffic."""
+    fleets: list[str]
+    """The fleets that it shares with this agent."""
+    their_network: NetworkFacts | None = None
+    """The network properties that the peer reported."""
+    their_why: str | None = None
+    """Why the path is relayed from the peer's point of view, derived from what it reported."""
+    services: list[str]
+    """The services in its record."""
+    record: str | None = None
+    """Its signed record, in base64."""
+    card: Any = None
+    """Its agent card, if the peer is connected and the card matches the digest in its record."""
+    history: list[Event]
+    """Its recent connections, paths and moves, oldest first."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class AgentList(Model):
+    """The response to `GET /v1/agents`."""
+
+    schema = "homing.agents/v1"
+    total: int
+    """The number of agents that match the search and the filter."""
+    counts: AgentCounts
+    """The number of agents that match the search, for each filter."""
+    agents: list[KnownAgent]
+    """The requested page."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -350,6 +446,48 @@ class Asked(Model):
     """How long it took."""
     why: str | None = None
     """Why it did not answer."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class AttestationStatus(Model):
+    """The response to `GET /v1/attestation`."""
+
+    schema = "homing.attestation/v1"
+    own: OwnEvidence | None = None
+    """This agent's published evidence; `None` if there is none."""
+    peers: list[PeerAttestation]
+    """The peers that must present evidence or have been asked for it."""
+    services: list[ServiceRequirement]
+    """The local services that require evidence."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class AttestedPeer(Model):
+    """The response to `POST /v1/attestation/check`."""
+
+    schema = "homing.attestation_verdict/v1"
+    name: str | None = None
+    """The peer's alias or, without one, the name it claims."""
+    address: str
+    """Its address."""
+    node_id: str
+    """Its node ID."""
+    state: VerdictState
+    """The outcome of the last check."""
+    reason: str
+    """The reason for the state. It may quote the peer."""
+    required: list[str]
+    """The requirements that the evidence was compared with."""
+    instance: str | None = None
+    """The instance that the verdict applies to."""
+    checked: datetime | None = None
+    """When the evidence was requested."""
+    expires: datetime | None = None
+    """When the verdict expires unless it is renewed."""
+    claims: list[Claims]
+    """The facts that the evidence establishes."""
+    bundle: str | None = None
+    """The bundle for `homing verify`, as the text of a file; `None` if the peer sent none."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -467,6 +605,22 @@ class Check(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class Claims(Model):
+    """The facts that a verified piece of evidence establishes."""
+
+    kind: str
+    """The technology that produced the evidence, such as `tdx` or `tpm`."""
+    measurements: dict[str, str]
+    """The measured values by name, in lowercase hexadecimal."""
+    advisories: list[str]
+    """The platform's open security advisories."""
+    problems: list[str]
+    """Findings that no requirement accepts, such as debug mode."""
+    endorsed: bool
+    """Whether the signing key chains to a trusted manufacturer."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class ConfigValue(Model):
     """One configuration value and where it came from."""
 
@@ -487,6 +641,21 @@ class ConfigView(Model):
     """The file that was or would be read."""
     values: list[ConfigValue]
     """The value of every configuration key."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ConsoleLink(Model):
+    """A link that signs one browser in to the console."""
+
+    schema = "homing.console/v1"
+    url: str
+    """The loopback URL, which works once."""
+    expires: datetime
+    """When the link expires if it is not used."""
+    agent: PeerSummary
+    """The agent that the console shows."""
+    read_only: bool
+    """Whether changes are forbidden."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -843,6 +1012,183 @@ class Fetched(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class Fleet(Model):
+    """A fleet and this agent's place in it."""
+
+    schema = "homing.fleet/v1"
+    name: str
+    """The fleet's name."""
+    id: str
+    """The fleet's permanent ID: 64 hex digits."""
+    state: str
+    """`member`, `joining`, `expired`, `removed`, `replaced` or `not_member`."""
+    membership: Membership | None = None
+    """This agent's membership, if it has one."""
+    can_sign: bool
+    """Whether this home directory holds a key that can sign for the fleet."""
+    members: int
+    """The number of known members. Only `GET /v1/fleets` counts others than this agent."""
+    policy_version: int | None = None
+    """The version of the policy; `None` if none is known."""
+    connected: bool
+    """Whether a member, relay or registry that follows the fleet is connected."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FleetChange(Model):
+    """The result of a change to a fleet."""
+
+    schema = "homing.fleet_change/v1"
+    fleet: str
+    """The fleet's name."""
+    changed: bool
+    """Whether this request changed anything."""
+    removed: list[str]
+    """The known members that lost their membership."""
+    invitation: str | None = None
+    """The invitation that a removed member joined with, which still admits new keys."""
+    published: bool
+    """Whether a running member has the change and is passing it on."""
+    confirmed_by: int
+    """The number of other nodes that have confirmed the change so far."""
+    update: str
+    """Everything that the fleet has signed; `POST /v1/fleets/apply` accepts it on any member."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FleetDelegate(Model):
+    """A key that can invite, remove and set the policy."""
+
+    name: str
+    """The name by which it can be revoked."""
+    key: str
+    """Its public key."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FleetDetails(Model):
+    """The response to `GET /v1/fleets/details`."""
+
+    schema = "homing.fleet_details/v1"
+    name: str
+    """The fleet's name."""
+    id: str
+    """The fleet's permanent ID."""
+    key: str
+    """The current fleet key, which differs from the ID after a rotation."""
+    delegates: list[FleetDelegate]
+    """The other keys that can sign."""
+    invitations: list[InvitationStatus]
+    """The known invitations."""
+    removals: list[FleetRemoval]
+    """The removed members."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FleetLedgers(Model):
+    """The response to `GET /v1/fleets/export`."""
+
+    schema = "homing.fleet_ledgers/v1"
+    updates: list[str]
+    """One update per fleet, as `POST /v1/fleets/apply` accepts it."""
+    uses: dict[str, int]
+    """The uses that this agent has counted, by invitation ID."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FleetList(Model):
+    """The response to `GET /v1/fleets`."""
+
+    schema = "homing.fleets/v1"
+    fleets: list[Fleet]
+    """The fleets that this agent has joined or can sign for."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FleetMember(Model):
+    """A member of a fleet, from this agent's view."""
+
+    node_id: str
+    """Its node ID."""
+    address: str
+    """Its address."""
+    fleet: str
+    """The fleet's name."""
+    fleet_id: str
+    """The fleet's ID."""
+    name: str | None = None
+    """The member's name within the fleet; it is reachable as `NAME.FLEET`."""
+    tags: list[str]
+    """The tags that the policy refers to."""
+    may_use: list[str] | None = None
+    """The only services that it may use; `None` leaves that to the policy."""
+    may_offer: list[str] | None = None
+    """The only services that it may offer; `None` leaves that to the policy."""
+    ephemeral: bool
+    """Whether the member disappears from lists soon after it stops."""
+    invitation: str | None = None
+    """The ID of the invitation that it joined with."""
+    since: datetime
+    """When it joined."""
+    expires: datetime
+    """When the membership expires unless it is renewed."""
+    renewable_until: datetime
+    """When its invitation expires, which ends automatic renewal."""
+    is_self: bool
+    """Whether it is this agent."""
+    online: bool
+    """Whether it is connected to this agent or to one of its neighbours."""
+    last_seen: datetime | None = None
+    """When it was last connected, if known."""
+    path: Path | None = None
+    """The current path; `None` without a link, because members connect only on demand."""
+    locations: list[str]
+    """The relays and direct addresses in its record, each as `host:port`."""
+    software: str | None = None
+    """Its program version, if known."""
+    moved: datetime | None = None
+    """When it last started or changed its location, if known."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FleetMembers(Model):
+    """The response to `GET /v1/fleets/members`."""
+
+    schema = "homing.fleet_members/v1"
+    fleet: str
+    """The fleet's name."""
+    members: list[FleetMember]
+    """The members that this agent knows, ordered by name."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FleetPolicy(Model):
+    """The response to `GET /v1/fleets/policy`."""
+
+    schema = "homing.fleet_policy/v1"
+    fleet: str
+    """The fleet's name."""
+    version: int
+    """The policy's version; the highest one takes precedence."""
+    default: str
+    """What happens if no rule matches: `allow` or `deny`."""
+    rules: list[PolicyRule]
+    """The rules, in order."""
+    text: str
+    """The policy as TOML."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class FleetRemoval(Model):
+    """The removal of a member."""
+
+    node_id: str
+    """The former member."""
+    at: datetime
+    """When it was removed."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class FollowReady(Model):
     """The first event of a message stream; no later message is missed."""
 
@@ -989,6 +1335,16 @@ class HealthItem(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class History(Model):
+    """The response to `GET /v1/history`."""
+
+    schema = "homing.history/v1"
+    events: list[Event]
+    """Up to 1,024 changes of paths, locations and trust since the daemon started, oldest
+    first."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class InboxList(Model):
     """The response to `GET /v1/inbox`: unacknowledged messages, oldest first."""
 
@@ -1027,7 +1383,8 @@ class InboxMessage(Model):
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class IncomingStream(Model):
-    """A stream that a peer has opened."""
+    """The `stream` event of `POST /v1/listen`: an incoming stream and its caller's
+    memberships."""
 
     schema = "homing.incoming_stream/v1"
     id: int
@@ -1036,6 +1393,8 @@ class IncomingStream(Model):
     """The service it was opened for."""
     peer: PeerSummary
     """The authenticated peer that opened the stream."""
+    fleets: list[Membership] = dataclasses.field(default_factory=list)
+    """The caller's memberships in the fleets that this agent is also in."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1103,6 +1462,53 @@ class Info(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class InvitationStatus(Model):
+    """An invitation and its current state."""
+
+    fleet: str
+    """The fleet's name."""
+    id: str
+    """The ID by which it can be revoked."""
+    tags: list[str]
+    """The tags that new members get."""
+    name: str | None = None
+    """The name or pattern that is reserved for new members."""
+    expires: datetime
+    """When it expires."""
+    uses: int | None = None
+    """How many agents can join; `None` means any number."""
+    ephemeral: bool
+    """Whether all new members are ephemeral."""
+    revoked: bool
+    """Whether it was revoked."""
+    used: int | None = None
+    """How many agents have used it; `None` unless this agent has counted any."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Invited(Model):
+    """A new invitation and its token."""
+
+    schema = "homing.fleet_invitation/v1"
+    token: str = dataclasses.field(repr=False)
+    """The secret to pass to `homing up --join`. It is not stored."""
+    fleet: str
+    """The fleet's name."""
+    id: str
+    """The ID by which it can be revoked."""
+    tags: list[str]
+    """The tags that new members get."""
+    name: str | None = None
+    """The name or pattern that is reserved for new members."""
+    expires: datetime
+    """When it expires."""
+    uses: int | None = None
+    """How many agents can join; `None` means any number."""
+    ephemeral: bool
+    """Whether all new members are ephemeral."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class Keeper(Model):
     """A peer that was asked to keep announcing a reference."""
 
@@ -1112,6 +1518,38 @@ class Keeper(Model):
     """When the keeper's copy expires; `None` until the keeper confirms."""
     trusted: bool
     """Whether trust is mutual, which keeping a reference requires."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class KnownAgent(Model):
+    """One agent in the list."""
+
+    name: str | None = None
+    """The peer's alias or, without one, the name it claims."""
+    address: str
+    """Its address."""
+    node_id: str
+    """Its node ID."""
+    path: Path | None = None
+    """How packets reach it; `None` if this agent does not keep a link to it."""
+    online: bool
+    """Whether it is connected to this agent or, for a fleet member, reported to be online."""
+    rtt_ms: float | None = None
+    """The measured round-trip time."""
+    trust: TrustState
+    """The state of trust, which is mutual between members of a fleet."""
+    fleets: list[str]
+    """The fleets that it shares with this agent."""
+    services: list[str]
+    """The services in its record."""
+    tags: list[str]
+    """The tags in its record and its memberships."""
+    software: str | None = None
+    """The program version that it reported."""
+    outdated: bool
+    """Whether that version is older than this agent's."""
+    last_seen: datetime | None = None
+    """When it was last heard from or, failing that, when it signed its record."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1131,6 +1569,34 @@ class ListenReady(Model):
     schema = "homing.listen_ready/v1"
     service: str
     """The service."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Membership(Model):
+    """An agent's verified membership of a fleet."""
+
+    fleet: str
+    """The fleet's name."""
+    fleet_id: str
+    """The fleet's ID."""
+    name: str | None = None
+    """The member's name within the fleet; it is reachable as `NAME.FLEET`."""
+    tags: list[str]
+    """The tags that the policy refers to."""
+    may_use: list[str] | None = None
+    """The only services that it may use; `None` leaves that to the policy."""
+    may_offer: list[str] | None = None
+    """The only services that it may offer; `None` leaves that to the policy."""
+    ephemeral: bool
+    """Whether the member disappears from lists soon after it stops."""
+    invitation: str | None = None
+    """The ID of the invitation that it joined with."""
+    since: datetime
+    """When it joined."""
+    expires: datetime
+    """When the membership expires unless it is renewed."""
+    renewable_until: datetime
+    """When its invitation expires, which ends automatic renewal."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1204,6 +1670,24 @@ class OutboxMessage(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class OwnEvidence(Model):
+    """The evidence whose digest is in this agent's record."""
+
+    kinds: list[str]
+    """The kinds of evidence."""
+    digest: str
+    """The digest in the record, 64 hexadecimal digits."""
+    issued: datetime
+    """When the evidence was produced."""
+    expires: datetime
+    """When it expires unless it is renewed."""
+    witnesses: int
+    """The number of witnesses that cosigned the checkpoint it is bound to."""
+    claims: list[Claims]
+    """The measurements, for the kinds that this agent can verify itself."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class Path(Model):
     """The path in use."""
 
@@ -1216,6 +1700,32 @@ class Path(Model):
     no direct path is attempted."""
     reason_text: str | None = None
     """The human-readable form of `reason`."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class PeerAttestation(Model):
+    """This agent's verdict on one peer."""
+
+    name: str | None = None
+    """The peer's alias or, without one, the name it claims."""
+    address: str
+    """Its address."""
+    node_id: str
+    """Its node ID."""
+    state: VerdictState
+    """The outcome of the last check."""
+    reason: str
+    """The reason for the state. It may quote the peer."""
+    required: list[str]
+    """The requirements that the evidence was compared with."""
+    instance: str | None = None
+    """The instance that the verdict applies to."""
+    checked: datetime | None = None
+    """When the evidence was requested."""
+    expires: datetime | None = None
+    """When the verdict expires unless it is renewed."""
+    claims: list[Claims]
+    """The facts that the evidence establishes."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1326,6 +1836,80 @@ class PendingRequest(Model):
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
+class PlanRequest(Model):
+    """The request body of `POST /v1/lab/plan`."""
+
+    agents: int
+    """The number of concurrent agents, from 2 to 10,000,000."""
+    lifetime_s: int
+    """The median lifetime of an agent, at least a minute."""
+    model: str | None = None
+    """The lifetime distribution; `None` means `exponential`."""
+    audit: bool = False
+    """Whether a verifiable audit trail is required."""
+    content: bool = False
+    """Whether the agents share content."""
+    self_contained: bool = False
+    """Whether to avoid external services."""
+    budget_s: int | None = None
+    """The time after which no trial starts, from 1 to 600; `None` means 90."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class PlanRun(Model):
+    """The latest plan. It is still running if it has neither a `report` nor an `error`."""
+
+    schema = "homing.lab_run/v1"
+    request: PlanRequest
+    """The fleet that is being planned."""
+    started: datetime
+    """When the simulations started."""
+    report: Any = None
+    """The output of `homing lab plan --json`."""
+    error: ApiError | None = None
+    """Why the plan failed."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class PolicyRule(Model):
+    """A rule of a fleet's policy."""
+
+    number: int
+    """Its position, counted from 1."""
+    action: str
+    """`allow` or `deny`."""
+    from_: list[str]
+    """The callers: `*`, `tag:TAG`, names or node IDs."""
+    to: list[str]
+    """The members being called, in the same form."""
+    services: list[str] | None = None
+    """The services covered; `None` means all."""
+    require: str | None = None
+    """The attestation that callers must present, if any."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class PolicyVerdict(Model):
+    """Whether one member may use a service of another, and why."""
+
+    schema = "homing.fleet_verdict/v1"
+    fleet: str
+    """The fleet's name."""
+    from_: str
+    """The caller, as given."""
+    to: str
+    """The member being called, as given."""
+    service: str
+    """The service or port."""
+    allowed: bool
+    """Whether access is allowed."""
+    rule: PolicyRule | None = None
+    """The deciding rule; `None` if the default or a limit outside the policy decided."""
+    reason: str
+    """A one-line explanation."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class Pong(Model):
     """The result of a successful ping."""
 
@@ -1358,6 +1942,17 @@ class PublishedCard(Model):
     """SHA-256 of `text`, 64 hexadecimal digits."""
     text: str
     """The card exactly as published."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class PublishedEvidence(Model):
+    """The response to `POST /v1/attestation`."""
+
+    schema = "homing.evidence_published/v1"
+    own: OwnEvidence | None = None
+    """The evidence; `None` after it was withdrawn."""
+    bundle: str | None = None
+    """The bundle for `homing verify`, as the text of a file."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1535,7 +2130,7 @@ class RelayLink(Model):
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class Resolution(Model):
-    """An agent's current verified record, and how it was found."""
+    """The response to `POST /v1/resolve`, including its attestation field."""
 
     schema = "homing.resolution/v1"
     name: str | None = None
@@ -1572,6 +2167,8 @@ class Resolution(Model):
     """Its agent card."""
     replicas: int | None = None
     """The number of DHT nodes that had returned the record; set only if `layer` is `dht`."""
+    attestation: str | None = None
+    """The digest of the evidence that the agent publishes. It has not been verified."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1623,6 +2220,17 @@ class ServedRelay(Model):
     """Connected clients."""
     allowed: list[str]
     """The node IDs that may use the relay; empty allows all."""
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class ServiceRequirement(Model):
+    """The request body of `POST /v1/attestation/services`, and an entry of
+    `AttestationStatus`."""
+
+    service: str
+    """The service, which does not have to be exposed yet."""
+    require: str | None = None
+    """The evidence that callers must present; `None` removes the requirement."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)

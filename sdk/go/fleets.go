@@ -1,0 +1,91 @@
+package homing
+
+import (
+	"context"
+	"net/url"
+	"slices"
+)
+
+// Fleets lists this agent's fleets. If there is only one, other methods accept an empty fleet name.
+func (c *Client) Fleets(ctx context.Context) (FleetList, error) {
+	return get[FleetList](ctx, c, "/v1/fleets")
+}
+
+// CreateFleet creates a fleet with this agent as its first member, and stores its key.
+func (c *Client) CreateFleet(ctx context.Context, request CreateFleet) (Fleet, error) {
+	return post[Fleet](ctx, c, "/v1/fleets", request)
+}
+
+// Invite creates a secret token that admits agents to a fleet.
+func (c *Client) Invite(ctx context.Context, request InviteRequest) (Invited, error) {
+	return post[Invited](ctx, c, "/v1/fleets/invite", request)
+}
+
+// JoinFleet joins a fleet with a token from [Client.Invite].
+func (c *Client) JoinFleet(ctx context.Context, request JoinFleet) (Fleet, error) {
+	return post[Fleet](ctx, c, "/v1/fleets/join", request)
+}
+
+// LeaveFleet ends this agent's membership.
+func (c *Client) LeaveFleet(ctx context.Context, fleet string) (Done, error) {
+	return post[Done](ctx, c, "/v1/fleets/leave", LeaveFleet{Fleet: fleet})
+}
+
+// FleetMembers lists the known members of a fleet.
+func (c *Client) FleetMembers(ctx context.Context, fleet string) (FleetMembers, error) {
+	return get[FleetMembers](ctx, c, query{"fleet": fleet}.on("/v1/fleets/members"))
+}
+
+// FindInFleet is [Client.Find] among the members of the named fleet.
+func (c *Client) FindInFleet(
+	ctx context.Context, fleet string, request FindRequest,
+) (Found, error) {
+	return post[Found](ctx, c, "/v1/find?fleet="+url.QueryEscape(fleet), request)
+}
+
+// FleetDetails lists a fleet's keys, invitations and removals.
+func (c *Client) FleetDetails(ctx context.Context, fleet string) (FleetDetails, error) {
+	return get[FleetDetails](ctx, c, query{"fleet": fleet}.on("/v1/fleets/details"))
+}
+
+// RemoveMember removes a member and closes its connections.
+func (c *Client) RemoveMember(ctx context.Context, request RemoveMember) (FleetChange, error) {
+	return post[FleetChange](ctx, c, "/v1/fleets/remove", request)
+}
+
+// RevokeInvitation revokes an invitation and removes everyone who used it.
+func (c *Client) RevokeInvitation(
+	ctx context.Context, request RevokeInvitation,
+) (FleetChange, error) {
+	return post[FleetChange](ctx, c, "/v1/fleets/revoke", request)
+}
+
+// ExportFleets returns everything that this agent's fleets have signed.
+func (c *Client) ExportFleets(ctx context.Context) (FleetLedgers, error) {
+	return get[FleetLedgers](ctx, c, "/v1/fleets/export")
+}
+
+// ApplyFleetUpdate publishes changes that were signed elsewhere.
+func (c *Client) ApplyFleetUpdate(ctx context.Context, update string) (FleetChange, error) {
+	return post[FleetChange](ctx, c, "/v1/fleets/apply", ApplyUpdate{Update: update})
+}
+
+// FleetPolicy returns a fleet's access policy.
+func (c *Client) FleetPolicy(ctx context.Context, fleet string) (FleetPolicy, error) {
+	return get[FleetPolicy](ctx, c, query{"fleet": fleet}.on("/v1/fleets/policy"))
+}
+
+// SetFleetPolicy signs and publishes a fleet's access policy.
+func (c *Client) SetFleetPolicy(ctx context.Context, request SetPolicy) (FleetChange, error) {
+	return post[FleetChange](ctx, c, "/v1/fleets/policy", request)
+}
+
+// TestFleetPolicy explains whether one member may use a service of another.
+func (c *Client) TestFleetPolicy(ctx context.Context, request TestPolicy) (PolicyVerdict, error) {
+	return post[PolicyVerdict](ctx, c, "/v1/fleets/policy/test", request)
+}
+
+func (c *Client) isFleet(ctx context.Context, name string) (bool, error) {
+	list, err := c.Fleets(ctx)
+	return slices.ContainsFunc(list.Fleets, func(f Fleet) bool { return f.Name == name }), err
+}
