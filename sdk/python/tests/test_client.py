@@ -79,7 +79,9 @@ async def test_waiting_for_trust_ends_with_the_decision(mesh: Mesh, me: Client) 
         await eventually(lambda: stranger.handshake(me, services="echo"))
         with pytest.raises(TimeoutError):
             await stranger.wait_trusted(me, timeout=0.05)
-        await eventually(lambda: me.approve(stranger))
+        while not (await me.pending()).requests:
+            await asyncio.sleep(0.05)
+        await me.approve(stranger)
         await stranger.wait_trusted(me, timeout=WAIT)
         assert (await me.trust_show(stranger)).trust.allowed == ["echo"]
 

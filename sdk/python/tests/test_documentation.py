@@ -18,7 +18,14 @@ EXAMPLES = ROOT / "examples"
 SNIPPETS = re.findall(r"```python\n(.*?)```", (PACKAGE / "README.md").read_text("utf-8"), re.DOTALL)
 
 
-@pytest.mark.parametrize("snippet", SNIPPETS, ids=range(len(SNIPPETS)))
+@pytest.mark.parametrize(
+    "snippet",
+    [
+        pytest.param(each, marks=pytest.mark.own_mesh if "fleet" in each else ())
+        for each in SNIPPETS
+    ],
+    ids=range(len(SNIPPETS)),
+)
 async def test_readme(
     snippet: str,
     mesh: Mesh,

@@ -11,9 +11,12 @@ from pathlib import Path
 from . import _binary, errors, models
 from ._api import Api, get
 from ._operations.agent import AgentOperations
+from ._operations.attestation import AttestationOperations
 from ._operations.base import FilePath, absolute, strings
+from ._operations.console import ConsoleOperations
 from ._operations.content import ContentOperations
 from ._operations.discovery import DiscoveryOperations
+from ._operations.fleets import FleetOperations
 from ._operations.messages import MessageOperations
 from ._operations.services import ServiceOperations
 from ._operations.trust import TrustOperations
@@ -47,8 +50,11 @@ class Identity:
 class Client(
     Identity,
     AgentOperations,
+    AttestationOperations,
+    ConsoleOperations,
     ContentOperations,
     DiscoveryOperations,
+    FleetOperations,
     MessageOperations,
     ServiceOperations,
     TrustOperations,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import Any
 
@@ -10,6 +11,7 @@ import httpcore
 import httpx
 
 from . import errors
+from ._api import get
 from ._tasks import within
 from ._tunnel import SocketStream, Tunnel
 from ._urls import PATTERNS, Route, route
@@ -29,6 +31,16 @@ def _raising(on_error: type[Exception], on_timeout: type[Exception]) -> Iterator
     except errors.Error as error:
         # The pool drops `__cause__`, so the error travels as the argument.
         raise (on_timeout if isinstance(error, errors.Timeout) else on_error)(error) from None
+
+
+async def disambiguate(tunnel: Tunnel, where: Route) -> Route:
+    """Reads `A.B.agent.internal` as a member if B is a fleet, as the gateway does."""
+    if where.as_member:
+        with contextlib.suppress(errors.Usage):  # The daemon predates fleets.
+            fleets = (await tunnel.api.call(get("/v1/fleets")))["fleets"]
+            if any(fleet["name"] == where.peer for fleet in fleets):
+                return where.as_member
+    return dataclasses.replace(where, as_member=None)
 
 
 class _NetworkStream(httpcore.AsyncNetworkStream):
@@ -89,7 +101,7 @@ class BaseTransport:
     body: type[Body]
 
     def __init__(self, tunnel: Tunnel, router: Callable[[str], Route] = route) -> None:
-        self._router = router
+        self._tunnel, self._router = tunnel, router
         self._pool = httpcore.AsyncConnectionPool(
             network_backend=_Backend(tunnel),
             max_connections=CONNECTIONS_MAX,
@@ -100,7 +112,7 @@ class BaseTransport:
     async def handle_async_request(self, request: Any) -> Any:
         with _translated(self.library):
             with _raising(httpcore.ConnectError, httpcore.ConnectTimeout):
-                where = self._router(str(request.url))
+                where = await disambiguate(self._tunnel, self._router(str(request.url)))
             try:
                 response = await self._send(request, where)
             except (httpcore.ReadError, httpcore.RemoteProtocolError):

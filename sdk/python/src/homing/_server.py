@@ -13,6 +13,7 @@ from ._resume import Host
 from ._streams import Stream, StreamWriter
 from ._tasks import Tasks, cancel
 from ._tunnel import Tunnel
+from .models import IncomingStream
 
 Handler = Callable[[asyncio.StreamReader, StreamWriter], Awaitable[None] | None]
 ACCEPTS_MAX = 64
@@ -80,13 +81,13 @@ class Acceptor:
     async def on_event(self, name: str, incoming: Any) -> None:
         if name == "stream":
             await self._slots.acquire()
-            self._tasks.spawn(self._accept(incoming))
+            self._tasks.spawn(self._accept(IncomingStream.from_json(incoming)))
 
-    async def _accept(self, incoming: dict[str, Any]) -> None:
+    async def _accept(self, incoming: IncomingStream) -> None:
         try:
             stream = await self._tunnel.accept(incoming, self._limit)
         except errors.Error as error:
-            logger.warning("cannot accept a stream to %s: %s", incoming["service"], error)
+            logger.warning("cannot accept a stream to %s: %s", incoming.service, error)
             return
         finally:
             self._slots.release()

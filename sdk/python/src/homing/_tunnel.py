@@ -21,7 +21,7 @@ from . import _descriptors, errors
 from ._api import READ_BYTES, Api, Connection, Request, disconnected, get, receive, target
 from ._streams import LIMIT_BYTES, Stream, aborted
 from ._tasks import Tasks, backoff, cancel
-from .models import PeerSummary
+from .models import IncomingStream, PeerSummary
 
 LOOKUPS_MAX = 8
 """Concurrent requests about streams, each of which needs a descriptor."""
@@ -69,11 +69,12 @@ class Tunnel:
         self.own(stream)
         return stream
 
-    async def accept(self, incoming: dict[str, Any], limit: int) -> SocketStream:
+    async def accept(self, incoming: IncomingStream, limit: int) -> SocketStream:
         """Accepts the stream that a listener's event announced."""
-        path = target("/v1/streams/{}", incoming["id"])
+        path = target("/v1/streams/{}", incoming.id)
         stream = await self._upgrade(await self.api.connect(wait=False), path, limit)
-        stream.describe(PeerSummary.from_json(incoming["peer"]), incoming["service"])
+        stream.describe(incoming.peer, incoming.service)
+        stream.extra["fleets"] = incoming.fleets
         return stream
 
     async def lookup(self, request: Request) -> Any:

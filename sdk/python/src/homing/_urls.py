@@ -19,6 +19,8 @@ class Route:
     service: str
     target: str
     base: str
+    as_member: "Route | None" = None
+    """For `A.B.agent.internal`, the route that applies instead if B is a fleet."""
 
     @property
     def host(self) -> str:
@@ -53,6 +55,7 @@ def route(url: str, default_service: str = "http") -> Route:
         raise _invalid(url) from None
     path, base = parts.path, f"{parts.scheme}://{parts.netloc}"
     peer, service = host, default_service if port in (None, 80, 443) else str(port)
+    query, as_member = parts.query and f"?{parts.query}", None
     if parts.scheme == "agent":
         if port is None and path.startswith("/.well-known/agent"):
             # An A2A client that was given `agent://PEER` asks for the card.
@@ -66,6 +69,9 @@ def route(url: str, default_service: str = "http") -> Route:
         match host.removesuffix(ZONE).split("."):
             case [name]:
                 peer = name
+            case [first, second]:
+                as_member = Route(f"{first}.{second}", service, (path or "/") + query, base)
+                service, peer = first, second
             case [service, node_id, "id"]:
                 peer = node_id
             case [service, address, "address"]:
@@ -77,7 +83,7 @@ def route(url: str, default_service: str = "http") -> Route:
     is_valid = re.fullmatch(r"[a-z0-9-]+(\.[a-z0-9-]+)?|[0-9a-f:]+", peer)
     if not is_valid or not re.fullmatch("[a-z0-9-]+", service):
         raise _invalid(url)
-    return Route(peer, service, (path or "/") + (parts.query and f"?{parts.query}"), base)
+    return Route(peer, service, (path or "/") + query, base, as_member)
 
 
 def _invalid(url: str) -> Usage:

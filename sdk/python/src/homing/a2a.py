@@ -36,13 +36,14 @@ def connect(
     Every request goes to that service, whichever host the agent's card names. `options` are passed
     to `a2a.client.create_client`.
     """
-    agent = route(url, "a2a")
     config = config or ClientConfig(supported_protocol_bindings=["JSONRPC", "HTTP+JSON"])
 
-    def to_agent(requested: str) -> Route:
-        return dataclasses.replace(agent, target=_target(requested))
-
     async def start() -> A2AClient:
+        agent = await _http.disambiguate(me._tunnel, route(url, "a2a"))
+
+        def to_agent(requested: str) -> Route:
+            return dataclasses.replace(agent, target=_target(requested))
+
         # The SDK would wrap errors such as `PeerOffline`, so connect once without it.
         (await me._tunnel.connect(agent.peer, agent.service)).abort()
         http = httpx.AsyncClient(transport=_http.Transport(me._tunnel, to_agent), timeout=TIMEOUT)

@@ -51,7 +51,7 @@ async def transport(me: Client, url: str) -> AsyncIterator[Any]:
     The default service is `mcp`, and it may be a Streamable HTTP or a stdio server. A server that
     was exposed by its port number needs the path.
     """
-    where = route(url, "mcp")
+    where = await _http.disambiguate(me._tunnel, route(url, "mcp"))
     stream = await me._tunnel.connect(where.peer, where.service, limit=MESSAGE_BYTES_MAX)
     if stream.extra["protocol"] != "http" and where.target == "/":
         async with _stdio(stream) as streams:

@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Iterable
 
 from .. import errors, models
-from .._api import get, post
+from .._api import get, post, target
 from .base import (
     Operations,
     Peer,
@@ -35,12 +35,13 @@ class DiscoveryOperations(Operations):
         tags: Iterable[str] = (),
         skills: Iterable[str] = (),
         protocols: Iterable[str] = (),
+        fleet: str | None = None,
         limit: int | None = None,
         timeout: float | None = None,
     ) -> models.Found:
         """Searches for agents that have all the tags and skills, and one of the protocols."""
         request = post(
-            "/v1/find",
+            target("/v1/find", fleet=fleet),
             query=query,
             tags=strings(tags),
             skills=strings(skills),

@@ -140,6 +140,34 @@ class Client(Wrapper[Async], _client.Identity):
     export_reference = blocking(Async.export_reference)
     fetch_content = blocking(Async.fetch_content)
 
+    fleets = blocking(Async.fleets)
+    create_fleet = blocking(Async.create_fleet)
+    join_fleet = blocking(Async.join_fleet)
+    leave_fleet = blocking(Async.leave_fleet)
+    fleet_members = blocking(Async.fleet_members)
+    fleet_details = blocking(Async.fleet_details)
+    invite = blocking(Async.invite)
+    remove_member = blocking(Async.remove_member)
+    revoke_invitation = blocking(Async.revoke_invitation)
+    export_fleets = blocking(Async.export_fleets)
+    apply_fleet_update = blocking(Async.apply_fleet_update)
+    fleet_policy = blocking(Async.fleet_policy)
+    set_fleet_policy = blocking(Async.set_fleet_policy)
+    test_fleet_policy = blocking(Async.test_fleet_policy)
+
+    agents = blocking(Async.agents)
+    agent = blocking(Async.agent)
+    history = blocking(Async.history)
+    open_console = blocking(Async.open_console)
+    close_console = blocking(Async.close_console)
+    start_lab_plan = blocking(Async.start_lab_plan)
+    lab_plan = blocking(Async.lab_plan)
+
+    attestation = blocking(Async.attestation)
+    publish_evidence = blocking(Async.publish_evidence)
+    attest_peer = blocking(Async.attest_peer)
+    require_evidence = blocking(Async.require_evidence)
+
 
 def _connecting(open_client: Callable[P, Awaitable[Async]]) -> Callable[P, Client]:
     @functools.wraps(open_client, assigned=())

@@ -1,0 +1,121 @@
+"""Fleets. `fleet` is a name or ID, and can be omitted if the agent knows only one."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from .. import models
+from .._api import get, post
+from .base import Operations, Peer, identify, seconds, strings
+
+
+class FleetOperations(Operations):
+    async def fleets(self) -> models.FleetList:
+        """Lists the fleets that this agent has joined or can sign for."""
+        return await self._call(models.FleetList, get("/v1/fleets"))
+
+    async def create_fleet(self, name: str, *, policy: str | None = None) -> models.Fleet:
+        """Creates a fleet and joins it. Without a TOML policy, all members reach each other."""
+        return await self._call(models.Fleet, post("/v1/fleets", name=name, policy=policy))
+
+    async def join_fleet(self, token: str, *, ephemeral: bool = False) -> models.Fleet:
+        """Joins a fleet. An ephemeral member disappears from lists soon after it stops."""
+        request = post("/v1/fleets/join", token=token, ephemeral=ephemeral)
+        return await self._call(models.Fleet, request)
+
+    async def leave_fleet(self, fleet: str | None = None) -> models.Done:
+        """Leaves a fleet."""
+        return await self._call(models.Done, post("/v1/fleets/leave", fleet=fleet))
+
+    async def fleet_members(self, fleet: str | None = None) -> models.FleetMembers:
+        """Lists the known members."""
+        return await self._call(models.FleetMembers, get("/v1/fleets/members", fleet=fleet))
+
+    async def fleet_details(self, fleet: str | None = None) -> models.FleetDetails:
+        """Lists a fleet's keys, invitations and removals."""
+        return await self._call(models.FleetDetails, get("/v1/fleets/details", fleet=fleet))
+
+    async def invite(
+        self,
+        fleet: str | None = None,
+        *,
+        tags: Iterable[str] = (),
+        lifetime: float | None = None,
+        uses: int | None = None,
+        ephemeral: bool = False,
+        name: str | None = None,
+        may_use: Iterable[str | int] | None = None,
+        may_offer: Iterable[str | int] | None = None,
+        membership_lifetime: float | None = None,
+        counter: str | None = None,
+        relays: Iterable[str] = (),
+        peers: Iterable[str] = (),
+    ) -> models.Invited:
+        """Creates a secret invitation token. `homing fleet invite --help` explains the options."""
+        request = post(
+            "/v1/fleets/invite",
+            fleet=fleet,
+            tags=strings(tags),
+            lifetime_s=seconds(lifetime),
+            uses=uses,
+            ephemeral=ephemeral,
+            name=name,
+            may_use=strings(may_use),
+            may_offer=strings(may_offer),
+            membership_lifetime_s=seconds(membership_lifetime),
+            counter=counter,
+            relays=strings(relays),
+            peers=strings(peers),
+        )
+        return await self._call(models.Invited, request)
+
+    async def remove_member(self, member: Peer, *, fleet: str | None = None) -> models.FleetChange:
+        """Removes a member and resets its streams."""
+        request = post("/v1/fleets/remove", member=identify(member), fleet=fleet)
+        return await self._call(models.FleetChange, request)
+
+    async def revoke_invitation(
+        self, invitation: str, *, fleet: str | None = None
+    ) -> models.FleetChange:
+        """Revokes an invitation by its ID or token, and removes everyone who used it."""
+        request = post("/v1/fleets/revoke", invitation=invitation, fleet=fleet)
+        return await self._call(models.FleetChange, request)
+
+    async def export_fleets(self) -> models.FleetLedgers:
+        """Exports everything that this agent's fleets have signed."""
+        return await self._call(models.FleetLedgers, get("/v1/fleets/export"))
+
+    async def apply_fleet_update(self, update: str) -> models.FleetChange:
+        """Publishes changes that were signed elsewhere."""
+        return await self._call(models.FleetChange, post("/v1/fleets/apply", update=update))
+
+    async def fleet_policy(self, fleet: str | None = None) -> models.FleetPolicy:
+        """Returns a fleet's access policy."""
+        return await self._call(models.FleetPolicy, get("/v1/fleets/policy", fleet=fleet))
+
+    async def set_fleet_policy(
+        self, policy: str, *, fleet: str | None = None
+    ) -> models.FleetChange:
+        """Signs and publishes an access policy, given as TOML."""
+        request = post("/v1/fleets/policy", policy=policy, fleet=fleet)
+        return await self._call(models.FleetChange, request)
+
+    async def test_fleet_policy(
+        self,
+        from_: Peer,
+        to: Peer,
+        service: str | int,
+        *,
+        fleet: str | None = None,
+        policy: str | None = None,
+    ) -> models.PolicyVerdict:
+        """Explains whether a member or `tag:TAG` may use a service, optionally under a draft."""
+        request = post(
+            "/v1/fleets/policy/test",
+            from_=identify(from_),
+            to=identify(to),
+            service=str(service),
+            fleet=fleet,
+            policy=policy,
+        )
+        return await self._call(models.PolicyVerdict, request)
