@@ -149,6 +149,9 @@ impl Fleets {
         if let Some(name) = membership.name.as_ref().filter(|_| is_contested && !is_renewal) {
             self.announce_holder(now, id, name);
         }
+        if is_valid && !is_renewal {
+            self.confirm_claim(now, &membership);
+        }
     }
 
     pub(super) fn on_leave(&mut self, from: NodeId, id: FleetId) {

@@ -222,6 +222,22 @@ impl Fleets {
         own.chain(round).chain(self.queries.values().map(|query| query.deadline)).min()
     }
 
+    /// Estimates the memory in use. Signed objects are held both encoded and parsed, and tree nodes
+    /// are taken to be half full.
+    #[must_use]
+    pub fn memory_bytes(&self) -> usize {
+        let fleet_bytes = self.fleets.values().map(|fleet| {
+            let notices = fleet.directory.ledger.notices().map(|notice| notice.bytes().len());
+            let members = fleet.directory.iter().map(|member| {
+                member.membership.bytes().len()
+                    + member.membership.notice().bytes().len()
+                    + size_of_val(member)
+            });
+            size_of::<Fleet>() + 2 * notices.chain(members).sum::<usize>()
+        });
+        size_of::<Self>() + 2 * self.peers.len() * size_of::<Peer>() + fleet_bytes.sum::<usize>()
+    }
+
     fn involved(&self) -> impl Iterator<Item = (FleetId, &Fleet)> {
         self.fleets
             .iter()

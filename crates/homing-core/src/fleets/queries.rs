@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use homing_base::fleet::{FleetId, Membership};
+use homing_base::fleet::{FleetId, Membership, Selector};
 use homing_base::{Mono, Name, NodeId, Now, Record, UnverifiedRecord};
 
 use super::directory::{Directory, Member};
@@ -161,6 +161,31 @@ impl Fleets {
         self.send(from, id, Exchange::Members(query, listings));
     }
 
+    /// Asks the seeds who holds a newly claimed name, if other tags claim it or a rule mentions it.
+    pub(super) fn confirm_claim(&mut self, now: Now, claim: &Membership) {
+        let (id, Some(name)) = (claim.fleet(), &claim.name) else { return };
+        let (directory, selector) = (&self.fleets[&id].directory, Selector::Name(name.clone()));
+        let mut rules = directory.ledger.policy().into_iter().flat_map(|(_, policy)| &policy.rules);
+        let matters = rules.any(|rule| rule.from == selector)
+            || directory.claimants(name).any(|other| !other.membership.has_tags(&claim.tags));
+        if matters && self.has_seed(id) && !self.public {
+            for (_, seed) in self.sources(now, id) {
+                self.send(seed, id, Exchange::Find(u64::MAX, AskKey::Name(name.clone())));
+            }
+        }
+    }
+
+    /// Tells a peer that has just connected if another member holds the name it claims.
+    pub(super) fn correct_claim(&mut self, now: Now, node: NodeId, id: FleetId) {
+        let listing = self.fleets.get(&id).and_then(|fleet| {
+            let name = fleet.directory.member(node)?.membership.name.as_ref()?;
+            Some(self.listing(now, &fleet.directory, fleet.directory.holder(now.wall, name)?))
+        });
+        if let Some(listing) = listing.filter(|holder| holder.member != node) {
+            self.send(node, id, Exchange::Holder(listing));
+        }
+    }
+
     /// Tells the watchers and the other claimants of a name who holds it.
     pub(super) fn announce_holder(&mut self, now: Now, id: FleetId, name: &Name) {
         let directory = &self.fleets[&id].directory;
@@ -191,7 +216,7 @@ impl Fleets {
         listings: Vec<Listing>,
     ) {
         let Some(mut query) = self.queries.remove(&request) else {
-            // An answer that missed its deadline still helps the next attempt.
+            // It answers `confirm_claim`, or missed its deadline and still helps the next attempt.
             return listings
                 .iter()
                 .take(1)

@@ -132,6 +132,9 @@ impl Fleets {
             if !greeting.reply && self.ledger(id).is_some_and(|ledger| ledger.digest() != digest) {
                 self.send_have(from, id, true);
             }
+            if is_first {
+                self.correct_claim(now, from, id);
+            }
             if let Some(application) = self.fleets.get_mut(&id).and_then(|f| f.application.as_mut())
             {
                 application.retry = application.retry.and(Some(now.mono));

@@ -102,10 +102,17 @@ impl Agent {
         self.outputs.push_back(Output::Confine { peer, scope });
     }
 
-    /// Admits connected members, and applies removals, expiry and the policy to all contacts.
+    /// Admits connected and wanted members, and applies removals, expiry and the policy.
     pub(super) fn review_contacts(&mut self, now: Now) {
+        if self.fleets.contacts.is_empty() && self.fleets.machine.ids(None).next().is_none() {
+            return;
+        }
         let greeted = self.fleets.up.keys().filter(|peer| self.fleets.machine.has_greeted(**peer));
-        for peer in greeted.chain(&self.fleets.in_use).copied().collect::<Vec<_>>() {
+        let dialled = self
+            .goals
+            .keys()
+            .filter_map(|goal| if let Goal::Peer(peer) = goal { Some(peer) } else { None });
+        for peer in greeted.chain(dialled).chain(&self.fleets.in_use).copied().collect::<Vec<_>>() {
             if self.is_contact(peer) || self.fleets.contacts.len() < CONTACTS_MAX {
                 self.add_contact(now, peer);
             }
