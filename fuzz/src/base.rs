@@ -4,6 +4,7 @@ use std::fmt::{Debug, Display};
 use std::str::FromStr;
 
 use homing_base::cbor::check_deterministic;
+use homing_base::fleet::{Ledger, Membership, Notice, Selector, Token};
 use homing_base::sign1::{self, Domain};
 use homing_base::time::{Timestamp, parse_duration};
 use homing_base::{
@@ -18,6 +19,7 @@ use crate::replay::Target;
 pub const TARGETS: &[Target] = &[
     ("record_parse", record_parse),
     ("statement_parse", statement_parse),
+    ("fleet_parse", fleet_parse),
     ("address_parse", address_parse),
     ("name_parse", name_parse),
     ("time_parse", time_parse),
@@ -27,6 +29,25 @@ pub const TARGETS: &[Target] = &[
     ("ipns_record", ipns_record),
     ("reference_parse", reference_parse),
 ];
+
+/// Checks that only a fleet's own key is accepted by an empty ledger, and that text forms round-trip.
+pub fn fleet_parse(data: &[u8]) {
+    if let Ok(notice) = Notice::parse(data) {
+        let by_fleet = notice.signer() == notice.fleet().0;
+        assert!(Ledger::restore(vec![notice]).is_err() || by_fleet);
+    }
+    if let Ok(membership) = Membership::parse(data) {
+        let invitation = membership.invitation();
+        assert!(membership.until <= invitation.expires && membership.tags == invitation.tags);
+    }
+    let text = String::from_utf8_lossy(data);
+    if let Ok(printed) = text.parse::<Token>().map(|token| token.to_string()) {
+        assert_eq!(printed.parse::<Token>().map(|token| token.to_string()), Ok(printed));
+    }
+    if let Ok(selector) = text.parse::<Selector>() {
+        assert_eq!(selector.to_string().parse(), Ok(selector));
+    }
+}
 
 /// Parses the input both as a signed record and as a payload signed by an attacker.
 pub fn record_parse(data: &[u8]) {

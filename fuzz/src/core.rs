@@ -2,6 +2,7 @@
 
 use homing_core::Message;
 use homing_core::dht::wire;
+use homing_core::fleets::wire::FleetMessage;
 use homing_core::gossip;
 use homing_core::message::EndpointProof;
 use homing_core::messages::wire as mail;
@@ -18,12 +19,20 @@ pub const TARGETS: &[Target] = &[
     ("message_decode", message_decode),
     ("dht_message", dht_message),
     ("gossip_message", gossip_message),
+    ("fleet_message", fleet_message),
     ("mail_message", mail_message),
     ("reference_note", reference_note),
     ("port_word", port_word),
     ("consistency_proof", consistency_proof),
     ("session_frames", session_frames),
 ];
+
+/// Checks that a fleet message survives a round trip.
+pub fn fleet_message(data: &[u8]) {
+    if let Ok(message) = FleetMessage::decode(data) {
+        assert_eq!(FleetMessage::decode(&message.encode()), Ok(message));
+    }
+}
 
 /// Checks that mesh messages and endpoint proofs survive a round trip.
 pub fn message_decode(data: &[u8]) {

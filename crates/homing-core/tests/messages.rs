@@ -203,3 +203,51 @@ proptest! {
         let _ = Message::decode(&bytes);
     }
 }
+
+#[test]
+fn fleet_messages_match_their_vectors() {
+    use homing_base::fleet::{FleetId, NoticeId};
+    use homing_core::fleets::wire::{Exchange, FleetMessage, Greeting, Listing, Summary};
+
+    let (fleet, digest, member) = (FleetId(key().public()), NoticeId([7; 16]), key().node_id());
+    let opaque = || vec![0xd2].into();
+    let fleets = vec![Summary { fleet, name: "research".parse().unwrap(), digest }];
+    let listing = Listing {
+        member,
+        membership: opaque(),
+        record: None,
+        holds_name: true,
+        left: false,
+        presence: Default::default(),
+    };
+    let about = |exchange| FleetMessage::About(fleet, exchange);
+    let valid = [
+        (
+            "greeting",
+            FleetMessage::Greeting(Greeting { fleets, memberships: vec![opaque()], reply: true }),
+        ),
+        ("have", about(Exchange::Have { ids: vec![digest], reply: true })),
+        ("notices", about(Exchange::Notices { notices: vec![opaque()], digest })),
+        ("find", about(Exchange::Find(1, AskKey::NodeId(member)))),
+        ("list", about(Exchange::List(2, member))),
+        ("members", about(Exchange::Members(2, vec![listing.clone()]))),
+        ("holder", about(Exchange::Holder(listing.clone()))),
+        ("apply", about(Exchange::Apply(opaque()))),
+        ("certificate", about(Exchange::Certificate(opaque()))),
+        ("used_up", about(Exchange::UsedUp)),
+        ("leave", about(Exchange::Leave)),
+    ]
+    .map(|(name, message)| {
+        let bytes = message.encode();
+        assert_eq!(FleetMessage::decode(&bytes), Ok(message));
+        json!({"name": name, "bytes": data_encoding::HEXLOWER.encode(&bytes)})
+    });
+    let long = about(Exchange::Members(2, vec![listing; 17])).encode();
+    let (bytes, error) =
+        (data_encoding::HEXLOWER.encode(&long), kind(&FleetMessage::decode(&long).unwrap_err()));
+    let invalid = [json!({"name": "17 members", "bytes": bytes, "error": error})];
+    compare(
+        "fleet-messages.json",
+        &json!({"schema": "homing.vectors/v1", "about": "spec/20-fleets.md", "valid": valid, "invalid": invalid}),
+    );
+}

@@ -6,6 +6,7 @@
 mod arbitrary;
 mod attestation;
 mod cbor;
+mod fleet;
 mod foreign_cose;
 mod foreign_ipns;
 mod identity;

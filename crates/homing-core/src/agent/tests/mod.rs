@@ -3,6 +3,7 @@
 mod attestation;
 mod cards;
 mod dht;
+mod fleets;
 mod gossip;
 mod handshakes;
 mod instances;

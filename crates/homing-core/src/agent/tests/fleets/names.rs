@@ -1,0 +1,76 @@
+//! Names and the roster.
+
+use super::*;
+
+#[test]
+fn a_replacement_takes_over_a_name_and_the_commands_waiting_for_it() {
+    let (mut fleet, db, _) = Fleet::new(member);
+    fleet.open_stream(WORKER);
+    fleet.world.dark.insert(DB);
+    let waiting =
+        fleet.world.begin(WORKER, Command::Ping { peer: name("postgres"), timeout: secs(10) });
+    fleet.add(3, "postgres", &db);
+    assert!(
+        matches!(fleet.world.replies[&waiting], Ok(Answer::Pinged { peer, .. }) if peer == id(3))
+    );
+    fleet.world.dark.clear();
+    fleet.add(DB, "postgres", &db);
+    assert_eq!(fleet.connect(WORKER, "postgres.research", "5432"), Ok(id(3)));
+    assert_eq!(fleet.view(DB).name_holder, Some(id(3)));
+}
+
+#[test]
+fn neither_outsiders_nor_other_tags_take_a_name() {
+    let (mut fleet, _, worker) = Fleet::new(member);
+    fleet.start(3, "postgres");
+    fleet.add(4, "postgres", &worker);
+    // The worker meets the impostor before it has heard of the database.
+    fleet.world.command(4, ping(WORKER)).unwrap();
+    fleet.open_stream(WORKER);
+    assert_eq!(fleet.connect(WORKER, "postgres", "5432"), Ok(id(DB)));
+    assert_eq!(fleet.view(4).name_holder, Some(id(DB)));
+    assert_refused(fleet.connect(3, "postgres.research", "5432"), "not a member");
+}
+
+#[test]
+fn a_tag_or_a_reservation_beats_an_earlier_claim() {
+    let (mut fleet, db, worker) = Fleet::new(member);
+    fleet.add(3, "db-1", &worker);
+    fleet.add(4, "db-1", &db);
+    assert_eq!(fleet.connect(WORKER, "db-1", "ping"), Ok(id(4)));
+    fleet.add(5, "vault", &worker);
+    let reserved = fleet.invite("db", |invitation| invitation.names = "vault".parse().ok());
+    fleet.add(6, "vault", &reserved);
+    assert_eq!(fleet.connect(WORKER, "vault", "ping"), Ok(id(6)));
+}
+
+#[test]
+fn the_roster_is_paged_and_omits_departed_members() {
+    let (mut fleet, ..) = Fleet::new(member);
+    let batch = fleet.invite("batch", |invitation| invitation.ephemeral = Some(true));
+    (10..28).for_each(|n| fleet.add(n, &format!("batch-{n}"), &batch));
+    let roster = fleet.roster(ADMIN);
+    assert_eq!(roster.len(), 20);
+    assert!(
+        roster
+            .iter()
+            .all(|entry| entry.presence.online && entry.holds_name && entry.record.is_some())
+    );
+    fleet.world.kill(10);
+    fleet.world.kill(DB);
+    fleet.command(WORKER, FleetCommand::Leave(fleet.ledger.id())).unwrap();
+    fleet.world.run_for(secs(11));
+    let roster = fleet.roster(ADMIN);
+    assert_eq!(roster.len(), 18);
+    assert_eq!(roster.iter().filter(|entry| !entry.presence.online).count(), 1);
+}
+
+#[test]
+fn a_rule_for_a_name_does_not_apply_to_an_impostor() {
+    let (mut fleet, db, _) = Fleet::new(member);
+    fleet.set_policy(&POLICY.replace("tag:worker", "worker-1"));
+    fleet.add(3, "worker-1", &db);
+    assert_eq!(fleet.connect(3, "postgres", "ping"), Ok(id(DB)));
+    assert!(!fleet.authorizes(DB, 3, "5432"));
+    fleet.open_stream(WORKER);
+}
