@@ -19,6 +19,7 @@ pub mod dial;
 pub mod disk;
 pub mod error_log;
 pub mod fault;
+pub mod fleets;
 pub mod gossip;
 pub mod hostile;
 pub mod lab;

@@ -25,6 +25,16 @@ const SMALL: [&str; 10] = [
 ];
 
 #[test]
+fn a_fleet_is_compared_with_one_of_a_hundred_members() {
+    let home = Home::new();
+    let answer =
+        home.json(&["lab", "fleet", "--members", "20", "--duration", "3m", "--hostile", "50%"]);
+    assert_eq!(answer["fleet"]["members"], 20);
+    assert_eq!(answer["baseline"]["attacks"]["forged"]["accepted"], 0);
+    assert_eq!(answer["baseline"]["calls_failed"], 0);
+}
+
+#[test]
 fn the_trace_depends_on_the_seed() {
     let home = Home::new();
     let trace = |seed: &str| {

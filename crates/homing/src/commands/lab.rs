@@ -7,6 +7,7 @@
 
 mod compare;
 mod fleet;
+mod membership;
 mod plan;
 mod record;
 mod roster;
@@ -34,6 +35,7 @@ enum LabCommand {
     Simulate(Box<simulate::SimulateArgs>),
     Compare(Box<compare::CompareArgs>),
     Plan(plan::PlanArgs),
+    Fleet(membership::MembershipArgs),
     Record(record::RecordArgs),
 }
 
@@ -42,6 +44,7 @@ pub(crate) async fn run(session: &Session, args: LabArgs) -> Outcome {
         LabCommand::Simulate(args) => simulate::run(session, &args).await,
         LabCommand::Compare(args) => compare::run(session, &args).await,
         LabCommand::Plan(args) => plan::run(session, &args).await,
+        LabCommand::Fleet(args) => membership::run(session, &args).await,
         LabCommand::Record(args) => record::run(session, &args).await,
     }
 }

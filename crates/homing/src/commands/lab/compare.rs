@@ -47,7 +47,7 @@ pub(crate) struct CompareArgs {
 const BARE_SHARE_MAX: f64 = 4.0;
 
 /// Parses a turnover such as `20%` or `0.2`.
-fn turnover(text: &str) -> Result<f64, String> {
+pub(super) fn turnover(text: &str) -> Result<f64, String> {
     let (number, factor) = match text.strip_suffix('%') {
         Some(number) => (number.trim(), 0.01),
         None => (text, 1.0),

@@ -181,22 +181,7 @@ impl RunFlags {
             });
             (run, played)
         });
-        let timeout = async {
-            match session.timeout {
-                Some(timeout) => tokio::time::sleep(timeout).await,
-                None => std::future::pending().await,
-            }
-        };
-        tokio::pin!(playing);
-        let (exit_code, ended) = tokio::select! {
-            ended = &mut playing => (OK, ended),
-            exit = interrupted() => { stop.store(true, Ordering::Relaxed); (exit, playing.await) }
-            () = timeout => { stop.store(true, Ordering::Relaxed); (Code::Timeout.exit(), playing.await) }
-        };
-        if terminal {
-            output::say_over("");
-        }
-        let (run, played) = ended.map_err(|e| ApiError::new(Code::Internal, e.to_string()))?;
+        let (exit_code, (run, played)) = until_stopped(session, &stop, playing).await?;
         let trials = played.map_err(|e| run_error(&e))?;
         let done = trials.iter().filter(|(_, trial)| !trial.figures.partial).count();
         let all = run.request.jobs.len();
@@ -222,6 +207,30 @@ impl RunResults {
     pub(super) fn outcome(self) -> Outcome {
         self.interruption.map_or(Ok(OK), Err)
     }
+}
+
+/// Waits for a simulation, setting `stop` on a signal or timeout, and returns the exit status too.
+pub(super) async fn until_stopped<T>(
+    session: &Session,
+    stop: &AtomicBool,
+    task: tokio::task::JoinHandle<T>,
+) -> Result<(u8, T), ApiError> {
+    let timeout = async {
+        match session.timeout {
+            Some(timeout) => tokio::time::sleep(timeout).await,
+            None => std::future::pending().await,
+        }
+    };
+    tokio::pin!(task);
+    let (exit_code, ended) = tokio::select! {
+        ended = &mut task => (OK, ended),
+        exit = interrupted() => { stop.store(true, Ordering::Relaxed); (exit, task.await) }
+        () = timeout => { stop.store(true, Ordering::Relaxed); (Code::Timeout.exit(), task.await) }
+    };
+    if std::io::stderr().is_terminal() {
+        output::say_over("");
+    }
+    Ok((exit_code, ended.map_err(|e| ApiError::new(Code::Internal, e.to_string()))?))
 }
 
 /// Waits for Ctrl-C or SIGTERM and returns the matching exit status.

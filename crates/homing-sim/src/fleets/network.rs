@@ -1,0 +1,111 @@
+//! Delivers fleet messages between nodes, and measures their traffic and state.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use homing_base::{IdentityKey, Mono, NodeId, Now, Wall};
+use homing_core::fleets::wire::FleetMessage;
+use homing_core::fleets::{Fleets, FleetsOutput, PeerInfo};
+
+pub(super) struct Node {
+    pub fleets: Fleets,
+    is_relay: bool,
+    /// The size of each stored row.
+    rows: BTreeMap<Vec<u8>, usize>,
+}
+
+impl Node {
+    pub(super) fn state_bytes(&self) -> usize {
+        self.rows.iter().map(|(key, size)| key.len() + size).sum()
+    }
+}
+
+pub(super) struct Network {
+    pub now: Now,
+    pub nodes: BTreeMap<NodeId, Box<Node>>,
+    /// The signed records that accompany answers.
+    pub records: BTreeMap<NodeId, Vec<u8>>,
+    /// Bytes sent or received by nodes other than relays.
+    pub member_bytes: u64,
+}
+
+impl Network {
+    pub(super) fn new() -> Self {
+        let now = Now { mono: Mono(0), wall: Wall(1_795_230_000_000) };
+        Self { now, nodes: BTreeMap::new(), records: BTreeMap::new(), member_bytes: 0 }
+    }
+
+    pub(super) fn add(&mut self, key: IdentityKey, is_relay: bool) -> NodeId {
+        let id = key.node_id();
+        let fleets = Fleets::new(self.now, key, is_relay, "simulator".into());
+        self.nodes.insert(id, Box::new(Node { fleets, is_relay, rows: BTreeMap::new() }));
+        id
+    }
+
+    /// Calls a node and delivers messages until the network is quiet.
+    pub(super) fn call<T>(&mut self, id: NodeId, action: impl FnOnce(&mut Fleets, Now) -> T) -> T {
+        let result = action(&mut self.nodes.get_mut(&id).expect("a running node").fleets, self.now);
+        self.settle([id].into());
+        result
+    }
+
+    /// Links two identities; one without a node is played by the caller.
+    pub(super) fn connect(&mut self, a: NodeId, b: NodeId) {
+        for (here, there) in [(a, b), (b, a)] {
+            let is_relay = self.nodes.get(&there).is_some_and(|node| node.is_relay);
+            if let Some(node) = self.nodes.get_mut(&here) {
+                node.fleets.handle_peer_up(
+                    there,
+                    PeerInfo { seed: is_relay, public: is_relay, software: None },
+                );
+            }
+        }
+        self.settle([a, b].into());
+    }
+
+    pub(super) fn disconnect(&mut self, a: NodeId, b: NodeId) {
+        for (here, there) in [(a, b), (b, a)] {
+            if let Some(node) = self.nodes.get_mut(&here) {
+                node.fleets.handle_peer_down(self.now, there);
+            }
+        }
+    }
+
+    /// Delivers a message that the caller has made up.
+    pub(super) fn inject(&mut self, from: NodeId, to: NodeId, message: FleetMessage) {
+        self.deliver(from, to, message);
+        self.settle([to].into());
+    }
+
+    fn settle(&mut self, mut busy: VecDeque<NodeId>) {
+        while let Some(id) = busy.pop_front() {
+            while let Some(node) = self.nodes.get_mut(&id)
+                && let Some(output) = node.fleets.poll_output()
+            {
+                match output {
+                    FleetsOutput::Send(to, message) => {
+                        self.deliver(id, to, message);
+                        busy.push_back(to);
+                    }
+                    FleetsOutput::Persist(write) => {
+                        node.rows.remove(&write.key);
+                        node.rows.extend(write.value.map(|value| (write.key, value.len())));
+                    }
+                    _ => {}
+                }
+            }
+        }
+    }
+
+    fn deliver(&mut self, from: NodeId, to: NodeId, mut message: FleetMessage) {
+        for listing in message.listings_mut() {
+            listing.record = self.records.get(&listing.member).cloned().map(Into::into);
+        }
+        let bytes = message.encode();
+        let ends = [from, to].into_iter().filter_map(|id| self.nodes.get(&id));
+        self.member_bytes += (ends.filter(|node| !node.is_relay).count() * bytes.len()) as u64;
+        if let Some(node) = self.nodes.get_mut(&to) {
+            let message = FleetMessage::decode(&bytes).expect("a well-formed message");
+            node.fleets.handle_message(self.now, from, message);
+        }
+    }
+}
