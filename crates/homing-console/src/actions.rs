@@ -61,7 +61,10 @@ async fn change(backend: &Backend, path: &str, form: &Fields) -> Result<String, 
     let (peer, name, fleet) = (form.text("peer"), form.text("name"), form.text("fleet"));
     let (operation, body, message) = match path {
         "/grant" if form.optional("services").or(form.optional("expiry")).is_none() => {
-            return Err(ApiError::new(Code::Usage, "enter services such as mcp, or an expiry such as 30d"));
+            return Err(ApiError::new(
+                Code::Usage,
+                "enter services such as mcp, or an expiry such as 30d",
+            ));
         }
         "/grant" => {
             let mut body = terms(form)?;

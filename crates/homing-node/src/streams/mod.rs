@@ -11,8 +11,8 @@
 
 mod bytes;
 mod carry;
-mod evidence;
 mod console;
+mod evidence;
 mod listener;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
