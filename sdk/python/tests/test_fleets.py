@@ -53,8 +53,7 @@ async def test_a_service_admits_only_the_required_evidence(
         with pytest.raises(homing.AttestationRejected):
             await worker.open(me, "vault")
 
-    build, statement = tmp_path / "build", tmp_path / "statement"
-    build.write_text("a program")
+    build, statement = homing.find_binary(), tmp_path / "statement"
     mesh["worker"].run("attest", "sign", "--binary", str(build), "--to", str(statement))
     await worker.publish_evidence(software=statement.read_text().strip())
     for service, kind in ("vault", "tdx"), ("builds", "software"):
