@@ -50,14 +50,16 @@ impl Agent {
             return Gate::Closed(reason.to_owned());
         }
         let finished = self.attestation.peers.entry(peer).or_default().finished;
-        if standing == Standing::Unchecked || now.mono.since(finished) >= RETRY_MIN {
-            self.challenge(now, peer);
-            return Gate::Wait;
+        // A caller with a negative verdict does not wait for a challenge that hangs.
+        let may_improve = match self.open_challenge(peer) {
+            Some(challenge) => now.mono.since(challenge.started.mono) < RETRY_MIN,
+            None => now.mono.since(finished) >= RETRY_MIN,
+        };
+        if standing != Standing::Unchecked && !may_improve {
+            return Gate::Closed(reason.to_owned());
         }
-        match self.is_being_challenged(peer) {
-            true => Gate::Wait,
-            false => Gate::Closed(reason.to_owned()),
-        }
+        self.challenge(now, peer);
+        Gate::Wait
     }
 
     /// Starts watching a service's requirement for this peer, unless it has reached the limit.

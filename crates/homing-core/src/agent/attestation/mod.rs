@@ -110,9 +110,9 @@ impl Agent {
             && self.candidates.get(&challenge.peer).is_none_or(|d| d.endpoint == challenge.endpoint)
     }
 
-    fn is_being_challenged(&self, peer: NodeId) -> bool {
+    fn open_challenge(&self, peer: NodeId) -> Option<&Challenge> {
         let in_flight = self.attestation.peers.get(&peer).and_then(|a| a.in_flight.as_ref());
-        in_flight.is_some_and(|challenge| self.is_current(challenge))
+        in_flight.filter(|challenge| self.is_current(challenge))
     }
 
     /// Challenges a connected peer for the required kinds, unless that is already under way.
@@ -120,7 +120,7 @@ impl Agent {
         let Some(mut challenge) = self.challenge_for(now, peer) else { return };
         challenge.kinds =
             self.all_requirements(now, peer).iter().flat_map(Requirement::kinds).copied().collect();
-        if !challenge.kinds.is_empty() && !self.is_being_challenged(peer) {
+        if !challenge.kinds.is_empty() && self.open_challenge(peer).is_none() {
             self.attestation.peers.entry(peer).or_default().in_flight = Some(challenge.clone());
             self.outputs.push_back(Output::Attestation(AttestationRequest::Challenge(challenge)));
         }

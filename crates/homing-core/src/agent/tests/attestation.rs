@@ -104,7 +104,10 @@ fn evidence_is_renewed_in_time_and_closes_streams_when_it_runs_out() {
     assert!(
         world.events(1).iter().any(|e| matches!(e, Event::Attestation { state: "expired", .. }))
     );
-    assert!(matches!(world.command(1, stream(&first)), Err(Failure::Unattested { .. })));
+    let refused = world.command(1, stream(&first));
+    assert!(
+        matches!(refused, Err(Failure::Unattested { reason, .. }) if reason.contains("expired"))
+    );
 }
 
 #[test]
