@@ -95,6 +95,7 @@ impl Node {
         };
         // The core logs only the verdicts that govern access.
         if request.published || request.require.is_some() {
+            let reason = format!("{reason} (one-off check)");
             let entry =
                 EvidenceVerdict::attestation(peer, findings.digest, standing.label(), &reason);
             verifier.tell(AttestationCommand::Log(entry)).await?;

@@ -128,3 +128,11 @@ async fn a_heartbeat_is_signed_fresh_and_rising() {
     let view = server.get("/v1/entities/a").await.ok(200);
     assert_eq!((&view["status"], &view["heartbeat"]), (&"active".into(), &at.to_string().into()));
 }
+
+#[tokio::test]
+async fn a_listing_shows_the_evidence_digest_of_its_record() {
+    let server = Server::start().await;
+    let attested = AgentRecord { attestation: Some([0xab; 32]), ..content(&key(1), "planner", 1) };
+    let view = server.register(&attested.sign(&key(1)).unwrap()).await.ok(201);
+    assert_eq!(view["attestation"], "ab".repeat(32));
+}

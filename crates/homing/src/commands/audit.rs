@@ -282,6 +282,7 @@ fn export_log(session: &Session, dir: &Path) -> Outcome {
 
 /// Runs `homing verify`.
 pub(crate) async fn verify(session: &Session, args: &VerifyArgs) -> Outcome {
+    super::attest::bundle::refuse_raw_evidence(&args.bundle)?;
     let json = input::text(&args.bundle)?;
     if args.attestation.applies_to(&json) {
         return args.attestation.verify(session, &json, &args.witness);

@@ -168,7 +168,7 @@ fn explanation(message: &OutboxMessage) -> String {
         "disk_full" => "the peer has too little disk space, or cannot write to it",
         "inbox_full" => "the peer's inbox is full, or it cannot write to its disk",
         "not_trusted" => "the peer does not trust this agent",
-        "scope_denied" => "the peer does not accept messages from this agent",
+        "scope_denied" => "the peer does not accept messages from this agent, or needs attestation",
         "too_large" => "the file exceeds the peer's messages.file_bytes_max",
         "file_changed" => "the file was modified, moved or made unreadable",
         "file_corrupt" => "the received data did not match the checksum",

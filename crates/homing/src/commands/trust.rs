@@ -14,6 +14,7 @@ use homing_base::Service;
 use tokio::time::Instant;
 
 use super::attest::require::{RequireArgs, report_verdict};
+use super::attest::view::{self, WithAttestation};
 use super::{OK, Outcome};
 use crate::output;
 use crate::render::{Table, fields, time, words};
@@ -374,7 +375,12 @@ fn list_text(list: &TrustList) -> String {
 async fn show(session: &Session, peer: &str) -> Outcome {
     let shown = session.client()?.trust_show(peer).await?;
     let names = || vec![shown.entry.peer.node_id.to_string()];
-    session.out.result(&shown, names, || entry_text(&shown.entry));
+    let attestation = view::fetch(session).await;
+    let verdict = attestation.verdict_on(shown.entry.peer.node_id);
+    let all = WithAttestation { output: &shown, attestation: verdict };
+    session.out.result(&all, names, || {
+        entry_text(&shown.entry) + &verdict.map(view::conditions).unwrap_or_default()
+    });
     Ok(OK)
 }
 

@@ -81,6 +81,7 @@ fn the_policy_decides_when_an_agent_moves_between_tpms() {
     ok(&a, &format!("approve b --require tpm --measurement {first_key}"));
     shows(&b, "connect a secret", "classified");
     shows(&a, "status", "attestation verified: tpm (pinned key)");
+    shows(&a, "trust show b", &format!("requires tpm,{first_key}"));
 
     drop(daemon);
     let (second, moved) = (Swtpm::start().unwrap(), b.with_same_key());
@@ -206,6 +207,10 @@ fn published_evidence_is_in_the_record_and_verifies_offline() {
     shows(&b, "info --json", "\"witnesses\": 1");
     let digest = ok(&b, &format!("attest --to {file}"))["own"]["digest"].clone();
     shows(&a, "resolve b", digest.as_str().unwrap());
+    let card = b.path("agent-card.json").display().to_string();
+    ok(&b, &format!("card init {card}"));
+    ok(&b, &format!("card publish {card}"));
+    shows(&a, "card show b", digest.as_str().unwrap());
     ok(&a, &format!("attest b --published --require tpm --measurement {key}"));
     drop(daemon);
 

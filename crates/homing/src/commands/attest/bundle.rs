@@ -1,8 +1,11 @@
 //! `homing verify` for attestation bundles.
 
+use std::path::Path;
+
 use clap::Args;
 use homing_api::{ApiError, Code, Described};
 use homing_attest::collateral::Cache;
+use homing_attest::{Evidence, Platform};
 use homing_base::{NodeId, Wall};
 use homing_core::audit::NoteKey;
 use homing_node::attestation::bundle::{Bundle, VerifiedBundle};
@@ -59,6 +62,19 @@ impl BundleArgs {
         );
         Ok(OK)
     }
+}
+
+/// Points to the right command if the file is a vendor's report rather than a bundle.
+pub(crate) fn refuse_raw_evidence(file: &Path) -> Result<(), ApiError> {
+    // A pipe can be read only once.
+    let contents = file.is_file().then(|| crate::commands::card::read(file).ok()).flatten();
+    let evidence = contents.and_then(|bytes| Evidence::from_file(&bytes).ok());
+    let Some(platform) = evidence.and_then(|e| Platform::of_report(&e.report)) else {
+        return Ok(());
+    };
+    let file = file.display();
+    Err(ApiError::new(Code::Usage, format!("{file} is raw {platform} evidence, not a bundle"))
+        .hint(format!("homing attest verify {file}")))
 }
 
 fn text(verified: &VerifiedBundle) -> String {

@@ -102,6 +102,13 @@ pub(crate) async fn report_verdict(session: &Session, peer: &PeerSummary) {
             Some(v) if v.state == VerdictState::Unchecked => {
                 tokio::time::sleep(POLL_INTERVAL).await
             }
+            Some(v) if v.state == VerdictState::Rejected => {
+                return output::say(&format!(
+                    "warning: {} has no access until it passes attestation\n  why: {}\n  try: run homing attest there, and pass the values you expect to --measurement",
+                    peer.label(),
+                    v.reason
+                ));
+            }
             Some(v) => {
                 return output::say(&format!("attestation {}", super::view::verdict_line(v)));
             }

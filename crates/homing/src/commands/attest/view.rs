@@ -25,6 +25,12 @@ pub(crate) fn verdict_line(verdict: &PeerAttestation) -> String {
     format!("{}: {}", verdict.state.as_str(), verdict.reason)
 }
 
+/// Describes a verdict together with the requirements behind it.
+pub(crate) fn conditions(verdict: &PeerAttestation) -> String {
+    let required: String = verdict.required.iter().map(|r| format!("  requires {r}\n")).collect();
+    format!("attestation {}\n{required}", verdict_line(verdict))
+}
+
 pub(crate) fn own_line(own: &OwnEvidence) -> String {
     let name = |kind: &EvidenceKind| match kind {
         EvidenceKind::Software => "software (self-declared, no hardware)",
