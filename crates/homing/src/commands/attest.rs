@@ -23,7 +23,6 @@ use require::RequireArgs;
 /// Publish evidence of this machine's hardware, or check a peer's
 #[derive(Debug, Args)]
 #[command(
-    args_conflicts_with_subcommands = true,
     after_help = "Without a peer, finds the TPM or confidential-computing device, puts the digest\nof its evidence in the agent record and keeps it fresh across restarts.\n\nExamples:\n  homing attest\n  homing attest --to evidence.json     # for homing verify\n  homing attest --software             # no hardware: a signed claim only\n  homing attest worker                 # challenge a trusted peer\n  homing attest worker --require tdx\n  homing attest status"
 )]
 pub(crate) struct AttestArgs {
@@ -75,6 +74,11 @@ impl AttestArgs {
 }
 
 pub(crate) async fn run(session: &Session, mut args: AttestArgs) -> Outcome {
+    // clap's own check would also reject a global option before the subcommand.
+    let has_input = args.peer.is_some() || args.to.is_some() || args.software.is_some();
+    if args.command.is_some() && (has_input || args.off || args.require.is_given()) {
+        return Err(ApiError::new(Code::Usage, "arguments must come after the subcommand"));
+    }
     match args.command.take() {
         Some(AttestCommand::Status) => status(session).await,
         Some(AttestCommand::Service { service, require }) => {
