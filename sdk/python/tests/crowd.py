@@ -1,4 +1,4 @@
-"""Holds 1,000 streams open at once: `crowd.py SERVICE HARD-LIMIT`. The soft file limit is 1,024."""
+"""Holds many streams open at once: `crowd.py SERVICE STREAMS SOFT-FILE-LIMIT HARD-FILE-LIMIT`."""
 
 import asyncio
 import resource
@@ -6,7 +6,7 @@ import sys
 
 import homing
 
-STREAMS = 1_000
+STREAMS, *FILE_LIMITS = map(int, sys.argv[2:])
 OPENS_MAX = 50
 
 
@@ -32,5 +32,5 @@ async def main(service: str) -> None:
         print(sum(await asyncio.gather(*(finish(n, *pair) for n, pair in enumerate(streams)))))
 
 
-resource.setrlimit(resource.RLIMIT_NOFILE, (1_024, int(sys.argv[2])))
+resource.setrlimit(resource.RLIMIT_NOFILE, FILE_LIMITS)
 asyncio.run(main(sys.argv[1]))

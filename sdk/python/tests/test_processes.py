@@ -32,15 +32,13 @@ needs_files = pytest.mark.skipif(
 
 
 @needs_files
-@pytest.mark.parametrize("hard_limit", [1_024, 4_096])
-async def test_a_thousand_streams(
-    mesh: Mesh, worker: Client, service: str, hard_limit: int
+@pytest.mark.parametrize(("streams", "limits"), [(1_000, (1_024, 1_024)), (100, (64, 4_096))])
+async def test_many_streams_fit_the_file_limits(
+    mesh: Mesh, worker: Client, service: str, streams: int, limits: tuple[int, int]
 ) -> None:
+    command = PACKAGE / "tests/crowd.py", service, streams, *limits
     async with worker.serve(service, echo):
-        output = await python_output(
-            mesh["planner"], PACKAGE / "tests/crowd.py", service, hard_limit
-        )
-    assert output == "1000\n"
+        assert await python_output(mesh["planner"], *command) == f"{streams}\n"
 
 
 @needs_files
