@@ -101,8 +101,10 @@ WantedBy={target}
             return String::new();
         }
         let privileges = match self.scope {
-            // `ProtectKernelLogs` breaks user services in containers.
-            Scope::System => "ProtectKernelLogs=yes\nCapabilityBoundingSet=CAP_NET_BIND_SERVICE",
+            // A user's service manager cannot always apply the first two.
+            Scope::System => {
+                "ProtectKernelLogs=yes\nProtectProc=invisible\nCapabilityBoundingSet=CAP_NET_BIND_SERVICE"
+            }
             // A user's service manager can only build a sandbox in a user namespace.
             Scope::User => "PrivateUsers=yes\nCapabilityBoundingSet=",
         };
