@@ -17,7 +17,8 @@ pub struct PeerView {
     pub node_id: NodeId,
     /// The local alias.
     pub alias: Option<Name>,
-    /// The name it claims in its record, or in its request while the record is unknown.
+    /// The name it claims in its record, or in its request while the record is unknown. A fellow
+    /// member is shown only under a name that it holds.
     pub name: Option<Name>,
     /// The state of trust.
     pub trust: TrustView,

@@ -95,7 +95,7 @@ pub enum FleetError {
     Left,
     /// The ledger has reached its size limit.
     #[error(
-        "the fleet has too many invitations and removals; old ones are dropped as invitations expire"
+        "the fleet has too many invitations and removals; replace and revoke its oldest invitations to make room"
     )]
     Full,
 }

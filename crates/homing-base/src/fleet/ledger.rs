@@ -114,9 +114,9 @@ impl Ledger {
         if self.exceeds_eighths(4) && self.obsolete(now)(&notice) {
             return Ok(false);
         }
-        // The last eighth is reserved, so that a delegate cannot prevent its own dismissal.
-        let eighths =
-            if notice.signer() == self.root && notice.invitation().is_none() { 8 } else { 7 };
+        // The last eighth is reserved, so that the fleet's key can always dismiss and revoke.
+        let is_routine = matches!(notice.body(), Body::Invitation(_) | Body::Removal { .. });
+        let eighths = if notice.signer() == self.root && !is_routine { 8 } else { 7 };
         if self.exceeds_eighths(eighths) {
             self.rebuild(self.obsolete(now));
         }

@@ -328,6 +328,16 @@ impl Agent {
         self.probe_proven(now);
     }
 
+    /// Probes one peer's links with a short deadline.
+    pub(super) fn try_peer(&mut self, now: Now, peer: NodeId) {
+        for id in self.links.ids_of(peer) {
+            if let Some(link) = self.links.link_mut(id) {
+                link.liveness.put_on_trial(now.mono);
+            }
+            self.probe(now, id);
+        }
+    }
+
     fn probe_proven(&mut self, now: Now) {
         self.dirty = true;
         let proven: Vec<LinkId> = self.links.proven().map(|(link, _)| link.id).collect();

@@ -26,7 +26,11 @@ impl Agent {
         PeerView {
             node_id: peer,
             alias: self.names.alias_of(peer).cloned(),
-            name: self.claimed_name(peer),
+            name: if self.is_fellow_member(now, peer) && !self.trust.is_mutual(now, peer) {
+                self.fleets.machine.name_of(now, peer).cloned()
+            } else {
+                self.claimed_name(peer)
+            },
             trust: TrustView {
                 state: match pair.state(now) {
                     TrustState::None => self.effective_trust(now, peer),

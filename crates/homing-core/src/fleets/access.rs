@@ -63,6 +63,13 @@ impl Fleets {
         self.shared(now, self.me, peer).map(|(_, ours, theirs)| ours.until.min(theirs.until)).min()
     }
 
+    /// Returns the name that a peer holds in a fleet it shares with this agent.
+    #[must_use]
+    pub fn name_of(&self, now: Now, peer: NodeId) -> Option<&Name> {
+        self.shared(now, self.me, peer)
+            .find_map(|(directory, _, theirs)| directory.party(now.wall, theirs).name)
+    }
+
     /// Applies the policy of each fleet that the two members share. One allowing verdict is enough.
     pub fn verdicts(
         &self,

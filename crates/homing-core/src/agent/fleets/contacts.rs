@@ -25,6 +25,10 @@ pub(super) struct Contact {
     granted: BTreeSet<Service>,
     /// Whether the shell holds a scope for it, which must then follow `granted`.
     confined: bool,
+    /// Whether it held a name at the last review.
+    named: bool,
+    /// Whether it has lost that name to another member.
+    replaced: bool,
 }
 
 impl Agent {
@@ -98,7 +102,9 @@ impl Agent {
         } else {
             Scope::Only(granted.clone())
         };
-        self.fleets.contacts.insert(peer, Contact { used: now.mono, granted, confined: true });
+        if let Some(contact) = self.fleets.contacts.get_mut(&peer) {
+            (contact.granted, contact.confined) = (granted, true);
+        }
         self.outputs.push_back(Output::Confine { peer, scope });
     }
 
@@ -121,13 +127,31 @@ impl Agent {
             for service in self.fleets.contacts[&peer].granted.clone() {
                 self.track_service(now, peer, &service);
             }
+            let is_lost = self.review_name(now, peer);
             let contact = &self.fleets.contacts[&peer];
-            if !self.is_fellow_member(now, peer) || now.mono.since(contact.used) >= CONTACT_IDLE {
+            if is_lost
+                || !self.is_fellow_member(now, peer)
+                || now.mono.since(contact.used) >= CONTACT_IDLE
+            {
                 self.drop_contact(now, peer);
             } else if contact.granted.iter().any(|service| !self.allows(peer, service)) {
                 self.confine_contact(now, peer);
             }
         }
+    }
+
+    /// Probes a contact that has just been replaced, and returns whether it has stopped answering.
+    /// Dropping it then fails the streams that are still being opened, so that they are retried.
+    fn review_name(&mut self, now: Now, peer: NodeId) -> bool {
+        let named = self.fleets.machine.name_of(now, peer).is_some();
+        let Some(contact) = self.fleets.contacts.get_mut(&peer) else { return false };
+        let just_replaced = std::mem::replace(&mut contact.named, named) && !named;
+        contact.replaced = !named && (contact.replaced || just_replaced);
+        let is_lost = contact.replaced && !self.links.carries(peer);
+        if just_replaced {
+            self.try_peer(now, peer);
+        }
+        is_lost
     }
 
     /// Returns when the next contact's membership expires.

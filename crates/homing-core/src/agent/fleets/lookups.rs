@@ -14,7 +14,15 @@ pub(super) struct MemberCommand {
     command: Command,
     reference: PeerRef,
     stage: Stage,
-    pub ends: Mono,
+    /// The time after which it proceeds without a seed, leaving enough time to connect.
+    seed_deadline: Mono,
+    ends: Mono,
+}
+
+impl MemberCommand {
+    pub(super) fn deadline(&self) -> Mono {
+        if self.stage == Stage::AwaitingSeed { self.seed_deadline } else { self.ends }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -88,9 +96,12 @@ impl Agent {
         if !(has_fleets || fleet_of(&reference).is_some()) || self.is_personal(now, &reference) {
             return self.locate_and_run(now, request, command, ends);
         }
+        // Without a fleet, the only hope is that a seed returns a lost membership.
+        let seed_deadline =
+            if has_fleets { now.mono.after(ends.since(now.mono) / 3) } else { ends };
         self.fleets.commands.insert(
             request,
-            MemberCommand { command, reference, stage: Stage::AwaitingSeed, ends },
+            MemberCommand { command, reference, stage: Stage::AwaitingSeed, seed_deadline, ends },
         );
     }
 
@@ -115,7 +126,7 @@ impl Agent {
             machine.has_seed(id)
                 && machine.ledger(id).is_some_and(|ledger| ledger.policy().is_some())
         };
-        if awaits_seed && !machine.ids(fleet).any(is_ready) {
+        if awaits_seed && now.mono < tracked.seed_deadline && !machine.ids(fleet).any(is_ready) {
             return;
         }
         if machine.is_settled(now, fleet, &key) {

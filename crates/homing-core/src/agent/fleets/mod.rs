@@ -194,7 +194,7 @@ impl Agent {
             state.machine.has_output().then_some(now.mono),
             state.machine.next_wakeup(now),
             Some(state.startup_ends).filter(|at| is_waiting && *at > now.mono),
-            state.commands.values().map(|command| command.ends).min(),
+            state.commands.values().map(lookups::MemberCommand::deadline).min(),
             self.contacts_deadline(now),
         ];
         all.into_iter().flatten().min()

@@ -144,3 +144,12 @@ fn a_membership_that_does_not_fit_the_record_travels_in_the_greeting() {
     fleet.open_stream(WORKER);
     assert!(fleet.world.command(3, ping(WORKER)).is_err());
 }
+
+#[test]
+fn a_command_right_after_a_restart_does_not_wait_out_a_dead_relay() {
+    let (mut fleet, ..) = Fleet::new(member);
+    fleet.open_stream(WORKER);
+    fleet.world.kill(9);
+    fleet.start(WORKER, "worker-1");
+    fleet.open_stream(WORKER);
+}

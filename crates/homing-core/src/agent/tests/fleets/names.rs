@@ -13,6 +13,7 @@ fn a_replacement_takes_over_a_name_and_the_commands_waiting_for_it() {
     assert!(
         matches!(fleet.world.replies[&waiting], Ok(Answer::Pinged { peer, .. }) if peer == id(3))
     );
+    assert!(fleet.has_severed(WORKER, DB));
     fleet.world.dark.clear();
     fleet.add(DB, "postgres", &db);
     assert_eq!(fleet.connect(WORKER, "postgres.research", "5432"), Ok(id(3)));
@@ -28,6 +29,7 @@ fn neither_outsiders_nor_other_tags_take_a_name() {
     fleet.world.command(4, ping(WORKER)).unwrap();
     fleet.open_stream(WORKER);
     assert_eq!(fleet.connect(WORKER, "postgres", "5432"), Ok(id(DB)));
+    assert_eq!(fleet.world.view(WORKER, 4).unwrap().name, None);
     assert_eq!(fleet.view(4).name_holder, Some(id(DB)));
     assert_refused(fleet.connect(3, "postgres.research", "5432"), "not a member");
 }
