@@ -419,20 +419,22 @@ impl Resources {
             congestion: self.config.congestion,
             proxy: self.proxy.clone(),
         };
+        let passes = self.fleets.relay_passes(&self.key, &self.config);
+        let bind = |listen| Transport::bind_with(config(listen), passes.clone());
         if let Some(addr) = self.config.listen {
-            return Transport::bind(config(vec![addr])).await;
+            return bind(vec![addr]).await;
         }
         let wildcards = [IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpAddr::V6(Ipv6Addr::UNSPECIFIED)];
         if let Some(port) = self.contents.last_port {
             let both = wildcards.map(|ip| SocketAddr::new(ip, port));
             // The second attempt is for hosts without IPv6.
             for listen in [&both[..], &both[..1]] {
-                if let Ok(bound) = Transport::bind(config(listen.to_vec())).await {
+                if let Ok(bound) = bind(listen.to_vec()).await {
                     return Ok(bound);
                 }
             }
         }
-        Transport::bind(config(Vec::new())).await
+        bind(Vec::new()).await
     }
 
     /// Returns the configured relays, or this node's own if it is a relay.

@@ -50,7 +50,10 @@ impl Monitor {
         let fleets = self.dialer.agent.query(move |agent| agent.fleets(now)).await?;
         *self.dialer.fleet_names.write().unwrap_or_else(PoisonError::into_inner) =
             fleets.iter().map(|fleet| fleet.ledger.name().clone()).collect();
-        self.transport.set_fleet_passes(fleets.iter().filter_map(fleet_pass::of).collect());
+        let pass = |f: &FleetView| {
+            Some((f.ledger.id(), fleet_pass::encode(&f.ledger, f.membership.as_ref()?)))
+        };
+        self.transport.set_fleet_passes(fleets.iter().filter_map(pass).collect());
         self.update_health(&fleets, now.wall);
         Ok(fleets)
     }

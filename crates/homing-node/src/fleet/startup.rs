@@ -1,10 +1,12 @@
 //! Reads invitation tokens, and joins and publishes while a node starts.
 
+use std::collections::BTreeMap;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::path::Path;
 
 use homing_api::{ApiError, Code};
-use homing_base::fleet::{FleetId, Token};
+use homing_base::fleet::{FleetId, Membership, Terms, Token};
+use homing_base::{IdentityKey, RelayRef};
 use homing_core::Command;
 use homing_core::io::{FleetCommand, FleetView};
 use tracing::warn;
@@ -16,6 +18,7 @@ use super::routes::{self, Route};
 use crate::config::{Config, Layers};
 use crate::handle::AgentHandle;
 use crate::home::Home;
+use crate::relay::fleet_pass;
 use crate::text_file;
 
 /// The variable that holds a token or the path of a token file.
@@ -31,7 +34,7 @@ pub fn parse_token(text: &str) -> Result<Token, ApiError> {
     text.trim().trim_matches(['"', '\'']).parse().map_err(|error| {
         ApiError::new(Code::Usage, "the invitation token is invalid")
             .why(format!("{error}"))
-            .hint("copy the whole token again, or create a new one: homing fleet invite")
+            .hint("copy the whole token again; on the machine with the fleet key, you can create another: homing fleet invite")
     })
 }
 
@@ -55,7 +58,7 @@ pub fn read_token(source: &str) -> Result<Token, ApiError> {
             format!("{shown} is neither an invitation token nor a readable file"),
         )
         .why(format!("a token begins with {}", Token::PREFIX))
-        .hint("create one where the fleet key is: homing fleet invite"));
+        .hint("on the machine with the fleet key: homing fleet invite"));
     }
     parse_token(&read_secret(Path::new(path))?)
 }
@@ -131,6 +134,23 @@ impl Startup {
         given.clone().into_iter().chain(stored).for_each(|route| route.apply(config));
         let relay_fleets = layers.relay_fleets().map_err(|e| ApiError::from(&e))?;
         Ok(Self { token, ephemeral: layers.ephemeral(), relay_fleets })
+    }
+
+    /// Returns a proof of membership for each of the token's relays. Waiting for them to ask for
+    /// it would delay a new member by seconds.
+    pub(crate) fn relay_passes(
+        &self,
+        key: &IdentityKey,
+        config: &Config,
+    ) -> BTreeMap<RelayRef, String> {
+        let Some(token) = &self.token else { return BTreeMap::new() };
+        let now = crate::clock::wall();
+        let mut terms = Terms::new(now, key.public(), token.invitation());
+        terms.name = config.name.clone().or(terms.name);
+        terms.ephemeral = terms.ephemeral.or(self.ephemeral.then_some(true));
+        let membership = Membership::issue(now, key, token.notice(), token.secret(), terms).ok();
+        let pass = membership.map(|membership| fleet_pass::encode(token.ledger(), &membership));
+        token.relays.iter().filter_map(|relay| Some((relay.clone(), pass.clone()?))).collect()
     }
 
     /// Joins with the token, and publishes what was signed while the daemon was stopped. The join

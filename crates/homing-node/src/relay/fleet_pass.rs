@@ -1,12 +1,11 @@
 //! The proof of membership that a client appends to its pass for a relay that admits by fleet.
 //!
 //! The format is `~<base64url: membership>~<update>`, where the update holds the notices that
-//! authorise the invitation's signer. A client sends it only after a relay has denied it with a
-//! reason that contains the fleet's ID, so other relays never see it.
+//! authorise the invitation's signer. A client sends it only to the relays in its token, and to
+//! those that deny it with a reason that contains the fleet's ID.
 
 use data_encoding::BASE64URL_NOPAD;
-use homing_base::fleet::{FleetId, Membership, Notice};
-use homing_core::io::FleetView;
+use homing_base::fleet::{Ledger, Membership, Notice};
 
 use crate::fleet::update;
 
@@ -23,13 +22,13 @@ pub(crate) struct FleetPass {
 }
 
 /// Encodes this agent's proof for one fleet.
-pub(crate) fn of(fleet: &FleetView) -> Option<(FleetId, String)> {
-    let membership = BASE64URL_NOPAD.encode(fleet.membership.as_ref()?.bytes());
-    let mut notices = update::encode(fleet.ledger.authority());
+pub(crate) fn encode(ledger: &Ledger, membership: &Membership) -> String {
+    let membership = BASE64URL_NOPAD.encode(membership.bytes());
+    let mut notices = update::encode(ledger.authority());
     if notices.len() > UPDATE_CHARS_MAX {
         notices = update::encode(std::iter::empty());
     }
-    Some((fleet.ledger.id(), format!("{SEPARATOR}{membership}{SEPARATOR}{notices}")))
+    format!("{SEPARATOR}{membership}{SEPARATOR}{notices}")
 }
 
 impl FleetPass {

@@ -59,16 +59,17 @@ impl Doors {
         config: &TransportConfig,
         book: &Arc<RelayBook>,
         local_proxy: Option<&url::Url>,
+        fleet_passes: FleetPasses,
     ) -> Result<Self, TransportError> {
         let base = |key, relays| base(config, book, local_proxy, key, relays);
         let two = !config.relays.is_empty() && !config.publish_addresses && !config.public;
         let (front_key, main_key) = (SecretKey::generate(), SecretKey::generate());
         let front_id = if two { front_key.public() } else { main_key.public() };
         let passes = Passes::sign(config, front_id, main_key.public());
-        let main = base(main_key, relay_map(book, passes.main.as_deref()));
+        let main = base(main_key, relay_map(book, &fleet_passes, passes.main.as_deref()));
         let main = bind_main(config, main).await?;
         let front = if two {
-            let relays = relay_map(book, passes.front.as_deref());
+            let relays = relay_map(book, &fleet_passes, passes.front.as_deref());
             let builder = base(front_key, relays).clear_ip_transports();
             builder.alpns(vec![ALPN_MESH.to_vec()]).bind().await.map_err(endpoint_error)?
         } else {
@@ -76,7 +77,7 @@ impl Doors {
         };
         let (front_id, main_id) = (front.id(), main.id());
         let open = RwLock::new(Some(Pair { front, main }));
-        Ok(Self { front_id, main_id, open, passes, fleet_passes: FleetPasses::default() })
+        Ok(Self { front_id, main_id, open, passes, fleet_passes })
     }
 
     /// The endpoints; `None` once they are closed.
@@ -251,9 +252,11 @@ fn base(
         )
 }
 
-fn relay_map(book: &RelayBook, pass: Option<&str>) -> RelayMap {
+fn relay_map(book: &RelayBook, fleet_passes: &FleetPasses, pass: Option<&str>) -> RelayMap {
     let relays = book.configured().iter();
-    relays.filter_map(|r| Some(entry(r, &book.url(r)?, pass))).collect()
+    relays
+        .filter_map(|r| Some(entry(r, &book.url(r)?, fleet_passes.extend(r, pass).as_deref())))
+        .collect()
 }
 
 fn entry(relay: &RelayRef, url: &RelayUrl, pass: Option<&str>) -> Arc<RelayConfig> {

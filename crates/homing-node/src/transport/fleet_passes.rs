@@ -8,25 +8,30 @@ use homing_base::fleet::FleetId;
 use tokio::sync::watch;
 
 /// This agent's encoded proofs; see [`crate::relay::fleet_pass`].
-#[derive(Default)]
 pub(super) struct FleetPasses {
     available: watch::Sender<Vec<(FleetId, String)>>,
     chosen: Mutex<BTreeMap<RelayRef, String>>,
 }
 
 impl FleetPasses {
+    pub(super) fn new(chosen: BTreeMap<RelayRef, String>) -> Self {
+        Self { available: watch::Sender::default(), chosen: Mutex::new(chosen) }
+    }
+
     pub(super) fn set(&self, passes: Vec<(FleetId, String)>) {
         self.available.send_if_modified(|old| std::mem::replace(old, passes) != *old);
     }
 
-    /// Chooses the proof for a fleet that `denial` names, and returns whether it is a new one.
+    /// Chooses the proof for a fleet that `denial` names, and returns whether the choice changed.
     pub(super) fn choose(&self, relay: &RelayRef, denial: &str) -> bool {
         let available = self.available.borrow();
         let wanted = available.iter().find(|(fleet, _)| denial.contains(&fleet.to_string()));
         let mut chosen = self.chosen.lock().unwrap_or_else(PoisonError::into_inner);
-        wanted.is_some_and(|(_, pass)| {
-            chosen.insert(relay.clone(), pass.clone()).as_ref() != Some(pass)
-        })
+        match wanted {
+            Some((_, pass)) => chosen.insert(relay.clone(), pass.clone()).as_ref() != Some(pass),
+            // A relay from before fleets rejects a pass that carries a proof.
+            None => chosen.remove(relay).is_some(),
+        }
     }
 
     /// Waits until [`FleetPasses::choose`] finds a new proof.

@@ -37,6 +37,9 @@ use super::types::TransportEvent;
 const FAILURES_MAX: u32 = 2;
 /// Probes answered while iroh is not connected, before the connection is renewed.
 const PATIENCE_PROBES: u32 = 2;
+/// How long a relay that has denied access may take to answer the next attempt.
+const VERDICT_TIMEOUT: Duration = Duration::from_secs(10);
+const VERDICT_POLL: Duration = Duration::from_millis(50);
 /// The size limit for a probe response, which normally has a few bytes.
 const PING_BYTES_MAX: usize = 4_096;
 
@@ -166,14 +169,16 @@ impl RelayMonitor {
                 self.denied = false;
                 self.come_up().await;
             }
-            HomeStatus::Denied(reason) if passes.choose(&self.relay, &reason) => self.renew().await,
+            HomeStatus::Denied(reason) if passes.choose(&self.relay, &reason) => {
+                self.retry_access().await
+            }
             HomeStatus::Denied(reason) if !self.denied => {
                 self.denied = true;
                 self.go_down(format!("it denies access: {reason}")).await;
             }
             HomeStatus::Denied(reason) => {
                 let _ = timeout(PROBE_DENIED, passes.choose_next(&self.relay, &reason)).await;
-                self.renew().await;
+                self.retry_access().await;
             }
             HomeStatus::NotHome if self.is_replaced() => {
                 sleep(PROBE_DENIED_REPLACED).await;
@@ -183,6 +188,24 @@ impl RelayMonitor {
             HomeStatus::NotHome | HomeStatus::Waiting => {}
         }
         PROBE_PERIOD
+    }
+
+    /// Reconnects and waits for the relay's verdict. Until iroh has switched to the new URL, it
+    /// keeps reporting failures of the old one, which must not trigger another renewal.
+    async fn retry_access(&self) {
+        self.renew().await;
+        let is_waiting = || {
+            self.shared.doors.pair().is_some_and(|doors| {
+                let homes = [doors.front, doors.main].map(|door| door.home_relay_status().get());
+                self.home_status(homes.into_iter().flatten()) == HomeStatus::Waiting
+            })
+        };
+        let verdict = async {
+            while is_waiting() {
+                sleep(VERDICT_POLL).await;
+            }
+        };
+        let _ = timeout(VERDICT_TIMEOUT, verdict).await;
     }
 
     /// Returns whether another relay is in use instead.

@@ -38,6 +38,7 @@ mod tasks;
 mod types;
 mod whois;
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -58,6 +59,7 @@ pub use stream::{IncomingStream, OpenedStream, StreamError, StreamHeader};
 use admission::Admission;
 use doors::Doors;
 pub use error::TransportError;
+use fleet_passes::FleetPasses;
 use links::Links;
 use pool::Streams;
 use ports::Ports;
@@ -83,6 +85,14 @@ impl Transport {
     pub async fn bind(
         config: TransportConfig,
     ) -> Result<(Self, mpsc::Receiver<TransportEvent>), TransportError> {
+        Self::bind_with(config, BTreeMap::new()).await
+    }
+
+    /// Works like [`Transport::bind`], and shows some relays a proof of fleet membership.
+    pub(crate) async fn bind_with(
+        config: TransportConfig,
+        fleet_passes: BTreeMap<RelayRef, String>,
+    ) -> Result<(Self, mpsc::Receiver<TransportEvent>), TransportError> {
         let (events, receiver) = mpsc::channel(limits::EVENTS_MAX);
         let mut book = RelayBook::new(&config.relays)?;
         book.proxy = config.proxy.clone();
@@ -92,7 +102,9 @@ impl Transport {
             Some(_) => Some(proxy::local_proxy(&book, &tasks).await?),
             None => None,
         };
-        let doors = Doors::open(&config, &book, local_proxy.as_ref()).await?;
+        let doors =
+            Doors::open(&config, &book, local_proxy.as_ref(), FleetPasses::new(fleet_passes))
+                .await?;
         let shared = Arc::new(Shared {
             book,
             admission: Admission::default(),
