@@ -1,7 +1,7 @@
 //! Homes that were written by an earlier version, moved, damaged or partly lost.
 //!
-//! `fixtures/home-v6` holds the first release's formats and a throwaway key. Never regenerate it;
-//! add another fixture when a format changes.
+//! `fixtures/home-v6` holds the first release's formats and a throwaway key, and `home-v7` adds a
+//! fleet. Never regenerate them; add another fixture when a format changes.
 
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::process::Command;
@@ -21,9 +21,13 @@ const FRIEND: &str = "237ac74942f37808d3893718fb36c40f7eba6749e222191755a0b9b929
 const CONTENT: &str = "bafkr4ibslckbzs4jamdkszwuk7wjmorsnqjwjhazqr7qakbzqcipnfgwtm";
 
 fn old_home() -> Home {
+    fixture("home-v6")
+}
+
+fn fixture(name: &str) -> Home {
     let home = Home::new();
-    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/home-v6/.");
-    assert!(Command::new("cp").args(["-R", fixture]).arg(home.dir()).status().unwrap().success());
+    let fixture = format!("{}/tests/fixtures/{name}/.", env!("CARGO_MANIFEST_DIR"));
+    assert!(Command::new("cp").args(["-R", &fixture]).arg(home.dir()).status().unwrap().success());
     std::fs::set_permissions(home.path("identity.json"), PermissionsExt::from_mode(0o600)).unwrap();
     home
 }
@@ -74,6 +78,18 @@ fn a_daemon_runs_on_an_old_home_at_a_new_path() {
     for check in ["database", "registry", "audit_failed"] {
         assert_eq!(doctor(&home, check)["outcome"], "ok", "{check}");
     }
+}
+
+#[test]
+fn a_fleet_is_read_back_from_the_key_directory_and_from_the_database() {
+    let mut home = fixture("home-v7");
+    let from_keyring = home.json(&["fleet", "show"]);
+    assert_eq!(from_keyring["removals"][0]["node_id"], FRIEND);
+    std::fs::remove_dir_all(home.path("fleets")).unwrap();
+    start(&mut home, "keeper", &[]);
+    assert_eq!(home.json(&["fleet", "show"]), from_keyring);
+    assert_eq!(home.json(&["fleet", "list"])["fleets"][0]["membership"]["name"], "keeper");
+    home.json(&["fleet", "policy", "test", "tag:worker", "tag:db", "5432"]);
 }
 
 #[test]

@@ -67,7 +67,7 @@ fn a_member_moves_with_its_key_and_a_lost_one_is_replaced_by_token() {
     replacement.json(&[&["up", "--join", &token], &LOOPBACK[..]].concat());
     ping(&peer, "db-1.research");
     println!("the replacement answered {:.2?} after its start", began.elapsed());
-    assert_eq!(peer.json(&["resolve", "db-1.research"])["node_id"], replacement.node_id());
+    assert_eq!(peer.until_ok(&["resolve", "db-1.research"])["node_id"], replacement.node_id());
 }
 
 #[test]

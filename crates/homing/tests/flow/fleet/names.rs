@@ -38,6 +38,9 @@ fn a_member_name_works_everywhere_and_services_see_the_callers_tags() {
         assert_eq!(worker.until_ok(&["resolve", name])["node_id"], admin.node_id(), "{name}");
     }
 
+    worker.json(&["wait", "direct", "laptop.research", "--timeout", "60s"]);
+    assert!(worker.run(&["status", "laptop.research"]).stdout.contains("fleet policy"));
+
     let web = Web::start(&admin.path("gate"));
     admin.json(&["expose", &web.port.to_string(), "--name", "http"]);
     let info = worker.json(&["info"]);

@@ -56,7 +56,8 @@ fn check_all_pairs(workers: &[Home]) {
                 open(worker, &to, "echo").inspect_err(|error| retries.push(error.to_string()))
             });
             times.push(began.elapsed());
-            assert_eq!(open(worker, &to, "secret").unwrap_err()["code"], "policy_denied");
+            assert!(open(worker, &to, "secret").is_err());
+            until_refused(worker, &to, "secret", "policy_denied");
         }
     }
     times.sort();

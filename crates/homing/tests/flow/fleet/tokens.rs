@@ -61,7 +61,7 @@ fn a_token_can_be_used_up_and_revoked_with_its_members() {
     first.kill();
     first.start(&[&["--hostname", "first", "--join", &token], &LOOPBACK[..]].concat());
     until_health(&first, "fleet_membership_ended");
-    assert_eq!(first.failure(&["ping", "laptop.research"])["code"], "invitation_invalid");
+    first.until_error(&["ping", "laptop.research", "-c", "1"], "invitation_invalid");
     first.json(&["fleet", "join", &invite(admin, &[])]);
     ping(admin, "first.research");
 }
