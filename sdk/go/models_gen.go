@@ -813,7 +813,7 @@ type FleetMember struct {
 	LastSeen time.Time `json:"last_seen,omitzero"`
 	// The current path; unset without a link, because members connect only on demand.
 	Path *Path `json:"path,omitzero"`
-	// The relays and direct addresses in its record, each as host:port.
+	// The locations in its record, each as ip:port or relay host:port.
 	Locations []string `json:"locations"`
 	// Its program version, if known.
 	Software string `json:"software,omitzero"`

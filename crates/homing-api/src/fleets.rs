@@ -194,7 +194,7 @@ pub struct FleetMember {
     pub last_seen: Option<Stamp>,
     /// The current path; `null` without a link, because members connect only on demand.
     pub path: Option<Path>,
-    /// The relays and direct addresses in its record, each as `host:port`.
+    /// The locations in its record, each as `ip:port` or `relay host:port`.
     pub locations: Vec<String>,
     /// Its program version, if known.
     pub software: Option<String>,

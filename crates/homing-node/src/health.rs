@@ -85,7 +85,7 @@ items! {
         "stop this agent if it was replaced, or rename it: homing restart --hostname NAME --join TOKEN";
     "fleet_unreachable" Warning after 30, Some("relay_unreachable"),
         "no member or relay of the fleet is connected",
-        "connect through any member: homing up --peer TICKET (from homing info --ticket)";
+        "connect with any member's ticket: homing up --peer TICKET";
     "fleet_relay_unused" Warning after 0, None,
         "this agent joined a fleet while running and does not use its relay yet", "homing restart";
     "dht_slow" Warning after 30, None,

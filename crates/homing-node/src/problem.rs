@@ -94,6 +94,9 @@ pub(crate) fn dht_disabled() -> ApiError {
 }
 
 fn not_found(what: &str, asked: usize) -> ApiError {
+    if let Ok(name) = what.parse() {
+        return crate::fleet::problem::no_such_member(&name);
+    }
     let why = match asked {
         0 => "it is not known locally, and no lookup was sent: either no neighbour is connected or the same lookup just failed"
             .to_owned(),

@@ -216,7 +216,9 @@ impl<'a> Admin<'a> {
             let similar = nearest(text, names.map(Name::as_str));
             let similar = similar.map(|name| format!("did you mean {name}? ")).unwrap_or_default();
             match self.daemon {
-                Some(_) => error.hint(format!("{similar}homing fleet members {fleet}")),
+                Some(_) => error
+                    .why("it has not joined, or its membership has ended")
+                    .hint(format!("{similar}homing fleet members {fleet}")),
                 None => error
                     .why("the daemon is not running, so names cannot be looked up")
                     .hint("use the full node ID, or start the daemon: homing up"),

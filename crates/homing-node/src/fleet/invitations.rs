@@ -155,6 +155,6 @@ pub(super) fn tag(text: &str) -> Result<Name, ApiError> {
 fn ticket(text: &str) -> Result<Ticket, ApiError> {
     text.parse().map_err(|error| {
         ApiError::new(Code::Usage, format!("the peer is not a valid ticket: {error}"))
-            .hint("print one on a member: homing info --ticket")
+            .hint("on a member: homing info --ticket")
     })
 }

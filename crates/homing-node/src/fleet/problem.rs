@@ -4,7 +4,7 @@ use std::path::Path;
 
 use homing_api::{ApiError, Code};
 use homing_base::Name;
-use homing_base::fleet::FleetError;
+use homing_base::fleet::{FleetError, MemberName};
 use homing_core::io::{FleetCause, FleetFailure};
 
 /// Describes a failed command. `what` is its subject as the user typed it.
@@ -25,7 +25,7 @@ pub(crate) fn of_failure(what: &str, failure: &FleetFailure) -> ApiError {
         FleetCause::Denied { service, reason, .. } => {
             ApiError::new(Code::PolicyDenied, format!("fleet {fleet} does not allow this agent to use {service} on {what}"))
                 .why(reason.to_string())
-                .hint(format!("homing fleet policy show {fleet}; to change it, where the fleet key is: homing fleet policy edit {fleet}"))
+                .hint(format!("homing fleet policy show {fleet}; on the machine with the fleet key: homing fleet policy edit {fleet}"))
         }
     }
 }
@@ -33,8 +33,9 @@ pub(crate) fn of_failure(what: &str, failure: &FleetFailure) -> ApiError {
 /// Describes a problem with this agent's own membership or invitation.
 pub(crate) fn of_membership(fleet: &Name, error: &FleetError) -> ApiError {
     use FleetError as E;
-    let new_token =
-        format!("get a new token (homing fleet invite {fleet}), then: homing fleet join TOKEN");
+    let new_token = format!(
+        "on the machine with the fleet key: homing fleet invite {fleet}; then here: homing fleet join TOKEN"
+    );
     let (code, message, hint) = match error {
         E::InvitationExpired { .. }
         | E::Revoked { .. }
@@ -90,10 +91,16 @@ pub(super) fn unknown(fleet: Option<&str>) -> ApiError {
         .hint("join one: homing fleet join TOKEN; or create one: homing fleet create NAME")
 }
 
+pub(crate) fn no_such_member(MemberName { member, fleet }: &MemberName) -> ApiError {
+    ApiError::new(Code::NotFound, format!("fleet {fleet} has no known member {member}"))
+        .why("it has not joined, or its membership has ended")
+        .hint(format!("homing fleet members {fleet}"))
+}
+
 pub(super) fn no_key(fleet: &Name, path: &Path) -> ApiError {
     ApiError::new(Code::PermissionDenied, format!("this agent cannot sign for fleet {fleet}"))
         .why(format!("there is no key for it at {}", path.display()))
-        .hint("run this where the fleet was created, or get a key from there: homing fleet delegate NAME")
+        .hint("on the machine with the fleet key, run this command or create a key for this one: homing fleet delegate NAME")
 }
 
 pub(super) fn of_file(path: &Path, error: &std::io::Error) -> ApiError {

@@ -29,7 +29,7 @@ pub fn decode(text: &str) -> Result<Vec<Notice>, ApiError> {
     if parts.next() != Some(PREFIX) {
         return Err(ApiError::new(Code::Usage, "this is not a fleet update")
             .why(format!("an update begins with {PREFIX}"))
-            .hint("create one where the fleet key is: homing fleet export"));
+            .hint("on the machine with the fleet key: homing fleet export"));
     }
     let notice = |part: &str| {
         let bytes = BASE64URL_NOPAD.decode(part.as_bytes()).map_err(|e| damaged(&e))?;
@@ -46,5 +46,5 @@ pub(crate) fn ledger(text: &str) -> Result<Ledger, ApiError> {
 fn damaged(cause: &dyn std::error::Error) -> ApiError {
     ApiError::new(Code::SignatureInvalid, "the fleet update is damaged")
         .why(cause.to_string())
-        .hint("get a complete copy from any member: homing fleet export")
+        .hint("on any member, make a complete copy: homing fleet export")
 }

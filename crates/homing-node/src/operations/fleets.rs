@@ -197,7 +197,8 @@ impl Node {
 
     pub(super) fn member(&self, entry: &RosterEntry, path: Option<Path>) -> FleetMember {
         let RosterEntry { membership, record, presence, holds_name } = entry;
-        let relays = record.iter().flat_map(|r| &r.relays).map(|r| r.authority().to_owned());
+        let relays =
+            record.iter().flat_map(|r| &r.relays).map(|r| format!("relay {}", r.authority()));
         let direct = record.iter().flat_map(|r| &r.direct).map(ToString::to_string);
         FleetMember {
             node_id: membership.node_id(),
@@ -207,7 +208,7 @@ impl Node {
             online: presence.online,
             last_seen: presence.last_seen.map(Stamp),
             path,
-            locations: relays.chain(direct).collect(),
+            locations: direct.chain(relays).collect(),
             software: presence.software.as_ref().map(|text| text.replace(char::is_control, " ")),
             moved: presence.moved.map(Stamp),
         }

@@ -33,6 +33,7 @@ impl Node {
     /// # Errors
     /// `not_found`, `ambiguous_name`.
     pub async fn status(&self, peer: Option<&str>) -> Result<Status, ApiError> {
+        self.fleet_monitor().refresh().await?;
         let views = match peer {
             Some(peer) => vec![self.view(peer).await?],
             None => self.views().await?,

@@ -12,6 +12,7 @@ use homing_api::trust::TrustState;
 use super::attest::view::{self, WithAttestation};
 use super::{OK, Outcome};
 use crate::hints::with_home;
+use crate::output::{self, Format};
 use crate::render::{Table, fields, time, words};
 use crate::session::Session;
 
@@ -41,6 +42,15 @@ pub(crate) async fn run(session: &Session, args: &StatusArgs) -> Outcome {
     }
     let status = overview(session, args).await?;
     show(session, args, &status);
+    let is_overview =
+        args.peer.is_none() && matches!(session.out.format, Format::Auto | Format::Table);
+    if is_overview
+        && session.client()?.export_fleets().await.is_ok_and(|all| !all.updates.is_empty())
+    {
+        output::say(
+            "note: fleet members connect on demand; to list them all: homing status --fleet",
+        );
+    }
     Ok(OK)
 }
 

@@ -113,13 +113,17 @@ fn has_ended(trust: TrustState) -> bool {
 }
 
 /// Returns a peer's status. A fleet member may not have joined yet, and is dialled only on demand.
-async fn path_status(session: &Session, peer: &str) -> Result<Option<PeerStatus>, ApiError> {
+async fn path_status(
+    session: &Session,
+    peer: &str,
+    wanted: &[PathKind],
+) -> Result<Option<PeerStatus>, ApiError> {
     let is_member = homing_node::spelling::peer(peer).parse::<MemberName>().is_ok();
     let status = match status::of(session, peer).await {
         Err(error) if is_member && error.code == Code::NotFound => None,
         status => status?,
     };
-    if status.as_ref().is_some_and(|s| s.trust.is_by_fleet() && s.path.kind == PathKind::Offline) {
+    if status.as_ref().is_some_and(|s| s.trust.is_by_fleet() && !wanted.contains(&s.path.kind)) {
         // Every policy allows this service.
         let _ = session.client()?.connect(peer, Service::CARD, DIAL_TIMEOUT).await;
     }
@@ -129,7 +133,7 @@ async fn path_status(session: &Session, peer: &str) -> Result<Option<PeerStatus>
 async fn path(session: &Session, peer: &str, wanted: &[PathKind]) -> Result<(), ApiError> {
     let deadline = Instant::now() + session.timeout.unwrap_or(TIMEOUT_DEFAULT);
     loop {
-        let status = path_status(session, peer).await?;
+        let status = path_status(session, peer, wanted).await?;
         if status
             .as_ref()
             .is_some_and(|s| wanted.contains(&s.path.kind) && !has_ended(s.trust.state))

@@ -1143,7 +1143,7 @@ class FleetMember(Model):
     path: Path | None = None
     """The current path; `None` without a link, because members connect only on demand."""
     locations: list[str]
-    """The relays and direct addresses in its record, each as `host:port`."""
+    """The locations in its record, each as `ip:port` or `relay host:port`."""
     software: str | None = None
     """Its program version, if known."""
     moved: datetime | None = None

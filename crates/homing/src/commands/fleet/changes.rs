@@ -102,7 +102,7 @@ pub(super) fn report(context: &Context<'_>, change: &FleetChange, what: &str) {
     out.result(change, names, || format!("{mark} fleet {fleet}: {what}\n"));
     if !change.published {
         context.advise(&format!(
-            "note: the daemon is not running, so members have not received this. Pass the output of `homing fleet export {fleet}` to `homing fleet import -` on any running member."
+            "note: the daemon is not running, so members have not received this. Start it, or run: homing fleet export {fleet} > FILE; on any running member: homing fleet import FILE"
         ));
     } else if change.confirmed_by == 0 {
         context.advise("note: no other node has confirmed this yet; keep the daemon running until one connects");

@@ -58,7 +58,7 @@ async fn counter_key(context: &Context<'_>, agent: &str) -> Result<PublicKey, Ap
     let Some(client) = context.daemon else {
         return key.map_err(|_| {
             ApiError::new(Code::Usage, "without a daemon, --counter must be a public key")
-                .hint("print it on that member: homing key show")
+                .hint("on that member: homing key show")
         });
     };
     let resolve = async |what: &str| client.resolve(what, context.session.answer_timeout()).await;
