@@ -25,7 +25,7 @@ pub(crate) use self::query::Query;
 pub use self::refresh::{Refresh, RefreshReport, refresh};
 pub use self::services::Sources;
 use crate::limits::{CACHE_ITEMS_MAX, CHAIN_CERTIFICATES_MAX};
-use crate::{Evidence, Platform, VerifyError, reader, x509};
+use crate::{Evidence, Platform, VerifyError, nvidia, reader, x509};
 
 const SCHEMA: &str = "homing.collateral/v1";
 
@@ -90,6 +90,8 @@ impl Collateral {
         queries.extend(queries.iter().flat_map(|query| query.follow_ups(self)).collect::<Vec<_>>());
         let mut relevant: Self =
             queries.iter().flat_map(|query| query.answers(self)).cloned().collect();
+        let is_gpu_key = |item: &&Item| nvidia::is_signer(&evidence.report, item.bytes());
+        relevant.merge(self.of_kind(Kind::Certificate).filter(is_gpu_key).cloned().collect());
         let stapled = evidence.stapled().unwrap_or_default();
         for _ in 0..CHAIN_CERTIFICATES_MAX {
             let certificates =

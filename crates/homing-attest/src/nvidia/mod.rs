@@ -16,7 +16,7 @@ use x509_parser::prelude::X509Certificate;
 
 pub(crate) use self::rim::Rim;
 use self::spdm::Report;
-use crate::collateral::{Kind, Query};
+use crate::collateral::{Item, Kind, Query};
 use crate::evidence::Context;
 use crate::limits::CHAIN_CERTIFICATES_MAX;
 use crate::roots::Pins;
@@ -78,6 +78,11 @@ fn find_leaf<'a>(
         .ok_or_else(|| VerifyError::Signature { what: "the GPU report".into() })
 }
 
+/// Returns whether `certificate` is the one that signed a GPU report.
+pub(crate) fn is_signer(report: &[u8], certificate: &[u8]) -> bool {
+    Report::parse(report).is_ok_and(|report| find_leaf(&report, &[certificate.to_vec()]).is_ok())
+}
+
 fn check_firmware_id(
     report: &Report<'_>,
     leaf: &X509Certificate<'_>,
@@ -100,18 +105,40 @@ fn check_firmware_id(
     Ok(())
 }
 
-/// Compares the measurements with one RIM. This is also what detects debug firmware and modes.
+/// Compares the measurements with the RIMs of one version, which also detects debug modes. NVIDIA
+/// has signed several RIMs with different values for some versions, and any valid one may match.
 fn check_references(
     report: &Report<'_>,
     subject: &str,
     context: &Context<'_>,
     claims: &mut Claims,
 ) -> Result<(), VerifyError> {
-    let what = Kind::Rim.describe(subject);
-    let Some(item) = context.best(Kind::Rim, subject) else {
-        claims.skip(Check::ReferenceMeasurements, format!("{what} is missing"));
+    let Some(newest) = context.best(Kind::Rim, subject) else {
+        claims.skip(
+            Check::ReferenceMeasurements,
+            format!("{} is missing", Kind::Rim.describe(subject)),
+        );
         return Ok(());
     };
+    let check = |item: &Item| {
+        let mut updated = claims.clone();
+        check_rim(report, item, context, &mut updated).map(|()| updated)
+    };
+    let mut others =
+        context.items(Kind::Rim).filter(|item| item.subject == subject && item.id != newest.id);
+    let updated =
+        check(newest).or_else(|error| others.find_map(|item| check(item).ok()).ok_or(error))?;
+    *claims = updated;
+    Ok(())
+}
+
+fn check_rim(
+    report: &Report<'_>,
+    item: &Item,
+    context: &Context<'_>,
+    claims: &mut Claims,
+) -> Result<(), VerifyError> {
+    let what = Kind::Rim.describe(&item.subject);
     item.check_current(context.now)?;
     let rim = Rim::parse(item.bytes())?;
     rim.check_signature()?;

@@ -5,7 +5,7 @@ use rcgen::{BasicConstraints, IsCa, KeyUsagePurpose};
 
 use super::vendors::Variant::{self, *};
 use super::vendors::pki::{Signer, extension};
-use super::vendors::{MEASURED, Machine, intel};
+use super::vendors::{MEASURED, Machine, intel, nvidia};
 use super::{Case, DAY, NOW, REQUEST, collateral};
 use crate::Platform::{self, Nitro, Nvidia, Sgx, Snp, Tdx};
 use crate::collateral::Kind;
@@ -155,6 +155,18 @@ fn the_attester_cannot_displace_current_intel_collateral() {
     case.evidence.endorsements.push(intel::collateral(Tdx, Healthy, &machine.chain, 22));
     case.with(Collateral::default()).verify().unwrap();
     case.assert_refused("Revoked");
+}
+
+#[test]
+fn an_older_rim_for_the_same_version_may_match() {
+    let gpu = Machine::new(Nvidia, Healthy);
+    let signer = gpu.chain[4]
+        .issue("New Signer", |params| params.not_before = rcgen::date_time_ymd(2026, 6, 1));
+    let mut case =
+        gpu.case().with(collateral([nvidia::rim("550.90.07", 60, [&signer, &gpu.chain[4]])]));
+    case.assert_refused("60 does not match");
+    case.collateral.merge(gpu.collateral);
+    assert_eq!(skipped(&case), []);
 }
 
 #[test]

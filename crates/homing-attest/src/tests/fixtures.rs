@@ -29,6 +29,7 @@ fn the_command_line_fixtures_verify() {
             collateral: Collateral::parse(&items).unwrap(),
             ..case
         };
-        assert_eq!(stored.verify().unwrap().skipped, []);
+        let relevant = stored.collateral.relevant_to(platform, &stored.evidence);
+        assert_eq!(stored.with(relevant).verify().unwrap().skipped, []);
     }
 }

@@ -2,7 +2,7 @@
 
 pub(super) mod intel;
 mod nitro;
-mod nvidia;
+pub(super) mod nvidia;
 pub(super) mod pki;
 mod snp;
 

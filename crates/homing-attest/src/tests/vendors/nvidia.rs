@@ -37,7 +37,7 @@ pub(super) fn provision(variant: Variant) -> Provisioning {
 }
 
 /// Signs a RIM in canonical form, then respells it so that the verifier has to canonicalise it.
-fn rim(version: &str, index: u8, chain: [&Signer; 2]) -> Vec<u8> {
+pub(crate) fn rim(version: &str, index: u8, chain: [&Signer; 2]) -> Vec<u8> {
     const HASHES: &str = r#"xmlns:h="http://www.w3.org/2001/04/xmlenc#sha384""#;
     const SIGNATURES: &str = r#"xmlns="http://www.w3.org/2000/09/xmldsig#""#;
     let (other, expected) = ("11".repeat(48), HEXLOWER.encode(&[MEASURED; 48]));
