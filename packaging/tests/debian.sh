@@ -136,7 +136,10 @@ sudo_installs_the_agent_of_the_user() {
 
 a_user_service_needs_no_root() {
   local address flags=()
-  as alice unshare --user true || flags=(--no-sandbox)
+  # systemd 247 cannot mount /proc for the sandbox of a user service.
+  if prints '^systemd 247' root systemctl --version || fails as alice unshare --user true; then
+    flags=(--no-sandbox)
+  fi
   root loginctl enable-linger alice
   root systemctl start "user@$(as alice id -u)"
   address=$(as alice homing up --hostname laptop --json | field address)
