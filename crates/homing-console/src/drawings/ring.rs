@@ -63,7 +63,7 @@ fn scale() -> Markup {
 
 fn chord(class: &str, from: NodeId, to: NodeId) -> Markup {
     let (from, to) = (at(from, RADIUS), at(to, RADIUS));
-    line(class, &format!("M{from}Q{} {to}", Point((from.0 + to.0) / 6, (from.1 + to.1) / 6)))
+    line(class, &format!("M{from}Q{} {to}", Point((from.0 + to.0) / 3, (from.1 + to.1) / 3)))
 }
 
 fn trace(me: NodeId, lookup: &DhtLookup) -> Markup {

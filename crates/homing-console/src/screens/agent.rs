@@ -25,7 +25,7 @@ pub(super) async fn render(visit: &Visit, peer: &str) -> Result<Screen, ApiError
         div.stack {
             (card("Path", both_ends(visit, &agent)))
             (card("Paths and moves", html! {
-                (timeline::draw("Paths and moves over time", &marks(&agent.history), format::now()))
+                (timeline::draw("Paths and moves over time", &marks(&agent.history, agent.status.path.kind), format::now()))
                 (peers::events(&agent.history, PAGE_ROWS))
             }))
             @if let Some(document) = &agent.card { (card("Agent card", agent_card(document))) }
@@ -83,24 +83,26 @@ fn both_ends(visit: &Visit, agent: &AgentDetails) -> Markup {
 }
 
 /// Turns events into the periods spent on each kind of path, and the moments of moves.
-fn marks(history: &[Event]) -> Vec<Mark<'static>> {
-    let (mut marks, mut end) = (Vec::new(), format::now());
+fn marks(history: &[Event], current: PathKind) -> Vec<Mark<'static>> {
+    let (mut marks, mut end) = (Vec::new(), None);
     for event in history.iter().rev() {
         let start = event.at.0;
-        let kind = match event.kind.as_str() {
-            "path_changed" if event.detail.get("path").is_some_and(|p| p["kind"] == "direct") => {
-                PathKind::Direct
-            }
-            "path_changed" => PathKind::Relay,
-            "peer_disconnected" => PathKind::Offline,
+        let is_direct = event.detail.get("path").is_some_and(|path| path["kind"] == "direct");
+        let (tone, lane) = match event.kind.as_str() {
+            "path_changed" if is_direct => peers::path_status(PathKind::Direct),
+            "path_changed" => peers::path_status(PathKind::Relay),
+            "peer_disconnected" => peers::path_status(PathKind::Offline),
+            // This event names no path, so it is known only if it has not changed since.
+            "peer_connected" if end.is_none() => peers::path_status(current),
+            "peer_connected" => (Tone::Info, "Linked"),
             "peer_moved" => {
                 marks.push(Mark { lane: "Moved", tone: Tone::Info, start, end: None });
                 continue;
             }
             _ => continue,
         };
-        let (tone, lane) = peers::path_status(kind);
-        marks.push(Mark { lane, tone, start, end: Some(std::mem::replace(&mut end, start)) });
+        let until = end.replace(start).unwrap_or_else(format::now);
+        marks.push(Mark { lane, tone, start, end: Some(until) });
     }
     marks
 }

@@ -165,7 +165,7 @@ pub(super) fn change(entry: &AuditEntry) -> Markup {
         "record" => { (flag("withdrawn", "withdrawn", "new endpoints")) " " (short("new")) }
         "reference" => { "points to " (short("value")) }
         "evidence" => { (text("evidence")) ": " (text("verdict")) }
-        "fleet" => { (text("name")) ": " (text("event")) " " span.muted { (text("detail")) } }
+        "fleet" => { (text("name")) ": " (text("detail")) }
         "role" => (flag("on", "enabled", "disabled")),
         _ => (text("event")),
     } }

@@ -157,7 +157,7 @@ test("asking for a peer's console never opens one's own", async () => {
   await isDenied(owner, laptop);
   // A revocation signs all other statements again, which turns requests into grants.
   await other.befriend(laptop);
-  await laptop.run("trust", "revoke", other.id);
+  await laptop.run("trust", "revoke", other.id, "--yes");
   await isDenied(owner, laptop);
   await laptop.run("approve", owner.id, "--allow", "console");
   await eventually(() => owner.run("console", laptop.id, "--no-open"));

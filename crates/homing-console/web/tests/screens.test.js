@@ -6,12 +6,12 @@ import { gzipSync } from "node:zlib";
 import { assertAccessible, NARROW, sees, visit } from "./support/browser.js";
 import { crowdName, startCrowd } from "./support/crowd.js";
 import { browser, cleanUpAfterTests, mesh } from "./support/fixture.js";
-import { buildScene, runPlan, SCREENS } from "./support/scene.js";
+import { buildScene, challenge, runPlan, SCREENS } from "./support/scene.js";
 
 const MARKUP = `"><img src=x id=injected><script>throw 1</script>`;
 const AWKWARD = `${MARKUP}\u202eשלום\u200f`;
 const texts = { title: AWKWARD, description: AWKWARD.padEnd(10_000, "W"), reason: AWKWARD.padEnd(260, "W") };
-const { planner } = await buildScene(mesh, texts);
+const { planner, indexer } = await buildScene(mesh, texts);
 cleanUpAfterTests();
 
 /** A fact that each screen must show. */
@@ -33,14 +33,22 @@ const FACTS = {
 };
 
 test("a lab plan runs from the form to its report", async () => {
-  const page = await browser.signIn(planner);
+  const page = await browser.sharedPage(planner);
   await runPlan(page);
   await sees(page, "homing lab plan --agents=150");
 });
 
+test("an agent's screen shows its attestation verdict and a URL for each service", async () => {
+  const page = await browser.sharedPage(planner);
+  await page.goto(SCREENS.agent);
+  await sees(page, `${planner.info.gateway.url}/@${indexer.info.address}/search/`);
+  await challenge(planner, indexer);
+  await sees(page.locator("#card-attestation"), /^Rejected$/);
+});
+
 for (const [name, path] of Object.entries(SCREENS)) {
   test(`${name} is accessible when wide and light, and when narrow and dark`, async () => {
-    const page = await browser.signIn(planner);
+    const page = await browser.sharedPage(planner);
     assert.equal((await visit(page, path)).status(), 200);
     await assertAccessible(page);
     await page.setViewportSize(NARROW);

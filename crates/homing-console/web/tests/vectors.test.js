@@ -34,7 +34,7 @@ const CHECKS = {
 
 /** Returns a function that verifies a proof in Chromium and returns the failed check, or "valid". */
 async function verifier(module) {
-  const page = await browser.signIn(agent);
+  const page = await browser.sharedPage(agent);
   const run = async ([module, json, now]) => {
     const [verify] = Object.values(await import(`/assets/verify/${module}.js`));
     return (await verify(json, now)).failure?.name ?? "valid";
@@ -127,7 +127,7 @@ test("a key of small order verifies nothing", async () => {
 
 test("a proof from another agent can be opened as a file saved on Windows", async () => {
   const json = JSON.stringify(vectors("audit").valid[2].bundle, null, 2).replaceAll("\n", "\r\n");
-  const page = await browser.signIn(agent);
+  const page = await browser.sharedPage(agent);
   await page.goto("/audit/verify");
   await sees(page, "Paste or open");
   await page.getByLabel("Open a file").setInputFiles(mesh.file("proof.json", `\ufeff${json}`));

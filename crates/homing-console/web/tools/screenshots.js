@@ -3,8 +3,8 @@
 import { networkInterfaces } from "node:os";
 import { join } from "node:path";
 import { Browser, NARROW, visit, WIDE } from "../tests/support/browser.js";
-import { eventually, Mesh } from "../tests/support/mesh.js";
-import { buildScene, runPlan, SCREENS, SERVER } from "../tests/support/scene.js";
+import { Mesh } from "../tests/support/mesh.js";
+import { buildScene, challenge, runPlan, SCREENS, SERVER } from "../tests/support/scene.js";
 
 const [folder] = process.argv.slice(2);
 const [mesh, browser] = await Promise.all([Mesh.start(), Browser.launch()]);
@@ -24,24 +24,24 @@ async function save(page, name) {
   console.log(join(folder, `${name}-*.png`));
 }
 
-const { planner, indexer } = await buildScene(mesh, {
-  title: "Document indexer",
-  description: "Indexes the team's documents and answers search queries.",
-  reason: "Needs the current plan for the nightly report",
-});
-const names = ["archiver", "crawler", "gpu-7", "reviewer", "translator"];
-const peers = await Promise.all(names.map((name) => mesh.agent(name, SERVER)));
-for (const peer of peers) await peer.befriend(planner, "--allow", "mcp", "--allow", "ping");
-await Promise.all([peers[0].stop(), indexer.stop()]);
 // Without a common address family, this peer stays on the relay.
 const hasIpv6 = Object.values(networkInterfaces())
   .flat()
   .some(({ address }) => address === "::1");
 const edge = await mesh.agent("edge-1", hasIpv6 ? { HOMING_LISTEN: "[::1]:0" } : {});
+const { planner, indexer } = await buildScene(mesh, {
+  title: "Document indexer",
+  description: "Indexes the team's documents and answers search queries.",
+  reason: "Needs the current plan for the nightly report",
+});
+const names = ["archiver", "crawler", "gpu-7"];
+const peers = await Promise.all(names.map((name) => mesh.agent(name, SERVER)));
+for (const peer of peers) await peer.befriend(planner, "--allow", "mcp", "--allow", "ping");
+await Promise.all([peers[0].stop(), indexer.stop()]);
 await edge.befriend(planner, "--expires", "12h", "--reason", "collects sensor data");
 await (await mesh.agent("laptop")).ask(planner, "--allow", "console", "--reason", "On call this week");
 await indexer.start();
-await eventually(() => planner.run("ping", "indexer", "--count", "1"));
+await challenge(planner, indexer);
 
 const page = await browser.signIn(planner);
 await runPlan(page);

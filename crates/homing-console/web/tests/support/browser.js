@@ -23,6 +23,7 @@ export const NARROW = { width: 360, height: 740 };
 
 export class Browser {
   #problems = [];
+  #shared;
 
   static async launch() {
     const executablePath = process.env.PATH.split(":")
@@ -51,10 +52,20 @@ export class Browser {
     return page;
   }
 
-  /** Closes all pages, and fails if a script threw or the content security policy was violated. */
+  /** Returns a page that stays open between tests, because a new profile is slow to start. */
+  async sharedPage(agent) {
+    this.#shared ??= await this.signIn(agent);
+    await this.#shared.setViewportSize(WIDE);
+    await this.#shared.emulateMedia({ colorScheme: "light" });
+    return this.#shared;
+  }
+
+  /** Closes the other pages, and fails if a script threw or the content security policy was violated. */
   async reset() {
     const problems = [...this.#problems];
-    for (const context of this.chromium.contexts()) await context.close();
+    for (const context of this.chromium.contexts()) {
+      if (context !== this.#shared?.context()) await context.close();
+    }
     this.#problems = [];
     assert.deepEqual(problems, []);
   }

@@ -8,7 +8,11 @@ export const [mesh, browser] = await Promise.all([Mesh.start(), Browser.launch()
 
 /** Registers the clean-up. Call it after the file's setup, directly before its tests. */
 export function cleanUpAfterTests() {
-  afterEach(() => browser.reset());
+  const shared = mesh.children.length;
+  afterEach(() => {
+    for (const child of mesh.children.slice(shared)) child.kill();
+    return browser.reset();
+  });
   after(async () => {
     await browser.chromium.close();
     mesh.close();

@@ -39,10 +39,17 @@ export async function buildScene(mesh, { title, description, reason }) {
     await planner.run("publish", "models/current", "--file", file, "--keepers", indexer.id);
   }
   await createFleet(planner, worker, "mcp");
-  // The agent has no hardware evidence, so the verdict is a rejection.
-  await planner.run("attest", indexer.id, "--require", "tdx").catch(() => {});
+  await challenge(planner, indexer);
   await eventually(async () => assert((await planner.json("api", "GET", "/v1/agents/indexer")).card));
   return { planner, indexer, reporter, worker };
+}
+
+/** Obtains an attestation verdict, which is a rejection because the peer has no evidence. */
+export function challenge(agent, peer) {
+  return eventually(async () => {
+    await assert.rejects(agent.run("attest", peer.id, "--require", "tdx"));
+    assert.match(await agent.run("attest", "status", "--json"), /"rejected"/);
+  });
 }
 
 /** Creates the fleet `research`, whose workers may use one service of its admin. */
