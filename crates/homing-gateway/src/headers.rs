@@ -2,7 +2,7 @@
 
 use hyper::HeaderMap;
 use hyper::header::{
-    CONTENT_LOCATION, CONTENT_SECURITY_POLICY, HeaderValue, LOCATION, PROXY_AUTHENTICATE,
+    CONTENT_LOCATION, CONTENT_SECURITY_POLICY, COOKIE, HeaderValue, LOCATION, PROXY_AUTHENTICATE,
     PROXY_AUTHORIZATION, SET_COOKIE,
 };
 
@@ -14,9 +14,24 @@ const IDENTITY: &str = "homing-peer-";
 
 /// Prepares request headers for the next hop and returns the requested upgrade.
 pub(crate) fn of_request(headers: &mut HeaderMap) -> Option<HeaderValue> {
+    remove_console_cookies(headers);
     hop::of_request(headers, |name| {
         name.as_str().starts_with(IDENTITY) || *name == PROXY_AUTHORIZATION
     })
+}
+
+/// Keeps web console sessions from peers. Browsers send cookies to every port of a host.
+fn remove_console_cookies(headers: &mut HeaderMap) {
+    let values: Vec<HeaderValue> = headers.get_all(COOKIE).iter().cloned().collect();
+    headers.remove(COOKIE);
+    for value in values {
+        let mut pairs: Vec<&[u8]> = value.as_bytes().split(|byte| *byte == b';').collect();
+        pairs.retain(|pair| !pair.trim_ascii_start().starts_with(b"homing-console-"));
+        let kept = HeaderValue::from_bytes(pairs.join(&b';').trim_ascii_start()).ok();
+        if let Some(kept) = kept.filter(|kept| !kept.is_empty()) {
+            headers.append(COOKIE, kept);
+        }
+    }
 }
 
 /// Prepares response headers for the client.

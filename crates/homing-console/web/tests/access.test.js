@@ -184,6 +184,19 @@ test("a fleet member gets in only through a rule that names the console, until i
   await sees(page.getByRole("row").filter({ hasText: "removed" }), /^Verified$/);
 });
 
+test("the gateway does not pass the session cookie on to peers", async (t) => {
+  const app = http.createServer((request, response) => response.end(request.headers.cookie));
+  await once(app.listen(0, "127.0.0.1"), "listening");
+  t.after(() => app.close());
+  const host = await mesh.agent("web");
+  await host.run("expose", `127.0.0.1:${app.address().port}`, "--name", "app");
+  await host.befriend(owner);
+  const { hostname, port, pathname } = new URL((await owner.json("url", host.id, "app")).url);
+  const [session] = (await signIn(owner)).cookie.split(";");
+  const send = client({ hostname, port }, { cookie: `a=1; ${session}; b=2` });
+  await eventually(async () => assert.equal((await send(pathname)).body, "a=1; b=2"));
+});
+
 test("a user's own service named console still works under a wildcard", async () => {
   const host = await mesh.agent("host");
   await host.run("expose", "--name", "console", "--", "echo", "mine");
