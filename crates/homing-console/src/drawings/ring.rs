@@ -9,8 +9,8 @@ use crate::ui::Tone;
 use crate::ui::format::truncate;
 
 const RADIUS: f64 = 170.0;
-/// The smallest fraction of a turn between two labels.
-const LABEL_GAP: f64 = 0.04;
+/// The smallest horizontal or vertical distance between two labelled nodes.
+const LABEL_GAP: Point = Point(110, 24);
 
 pub(crate) fn draw(me: NodeId, contacts: &[DhtPeer], lookup: Option<&DhtLookup>) -> Markup {
     let shapes = html! {
@@ -86,8 +86,9 @@ fn labels(me: NodeId, contacts: &[DhtPeer], lookup: Option<&DhtLookup>) -> Marku
     let asked = lookup.iter().flat_map(|lookup| &lookup.steps).map(|step| &step.peer);
     let mut shown = vec![(me, "this node".to_owned())];
     for peer in asked.chain(contacts.iter().map(|contact| &contact.peer)) {
-        let gap = |other: NodeId| (turn(other) - turn(peer.node_id)).abs();
-        if shown.iter().all(|(other, _)| (LABEL_GAP..1.0 - LABEL_GAP).contains(&gap(*other))) {
+        let Point(x, y) = at(peer.node_id, RADIUS);
+        let is_clear = |p: Point| (p.0 - x).abs() > LABEL_GAP.0 || (p.1 - y).abs() > LABEL_GAP.1;
+        if shown.iter().all(|(other, _)| is_clear(at(*other, RADIUS))) {
             shown.push((peer.node_id, truncate(&peer.label(), 11)));
         }
     }

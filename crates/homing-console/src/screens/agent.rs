@@ -67,12 +67,12 @@ fn both_ends(visit: &Visit, agent: &AgentDetails) -> Markup {
     ];
     let rows = html! { @for (name, network, reason) in ends {
         @let (tone, text) = peers::network(network);
-        tr { (cells(&[&name, &ui::badge(tone, text), &untrusted(reason.unwrap_or("not reported"))])) }
+        tr { (cells(&[&html! { p.name { (name) } (ui::badge(tone, text)) }, &untrusted(reason.unwrap_or("not reported"))])) }
     } };
     let (received, sent) = (format::bytes(status.received_bytes), format::bytes(status.sent_bytes));
     html! {
         (path::draw(&visit.label(), &visit.info.network, agent))
-        (ui::table("Both ends", &["Seen from", "Network", "Reason"], rows, html! {}))
+        (ui::table("Both ends", &["Seen from", "Reason"], rows, html! {}))
         @if let Some(hint) = &status.hint { (ui::callout(Tone::Info, "What to try", html! { p { (ui::hint(hint)) } })) }
         (ui::facts(&[
             ("Reached at", &ui::code(status.path.remote.as_deref().unwrap_or(NONE))),

@@ -6,6 +6,7 @@ import { gzipSync } from "node:zlib";
 import { assertAccessible, NARROW, sees, visit } from "./support/browser.js";
 import { crowdName, startCrowd } from "./support/crowd.js";
 import { browser, cleanUpAfterTests, mesh } from "./support/fixture.js";
+import { eventually } from "./support/mesh.js";
 import { buildScene, challenge, runPlan, SCREENS } from "./support/scene.js";
 
 const MARKUP = `"><img src=x id=injected><script>throw 1</script>`;
@@ -66,9 +67,13 @@ for (const [name, path] of Object.entries(SCREENS)) {
 test("without JavaScript, every screen shows its facts as text, its command and its JSON", async () => {
   const page = await browser.signIn(planner, { javaScriptEnabled: false });
   for (const [name, path] of Object.entries(SCREENS)) {
-    const response = await page.goto(path);
-    const text = await page.locator("main").innerText();
-    assert(text.includes(FACTS[name]), `${name}: ${text}`);
+    // Cards and lookups depend on the network, so a fact can be missing at first.
+    const { response, text } = await eventually(async () => {
+      const response = await page.goto(path);
+      const text = await page.locator("main").innerText();
+      assert(text.includes(FACTS[name]), `${name}: ${text}`);
+      return { response, text };
+    });
     assert.doesNotMatch(text, /\u202e|W{500}|Verified/);
     assert.equal(await page.locator("#injected").count(), 0);
     assert(gzipSync(await response.body()).length < 50_000, name);
