@@ -12,6 +12,7 @@ const [mesh, browser] = await Promise.all([Mesh.start(), Browser.launch()]);
 async function save(page, name) {
   for (const [suffix, viewport] of Object.entries({ "-360": NARROW, "": WIDE })) {
     await page.setViewportSize(viewport);
+    await page.evaluate(() => scrollTo(0, 0));
     for (const colorScheme of ["light", "dark"]) {
       await page.emulateMedia({ colorScheme });
       await page.screenshot({
