@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::{MetadataExt, lchown};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use homing_api::{ApiError, Code};
 use homing_base::fleet::{FleetId, Membership, Terms, Token};
@@ -105,6 +105,23 @@ pub fn unstage(home: &Home) {
     let _ = std::fs::remove_file(home.dir().join(STAGED_FILE));
 }
 
+/// Returns whether the agent has left the token's fleet, in which case a token from the environment
+/// must not make it join again.
+#[must_use]
+pub fn has_left(home: &Home, token: &Token) -> bool {
+    left_marker(home, token.ledger().id()).exists()
+}
+
+/// Records that the agent has left a fleet, and forgets how to reach it.
+pub(crate) fn mark_left(home: &Home, fleet: FleetId) -> Result<(), ApiError> {
+    super::keyring::write(&left_marker(home, fleet), "")?;
+    routes::save(home, fleet, None)
+}
+
+fn left_marker(home: &Home, fleet: FleetId) -> PathBuf {
+    home.dir().join(format!("fleet-left-{}", fleet.fmt_short()))
+}
+
 /// The fleet work of one start.
 pub(crate) struct Startup {
     token: Option<Token>,
@@ -124,7 +141,9 @@ impl Startup {
         let staged = home.dir().join(STAGED_FILE);
         let token = match staged.exists() {
             true => read_secret(&staged).and_then(|text| parse_token(&text)).map(Some),
-            false if environment => environment_token(),
+            false if environment => {
+                environment_token().map(|token| token.filter(|t| !has_left(home, t)))
+            }
             false => Ok(None),
         };
         unstage(home);
@@ -194,6 +213,7 @@ pub(crate) async fn join(
     let (fleet, route) = (token.ledger().id(), Route::of(&token));
     let command = FleetCommand::Join { token: Box::new(token), ephemeral };
     agent.command("the invitation", Command::Fleet(command)).await?;
+    let _ = std::fs::remove_file(left_marker(home, fleet));
     routes::save(home, fleet, Some(route))
 }
 

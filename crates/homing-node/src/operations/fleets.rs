@@ -18,7 +18,7 @@ use homing_core::{Answer, Command};
 
 use crate::config::{Value, peer_hint};
 use crate::fleet::monitor::Monitor;
-use crate::fleet::routes::{self, Route};
+use crate::fleet::routes::Route;
 use crate::fleet::{
     Admin, Daemon, Keyring, implement_daemon, problem, select, startup, update, view,
 };
@@ -95,7 +95,7 @@ impl Node {
         let ledger = self.fleet(request.fleet.as_deref()).await?.ledger;
         let leave = Command::Fleet(FleetCommand::Leave(ledger.id()));
         let done = self.done(ledger.name().as_str(), leave).await?;
-        routes::save(self.home(), ledger.id(), None)?;
+        startup::mark_left(self.home(), ledger.id())?;
         self.fleet_monitor().refresh().await?;
         Ok(done)
     }

@@ -54,7 +54,10 @@ impl JoinFlags {
     pub(super) async fn complete(&self, session: &Session) -> Result<Option<Fleet>, ApiError> {
         let Some(token) = self.token()? else { return Ok(None) };
         startup::unstage(&session.home);
-        if self.join.is_none() && has_newer_membership(session, token).await? {
+        if self.join.is_none()
+            && (startup::has_left(&session.home, token)
+                || has_newer_membership(session, token).await?)
+        {
             return Ok(None);
         }
         let request = JoinFleet { token: token.to_string(), ephemeral: self.ephemeral };

@@ -129,6 +129,12 @@ pub(crate) async fn run(session: &Session, args: TrustArgs) -> Outcome {
 }
 
 pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcome {
+    let known = session.client()?.trust_show(&args.peer).await;
+    if known.is_ok_and(|shown| shown.entry.trust.is_by_fleet()) {
+        output::say(
+            "warning: this peer is a member of your fleet; once approved, the handshake replaces the fleet's policy for this pair and outlasts a removal",
+        );
+    }
     let request = HandshakeRequest {
         peer: args.peer.clone(),
         reason: args.reason.clone(),

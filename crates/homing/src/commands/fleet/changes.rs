@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use homing_api::fleets::{CreateFleet, FleetChange, RevokeInvitation};
-use homing_base::Name;
+use homing_base::fleet::{Body, Notice, short_key};
+use homing_base::{Name, PublicKey};
 use homing_node::fleet::{policy_file, startup, update};
 use serde_json::json;
 
@@ -39,6 +40,15 @@ pub(super) async fn create(context: &Context<'_>, args: CreateArgs) -> Outcome {
 pub(super) async fn remove(context: &Context<'_>, agents: Vec<String>) -> Outcome {
     let change = context.admin.remove_all(context.fleet.as_deref(), &agents).await?;
     report(context, &change, &format!("removed {}", agents.join(", ")));
+    let ledger =
+        context.admin.ledger(context.fleet.as_deref().or(Some(change.fleet.as_str()))).await?;
+    for (_, invitation) in ledger.invitations() {
+        if invitation.limit.is_some_and(|limit| change.removed.contains(&limit.counter.node_id())) {
+            let id = short_key(&invitation.key);
+            context.advise(&format!("warning: it counted the uses of invitation {id}, so everyone who joined with that is removed too"));
+        }
+    }
+    context.advise("note: any trust from a pairwise handshake stays in force");
     if let Some(invitation) = &change.invitation {
         context.advise(&format!(
             "note: its token can still admit new keys. To revoke the token and remove everyone who used it: homing fleet revoke {invitation:.10} --fleet {}",
@@ -57,6 +67,17 @@ pub(super) async fn revoke(context: &Context<'_>, mut invitation: String) -> Out
     let change = context.admin.revoke(&request).await?;
     let members = words::count(change.removed.len() as u64, "known member");
     report(context, &change, &format!("revoked, which removes {members}"));
+    let ledger =
+        context.admin.ledger(context.fleet.as_deref().or(Some(change.fleet.as_str()))).await?;
+    let policy = ledger.notices().find(|notice| matches!(notice.body(), Body::Policy { .. }));
+    let is_dismissed = |signer: PublicKey| {
+        ledger
+            .notices()
+            .any(|notice| matches!(notice.body(), Body::Dismissal { key, .. } if *key == signer))
+    };
+    if policy.map(Notice::signer).is_some_and(is_dismissed) {
+        context.advise("warning: a revoked delegate signed the current policy, which stays in force; review it: homing fleet policy show");
+    }
     Ok(OK)
 }
 

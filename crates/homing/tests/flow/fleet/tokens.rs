@@ -36,6 +36,11 @@ fn a_token_works_from_every_source_and_leaves_no_trace() {
         let mut grep = Command::new("grep");
         grep.args(["-rl", &token[..60], &format!("/proc/{}/cmdline", second["pid"])]);
         assert_eq!(finished(grep.arg(home.dir()).output().unwrap()).stdout, "");
+        if variable.is_some() {
+            home.json(&["fleet", "leave"]);
+            start("restart");
+            assert_eq!(home.json(&["fleet", "list"])["fleets"], json!([]));
+        }
     }
 
     for damaged in [&token[..token.len() - 9], &token[3..]] {
