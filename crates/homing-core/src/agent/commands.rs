@@ -352,7 +352,9 @@ impl Agent {
             return Err(Failure::Myself);
         }
         let ours = self.trust.pair(peer).and_then(|p| p.ours.as_ref());
-        let changed = ours.is_some_and(|s| is_consent(s)) || self.is_fellow_member(now, peer);
+        // In a fleet, any peer may turn out to be a member, even if it is not known as one now.
+        let in_fleet = self.fleets.machine.ids(None).next().is_some();
+        let changed = ours.map_or(in_fleet, |s| is_consent(s));
         if changed {
             self.issue_restriction(now, peer, Terms::no(StatementKind::Revoke))
                 .map_err(|e| Failure::Invalid(e.to_string()))?;

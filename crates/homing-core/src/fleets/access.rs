@@ -79,8 +79,7 @@ impl Fleets {
         service: &Service,
     ) -> impl Iterator<Item = (&Name, Verdict)> {
         self.shared(now, from, to).map(move |(directory, from, to)| {
-            let (from, to) = (directory.party(now.wall, from), directory.party(now.wall, to));
-            (directory.ledger.name(), directory.ledger.decide(from, to, service))
+            (directory.ledger.name(), directory.decide(now.wall, from, to, service))
         })
     }
 

@@ -7,8 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-use homing_base::fleet::{FleetError, Ledger, Membership, Party};
-use homing_base::{Mono, Name, NodeId, Wall};
+use homing_base::fleet::{FleetError, Ledger, Membership, Party, Verdict};
+use homing_base::{Mono, Name, NodeId, Service, Wall};
 
 use crate::io::Presence;
 use crate::message::AskKey;
@@ -129,6 +129,27 @@ impl Directory {
                 former.max_by_key(|member| member.membership.since)
             }),
         }
+    }
+
+    /// Applies the policy. A member that has lost its name stays under that name's restrictions.
+    pub(super) fn decide(
+        &self,
+        now: Wall,
+        from: &Membership,
+        to: &Membership,
+        service: &Service,
+    ) -> Verdict {
+        let (caller, target) = (self.party(now, from), self.party(now, to));
+        let readings = [
+            (caller, target),
+            (from.party(), target),
+            (caller, to.party()),
+            (from.party(), to.party()),
+        ];
+        let verdicts = readings.into_iter().map(|(from, to)| self.ledger.decide(from, to, service));
+        verdicts
+            .min_by_key(|verdict| (verdict.allowed, verdict.requirement.is_none()))
+            .expect("there are four readings")
     }
 
     /// Describes a member for the policy, without a name that it does not hold.

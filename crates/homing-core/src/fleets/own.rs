@@ -117,7 +117,11 @@ impl Fleets {
     /// Takes back a membership that this identity signed before it lost its store.
     pub(super) fn recover(&mut self, now: Now, membership: &Membership) {
         let (id, name) = (membership.fleet(), membership.fleet_name());
-        let is_lost = self.fleets.get(&id).is_none_or(|fleet| self.latest(fleet).is_none());
+        // The first copy that came back may be from an invitation that has since been replaced.
+        let is_lost =
+            self.fleets.get(&id).and_then(|fleet| self.latest(fleet)).is_none_or(|held| {
+                held.notice() != membership.notice() && held.from < membership.from
+            });
         if is_lost && !self.left.contains(&id) && self.check_room(id, name).is_ok() {
             self.open(id, name);
             self.adopt(now, membership.clone());

@@ -13,7 +13,7 @@ use minicbor::bytes::ByteVec;
 use super::limits::{BATCH_BYTES_MAX, CARRIED_MAX, FLEETS_MAX, SYNC_BYTES_MAX};
 use super::rows::Row;
 use super::wire::{Exchange, FleetMessage, Greeting, Summary};
-use super::{Fleets, FleetsOutput, Interest, PeerInfo};
+use super::{Fleets, FleetsOutput, Interest, Peer, PeerInfo};
 use crate::io::FleetChange;
 
 /// The occasion for a greeting.
@@ -96,7 +96,9 @@ impl Fleets {
                 });
             }
             own.extend(fleet.directory.member(self.me));
-            lost.extend(theirs.filter(|_| !followed && occasion == Occasion::Reply));
+            lost.extend(
+                theirs.filter(|_| occasion == Occasion::Reply && (!followed || self.public)),
+            );
         }
         if fleets.is_empty() && occasion != Occasion::Reply {
             return;
@@ -164,7 +166,10 @@ impl Fleets {
         }
         if self.fleets.len() >= CARRIED_MAX {
             let unused = self.fleets.iter().filter(|(id, fleet)| {
-                let is_member = |(node, _)| fleet.directory.member(node).is_some();
+                // One peer must not be able to hold every slot with fleets of its own making.
+                let is_member = |(node, peer): (NodeId, &Peer)| {
+                    peer.follows.len() <= FLEETS_MAX && fleet.directory.member(node).is_some()
+                };
                 !fleet.involves(self.me) && !self.followers(**id).any(is_member)
             });
             let Some((smallest, _)) = unused.min_by_key(|(_, fleet)| fleet.directory.len()) else {

@@ -29,7 +29,7 @@ pub struct Greeting {
     /// The fleets that the sender follows.
     #[n(1)]
     pub fleets: Vec<Summary>,
-    /// The sender's memberships, and any of the receiver's that it seems to have lost.
+    /// The sender's memberships, and any of the receiver's that it may have lost.
     #[n(2)]
     pub memberships: Vec<ByteVec>,
     /// Whether the sender asks for a greeting in return.

@@ -107,3 +107,14 @@ fn a_subscriber_connects_to_possible_publishers() {
     fleet.world.run_for(secs(1));
     assert_eq!(fleet.world.agent(WORKER).inbox().count(), 1);
 }
+
+#[test]
+fn a_revocation_also_covers_a_membership_that_arrives_later() {
+    let (mut fleet, _, worker) = Fleet::new(member);
+    fleet.start(3, "worker-3");
+    fleet.world.run_for(secs(1));
+    fleet.world.command(DB, Command::Resolve { peer: name("worker-3"), timeout: secs(2) }).unwrap();
+    fleet.world.command(DB, revoke(3)).unwrap();
+    fleet.add(3, "worker-3", &worker);
+    assert_eq!(fleet.world.state(DB, 3), TrustState::RevokedByUs);
+}

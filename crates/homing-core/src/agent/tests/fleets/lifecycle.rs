@@ -153,3 +153,16 @@ fn a_command_right_after_a_restart_does_not_wait_out_a_dead_relay() {
     fleet.start(WORKER, "worker-1");
     fleet.open_stream(WORKER);
 }
+
+#[test]
+fn the_relay_corrects_an_outdated_copy_of_a_membership() {
+    let (mut fleet, _, worker) = Fleet::new(member);
+    let backup = fleet.world.disks[&WORKER].clone();
+    let newer = fleet.invite("worker", |_| {});
+    fleet.add(WORKER, "worker-1", &newer);
+    fleet.publish(Body::Revocation { invitation: worker.invitation().key });
+    fleet.world.disks.insert(WORKER, backup);
+    fleet.start(WORKER, "worker-1");
+    fleet.world.run_for(secs(1));
+    fleet.open_stream(WORKER);
+}

@@ -76,3 +76,16 @@ fn a_rule_for_a_name_does_not_apply_to_an_impostor() {
     assert!(!fleet.authorizes(DB, 3, "5432"));
     fleet.open_stream(WORKER);
 }
+
+#[test]
+fn a_replaced_member_stays_protected_by_rules_for_its_name() {
+    let (mut fleet, db, _) = Fleet::new(member);
+    fleet.set_policy(
+        r#"{"default": "allow", "rule": [
+        {"from": "*", "to": "postgres", "services": [22], "action": "deny"}]}"#,
+    );
+    fleet.open_stream(WORKER);
+    fleet.add(3, "postgres", &db);
+    assert_eq!(fleet.view(DB).name_holder, Some(id(3)));
+    assert!(fleet.authorizes(DB, WORKER, "80") && !fleet.authorizes(DB, WORKER, "22"));
+}
