@@ -106,7 +106,7 @@ pub fn reference_parse(data: &[u8]) {
     }
 }
 
-/// As [`record_parse`], for trust statements.
+/// Like [`record_parse`], for trust statements.
 pub fn statement_parse(data: &[u8]) {
     let attacker = IdentityKey::from_seed([1; 32]);
     let late = Now { mono: Mono(0), wall: Wall(u64::MAX) };

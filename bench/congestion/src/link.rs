@@ -71,7 +71,7 @@ impl Drop for Link {
 }
 
 impl Link {
-    /// A link to `server` for one client.
+    /// Opens a link to `server` for one client.
     pub fn open(
         server: SocketAddr,
         conditions: Conditions,

@@ -197,7 +197,7 @@ impl Flow {
         tokio::join!(sender, receiver).1
     }
 
-    /// The median round trip in milliseconds of small messages.
+    /// Measures the median round-trip time of small messages, in milliseconds.
     async fn ping(&self, time: Duration) -> f64 {
         let end = Instant::now() + time;
         let asker = async {

@@ -47,7 +47,7 @@ fn datagrams() -> Result<u64> {
     Ok(values.split(' ').nth(at).context("a value")?.parse()?)
 }
 
-/// Resident memory of this process, bytes.
+/// Returns this process's resident memory in bytes.
 pub fn resident() -> Result<u64> {
     let status = std::fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find(|l| l.starts_with("VmRSS:")).context("no VmRSS")?;

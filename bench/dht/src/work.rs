@@ -65,7 +65,7 @@ pub fn bytes_of(what: &str, n: u64) -> [u8; 32] {
     bytes
 }
 
-/// The number of warm-up lookups.
+/// Returns the warm-up lookups.
 pub fn warm_up(nodes: usize) -> Vec<Job> {
     (0..WARM_UP * nodes as u64).map(|n| Job::Find(1 << 40 | n)).collect()
 }
@@ -86,13 +86,13 @@ pub fn by_distance<D: Ord>(nodes: usize, distance: impl Fn(usize) -> D) -> Vec<u
     order
 }
 
-/// A client in the far half, which neither holds the value nor caches it.
+/// Picks a client in the far half, which neither holds the value nor caches it.
 pub fn far_client(order: &[usize], n: u64) -> usize {
     let half = order.len() / 2;
     order[half + (n as usize * 7) % (order.len() - half)]
 }
 
-/// The share of the k closest nodes (the client excepted) that `found` contains.
+/// Returns the share of the k closest nodes (the client excepted) that `found` contains.
 pub fn recall(order: &[usize], client: usize, found: &[usize]) -> f64 {
     let truth: Vec<_> = order.iter().filter(|i| **i != client).take(K).collect();
     let hits = truth.iter().filter(|i| found.contains(i)).count();

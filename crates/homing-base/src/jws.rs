@@ -22,7 +22,7 @@ pub fn verify(key: &PublicKey, protected: &str, payload: &[u8], signature: &Sign
     is_base64url(protected) && key.verifies(&signing_input(protected, payload), signature)
 }
 
-/// `protected ‖ "." ‖ BASE64URL(payload)`, RFC 7515 §5.1.
+/// Builds `protected ‖ "." ‖ BASE64URL(payload)`, RFC 7515 §5.1.
 #[must_use]
 pub fn signing_input(protected: &str, payload: &[u8]) -> Vec<u8> {
     format!("{protected}.{}", BASE64URL_NOPAD.encode(payload)).into_bytes()

@@ -48,7 +48,7 @@ pub fn from_multibase(text: &str) -> Option<Vec<u8>> {
     }
 }
 
-/// Leading zero bytes are leading zero digits; the rest is one big number.
+/// Encodes leading zero bytes as zero digits and the rest as one big number.
 fn encode(digits: &[u8], bytes: &[u8]) -> String {
     let base = u32::try_from(digits.len()).expect("a small alphabet");
     let zeros = bytes.iter().take_while(|b| **b == 0).count();

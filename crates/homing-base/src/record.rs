@@ -426,7 +426,7 @@ pub fn socket_addr_bytes(addr: &SocketAddr) -> Vec<u8> {
     bytes
 }
 
-/// The inverse of [`socket_addr_bytes`]; `None` unless 6 or 18 bytes long.
+/// Decodes the output of [`socket_addr_bytes`]; `None` unless it is 6 or 18 bytes long.
 #[must_use]
 pub fn socket_addr_from_bytes(bytes: &[u8]) -> Option<SocketAddr> {
     let (ip, port) = bytes.split_at_checked(bytes.len().checked_sub(2)?)?;

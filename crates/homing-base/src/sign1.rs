@@ -113,7 +113,7 @@ pub fn verify_with_aad(key: &PublicKey, aad: &[u8], payload: &[u8], signature: &
     key.verifies(&to_be_signed(aad, payload), signature)
 }
 
-/// `Sig_structure` of RFC 9052 §4.4.
+/// Builds the `Sig_structure` of RFC 9052 §4.4.
 pub(crate) fn to_be_signed(aad: &[u8], payload: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(payload.len() + 64);
     let mut e = Encoder::new(&mut bytes);

@@ -51,7 +51,7 @@ fn utf_16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingErro
         .map_err(|_| EncodingError::Damaged)
 }
 
-/// Latin letters in UTF-16 have a zero in every second byte, and text in UTF-8 has none at all.
+/// Detects UTF-16 by the zero in every second byte of Latin text; UTF-8 text has no zeros.
 fn is_unmarked_utf_16(bytes: &[u8]) -> bool {
     let (pairs, _) = bytes[..bytes.len().min(LOOKED_AT_BYTES)].as_chunks::<2>();
     let zeros = |at: usize| pairs.iter().filter(|pair| pair[at] == 0 && pair[1 - at] != 0).count();

@@ -108,8 +108,8 @@ fn micros(duration: Duration) -> u64 {
     u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Gregorian date of a day count since 1970-01-01 (proleptic, years ≥ 1970).
-/// Method: Howard Hinnant, "chrono-Compatible Low-Level Date Algorithms", `civil_from_days`.
+/// Converts days since 1970-01-01 to a Gregorian date (proleptic, years ≥ 1970). Method: Howard
+/// Hinnant, "chrono-Compatible Low-Level Date Algorithms", `civil_from_days`.
 fn civil_from_days(days: u64) -> (u64, u64, u64) {
     let z = days + 719_468;
     let (era, doe) = (z / 146_097, z % 146_097);
@@ -132,7 +132,7 @@ fn days_from_civil(year: u64, month: u64, day: u64) -> Option<u64> {
     (civil_from_days(days) == (year, month, day)).then_some(days)
 }
 
-/// `YYYY-MM-DDTHH:MM:SS[.f[f[f]]]Z` to milliseconds since 1970.
+/// Converts `YYYY-MM-DDTHH:MM:SS[.f[f[f]]]Z` to milliseconds since 1970.
 fn parse_rfc_3339(text: &str) -> Option<u64> {
     let (date, time) = text.strip_suffix('Z')?.split_once('T')?;
     let (clock, fraction) = time.split_once('.').unwrap_or((time, "0"));

@@ -139,7 +139,7 @@ pub enum AskKey {
 }
 
 impl AskKey {
-    /// Whether `record` matches this key.
+    /// Returns whether `record` matches this key.
     #[must_use]
     pub fn is_about(&self, record: &Record) -> bool {
         match self {
@@ -265,7 +265,7 @@ pub enum Refusal {
     NoSuchService,
 }
 
-/// Why a link ends.
+/// The reason a link is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum ByeReason {

@@ -70,7 +70,7 @@ impl Resolver {
         self.flights.contains_key(key)
     }
 
-    /// Whether a recent lookup of `key` found nothing.
+    /// Returns whether a recent lookup of `key` found nothing.
     pub(crate) fn missed(&self, now: Mono, key: &AskKey) -> bool {
         self.misses.get(key).is_some_and(|at| now.since(*at) < MISS_MEMORY)
     }

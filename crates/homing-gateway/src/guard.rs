@@ -38,7 +38,7 @@ impl OwnNames {
         Self(names)
     }
 
-    /// Whether an authority is the gateway's own.
+    /// Returns whether an authority is the gateway's own.
     pub(crate) fn contain(&self, authority: &str) -> bool {
         self.0.iter().any(|name| name.eq_ignore_ascii_case(authority))
     }
@@ -121,7 +121,7 @@ pub(crate) fn proxied_to_peer(headers: &HeaderMap, host: &str, port: u16) -> Res
     }
 }
 
-/// Whether an origin matches a host and port.
+/// Returns whether an origin matches a host and port.
 fn is_of(origin: &str, host: &str, port: u16) -> bool {
     let Some((scheme, authority)) = origin.split_once("://") else { return false };
     let Ok(authority) = authority.parse::<Authority>() else { return false };

@@ -171,7 +171,7 @@ fn relay_response(
     response.map(Either::Left)
 }
 
-/// Whether the settings or the proxy user name restrict this request to peers.
+/// Returns whether the settings or the proxy user name restrict this request to peers.
 fn mesh_only(gateway: &Gateway, headers: &HeaderMap) -> bool {
     let user = headers.get(PROXY_AUTHORIZATION).and_then(|value| {
         let (scheme, credentials) = value.to_str().ok()?.split_once(' ')?;

@@ -26,7 +26,7 @@ pub(crate) async fn open(
     }
 }
 
-/// The error for an outside host in mesh-only mode.
+/// Builds the error for an outside host in mesh-only mode.
 pub(crate) fn blocked_host(host: &str) -> ApiError {
     ApiError::new(
         Code::PermissionDenied,

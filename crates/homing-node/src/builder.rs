@@ -115,7 +115,7 @@ impl Builder {
         self
     }
 
-    /// The UDP address to listen on.
+    /// Sets the UDP address to listen on.
     #[must_use]
     pub fn listen(self, addr: SocketAddr) -> Self {
         self.set("listen", addr.to_string())

@@ -15,19 +15,19 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// A clock whose [`Mono`] begins now.
+    /// Starts a clock whose [`Mono`] counts from now.
     #[must_use]
     pub fn start() -> Self {
         Self { start: boot_time() }
     }
 
-    /// Both clocks, read once.
+    /// Reads both clocks once.
     #[must_use]
     pub fn now(&self) -> Now {
         Now { mono: self.mono(), wall: wall() }
     }
 
-    /// Time since [`Clock::start`].
+    /// Returns the time since [`Clock::start`].
     #[must_use]
     pub fn mono(&self) -> Mono {
         Mono::default().after(boot_time().saturating_sub(self.start))

@@ -13,7 +13,7 @@ use crate::systemd;
 /// The highest open-file limit that the process requests.
 const OPEN_FILES_MAX: u64 = 65_536;
 
-/// What made the daemon stop.
+/// The reason the daemon stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StopCause {
@@ -60,7 +60,7 @@ pub async fn run_until_stopped(
     node.stop().await.map(|()| StopCause::Signal)
 }
 
-/// Each heartbeat needs an answer from the driver, so the watchdog fires if the driver hangs.
+/// Sends heartbeats only while the driver responds, so the watchdog fires if it hangs.
 async fn send_heartbeats(node: Node, interval: std::time::Duration) {
     let mut state = "READY=1";
     while let Ok(info) = node.info().await {

@@ -38,7 +38,7 @@ impl Disk {
         })
     }
 
-    /// Whether even small writes are likely to fail.
+    /// Returns whether even small writes are likely to fail.
     #[must_use]
     pub fn is_full(self) -> bool {
         self.free_bytes < FULL_BELOW_BYTES

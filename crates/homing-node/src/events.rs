@@ -38,7 +38,7 @@ impl Events {
         self.sender.subscribe()
     }
 
-    /// Whether there are subscribers; without any, events need not be built.
+    /// Returns whether there are subscribers; without any, events need not be built.
     pub(crate) fn is_heard(&self) -> bool {
         self.sender.receiver_count() > 0
     }
@@ -69,7 +69,7 @@ impl Events {
         self.publish("dht_role", None, message, json!({"role": role}));
     }
 
-    /// The path of a link changed.
+    /// Reports that a link's path changed.
     pub(crate) fn path(&self, peer: &PeerView, path: &PathView) {
         let path = crate::paths::of_view(path);
         let peer = summary_of(peer);
@@ -100,7 +100,7 @@ impl Events {
     }
 }
 
-/// An event that tells a subscriber how many it missed.
+/// Builds an event that reports how many events a subscriber missed.
 pub(crate) fn lagged(missed: u64) -> ApiEvent {
     ApiEvent {
         schema: Schema::new(),

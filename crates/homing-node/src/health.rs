@@ -208,7 +208,7 @@ impl Health {
         self.raise_until(code, text.into(), Mono::MAX);
     }
 
-    /// Activates a condition that expires by itself.
+    /// Activates a condition that expires automatically.
     fn raise_until(&self, code: &'static str, text: String, until: Mono) {
         let mut table = self.table();
         let fresh = || Active { since: clock::wall(), text: String::new(), until };
@@ -226,7 +226,7 @@ impl Health {
         if holds { self.raise(code, text()) } else { self.clear(code) }
     }
 
-    /// The visible conditions, worst first.
+    /// Returns the visible conditions, worst first.
     #[must_use]
     pub fn visible(&self) -> Vec<HealthItem> {
         let (mut table, now) = (self.table(), clock::wall());

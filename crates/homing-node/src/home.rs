@@ -260,7 +260,7 @@ fn read_pid(mut file: File) -> Option<u32> {
     text.trim().parse().ok()
 }
 
-/// Why a home cannot be used.
+/// The reason a home is unusable.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum HomeError {

@@ -166,7 +166,7 @@ pub fn mount_warning(path: &Path) -> Option<String> {
     Some(format!("{} is a mounted secret with mode {mode:04o}; {advice}", path.display()))
 }
 
-/// systemd grants access to a credential with an ACL, which shows up as group permissions.
+/// Detects a systemd credential, whose ACL shows up as group permissions.
 fn is_credential(path: &Path) -> bool {
     path.starts_with("/run/credentials")
 }

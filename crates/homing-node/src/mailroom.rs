@@ -194,7 +194,7 @@ impl Follower {
         Ok(follower)
     }
 
-    /// The next message; `None` when the node has stopped.
+    /// Returns the next message, or `None` when the node has stopped.
     pub(crate) async fn recv(&mut self) -> Option<Incoming> {
         loop {
             if let Some(message) = self.ready.pop_front() {

@@ -28,7 +28,7 @@ pub(crate) struct BestPath {
     pub(crate) link: Option<LinkView>,
 }
 
-/// The best path among a peer's links: direct before relayed, main door before front.
+/// Returns the best path among a peer's links: direct before relayed, main door before front.
 pub(crate) fn best(peer: &PeerView, transport: &Transport) -> BestPath {
     let candidates = peer.links.iter().filter_map(|link| Some((link, transport.path(link.link)?)));
     let rank = |link: &LinkView, view: &PathView| {
@@ -47,7 +47,7 @@ pub(crate) fn best(peer: &PeerView, transport: &Transport) -> BestPath {
     }
 }
 
-/// A transport path in API form.
+/// Converts a transport path to its API form.
 pub(crate) fn of_view(view: &PathView) -> Path {
     match &view.via {
         Via::Direct(addr) => Path::new(PathKind::Direct, Some(addr.to_string())),
@@ -121,7 +121,7 @@ pub(crate) struct PathConditions<'a> {
 }
 
 impl PathConditions<'_> {
-    /// Whether the link is younger than `time` or does not exist yet.
+    /// Returns whether the link is younger than `time` or does not exist yet.
     fn is_young(&self, time: Duration) -> bool {
         self.age.is_none_or(|age| age < time)
     }
@@ -212,12 +212,12 @@ fn punching() -> Reason {
     Reason::new("punching", "looking for a direct path", None)
 }
 
-/// The age of a link at `now`.
+/// Returns the age of a link at `now`.
 pub(crate) fn age(link: Option<LinkView>, now: Mono) -> Option<Duration> {
     link.map(|link| now.since(link.proven_at))
 }
 
-/// Network facts in API form.
+/// Converts network facts to their API form.
 pub(crate) fn facts_of(network: Network) -> NetworkFacts {
     let Network { udp_v4, udp_v6, mapping_varies } = network;
     NetworkFacts { udp_v4, udp_v6, mapping_varies }

@@ -272,7 +272,7 @@ pub(crate) fn of_stream(what: &str, error: &StreamError) -> ApiError {
     }
 }
 
-/// The chain of causes below `error`, on one line.
+/// Returns the chain of causes below `error`, on one line.
 fn causes(error: &dyn std::error::Error) -> Option<String> {
     error.source().map(with_causes)
 }
@@ -448,7 +448,7 @@ impl From<&TransportError> for homing_api::ApiError {
     }
 }
 
-/// Trust with a peer ended while a stream was open.
+/// Builds the error for a stream that was open when trust ended.
 pub(crate) fn trust_ended(peer: homing_base::NodeId) -> ApiError {
     let peer = peer.fmt_short();
     ApiError::new(Code::PeerNotTrusted, format!("trust with {peer} ended"))

@@ -69,7 +69,7 @@ impl RelayRole {
         self.listen
     }
 
-    /// Where address discovery listens (UDP).
+    /// Returns the UDP listen address for address discovery.
     pub(crate) fn quic_listen(&self) -> Option<SocketAddr> {
         self.reference.quic_port.map(|port| SocketAddr::new(self.listen.ip(), port))
     }

@@ -52,7 +52,7 @@ impl AuditLog {
         Checkpoint::new(name, frontier.size(), frontier.root()).sign(&self.signer)
     }
 
-    /// The history that this witness is shown.
+    /// Returns the history that this witness is shown.
     fn shown_to(&self, witness: NodeId) -> &[Hash] {
         match &self.forged {
             Some((forged, to)) if to.contains(&witness) => forged,

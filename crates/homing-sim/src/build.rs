@@ -91,7 +91,7 @@ impl World {
         PeerRef::NodeId(self.id(agent))
     }
 
-    /// The newest run of an agent.
+    /// Returns the newest run of an agent.
     ///
     /// # Panics
     /// When the agent was never started.

@@ -222,7 +222,7 @@ impl World {
         }
     }
 
-    /// Whether an identity hides its addresses behind a relay.
+    /// Returns whether an identity hides its addresses behind a relay.
     fn is_private(&self, peer: NodeId) -> bool {
         let Some(agent) = self.by_node.get(&peer) else { return false };
         let identity = &self.identities[agent.0];

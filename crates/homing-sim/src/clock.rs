@@ -53,7 +53,7 @@ impl HostClock {
         Now { mono: Mono(local), wall: Wall(u64::try_from(wall).unwrap_or(0)) }
     }
 
-    /// The first world time at which the monotonic clock shows `mono` or more.
+    /// Returns the first world time at which the monotonic clock shows `mono` or more.
     #[must_use]
     pub fn when(&self, mono: Mono) -> WorldTime {
         if mono.0 >= 1 << 60 {

@@ -41,7 +41,7 @@ impl World {
         self.befriend_for(a, b, None);
     }
 
-    /// As [`World::establish_trust`], for a limited time.
+    /// Like [`World::establish_trust`], for a limited time.
     pub fn befriend_for(&mut self, a: AgentIx, b: AgentIx, lifetime: Option<Duration>) {
         let known = |pair: &Pair| (pair.a, pair.b) == (a, b) || (pair.b, pair.a) == (a, b);
         match self.pairs.iter_mut().find(|pair| known(pair)) {

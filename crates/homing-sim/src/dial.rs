@@ -143,7 +143,7 @@ impl World {
         self.relays.iter().position(|relay| relay.reference == *reference).map(RelayIx)
     }
 
-    /// The run that serves a relay now.
+    /// Returns the run that serves a relay now.
     pub(crate) fn relay_run(&self, relay: RelayIx) -> Option<RunIx> {
         let run = self.identities[self.relays[relay.0].agent.0].run?;
         self.runs[run.0].alive().then_some(run)
@@ -153,7 +153,7 @@ impl World {
         self.identities[self.relays[relay.0].agent.0].host
     }
 
-    /// Whether a run can talk to a relay that is up, by TCP.
+    /// Returns whether a run can talk to a relay that is up, by TCP.
     pub(crate) fn reaches_relay(&self, run: RunIx, relay: RelayIx) -> bool {
         let (here, there) = (self.runs[run.0].socket.host, self.relay_host(relay));
         self.relay_run(relay).is_some()
@@ -161,7 +161,7 @@ impl World {
             && self.network.passes(there, here)
     }
 
-    /// Whether a relay forwards packets to a run.
+    /// Returns whether a relay forwards packets to a run.
     pub(crate) fn attached(&self, run: RunIx, relay: RelayIx) -> bool {
         let since = self.runs[run.0].attached.get(&relay);
         since.is_some_and(|since| *since <= self.now()) && self.reaches_relay(run, relay)

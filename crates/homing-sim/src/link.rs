@@ -102,7 +102,7 @@ impl Loss {
 }
 
 impl Lane {
-    /// A lane whose first frame arrives after `opened`.
+    /// Creates a lane whose first frame arrives after `opened`.
     #[must_use]
     pub fn opened(opened: WorldTime) -> Self {
         Self { frames: VecDeque::new(), last_due: opened, losing: false }

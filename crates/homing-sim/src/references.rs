@@ -262,7 +262,7 @@ impl World {
         }
     }
 
-    /// The owner has a link with every keeper that is up.
+    /// Links the owner to every keeper that is up.
     fn link(&mut self, node: usize) {
         let standing = PeerRole { trusted: true, public: false };
         let others: Vec<usize> = match node {

@@ -348,7 +348,7 @@ impl World {
     }
 }
 
-/// The signed bytes of a batch, which identify it.
+/// Returns the signed bytes of a batch, which identify it.
 fn persisted_bytes(batch: &Batch) -> Vec<u8> {
     let mut bytes = vec![u8::try_from(batch.len()).unwrap_or(u8::MAX)];
     for write in batch {

@@ -14,7 +14,7 @@ use crate::render::wrap::wrap;
 /// Longer lines of help are hard to read, even on a wide terminal.
 const COLUMNS_MAX: usize = 100;
 
-/// The command tree with its grouped overview.
+/// Builds the command tree with its grouped overview.
 pub(crate) fn command() -> clap::Command {
     let command = Cli::command();
     let overview = overview(&command);

@@ -112,7 +112,7 @@ impl Session {
             .hint("omit --identity, or select the other agent's directory with --home"))
     }
 
-    /// How long to wait for a peer: `--timeout`, or just under two seconds.
+    /// Returns how long to wait for a peer: `--timeout`, or just under two seconds.
     pub(crate) fn answer_timeout(&self) -> Duration {
         self.timeout.unwrap_or(ANSWER_TIMEOUT)
     }

@@ -55,7 +55,7 @@ impl Agent {
         Ok(Self { name: name.to_owned(), namespace, home, daemon: None })
     }
 
-    /// The same identity on another host: a new home that holds a copy of `identity.json` only.
+    /// Copies the identity to another host, in a new home containing only `identity.json`.
     ///
     /// # Errors
     /// When the identity cannot be copied.
@@ -357,7 +357,7 @@ impl Lines {
         Ok(lines)
     }
 
-    /// The next line, if one comes in time.
+    /// Returns the next line, if one comes in time.
     #[must_use]
     pub fn next(&self, limit: Duration) -> Option<(Instant, String)> {
         self.lines.recv_timeout(limit).ok()

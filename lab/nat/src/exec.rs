@@ -26,7 +26,7 @@ pub struct Finished {
 }
 
 impl Finished {
-    /// Whether it exited with code 0.
+    /// Returns whether it exited with code 0.
     #[must_use]
     pub fn ok(&self) -> bool {
         self.code == Some(0)

@@ -93,7 +93,7 @@ impl Namespace {
         exec::must(command, script)
     }
 
-    /// The packets counted by a named counter of table `ip watch`.
+    /// Returns the packets counted by a named counter of table `ip watch`.
     ///
     /// # Errors
     /// When there is no such counter.

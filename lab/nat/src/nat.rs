@@ -34,7 +34,7 @@ pub enum Mapping {
     None,
 }
 
-/// Who may send to a mapped address.
+/// The filter on packets sent to a mapped address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Filtering {
     /// Any sender is accepted.
@@ -61,7 +61,7 @@ impl Nat {
         }
     }
 
-    /// The whole ruleset of a router whose inside is `lan` and outside is `wan`.
+    /// Builds the whole ruleset of a router whose inside is `lan` and outside is `wan`.
     #[must_use]
     pub fn rules(self) -> String {
         let masquerade = match self {

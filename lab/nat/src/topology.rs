@@ -82,7 +82,7 @@ impl Lab {
         Ok(Self { public, names })
     }
 
-    /// The public network.
+    /// Returns the public network.
     #[must_use]
     pub fn public(&self) -> &Segment {
         &self.public
@@ -169,7 +169,7 @@ impl Segment {
         &self.namespace
     }
 
-    /// The router's address in it.
+    /// Returns the router's address in it.
     #[must_use]
     pub fn gateway(&self) -> Ipv4Addr {
         let [a, b] = self.network;
@@ -252,7 +252,7 @@ impl Router {
 }
 
 impl Host {
-    /// The namespace to run programs in.
+    /// Returns the namespace to run programs in.
     #[must_use]
     pub fn namespace(&self) -> &Namespace {
         &self.uplink.namespace
@@ -292,7 +292,7 @@ impl Host {
     }
 }
 
-/// A name unique in this lab, at most 15 bytes when the kind is short.
+/// Returns a name unique in this lab, at most 15 bytes when the kind is short.
 fn label(names: &Rc<Cell<u32>>, kind: &str) -> String {
     names.set(names.get() + 1);
     format!("{kind}{}", names.get())

@@ -107,7 +107,7 @@ fn moves(binary: &Path, scratch: &Path, url: &str) -> Result<()> {
     Ok(())
 }
 
-/// `asker` asks `owner` for trust, `owner` approves.
+/// Sends a trust request from `asker` and approves it on `owner`.
 fn establish_trust(asker: &Daemon, owner: &Daemon, owner_name: &str) -> Result<()> {
     asker.until_ok(&["handshake", owner_name], Duration::from_secs(10))?;
     let id = asker.json(&["info"])?["node_id"].as_str().context("a node ID")?.to_owned();

@@ -32,7 +32,7 @@ pub fn agents_or(usual: usize) -> Result<usize> {
 }
 
 impl Daemon {
-    /// A fresh home below `scratch`.
+    /// Creates a fresh home below `scratch`.
     pub fn new(binary: &Path, scratch: &Path, name: &str) -> Result<Self> {
         let home = scratch.join(name);
         std::fs::create_dir_all(&home)?;
@@ -86,7 +86,7 @@ impl Daemon {
         Ok(next)
     }
 
-    /// Resident memory in bytes (`VmRSS` of the daemon).
+    /// Returns resident memory in bytes (`VmRSS` of the daemon).
     pub fn memory_bytes(&self) -> Result<u64> {
         let pid = self.child.as_ref().context("the daemon is not running")?.id();
         let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
@@ -95,7 +95,7 @@ impl Daemon {
         Ok(kib * 1_024)
     }
 
-    /// Processor time used so far, in seconds (`utime` and `stime`; Linux counts in hundredths).
+    /// Returns the CPU time used in seconds (`utime` and `stime`; Linux counts in hundredths).
     pub fn cpu_seconds(&self) -> Result<f64> {
         let pid = self.child.as_ref().context("the daemon is not running")?.id();
         let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;

@@ -84,13 +84,13 @@ impl Tree {
         Ok(Self { files, workspace: Workspace::read(root)? })
     }
 
-    /// Whether a file or folder of that path belongs to the repository.
+    /// Returns whether a file or folder of that path belongs to the repository.
     pub fn has(&self, path: &str) -> bool {
         let folder = format!("{}/", path.trim_end_matches('/'));
         self.files.iter().any(|f| f.path == path || f.path.starts_with(&folder))
     }
 
-    /// Rust files below `folder`.
+    /// Lists the Rust files under `folder`.
     pub fn rust(&self, folder: &str) -> impl Iterator<Item = &File> {
         let folder = folder.to_owned();
         self.files.iter().filter(move |f| f.path.starts_with(&folder) && f.path.ends_with(".rs"))

@@ -420,7 +420,7 @@ fn update_bytes(update: &Update) -> [u8; UPDATE_BYTES] {
     parts.concat().try_into().expect("32 + 32 + 8 + 64 = 136")
 }
 
-/// SQLite's integers are signed; sizes, times and nonces stay far below 2^63.
+/// Converts to SQLite's signed integer; sizes, times and nonces stay far below 2^63.
 fn int(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }

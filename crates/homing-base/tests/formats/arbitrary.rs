@@ -31,12 +31,12 @@ pub(crate) fn key(byte: u8) -> IdentityKey {
     IdentityKey::from_seed([byte; 32])
 }
 
-/// A record with the mandatory fields only.
+/// Builds a record with the mandatory fields only.
 pub(crate) fn plain(key: &IdentityKey) -> AgentRecord {
     AgentRecord::new(key.public(), InstanceId([0x11; 32]), Seq(ISSUED.0), ISSUED)
 }
 
-/// A statement with the mandatory fields only.
+/// Builds a statement with the mandatory fields only.
 pub(crate) fn statement_of(key: &IdentityKey, kind: StatementKind, to: NodeId) -> Statement {
     Statement {
         kind,

@@ -20,7 +20,7 @@ fn bytes(value: &Value) -> Vec<u8> {
     data_encoding::HEXLOWER.decode(text.as_bytes()).expect("hexadecimal digits")
 }
 
-/// 2026-11-21, after the committed records were made.
+/// Returns 2026-11-21, after the committed records were made.
 fn now() -> Now {
     Now { mono: Default::default(), wall: Wall(1_795_300_000_000) }
 }

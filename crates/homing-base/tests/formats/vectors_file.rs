@@ -21,7 +21,7 @@ pub(crate) fn compare(name: &str, made: &Value) {
     );
 }
 
-/// `Encoding(Trailing(1))` → `Encoding.Trailing`: the kind of an error, without its values.
+/// Strips the values from an error: `Encoding(Trailing(1))` → `Encoding.Trailing`.
 pub(crate) fn kind(error: &impl std::fmt::Debug) -> String {
     let shown = format!("{error:?}");
     let word =

@@ -241,7 +241,7 @@ impl Agent {
         self.give(now, peer, terms)
     }
 
-    /// Whether an identical request is already outstanding.
+    /// Returns whether an identical request is already outstanding.
     fn already_asks(
         &self,
         peer: NodeId,
@@ -385,7 +385,7 @@ impl Agent {
         }
     }
 
-    /// Whether our grant to a peer, or else a fleet's policy, covers a service.
+    /// Returns whether our grant to a peer, or else a fleet's policy, covers a service.
     pub(super) fn allows(&self, peer: NodeId, service: &Service) -> bool {
         if self.trust.is_mutual(self.last, peer) {
             return self.allowed(peer).admits(service);

@@ -86,7 +86,7 @@ impl Agent {
         }
     }
 
-    /// Whether the peer on this link matches the hint that was dialled.
+    /// Returns whether the peer on this link matches the hint that was dialled.
     pub(super) fn is_expected(&self, peer: NodeId, id: LinkId) -> bool {
         let dial = self.links.link(id).and_then(|l| l.dial);
         match dial.and_then(|d| self.dials.get(&d)) {
@@ -152,7 +152,7 @@ impl Agent {
         }
     }
 
-    /// The link between the main doors, or the most recently active one if there are two.
+    /// Returns the link between the main doors, or the most recently active one if there are two.
     pub(super) fn main_link(&self, peer: NodeId) -> Option<&crate::links::Link> {
         let endpoint = self.candidates.get(&peer)?.endpoint;
         let links = self.links.of(peer).filter(|l| l.main_here && l.remote == endpoint);
@@ -281,12 +281,12 @@ impl Agent {
         Some((target, format!("its instance {short} at {}", places.join(", "))))
     }
 
-    /// Whether a relay is connected or configured; either is a reason to hide our address.
+    /// Returns whether a relay is connected or configured; either is a reason to hide our address.
     fn has_relay(&self) -> bool {
         !self.settings.relays.is_empty() || self.is_relayed()
     }
 
-    /// Whether a relay is connected.
+    /// Returns whether a relay is connected.
     pub(super) fn is_relayed(&self) -> bool {
         self.facts.as_ref().is_some_and(|facts| !facts.relays.is_empty())
     }
@@ -373,7 +373,7 @@ impl Agent {
         self.dirty = true;
     }
 
-    /// Whether some seed has not finished its first attempt, so that neighbours may still appear.
+    /// Returns whether any seed has yet to finish its first attempt, so neighbours may appear.
     pub(super) fn is_joining(&self) -> bool {
         self.active()
             && (0..self.seeds.len()).any(|index| {
@@ -382,7 +382,7 @@ impl Agent {
             })
     }
 
-    /// Whether the peer has no running attempt and no route left to try.
+    /// Returns whether the peer has no running attempt and no route left to try.
     pub(super) fn is_unroutable(&self, now: Now, peer: NodeId) -> bool {
         let tried = |goal: Goal| self.goals.get(&goal).is_none_or(Redial::is_idle);
         let seeds = self.seeds_of(peer);

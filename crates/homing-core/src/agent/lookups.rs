@@ -219,7 +219,7 @@ impl Agent {
         self.resolver.on_answer(&key, answer.id, peer, found);
     }
 
-    /// Whether a record satisfies a lookup: it must be newer than any previously known one.
+    /// Returns whether a record satisfies a lookup: it must be newer than any previously known one.
     pub(super) fn is_answer(&self, key: &AskKey, record: &Record) -> bool {
         let newer = |known: &Record| record.precedence(known).is_gt();
         !self.resolver.wants_news(key) || self.known.record(record.node_id()).is_none_or(newer)
@@ -266,7 +266,7 @@ pub(super) fn ask_key(reference: &PeerRef) -> AskKey {
     }
 }
 
-/// Whether the answer came from a neighbour.
+/// Returns whether the answer came from a neighbour.
 pub(super) fn came_from(finished: Option<&FinishedLookup>) -> Option<NodeId> {
     finished.and_then(|l| l.flight.found_by)
 }

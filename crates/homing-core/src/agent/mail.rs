@@ -228,12 +228,12 @@ impl Agent {
         }
     }
 
-    /// Unread messages, oldest first, including files not yet fetched.
+    /// Returns unread messages, oldest first, including files not yet fetched.
     pub fn inbox(&self) -> impl Iterator<Item = &Incoming> {
         self.mail.machine.inbox()
     }
 
-    /// Undelivered messages, ordered by peer and age.
+    /// Returns undelivered messages, ordered by peer and age.
     pub fn outbox(&self) -> impl Iterator<Item = (&Outgoing, OutgoingState)> {
         self.mail.machine.outbox()
     }

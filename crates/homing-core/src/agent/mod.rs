@@ -272,7 +272,7 @@ impl Agent {
         self.own.record()
     }
 
-    /// The newer instance of this identity, if one runs elsewhere.
+    /// Returns the newer instance of this identity, if one runs elsewhere.
     #[must_use]
     pub fn superseded_by(&self) -> Option<InstanceId> {
         self.own.superseded().map(|r| r.instance)
@@ -292,7 +292,7 @@ impl Agent {
         self.names.aliases().iter().map(|(name, peer)| (name.clone(), *peer)).collect()
     }
 
-    /// Pinned names, by name.
+    /// Returns the pinned names in sorted order.
     #[must_use]
     pub fn pins(&self) -> Vec<(Name, NodeId)> {
         self.names.pins().iter().map(|(name, peer)| (name.clone(), *peer)).collect()
@@ -407,7 +407,7 @@ impl Agent {
         self.drop_link(now, link, reason.label());
     }
 
-    /// Whether the peer is a contact or has a statement, name, seed or pending command here.
+    /// Returns whether the peer is a contact or has a statement, name, seed or pending command.
     fn is_related(&self, peer: NodeId) -> bool {
         self.trust.pair(peer).is_some()
             || self.is_contact(peer)

@@ -131,7 +131,7 @@ impl Agent {
         }
     }
 
-    /// Whether a user is waiting for this lookup.
+    /// Returns whether a user is waiting for this lookup.
     pub(super) fn is_awaited(&self, key: &AskKey) -> bool {
         self.pending_commands.values().any(|wait| match &wait.stage {
             Stage::Find { reference, .. } => ask_key(reference) == *key,
@@ -374,7 +374,7 @@ impl Agent {
         self.check_scope(now, peer, &Service::PING.parse().expect("a service name"))
     }
 
-    /// Whether the peer lets us use `service`, as far as we know.
+    /// Returns whether the peer lets us use `service`, as far as we know.
     pub(super) fn check_scope(
         &self,
         now: Now,

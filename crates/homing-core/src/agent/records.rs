@@ -17,7 +17,7 @@ use crate::message::{AskKey, ByeReason, Message};
 use crate::records::known::Freshness;
 use crate::records::own::{OwnRecordOutcome, Signed};
 
-/// Whether one address replaced another, which may have broken existing links.
+/// Returns whether one address replaced another, which may have broken existing links.
 fn has_moved(old: &[SocketAddr], new: &[SocketAddr]) -> bool {
     let lacks = |list: &[SocketAddr], other: &[SocketAddr]| other.iter().any(|a| !list.contains(a));
     lacks(new, old) && lacks(old, new)

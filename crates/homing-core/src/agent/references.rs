@@ -259,13 +259,13 @@ impl Agent {
         self.references.machine.newest(&key.slot())
     }
 
-    /// Whether a peer is trusted, pairwise or as a fellow member.
+    /// Returns whether a peer is trusted, pairwise or as a fellow member.
     #[must_use]
     pub fn is_trusted(&self, now: Now, peer: NodeId) -> bool {
         self.trust.is_mutual(now, peer) || self.is_fellow_member(now, peer)
     }
 
-    /// The IPNS name of a reference of ours, published or not.
+    /// Returns the IPNS name of a local reference, published or not.
     #[must_use]
     pub fn ipns_name(&self, name: &ReferenceName) -> IpnsName {
         self.references.machine.ipns_name(name)

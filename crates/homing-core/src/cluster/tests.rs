@@ -23,7 +23,7 @@ fn leaf(depth: u8, members: u16) -> Leaf {
     Leaf { depth, members }
 }
 
-/// A node at `depth` whose peers agree on the count `members`.
+/// Builds a node at `depth` whose peers agree on the count `members`.
 fn settled(depth: u8, members: u16) -> Topology {
     let mut topology = Topology::new(Bounds::default(), at(0));
     for peer in 0..5 {

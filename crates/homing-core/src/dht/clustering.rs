@@ -144,7 +144,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
     }
 
-    /// How many core members are closer to `slot` than `contact`, counted up to k.
+    /// Returns how many core members are closer to `slot` than `contact`, counted up to k.
     pub(super) fn core_closer(&self, slot: &Slot, contact: &Contact<P>, now: Mono) -> usize {
         let k = self.config.k;
         self.table.count_closer_of(&slot.key, &contact.id, k, |e| self.is_core(e, now))

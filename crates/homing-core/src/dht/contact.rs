@@ -87,7 +87,7 @@ impl Distance {
         Self(d)
     }
 
-    /// Common prefix bits: the bucket index, 0–255; 256 for an ID and itself.
+    /// Returns the common prefix length, which is the bucket index: 0–255, or 256 for equal IDs.
     #[must_use]
     pub fn common_bits(&self) -> usize {
         match self.0.iter().position(|b| *b != 0) {
@@ -109,7 +109,7 @@ impl Distance {
     }
 }
 
-/// The first 64 bits of an ID.
+/// Returns the first 64 bits of an ID.
 #[must_use]
 pub fn id_prefix(id: &NodeId) -> u64 {
     prefix(&id.0)

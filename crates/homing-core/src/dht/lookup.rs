@@ -125,7 +125,7 @@ impl<P: Place> Candidates<P> {
         self.rank();
     }
 
-    /// All candidates, closest first.
+    /// Returns all candidates, closest first.
     #[must_use]
     pub fn list(&self) -> &[Candidate<P>] {
         &self.list
@@ -222,7 +222,7 @@ impl<P: Place> Candidates<P> {
         self.list.iter().filter(move |c| c.path == path && c.is_live())
     }
 
-    /// How many of a path's closest live candidates must answer.
+    /// Returns how many of a path's closest live candidates must answer.
     fn width(&self) -> usize {
         if self.shape.paths == 1 { self.shape.k } else { PATH_WIDTH }
     }
@@ -311,7 +311,7 @@ impl<P: Place> Candidates<P> {
         self.list.iter().filter(|c| c.state == State::Answered && c.is_live())
     }
 
-    /// The candidate with this ID.
+    /// Returns the candidate with this ID.
     #[must_use]
     pub fn get(&self, id: &NodeId) -> Option<&Candidate<P>> {
         self.list.iter().find(|c| c.contact.id == *id)

@@ -124,7 +124,7 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// The verdict with this number.
+    /// Returns the verdict with this number.
     #[must_use]
     pub fn from_number(number: u8) -> Option<Self> {
         [Self::Kept, Self::Same, Self::Stale, Self::Refused, Self::Full]
@@ -134,7 +134,7 @@ impl Verdict {
 }
 
 impl<P, W> Body<P, W> {
-    /// Whether it answers a request.
+    /// Returns whether this is a response.
     #[must_use]
     pub fn is_answer(&self) -> bool {
         use Body::{Busy, Nodes, Pong, Siblings, Stored, Values, Wanted};

@@ -166,7 +166,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.arm_verification(now);
     }
 
-    /// The next output, in order.
+    /// Returns the next output, in order.
     pub fn poll_output(&mut self) -> Option<DhtOutput<P, V>> {
         let output = self.outputs.pop_front();
         if self.outputs.is_empty() && self.outputs.capacity() > OUTPUTS_KEPT {
@@ -175,7 +175,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         output
     }
 
-    /// When [`DhtInput::Wakeup`] is due.
+    /// Returns the time when [`DhtInput::Wakeup`] is due.
     #[must_use]
     pub fn next_wakeup(&self) -> Option<Mono> {
         let next = self.timers.next().min(self.requests.next_deadline());
@@ -198,13 +198,13 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.config.recovery = recovery;
     }
 
-    /// The routing table.
+    /// Returns the routing table.
     #[must_use]
     pub fn table(&self) -> &Table<P> {
         &self.table
     }
 
-    /// The values held for others.
+    /// Returns the values held for others.
     #[must_use]
     pub fn values(&self) -> &Values<V> {
         &self.values
@@ -282,17 +282,17 @@ impl<P: Place, V: Value> Dht<P, V> {
         true
     }
 
-    /// `interval` ± 25 %.
+    /// Returns `interval` ± 25 %.
     fn jittered(&mut self, interval: Duration) -> Duration {
         interval.mul_f64(0.75 + 0.5 * self.unit())
     }
 
-    /// A random number in 0..1.
+    /// Returns a random number in 0..1.
     fn unit(&mut self) -> f64 {
         f64::from(self.chance.next_u32()) / (f64::from(u32::MAX) + 1.0)
     }
 
-    /// A random index below `n`, which must not be zero.
+    /// Returns a random index below `n`, which must not be zero.
     fn below(&mut self, n: usize) -> usize {
         (self.unit() * n as f64) as usize
     }

@@ -72,12 +72,12 @@ impl Rates {
         self.row(peer, now).questions.take(QUESTIONS_PER_SECOND, QUESTIONS_BURST, now)
     }
 
-    /// Whether `peer` may store another value now.
+    /// Returns whether `peer` may store another value now.
     pub fn store(&mut self, peer: &NodeId, now: Mono) -> bool {
         self.row(peer, now).stores.take(STORES_PER_SECOND, STORES_BURST, now)
     }
 
-    /// Whether another signature may be checked now.
+    /// Returns whether another signature may be checked now.
     pub fn verify(&mut self, now: Mono) -> bool {
         self.verifies.take(VERIFIES_PER_SECOND, VERIFIES_BURST, now)
     }

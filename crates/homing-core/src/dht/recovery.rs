@@ -490,7 +490,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.core_closer(slot, contact, now) < self.config.k
     }
 
-    /// Whether we are among the [`HANDING_ON`] nodes closest to a slot, excluding the newcomer.
+    /// Returns whether we are among the [`HANDING_ON`] nodes nearest a slot, ignoring the newcomer.
     fn is_close_holder(&self, slot: &Slot, newcomer: &Contact<P>) -> bool {
         let ours = Distance::between(&self.me.id, &slot.key);
         let mut closer = 0;

@@ -160,7 +160,7 @@ impl<P> PendingRequests<P> {
         gone
     }
 
-    /// A lower bound of the next deadline.
+    /// Returns a lower bound on the next deadline.
     pub(super) fn next_deadline(&self) -> Mono {
         self.next_deadline
     }

@@ -27,13 +27,13 @@ impl Rtt {
         self.srtt_us = self.srtt_us - self.srtt_us / 8 + us / 8;
     }
 
-    /// The smoothed round trip.
+    /// Returns the smoothed round-trip time.
     #[must_use]
     pub fn smoothed(&self) -> Option<Duration> {
         (self.srtt_us > 0).then(|| Duration::from_micros(u64::from(self.srtt_us)))
     }
 
-    /// How long to wait after `failures` in a row; `of_all` stands in for an unmeasured contact.
+    /// Returns the timeout after `failures` in a row, using `of_all` for an unmeasured contact.
     #[must_use]
     pub fn timeout(&self, failures: u8, of_all: &Rtt) -> Duration {
         let measured = if self.srtt_us > 0 { self } else { of_all };

@@ -96,7 +96,7 @@ fn wanted(measured: &Measured, current: Mode) -> Mode {
 }
 
 impl Mode {
-    /// The value of the reference.
+    /// Returns the value of the reference.
     #[must_use]
     pub fn setting(self) -> String {
         match self {

@@ -120,7 +120,7 @@ impl<V: Value> Values<V> {
         held.filter(move |h| !h.is_over(now)).map(|h| &h.value)
     }
 
-    /// All copies with their slots.
+    /// Returns all copies with their slots.
     pub fn iter(&self) -> impl Iterator<Item = (&Slot, &Replica<V>)> {
         self.slots.iter().flat_map(|(slot, held)| held.iter().map(move |h| (slot, h)))
     }
@@ -267,7 +267,7 @@ impl<V: Value> Values<V> {
         digests.iter().filter(|d| !here.contains(d)).copied().collect()
     }
 
-    /// The copy with this digest.
+    /// Returns the copy with this digest.
     #[must_use]
     pub fn by_digest(&self, wanted: u64) -> Option<(Slot, &V)> {
         self.iter().find(|(s, h)| digest(s, &h.value) == wanted).map(|(s, h)| (*s, &h.value))

@@ -119,7 +119,7 @@ impl<P: Place> Table<P> {
         self.entries.is_empty()
     }
 
-    /// All entries, closest to us first.
+    /// Returns all entries, closest to us first.
     #[must_use]
     pub fn entries(&self) -> &[Entry<P>] {
         &self.entries
@@ -151,7 +151,7 @@ impl<P: Place> Table<P> {
         wanted.map(|(_, (_, e))| e)
     }
 
-    /// Whether `id` is, or would be, in the leafset.
+    /// Returns whether `id` is, or would be, in the leafset.
     #[must_use]
     pub fn is_sibling(&self, id: &NodeId) -> bool {
         let place = match self.position(id) {
@@ -167,14 +167,14 @@ impl<P: Place> Table<P> {
         place < kept && self.bucket_of(id) >= usize::from(depth)
     }
 
-    /// The members of our cluster, as a range of [`Table::entries`]; empty without a cluster.
+    /// Returns our cluster's members as a range of [`Table::entries`]; empty without a cluster.
     #[must_use]
     pub fn members(&self) -> Range<usize> {
         let Some((depth, kept)) = self.leaf else { return 0..0 };
         0..self.sharing(depth).min(kept)
     }
 
-    /// How many entries share at least `bits` leading bits with us.
+    /// Returns how many entries share at least `bits` leading bits with us.
     #[must_use]
     pub fn sharing(&self, bits: u8) -> usize {
         match bits {
@@ -191,13 +191,13 @@ impl<P: Place> Table<P> {
         }
     }
 
-    /// The bucket that `id` belongs to.
+    /// Returns the bucket that `id` belongs to.
     #[must_use]
     pub fn bucket_of(&self, id: &NodeId) -> usize {
         Distance::between(&self.me, id).common_bits().min(255)
     }
 
-    /// The entries of one bucket, as a range of [`Table::entries`].
+    /// Returns the entries of one bucket, as a range of [`Table::entries`].
     #[must_use]
     pub fn bucket(&self, index: usize) -> Range<usize> {
         if index >= 64 {
@@ -210,7 +210,7 @@ impl<P: Place> Table<P> {
         self.prefixes.partition_point(|p| *p < low)..self.prefixes.partition_point(|p| *p <= high)
     }
 
-    /// The deepest bucket that has an entry.
+    /// Returns the deepest bucket that has an entry.
     #[must_use]
     pub fn deepest_bucket(&self) -> usize {
         self.entries.first().map_or(0, |e| self.bucket_of(&e.contact.id))
@@ -256,7 +256,7 @@ impl<P: Place> Table<P> {
         found
     }
 
-    /// How many contacts are closer to `target` than `id` is, counted up to `max`.
+    /// Returns how many contacts are closer to `target` than `id` is, counted up to `max`.
     #[must_use]
     pub fn count_closer(&self, target: &NodeId, id: &NodeId, max: usize) -> usize {
         self.count_closer_of(target, id, max, |_| true)
@@ -460,7 +460,7 @@ impl<P: Place> Table<P> {
         nearer.map(|s| s.contact.clone()).collect()
     }
 
-    /// Whether a contact would be admitted if it responded.
+    /// Returns whether a contact would be admitted if it responded.
     #[must_use]
     pub fn has_room_for(&self, contact: &Contact<P>) -> bool {
         let Err(at) = self.position(&contact.id) else { return false };

@@ -37,7 +37,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The kind with this number.
+    /// Returns the kind with this number.
     #[must_use]
     pub fn from_number(number: u8) -> Option<Self> {
         [Self::Agent, Self::Name, Self::Reference, Self::Address, Self::Bound]
@@ -56,7 +56,7 @@ pub struct Slot {
 }
 
 impl Slot {
-    /// The slot of an agent's record.
+    /// Returns the slot of an agent's record.
     #[must_use]
     pub fn agent(id: NodeId) -> Self {
         Self { kind: Kind::Agent, key: id }
@@ -70,7 +70,7 @@ impl Slot {
         Self { kind: Kind::Address, key: NodeId(key) }
     }
 
-    /// The slot of a name's claims.
+    /// Returns the slot of a name's claims.
     #[must_use]
     pub fn name(name: &Name) -> Self {
         Self { kind: Kind::Name, key: NodeId::derived("homing name v1", name.as_str().as_bytes()) }
@@ -118,7 +118,7 @@ pub trait Value: Clone + fmt::Debug + PartialEq {
     fn precedence(&self, other: &Self) -> Ordering;
 }
 
-/// Why a value is refused.
+/// The reason a value is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InvalidValue {
     /// The value cannot be decoded or is too long.
@@ -233,7 +233,7 @@ fn verify_reference(wire: &[u8], now: Now) -> Result<Reference, InvalidValue> {
     })
 }
 
-/// A COSE object begins with its tag, a reference is a map: the first byte tells them apart.
+/// The first byte gives the kind: a COSE object starts with a tag, and a reference is a map.
 impl Value for Item {
     type Wire = Arc<[u8]>;
 

@@ -217,7 +217,7 @@ impl<V: Value> Gossip<V> {
         })
     }
 
-    /// Whether this version, or a later one, is or was known.
+    /// Returns whether this version, or a later one, is or was known.
     pub(super) fn knows(&self, prefix: u64, sequence: Seq, mark: u32) -> bool {
         self.table.knows(prefix, sequence, mark)
     }

@@ -79,7 +79,7 @@ pub struct Ranges {
     pub salt: u64,
     /// Entries that expire earlier are left out.
     pub cut: Wall,
-    /// The sender's horizon: it keeps IDs that share this many first bits with its own.
+    /// The sender's horizon: it keeps IDs that share this many leading bits with its own.
     pub depth: u8,
     /// Sorted, disjoint ranges; empty when no differences remain.
     pub ranges: Vec<Range>,

@@ -293,7 +293,7 @@ impl<V: Value> Gossip<V> {
         self.round_at = self.round_at.min(soon);
     }
 
-    /// `duration` ± 25 %, so that many nodes do not act in step.
+    /// Returns `duration` ± 25 %, so that many nodes do not act in step.
     fn jitter(&mut self, duration: Duration) -> Duration {
         duration * (750 + self.chance.next_u32() % 501) / 1_000
     }

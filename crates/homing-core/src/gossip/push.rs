@@ -178,7 +178,7 @@ impl<V: Value> Gossip<V> {
         Some(Item::of(&value.signer(), value.sequence(), value.mark()))
     }
 
-    /// One `Have` of at most [`ITEMS_MAX`] items, if the budget allows; reconciliation repairs the rest.
+    /// Sends a `Have` of up to [`ITEMS_MAX`] items, budget permitting; reconciliation fills gaps.
     pub(super) fn tell_have(&mut self, now: Now, to: NodeId, sync: bool, items: Vec<Item>) {
         if items.is_empty() {
             return;

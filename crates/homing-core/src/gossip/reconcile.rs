@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! A                                         B
-//!   Ranges{salt, cut, depth, [all: n, Σ]} ─►     equal: Ranges{[]}, and that was it
+//!   Ranges{salt, cut, depth, [all: n, Σ]} ─►     equal: Ranges{[]}, done
 //!   ◄─ Ranges{[16 parts: n, Σ]}                  else split …
 //!   Ranges{[one part: list]} ─►                  … until small enough to list
 //!   ◄─ Have{…}  ◄─► Want · Records               each asks for what it lacks
@@ -100,7 +100,7 @@ impl<V: Value> Gossip<V> {
         Range { from: scope.from, to: scope.to, body }
     }
 
-    /// The intersection of both horizons, if there is one.
+    /// Returns the intersection of both horizons, if there is one.
     fn common(&self, peer: &NodeId, depth: u8, cut: Wall) -> Option<Scope> {
         let (mine, theirs) = (horizon(&self.me, self.table.depth()), horizon(peer, depth));
         let (from, to) = (mine.0.max(theirs.0), mine.1.min(theirs.1));

@@ -77,13 +77,13 @@ pub(super) struct Scope {
     pub(super) cut: Wall,
 }
 
-/// The IDs within `depth` bits of `id`, as prefixes.
+/// Returns the IDs within `depth` bits of `id`, as prefixes.
 pub(super) fn horizon(id: &NodeId, depth: u8) -> (u64, u64) {
     let free = u64::MAX.checked_shr(u32::from(depth)).unwrap_or(0);
     (prefix(id) & !free, prefix(id) | free)
 }
 
-/// SplitMix64's finaliser (Steele, Lea & Flood, OOPSLA 2014): every bit depends on every bit.
+/// Applies SplitMix64's full-avalanche finaliser (Steele, Lea & Flood, OOPSLA 2014).
 fn mix(mark: u64, salt: u64) -> u64 {
     let mut z = (mark ^ salt).wrapping_add(0x9e37_79b9_7f4a_7c15);
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -142,7 +142,7 @@ impl<V: Value> Table<V> {
         self.entries.is_empty()
     }
 
-    /// Signed bytes of all entries.
+    /// Returns the total signed size of all entries, in bytes.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes
@@ -177,7 +177,7 @@ impl<V: Value> Table<V> {
         self.entries.get(id).filter(|e| e.value.expires() > now.wall)
     }
 
-    /// The signer whose ID begins with `address`.
+    /// Returns the signer whose ID begins with `address`.
     #[must_use]
     pub fn by_address(&self, address: &Address) -> Option<NodeId> {
         let mut least = [0; 32];
@@ -193,7 +193,7 @@ impl<V: Value> Table<V> {
         ids.filter(|id| self.current(now, id).is_some()).copied().collect()
     }
 
-    /// All entries after `after`, in ID order.
+    /// Returns all entries after `after`, in ID order.
     pub fn iter_after(&self, after: Option<NodeId>) -> impl Iterator<Item = (&NodeId, &Entry<V>)> {
         use std::ops::Bound::{Excluded, Unbounded};
         self.entries.range((after.map_or(Unbounded, Excluded), Unbounded))
@@ -208,13 +208,13 @@ impl<V: Value> Table<V> {
         self.entries.iter().filter(|(_, e)| e.local)
     }
 
-    /// Whether an ID with this prefix is within the horizon.
+    /// Returns whether an ID with this prefix is within the horizon.
     pub(super) fn covers(&self, prefix: u64) -> bool {
         let (from, to) = horizon(&self.me, self.depth);
         (from..=to).contains(&prefix)
     }
 
-    /// Whether this version, or a later one, of a signer with this prefix is or was known.
+    /// Returns whether this version, or a later one, of a signer with this prefix is or was known.
     pub(super) fn knows(&self, prefix: u64, sequence: Seq, mark: u32) -> bool {
         let kept = self.at(prefix).any(|(_, e)| {
             let own = e.value.sequence();
@@ -248,7 +248,7 @@ impl<V: Value> Table<V> {
         all.filter(move |(_, e)| e.value.expires() >= scope.cut)
     }
 
-    /// Count and fingerprint.
+    /// Returns the count and fingerprint.
     pub(super) fn summary(&self, scope: Scope, salt: u64) -> (u32, u64) {
         let add = |(count, sum): (u32, u64), (_, e): (&NodeId, &Entry<V>)| {
             (count + 1, sum.wrapping_add(mix(e.mark, salt)))
@@ -256,7 +256,7 @@ impl<V: Value> Table<V> {
         self.scoped(scope).fold((0, 0), add)
     }
 
-    /// At most `max` items, ascending.
+    /// Returns at most `max` items, ascending.
     pub(super) fn items(&self, scope: Scope, max: usize) -> Vec<Item> {
         let item = |(id, e): (&NodeId, &Entry<V>)| Item::of(id, e.value.sequence(), e.mark);
         self.scoped(scope).take(max).map(item).collect()

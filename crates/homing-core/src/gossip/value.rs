@@ -48,13 +48,13 @@ pub trait Value: Clone + fmt::Debug + PartialEq {
     fn expires(&self) -> Wall;
     /// Returns the first 8 bytes of a cryptographic hash of the wire form.
     fn mark(&self) -> u64;
-    /// The name it claims, unless it is a tombstone.
+    /// Returns the name it claims, unless it is a tombstone.
     fn name(&self) -> Option<&Name>;
-    /// Which of two values of one signer wins: sequence, then the smaller hash.
+    /// Orders two values from one signer by sequence; the smaller hash wins a tie.
     fn precedence(&self, other: &Self) -> Ordering;
 }
 
-/// Why a value is refused.
+/// The reason a value is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InvalidValue {
     /// The value cannot be decoded or is too long.

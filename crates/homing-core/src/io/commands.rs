@@ -414,7 +414,7 @@ pub enum Failure {
     Unattested {
         /// The attester.
         peer: NodeId,
-        /// What is missing or wrong.
+        /// A description of the problem.
         reason: String,
     },
     /// A newer instance of this identity is running elsewhere.

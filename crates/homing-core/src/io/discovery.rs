@@ -76,7 +76,7 @@ impl DhtKey {
         }
     }
 
-    /// The point in the ID space.
+    /// Returns the point in the ID space.
     #[must_use]
     pub fn point(&self) -> NodeId {
         match self {
@@ -177,7 +177,7 @@ pub struct Convergence {
 }
 
 impl Convergence {
-    /// Whether the current or most recent episode took longer than expected.
+    /// Returns whether the current or most recent episode took longer than expected.
     #[must_use]
     pub fn is_slow(&self) -> bool {
         let rounds = self.ongoing_rounds.or(self.last_rounds);

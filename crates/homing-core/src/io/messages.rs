@@ -114,7 +114,7 @@ pub struct Incoming {
 }
 
 impl Incoming {
-    /// Whether the message can be read, which for a file means that it has been fetched.
+    /// Returns whether the message can be read, which for a file means that it has been fetched.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.parcel.kind != MessageKind::File || self.file.is_some()
@@ -155,13 +155,13 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// Whether the sender should keep the message and retry.
+    /// Returns whether the sender should keep the message and retry.
     #[must_use]
     pub fn is_temporary(self) -> bool {
         matches!(self, Self::Full | Self::NotTrusted | Self::ScopeDenied)
     }
 
-    /// Whether the receiver accepted the message.
+    /// Returns whether the receiver accepted the message.
     #[must_use]
     pub fn is_success(self) -> bool {
         matches!(self, Self::Accepted | Self::Fetched)

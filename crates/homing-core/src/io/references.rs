@@ -104,7 +104,7 @@ pub struct OwnReference {
     pub keepers: Vec<NodeId>,
     /// The latest record with its binding.
     pub reference: Reference,
-    /// What it pointed to, oldest first, at most [`crate::references::limits::HISTORY_MAX`].
+    /// Previous targets, oldest first, at most [`crate::references::limits::HISTORY_MAX`].
     pub history: Vec<Version>,
 }
 
@@ -222,13 +222,13 @@ pub struct ReferenceView {
 }
 
 impl ReferenceView {
-    /// How long it remains resolvable without a renewal.
+    /// Returns how long it remains resolvable without a renewal.
     #[must_use]
     pub fn remaining(&self, now: Wall) -> Duration {
         self.outside.map_or(Duration::ZERO, |ends| ends.since(now))
     }
 
-    /// Whether its owner has withdrawn it.
+    /// Returns whether its owner has withdrawn it.
     #[must_use]
     pub fn is_withdrawn(&self) -> bool {
         self.reference.as_ref().is_some_and(Reference::is_withdrawn)

@@ -95,7 +95,7 @@ impl Admission {
         }
     }
 
-    /// Drained endpoints, each with whether it was admitted.
+    /// Removes and returns drained endpoints, each with whether it was admitted.
     pub(crate) fn leave(&mut self, now: Mono) -> Vec<(InstanceId, bool)> {
         let due = |g: &ProvenEndpoint| g.leaves.is_some_and(|at| at <= now);
         let gone: Vec<_> =

@@ -14,8 +14,8 @@ use super::Link;
 use crate::io::LinkId;
 use crate::limits::{CROSSING, SILENCE_DOUBT};
 
-/// The links to close among all proven `links` with one peer. `main_there` is the peer's main
-/// endpoint, when it told us.
+/// Selects the redundant links among a peer's authenticated `links`. `main_there` is the peer's
+/// main endpoint, if announced.
 pub(crate) fn redundant(
     now: Mono,
     links: &[&Link],
@@ -39,7 +39,7 @@ pub(crate) fn redundant(
     closed
 }
 
-/// `(winner, loser)`; `None` when both may stay or the other side decides.
+/// Returns `(winner, loser)`, or `None` when both may stay or the other side decides.
 fn order<'l>(
     a: &'l Link,
     b: &'l Link,

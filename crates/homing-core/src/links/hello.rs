@@ -35,7 +35,7 @@ pub(crate) fn binds(
         && sign1::verify(key, Domain::EndpointProof, payload, &signature)
 }
 
-/// Why a `Hello` is refused.
+/// The reason a `Hello` is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HelloError {
     #[error("version {0} is not supported")]
@@ -56,7 +56,7 @@ impl HelloError {
         }
     }
 
-    /// Whether an honest peer could not have sent it.
+    /// Returns whether an honest peer could not have sent it.
     pub(crate) fn is_misbehaviour(&self) -> bool {
         match self {
             HelloError::Version(_) => false,

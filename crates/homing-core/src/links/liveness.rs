@@ -55,7 +55,7 @@ pub(crate) enum Verdict {
     Dead,
 }
 
-/// Silence before a probe, with `links` links.
+/// Returns the idle time before a probe, given the number of links.
 pub(crate) fn probe_after(links: usize) -> Duration {
     let links = u64::try_from(links).unwrap_or(u64::MAX);
     SILENCE_PROBE.max(Duration::from_millis(links.saturating_mul(1_000) / PROBES_PER_SECOND_MAX))
@@ -147,7 +147,7 @@ impl Liveness {
         }
     }
 
-    /// When the verdict may change next.
+    /// Returns the time when the verdict may change next.
     pub(crate) fn deadline(&self, links: usize) -> Mono {
         let probe = self.since.after(probe_after(links));
         let silence = probe.after(if self.has_probed_since_heard() {

@@ -31,7 +31,7 @@ use rate::Bucket;
 #[derive(Clone, Debug)]
 pub(crate) struct Link {
     pub id: LinkId,
-    /// The attempt that led to it; `None`: the peer dialled.
+    /// The originating attempt, or `None` if the peer dialled.
     pub dial: Option<DialId>,
     /// The endpoint key that the transport authenticated.
     pub remote: InstanceId,
@@ -191,7 +191,7 @@ impl Links {
         self.table.values().filter_map(|l| l.proven.map(|p| (l, p)))
     }
 
-    /// The authenticated links to a peer, oldest first.
+    /// Returns the authenticated links to a peer, oldest first.
     pub(crate) fn of(&self, peer: NodeId) -> impl Iterator<Item = &Link> {
         self.by_peer.get(&peer).into_iter().flatten().filter_map(|id| self.table.get(id))
     }
@@ -213,7 +213,7 @@ impl Links {
         self.by_peer.keys().copied()
     }
 
-    /// Whether there is a link that is not only for the DHT.
+    /// Returns whether there is a link that is not only for the DHT.
     pub(crate) fn has_lasting(&self, peer: NodeId) -> bool {
         self.of(peer).any(|l| !l.brief)
     }

@@ -38,7 +38,7 @@ pub(crate) struct Redial {
     pub seasoned: bool,
 }
 
-/// Wait before the attempt after `failures` failed ones, without jitter.
+/// Returns the delay after `failures` failed attempts, without jitter.
 pub(crate) fn backoff(failures: u32) -> Duration {
     let doubled = REDIAL_FIRST.saturating_mul(1 << failures.saturating_sub(1).min(16));
     if failures == 0 { Duration::ZERO } else { doubled.min(REDIAL_MAX) }
@@ -87,7 +87,7 @@ impl Redial {
         }
     }
 
-    /// A dial ended without a proven link; `wait` as in [`Redial::on_attempt`].
+    /// Handles a dial that produced no authenticated link; see [`Redial::on_attempt`] for `wait`.
     pub(crate) fn on_failed(&mut self, now: Mono, dial: DialId, wait: Duration) {
         let Some(_) = self.flying.remove(&dial) else { return };
         if self.flying.is_empty() {
@@ -98,14 +98,14 @@ impl Redial {
         }
     }
 
-    /// The goal is reached.
+    /// Records that the goal was reached.
     pub(crate) fn on_reached(&mut self) {
         self.due = None;
         self.tried.clear();
         self.seasoned = true;
     }
 
-    /// A dial led to a proven link.
+    /// Handles a dial that produced an authenticated link.
     pub(crate) fn on_landed(&mut self, dial: DialId) {
         self.flying.remove(&dial);
     }

@@ -57,7 +57,7 @@ impl Names {
         self.aliases.iter().find(|(_, id)| **id == peer).map(|(name, _)| name)
     }
 
-    /// Whether the user has named or used this peer.
+    /// Returns whether the user has named or used this peer.
     pub(crate) fn mentions(&self, peer: NodeId) -> bool {
         self.aliases.values().chain(self.pins.values()).any(|id| *id == peer)
     }

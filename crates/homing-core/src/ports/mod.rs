@@ -60,7 +60,7 @@ impl Role {
         matches!(self, Self::Easy | Self::Initiator)
     }
 
-    /// Guessing resembles a port scan, so it never targets a private network.
+    /// Checks a probe target. Guessing resembles a port scan, so it excludes private networks.
     fn may_probe(self, ip: Ipv4Addr) -> bool {
         if self.guesses() { ip::is_public(ip.into()) } else { ip::is_routable(ip) }
     }

@@ -33,7 +33,7 @@ fn outputs(ports: &mut Ports) -> Vec<PortsOutput> {
     std::iter::from_fn(|| ports.poll_output()).collect()
 }
 
-/// The attempt that the shell was asked to measure for.
+/// Returns the attempt that the shell was asked to measure for.
 fn measured(ports: &mut Ports) -> Option<u64> {
     outputs(ports).iter().find_map(|output| match output {
         PortsOutput::Order(PortRequest::Measure { attempt }) => Some(*attempt),

@@ -60,7 +60,7 @@ impl Known {
         self.record(peer).filter(|r| r.check_lifetime(now).is_ok() && !r.is_withdrawn())
     }
 
-    /// The identity whose node ID begins with `prefix`.
+    /// Returns the identity whose node ID begins with `prefix`.
     pub(crate) fn by_address(&self, prefix: [u8; 15]) -> Option<NodeId> {
         let mut least = [0; 32];
         least[..15].copy_from_slice(&prefix);

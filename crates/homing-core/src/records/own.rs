@@ -88,7 +88,7 @@ impl Own {
         self.record.as_ref()
     }
 
-    /// The record of the instance that replaced this one.
+    /// Returns the record of the instance that replaced this one.
     pub(crate) fn superseded(&self) -> Option<&Record> {
         self.superseded.as_ref()
     }
@@ -97,7 +97,7 @@ impl Own {
         self.superseded_at
     }
 
-    /// Whether this run is superseded by one that neither withdrew the identity nor revoked a peer.
+    /// Returns whether a successor exists that neither withdrew the identity nor revoked a peer.
     pub(crate) fn may_resume(&self) -> bool {
         let floor = self.record.as_ref().and_then(|own| own.trust_floor);
         self.superseded.as_ref().is_some_and(|r| !r.is_withdrawn() && r.trust_floor <= floor)
@@ -152,14 +152,14 @@ impl Own {
         OwnRecordOutcome::Superseded
     }
 
-    /// When [`Own::due`] may next become true without an input.
+    /// Returns the time when [`Own::due`] may next become true without an input.
     pub(crate) fn deadline(&self, now: Now, settings: &Settings) -> Option<Mono> {
         let record = self.record.as_ref().filter(|_| self.superseded.is_none())?;
         let half = record.issued.after(half_life(settings));
         Some(now.mono.after(half.since(now.wall).max(Duration::from_millis(1))))
     }
 
-    /// When changed content may be published.
+    /// Returns the time when changed content may be published.
     pub(crate) fn not_before(&self) -> Option<Mono> {
         self.published.map(|at| at.after(PUBLISH_INTERVAL))
     }
@@ -211,8 +211,8 @@ impl Own {
         content
     }
 
-    /// Signs the next record; it counts only after [`Own::keep`]. What does not fit into a record
-    /// is left out: addresses first, then services, then relays but the home relay.
+    /// Signs the next record, which takes effect after [`Own::keep`]. An oversized record drops
+    /// addresses first, then services, then all relays except the home relay.
     pub(crate) fn sign(
         &self,
         now: Now,

@@ -50,7 +50,7 @@ impl Known {
 }
 
 impl References {
-    /// Whether references are gossiped with this peer.
+    /// Returns whether references are gossiped with this peer.
     pub(super) fn gossips(&self, standing: PeerRole) -> bool {
         standing.trusted && self.settings.gossip
     }

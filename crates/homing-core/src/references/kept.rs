@@ -206,7 +206,7 @@ impl References {
             && self.asked_by(from) < KEPT_PER_PEER_MAX
         {
             let key = ReferenceKey::Bound { owner, name };
-            // At the limit, the reply tells the owner that it is not kept.
+            // At the limit, the reply reports that the reference was not stored.
             let _ = self.keep_slot(now, slot, Keep { key, asked: true });
         }
         let news = self.remember(now, slot, &reference, Some(from));

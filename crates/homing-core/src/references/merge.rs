@@ -51,7 +51,7 @@ impl References {
     }
 }
 
-/// Whether `record` is a newer version of `bound`. No record can undo a withdrawal.
+/// Returns whether `record` is a newer version of `bound`. No record can undo a withdrawal.
 pub(super) fn supersedes(record: &IpnsRecord, bound: &Reference) -> bool {
     bound.binding.is_some()
         && !bound.is_withdrawn()
@@ -59,7 +59,7 @@ pub(super) fn supersedes(record: &IpnsRecord, bound: &Reference) -> bool {
         && record.precedence(&bound.record).is_gt()
 }
 
-/// Whether other nodes would accept the record's lifetime in a bound reference.
+/// Returns whether other nodes would accept the record's lifetime in a bound reference.
 pub(super) fn can_bind(now: Now, record: &IpnsRecord) -> bool {
     record.ends() <= now.wall.after(LIFETIME_MAX)
 }

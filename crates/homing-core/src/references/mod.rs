@@ -208,12 +208,12 @@ impl References {
         answer
     }
 
-    /// The next output, in order.
+    /// Returns the next output, in order.
     pub fn poll_output(&mut self) -> Option<ReferencesOutput> {
         self.outputs.pop_front()
     }
 
-    /// When [`ReferencesInput::Wakeup`] is due.
+    /// Returns the time when [`ReferencesInput::Wakeup`] is due.
     #[must_use]
     pub fn next_wakeup(&self) -> Option<Mono> {
         self.due
@@ -365,7 +365,7 @@ impl References {
     }
 }
 
-/// Whether `slot` is the reference's own slot or that of its IPNS name.
+/// Returns whether `slot` is the reference's own slot or that of its IPNS name.
 fn belongs(reference: &Reference, slot: &Slot) -> bool {
     Slot::reference(reference) == *slot
         || slot.kind == Kind::Reference && reference.record.name().point() == slot.key
@@ -403,7 +403,7 @@ impl Replication {
         Some(now.mono.after(if few { announce / 2 } else { announce }))
     }
 
-    /// The wait until the next attempt if this one fails.
+    /// Returns the delay before the next attempt if this one fails.
     fn retry(&mut self, announce: Duration) -> Duration {
         let wait = self.backoff.max(limits::RETRY_FIRST).min(announce);
         self.backoff = (wait * 2).min(announce);

@@ -459,7 +459,7 @@ fn check(
     Ok(())
 }
 
-/// The IPNS name that `identity` uses for `name` in its first generation.
+/// Returns the IPNS name that `identity` uses for `name` in its first generation.
 #[must_use]
 pub(super) fn first_name(identity: &IdentityKey, name: &ReferenceName) -> IpnsName {
     IpnsName::of(name.derive_key(identity, 0).public())

@@ -131,7 +131,7 @@ impl References {
         self.outputs.push_back(ReferencesOutput::Find(target));
     }
 
-    /// The owner, then public neighbours, then other trusted peers.
+    /// Returns the owner, then public neighbours, then other trusted peers.
     fn peers_to_ask(&self, key: &ReferenceKey) -> Vec<NodeId> {
         let owner = match key {
             ReferenceKey::Bound { owner, .. } => Some(*owner),

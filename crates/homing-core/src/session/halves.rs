@@ -35,17 +35,17 @@ impl Outgoing {
         self.ended = true;
     }
 
-    /// Whether all data and the end marker have been acknowledged.
+    /// Returns whether all data and the end marker have been acknowledged.
     pub(super) fn is_complete(&self) -> bool {
         self.ended && self.confirmed == self.all()
     }
 
-    /// Whether the peer has acknowledged every byte written, not counting the end marker.
+    /// Returns whether the peer has acknowledged every byte written, not counting the end marker.
     pub(super) fn is_drained(&self) -> bool {
         self.confirmed + u64::from(self.ended) >= self.all()
     }
 
-    /// Whether an acknowledgement is outstanding.
+    /// Returns whether an acknowledgement is outstanding.
     pub(super) fn is_unconfirmed(&self) -> bool {
         self.confirmed < self.next
     }
@@ -154,7 +154,7 @@ impl Incoming {
         Some(Delivery::End)
     }
 
-    /// Whether the end marker has been delivered.
+    /// Returns whether the end marker has been delivered.
     pub(super) fn is_complete(&self) -> bool {
         self.complete
     }

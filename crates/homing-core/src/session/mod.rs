@@ -143,19 +143,19 @@ impl Session {
         }
     }
 
-    /// Whether there is a stream.
+    /// Returns whether there is a stream.
     #[must_use]
     pub fn is_attached(&self) -> bool {
         self.wire.is_some()
     }
 
-    /// Whether both directions have ended and all data was delivered.
+    /// Returns whether both directions have ended and all data was delivered.
     #[must_use]
     pub fn is_complete(&self) -> bool {
         self.outgoing.is_complete() && self.incoming.is_complete()
     }
 
-    /// Whether the session is over and nothing is left to transmit.
+    /// Returns whether the session is over and nothing is left to transmit.
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.closed
@@ -198,7 +198,7 @@ impl Session {
         self.fail(SessionFailure::Gone, Some(Reason::Gone));
     }
 
-    /// Whether local output has ended and the peer has acknowledged all of it.
+    /// Returns whether local output has ended and the peer has acknowledged all of it.
     #[must_use]
     pub fn is_output_complete(&self) -> bool {
         self.outgoing.is_complete()
@@ -349,7 +349,7 @@ impl Session {
         }
     }
 
-    /// When to call [`Session::on_wakeup`].
+    /// Returns the time to call [`Session::on_wakeup`].
     #[must_use]
     pub fn next_wakeup(&self) -> Mono {
         match &self.wire {

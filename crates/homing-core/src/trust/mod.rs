@@ -93,7 +93,7 @@ pub(crate) struct SyncOutcome {
     pub refused: Vec<Refused>,
 }
 
-/// Why a statement was refused.
+/// The reason a statement was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Refused {
     /// The encoding, signature, key or sequence is invalid, which indicates misbehaviour.

@@ -13,7 +13,7 @@ use super::model::Config;
 use super::reader::{collect, document};
 use super::value::Value;
 
-/// Checks the file at `path` by itself.
+/// Checks the file at `path` in isolation.
 ///
 /// # Errors
 /// See [`ConfigError`].

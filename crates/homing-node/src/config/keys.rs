@@ -216,7 +216,7 @@ pub(crate) fn nearest<'n>(text: &str, names: impl Iterator<Item = &'n str>) -> O
     (distance < text.len() && distance <= 1 + text.len() / 4).then_some(nearest)
 }
 
-/// Levenshtein distance: insertions, deletions and replacements between two words.
+/// Returns the Levenshtein distance between two words.
 fn distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();

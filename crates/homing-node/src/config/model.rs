@@ -146,7 +146,7 @@ pub struct RelayConfig {
     pub key: Option<PathBuf>,
     /// The host name or IP that others reach it by. Default: the first public address found.
     pub hostname: Option<String>,
-    /// Who may use it. Default `open`: it forwards ciphertext and limits each client.
+    /// Access policy. Defaults to `open`: the relay forwards ciphertext and limits each client.
     pub access: RelayAccess,
     /// Node IDs that may use it when `access = "allow"`. Default: none.
     pub allow: Vec<NodeId>,
@@ -154,7 +154,7 @@ pub struct RelayConfig {
     pub rate_limit_bytes_per_second: u32,
 }
 
-/// Who may use a relay.
+/// A relay's access policy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RelayAccess {
     /// Any agent may use the relay.

@@ -108,7 +108,7 @@ async fn send(
     }
 }
 
-/// Whether the error means that the stored file is corrupt.
+/// Returns whether the error means that the stored file is corrupt.
 fn is_damage(error: &EncodeError) -> bool {
     match error {
         EncodeError::ParentHashMismatch(_) | EncodeError::LeafHashMismatch(_) => true,

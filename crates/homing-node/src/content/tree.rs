@@ -81,7 +81,7 @@ pub(super) fn groups(size: u64) -> u64 {
     size.div_ceil(GROUP_BYTES).max(1)
 }
 
-/// The group that proves the size.
+/// Returns the group that proves the size.
 pub(super) fn last_group(size: u64) -> [(u64, u64); 1] {
     let groups = groups(size);
     [(groups - 1, groups)]
@@ -103,7 +103,7 @@ pub(super) fn bytes_in(groups: &[(u64, u64)], size: u64) -> u64 {
     groups.iter().map(|(from, to)| end(*to) - end(*from)).sum()
 }
 
-/// The groups that hold these chunks.
+/// Returns the groups that hold these chunks.
 fn within(from: u64, to: u64) -> (u64, u64) {
     (from / GROUP_CHUNKS, to.div_ceil(GROUP_CHUNKS))
 }

@@ -102,7 +102,7 @@ pub(super) struct Wire {
 }
 
 impl Wire {
-    /// Whether ALPN selected HTTP/2.
+    /// Returns whether ALPN selected HTTP/2.
     pub(super) fn agreed_on_http2(&self) -> bool {
         self.http2
     }

@@ -186,7 +186,7 @@ fn content_type(path: &Path) -> String {
     if is_text { format!("{kind}; charset=utf-8") } else { kind.to_string() }
 }
 
-/// Whether the client's copy is current. `If-None-Match` takes precedence (RFC 9110 §13.2.2).
+/// Returns whether the client's copy is current; `If-None-Match` wins (RFC 9110 §13.2.2).
 fn is_known(asked: &HeaderMap, etag: &str, modified: Option<SystemTime>) -> bool {
     if let Some(known) = asked.get(IF_NONE_MATCH) {
         let mut known = known.to_str().unwrap_or_default().split(',').map(str::trim);

@@ -30,7 +30,7 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// Whether both entries have the same target and options.
+    /// Returns whether both entries have the same target and options.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         let how = |e: &Self| (e.mode, e.keep_host, e.unlisted);
         self.name == other.name && self.target == other.target && how(self) == how(other)

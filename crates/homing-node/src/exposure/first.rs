@@ -47,7 +47,7 @@ pub(super) fn classify(seen: &[u8]) -> Option<DetectedProtocol> {
     }
 }
 
-/// Whether any server might skip this byte as whitespace, including in Latin-1 or Unicode.
+/// Returns whether any server might skip this byte as whitespace, including in Latin-1 or Unicode.
 fn is_blank(byte: u8) -> bool {
     matches!(byte, b'\t'..=b'\r' | 0x1c..=0x20 | 0x85 | 0xa0)
 }
@@ -56,14 +56,14 @@ fn names_http(line: &[u8]) -> bool {
     line.windows(5).any(|part| part.eq_ignore_ascii_case(b"http/"))
 }
 
-/// Whether the line is an HTTP/0.9 request: just `GET` and a path.
+/// Returns whether the line is an HTTP/0.9 request: just `GET` and a path.
 fn is_simple(line: &[u8]) -> bool {
     let mut words = line.split(|b| is_blank(*b)).filter(|word| !word.is_empty());
     words.next() == Some(b"GET") && words.next().is_some() && words.next().is_none()
 }
 
-/// Whether a target's first bytes are HTTP/2 settings (RFC 9113 §3.4) or an HTTP/1 response.
-/// Returns `None` if more bytes are needed.
+/// Returns whether a target's first bytes are HTTP/2 settings (RFC 9113 §3.4) or an HTTP/1
+/// response. Returns `None` if more bytes are needed.
 pub(super) fn is_http_greeting(said: &[u8]) -> Option<bool> {
     // The frame type, empty flags and stream 0, which follow the 3-byte length.
     const SETTINGS: [u8; 6] = [4, 0, 0, 0, 0, 0];

@@ -110,8 +110,8 @@ pub(super) fn of_trailers(frame: Frame<Bytes>) -> Frame<Bytes> {
     }
 }
 
-/// Whether a header is reserved for this node or a proxy. All punctuation is treated alike, as it
-/// is by servers that turn headers into variables.
+/// Returns whether a header is reserved for this node or a proxy. All punctuation is treated alike,
+/// as it is by servers that turn headers into variables.
 fn is_claim(name: &HeaderName) -> bool {
     let begins = |with: &[u8]| {
         let name = name.as_str().as_bytes();

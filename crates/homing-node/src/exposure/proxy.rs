@@ -212,7 +212,7 @@ impl Proxy {
             .map_err(|_| "the path is invalid")
     }
 
-    /// Whether to use HTTP/2 with the target. gRPC requires it.
+    /// Returns whether to use HTTP/2 with the target. gRPC requires it.
     async fn supports_http2(&self, grpc: bool, context: &StreamContext) -> std::io::Result<bool> {
         if grpc {
             return Ok(true);
@@ -351,7 +351,7 @@ fn is_grpc(headers: &HeaderMap) -> bool {
     kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// Whether a path contains a `..` segment in any encoding.
+/// Returns whether a path contains a `..` segment in any encoding.
 fn leaves(path: &str) -> bool {
     let plain = percent_encoding::percent_decode_str(path).decode_utf8_lossy();
     // Some servers treat everything after `;` as a parameter (RFC 3986 §3.3).

@@ -23,7 +23,7 @@ use crate::node::Node;
 const FIRST_RECORD_MAX: Duration = Duration::from_secs(5);
 
 impl Node {
-    /// Program and API version.
+    /// Returns the program and API versions.
     #[must_use]
     pub fn version(&self) -> Version {
         Version { schema: Schema::new(), version: VERSION.to_owned(), api_major: API_MAJOR }
@@ -145,7 +145,7 @@ impl Node {
         self.shared.health.visible()
     }
 
-    /// The effective configuration of this run.
+    /// Returns the effective configuration of this run.
     #[must_use]
     pub fn config_view(&self) -> ConfigView {
         ConfigView {

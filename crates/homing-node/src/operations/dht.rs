@@ -23,7 +23,7 @@ use crate::node::Node;
 use crate::problem;
 
 impl Node {
-    /// The routing table, nearest first.
+    /// Returns the routing table, nearest first.
     ///
     /// # Errors
     /// `dht_disabled`.
@@ -176,7 +176,7 @@ fn dht_peer(view: &DhtContactView, peer: super::PeerSummary, leafset: bool) -> D
     }
 }
 
-/// `ip:port`, or `host:port` of the relay.
+/// Returns `ip:port`, or `host:port` of the relay.
 fn place(reach: &Reach) -> (Option<String>, bool) {
     match (&reach.direct, &reach.relay) {
         (Some(addr), _) => (Some(addr.to_string()), false),

@@ -390,7 +390,7 @@ fn process_metrics(text: &mut Text) {
     }
 }
 
-/// Resident memory of this process, from `/proc/self/statm`.
+/// Reads the resident memory of this process, from `/proc/self/statm`.
 fn resident_bytes() -> Option<u64> {
     let statm = std::fs::read_to_string("/proc/self/statm").ok()?;
     let pages: u64 = statm.split_whitespace().nth(1)?.parse().ok()?;

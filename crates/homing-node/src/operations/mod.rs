@@ -51,7 +51,7 @@ fn trust_facts(trust: &TrustView) -> TrustFacts {
     }
 }
 
-/// A peer's whole status, with the reason for its path.
+/// Returns a peer's full status, with the reason for its path.
 fn status_of(shared: &Shared, peer: &PeerView, now: Now) -> PeerStatus {
     let best = paths::best(peer, &shared.transport);
     let path = explained(shared, peer, now, best.path);

@@ -28,7 +28,7 @@ use crate::paths;
 const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
 impl Node {
-    /// The peers of this agent, or one of them.
+    /// Returns the peers of this agent, or one of them.
     ///
     /// # Errors
     /// `not_found`, `ambiguous_name`.
@@ -55,7 +55,7 @@ impl Node {
         })
     }
 
-    /// One round trip to a trusted peer.
+    /// Measures one round trip to a trusted peer.
     ///
     /// # Errors
     /// `peer_not_trusted`, `trust_expired`, `peer_offline`, `no_route`, `not_found`, `timeout`.

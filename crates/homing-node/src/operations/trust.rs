@@ -108,7 +108,7 @@ impl Node {
         }
     }
 
-    /// Whether the peer confirmed our newest statement; waits a moment when it is connected.
+    /// Returns whether the peer confirmed our latest statement, waiting briefly if it is connected.
     async fn delivered(&self, peer: NodeId) -> Result<bool, ApiError> {
         let started = self.shared.clock.mono();
         loop {
@@ -178,7 +178,7 @@ impl Node {
         }
     }
 
-    /// Every peer.
+    /// Returns every peer.
     pub(super) async fn views(&self) -> Result<Vec<PeerView>, ApiError> {
         let now = self.now();
         self.query(move |agent| agent.peers(now)).await

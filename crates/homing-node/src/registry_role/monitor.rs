@@ -1,4 +1,4 @@
-//! Reports an outage of the registry's database as a health item that clears by itself.
+//! Reports an outage of the registry's database as a health item that clears automatically.
 
 use std::sync::Arc;
 use std::time::Duration;

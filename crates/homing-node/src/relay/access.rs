@@ -15,7 +15,7 @@ use super::fleet_access::FleetAccess;
 use super::fleet_pass::{FleetPass, SEPARATOR};
 use super::pass::RelayPass;
 
-/// Who may use the relay.
+/// The relay's access policy.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum RelayAccess {
     /// Any client may connect.

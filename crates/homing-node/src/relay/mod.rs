@@ -62,7 +62,7 @@ pub struct RelayConfig {
     pub quic_port: u16,
     /// The source of the TLS certificate.
     pub tls: RelayTls,
-    /// Who may use the relay.
+    /// The relay's access policy.
     pub access: RelayAccess,
     /// Bytes per second that one client may send through the relay; `None`: no limit.
     pub rate_limit_bytes_per_second: Option<NonZeroU32>,
@@ -171,7 +171,7 @@ impl RelayServer {
         })
     }
 
-    /// Where the relay listens (TCP).
+    /// Returns the relay's TCP listen address.
     #[must_use]
     pub fn addr(&self) -> SocketAddr {
         self.addr
@@ -241,7 +241,7 @@ impl Drop for RelayServer {
     }
 }
 
-/// Two address discovery servers on neighbouring ports.
+/// Starts two address discovery servers on adjacent ports.
 async fn discover(
     ip: IpAddr,
     port: u16,

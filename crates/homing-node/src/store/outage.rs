@@ -78,7 +78,7 @@ impl Outage {
         (self.fault, self.retry_at) = (fault, now.after(RETRY));
     }
 
-    /// Whether commands should still wait instead of failing.
+    /// Returns whether commands should still wait instead of failing.
     pub(crate) fn in_grace_period(&self, now: Mono) -> bool {
         self.fault == StorageFault::Busy && now.since(self.since) < LOCK_GRACE
     }
@@ -129,7 +129,7 @@ impl Outage {
         self.audit_entries.into_iter().chain(sends).chain(self.replies.into_iter().map(reply))
     }
 
-    /// Whether an answer may depend on a pending write.
+    /// Returns whether an answer may depend on a pending write.
     pub(crate) fn affects(&self, answer: &Answer) -> bool {
         match answer {
             Answer::Sent { id, .. } => self.unsaved.messages.contains(id),
@@ -186,7 +186,7 @@ impl Unsaved {
     }
 }
 
-/// Whether the core sends a fresh copy by itself. A held one could carry a cancelled message.
+/// Returns whether the core resends this itself. A held copy could carry a cancelled message.
 fn is_retransmitted(message: &Message) -> bool {
     match message {
         Message::Mail(bytes) => matches!(mail::decode(bytes), Ok(Mail::Deliver(_))),
@@ -194,7 +194,7 @@ fn is_retransmitted(message: &Message) -> bool {
     }
 }
 
-/// Whether a successful answer to `command` promises that a change is on disk.
+/// Returns whether a successful answer to `command` promises that a change is on disk.
 pub(crate) fn needs_store(command: &Command, agent: &Agent) -> bool {
     match command {
         Command::Handshake { .. }
@@ -251,7 +251,7 @@ fn row(write: &Write) -> Option<String> {
     })
 }
 
-/// Whether losing the write breaks no promise to a user or peer.
+/// Returns whether losing the write breaks no promise to a user or peer.
 fn is_cache(write: &Write) -> bool {
     match write {
         Write::Reference(ReferenceWrite::Known(known)) => known.kept.is_none(),

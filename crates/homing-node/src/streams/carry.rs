@@ -115,7 +115,7 @@ impl Stream {
     }
 }
 
-/// The error for a local end that closed before the stream ended.
+/// Builds the error for a local end that closed before the stream ended.
 pub(super) fn gone() -> ApiError {
     ApiError::new(Code::StreamBroken, "the local program closed the stream early")
 }

@@ -402,7 +402,7 @@ impl Streams {
         tables.open.get(&id).or_else(|| tables.ended.get(&id)).cloned()
     }
 
-    /// Open streams with `peer`, and bytes received from and sent to it in this run.
+    /// Counts open streams with `peer`, and bytes received from and sent to it in this run.
     pub(crate) fn traffic(&self, peer: NodeId) -> (u32, u64, u64) {
         let tables = self.tables();
         let (mut received, mut sent) = tables.totals.get(&peer).copied().unwrap_or_default();
@@ -415,7 +415,7 @@ impl Streams {
         (open, received, sent)
     }
 
-    /// Open streams, and bytes received and sent in this run.
+    /// Counts open streams, and bytes received and sent in this run.
     pub(crate) fn traffic_of_all(&self) -> (usize, u64, u64) {
         let tables = self.tables();
         let live = tables
@@ -456,7 +456,7 @@ fn first_id() -> u64 {
     crate::clock::wall().0 << 10
 }
 
-/// Whether `peer` opened this stream for a service outside `scope`.
+/// Returns whether `peer` opened this stream for a service outside `scope`.
 fn is_outside(entry: &Entry, peer: NodeId, scope: &Scope) -> bool {
     entry.incoming && entry.peer == peer && !scope.admits(&entry.service)
 }

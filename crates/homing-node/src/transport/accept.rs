@@ -94,7 +94,7 @@ async fn may_enter(shared: &Shared, door: Door, incoming: &Incoming) -> bool {
     admitted
 }
 
-/// A mesh connection becomes a link once the dialler has opened its stream.
+/// Turns a mesh connection into a link once the dialler has opened its stream.
 async fn accept_link(shared: &Arc<Shared>, connection: Connection, door: Door) {
     let opened = tokio::time::timeout(limits::HANDSHAKE_TIMEOUT, connection.accept_bi()).await;
     let Ok(Ok((send, recv))) = opened else {

@@ -39,7 +39,7 @@ impl Admission {
         self.table().iter().filter(|(_, p)| **p == peer).map(|(e, _)| *e).collect()
     }
 
-    /// Whether `endpoint` is admitted now or within `grace`.
+    /// Returns whether `endpoint` is admitted now or within `grace`.
     pub(super) async fn wait_for(&self, endpoint: InstanceId, grace: Duration) -> bool {
         let admitted = async {
             loop {

@@ -80,12 +80,12 @@ impl Doors {
         Ok(Self { front_id, main_id, open, passes, fleet_passes })
     }
 
-    /// The endpoints; `None` once they are closed.
+    /// Returns the endpoints, or `None` once they are closed.
     pub(super) fn pair(&self) -> Option<Pair> {
         self.open.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Front and main are one endpoint.
+    /// Returns whether the front and main doors share one endpoint.
     pub(super) fn single(&self) -> bool {
         self.front_id == self.main_id
     }
@@ -159,7 +159,7 @@ impl Passes {
     }
 }
 
-/// An endpoint's key in our own type.
+/// Converts an endpoint's key to an instance ID.
 pub(super) fn instance_of(endpoint: EndpointId) -> InstanceId {
     InstanceId(*endpoint.as_bytes())
 }
@@ -274,7 +274,7 @@ fn endpoint_error(error: iroh::endpoint::BindError) -> TransportError {
     TransportError::Endpoint(format!("{error:#}"))
 }
 
-/// The endpoint at the other end, as TLS proved it.
+/// Returns the remote endpoint, as authenticated by TLS.
 pub(super) fn remote_of(connection: &Connection) -> InstanceId {
     InstanceId(*connection.remote_id().as_bytes())
 }

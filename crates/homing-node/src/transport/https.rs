@@ -99,7 +99,7 @@ where
     T: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
 {
     let (sender, connection) = http1::handshake(io).await.map_err(|e| e.to_string())?;
-    // Ends by itself when the sender is dropped.
+    // Exits when the sender is dropped.
     tokio::spawn(async move {
         if let Err(error) = connection.await {
             tracing::trace!(%error, "connection with a relay ended");
@@ -108,7 +108,7 @@ where
     Ok(sender)
 }
 
-/// The record of the node behind a relay, verified, and its direct addresses.
+/// Fetches the verified record and direct addresses of the node that runs a relay.
 pub(super) async fn well_known(
     book: &Arc<RelayBook>,
     relay: &RelayRef,

@@ -107,7 +107,7 @@ impl Links {
         });
     }
 
-    /// Whether a link to this endpoint is up.
+    /// Returns whether a link to this endpoint is up.
     pub(super) fn reaches(&self, endpoint: InstanceId) -> bool {
         self.table().values().any(|link| remote_of(&link.connection) == endpoint)
     }
@@ -208,7 +208,7 @@ enum FrameError {
     Broken(String),
 }
 
-/// The next frame; `None` when the peer ended the stream between two frames.
+/// Reads the next frame, or `None` when the peer ended the stream between two frames.
 async fn frame(recv: &mut RecvStream) -> Result<Option<Vec<u8>>, FrameError> {
     use iroh::endpoint::ReadExactError;
     let mut length = [0; 4];

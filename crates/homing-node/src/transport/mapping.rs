@@ -15,7 +15,7 @@ use iroh_relay::quic::{QUIC_ADDR_DISC_CLOSE_CODE, QUIC_ADDR_DISC_CLOSE_REASON, Q
 use super::limits::{CLOSE_TIMEOUT, MAPPING_TIMEOUT};
 use super::relay_book::{RelayBook, bare_host};
 
-/// Whether the IPv4 mapping varies by destination; `None`: unknown.
+/// Returns whether the IPv4 mapping varies by destination, or `None` if unknown.
 pub(super) async fn varies(book: &Arc<RelayBook>) -> Option<bool> {
     let socket = noq::Endpoint::client(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0))).ok()?;
     let client = QuicClient::new(socket.clone(), book.client_config());
@@ -31,7 +31,7 @@ pub(super) async fn varies(book: &Arc<RelayBook>) -> Option<bool> {
     (!others.is_empty()).then(|| others.iter().any(|other| *other != first))
 }
 
-/// The address discovery servers of the configured relays.
+/// Returns the address discovery servers of the configured relays.
 pub(super) fn servers(book: &RelayBook) -> Vec<(&RelayRef, u16)> {
     let secure = book.configured().iter().filter(|r| r.url.starts_with("https://"));
     let both = secure.flat_map(|relay| {

@@ -126,13 +126,13 @@ impl Transport {
         Ok((Self { shared, tasks }, receiver))
     }
 
-    /// The front door's key: the instance that the agent record names.
+    /// Returns the front door's key: the instance that the agent record names.
     #[must_use]
     pub fn instance(&self) -> InstanceId {
         doors::instance_of(self.shared.doors.front_id)
     }
 
-    /// The main door's key; equal to [`Transport::instance`] when there is one door.
+    /// Returns the main door's key; equal to [`Transport::instance`] when there is one door.
     #[must_use]
     pub fn main(&self) -> InstanceId {
         doors::instance_of(self.shared.doors.main_id)
@@ -175,8 +175,8 @@ impl Transport {
         self.shared.admission.admit(endpoint, peer);
     }
 
-    /// The main door no longer accepts this endpoint. Its streams end at once; a link that the core
-    /// has not closed itself ends two seconds later.
+    /// Removes an endpoint from the main door's allow-list. Its streams end at once; a link that
+    /// the core has not closed itself ends two seconds later.
     pub fn expel(&self, endpoint: InstanceId) {
         self.shared.admission.expel(endpoint);
         self.shared.ports.end(endpoint);
@@ -200,7 +200,7 @@ impl Transport {
         self.shared.streams.sever(endpoints);
     }
 
-    /// The admitted endpoints of a peer: what [`Transport::sever`] takes when trust ends.
+    /// Returns a peer's admitted endpoints, to pass to [`Transport::sever`] when trust ends.
     #[must_use]
     pub fn endpoints_of(&self, peer: NodeId) -> Vec<InstanceId> {
         self.shared.admission.endpoints_of(peer)
@@ -237,7 +237,7 @@ impl Transport {
         self.shared.facts.borrow().clone()
     }
 
-    /// The state of the relays, in configured order.
+    /// Returns the state of the relays, in configured order.
     #[must_use]
     pub fn relays(&self) -> Vec<health::RelayHealth> {
         self.shared.health.all(self.shared.book.configured())
@@ -249,7 +249,7 @@ impl Transport {
         facts::relay_latencies(&self.shared)
     }
 
-    /// UDP addresses bound; none after [`Transport::close`].
+    /// Returns the bound UDP addresses; none after [`Transport::close`].
     #[must_use]
     pub fn bound(&self) -> Vec<SocketAddr> {
         self.shared.doors.pair().map(|pair| pair.main.bound_sockets()).unwrap_or_default()
@@ -267,8 +267,8 @@ impl Transport {
         (report.global_v4.map(SocketAddr::V4), report.global_v6.map(SocketAddr::V6))
     }
 
-    /// Closes every link and both doors, and waits until the peers were told and the UDP ports are free (2.5 s at
-    /// most). Must be called before the last clone is dropped.
+    /// Closes every link and both doors, and waits until peers are notified and the UDP ports are
+    /// free (2.5 s at most). Must be called before the last clone is dropped.
     pub async fn close(&self) {
         self.shared.links.close_all(ByeReason::Stopping).await;
         self.tasks.stop().await;

@@ -137,7 +137,7 @@ pub(crate) fn own_v4() -> Option<IpAddr> {
     SOMEWHERE.into_iter().filter(SocketAddr::is_ipv4).find_map(source)
 }
 
-/// The address that a packet to `there` would come from; `None`: no route.
+/// Returns the source address for packets to `there`, or `None` if there is no route.
 fn source(there: SocketAddr) -> Option<IpAddr> {
     let any: IpAddr =
         if there.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };

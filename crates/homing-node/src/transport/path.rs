@@ -36,7 +36,7 @@ pub struct PathView {
     pub others: Vec<(Via, Duration)>,
 }
 
-/// The paths of a connection; `None` while none is selected.
+/// Returns the paths of a connection, or `None` while none is selected.
 pub(super) fn view(connection: &Connection, shared: &Shared) -> Option<PathView> {
     let paths = connection.paths();
     let used = paths.iter().find(Path::is_selected).or_else(|| paths.iter().next())?;
@@ -51,7 +51,7 @@ pub(super) fn view(connection: &Connection, shared: &Shared) -> Option<PathView>
     })
 }
 
-/// The relays that a connection has paths through, in use or standing by.
+/// Returns the relays that a connection has paths through, in use or standing by.
 pub(super) fn relays(connection: &Connection, book: &RelayBook) -> Vec<RelayRef> {
     let paths = connection.paths();
     let relay = |p: Path<'_>| match p.remote_addr() {

@@ -53,7 +53,7 @@ pub struct Proxy {
 }
 
 impl Proxy {
-    /// The proxy from `HTTPS_PROXY` or `ALL_PROXY`, bypassed for hosts in `NO_PROXY`.
+    /// Returns the proxy from `HTTPS_PROXY` or `ALL_PROXY`, bypassed for hosts in `NO_PROXY`.
     ///
     /// # Errors
     /// [`TransportError::Proxy`] when the variable holds no `http://` or `https://` URL.
@@ -96,7 +96,7 @@ impl Proxy {
         Ok(Self { host, port, tls, credentials, except })
     }
 
-    /// Whether a host is reached through it.
+    /// Returns whether a host is reached through this proxy.
     fn is_for(&self, host: &str) -> bool {
         let host = host.to_ascii_lowercase();
         let covers = |part: &String| {
@@ -267,7 +267,7 @@ async fn head(client: &mut TcpStream) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-/// Host and port of a `CONNECT` with the right password.
+/// Returns the host and port of a `CONNECT` with the right password.
 fn asked(head: &str, expected: &str) -> Option<(String, u16)> {
     let mut lines = head.split("\r\n");
     let target = lines.next()?.strip_prefix("CONNECT ")?.split(' ').next()?;

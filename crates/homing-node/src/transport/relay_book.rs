@@ -1,10 +1,10 @@
-//! Which relays are trusted, and the private names under which iroh knows them.
+//! Trusted relays and the private aliases that iroh uses for them.
 //!
-//! A pin belongs to one `host:port`, but a TLS verifier is told the host alone. So a pinned relay is
-//! known to iroh as `https://p<hash>.homing.invalid:PORT/`, where the hash covers authority and pin:
-//! the resolver turns the name back into the real host, the verifier into the pin, and no pin can ever
-//! speak for another port or relay. A relay without a pin keeps its own name and is verified by the
-//! public authorities (and those of `SSL_CERT_FILE`). Verification is never switched off.
+//! A pin belongs to one `host:port`, but a TLS verifier only sees the host. A pinned relay is
+//! therefore known to iroh as `https://p<hash>.homing.invalid:PORT/`, where the hash covers
+//! authority and pin. The resolver maps that name to the real host and the verifier maps it to the
+//! pin, so a pin never applies to another port or relay. An unpinned relay keeps its name and is
+//! verified against the public CAs (and those in `SSL_CERT_FILE`). Verification is never disabled.
 //!
 //! A configured relay is always used as configured, whatever pin another node's record claims for
 //! the same `host:port`. Learnt relays are bounded ([`super::limits::LEARNT_RELAYS_MAX`], oldest first).
@@ -55,7 +55,7 @@ struct Table {
 }
 
 impl RelayBook {
-    /// A book that knows the configured relays.
+    /// Creates a book containing the configured relays.
     ///
     /// # Errors
     /// [`TransportError::Relay`] for an unusable URL, [`TransportError::Roots`] when `SSL_CERT_FILE`
@@ -78,7 +78,7 @@ impl RelayBook {
         Ok(book)
     }
 
-    /// The configured relays, in configured order.
+    /// Returns the configured relays, in configured order.
     #[must_use]
     pub fn configured(&self) -> &[RelayRef] {
         &self.configured
@@ -111,7 +111,7 @@ impl RelayBook {
         Some(url.into())
     }
 
-    /// The relay behind one of iroh's URLs; a URL that is not in the book stands for itself.
+    /// Maps an iroh URL to its relay; an unknown URL is used as is.
     #[must_use]
     pub fn relay(&self, url: &RelayUrl) -> RelayRef {
         let mut plain: url::Url = (**url).clone();
@@ -128,7 +128,7 @@ impl RelayBook {
         Some(old)
     }
 
-    /// The host that a name stands for: an alias's real host, or the name itself.
+    /// Resolves an alias to its real host; other names are unchanged.
     #[must_use]
     pub fn real_host(&self, host: &str) -> String {
         let table = self.table();
@@ -157,7 +157,7 @@ impl RelayBook {
         ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect()
     }
 
-    /// A client configuration that trusts exactly what this book trusts.
+    /// Builds a client configuration that trusts exactly what this book trusts.
     #[must_use]
     pub fn client_config(self: &Arc<Self>) -> rustls::ClientConfig {
         rustls::ClientConfig::builder_with_provider(self.provider.clone())
@@ -168,7 +168,7 @@ impl RelayBook {
             .with_no_client_auth()
     }
 
-    /// The certificate verifier.
+    /// Returns the certificate verifier.
     #[must_use]
     pub fn verifier(self: &Arc<Self>) -> Arc<dyn ServerCertVerifier> {
         Arc::new(RelayVerifier(self.clone()))
@@ -206,7 +206,7 @@ fn alias_host(authority: &str, pin: &[u8; 32]) -> String {
     format!("p{}{ALIAS_SUFFIX}", HEXLOWER.encode(&hash.finalize()[..16]))
 }
 
-/// A host without the brackets that URLs put around IPv6.
+/// Strips the URL brackets from an IPv6 host.
 pub(super) fn bare_host<S: AsRef<str>>(host: &url::Host<S>) -> String {
     match host {
         url::Host::Domain(name) => name.as_ref().to_owned(),

@@ -37,7 +37,7 @@ impl Health {
         self.changed.subscribe()
     }
 
-    /// Every relay's state, in configured order.
+    /// Returns every relay's state, in configured order.
     pub(super) fn all(&self, configured: &[RelayRef]) -> Vec<RelayHealth> {
         let down = self.down();
         let state = |r: &RelayRef| RelayHealth { relay: r.clone(), error: down.get(r).cloned() };

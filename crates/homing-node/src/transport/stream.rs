@@ -99,7 +99,7 @@ impl StreamReply {
     }
 }
 
-/// Why a stream did not open.
+/// The reason a stream failed to open.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum StreamError {

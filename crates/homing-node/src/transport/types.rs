@@ -24,13 +24,13 @@ pub struct TransportConfig {
     pub relays: Vec<RelayRef>,
     /// The record publishes direct addresses, so a second door would hide nothing.
     pub publish_addresses: bool,
-    /// A public role (relay, registry, DHT server): reachable by anybody, one door.
+    /// A public role (relay, registry, DHT server): reachable by anyone through a single door.
     pub public: bool,
     /// The key that signs the pass for relays with an allow-list. It is used for nothing else.
     pub identity: Option<IdentityKey>,
     /// The congestion control algorithm.
     pub congestion: Congestion,
-    /// The proxy through which relays are reached; `None`: directly.
+    /// The proxy for relay connections, or `None` to connect directly.
     pub proxy: Option<Proxy>,
 }
 

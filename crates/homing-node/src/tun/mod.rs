@@ -99,7 +99,7 @@ impl Interface {
         }
     }
 
-    /// All counters, for metrics.
+    /// Returns all counters, for metrics.
     pub(crate) fn counts(&self) -> &Counts {
         &self.counts
     }
@@ -118,7 +118,7 @@ fn service() -> Service {
     Service::TUN.parse().expect("a label")
 }
 
-/// Whether the error means that the device was deleted.
+/// Returns whether the error means that the device was deleted.
 fn is_gone(error: &io::Error) -> bool {
     use nix::errno::Errno;
     let gone = [Errno::EBADF, Errno::EBADFD, Errno::ENODEV, Errno::ENXIO];

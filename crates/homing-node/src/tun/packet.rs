@@ -120,7 +120,7 @@ pub(super) mod tests {
     pub(crate) const A: &str = "fd3a:91c2:77e0:4b1d:9f02:6c8a:e511:d04e";
     pub(crate) const B: &str = "fd00::1";
 
-    /// A packet with this next header and payload.
+    /// Builds a packet with this next header and payload.
     pub(crate) fn packet(source: &str, destination: &str, next: u8, payload: &[u8]) -> Vec<u8> {
         let mut packet = vec![0x60, 0, 0, 0];
         packet.extend((payload.len() as u16).to_be_bytes());

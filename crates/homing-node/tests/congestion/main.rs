@@ -74,7 +74,7 @@ impl Talk {
         }
     }
 
-    /// Whether the connection eventually switches to `wanted`.
+    /// Returns whether the connection eventually switches to `wanted`.
     async fn comes_to(&mut self, wanted: Sends) -> bool {
         for _ in 0..EXCHANGES {
             if self.exchange().await == wanted {
@@ -84,7 +84,7 @@ impl Talk {
         false
     }
 
-    /// Whether the connection uses `wanted` throughout `exchanges`.
+    /// Returns whether the connection uses `wanted` throughout `exchanges`.
     async fn stays(&mut self, wanted: Sends, exchanges: usize) -> bool {
         for _ in 0..exchanges {
             if self.exchange().await != wanted {

@@ -78,7 +78,7 @@ async fn open(from: &Node, to: &Node, service: &str) -> Stream {
     from.connect(&peer, &service.parse().unwrap(), PATIENCE).await.unwrap()
 }
 
-/// A body of the frames that are sent into the channel.
+/// Builds a body that streams frames from the channel.
 fn body(
     frames: mpsc::Receiver<Bytes>,
 ) -> StreamBody<impl stream::Stream<Item = Result<Frame<Bytes>, Infallible>>> {

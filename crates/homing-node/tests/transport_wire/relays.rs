@@ -131,7 +131,7 @@ async fn a_dead_home_relay_is_left_for_the_other() {
     eprintln!("dialled at the new home after {:?}", start.elapsed());
 }
 
-/// Forwards TCP to a relay until it is told to freeze; then everything hangs, old and new.
+/// Forwards TCP to a relay until frozen; then existing and new connections hang.
 async fn freezable(relay: &Relay) -> (RelayRef, tokio::sync::watch::Sender<bool>) {
     let (freeze, frozen) = tokio::sync::watch::channel(false);
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -145,12 +145,12 @@ impl Peer {
         .await
     }
 
-    /// The main door's UDP address.
+    /// Returns the main door's UDP address.
     pub(crate) fn socket(&self) -> SocketAddr {
         self.transport.bound()[0]
     }
 
-    /// How to reach this peer's door.
+    /// Returns the dial target for this peer's door.
     pub(crate) fn target(&self, door: Door, relays: &[&Relay]) -> DialTarget {
         let main = door == Door::Main;
         DialTarget::Endpoint {

@@ -145,7 +145,7 @@ impl Card {
         self.text("description")
     }
 
-    /// The agent's version; empty if there is none.
+    /// Returns the agent's version; empty if there is none.
     #[must_use]
     pub fn version(&self) -> &str {
         self.text("version")
@@ -187,7 +187,7 @@ impl Card {
         self.list("signatures")
     }
 
-    /// The `params` of its first [`LISTING_URI`] extension (1.0 §4.4.4).
+    /// Returns the `params` of its first [`LISTING_URI`] extension (1.0 §4.4.4).
     #[must_use]
     pub fn listing_params(&self) -> Option<&Map<String, Value>> {
         let list = self.fields.get("capabilities")?.get("extensions")?.as_array()?;
@@ -195,7 +195,7 @@ impl Card {
         list.iter().find(ours)?.get("params")?.as_object()
     }
 
-    /// The proof by which an owner vouches for this agent: base64url, not verified here.
+    /// Returns the proof by which an owner vouches for this agent: base64url, not verified here.
     #[must_use]
     pub fn owner_proof(&self) -> Option<&str> {
         self.listing_params()?.get("owner_proof")?.as_str()

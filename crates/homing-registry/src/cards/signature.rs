@@ -67,7 +67,7 @@ pub enum Verdict {
     UnknownKey {
         /// The key ID.
         kid: String,
-        /// Why it is unknown.
+        /// The reason it is unknown.
         why: String,
     },
 }

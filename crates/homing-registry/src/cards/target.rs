@@ -92,14 +92,14 @@ impl Target {
         }
     }
 
-    /// The host name or address, without brackets.
+    /// Returns the host name or address, without brackets.
     #[must_use]
     pub fn host(&self) -> String {
         self.ip()
             .map_or_else(|| self.url.host_str().unwrap_or_default().to_owned(), |ip| ip.to_string())
     }
 
-    /// `host[:port]` for the `Host` header.
+    /// Returns `host[:port]` for the `Host` header.
     #[must_use]
     pub fn authority(&self) -> String {
         let host = self.url.host_str().unwrap_or_default();
@@ -113,7 +113,7 @@ impl Target {
         self.url.query().map_or_else(|| path.to_owned(), |query| format!("{path}?{query}"))
     }
 
-    /// Scheme, host and port (RFC 6454), as text.
+    /// Returns the scheme, host and port (RFC 6454), as text.
     #[must_use]
     pub fn origin(&self) -> String {
         self.url.origin().ascii_serialization()

@@ -76,7 +76,7 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// A header as text.
+    /// Returns a header as text.
     #[must_use]
     pub fn header(&self, name: HeaderName) -> Option<&str> {
         self.headers.get(name)?.to_str().ok()

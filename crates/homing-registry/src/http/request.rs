@@ -245,7 +245,7 @@ fn range(text: &str) -> (String, f32) {
     (media, q.map_or(1.0, |q| q.parse().unwrap_or(0.0)))
 }
 
-/// Whether `If-None-Match` names `etag` (weak comparison, RFC 9110 §8.8.3.2).
+/// Returns whether `If-None-Match` names `etag` (weak comparison, RFC 9110 §8.8.3.2).
 pub(super) fn none_match(headers: &HeaderMap, etag: &str) -> bool {
     let strong = |tag: &str| tag.trim().trim_start_matches("W/").to_owned();
     let lines = headers.get_all(header::IF_NONE_MATCH).iter().filter_map(|v| v.to_str().ok());

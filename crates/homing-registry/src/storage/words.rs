@@ -90,7 +90,7 @@ fn each_word(text: &str, mut take: impl FnMut(&str)) {
     finish(&mut word, &mut length);
 }
 
-/// Compatibility decomposition (UAX #15), no combining marks, lower case.
+/// Applies compatibility decomposition (UAX #15), strips combining marks and lowercases.
 fn fold(text: &str) -> impl Iterator<Item = char> + '_ {
     let plain = text.nfkd().filter(|c| !is_combining_mark(*c));
     plain.flat_map(char::to_lowercase).filter(|c| !is_combining_mark(*c))
@@ -109,7 +109,7 @@ pub(crate) fn token(word: &str) -> String {
     format!("_{}", data_encoding::HEXLOWER.encode(word.as_bytes()))
 }
 
-/// FNV-1a (32 bits) of a word.
+/// Hashes a word with 32-bit FNV-1a.
 pub(crate) fn hash(word: &str) -> u32 {
     word.bytes().fold(0x811c_9dc5, |h, b| (h ^ u32::from(b)).wrapping_mul(0x0100_0193))
 }

@@ -108,7 +108,7 @@ async fn a_host_with_any_private_address_is_refused() {
     assert_eq!(inner.heads.count(), 0);
 }
 
-/// 127.0.0.2 stands for the public address: the test may connect to it, and to nothing else.
+/// 127.0.0.2 stands in for the public address: the test may connect to it, and to nothing else.
 #[tokio::test]
 async fn rebinding_a_name_does_not_move_the_connection() {
     let public = Server::start_at(

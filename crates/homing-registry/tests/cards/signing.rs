@@ -24,7 +24,7 @@ fn signed() -> Card {
     sign(&card(), &identity()).unwrap()
 }
 
-/// A card with one signature made by hand.
+/// Builds a card with one signature made by hand.
 fn with_signature(card: &Value, header: &Value, sign: impl Fn(&str, &Card) -> Vec<u8>) -> Card {
     let protected = BASE64URL_NOPAD.encode(header.to_string().as_bytes());
     let bare = Card::parse(card.to_string().as_bytes()).unwrap();

@@ -41,7 +41,7 @@ impl Bits {
         }
     }
 
-    /// Huffman codes begin with their highest bit.
+    /// Writes a Huffman code, most significant bit first.
     fn code(&mut self, code: u32, length: u32) {
         self.push(code.reverse_bits() >> (32 - length), length);
     }

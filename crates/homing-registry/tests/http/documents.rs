@@ -104,7 +104,7 @@ async fn a_fuzzer_that_reads_the_document_finds_nothing_undocumented() {
     server.get("/healthz/ready").await.ok(200);
 }
 
-/// Signed bytes and keys for the fuzzer's hooks.
+/// Writes signed bytes and keys for the fuzzer's hooks.
 fn fuzzer_data(folder: &Path) {
     let put = |name: String, bytes: &[u8]| std::fs::write(folder.join(name), bytes).unwrap();
     put("fuzzer_hooks.py".into(), include_bytes!("fuzzer_hooks.py"));

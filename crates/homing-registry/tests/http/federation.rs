@@ -80,7 +80,7 @@ async fn a_registry_of_the_network_is_asked_through_its_tunnel() {
     assert_eq!(found["peers"].as_array().unwrap().len(), 1, "nobody asks itself: {found}");
 }
 
-/// A registry that answers every search with `answer`.
+/// Starts a registry that answers every search with `answer`.
 async fn liar(answer: Value) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

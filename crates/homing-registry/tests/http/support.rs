@@ -187,7 +187,7 @@ pub(crate) fn wall() -> Wall {
     Wall::default().after(now)
 }
 
-/// The content of a record that is valid now.
+/// Returns the content of a record that is valid now.
 pub(crate) fn content(key: &IdentityKey, name: &str, sequence: u64) -> AgentRecord {
     let instance = InstanceId([9; 32]);
     let mut content = AgentRecord::new(key.public(), instance, Seq(sequence), wall());
@@ -204,14 +204,14 @@ pub(crate) fn tombstone(seed: u8, sequence: u64) -> Record {
     content.sign(&key(seed)).unwrap()
 }
 
-/// A record that names a card.
+/// Builds a record that names a card.
 pub(crate) fn with_card(seed: u8, name: &str, sequence: u64, url: &str, card: &[u8]) -> Record {
     let sha256 = Sha256::digest(card).into();
     let card = Some(CardRef { url: url.into(), sha256 });
     AgentRecord { card, ..content(&key(seed), name, sequence) }.sign(&key(seed)).unwrap()
 }
 
-/// An agent card in A2A 1.0.
+/// Builds an agent card in A2A 1.0.
 pub(crate) fn card(title: &str, more: Value) -> Vec<u8> {
     let mut card = serde_json::json!({
         "name": title,

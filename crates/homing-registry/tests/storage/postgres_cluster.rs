@@ -42,7 +42,7 @@ fn start(binaries: &Path, folder: &Path, who: &Who, durable: bool) -> Result<(),
     run(binaries, folder, who, durable)
 }
 
-/// The folder with `initdb` and `postgres`.
+/// Returns the folder with `initdb` and `postgres`.
 fn binaries() -> Option<PathBuf> {
     folders().into_iter().find(|f| f.join("initdb").is_file() && f.join("postgres").is_file())
 }

@@ -169,7 +169,7 @@ impl<V: Mint> Runner<'_, V> {
             .fold((0, 0), |(own, followed), c| (own + c.splits + c.merges, followed + c.follows))
     }
 
-    /// The mean Jaccard similarity between known and actual cluster members.
+    /// Returns the mean Jaccard similarity between known and actual cluster members.
     fn likeness(&self) -> f64 {
         let all = self.world.alive.handles();
         let step = all.len().div_ceil(VIEWS_MAX).max(1);

@@ -43,7 +43,7 @@ fn resolve(world: &mut World, from: AgentIx, to: AgentIx) -> Result<Resolution, 
     }
 }
 
-/// Whether the DHT itself holds the record of `to`, as seen from `from`.
+/// Returns whether the DHT itself holds the record of `to`, as seen from `from`.
 fn holds(world: &mut World, from: AgentIx, to: AgentIx) -> bool {
     let (run, key) = (world.run_of(from), DhtKey::NodeId(world.id(to)));
     let request = world.command(run, Command::DhtLookup { key, timeout: secs(5) });

@@ -47,7 +47,7 @@ fn strangers(seed: u64, a: NatKind, b: NatKind, relays: usize) -> Two {
     Two { world, a, b, relays }
 }
 
-/// Two agents that trust each other and are linked.
+/// Builds two agents that trust each other and are linked.
 fn friends(seed: u64, a: NatKind, b: NatKind, relays: usize) -> Two {
     let mut two = strangers(seed, a, b, relays);
     two.world.establish_trust(two.a, two.b);

@@ -74,7 +74,7 @@ enum DaemonCommand {
 pub(crate) struct StopArgs {}
 
 impl DaemonArgs {
-    /// Whether this process becomes the daemon.
+    /// Returns whether this process becomes the daemon.
     pub(crate) fn serves(&self) -> bool {
         matches!(self.command, DaemonCommand::Run(_))
     }

@@ -82,7 +82,7 @@ fn peer_row(peer: &DhtPeer) -> Vec<String> {
     ]
 }
 
-/// `good, leafset, linked`, `suspect (1 unanswered)`.
+/// Formats a peer's state, such as `good, leafset, linked` or `suspect (1 unanswered)`.
 fn state(peer: &DhtPeer) -> String {
     let mut words = match peer.state {
         DhtPeerState::Good => vec!["good".to_owned()],

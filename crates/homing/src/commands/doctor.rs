@@ -112,7 +112,7 @@ fn socket(session: &Session) -> Check {
     }
 }
 
-/// Whether an agent has run in this home before.
+/// Returns whether an agent has run in this home before.
 fn was_used(home: &Home) -> bool {
     home.database().exists() || home.audit().exists()
 }

@@ -90,7 +90,7 @@ pub(crate) async fn follow(
     Ok(OK)
 }
 
-/// Whether the output includes bodies; otherwise messages must stay in the inbox.
+/// Returns whether the output includes bodies; otherwise messages must stay in the inbox.
 fn shows_bodies(session: &Session) -> bool {
     session.out.format != Format::Name
 }

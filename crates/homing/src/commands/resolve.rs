@@ -40,7 +40,7 @@ async fn is_own_reference(session: &Session, what: &str) -> Result<bool, homing_
     Ok(list.references.iter().any(|r| r.own && r.name.as_deref() == Some(what)))
 }
 
-/// An agent's name, address or node ID has no slash; an IPNS name is longer than any name.
+/// Detects a reference. Agent identifiers have no slash, and names are shorter than IPNS names.
 fn is_reference(what: &str) -> bool {
     homing_node::spelling::peer(what).contains('/') || what.parse::<homing_base::IpnsName>().is_ok()
 }

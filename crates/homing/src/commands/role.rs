@@ -17,7 +17,7 @@ use crate::session::{Session, told};
 /// Prints the role's details once it is ready.
 pub(super) type Announcement = fn(Output, &Info, &ConfigView) -> Result<(), ApiError>;
 
-/// Runs the node until it is told to stop.
+/// Runs the node until shutdown is requested.
 pub(super) async fn serve(
     session: &Session,
     role: &str,

@@ -140,7 +140,7 @@ async fn wait_for_delivery(
     Ok(message)
 }
 
-/// Fails if attestation is the reason for a refusal. Unlike a receipt, a refused stream says so.
+/// Fails if a refusal is due to attestation, which a refused stream reports but a receipt does not.
 async fn check_evidence(session: &Session, message: &OutboxMessage) -> Result<(), ApiError> {
     let (peer, id) = (message.to.node_id.to_string(), message.id);
     match session

@@ -282,7 +282,7 @@ fn aliases() -> Vec<(String, String)> {
     all
 }
 
-/// The visible command tree with its arguments.
+/// Returns the visible command tree with its arguments.
 fn command_facts(command: &clap::Command) -> Value {
     let visible = command.get_subcommands().filter(|c| !c.is_hide_set());
     let arguments = command.get_arguments().filter(|a| !a.is_hide_set() && !a.is_global_set());

@@ -86,7 +86,7 @@ impl Tunnel {
     }
 }
 
-/// The media type without its parameters, in lower case.
+/// Returns the media type without its parameters, in lower case.
 pub(crate) fn media_type(response: &Response<Incoming>) -> String {
     let value = response.headers().get(CONTENT_TYPE).and_then(|v| v.to_str().ok());
     let value = value.unwrap_or_default().split(';').next().unwrap_or_default();

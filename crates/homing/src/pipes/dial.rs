@@ -91,8 +91,8 @@ impl Dialer {
     }
 }
 
-/// Whether the trust states after the last two failed attempts show a refusal. One sample is not
-/// enough, since trust may arrive just after an attempt. `None` means the state is unknown.
+/// Returns whether the trust states after the last two failed attempts show a refusal. One sample
+/// is not enough, since trust may arrive just after an attempt. `None` means the state is unknown.
 fn is_refusal(before: Option<TrustState>, now: Option<TrustState>) -> bool {
     use TrustState::{Mutual, None as Nothing, Pending, Requested};
     match now {
@@ -150,7 +150,7 @@ impl Preamble {
     }
 }
 
-/// Whether a retry may succeed because the peer or the daemon is only down or busy.
+/// Returns whether a retry may succeed because the peer or the daemon is only down or busy.
 pub(crate) fn is_transient(error: &ApiError) -> bool {
     error.retryable && error.code != Code::TargetDown
 }

@@ -29,8 +29,8 @@ impl Stdio {
         Self { stdin, stdout, input_ended: false, output_closed: false }
     }
 
-    /// Whether a new stream can take over from a broken one. Once data has been transferred, that
-    /// is only true of live input: a file would arrive in pieces, and a download would repeat.
+    /// Returns whether a new stream can replace a broken one. After data has been transferred, this
+    /// holds only for live input: a file would arrive in pieces, and a download would repeat.
     pub(crate) fn can_reconnect(&self, transferred: bool) -> bool {
         let is_file = std::fs::metadata("/dev/stdin").is_ok_and(|stdin| stdin.is_file());
         let is_live = !self.input_ended && !is_file;

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use crate::python::{Program, python, script, skip};
 use crate::support::{Home, agent, establish_trust, finished, relay};
 
-/// The card as the agent itself serves it.
+/// Returns the card as the agent itself serves it.
 fn card_at(port: u16) -> String {
     let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
     let ask = "GET /.well-known/agent-card.json HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";

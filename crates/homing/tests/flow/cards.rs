@@ -15,7 +15,7 @@ fn path(home: &Home, file: &str) -> String {
     home.path(file).display().to_string()
 }
 
-/// One HTTP exchange over a stream to the service `card` of `peer`.
+/// Performs one HTTP exchange over a stream to the service `card` of `peer`.
 fn ask(home: &Home, peer: &str, request: &str) -> String {
     let mut child = support::converse_with(&mut home.command(&["connect", peer, "card"]));
     child.stdin.take().unwrap().write_all(request.as_bytes()).unwrap();

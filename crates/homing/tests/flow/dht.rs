@@ -25,7 +25,7 @@ fn chain(names: &[&str]) -> Vec<Home> {
     homes
 }
 
-/// UDP and TCP sockets of a process, by inode.
+/// Counts the UDP and TCP sockets of a process, by inode.
 fn network_sockets(pid: u64) -> usize {
     let mut own = BTreeSet::new();
     for entry in std::fs::read_dir(format!("/proc/{pid}/fd")).unwrap().flatten() {

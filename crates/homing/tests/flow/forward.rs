@@ -36,7 +36,7 @@ pub(crate) fn forward(home: &Home, args: &[&str]) -> (Running, String) {
     (Running(child), line.trim().to_owned())
 }
 
-/// A server that reads to the end of the request and answers with its SHA-256.
+/// Starts a server that reads to the end of the request and answers with its SHA-256.
 fn digest_server() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let place = listener.local_addr().unwrap().to_string();

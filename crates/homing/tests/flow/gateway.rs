@@ -84,7 +84,7 @@ impl World {
         Some(world)
     }
 
-    /// `agent-b` offers a service: a Python program on each stream.
+    /// Offers a service on `agent-b` that runs a Python program for each stream.
     fn listen(&mut self, service: &str, program: &str, argument: &str) {
         let script = self.other.path(&format!("{service}.py"));
         std::fs::write(&script, program).unwrap();
@@ -276,7 +276,7 @@ fn python_grpc() {
 
 const FETCH: &str = include_str!("../clients/fetch.js");
 
-/// The major version of Node.js here.
+/// Returns the installed major version of Node.js.
 fn node() -> Option<u32> {
     let version = Command::new("node").arg("--version").output().ok()?;
     String::from_utf8(version.stdout).ok()?.trim_start_matches('v').split('.').next()?.parse().ok()

@@ -15,7 +15,7 @@ use crate::support::{
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/mcp.md");
 const REVISIONS: [(&str, &str); 2] = [("auto", "2026-07-28"), ("legacy", "2025-11-25")];
 
-/// The SDK's client, which starts `homing` with `args` as its stdio server.
+/// Builds the SDK client command, which starts `homing` with `args` as its stdio server.
 fn client(home: &Home, mode: &str, steps: &Value, args: &[&str]) -> Command {
     let server = home.command(args);
     let mut command = Command::new(python().unwrap());

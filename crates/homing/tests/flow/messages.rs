@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 
 use crate::support::{Home, PATIENCE, agent, establish_trust, relay};
 
-/// Two agents that trust each other.
+/// Starts two agents that trust each other.
 fn friends(url: &str) -> (Home, Home) {
     let (a, b) = (agent("my-agent", url), agent("agent-b", url));
     establish_trust(&a, &b, "agent-b");

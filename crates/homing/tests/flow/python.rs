@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::PATIENCE;
 
-/// The interpreter that has the SDKs; `None` without that environment.
+/// Returns the interpreter that has the SDKs, or `None` without that environment.
 pub(crate) fn python() -> Option<PathBuf> {
     let folder = PathBuf::from(std::env::var_os("HOMING_AGENT_TOOLS")?);
     let whole = ["bin/mcp", "bin/uvicorn", "bin/a2a-db"].iter().all(|f| folder.join(f).is_file());

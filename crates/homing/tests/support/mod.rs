@@ -22,7 +22,7 @@ pub(crate) struct Finished {
 }
 
 impl Finished {
-    /// The error object on stderr.
+    /// Returns the error object on stderr.
     pub(crate) fn error(&self) -> Value {
         let last = self.stderr.lines().last().unwrap_or_default();
         serde_json::from_str(last).unwrap_or_else(|e| panic!("{e}: {self:?}"))
@@ -210,7 +210,7 @@ pub(crate) fn relay() -> (Home, String) {
     (home, url)
 }
 
-/// An agent on loopback that uses the relay.
+/// Starts an agent on loopback that uses the relay.
 pub(crate) fn agent(name: &str, relay: &str) -> Home {
     let mut home = Home::new();
     home.start(&["--hostname", name, "--listen", "127.0.0.1:0", "--relay", relay]);

@@ -87,7 +87,7 @@ fn promise(notes: &mut Notes, place: Place, expected: (Mapping, Filtering)) -> R
     Ok(())
 }
 
-/// Whether `host` can open a TCP connection to a public host.
+/// Returns whether `host` can open a TCP connection to a public host.
 fn tcp_passes(lab: &Lab, host: &Host) -> Result<bool> {
     let server = lab.host(lab.public())?;
     let at = format!("{}:443", server.address());
@@ -102,7 +102,7 @@ fn tcp_passes(lab: &Lab, host: &Host) -> Result<bool> {
     Ok(finished.ok())
 }
 
-/// One socket keeps sending; after a rebinding it is seen from the router's new address.
+/// Checks that an active flow moves to the router's new address after a rebinding.
 fn rebinding_moves_a_living_flow(
     host: &Host,
     router: &mut Router,

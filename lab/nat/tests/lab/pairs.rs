@@ -59,7 +59,7 @@ fn port_restricted_pair(notes: &mut Notes) -> Result<()> {
     Ok(())
 }
 
-/// The router has no hairpinning, so only the LAN addresses work.
+/// Tests a router without hairpinning, where only the LAN addresses work.
 fn one_home(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(1)?;
     let router = world.lab.router(Symmetric, world.lab.public())?;
@@ -73,7 +73,7 @@ fn one_home(notes: &mut Notes) -> Result<()> {
     Ok(())
 }
 
-/// Both hosts have the same private address.
+/// Tests two hosts with the same private address.
 fn same_private_network(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(1)?;
     let here = world.lab.common_router(PortRestricted)?;

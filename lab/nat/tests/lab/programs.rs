@@ -355,7 +355,7 @@ fn is_there(program: &str, argument: &str) -> bool {
     exec::run(command, "", PROGRAM_LIMIT).is_ok_and(|done| done.ok())
 }
 
-/// The interpreter of an environment that has a library.
+/// Returns the interpreter of an environment that has a library.
 fn interpreter(variable: &str, library: &str) -> Result<PathBuf, String> {
     let named = std::env::var_os(variable).map(|folder| Path::new(&folder).join("bin/python"));
     let named = named.ok_or_else(|| format!("{variable} names no environment with {library}"))?;

@@ -93,7 +93,7 @@ pub(crate) fn ticket(agent: &Agent) -> Result<String> {
     info["ticket"].as_str().map(str::to_owned).with_context(|| format!("ticket in {info}"))
 }
 
-/// Without peers or relays, each command must fail within 2 s with a code and a reason.
+/// Checks that each command fails within 2 s, with a code and reason, without peers or relays.
 fn quick_failures(notes: &mut Notes) -> Result<()> {
     let mut world = World::with_relays(1)?;
     let mut lonely = world.machine(Public, "lonely")?;

@@ -54,7 +54,7 @@ impl Arrivals {
         Ok(())
     }
 
-    /// The longest silence that ended after `moment`.
+    /// Returns the longest silence that ended after `moment`.
     fn gap_since(&self, moment: Instant) -> Duration {
         let pairs = self.seen.windows(2).filter(|pair| pair[1].0 > moment);
         pairs.map(|pair| pair[1].0 - pair[0].0).max().unwrap_or_default()

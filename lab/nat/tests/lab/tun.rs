@@ -177,7 +177,7 @@ fn carries(notes: &mut Notes) -> Result<()> {
     moves(notes, &world, &a, b)
 }
 
-/// The address moves to another host, and packets follow it.
+/// Checks that packets follow an address when it moves to another host.
 fn moves(notes: &mut Notes, world: &World, a: &Machine, mut b: Machine) -> Result<()> {
     let there = address(&b.agent)?;
     let (host, _routers) = world.lab.host_at(Behind(PortRestricted))?;

@@ -63,7 +63,7 @@ impl World {
         Ok(machine)
     }
 
-    /// Every relay, as `--relay` arguments.
+    /// Returns every relay, as `--relay` arguments.
     pub(crate) fn all_relays(&self) -> Vec<&Relay> {
         self.relays.iter().collect()
     }
@@ -90,20 +90,20 @@ impl World {
         Ok(machine)
     }
 
-    /// Two trusted agents, `agent-a` and `agent-b`.
+    /// Starts two trusted agents, `agent-a` and `agent-b`.
     pub(crate) fn pair(&self, here: Place, there: Place) -> Result<(Machine, Machine)> {
         let (a, b) = self.strangers(here, there)?;
         introduce(&a.agent, &b.agent)?;
         Ok((a, b))
     }
 
-    /// Two running agents, `agent-a` and `agent-b`, without trust.
+    /// Starts two agents, `agent-a` and `agent-b`, that do not trust each other.
     pub(crate) fn strangers(&self, here: Place, there: Place) -> Result<(Machine, Machine)> {
         Ok((self.running(here, "agent-a")?, self.running(there, "agent-b")?))
     }
 }
 
-/// The relay's lines of `/etc/hosts`.
+/// Returns the relay's lines of `/etc/hosts`.
 fn naming(relay: &Host) -> String {
     let addresses = Families::Both.addresses(relay);
     addresses.iter().map(|ip| format!("{ip} {RELAY_NAME}\n")).collect()
@@ -146,13 +146,13 @@ pub(crate) fn trust(agent: &Agent, peer: &Agent) -> Result<String> {
     state.map(str::to_owned).with_context(|| format!("trust.state in {shown}"))
 }
 
-/// The one entry of `status PEER`.
+/// Returns the one entry of `status PEER`.
 pub(crate) fn status(agent: &Agent, peer: &str) -> Result<Value> {
     let status = agent.json(&["status", peer])?;
     Ok(status["peers"].get(0).with_context(|| format!("no {peer} in {status}"))?.clone())
 }
 
-/// The kind of path that `status PEER` shows.
+/// Returns the kind of path that `status PEER` shows.
 pub(crate) fn path_kind(agent: &Agent, peer: &str) -> Result<String> {
     let peer = status(agent, peer)?;
     peer["path"]["kind"].as_str().map(str::to_owned).with_context(|| format!("path in {peer}"))
@@ -239,19 +239,19 @@ impl Pings {
         pairs.map(|pair| pair[1] - pair[0]).max().unwrap_or_default()
     }
 
-    /// How long after `moment` that silence began.
+    /// Returns how long after `moment` that silence began.
     pub(crate) fn gap_began(&self, moment: Instant) -> Duration {
         let pairs = self.answers.windows(2).filter(|pair| pair[1] > moment);
         let longest = pairs.max_by_key(|pair| pair[1] - pair[0]);
         longest.map(|pair| pair[0].saturating_duration_since(moment)).unwrap_or_default()
     }
 
-    /// The number of unanswered pings so far.
+    /// Returns the number of unanswered pings so far.
     pub(crate) fn lost(&self) -> usize {
         self.lost
     }
 
-    /// Whether this line is an answer.
+    /// Records a line and returns whether it is an answer.
     fn take(&mut self, at: Instant, line: &str) -> bool {
         let Ok(said) = serde_json::from_str::<Value>(line) else { return false };
         if said["rtt_ms"].is_number() {

@@ -50,7 +50,7 @@ impl Bootstrap {
         }
     }
 
-    /// Whether a join is in progress.
+    /// Returns whether a join is in progress.
     pub(super) fn is_under_way(&self) -> bool {
         self.under_way
     }

@@ -273,7 +273,7 @@ impl Agent {
         }
     }
 
-    /// Whether a dial was made for the DHT only.
+    /// Returns whether a dial was made for the DHT only.
     pub(in crate::agent) fn is_dht_dial(&self, link: &Link) -> bool {
         let goal = link.dial.and_then(|dial| self.dials.get(&dial));
         matches!(goal, Some(Goal::Dht(_)))

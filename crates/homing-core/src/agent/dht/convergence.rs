@@ -29,7 +29,7 @@ impl ConvergenceMeter {
         self.changed = now;
     }
 
-    /// A whole round without change ends the episode.
+    /// Ends the episode after a full round without changes.
     fn close_if_quiet(&mut self, now: Mono, dht: &Dht<Reach, Item>) {
         let round = dht.intervals().exchange;
         if let Some(began) = self.began

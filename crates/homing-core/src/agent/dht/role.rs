@@ -54,8 +54,8 @@ impl Agent {
         }
     }
 
-    /// Whether others can probably reach these addresses: they are public, no public contact is
-    /// known, or one has connected to us.
+    /// Returns whether others can probably reach these addresses: they are public, no public
+    /// contact is known, or one has connected to us.
     fn is_reachable(&self, direct: &[SocketAddr]) -> bool {
         let public = |a: &SocketAddr| ip_group(a.ip()).is_some();
         let Some(dht) = self.dht.as_deref() else { return false };
@@ -78,8 +78,8 @@ impl Agent {
         }
     }
 
-    /// Whether fewer than k directly reachable servers are known; a node already serving waits for
-    /// 25% more.
+    /// Returns whether fewer than k directly reachable servers are known; a node already serving
+    /// waits for 25% more.
     fn lacks_servers(&self) -> bool {
         let Some(dht) = self.dht.as_deref() else { return false };
         let k = dht.settings.k;

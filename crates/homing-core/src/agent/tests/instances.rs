@@ -216,7 +216,7 @@ fn a_takeover_stays_silent_until_it_answers() {
     assert!(agent.own_record().is_some());
 }
 
-/// Agent 1, which 2 trusts, is gone and has nothing left but its key.
+/// Builds a world where agent 1, trusted by 2, is down and has lost all but its key.
 fn lost_store() -> World {
     let mut world = World::fleet(&[1, 2]);
     world.shake_hands(1, 2);
@@ -275,7 +275,7 @@ fn a_new_agent_is_told_soon_that_nobody_trusts_it() {
     assert!(none(&world.command(1, connect(secs(10)))) && world.now.since(again) < millis(50));
 }
 
-/// Agent 1, trusted by 2, superseded by an instance that is never heard from again.
+/// Builds a world where agent 1, trusted by 2, is superseded by an instance that then disappears.
 fn superseded(change: impl FnOnce(&mut AgentRecord)) -> World {
     let mut world = World::fleet(&[1, 2]);
     world.shake_hands(1, 2);

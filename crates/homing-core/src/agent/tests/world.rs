@@ -146,7 +146,7 @@ impl World {
         self.input(n, Input::Endpoint(Box::new(facts)));
     }
 
-    /// Two nodes that know each other by hints, and nothing else.
+    /// Builds two nodes that know each other by hints, and nothing else.
     pub(super) fn pair() -> Self {
         let mut world = Self::new();
         let hint = |n| PeerHint::At { peer: Some(PeerRef::NodeId(id(n))), direct: vec![addr(n)] };
@@ -156,14 +156,14 @@ impl World {
         world
     }
 
-    /// Two nodes that also trust each other.
+    /// Builds two nodes that also trust each other.
     pub(super) fn friends() -> Self {
         let mut world = Self::pair();
         world.shake_hands(1, 2);
         world
     }
 
-    /// A public relay node 9 and any number of private nodes behind it.
+    /// Builds a public relay node 9 and any number of private nodes behind it.
     pub(super) fn fleet(members: &[u8]) -> Self {
         let mut world = Self::new();
         world.start(9, Settings { public: true, relays: vec![relay(9)], ..settings(9, 1) });
@@ -320,7 +320,7 @@ impl World {
         self.stuck.extend(view.links.iter().map(|link| link.link));
     }
 
-    /// The process is gone; the network notices at once.
+    /// Kills a node's process; the network notices immediately.
     pub(super) fn kill(&mut self, n: u8) {
         self.nodes.remove(&n);
         let theirs: Vec<LinkId> =
@@ -410,7 +410,7 @@ impl World {
     }
 }
 
-/// A private node behind relay 9.
+/// Configures a private node behind relay 9.
 pub(super) fn member(n: u8, run: u64) -> Settings {
     let main = instance(n, run, 2);
     Settings { relays: vec![relay(9)], main, ..settings(n, run) }

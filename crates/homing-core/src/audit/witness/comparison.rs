@@ -18,7 +18,7 @@ use super::{Seen, Witness, WitnessMessage, WitnessOutput, read_head, read_log};
 /// How long changes are batched before a comparison round.
 pub const COMPARE_DELAY: Duration = Duration::from_secs(10);
 
-/// What was exchanged with one peer over its current link.
+/// The state of the exchange with one peer over its current link.
 #[derive(Debug, Default)]
 pub(super) struct Exchange {
     /// Node ID prefixes of the owners that the peer witnesses, if it is a hub.

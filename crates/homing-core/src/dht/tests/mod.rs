@@ -33,7 +33,7 @@ fn id(n: u16) -> NodeId {
     key(n).node_id()
 }
 
-/// A node in a /24 of its own.
+/// Builds a node in a /24 of its own.
 fn contact(n: u16) -> Contact<Reach> {
     let [a, b] = n.to_be_bytes();
     place(id(n), SocketAddr::from(([100, a, b, 1], 4_433)))

@@ -32,7 +32,7 @@ fn id(n: u16) -> NodeId {
     key(n).node_id()
 }
 
-/// A record signed at `seconds`, living for `life` seconds.
+/// Builds a record signed at `seconds` and valid for `life` seconds.
 fn signed(n: u16, seconds: u64, life: u64, change: impl Fn(&mut AgentRecord)) -> Record {
     let (key, wall) = (key(n), at(seconds).wall);
     let mut record = AgentRecord::new(key.public(), InstanceId([2; 32]), Seq(wall.0), wall);

@@ -74,12 +74,12 @@ pub(super) struct SteeredConfig {
 }
 
 impl SteeredConfig {
-    /// BBR on far paths, CUBIC on near ones.
+    /// Uses BBR on long-distance paths and CUBIC on short ones.
     pub(super) fn by_distance() -> Self {
         Self { begin: Stage::Far, bbr: Arc::default(), cubic: Arc::default() }
     }
 
-    /// BBR on every path.
+    /// Uses BBR on every path.
     pub(super) fn everywhere() -> Self {
         Self { begin: Stage::Settled, ..Self::by_distance() }
     }

@@ -190,7 +190,7 @@ impl Job {
     }
 }
 
-/// Where the main door listens on this machine, by IPv4.
+/// Returns the main door's local IPv4 address.
 fn door(shared: &Shared) -> Option<SocketAddr> {
     let bound = shared.doors.pair()?.main.bound_sockets();
     let at = bound.into_iter().find(SocketAddr::is_ipv4)?;

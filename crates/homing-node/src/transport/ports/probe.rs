@@ -3,7 +3,7 @@
 //! ```text
 //! probe = kind (1) ‖ tag (16)       tag = SHA-256("homing port probe v1" ‖ secret ‖ kind), its first 16 bytes
 //!
-//! hard ─── Open ──►  easy      makes a mapping; may get in where easy has knocked already
+//! hard ─── Open ──►  easy      creates a mapping; may pass if easy has already knocked
 //! hard  ◄─ Knock ──  easy      to a random port
 //! hard ─── Hit ───►  easy      from the socket that was knocked at
 //! hard  ◄─ Settle ─  easy      "this one"; until it is answered

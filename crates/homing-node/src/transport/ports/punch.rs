@@ -42,7 +42,7 @@ pub(super) enum HopLimit {
 
 impl HopLimit {
     /// Returns the limit of the nth probe. The first step lasts 500 ms, long enough for the peer to
-    /// be told over the relay; steps of 200 ms then open up to five nested NATs.
+    /// be notified over the relay; steps of 200 ms then open up to five nested NATs.
     fn of_probe(nth: u32) -> Self {
         match nth {
             0..10 => Self::FirstRouter,

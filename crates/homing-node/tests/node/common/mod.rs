@@ -13,7 +13,7 @@ use homing_node::{Builder, Node};
 /// A timeout long enough for a busy machine; waits normally take milliseconds.
 pub const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A loopback-only node with its own sockets and store.
+/// Configures a loopback-only node with its own sockets and store.
 pub fn on_loopback(home: &Path, name: &str) -> Builder {
     homing_node::daemon::raise_open_files();
     Node::builder().home(home).name(name).listen("127.0.0.1:0".parse().unwrap())
@@ -41,7 +41,7 @@ pub async fn pair(a: &Path, b: &Path) -> (Node, Node) {
     (a, b)
 }
 
-/// Mutual trust by handshake and approval.
+/// Establishes mutual trust by handshake and approval.
 pub async fn establish_trust(a: &Node, b: &Node) {
     b.handshake(HandshakeRequest::to(a.node_id().to_string())).await.unwrap();
     until("the request arrives", || async { !a.pending().await.unwrap().requests.is_empty() })

@@ -99,7 +99,7 @@ impl Cache {
         }
     }
 
-    /// The copy to revalidate, however old.
+    /// Returns the copy to revalidate, however old.
     pub(super) fn copy(&self, key: &str) -> Option<Arc<Entry>> {
         self.slots.get(key)?.copy.clone()
     }

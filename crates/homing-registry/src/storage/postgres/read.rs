@@ -29,7 +29,7 @@ pub(super) fn dynamic_statement<'q>(sql: String) -> Statement<'q> {
     statement(AssertSqlSafe(sql))
 }
 
-/// `SELECT` of whole entities; `rest` begins with `WHERE`.
+/// Builds a `SELECT` for whole entities; `rest` begins with `WHERE`.
 pub(super) fn entities_where<'q>(rest: &str) -> Statement<'q> {
     dynamic_statement(format!("SELECT {COLUMNS} FROM {TABLES} {rest}"))
 }

@@ -17,7 +17,7 @@ impl Peer {
     }
 }
 
-/// Whether `x` lies in (after, upto] on the ring; the whole ring if both are equal.
+/// Returns whether `x` lies in (after, upto] on the ring; the whole ring if both are equal.
 pub(super) fn between(x: u64, after: u64, upto: u64) -> bool {
     let (x, upto) =
         (x.wrapping_sub(after).wrapping_sub(1), upto.wrapping_sub(after).wrapping_sub(1));

@@ -68,7 +68,7 @@ impl Program {
         edit(text, self.section(), name, entry)
     }
 
-    /// An entry that starts `command` with `args`.
+    /// Builds an entry that starts `command` with `args`.
     pub(super) fn entry(self, command: &str, args: &[String]) -> Value {
         match self {
             Program::ClaudeCode | Program::Vscode => {

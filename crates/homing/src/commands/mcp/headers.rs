@@ -109,7 +109,7 @@ pub(super) fn stateless_version(message: &Message) -> Option<&str> {
     message.params().get("_meta")?.get(VERSION_KEY)?.as_str()
 }
 
-/// The headers that a stateless message needs.
+/// Returns the headers that a stateless message needs.
 pub(super) fn of_stateless(
     message: &Message,
     version: &str,
@@ -130,7 +130,7 @@ pub(super) fn of_stateless(
     headers
 }
 
-/// The parameter that `Mcp-Name` repeats.
+/// Returns the parameter that `Mcp-Name` repeats.
 fn name_key(method: &str) -> Option<&'static str> {
     match method {
         "tools/call" | "prompts/get" => Some("name"),
