@@ -246,7 +246,7 @@ impl World {
             Message::Dht(_) => {
                 self.checks.dht_messages += 1;
                 if self.options.dht.is_none() {
-                    self.found(run, "a DHT message although the DHT is off".into());
+                    self.found(run, "a DHT message while the DHT is off".into());
                 }
             }
             Message::Gossip(_) => {

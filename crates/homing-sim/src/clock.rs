@@ -68,7 +68,7 @@ impl HostClock {
         u64::try_from(u128::from(at.0) * self.rate() / 1_000_000).expect("world time fits")
     }
 
-    /// Microseconds of this clock per second of true time.
+    /// The clock's rate, in microseconds per true second.
     fn rate(&self) -> u128 {
         u128::try_from(1_000_000 + self.drift_ppm).expect("drift is small")
     }

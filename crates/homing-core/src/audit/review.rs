@@ -250,7 +250,7 @@ pub enum Fault {
     },
     /// An earlier checkpoint shows a different history.
     #[error(
-        "the log was forked before entry {size}: its root is {root} here, {other} was shown elsewhere"
+        "the log was forked before entry {size}: its root is {root} here but {other} elsewhere"
     )]
     Fork {
         /// The size at which the roots differ.

@@ -53,7 +53,7 @@ pub(super) enum AnchorCommand {
 /// Options for verifying the anchors in a proof.
 #[derive(Debug, Args)]
 pub(super) struct AuditorArgs {
-    /// Check with this RPC node that the anchors' blocks are on its chain
+    /// Check that the anchors' blocks are on this RPC node's chain
     #[arg(long, value_name = "URL", requires = "contract")]
     rpc: Option<String>,
     /// The expected address of the anchor contract
