@@ -37,7 +37,7 @@ use crate::handle::{AgentHandle, ExitStatus, Request};
 use crate::health::Health;
 use crate::home::{Home, HomeLock};
 use crate::identity_file::{self, IdentityFileError};
-use crate::mailroom::Mailroom;
+use crate::message_state::MessageState;
 use crate::node::{Node, Shared};
 use crate::reference_watch::ReferenceWatch;
 use crate::registry_role::{self, RegistryRole, Updates};
@@ -296,7 +296,7 @@ impl Resources {
         let console =
             crate::console_role::start(socket, self.console, &agent, &streams, &health).await;
         let events = Arc::new(Events::default());
-        let mailroom = Arc::new(Mailroom::new(agent.clone()));
+        let message_state = Arc::new(MessageState::new(agent.clone()));
         let audit = AuditLog::open(
             self.home.audit(),
             &self.config.audit,
@@ -319,7 +319,7 @@ impl Resources {
             streams: streams.clone(),
             events: events.clone(),
             health: health.clone(),
-            mailroom: mailroom.clone(),
+            message_state: message_state.clone(),
             verifier: attester.verifier.clone(),
             audit,
             relay: relay.clone(),
@@ -365,7 +365,7 @@ impl Resources {
             events,
             heard,
             health,
-            mailroom,
+            message_state,
             anchored,
             store_counts: driver.store_counts.clone(),
             relay,
@@ -528,7 +528,7 @@ fn start_services(shared: &Shared) {
     tokio::spawn(shared.cards.clone().serve(streams.clone()));
     let files = Files {
         dialer: dialer.clone(),
-        mailroom: shared.mailroom.clone(),
+        message_state: shared.message_state.clone(),
         health: health.clone(),
         home: shared.home.dir().to_owned(),
         config: config.messages,

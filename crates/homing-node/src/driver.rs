@@ -25,7 +25,7 @@ use crate::dht_watch::DhtWatch;
 use crate::events::Events;
 use crate::handle::Request;
 use crate::health::Health;
-use crate::mailroom::Mailroom;
+use crate::message_state::MessageState;
 use crate::reference_watch::ReferenceWatch;
 use crate::relay_role::RelayRole;
 use crate::store::{Deferred, Outage, Store, StoreCounts, StoreError, needs_store, remedy};
@@ -48,7 +48,7 @@ pub(crate) struct Driver {
     pub(crate) streams: Arc<Streams>,
     pub(crate) events: Arc<Events>,
     pub(crate) health: Arc<Health>,
-    pub(crate) mailroom: Arc<Mailroom>,
+    pub(crate) message_state: Arc<MessageState>,
     pub(crate) verifier: Arc<Verifier>,
     pub(crate) audit: Arc<AuditLog>,
     pub(crate) relay: Option<Arc<RelayRole>>,
@@ -396,7 +396,7 @@ impl Driver {
         }
         self.health.on_notice(&event);
         if let Event::Message(event) = &event {
-            self.mailroom.on_event(event);
+            self.message_state.on_event(event);
         }
         self.events.notice(&event, &self.agent, self.clock.now());
     }

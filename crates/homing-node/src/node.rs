@@ -27,7 +27,7 @@ use crate::gateway_role::GatewayRole;
 use crate::handle::AgentHandle;
 use crate::health::Health;
 use crate::home::Home;
-use crate::mailroom::Mailroom;
+use crate::message_state::MessageState;
 use crate::registry_role::RegistryRole;
 use crate::relay_role::RelayRole;
 use crate::store::StoreCounts;
@@ -58,7 +58,7 @@ pub(crate) struct Shared {
     pub(crate) heard: tokio::sync::broadcast::Sender<homing_base::Record>,
     pub(crate) health: Arc<Health>,
     /// Incoming messages and the outcomes of sent ones.
-    pub(crate) mailroom: Arc<Mailroom>,
+    pub(crate) message_state: Arc<MessageState>,
     /// How far behind the log's anchors are.
     pub(crate) anchored: AnchorWatch,
     pub(crate) store_counts: Arc<StoreCounts>,

@@ -32,7 +32,7 @@ pub(crate) struct Session {
 impl Session {
     /// Opens the session. A command that `serves` a node also accepts its key as a credential.
     pub(crate) fn open(global: &Global, serves: bool) -> Result<Self, ApiError> {
-        let mut home = Home::locate(global.home.clone()).map_err(told)?;
+        let mut home = Home::locate(global.home.clone()).map_err(api_error)?;
         if let Some(file) = &global.identity {
             home = home.with_identity(std::path::absolute(file).unwrap_or_else(|_| file.clone()));
         }
@@ -77,7 +77,7 @@ impl Session {
         if let Some(client) = self.client.get() {
             return Ok(client);
         }
-        let socket = self.home.socket().map_err(told)?;
+        let socket = self.home.socket().map_err(api_error)?;
         Ok(self.client.get_or_init(|| Client::new(socket)))
     }
 
@@ -103,7 +103,7 @@ impl Session {
         let Ok(info) = self.client()?.info().await else { return Ok(()) };
         let file = self.home.identity();
         if file == Path::new(&info.identity_file)
-            || identity_file::load(&file).map_err(told)?.node_id() == info.node_id
+            || identity_file::load(&file).map_err(api_error)?.node_id() == info.node_id
         {
             return Ok(());
         }
@@ -145,7 +145,7 @@ pub(crate) fn runtime(serves: bool) -> Result<Runtime, ApiError> {
 }
 
 /// Converts an error from the node crate into a user-facing error.
-pub(crate) fn told<E>(error: E) -> ApiError
+pub(crate) fn api_error<E>(error: E) -> ApiError
 where
     ApiError: for<'e> From<&'e E>,
 {

@@ -15,7 +15,7 @@ use crate::io::{
 };
 use crate::limits::{ALIASES_MAX, COMMANDS_MAX, LOOKUP_TIMEOUT_JOINING, SEEDS_MAX};
 use crate::message::{AskKey, ByeReason, Refusal};
-use crate::names::Meaning;
+use crate::names::NameMatch;
 use crate::resolve::FinishedLookup;
 use crate::trust::access::{scope_of, services_of, union};
 use crate::trust::{Terms, state::is_consent};
@@ -115,7 +115,7 @@ impl Agent {
         now: Now,
         request: RequestId,
         command: Command,
-        meaning: Meaning,
+        meaning: NameMatch,
         ends: Mono,
         finished: Option<&FinishedLookup>,
     ) {

@@ -101,16 +101,16 @@ impl Agent {
         self.close(now, id, ByeReason::Protocol);
     }
 
-    fn on_candidates(&mut self, now: Now, id: LinkId, peer: NodeId, told: Candidates) {
+    fn on_candidates(&mut self, now: Now, id: LinkId, peer: NodeId, candidates: Candidates) {
         // The peer resends its candidates once trust is mutual here too.
         if !self.is_admitted(now, peer) {
             return;
         }
         let Some(record) = self.known.record(peer) else { return };
         let (key, instance) = (record.public_key, record.instance);
-        if told.direct.len() > DIRECT_ADDRESSES_MAX
-            || told.relays.len() > RELAYS_MAX
-            || !told.relays.iter().all(homing_base::RelayRef::is_well_formed)
+        if candidates.direct.len() > DIRECT_ADDRESSES_MAX
+            || candidates.relays.len() > RELAYS_MAX
+            || !candidates.relays.iter().all(homing_base::RelayRef::is_well_formed)
         {
             return self.close_for_violation(now, id, "candidates out of bounds");
         }
@@ -118,18 +118,20 @@ impl Agent {
         if over != Some(instance) {
             return;
         }
-        if !hello::binds(&key, instance, told.endpoint, told.proof.as_deref()) {
+        if !hello::binds(&key, instance, candidates.endpoint, candidates.proof.as_deref()) {
             return self.close_for_violation(now, id, "candidates of a foreign endpoint");
         }
-        if !told.direct.is_empty() && self.last_addresses.get(&peer) != Some(&told.direct) {
-            self.persist(vec![Write::LastAddresses { peer, direct: told.direct.clone() }]);
-            self.last_addresses.insert(peer, told.direct.clone());
+        if !candidates.direct.is_empty()
+            && self.last_addresses.get(&peer) != Some(&candidates.direct)
+        {
+            self.persist(vec![Write::LastAddresses { peer, direct: candidates.direct.clone() }]);
+            self.last_addresses.insert(peer, candidates.direct.clone());
         }
-        if self.admission.note(told.endpoint, peer, true) {
-            self.outputs.push_back(Output::Admit { endpoint: told.endpoint, peer });
+        if self.admission.note(candidates.endpoint, peer, true) {
+            self.outputs.push_back(Output::Admit { endpoint: candidates.endpoint, peer });
         }
-        let port_prediction = told.port_prediction == Some(true);
-        let Candidates { endpoint, direct, relays, network, .. } = told;
+        let port_prediction = candidates.port_prediction == Some(true);
+        let Candidates { endpoint, direct, relays, network, .. } = candidates;
         let door = MainDoor { endpoint, direct, relays, network, port_prediction };
         self.candidates.insert(peer, door);
         self.on_peer_event(now, PeerEvent::Changed);

@@ -12,13 +12,13 @@ use crate::limits::{
     ANSWER_RECORDS_MAX, LOOKUP_NEIGHBOURS_MAX, LOOKUP_TIMEOUT, LOOKUP_TIMEOUT_JOINING,
 };
 use crate::message::{AskAnswer, AskKey, Message};
-use crate::names::{self, Claims, Meaning};
+use crate::names::{self, Claims, NameMatch};
 use crate::resolve::FinishedLookup;
 
 /// The result of resolving a reference locally.
 pub(super) enum Located {
     /// The reference identifies this peer.
-    Found(Meaning),
+    Found(NameMatch),
     /// A network lookup is needed.
     Ask(AskKey),
     /// The reference cannot be resolved, even with a lookup.
@@ -41,9 +41,9 @@ impl Agent {
         now: Now,
         reference: &PeerRef,
         asked: usize,
-    ) -> Result<Meaning, Failure> {
+    ) -> Result<NameMatch, Failure> {
         let not_found = || Failure::NotFound { what: reference.to_string(), asked };
-        let settled = |peer| Meaning { peer, settled: true, pin: false };
+        let settled = |peer| NameMatch { peer, settled: true, pin: false };
         if let Some(member) = self.member_meaning(now, reference)? {
             return Ok(settled(member));
         }

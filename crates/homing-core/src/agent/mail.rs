@@ -173,8 +173,8 @@ impl Agent {
                         && !self.is_rejected_for(now, *peer, Service::TOPIC)
                 });
                 let messages = &mut self.mail.machine;
-                let told = messages.publish(now, &topic, &body, |peer| allowed.contains(&peer));
-                told.map(|peers| Answer::Published { peers }).map_err(failure)
+                let sent = messages.publish(now, &topic, &body, |peer| allowed.contains(&peer));
+                sent.map(|peers| Answer::Published { peers }).map_err(failure)
             }
         };
         self.pump_messages(now);

@@ -56,7 +56,7 @@ impl Agent {
         let Some(ours) = self.facts.as_ref().map(|facts| facts.network) else {
             return BTreeMap::new();
         };
-        let told = self.candidates.iter().filter(|(_, door)| door.port_prediction);
+        let candidates = self.candidates.iter().filter(|(_, door)| door.port_prediction);
         let pair = |(peer, door): (&NodeId, &super::MainDoor)| {
             let link = self.main_link(*peer).filter(|l| l.relayed && l.is_confirmed())?;
             let named = door.direct.iter().filter_map(|addr| match addr.ip() {
@@ -72,7 +72,7 @@ impl Agent {
             };
             self.is_admitted(now, *peer).then_some((*peer, pair))
         };
-        told.filter_map(pair).collect()
+        candidates.filter_map(pair).collect()
     }
 
     pub(super) fn pump_ports(&mut self, now: Now) {

@@ -95,7 +95,7 @@ impl Agent {
     pub(super) fn send_own_record(&mut self, id: LinkId) {
         let Some(record) = self.own.record() else { return };
         let Some(link) = self.links.link_mut(id).filter(|l| l.proven.is_some()) else { return };
-        if link.last_sent.record.is_some_and(|told| told < record.sequence) {
+        if link.last_sent.record.is_some_and(|sent| sent < record.sequence) {
             link.last_sent.record = Some(record.sequence);
             let bytes = record.bytes().to_vec();
             self.send(id, Message::Records(vec![bytes.into()]));

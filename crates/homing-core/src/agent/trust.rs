@@ -202,7 +202,7 @@ impl Agent {
             return;
         }
         let Some(facts) = &self.facts else { return };
-        let told = Candidates {
+        let candidates = Candidates {
             endpoint: self.settings.main,
             proof: self.main_proof.clone(),
             direct: facts.direct.iter().take(DIRECT_ADDRESSES_MAX).copied().collect(),
@@ -212,9 +212,9 @@ impl Agent {
         };
         for id in self.links.ids_of(peer) {
             let Some(link) = self.links.link_mut(id) else { continue };
-            if link.last_sent.candidates.as_ref() != Some(&told) {
-                link.last_sent.candidates = Some(told.clone());
-                self.send(id, Message::Candidates(told.clone()));
+            if link.last_sent.candidates.as_ref() != Some(&candidates) {
+                link.last_sent.candidates = Some(candidates.clone());
+                self.send(id, Message::Candidates(candidates.clone()));
             }
         }
     }

@@ -32,7 +32,7 @@ pub(crate) struct Claims {
 
 /// The result of resolving a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Meaning {
+pub(crate) struct NameMatch {
     pub peer: NodeId,
     /// Whether the result is final without a network lookup.
     pub settled: bool,
@@ -76,8 +76,12 @@ impl Names {
     }
 
     /// Resolves `name`, or returns `None` if no agent claims it.
-    pub(crate) fn meaning(&self, name: &Name, claims: &Claims) -> Result<Option<Meaning>, Failure> {
-        let settled = |peer| Ok(Some(Meaning { peer, settled: true, pin: false }));
+    pub(crate) fn meaning(
+        &self,
+        name: &Name,
+        claims: &Claims,
+    ) -> Result<Option<NameMatch>, Failure> {
+        let settled = |peer| Ok(Some(NameMatch { peer, settled: true, pin: false }));
         if let Some(peer) = self.aliases.get(name) {
             return settled(*peer);
         }
@@ -92,9 +96,9 @@ impl Names {
             };
         }
         match (claims.trusted.as_slice(), claims.all.as_slice()) {
-            ([peer], _) => Ok(Some(Meaning { peer: *peer, settled: true, pin: true })),
+            ([peer], _) => Ok(Some(NameMatch { peer: *peer, settled: true, pin: true })),
             ([], []) => Ok(None),
-            ([], [peer]) => Ok(Some(Meaning { peer: *peer, settled: false, pin: true })),
+            ([], [peer]) => Ok(Some(NameMatch { peer: *peer, settled: false, pin: true })),
             ([], claimants) | (claimants, _) => {
                 Err(Failure::Ambiguous { name: name.clone(), claimants: claimants.to_vec() })
             }

@@ -1,6 +1,6 @@
 //! Downloads offered files and retries until they are complete.
 //!
-//! Up to [`FETCHED_MAX`] files selected by [`Mailroom::keep_wanted`] download at once, one per
+//! Up to [`FETCHED_MAX`] files selected by [`MessageState::keep_wanted`] download at once, one per
 //! peer. Retries back off from 1 s to 60 s. A transfer slower than [`PACE_BYTES`] per [`PACE`]
 //! loses its slot.
 
@@ -23,7 +23,7 @@ use super::inbox_dir::InboxDir;
 use super::{ANSWER_BYTES, ANSWER_CHANGED, CHUNK_BYTES, FETCHED_MAX, Files, GIVE_UP, IDLE_TIMEOUT};
 use crate::health::Health;
 #[cfg(doc)]
-use crate::mailroom::Mailroom;
+use crate::message_state::MessageState;
 
 /// How often pending offers are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -73,7 +73,7 @@ impl Files {
             let Ok(mut offers) = self.dialer.agent.query(offers).await else { return };
             let unasked = self.config.unasked_bytes_max;
             let offered = offers.len();
-            self.mailroom.keep_wanted(&mut offers, unasked);
+            self.message_state.keep_wanted(&mut offers, unasked);
             attempts.retain(|key, a| a.running || offers.iter().any(|o| key_of(o) == *key));
             report(&self.health, &attempts, offered - offers.len());
             for offer in &offers {
@@ -101,7 +101,7 @@ impl Files {
                         self.on_fetched(key, ended, attempts.entry(key).or_default()).await;
                     }
                 }
-                () = self.mailroom.offered.notified() => {}
+                () = self.message_state.offered.notified() => {}
                 () = tokio::time::sleep(POLL_INTERVAL), if !idle => {}
                 _ = self.dialer.agent.ended() => return,
             }

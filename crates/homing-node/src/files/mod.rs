@@ -31,7 +31,7 @@ use sha2::{Digest, Sha256};
 use crate::config::MessagesConfig;
 use crate::dialer::Dialer;
 use crate::health::Health;
-use crate::mailroom::Mailroom;
+use crate::message_state::MessageState;
 
 pub(crate) use inbox_dir::current_path;
 
@@ -63,7 +63,7 @@ const ANSWER_CHANGED: u8 = 2;
 #[derive(Clone)]
 pub(crate) struct Files {
     pub(crate) dialer: Dialer,
-    pub(crate) mailroom: Arc<Mailroom>,
+    pub(crate) message_state: Arc<MessageState>,
     pub(crate) health: Arc<Health>,
     pub(crate) home: std::path::PathBuf,
     pub(crate) config: MessagesConfig,

@@ -90,7 +90,7 @@ async fn serve(files: &Files, mut stream: Stream) -> std::io::Result<()> {
         }
         timeout(IDLE_TIMEOUT, stream.write_all(&buffer[..read])).await??;
         at += read as u64;
-        files.mailroom.note_fetched(id, at);
+        files.message_state.note_fetched(id, at);
     }
     finish(stream).await
 }

@@ -19,7 +19,7 @@ use homing_core::messages::wire::file_offer;
 use homing_core::{Agent, Answer, Command};
 
 use crate::handle::{peer_ref, unexpected};
-use crate::mailroom::{Follower, InboxFilter};
+use crate::message_state::{Follower, InboxFilter};
 use crate::node::Node;
 
 /// The maximum number of messages per acknowledgement.
@@ -86,7 +86,7 @@ impl Node {
         if let Some((message, state)) = self.query(held).await? {
             return self.outbox_entry(&message, state).await;
         }
-        let outcome = self.shared.mailroom.outcome(id).ok_or_else(|| {
+        let outcome = self.shared.message_state.outcome(id).ok_or_else(|| {
             ApiError::new(Code::NotFound, format!("message {id} is not in the outbox"))
                 .why("its outcome is no longer recorded, or this agent never sent it")
                 .hint("list undelivered messages: homing outbox")
@@ -135,7 +135,7 @@ impl Node {
             created: Some(Stamp(parcel.created)),
             expires: Some(Stamp(message.expires)),
             size_bytes: offer.map_or(parcel.body.len() as u64, |offer| offer.size),
-            fetched_bytes: self.shared.mailroom.fetched(parcel.id),
+            fetched_bytes: self.shared.message_state.fetched(parcel.id),
         })
     }
 
@@ -161,7 +161,7 @@ impl Node {
         let look = move |agent: &Agent| (filter.unread(agent), filter.offered(agent));
         let (unread, offered) = self.query(look).await?;
         let fetching = offered.len() as u64;
-        self.shared.mailroom.ask_for(offered);
+        self.shared.message_state.ask_for(offered);
         let mut messages = Vec::new();
         for message in unread {
             messages.push(self.inbox_message(message).await?);
@@ -189,7 +189,7 @@ impl Node {
         topic: Option<Topic>,
     ) -> Result<Follower, ApiError> {
         let from = self.sender(from).await?;
-        Follower::begin(&self.shared.mailroom, InboxFilter { from, topic }).await
+        Follower::begin(&self.shared.message_state, InboxFilter { from, topic }).await
     }
 
     /// Publishes an event to a topic's subscribers.

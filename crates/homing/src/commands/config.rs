@@ -12,7 +12,7 @@ use super::start::Settings;
 use super::{OK, Outcome};
 use crate::output;
 use crate::render::Table;
-use crate::session::{Session, told};
+use crate::session::{Session, api_error};
 
 /// Show or change settings
 #[derive(Debug, Args)]
@@ -135,9 +135,9 @@ fn read_layers(session: &Session) -> Result<(Layers, Vec<String>), ApiError> {
     // Variables that are not valid UTF-8 are ignored.
     let texts = std::env::vars_os()
         .filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)));
-    let mut layers = Layers::read(&session.home.config(), texts).map_err(told)?;
+    let mut layers = Layers::read(&session.home.config(), texts).map_err(api_error)?;
     let saved = SavedFlags::read(&session.home).map_err(|error| {
-        told(error).hint("correct up.toml, or discard it: homing restart --reset")
+        api_error(error).hint("correct up.toml, or discard it: homing restart --reset")
     })?;
     let warnings = saved.apply(&mut layers);
     Ok((layers, warnings))
@@ -163,21 +163,21 @@ pub(crate) fn unapplied(
 
 /// Combines all layers with `flags` and validates the result.
 pub(crate) fn resolved(session: &Session, flags: &Settings) -> Result<Config, ApiError> {
-    with_flags(session, flags)?.resolve().map_err(told)
+    with_flags(session, flags)?.resolve().map_err(api_error)
 }
 
 /// Adds `flags` on top of all other layers.
 pub(super) fn with_flags(session: &Session, flags: &Settings) -> Result<Layers, ApiError> {
     let mut layers = layers(session)?;
     for (key, value) in flags {
-        layers.flag(key, value).map_err(told)?;
+        layers.flag(key, value).map_err(api_error)?;
     }
     Ok(layers)
 }
 
 fn list(session: &Session) -> Outcome {
     let layers = layers(session)?;
-    layers.resolve().map_err(told)?;
+    layers.resolve().map_err(api_error)?;
     let values: Vec<Entry> = layers.settings().iter().map(entry).collect();
     let file = session.home.config().display().to_string();
     let listing = Listing { schema: "homing.config_list/v1", file, values };
@@ -241,12 +241,12 @@ fn unknown(key: &str) -> ApiError {
 }
 
 fn set(session: &Session, key: &str, value: Option<&str>) -> Outcome {
-    session.home.ensure().map_err(told)?;
+    session.home.ensure().map_err(api_error)?;
     let file = session.home.config();
-    let mut saved = SavedFlags::read(&session.home).map_err(told)?;
-    let mut changed = config::set(&file, key, value).map_err(told)?;
+    let mut saved = SavedFlags::read(&session.home).map_err(api_error)?;
+    let mut changed = config::set(&file, key, value).map_err(api_error)?;
     if saved.remove(key) {
-        saved.write().map_err(told)?;
+        saved.write().map_err(api_error)?;
         changed = true;
     }
     if let Some(variable) = Key::find(key).map(Key::variable)
@@ -276,8 +276,8 @@ fn path(session: &Session) -> Outcome {
 }
 
 fn validate(session: &Session) -> Outcome {
-    config::validate(&session.home.config()).map_err(told)?;
-    layers(session)?.resolve().map_err(told)?;
+    config::validate(&session.home.config()).map_err(api_error)?;
+    layers(session)?.resolve().map_err(api_error)?;
     warn_about_saved_flags(session)?;
     // Likely typos have already been reported, as they are for every command.
     for name in variable_names()

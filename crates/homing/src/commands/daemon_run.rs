@@ -19,7 +19,7 @@ use super::service::lifecycle;
 use super::start::{Settings, StartArgs, expect_key};
 use super::{Outcome, config, restart};
 use crate::output;
-use crate::session::{Session, told};
+use crate::session::{Session, api_error};
 
 /// The flags of `daemon run`.
 #[derive(Debug, Args)]
@@ -142,9 +142,9 @@ pub(crate) async fn serve(
 ) -> Outcome {
     expect_key(session)?;
     let layers = config::with_flags(session, &serving.settings)?;
-    let level = layers.resolve().map_err(told)?.log.level;
+    let level = layers.resolve().map_err(api_error)?.log.level;
     logs::init(&serving.log, &level).map_err(|source| match serving.log {
-        LogTarget::File(path) => told(HomeError::Directory { path, source }),
+        LogTarget::File(path) => api_error(HomeError::Directory { path, source }),
         LogTarget::Stderr => {
             ApiError::new(Code::Internal, format!("cannot start logging: {source}"))
         }

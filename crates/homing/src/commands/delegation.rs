@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use super::{OK, Outcome, key};
-use crate::session::{Session, told};
+use crate::session::{Session, api_error};
 
 const SCHEMA: &str = "homing.delegation/v1";
 /// The number of key generations to search; each withdrawal uses one.
@@ -170,7 +170,7 @@ fn read(file: &Path) -> Result<Delegation, ApiError> {
     let failed = |why: String| {
         ApiError::new(Code::Usage, format!("{} is not a delegation", file.display())).why(why)
     };
-    let text = Zeroizing::new(text_file::read(file, FILE_BYTES_MAX).map_err(told)?);
+    let text = Zeroizing::new(text_file::read(file, FILE_BYTES_MAX).map_err(api_error)?);
     let delegation: Delegation = serde_json::from_str(&text).map_err(|e| failed(e.to_string()))?;
     match delegation.schema == SCHEMA {
         true => Ok(delegation),

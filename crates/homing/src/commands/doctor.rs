@@ -14,7 +14,7 @@ use homing_node::{clock, health, identity_file};
 
 use super::{OK, Outcome, config, info};
 use crate::render::Table;
-use crate::session::{Session, told};
+use crate::session::{Session, api_error};
 
 /// Diagnose common problems and suggest fixes
 #[derive(Debug, Args)]
@@ -76,7 +76,7 @@ fn failed(name: &str, error: &ApiError) -> Check {
 
 fn identity(home: &Home, path: &Path) -> Check {
     let shown = info::tilde(&path.display().to_string());
-    match identity_file::load(path).map_err(told) {
+    match identity_file::load(path).map_err(api_error) {
         Ok(key) => {
             let id = key.node_id().fmt_short();
             Check::new("identity", Verdict::Ok, format!("{shown} is valid ({id})"))
@@ -98,7 +98,7 @@ fn identity(home: &Home, path: &Path) -> Check {
 }
 
 fn configuration(session: &Session) -> Check {
-    let resolved = config::layers(session).and_then(|l| l.resolve().map_err(told));
+    let resolved = config::layers(session).and_then(|l| l.resolve().map_err(api_error));
     match resolved {
         Ok(_) => Check::new("config", Verdict::Ok, "file and environment are valid"),
         Err(error) => failed("config", &error),
@@ -106,7 +106,7 @@ fn configuration(session: &Session) -> Check {
 }
 
 fn socket(session: &Session) -> Check {
-    match session.home.socket().map_err(told) {
+    match session.home.socket().map_err(api_error) {
         Ok(path) => Check::new("socket", Verdict::Ok, info::tilde(&path.display().to_string())),
         Err(error) => failed("socket", &error),
     }
@@ -149,13 +149,13 @@ fn database(home: &Home, key_file: &Path) -> Check {
         Ok(0) => Check::new("database", Verdict::Ok, "homing.db is intact"),
         Ok(rows) => Check::new("database", Verdict::Warn, format!("damaged rows: {rows}"))
             .hint("the daemon skips them; restore homing.db from a backup to recover them"),
-        Err(error) => failed("database", &told(error)),
+        Err(error) => failed("database", &api_error(error)),
     }
 }
 
 fn registry_database(home: &Home) -> Option<Check> {
     let path = Some(home.registry()).filter(|path| path.exists())?;
-    Some(match store::verify_pages(&path).map_err(told) {
+    Some(match store::verify_pages(&path).map_err(api_error) {
         Ok(()) => Check::new("registry", Verdict::Ok, "registry.db is intact"),
         Err(error) if error.code == Code::Internal => failed("registry", &error)
             .hint("restore registry.db from a backup, or move it aside and register agents again"),

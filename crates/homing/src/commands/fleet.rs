@@ -22,7 +22,7 @@ use args::FleetCommand;
 
 use super::{Outcome, launch};
 use crate::output;
-use crate::session::{Session, told};
+use crate::session::{Session, api_error};
 
 /// The state that all fleet commands share.
 struct Context<'a> {
@@ -75,5 +75,5 @@ impl Context<'_> {
 /// Reads a text file, or standard input for `-`.
 fn read_input(path: &Path, bytes_max: u64) -> Result<String, ApiError> {
     let path = if path == Path::new("-") { Path::new("/dev/stdin") } else { path };
-    text_file::read(path, bytes_max).map_err(told)
+    text_file::read(path, bytes_max).map_err(api_error)
 }

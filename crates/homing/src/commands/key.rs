@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::{OK, Outcome, info};
 use crate::output;
 use crate::render::fields;
-use crate::session::{Session, told};
+use crate::session::{Session, api_error};
 
 /// Create, import or inspect this agent's key
 #[derive(Debug, Args)]
@@ -89,8 +89,8 @@ pub(crate) async fn run(session: &Session, args: KeyArgs) -> Outcome {
         KeyCommand::Import { file } => {
             let file = if file == Path::new("-") { "/dev/stdin".into() } else { file };
             let key = identity_file::load_for_import(&file).map_err(|error| match error {
-                IdentityFileError::Missing { .. } => told(error).hint("check the path"),
-                _ => told(error),
+                IdentityFileError::Missing { .. } => api_error(error).hint("check the path"),
+                _ => api_error(error),
             })?;
             create(session, &session.identity_file().await?, Some(key))
         }
@@ -113,7 +113,7 @@ pub(crate) async fn own(session: &Session) -> Result<IdentityKey, ApiError> {
 /// Writes the imported key, or a new one, to `path`. An existing key is never replaced.
 fn create(session: &Session, path: &Path, imported: Option<IdentityKey>) -> Outcome {
     if path.starts_with(session.home.dir()) {
-        session.home.ensure().map_err(told)?;
+        session.home.ensure().map_err(api_error)?;
     }
     let is_import = imported.is_some();
     let new = imported.unwrap_or_else(identity_file::generate);
@@ -125,17 +125,17 @@ fn create(session: &Session, path: &Path, imported: Option<IdentityKey>) -> Outc
         && owner != new.node_id()
     {
         // The daemon would refuse to start with a different key.
-        return Err(told(homing_node::StartError::IdentityLost { path: path.into(), owner }));
+        return Err(api_error(homing_node::StartError::IdentityLost { path: path.into(), owner }));
     }
     let (key, changed) = match identity_file::create(path, &new) {
         Ok(()) => (new, true),
         Err(error @ IdentityFileError::Exists { .. }) => match load(path)? {
             existing if is_import && existing.node_id() != new.node_id() => {
-                return Err(told(error).hint("import it as a separate agent with --home DIR"));
+                return Err(api_error(error).hint("import it as a separate agent with --home DIR"));
             }
             existing => (existing, false),
         },
-        Err(error) => return Err(told(error)),
+        Err(error) => return Err(api_error(error)),
     };
     let facts = KeyFacts::of(&key, path, Some(changed));
     let head = if changed {
@@ -159,7 +159,7 @@ fn show(session: &Session, path: &Path, head: &str) -> Outcome {
 }
 
 fn load(path: &Path) -> Result<IdentityKey, ApiError> {
-    identity_file::load(path).map_err(|error| match told(error) {
+    identity_file::load(path).map_err(|error| match api_error(error) {
         missing if missing.code == Code::NotFound => missing.hint(format!(
             "restore the file, or create a new key: homing key init --identity {}",
             path.display()

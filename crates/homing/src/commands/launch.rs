@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 
 use super::start::StartArgs;
 use crate::output;
-use crate::session::{Session, told};
+use crate::session::{Session, api_error};
 
 /// A start normally takes under a second, but a large registry or a slow disk can take minutes.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
@@ -114,10 +114,10 @@ pub(super) async fn spawn(
 }
 
 fn command(session: &Session, args: &StartArgs) -> Result<Command, ApiError> {
-    session.home.ensure().map_err(told)?;
+    session.home.ensure().map_err(api_error)?;
     let path = session.home.log();
     let log = OpenOptions::new().create(true).append(true).mode(0o600).open(&path);
-    let log = log.map_err(|source| told(HomeError::Directory { path, source }))?;
+    let log = log.map_err(|source| api_error(HomeError::Directory { path, source }))?;
     let identity = session.identity_given.then(|| session.home.identity());
     let mut command = Command::new(std::env::current_exe().map_err(cannot_run)?);
     command

@@ -14,7 +14,7 @@ use homing_node::home::HomeError;
 use super::service::lifecycle;
 use super::start::{self, StartArgs};
 use super::{Outcome, config, daemon, launch};
-use crate::session::{Session, told};
+use crate::session::{Session, api_error};
 
 /// Settings whose secret parts the daemon does not reveal.
 const REDACTED: [&str; 2] = ["registry.database", "audit.anchor.url"];
@@ -104,14 +104,14 @@ async fn in_place(session: &Session, args: &StartArgs, old: &Info) -> Outcome {
     }
     let previous = args.save_ahead(session)?;
     let path = request_file(session);
-    std::fs::write(&path, "").map_err(|source| told(HomeError::Directory { path, source }))?;
+    std::fs::write(&path, "").map_err(|source| api_error(HomeError::Directory { path, source }))?;
     let client = session.client()?;
     client.stop().await.inspect_err(|_| _ = take_request(session))?;
     let restarted = async {
         while !client.info().await.is_ok_and(|info| info.instance != old.instance) {
             let status = std::fs::read_to_string(format!("/proc/{}/status", old.pid));
             if !status.is_ok_and(|status| !status.contains("(zombie)")) {
-                previous.write().map_err(told)?;
+                previous.write().map_err(api_error)?;
                 return Err(ApiError::new(
                     Code::DaemonNotRunning,
                     "the daemon exited instead of restarting",

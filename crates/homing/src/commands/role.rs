@@ -12,7 +12,7 @@ use super::Outcome;
 use super::daemon_run::{self, Serving};
 use super::start::Settings;
 use crate::output::{self, Output};
-use crate::session::{Session, told};
+use crate::session::{Session, api_error};
 
 /// Prints the role's details once it is ready.
 pub(super) type Announcement = fn(Output, &Info, &ConfigView) -> Result<(), ApiError>;
@@ -25,7 +25,7 @@ pub(super) async fn serve(
     announcement: Announcement,
 ) -> Outcome {
     let session = session.with_home(home_of(session, role));
-    session.home.ensure().map_err(told)?;
+    session.home.ensure().map_err(api_error)?;
     let log = LogTarget::File(session.home.log());
     let serving = Serving { settings, takeover: false, log };
     let out = session.out;

@@ -22,7 +22,7 @@ use super::launch::running;
 use super::service::lifecycle;
 use super::{OK, Outcome, config, info};
 use crate::output;
-use crate::session::{Session, told};
+use crate::session::{Session, api_error};
 
 /// How long `up` waits for a relay before reporting that the agent is not reachable yet.
 const ONLINE_TIMEOUT: Duration = Duration::from_millis(900);
@@ -148,12 +148,12 @@ impl StartArgs {
     /// Saves the flags for a daemon that a supervisor starts. Returns the previous flags, which the
     /// caller restores if that start fails.
     pub(super) fn save_ahead(&self, session: &Session) -> Result<SavedFlags, ApiError> {
-        session.home.ensure().map_err(told)?;
-        let previous = SavedFlags::read(&session.home).map_err(told)?;
+        session.home.ensure().map_err(api_error)?;
+        let previous = SavedFlags::read(&session.home).map_err(api_error)?;
         if self.reset {
-            SavedFlags::reset(&session.home).map_err(told)?;
+            SavedFlags::reset(&session.home).map_err(api_error)?;
         }
-        self.save(session).map_err(told)?;
+        self.save(session).map_err(api_error)?;
         self.join.stage(session)?;
         Ok(previous)
     }
@@ -161,7 +161,7 @@ impl StartArgs {
     /// Applies `--reset` and validates the settings, before any daemon is started or stopped.
     pub(super) fn prepare(&self, session: &Session) -> Result<(), ApiError> {
         if self.reset {
-            SavedFlags::reset(&session.home).map_err(told)?;
+            SavedFlags::reset(&session.home).map_err(api_error)?;
         }
         self.join.token()?;
         config::resolved(session, &self.settings())?;
@@ -277,7 +277,7 @@ async fn update(session: &Session, args: &StartArgs, info: &Info) -> Result<bool
     for peer in &args.peer {
         changed |= session.client()?.add_peer(peer).await?.changed;
     }
-    args.save(session).map_err(told)?;
+    args.save(session).map_err(api_error)?;
     if args.reset {
         output::say("note: the daemon keeps its current settings until you run: homing restart");
     }

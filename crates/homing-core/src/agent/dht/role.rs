@@ -35,9 +35,9 @@ impl Agent {
         dht.machine.set_server(fits);
         debug!(serving = fits, "role in the DHT");
         self.audit_role(now, "dht_server", fits);
-        let told = self.links.iter().filter(|l| l.last_sent.record.is_some());
-        let told: Vec<LinkId> = told.map(|l| l.id).collect();
-        told.into_iter().for_each(|id| self.send_hello(id));
+        let greeted = self.links.iter().filter(|l| l.last_sent.record.is_some());
+        let greeted: Vec<LinkId> = greeted.map(|l| l.id).collect();
+        greeted.into_iter().for_each(|id| self.send_hello(id));
     }
 
     fn should_serve(&self) -> bool {

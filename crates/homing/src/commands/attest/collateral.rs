@@ -17,7 +17,7 @@ use crate::commands::{OK, Outcome, config};
 use crate::output;
 use crate::render::Table;
 use crate::render::words::count;
-use crate::session::{Session, told};
+use crate::session::{Session, api_error};
 
 /// Manage the vendors' certificates, revocation lists and reference values
 #[derive(Debug, Args)]
@@ -98,7 +98,7 @@ pub(super) async fn run(session: &Session, args: CollateralArgs) -> Outcome {
         }
         CollateralCommand::Import { files } => {
             let collateral = read_collateral(&files)?;
-            session.home.ensure().map_err(told)?;
+            session.home.ensure().map_err(api_error)?;
             cache.store(&collateral).map_err(cache_error)?;
             show(session, &collateral, "imported");
         }

@@ -11,7 +11,7 @@ use serde_json::json;
 
 use crate::commands::card::save;
 use crate::commands::{OK, Outcome, key};
-use crate::session::{Session, told};
+use crate::session::{Session, api_error};
 
 const FILE_BYTES_MAX: u64 = 4_096;
 
@@ -61,9 +61,10 @@ pub(super) async fn sign(session: &Session, args: &SignArgs) -> Outcome {
 /// Reads a statement from a file, or signs one with this agent's key. Returns it in base64.
 pub(super) async fn statement(session: &Session, file: Option<&Path>) -> Result<String, ApiError> {
     match file {
-        Some(file) => {
-            Ok(text_file::read(file, FILE_BYTES_MAX).map_err(told)?.split_whitespace().collect())
-        }
+        Some(file) => Ok(text_file::read(file, FILE_BYTES_MAX)
+            .map_err(api_error)?
+            .split_whitespace()
+            .collect()),
         None => Ok(BASE64.encode(&signed(session, None, None).await?)),
     }
 }

@@ -9,12 +9,12 @@ use super::Context;
 use super::args::InviteArgs;
 use crate::commands::{OK, Outcome, config};
 use crate::output;
-use crate::session::told;
+use crate::session::api_error;
 
 pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
     let relays = match context.daemon {
         None if args.relay.is_empty() => {
-            config::layers(context.session)?.resolve().map_err(told)?.relays
+            config::layers(context.session)?.resolve().map_err(api_error)?.relays
         }
         _ => args.relay,
     };

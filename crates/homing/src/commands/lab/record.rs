@@ -21,7 +21,7 @@ use super::super::{OK, Outcome};
 use super::roster::{Line, Roster};
 use super::runner::interrupted;
 use crate::output;
-use crate::session::{Session, told};
+use crate::session::{Session, api_error};
 
 const LOG_BYTES_MAX: u64 = homing_sim::lab::limits::LOG_BYTES_MAX;
 /// Maximum number of daemons to poll.
@@ -137,7 +137,7 @@ fn clients(session: &Session, args: &RecordArgs) -> Result<Vec<Client>, ApiError
     // Deduplicate paths that refer to the same home.
     let homes: BTreeSet<PathBuf> =
         args.daemon.iter().map(|home| home.canonicalize().unwrap_or(home.clone())).collect();
-    let client = |home: &PathBuf| Ok(Client::new(Home::at(home).socket().map_err(told)?));
+    let client = |home: &PathBuf| Ok(Client::new(Home::at(home).socket().map_err(api_error)?));
     homes.iter().map(client).collect()
 }
 

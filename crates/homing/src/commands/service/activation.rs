@@ -12,7 +12,7 @@ use super::{lifecycle, systemctl};
 use crate::commands::start::{self, StartArgs};
 use crate::commands::{daemon, launch, restart};
 use crate::output;
-use crate::session::{Session, told};
+use crate::session::{Session, api_error};
 
 /// The contents of a unit and its drop-ins by path. The unit sorts first.
 pub(super) type Files = BTreeMap<PathBuf, String>;
@@ -30,7 +30,7 @@ pub(super) async fn activate(
     start::expect_key(session)?;
     // The token file may be readable only before switching to the service's user.
     let token = flags.join.token()?;
-    account.impersonate(|| session.home.ensure().map_err(told))?;
+    account.impersonate(|| session.home.ensure().map_err(api_error))?;
     let snapshot = Snapshot::take(session, target, files).await?;
     let mut changed = token.is_some() || !unit.is_enabled();
     for (path, text) in files {
@@ -49,7 +49,7 @@ pub(super) async fn activate(
         unit.control("stop").await?;
         daemon::shut_down(session).await?;
         if let Err(error) = lifecycle::start_unit(session, unit).await? {
-            account.impersonate(|| previous.write().map_err(told))?;
+            account.impersonate(|| previous.write().map_err(api_error))?;
             if let Err(failure) = snapshot.restore(session, target).await {
                 output::say(&format!("warning: the agent is stopped: {}", failure.message));
             }

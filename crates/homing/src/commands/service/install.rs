@@ -18,7 +18,7 @@ use super::{Report, usage};
 use crate::commands::start::StartArgs;
 use crate::commands::{OK, Outcome, config, launch, registry, relay, restart};
 use crate::output;
-use crate::session::{Session, told};
+use crate::session::{Session, api_error};
 
 /// Variables that affect the agent or its exposed commands, but are not settings.
 const COPIED_VARIABLES: [&str; 9] = [
@@ -96,7 +96,7 @@ pub(super) async fn run(session: &Session, selection: &Selection, args: &Install
     let mut flags = args.start.clone();
     flags.set.extend(role_settings);
     let target = Target::select(session, selection, role)?;
-    let mut home = Home::locate(Some(target.home.clone())).map_err(told)?;
+    let mut home = Home::locate(Some(target.home.clone())).map_err(api_error)?;
     if session.identity_given {
         home = home.with_identity(session.home.identity());
     }
@@ -229,7 +229,7 @@ fn render(
             if path.ends_with(".cred") { "LoadCredentialEncrypted" } else { "LoadCredential" };
         drop_in(name, &format!("[Service]\n{key}={name}:{path}\n"));
     }
-    let socket = session.home.socket().map_err(told)?;
+    let socket = session.home.socket().map_err(api_error)?;
     let socket_dir = socket.parent().filter(|dir| *dir != target.home);
     for dir in args.writable.iter().map(PathBuf::as_path).chain(socket_dir) {
         let dir = absolute(&systemctl::resolved(dir))?;

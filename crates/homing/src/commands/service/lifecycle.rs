@@ -11,7 +11,7 @@ use super::systemctl::{Scope, Unit};
 use crate::commands::start::StartArgs;
 use crate::commands::{OK, daemon, launch};
 use crate::output;
-use crate::session::{Session, told};
+use crate::session::{Session, api_error};
 
 /// The exit status of a service after `homing down`. No error uses it.
 pub(super) const STOPPED_EXIT: u8 = 99;
@@ -36,7 +36,7 @@ pub(crate) async fn start(
     let previous = args.save_ahead(session)?;
     let started = start_unit(session, &unit).await?;
     if started.is_err() {
-        previous.write().map_err(told)?;
+        previous.write().map_err(api_error)?;
     }
     started
 }

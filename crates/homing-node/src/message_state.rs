@@ -33,7 +33,7 @@ pub(crate) struct Outcome {
 
 /// Message state shared by the driver, the API and file transfers.
 #[derive(Debug)]
-pub(crate) struct Mailroom {
+pub(crate) struct MessageState {
     agent: AgentHandle,
     arrivals: broadcast::Sender<Arc<Incoming>>,
     /// Wakes the download task.
@@ -54,7 +54,7 @@ struct State {
     asked: BTreeSet<(NodeId, MessageId)>,
 }
 
-impl Mailroom {
+impl MessageState {
     pub(crate) fn new(agent: AgentHandle) -> Self {
         Self {
             agent,
@@ -161,7 +161,7 @@ impl InboxFilter {
 
 /// A stream of the current inbox followed by new messages.
 pub(crate) struct Follower {
-    mailroom: Arc<Mailroom>,
+    message_state: Arc<MessageState>,
     filter: InboxFilter,
     arrivals: broadcast::Receiver<Arc<Incoming>>,
     ready: VecDeque<Incoming>,
@@ -173,18 +173,19 @@ pub(crate) struct Follower {
 impl Follower {
     /// Starts following the inbox without missing concurrent arrivals.
     pub(crate) async fn begin(
-        mailroom: &Arc<Mailroom>,
+        message_state: &Arc<MessageState>,
         filter: InboxFilter,
     ) -> Result<Self, ApiError> {
         let listening = match filter.topic.clone() {
-            Some(topic) => Some(TopicGuard::begin(mailroom, topic).await?),
+            Some(topic) => Some(TopicGuard::begin(message_state, topic).await?),
             None => None,
         };
-        let reading = filter.topic.is_none().then(|| ReaderGuard::begin(mailroom, filter.from));
+        let reading =
+            filter.topic.is_none().then(|| ReaderGuard::begin(message_state, filter.from));
         let mut follower = Self {
-            mailroom: mailroom.clone(),
+            message_state: message_state.clone(),
             filter,
-            arrivals: mailroom.arrivals.subscribe(),
+            arrivals: message_state.arrivals.subscribe(),
             ready: VecDeque::new(),
             shown: BTreeSet::new(),
             _listening: listening,
@@ -202,7 +203,7 @@ impl Follower {
             }
             let arrived = tokio::select! {
                 arrived = self.arrivals.recv() => arrived,
-                _ = self.mailroom.agent.ended() => return None,
+                _ = self.message_state.agent.ended() => return None,
             };
             match arrived {
                 Ok(message) => {
@@ -221,7 +222,7 @@ impl Follower {
 
     async fn read_inbox(&mut self) -> Result<(), ApiError> {
         let filter = self.filter.clone();
-        let unread = self.mailroom.agent.query(move |agent| filter.unread(agent)).await?;
+        let unread = self.message_state.agent.query(move |agent| filter.unread(agent)).await?;
         let numbers: BTreeSet<u64> = unread.iter().map(|message| message.number).collect();
         let news = unread.into_iter().filter(|message| !self.shown.contains(&message.number));
         self.ready.extend(news);
@@ -232,21 +233,21 @@ impl Follower {
 
 /// Marks all offered files as requested until it is dropped.
 struct ReaderGuard {
-    mailroom: Arc<Mailroom>,
+    message_state: Arc<MessageState>,
     from: Option<NodeId>,
 }
 
 impl ReaderGuard {
-    fn begin(mailroom: &Arc<Mailroom>, from: Option<NodeId>) -> Self {
-        *mailroom.state().readers.entry(from).or_default() += 1;
-        mailroom.offered.notify_one();
-        Self { mailroom: mailroom.clone(), from }
+    fn begin(message_state: &Arc<MessageState>, from: Option<NodeId>) -> Self {
+        *message_state.state().readers.entry(from).or_default() += 1;
+        message_state.offered.notify_one();
+        Self { message_state: message_state.clone(), from }
     }
 }
 
 impl Drop for ReaderGuard {
     fn drop(&mut self) {
-        let mut state = self.mailroom.state();
+        let mut state = self.message_state.state();
         if let Some(count) = state.readers.get_mut(&self.from) {
             *count -= 1;
             if *count == 0 {
@@ -258,31 +259,32 @@ impl Drop for ReaderGuard {
 
 /// Keeps a topic subscribed until it is dropped.
 struct TopicGuard {
-    mailroom: Arc<Mailroom>,
+    message_state: Arc<MessageState>,
     topic: Topic,
     /// Allows the guard to be dropped outside the runtime.
     runtime: Handle,
 }
 
 impl TopicGuard {
-    async fn begin(mailroom: &Arc<Mailroom>, topic: Topic) -> Result<Self, ApiError> {
-        *mailroom.state().followers.entry(topic.clone()).or_default() += 1;
-        let listening = Self { mailroom: mailroom.clone(), topic, runtime: Handle::current() };
-        listening.mailroom.sync_topics().await?;
+    async fn begin(message_state: &Arc<MessageState>, topic: Topic) -> Result<Self, ApiError> {
+        *message_state.state().followers.entry(topic.clone()).or_default() += 1;
+        let listening =
+            Self { message_state: message_state.clone(), topic, runtime: Handle::current() };
+        listening.message_state.sync_topics().await?;
         Ok(listening)
     }
 }
 
 impl Drop for TopicGuard {
     fn drop(&mut self) {
-        let mailroom = &self.mailroom;
-        let mut state = mailroom.state();
+        let message_state = &self.message_state;
+        let mut state = message_state.state();
         if let Some(count) = state.followers.get_mut(&self.topic) {
             *count -= 1;
             if *count == 0 {
                 state.followers.remove(&self.topic);
-                let mailroom = self.mailroom.clone();
-                self.runtime.spawn(async move { drop(mailroom.sync_topics().await) });
+                let message_state = self.message_state.clone();
+                self.runtime.spawn(async move { drop(message_state.sync_topics().await) });
             }
         }
     }
