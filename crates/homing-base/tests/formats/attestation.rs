@@ -4,7 +4,7 @@ use homing_base::attestation::{Claims, EvidenceKind, Mismatch, Requirement};
 use homing_base::cbor;
 
 fn requirement(text: &str) -> Requirement {
-    text.parse().unwrap()
+    text.parse().expect("a valid requirement")
 }
 
 #[test]

@@ -102,7 +102,7 @@ impl Agent {
                     return self.wait(now, request, Stage::Find { reference, command }, ends);
                 }
                 match self.decide(now, &reference, 0) {
-                    Ok(meaning) => self.run(now, request, command, meaning, ends, None),
+                    Ok(found) => self.run(now, request, command, meaning, ends, None),
                     Err(failure) => self.reply(request, Err(failure)),
                 }
             }
@@ -119,7 +119,7 @@ impl Agent {
         ends: Mono,
         finished: Option<&FinishedLookup>,
     ) {
-        let peer = meaning.peer;
+        let peer = found.peer;
         let until = self.recovery_deadline(now, peer, &command);
         if let Some(until) = until.filter(|_| ends > now.mono) {
             let stage = Stage::Statement { peer, command: Box::new(command), until };
@@ -267,8 +267,8 @@ impl Agent {
     /// Finds the pending requester that `reference` identifies.
     fn requester(&self, now: Now, reference: &PeerRef) -> Result<NodeId, Failure> {
         match self.decide(now, reference, 0) {
-            Ok(meaning) if meaning.peer == self.me => Err(Failure::Myself),
-            Ok(meaning) => Ok(meaning.peer),
+            Ok(found) if found.peer == self.me => Err(Failure::Myself),
+            Ok(found) => Ok(found.peer),
             Err(Failure::NotFound { what, .. }) => Err(Failure::NoRequest { what }),
             Err(failure) => Err(failure),
         }

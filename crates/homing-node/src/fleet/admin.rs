@@ -250,9 +250,11 @@ pub(crate) fn select<T>(
     });
     match (matching.next(), matching.next()) {
         (Some(fleet), None) => Ok(fleet),
-        (Some(_), Some(_)) => Err(ApiError::new(Code::Usage, "several fleets are known here")
-            .why(known)
-            .hint("select one by name or ID with --fleet")),
+        (Some(_), Some(_)) => {
+            Err(ApiError::new(Code::Usage, "this agent knows more than one fleet")
+                .why(known)
+                .hint("select one by name or ID with --fleet"))
+        }
         (None, _) if known.is_empty() => Err(problem::unknown(wanted.as_deref())),
         (None, _) => Err(problem::unknown(wanted.as_deref()).why(format!("known fleets: {known}"))),
     }

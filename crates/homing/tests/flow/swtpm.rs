@@ -48,7 +48,8 @@ impl Swtpm {
     fn prepared(manufacture: impl FnOnce(&Path)) -> Option<Self> {
         let needed = ["swtpm", "swtpm_setup", "swtpm_localca", "tpm2_quote"];
         if let Some(missing) = needed.iter().find(|name| program(name).is_none()) {
-            writeln!(std::io::stdout(), "SKIPPED: live TPM: {missing} is not installed").unwrap();
+            let line = format!("SKIPPED: live TPM: {missing} is not installed\n");
+            std::io::stdout().write_all(line.as_bytes()).unwrap();
             return None;
         }
         let dir = tempfile::tempdir().unwrap();
