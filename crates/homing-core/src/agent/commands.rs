@@ -94,7 +94,7 @@ impl Agent {
     ) {
         let Some(reference) = command.peer().cloned() else { return };
         match self.locate(&reference) {
-            Located::Found(meaning) => self.run(now, request, command, meaning, ends, None),
+            Located::Found(found) => self.run(now, request, command, found, ends, None),
             Located::Failed(failure) => self.reply(request, Err(failure)),
             Located::Ask(key) => {
                 if self.look_up(now, &key) {
@@ -102,7 +102,7 @@ impl Agent {
                     return self.wait(now, request, Stage::Find { reference, command }, ends);
                 }
                 match self.decide(now, &reference, 0) {
-                    Ok(found) => self.run(now, request, command, meaning, ends, None),
+                    Ok(found) => self.run(now, request, command, found, ends, None),
                     Err(failure) => self.reply(request, Err(failure)),
                 }
             }
@@ -115,7 +115,7 @@ impl Agent {
         now: Now,
         request: RequestId,
         command: Command,
-        meaning: NameMatch,
+        found: NameMatch,
         ends: Mono,
         finished: Option<&FinishedLookup>,
     ) {
@@ -126,7 +126,7 @@ impl Agent {
             return self.wait(now, request, stage, ends);
         }
         let reference = command.peer().cloned();
-        if let (true, Some(PeerRef::Name(name))) = (meaning.pin && peer != self.me, reference) {
+        if let (true, Some(PeerRef::Name(name))) = (found.pin && peer != self.me, reference) {
             self.persist(vec![Write::Pin { name: name.clone(), peer }]);
             self.names.keep_pin(name, peer);
         }
