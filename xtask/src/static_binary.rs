@@ -27,6 +27,8 @@ pub fn build(root: &Path) -> Result<PathBuf> {
     let mut flags = vec![
         // The binary is stripped and aborts on panic, so nothing reads the unwind tables.
         "-Cforce-unwind-tables=no".to_owned(),
+        // Relocation tables would add 2 MB, and musl before 1.2.4 cannot read the compact form.
+        "-Crelocation-model=static".to_owned(),
         remap(root, "/homing"),
         remap(&cargo_home()?, "/cargo"),
         remap(&sysroot, "/rust"),
