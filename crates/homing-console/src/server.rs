@@ -1,6 +1,7 @@
 //! Serves one connection and finds the session of each request.
 
 use std::convert::Infallible;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
@@ -78,7 +79,15 @@ impl Logins {
     }
 }
 
-pub(crate) async fn serve(connection: Box<dyn Connection>, entrance: Entrance) {
+/// Serves one connection. Boxing compiles the screens here, for size, instead of in each caller.
+pub(crate) fn serve(
+    connection: Box<dyn Connection>,
+    entrance: Entrance,
+) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+    Box::pin(serve_requests(connection, entrance))
+}
+
+async fn serve_requests(connection: Box<dyn Connection>, entrance: Entrance) {
     let entrance = &entrance;
     let service = service_fn(|request: Request<Incoming>| async move {
         let wants_json = request.uri().path().starts_with("/v1/");
