@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"agent.internal/homing"
 	"agent.internal/homing/homingtest"
@@ -64,8 +65,12 @@ func TestFleetMembersAreReachedByNameAndShowTheirTags(t *testing.T) {
 		adopt(t, must(me.DialContext(ctx, "tcp", host))(t))
 		equal(t, accept(t, listener).Fleets()[0].Tags, []string{"gpu"})
 	}
-	found := must(me.FindInFleet(ctx, "lab", homing.FindRequest{Query: "db"}))(t)
-	equal(t, found.Hits[0].NodeID, db.Client.Self().NodeID)
+	// Search reads records, which show a new membership up to a second later.
+	var hits []homing.FoundAgent
+	for ; len(hits) == 0; time.Sleep(50 * time.Millisecond) {
+		hits = must(me.FindInFleet(ctx, "lab", homing.FindRequest{Query: "db"}))(t).Hits
+	}
+	equal(t, hits[0].NodeID, db.Client.Self().NodeID)
 }
 
 func FuzzOnlyAgentHostsAreAccepted(f *testing.F) {

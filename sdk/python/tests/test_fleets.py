@@ -40,7 +40,11 @@ async def test_a_program_joins_at_startup_and_is_known_by_its_tags(mesh: Mesh, m
             "http://http.planner.lab.agent.internal",
         ):
             assert (await http.get(url)).text == "gpu"
-        assert me.node_id in [hit.node_id for hit in (await member.find(fleet="lab")).hits]
+
+        async def listed() -> None:
+            assert me.node_id in [hit.node_id for hit in (await member.find(fleet="lab")).hits]
+
+        await eventually(listed)
 
 
 async def test_a_service_admits_only_the_required_evidence(
