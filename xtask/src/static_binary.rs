@@ -46,6 +46,8 @@ pub fn build(root: &Path) -> Result<PathBuf> {
         flags.extend([
             remap(&sources, "/rust/library"),
             "-Clink-self-contained=no".into(),
+            // C code calls intrinsics such as `__popcountdi2`, which only the prebuilt library has.
+            "-Clink-arg=-lgcc".into(),
             format!("-Clink-arg=-B{MUSL_LIBRARIES}"),
             format!("-Lnative={MUSL_LIBRARIES}"),
             format!("-Lnative={}", unwinder.display()),
