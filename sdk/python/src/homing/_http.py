@@ -82,11 +82,11 @@ class _Backend(httpcore.AsyncNetworkBackend):
 class Body:
     """A response body. Subclasses add the library's `AsyncByteStream`."""
 
-    def __init__(self, response: httpcore.Response, library: Any) -> None:
-        self._response, self._library = response, library
+    def __init__(self, response: httpcore.Response, httpx_module: Any) -> None:
+        self._response, self._httpx_module = response, httpx_module
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        with _translated(self._library):
+        with _translated(self._httpx_module):
             async for chunk in self._response.aiter_stream():
                 yield chunk
 
@@ -97,7 +97,7 @@ class Body:
 class BaseTransport:
     """Sends requests to agents. Subclasses add the library's `AsyncBaseTransport`."""
 
-    library: Any
+    httpx_module: Any
     body: type[Body]
 
     def __init__(self, tunnel: Tunnel, router: Callable[[str], Route] = route) -> None:
@@ -110,7 +110,7 @@ class BaseTransport:
         )
 
     async def handle_async_request(self, request: Any) -> Any:
-        with _translated(self.library):
+        with _translated(self.httpx_module):
             with _raising(httpcore.ConnectError, httpcore.ConnectTimeout):
                 where = await disambiguate(self._tunnel, self._router(str(request.url)))
             try:
@@ -122,10 +122,10 @@ class BaseTransport:
                     raise
                 response = await self._send(request, where)
         peer = response.extensions["network_stream"].get_extra_info("peer")
-        result = self.library.Response(
+        result = self.httpx_module.Response(
             response.status,
             headers=response.headers,
-            stream=self.body(response, self.library),
+            stream=self.body(response, self.httpx_module),
             extensions={**response.extensions, "peer": peer},
         )
         if request.url.scheme == "agent" and (location := result.headers.get("location")):
@@ -152,13 +152,13 @@ class BaseTransport:
 
 
 @contextlib.contextmanager
-def _translated(library: Any) -> Iterator[None]:
+def _translated(httpx_module: Any) -> Iterator[None]:
     """Raises the library's exception of the same name, caused by the `homing.Error` if any."""
     try:
         yield
     except _CORE_ERRORS as error:
         cause = next((each for each in error.args if isinstance(each, errors.Error)), error)
-        raise getattr(library, type(error).__name__)(str(error)) from cause
+        raise getattr(httpx_module, type(error).__name__)(str(error)) from cause
 
 
 class _HttpxBody(Body, httpx.AsyncByteStream):
@@ -166,7 +166,7 @@ class _HttpxBody(Body, httpx.AsyncByteStream):
 
 
 class Transport(BaseTransport, httpx.AsyncBaseTransport):
-    library = httpx
+    httpx_module = httpx
     body = _HttpxBody
 
 

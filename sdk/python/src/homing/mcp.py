@@ -34,7 +34,7 @@ class _Body(_http.Body, httpx2.AsyncByteStream):
 
 
 class _Transport(_http.BaseTransport, httpx2.AsyncBaseTransport):
-    library = httpx2
+    httpx_module = httpx2
     body = _Body
 
 
