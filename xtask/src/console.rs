@@ -59,15 +59,7 @@ pub fn bench(root: &Path) -> Result<bool> {
 fn tool(root: &Path, args: &[&str]) -> Result<bool> {
     ensure!(run::is_installed(BROWSER), NO_BROWSER);
     ensure!(install(root), NO_TOOLS);
-    let binary = match std::env::var_os("HOMING_BIN") {
-        Some(binary) => PathBuf::from(binary),
-        None => {
-            let build = run::cargo(root, &["build", "--release", "-p", "homing"]).stream()?;
-            ensure!(build.success, "the release build failed");
-            run::target_dir(root).join("release/homing")
-        }
-    };
-    Ok(node(root, &std::path::absolute(binary)?, args).stream()?.success)
+    Ok(node(root, &run::binary(root, "release")?, args).stream()?.success)
 }
 
 fn node(root: &Path, binary: &Path, args: &[&str]) -> Run {

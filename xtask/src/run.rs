@@ -16,6 +16,16 @@ pub fn target_dir(root: &Path) -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root.join("target"), PathBuf::from)
 }
 
+/// Returns `$HOMING_BIN`, or builds the `debug` or `release` binary.
+pub fn binary(root: &Path, profile: &str) -> Result<PathBuf> {
+    if let Some(path) = std::env::var_os("HOMING_BIN") {
+        return Ok(std::path::absolute(path)?);
+    }
+    let name = if profile == "debug" { "dev" } else { profile };
+    cargo(root, &["build", "-p", "homing", "--profile", name]).text()?;
+    Ok(root.join(target_dir(root)).join(profile).join("homing"))
+}
+
 pub struct Run(Command);
 
 pub struct Completion {

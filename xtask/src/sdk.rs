@@ -26,7 +26,7 @@ pub fn generate(root: &Path) -> Result<bool> {
 /// Tests and lints only the SDKs.
 pub fn all(root: &Path) -> Result<bool> {
     let mut report = Report::default();
-    test(root, &binary(root, "debug")?, &foreign::install_api_tools(root), &mut report);
+    test(root, &run::binary(root, "debug")?, &foreign::install_api_tools(root), &mut report);
     lint(root, &mut report);
     Ok(report.finish())
 }
@@ -92,7 +92,7 @@ pub fn bench(root: &Path) -> Result<bool> {
     let environment = install_python(root).context(NO_PYTHON)?;
     let bench = python(root, &environment, &["../../bench/sdk/run.py"])
         .env("PYTHONPATH", root.join(PYTHON_DIR).join("src"))
-        .env("HOMING_BIN", binary(root, "release")?);
+        .env("HOMING_BIN", run::binary(root, "release")?);
     Ok(bench.stream()?.success)
 }
 
@@ -107,16 +107,6 @@ pub fn install_python(root: &Path) -> Option<PathBuf> {
         || (foreign::pip_install(root, &folder, &["--requirement", REQUIREMENTS])
             && fs::write(&mark, wanted).is_ok());
     is_ready.then_some(folder)
-}
-
-/// Returns `$HOMING_BIN`, or builds the `debug` or `release` binary.
-fn binary(root: &Path, profile: &str) -> Result<PathBuf> {
-    if let Some(path) = std::env::var_os("HOMING_BIN") {
-        return Ok(std::path::absolute(path)?);
-    }
-    let name = if profile == "debug" { "dev" } else { profile };
-    run::cargo(root, &["build", "-p", "homing", "--profile", name]).text()?;
-    Ok(root.join(run::target_dir(root)).join(profile).join("homing"))
 }
 
 /// Checks for a package that Go 1.24 added, so that a broken SDK is never counted as skipped.
