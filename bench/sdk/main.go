@@ -105,7 +105,7 @@ func latency(s stream) float64 {
 // throughput returns the bytes per second that reach the server.
 func throughput(s stream) float64 {
 	chunk := make([]byte, chunkBytes)
-	// More than a pipe holds, so that the start of a process is not timed.
+	// Write more than a pipe holds first, so that process startup is not timed.
 	must(s.Write(append([]byte("s"), chunk...)))
 	start, sent := time.Now(), 0
 	for time.Since(start) < throughputTime {

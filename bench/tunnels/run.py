@@ -8,8 +8,8 @@ Ratios to iroh are computed per round, because the machine's speed varies. These
 wireguard-go, boringtun-cli, yggdrasil, nebula with nebula-cert, openssl (for TLS).
 
 `--iroh` names `target/release/examples/iroh_pipe` (cargo build --release -p homing-node --example iroh_pipe): a local
-TCP port carried over one iroh stream per connection, as `homing forward` and `homing expose` do it. `iroh` uses its default
-congestion controller (CUBIC), `iroh-bbr3` with the stack's BBR; `homing-bbr3` and `homing-cubic` are second pairs of
+TCP port carried over one iroh stream per connection, as `homing forward` and `homing expose` do. `iroh` uses its default
+congestion controller (CUBIC) and `iroh-bbr3` uses its BBR3. `homing-bbr3` and `homing-cubic` are extra pairs of
 daemons with that `transport.congestion` setting.
 
 Requires Linux, root and Python 3.9. The script removes everything it creates.
@@ -39,7 +39,7 @@ PINGS = 300
 # The two ends, which run inside the namespaces.
 
 def sink(cert: str) -> None:
-    """Counts what it is sent ('T'), or sends back 64 bytes at a time ('P')."""
+    """Counts the bytes received ('T'), or echoes 64 bytes at a time ('P')."""
     def serve(conn: socket.socket) -> None:
         with conn:
             kind = conn.recv(1)
@@ -240,7 +240,7 @@ class Stage:
                                     text=True).stdout.strip()
             keys[name] = (self.file(f"{way}-{name}", private), public)
         for name, peer in ((A, B), (B, A)):
-            # The control sockets are in the file system, which namespaces share: one name per end.
+            # Each end needs its own name, because the control sockets are in a shared file system.
             device = f"{way[:3]}{name[-1]}"
             extra = ["--disable-drop-privileges"] if program == "boringtun-cli" else []
             self.start(name, program, "-f", device, *extra)
