@@ -1,9 +1,7 @@
 //! `cargo xtask bench [NAME…]` runs benchmarks and prints their results.
 //!
-//! The default set is `streams`, `agent`, `audit`, `registry`, `gateway`, `expose` and `sdk`. The
-//! slower `anchor`, `swarm`, `clusters` and `forecast` run only when named, as do `dht [ARGS]` and
-//! `congestion [SECONDS [ROUNDS]]`. Results are never asserted, because they depend on machine
-//! load.
+//! Benchmarks of whole daemons measure `$HOMING_BIN` if it is set, so that two builds can be
+//! compared. Results are never asserted, because they depend on machine load.
 
 mod agent;
 mod clusters;
@@ -15,104 +13,84 @@ mod swarm;
 
 use std::path::Path;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result};
 
-use crate::{foreign, run};
+use crate::{console, foreign, run, sdk};
 
-/// Runs the measurements named in `args`, or all.
+/// A benchmark's name, heading and entry point.
+type Benchmark = (&'static str, &'static str, fn(&Path) -> Result<bool>);
+
+/// The benchmarks that run when none is named.
+const DEFAULT: &[Benchmark] = &[
+    ("streams", "one process, loopback, interleaved rounds, medians", |root| {
+        cargo_bench(root, "homing-node", "streams")
+    }),
+    ("agent", "real daemons on loopback", |root| daemons(root, agent::measure)),
+    ("sdk", "Go and Python streams through two daemons, interleaved rounds, medians", sdk::bench),
+    ("audit", "a million entries, compared with raw disk and CPU speed", |root| {
+        cargo_bench(root, "homing-audit", "log")
+    }),
+    ("registry", "HTTP/1.1 with keep-alive, then 100,000 cards in SQLite and PostgreSQL", |root| {
+        Ok(cargo_bench(root, "homing-registry", "http")?
+            & cargo_bench(root, "homing-registry", "storage")?)
+    }),
+    ("gateway", "small requests over one connection to a local service", |root| {
+        cargo_bench(root, "homing-gateway", "overhead")
+    }),
+    ("expose", "small requests through two daemons to a local service", |root| {
+        cargo_bench(root, "homing", "expose")
+    }),
+];
+
+/// Slower benchmarks, which run only when named.
+const OPTIONAL: &[Benchmark] = &[
+    ("anchor", "gas used by 10,000 updates on a development chain", anchor),
+    ("console", "10,000 agents in the table, in headless Chromium", console::bench),
+    ("swarm", "real daemons in one DHT on loopback", |root| daemons(root, swarm::measure)),
+    ("clusters", "real daemons change mode twice at 400 % turnover per hour", |root| {
+        daemons(root, clusters::measure)
+    }),
+    ("forecast", "forty daemons at 400 % turnover per hour, and their simulation", |root| {
+        daemons(root, forecast::measure)
+    }),
+];
+
+/// Runs the named benchmarks; `dht [ARGS]` and `congestion [SECONDS [ROUNDS]]` take arguments.
 pub fn all(root: &Path, args: &[String]) -> Result<bool> {
-    if let Some((first, rest)) = args.split_first()
-        && first == "dht"
-    {
-        println!("== dht: ours, libp2p-kad and mainline in one process, interleaved rounds");
-        return dht::measure(root, rest);
+    let selected = match args {
+        [] => DEFAULT.to_vec(),
+        [name, rest @ ..] if name == "dht" => {
+            println!("== dht: ours, libp2p-kad and mainline in one process, interleaved rounds");
+            return dht::measure(root, rest);
+        }
+        [name, rest @ ..] if name == "congestion" => {
+            println!("== congestion: controllers over links with delay, loss and a bottleneck");
+            return congestion::measure(root, rest);
+        }
+        names => names.iter().map(|name| find(name)).collect::<Result<_>>()?,
+    };
+    let mut success = true;
+    for (name, heading, measure) in selected {
+        println!("== {name}: {heading}");
+        success &= measure(root)?;
     }
-    if let Some((first, rest)) = args.split_first()
-        && first == "congestion"
-    {
-        println!("== congestion: controllers over links with delay, loss and a bottleneck");
-        return congestion::measure(root, rest);
-    }
-    if args == ["console"] {
-        println!("== console: 10,000 agents in the table, in headless Chromium");
-        return crate::console::bench(root);
-    }
-    if let Some(unknown) = args.iter().find(|a| {
-        ![
-            "streams", "agent", "registry", "gateway", "expose", "audit", "anchor", "swarm",
-            "clusters", "forecast", "sdk",
-        ]
-        .contains(&a.as_str())
-    }) {
-        bail!(
-            "unknown benchmark `{unknown}`; expected streams, agent, registry, gateway, expose, audit, anchor, swarm, clusters, forecast, console, sdk, dht or congestion"
-        );
-    }
-    let wanted = |name: &str| args.is_empty() || args.iter().any(|a| a == name);
-    let mut good = true;
-    if wanted("streams") {
-        println!("== streams: one process, loopback, interleaved rounds, medians");
-        let bench = ["bench", "--quiet", "-p", "homing-node", "--bench", "streams"];
-        good &= run::cargo(root, &bench).stream()?.success;
-    }
-    if wanted("agent") {
-        println!("== agent: the release binary, real daemons on loopback");
-        good &= run::cargo(root, &["build", "--release", "-p", "homing"]).stream()?.success;
-        agent::measure(&run::target_dir(root).join("release/homing"))?;
-    }
-    if wanted("sdk") {
-        println!("== sdk: Go and Python streams through two daemons, interleaved rounds, medians");
-        good &= crate::sdk::bench(root)?;
-    }
-    if wanted("audit") {
-        println!("== audit: a million entries, compared with raw disk and CPU speed");
-        let bench = ["bench", "--quiet", "-p", "homing-audit", "--bench", "log"];
-        good &= run::cargo(root, &bench).stream()?.success;
-    }
-    if args.iter().any(|a| a == "anchor") {
-        println!("== anchor: gas used by 10,000 updates on a development chain");
-        good &= anchor(root)?;
-    }
-    if wanted("registry") {
-        println!("== registry: HTTP/1.1 with keep-alive, the load generator on the same machine");
-        let bench = ["bench", "--quiet", "-p", "homing-registry", "--bench", "http"];
-        good &= run::cargo(root, &bench).stream()?.success;
-        println!("== registry: storage of 100,000 cards, SQLite and PostgreSQL");
-        let bench = ["bench", "--quiet", "-p", "homing-registry", "--bench", "storage"];
-        good &= run::cargo(root, &bench).stream()?.success;
-    }
-    if wanted("gateway") {
-        println!("== gateway: small requests over one connection, the service on the same machine");
-        let bench = ["bench", "--quiet", "-p", "homing-gateway", "--bench", "overhead"];
-        good &= run::cargo(root, &bench).stream()?.success;
-    }
-    if wanted("expose") {
-        println!(
-            "== expose: small requests through two daemons, server and load on the same machine"
-        );
-        let bench = ["bench", "--quiet", "-p", "homing", "--bench", "expose"];
-        good &= run::cargo(root, &bench).stream()?.success;
-    }
-    if args.iter().any(|a| a == "swarm") {
-        println!("== swarm: real daemons in one DHT on loopback");
-        good &= run::cargo(root, &["build", "--release", "-p", "homing"]).stream()?.success;
-        swarm::measure(&run::target_dir(root).join("release/homing"))?;
-    }
-    if args.iter().any(|a| a == "clusters") {
-        println!(
-            "== clusters: real daemons on loopback, a turnover of 400 % per hour, the mode changes twice"
-        );
-        good &= run::cargo(root, &["build", "--release", "-p", "homing"]).stream()?.success;
-        clusters::measure(&run::target_dir(root).join("release/homing"))?;
-    }
-    if args.iter().any(|a| a == "forecast") {
-        println!(
-            "== forecast: forty daemons at 400 % turnover per hour, compared with their simulation"
-        );
-        good &= run::cargo(root, &["build", "--release", "-p", "homing"]).stream()?.success;
-        forecast::measure(&run::target_dir(root).join("release/homing"))?;
-    }
-    Ok(good)
+    Ok(success)
+}
+
+fn find(name: &str) -> Result<Benchmark> {
+    let all = || DEFAULT.iter().chain(OPTIONAL).copied();
+    all().find(|(known, ..)| *known == name).with_context(|| {
+        let names: Vec<_> = all().map(|(name, ..)| name).collect();
+        format!("unknown benchmark `{name}`; expected {}, dht or congestion", names.join(", "))
+    })
+}
+
+fn cargo_bench(root: &Path, package: &str, name: &str) -> Result<bool> {
+    Ok(run::cargo(root, &["bench", "--quiet", "-p", package, "--bench", name]).stream()?.success)
+}
+
+fn daemons(root: &Path, measure: fn(&Path) -> Result<()>) -> Result<bool> {
+    measure(&run::binary(root, "release")?).map(|()| true)
 }
 
 fn anchor(root: &Path) -> Result<bool> {
