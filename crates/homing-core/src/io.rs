@@ -1,14 +1,17 @@
 //! The contract between the core and the shell: inputs, outputs, stored state and events.
 //!
-//! Commands, their answers and each protocol's data types are in the submodules.
+//! Commands, their answers and each protocol's data types are in the submodules. The protocols
+//! import this module, which imports only formats.
 
 mod attestation;
 mod audit;
+mod cluster;
 mod commands;
+mod dht;
 mod discovery;
 mod fleets;
 mod gossip;
-pub(crate) mod messages;
+mod messages;
 mod ports;
 mod references;
 
@@ -20,18 +23,19 @@ use homing_base::statement::SignedStatement;
 use homing_base::{InstanceId, Name, NodeId, Record, RelayRef, Scope, Seq, Service, Wall};
 
 use crate::audit::Fact;
-use crate::audit::witness::{Fork, Held, WitnessWrite};
-pub use crate::dht::{Contact, Kind, Reach, Slot};
+use crate::audit::message::Fork;
 pub use crate::ids::{DialId, LinkId, RequestId};
 use crate::message::{ByeReason, Message, Network};
 pub use attestation::{
     AttestationCommand, AttestationRequest, AttestationView, Challenge, Report,
     ServiceRequirements, Standing,
 };
-pub use audit::{LogEvent, LogRequest};
+pub use audit::{CosignError, Held, LogEvent, LogRequest, WitnessWrite};
+pub use cluster::{Bounds, Changes, Leaf, Unbounded};
 pub use commands::{
     Answer, Command, Failure, Layer, PeerRef, Resolution, StorageFault, TrustState,
 };
+pub use dht::{Contact, DhtStats, Intervals, Kind, Mode, Reach, Slot, Step};
 pub use discovery::{
     Convergence, DhtContactView, DhtKey, DhtLookup, DhtRole, DhtSettings, DhtView,
 };
@@ -39,7 +43,7 @@ pub use fleets::{
     FleetCause, FleetChange, FleetCommand, FleetEvent, FleetFailure, FleetView, FleetWrite,
     Presence, Roster, RosterEntry,
 };
-pub use gossip::{GossipSettings, GossipView};
+pub use gossip::{GossipSettings, GossipStats, GossipView};
 pub use messages::{
     Draft, FileOffer, FileSource, Incoming, MessageCommand, MessageEvent, MessageKind,
     MessageWrite, MessagesView, Outgoing, OutgoingState, Parcel, Seen, StoredMessages,

@@ -14,7 +14,7 @@ pub mod bundle;
 pub mod checkpoint;
 pub mod entry;
 pub mod limits;
-mod message;
+pub(crate) mod message;
 pub mod note;
 pub mod proof;
 pub mod review;

@@ -22,7 +22,6 @@ use homing_base::{IdentityKey, Mono, NodeId, Now, Wall};
 
 pub use self::comparison::COMPARE_DELAY;
 use self::comparison::Exchange;
-pub use self::cosigning::CosignError;
 use super::checkpoint::{Checkpoint, Cosignature};
 use super::limits::{COSIGNATURES_MAX, FANOUT, HEAD_BYTES_MAX};
 pub use super::message::{Cosigned, Fork, Seen, Submission, WitnessMessage};
@@ -31,6 +30,7 @@ use super::proof::Consistency;
 use super::watch::Watch;
 use super::{PURPOSE_COSIGNER, PURPOSE_LOG, cosigner_name, is_log_of};
 use crate::ids::LinkId;
+pub use crate::io::{CosignError, Held, WitnessWrite};
 
 /// How long a log waits for its witnesses at startup.
 pub const ASK_PATIENCE: Duration = Duration::from_secs(10);
@@ -42,29 +42,6 @@ pub const HUB_SUBMIT_DELAY: Duration = Duration::from_secs(5);
 pub const CATCH_UP_DELAY: Duration = Duration::from_secs(30);
 /// The timeout after which an unanswered submission is repeated.
 pub const SUBMIT_AGAIN: Duration = Duration::from_secs(60);
-
-/// A checkpoint that this node cosigned, as it is stored.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Held {
-    /// Delegation of the log's key.
-    pub delegation: Vec<u8>,
-    /// The signed checkpoint.
-    pub note: String,
-}
-
-/// Witness state to persist.
-#[derive(Clone, Debug, PartialEq)]
-pub enum WitnessWrite {
-    /// The newest cosigned checkpoint of a log, by its origin.
-    Head {
-        /// The origin line that identifies the log.
-        origin: String,
-        /// The checkpoint and its delegation.
-        held: Held,
-    },
-    /// Evidence of a fork.
-    Fork(Fork),
-}
 
 /// An action for the caller to perform, in order.
 #[derive(Clone, Debug, PartialEq)]

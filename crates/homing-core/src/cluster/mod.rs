@@ -32,7 +32,8 @@
 
 mod topology;
 
-pub use topology::{Bounds, Census, Change, Changes, Leaf, Topology, Unbounded};
+pub use crate::io::{Bounds, Changes, Leaf, Unbounded};
+pub use topology::{Census, Change, Topology};
 
 #[cfg(test)]
 mod tests;

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use homing_base::Mono;
 
+use crate::io::{Bounds, Changes, Leaf};
+
 /// The number of peer reports kept.
 const HEARD_MAX: usize = 15;
 /// How long a peer report is kept.
@@ -15,67 +17,6 @@ const QUORUM: usize = 3;
 const DEPTH_MAX: u8 = 40;
 /// Dwell times to wait before following peers, so that local decisions come first.
 const PATIENCE: u32 = 2;
-
-/// A node's report on its cluster, sent with each exchange.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Leaf {
-    /// Leading ID bits that the members share.
-    pub depth: u8,
-    /// Members that it knows, itself included.
-    pub members: u16,
-}
-
-/// Split and merge thresholds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Bounds {
-    /// S, the size above which a cluster splits.
-    pub split_above: u16,
-}
-
-/// The error for a cluster size outside the supported range.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the cluster size is {0}, but must be between {min} and {max}", min = Bounds::MIN, max = Bounds::MAX)]
-pub struct Unbounded(pub u16);
-
-impl Default for Bounds {
-    fn default() -> Self {
-        Self { split_above: 64 }
-    }
-}
-
-impl Bounds {
-    /// The smallest S: its merge threshold is still above one node.
-    pub const MIN: u16 = 8;
-    /// The largest S: a listing of all members by prefix fits one message.
-    pub const MAX: u16 = 256;
-
-    /// Checks S.
-    ///
-    /// # Errors
-    /// [`Unbounded`] outside [`Bounds::MIN`]..=[`Bounds::MAX`].
-    pub fn check(self) -> Result<Self, Unbounded> {
-        let possible = (Self::MIN..=Self::MAX).contains(&self.split_above);
-        if possible { Ok(self) } else { Err(Unbounded(self.split_above)) }
-    }
-
-    /// Returns S/2, the combined size below which two clusters merge.
-    #[must_use]
-    pub fn merge_below(self) -> u16 {
-        self.split_above / 2
-    }
-
-    /// Returns S/4, the minimum size of each half of a split.
-    #[must_use]
-    pub fn half_min(self) -> u16 {
-        self.split_above / 4
-    }
-
-    /// Returns the maximum number of members kept, which limits flooding.
-    #[must_use]
-    pub fn kept_max(self) -> usize {
-        4 * usize::from(self.split_above)
-    }
-}
 
 /// A node's member counts, including itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -97,17 +38,6 @@ pub enum Change {
     Merge,
     /// Adopts the peers' depth.
     Follow,
-}
-
-/// Changes since the start.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Changes {
-    /// Splits decided by this node's own count.
-    pub splits: u64,
-    /// Merges decided by its own count.
-    pub merges: u64,
-    /// Depths adopted from peers, excluding the initial one.
-    pub follows: u64,
 }
 
 /// A peer's region relative to this node.

@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use super::limits::{ALPHA, ALPHA_LAST, K, K_MAX, K_MIN, PATHS_MAX};
 use super::store::Quota;
-use crate::cluster::{Bounds, Unbounded};
+use crate::cluster::Unbounded;
+use crate::io::{DhtRole, DhtSettings};
+pub use crate::io::{Intervals, Mode};
 
 /// The failure recovery strategy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,16 +15,6 @@ pub enum Recovery {
     Periodic,
     /// Evicts, searches and pushes the leafset on every failure. Used for comparison.
     Reactive,
-}
-
-/// The extent of a node's leafset.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Mode {
-    /// The k closest nodes.
-    #[default]
-    Kademlia,
-    /// All members of the node's cluster ([`crate::cluster`]).
-    Cluster(Bounds),
 }
 
 /// An invalid DHT setting.
@@ -155,19 +147,17 @@ impl Config {
     }
 }
 
-/// Maintenance intervals for a given mean session length `T̂`.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Intervals {
-    /// Leafset exchange.
-    pub exchange: Duration,
-    /// One round of probes.
-    pub probe: Duration,
-    /// The idle time after which an entry is probed.
-    pub stale: Duration,
-    /// Bucket refresh.
-    pub refresh: Duration,
-    /// Value sync with one sibling.
-    pub sync: Duration,
+impl Default for DhtSettings {
+    fn default() -> Self {
+        Self {
+            k: K,
+            alpha: ALPHA,
+            republish: Duration::from_secs(3_600),
+            expiry: Duration::from_secs(24 * 3_600),
+            role: DhtRole::Auto,
+            mode: Mode::Kademlia,
+        }
+    }
 }
 
 impl Intervals {

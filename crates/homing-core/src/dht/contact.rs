@@ -4,11 +4,11 @@
 //! handle in the simulator.
 
 use std::fmt;
-use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
+use std::net::IpAddr;
 
-use homing_base::{AgentRecord, InstanceId, NodeId, RelayRef};
+use homing_base::NodeId;
 
+pub use crate::io::{Contact, Reach};
 use crate::ip::is_public;
 
 /// A node's network location. It should be small, because a table holds hundreds.
@@ -17,40 +17,6 @@ pub trait Place: Clone + fmt::Debug + PartialEq {
     fn group(&self) -> Option<u64>;
     /// Returns the encoded size in bytes.
     fn wire_len(&self) -> usize;
-}
-
-/// A node that serves the DHT.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Contact<P> {
-    /// The node ID, which is also its position in the key space.
-    pub id: NodeId,
-    /// The node's network location.
-    pub place: P,
-}
-
-/// The dialling information from a node's agent record.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Reach {
-    /// The endpoint key of its current run.
-    pub instance: InstanceId,
-    /// The first address in its record.
-    pub direct: Option<SocketAddr>,
-    /// Its home relay; omitted when the address is sufficient.
-    pub relay: Option<Arc<RelayRef>>,
-}
-
-impl Reach {
-    /// Extracts the dialling information from `record`.
-    #[must_use]
-    pub fn of(record: &AgentRecord) -> Self {
-        let direct = record.direct.first().copied();
-        // A public address listed beside a private one may belong to a NAT that drops the dial.
-        let maybe_nat = |first: SocketAddr| {
-            is_public(first.ip()) && record.direct.iter().any(|other| !is_public(other.ip()))
-        };
-        let relay = record.relays.first().filter(|_| direct.is_none_or(maybe_nat));
-        Self { instance: record.instance, direct, relay: relay.map(|r| Arc::new(r.clone())) }
-    }
 }
 
 impl Place for Reach {

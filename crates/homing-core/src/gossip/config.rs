@@ -6,6 +6,7 @@ use super::limits::{
     ENTRIES_PRIVATE_MAX, ENTRIES_PUBLIC_MAX, ENTRY_BYTES_PRIVATE_MAX, ENTRY_BYTES_PUBLIC_MAX,
     ROUND, ROUND_RESTLESS,
 };
+use crate::io::GossipSettings;
 
 /// Size limits for the record table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,5 +41,11 @@ impl Config {
     pub fn of(public: bool) -> Self {
         let capacity = if public { Capacity::PUBLIC } else { Capacity::PRIVATE };
         Self { capacity, round: ROUND, round_restless: ROUND_RESTLESS }
+    }
+}
+
+impl Default for GossipSettings {
+    fn default() -> Self {
+        Self { round: ROUND }
     }
 }

@@ -1,8 +1,9 @@
-//! Inputs and outputs for this agent's audit log.
+//! Inputs and outputs for this agent's audit log, and the state that it stores as a witness.
 
 use homing_base::NodeId;
 use homing_base::derived::Delegation;
 
+use crate::audit::message::Fork;
 use crate::audit::{Consistency, SignedNote};
 
 /// An update from the shell about this agent's log.
@@ -44,4 +45,47 @@ pub enum LogRequest {
     },
     /// Stores the latest cosigned head and the witnesses' key delegations.
     Cosigned(SignedNote, Vec<Delegation>),
+}
+
+/// A checkpoint that this node cosigned, as it is stored.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Held {
+    /// Delegation of the log's key.
+    pub delegation: Vec<u8>,
+    /// The signed checkpoint.
+    pub note: String,
+}
+
+/// Witness state to persist.
+#[derive(Clone, Debug, PartialEq)]
+pub enum WitnessWrite {
+    /// The newest cosigned checkpoint of a log, by its origin.
+    Head {
+        /// The origin line that identifies the log.
+        origin: String,
+        /// The checkpoint and its delegation.
+        held: Held,
+    },
+    /// Evidence of a fork.
+    Fork(Fork),
+}
+
+/// The reason for rejecting a checkpoint, as defined by C2SP tlog-witness.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CosignError {
+    /// The log is not known here (404).
+    Unknown,
+    /// No key of the log signed the checkpoint (403).
+    Signature,
+    /// The old size is larger than the checkpoint's (400).
+    Malformed,
+    /// The old size is not that of the head that is held (409).
+    Conflict {
+        /// The size of the stored checkpoint.
+        held: u64,
+    },
+    /// The checkpoint is inconsistent with the stored one (422).
+    Proof,
+    /// The limit on witnessed logs has been reached.
+    Full,
 }

@@ -7,11 +7,13 @@ use homing_base::fleet::MemberName;
 use homing_base::record::CardRef;
 use homing_base::{Address, InstanceId, MessageId, Name, NodeId, Record, Scope, Service, Wall};
 
+use super::audit::CosignError;
+use super::dht::Mode;
 use super::{
     DhtKey, DhtLookup, DialTarget, Draft, FleetCommand, FleetFailure, LinkId, MessageCommand,
     PeerHint, ReferenceCommand, ReferenceKey, ReferenceResolution, ReferenceView, Roster,
 };
-use crate::dht::Mode;
+use crate::audit::message::{Cosigned, Submission};
 use crate::message::Refusal;
 
 /// A reference to a peer as a user writes it.
@@ -181,7 +183,7 @@ pub enum Command {
     RestoreGossip(Vec<(Record, bool)>),
     /// Cosigns a log head submitted to this node's registry if it is consistent with the previous
     /// one.
-    Cosign(Box<crate::audit::witness::Submission>),
+    Cosign(Box<Submission>),
     /// Probes every link after a network change.
     NetworkChanged,
     /// Closes every link; the shell stops after the reply.
@@ -246,7 +248,7 @@ pub enum Answer {
     /// The latest version of a reference.
     ReferenceResolved(Box<ReferenceResolution>),
     /// A stored cosignature, or the reason for refusing one.
-    Cosigned(Result<Box<crate::audit::witness::Cosigned>, crate::audit::witness::CosignError>),
+    Cosigned(Result<Box<Cosigned>, CosignError>),
     /// The command succeeded.
     Done {
         /// Whether anything changed.

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use homing_base::{Address, Name, NodeId, Record, Wall};
 
-use crate::cluster::{Changes, Leaf};
-use crate::dht::{Contact, Intervals, Mode, Reach, Slot, Stats};
+use super::cluster::{Changes, Leaf};
+use super::dht::{Contact, DhtStats, Intervals, Mode, Reach, Slot, Step};
 
 /// How this agent takes part in the DHT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,19 +24,6 @@ pub struct DhtSettings {
     pub role: DhtRole,
     /// Plain Kademlia or clusters.
     pub mode: Mode,
-}
-
-impl Default for DhtSettings {
-    fn default() -> Self {
-        Self {
-            k: crate::dht::limits::K,
-            alpha: crate::dht::limits::ALPHA,
-            republish: Duration::from_secs(3_600),
-            expiry: Duration::from_secs(24 * 3_600),
-            role: DhtRole::Auto,
-            mode: Mode::Kademlia,
-        }
-    }
 }
 
 /// Selects whether an agent is a DHT server.
@@ -107,7 +94,7 @@ pub struct DhtLookup {
     /// The duration of the lookup.
     pub elapsed: Duration,
     /// Each answered or failed request, oldest first.
-    pub steps: Vec<crate::dht::Step>,
+    pub steps: Vec<Step>,
 }
 
 /// The state of this agent's part of the DHT.
@@ -138,7 +125,7 @@ pub struct DhtView {
     /// The total size of those values.
     pub value_bytes: usize,
     /// Counters of the protocol since the start of this run.
-    pub stats: Stats,
+    pub stats: DhtStats,
     /// The number of inbound and outbound DHT-only links.
     pub links: usize,
     /// The convergence time of the leafset.

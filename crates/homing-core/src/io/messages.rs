@@ -5,8 +5,6 @@ use std::time::Duration;
 use homing_base::{MessageId, NodeId, Topic, Wall};
 use minicbor::{Decode, Encode};
 
-use crate::messages::limits;
-
 /// The type of the message body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
@@ -54,11 +52,11 @@ pub struct FileSource {
 pub struct Draft {
     /// The type of the message body.
     pub kind: MessageKind,
-    /// At most [`limits::BODY_BYTES_MAX`].
+    /// At most [`crate::messages::limits::BODY_BYTES_MAX`].
     pub body: Vec<u8>,
     /// The local file, for [`MessageKind::File`].
     pub source: Option<FileSource>,
-    /// The time after which delivery is abandoned; at most [`limits::LIFETIME_MAX`].
+    /// The time after which delivery is abandoned; at most [`crate::messages::limits::LIFETIME_MAX`].
     pub lifetime: Duration,
 }
 
@@ -78,7 +76,7 @@ pub struct Parcel {
     /// The topic, for events.
     #[n(4)]
     pub topic: Option<Topic>,
-    /// At most [`limits::BODY_BYTES_MAX`].
+    /// At most [`crate::messages::limits::BODY_BYTES_MAX`].
     #[cbor(n(5), with = "minicbor::bytes")]
     pub body: Vec<u8>,
 }
@@ -337,10 +335,4 @@ pub struct MessagesView {
     pub duplicates: u64,
     /// Messages refused because of a limit.
     pub refused: u64,
-}
-
-/// Returns the size that a message counts for in byte limits, including overhead.
-#[must_use]
-pub(crate) fn cost(parcel: &Parcel) -> usize {
-    parcel.body.len() + limits::OVERHEAD_BYTES
 }

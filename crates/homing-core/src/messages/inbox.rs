@@ -11,7 +11,7 @@ use super::limits::{
     FILES_PEER_MAX, INBOX_BYTES_MAX, INBOX_MAX, INBOX_PEER_BYTES_MAX, INBOX_PEER_MAX, SEEN_MAX,
     SEEN_PEER_MAX,
 };
-use crate::io::messages::cost;
+use super::wire::cost;
 use crate::io::{Incoming, MessageKind, Parcel, Seen, Verdict};
 
 /// One sender's share of the inbox.

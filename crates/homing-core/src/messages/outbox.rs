@@ -14,7 +14,7 @@ use super::limits::{
     OUTBOX_PEER_BYTES_MAX, OUTBOX_PEER_MAX, REOFFER_INTERVAL, RETRY_FIRST, RETRY_MAX,
 };
 use super::wire::Receipt;
-use crate::io::messages::cost;
+use super::wire::cost;
 use crate::io::{MessageKind, Outgoing, OutgoingState, Parcel, Verdict};
 
 /// A limit that was reached.

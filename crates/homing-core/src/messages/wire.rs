@@ -10,7 +10,7 @@ use homing_base::cbor::{self, CborError};
 use homing_base::limits::MESSAGE_BYTES_MAX;
 use minicbor::{Decode, Encode};
 
-use super::limits::{BATCH_MAX, BODY_BYTES_MAX, FILE_NAME_BYTES_MAX, TOPICS_MAX};
+use super::limits::{BATCH_MAX, BODY_BYTES_MAX, FILE_NAME_BYTES_MAX, OVERHEAD_BYTES, TOPICS_MAX};
 use crate::io::{FileOffer, MessageKind, Parcel, Subscription, Verdict};
 
 /// A message of the messaging protocol.
@@ -81,4 +81,10 @@ pub fn is_well_formed(parcel: &Parcel) -> bool {
 pub fn file_offer(body: &[u8]) -> Option<FileOffer> {
     let offer: FileOffer = cbor::decode(body, BODY_BYTES_MAX).ok()?;
     (1..=FILE_NAME_BYTES_MAX).contains(&offer.name.len()).then_some(offer)
+}
+
+/// Returns the size that a message counts for in byte limits, including overhead.
+#[must_use]
+pub(super) fn cost(parcel: &Parcel) -> usize {
+    parcel.body.len() + OVERHEAD_BYTES
 }

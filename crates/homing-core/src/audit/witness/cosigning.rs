@@ -11,29 +11,9 @@ use super::super::note::{NoteKey, SignedNote};
 use super::super::proof::Consistency;
 use super::super::tree::Hash;
 use super::{
-    Cosigned, Fork, Held, Log, Submission, Witness, WitnessMessage, WitnessOutput, WitnessWrite,
-    proves_fork, read_head, read_log,
+    CosignError, Cosigned, Fork, Held, Log, Submission, Witness, WitnessMessage, WitnessOutput,
+    WitnessWrite, proves_fork, read_head, read_log,
 };
-
-/// The reason for rejecting a checkpoint, as defined by C2SP tlog-witness.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CosignError {
-    /// The log is not known here (404).
-    Unknown,
-    /// No key of the log signed the checkpoint (403).
-    Signature,
-    /// The old size is larger than the checkpoint's (400).
-    Malformed,
-    /// The old size is not that of the head that is held (409).
-    Conflict {
-        /// The size of the stored checkpoint.
-        held: u64,
-    },
-    /// The checkpoint is inconsistent with the stored one (422).
-    Proof,
-    /// The limit on witnessed logs has been reached.
-    Full,
-}
 
 struct VerifiedSubmission {
     delegation: Vec<u8>,
