@@ -1,4 +1,4 @@
-//! Rules for the file-level import graph of `homing-node`.
+//! Rules for the file-level import graphs of `homing-node` and `homing-core`.
 //!
 //! An edge is a `use` or a qualified path in product code that names another file of the crate.
 //! A `mod` declaration is not an edge.
@@ -7,7 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{File, Tree};
 
-const SRC: &str = "crates/homing-node/src/";
+const NODE: &str = "crates/homing-node/src/";
+const CORE: &str = "crates/homing-core/src/";
+/// The core's contract with the shell, and the formats below it.
+const CONTRACT: [&str; 6] = ["audit", "ids", "io", "ip", "limits", "message"];
+/// The one protocol whose folder is among those formats.
+const WITNESS: &str = "audit::witness";
 /// The largest group of files that may import each other.
 const CYCLE_FILES_MAX: usize = 3;
 /// The modules that assemble a node from its roles.
@@ -19,36 +24,51 @@ const FRONT_ENDS: [&str; 3] = ["api", "daemon", "operations"];
 type Graph = BTreeMap<String, BTreeSet<String>>;
 
 pub fn cycles(tree: &Tree) -> Vec<String> {
-    let graph = graph(tree);
+    let graph = graph(tree, NODE);
     let reach: BTreeMap<_, _> = graph.keys().map(|m| (m.as_str(), reachable(&graph, m))).collect();
     let component = |module: &&str| -> Vec<&str> {
         reach[module].iter().copied().filter(|other| reach[other].contains(module)).collect()
     };
     let components: BTreeSet<_> = reach.keys().map(component).collect();
     let large = components.into_iter().filter(|files| files.len() > CYCLE_FILES_MAX);
-    large.map(|files| format!("{SRC}: these import each other: {}", files.join(", "))).collect()
+    large.map(|files| format!("{NODE}: these import each other: {}", files.join(", "))).collect()
 }
 
 pub fn composers(tree: &Tree) -> Vec<String> {
     let mut findings = Vec::new();
-    for (module, imports) in graph(tree) {
+    for (module, imports) in graph(tree, NODE) {
         let top = module.split("::").next().unwrap_or_default();
         if !COMPOSERS.contains(&top) && !FRONT_ENDS.contains(&top) {
             let above = imports.iter().filter(|import| {
                 let top = import.split("::").next().unwrap_or_default();
                 COMPOSERS.contains(&top) || FRONT_ENDS.contains(&top)
             });
-            findings.extend(above.map(|import| format!("{SRC}: {module} imports {import}")));
+            findings.extend(above.map(|import| format!("{NODE}: {module} imports {import}")));
         }
     }
     findings
 }
 
-fn graph(tree: &Tree) -> Graph {
-    let module = |file: &File| {
-        file.path[SRC.len()..].trim_end_matches(".rs").trim_end_matches("/mod").replace('/', "::")
+pub fn contract(tree: &Tree) -> Vec<String> {
+    let is_within = |module: &str, parent: &str| {
+        module.strip_prefix(parent).is_some_and(|rest| rest.is_empty() || rest.starts_with("::"))
     };
-    let product = tree.rust(SRC).filter(|file| !file.is_test() && !file.path.ends_with("/lib.rs"));
+    let is_contract = |module: &str| {
+        CONTRACT.iter().any(|parent| is_within(module, parent)) && !is_within(module, WITNESS)
+    };
+    let mut findings = Vec::new();
+    for (module, imports) in graph(tree, CORE).iter().filter(|(module, _)| is_contract(module)) {
+        let protocols = imports.iter().filter(|import| !is_contract(import));
+        findings.extend(protocols.map(|import| format!("{CORE}: {module} imports {import}")));
+    }
+    findings
+}
+
+fn graph(tree: &Tree, src: &str) -> Graph {
+    let module = |file: &File| {
+        file.path[src.len()..].trim_end_matches(".rs").trim_end_matches("/mod").replace('/', "::")
+    };
+    let product = tree.rust(src).filter(|file| !file.is_test() && !file.path.ends_with("/lib.rs"));
     let files: BTreeMap<String, &File> = product.map(|file| (module(file), file)).collect();
     let imports = |from: &str, file: &File| {
         let code: Vec<&str> = file.code().map(|(_, line)| line).collect();
@@ -107,9 +127,9 @@ fn reachable<'a>(graph: &'a Graph, from: &'a str) -> BTreeSet<&'a str> {
 mod tests {
     use super::*;
 
-    fn tree(files: &[(&str, &str)]) -> Tree {
+    fn tree(src: &str, files: &[(&str, &str)]) -> Tree {
         let file = |(path, text): &(&str, &str)| File {
-            path: format!("{SRC}{path}"),
+            path: format!("{src}{path}"),
             text: (*text).to_owned(),
         };
         Tree { files: files.iter().map(file).collect(), workspace: Default::default() }
@@ -118,12 +138,15 @@ mod tests {
     #[test]
     fn a_cycle_of_four_files_is_reported_and_one_of_three_is_not() {
         let ring = |last| {
-            tree(&[
-                ("a/mod.rs", "mod b;\nuse b::B;"),
-                ("a/b.rs", "use crate::{c::{C, D}, VERSION};"),
-                ("c.rs", "fn f() { super::d::g() }"),
-                ("d.rs", last),
-            ])
+            tree(
+                NODE,
+                &[
+                    ("a/mod.rs", "mod b;\nuse b::B;"),
+                    ("a/b.rs", "use crate::{c::{C, D}, VERSION};"),
+                    ("c.rs", "fn f() { super::d::g() }"),
+                    ("d.rs", last),
+                ],
+            )
         };
         assert!(cycles(&ring("use crate::a::A;"))[0].ends_with("a, a::b, c, d"));
         assert_eq!(cycles(&ring("use crate::a::b::B;")), [""; 0]);
@@ -138,7 +161,21 @@ mod tests {
             ("dns.rs", "use crate::node::Node;"),
             ("tun.rs", "use crate::Node;"),
         ];
-        let expected = ["dns", "tun"].map(|role| format!("{SRC}: {role} imports node"));
-        assert_eq!(composers(&tree(&files)), expected);
+        let expected = ["dns", "tun"].map(|role| format!("{NODE}: {role} imports node"));
+        assert_eq!(composers(&tree(NODE, &files)), expected);
+    }
+
+    #[test]
+    fn the_contract_may_import_formats_but_no_protocol() {
+        let files = [
+            ("audit/mod.rs", ""),
+            ("audit/witness.rs", "use crate::io::Write;"),
+            ("io.rs", "use crate::audit::{Fact, witness::Fork};\npub use messages::Draft;"),
+            ("io/messages.rs", "//! See [`crate::messages`].\nuse crate::message::Message;"),
+            ("message.rs", "const MAX: usize = crate::messages::MAX;"),
+            ("messages/mod.rs", "use crate::io::Draft;"),
+        ];
+        let expected = ["io imports audit::witness", "message imports messages"];
+        assert_eq!(contract(&tree(CORE, &files)), expected.map(|edge| format!("{CORE}: {edge}")));
     }
 }

@@ -38,6 +38,11 @@ const RULES: &[Rule] = &[
         check: imports::composers,
     },
     Rule {
+        name: "contract",
+        reason: "the core's protocols import `io`, so `io` and the formats below it must not import them",
+        check: imports::contract,
+    },
+    Rule {
         name: "one direction",
         reason: "dependencies only point down: base ← core ← node ← homing, base ← api ← homing, core ← sim",
         check: crates::one_direction,
