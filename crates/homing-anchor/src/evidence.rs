@@ -47,7 +47,7 @@ pub struct EvmEvidence {
     pub header: ByteVec,
     /// The transaction's index in the block.
     #[n(5)]
-    pub place: u64,
+    pub index: u64,
     /// The receipt, EIP-2718.
     #[n(6)]
     pub receipt: ByteVec,
@@ -80,7 +80,7 @@ struct Wire {
 /// The result of verifying evidence offline.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Finding {
+pub enum VerifiedAnchor {
     /// A contract event in a block, which may or may not be canonical.
     Chain {
         /// Claimed chain id.
@@ -177,7 +177,7 @@ impl Evidence {
         origin: &str,
         point: &Point,
         authorities: &[Vec<u8>],
-    ) -> Result<Finding, EvidenceError> {
+    ) -> Result<VerifiedAnchor, EvidenceError> {
         match self {
             Self::Evm(evm) => confirm_evm(evm, origin, Claim::Point(point)),
             Self::TimeStamp(token) => crate::tsa::confirm(&token.token, origin, point, authorities),
@@ -193,7 +193,7 @@ impl Evidence {
         origin: &str,
         number: u64,
         update: &Update,
-    ) -> Result<Finding, EvidenceError> {
+    ) -> Result<VerifiedAnchor, EvidenceError> {
         match self {
             Self::Evm(evm) => confirm_evm(evm, origin, Claim::Update(number, update)),
             Self::TimeStamp(_) => {
@@ -216,12 +216,12 @@ fn confirm_evm(
     evm: &EvmEvidence,
     origin: &str,
     wanted: Claim<'_>,
-) -> Result<Finding, EvidenceError> {
+) -> Result<VerifiedAnchor, EvidenceError> {
     crate::evm::confirm(evm, origin, wanted)
 }
 
 #[cfg(not(feature = "evm"))]
-fn confirm_evm(_: &EvmEvidence, _: &str, _: Claim<'_>) -> Result<Finding, EvidenceError> {
+fn confirm_evm(_: &EvmEvidence, _: &str, _: Claim<'_>) -> Result<VerifiedAnchor, EvidenceError> {
     Err(EvidenceError::NotBuilt)
 }
 

@@ -27,10 +27,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 
-pub use evidence::{Evidence, EvidenceError, EvmEvidence, Finding, TimeStamp};
+pub use evidence::{Evidence, EvidenceError, EvmEvidence, TimeStamp, VerifiedAnchor};
 #[cfg(feature = "evm")]
 pub use journal::SentTransaction;
-pub use journal::{Anchored, Journal, JournalError, Mark, Subject, Waiting};
+pub use journal::{Anchored, Journal, JournalError, JournalStats, Mark, Subject};
 pub use secret::{Secret, SecretError};
 
 /// The size and Merkle root of a log (RFC 9162 §2.1.1).
@@ -72,7 +72,7 @@ pub struct Round {
     /// Transactions or requests sent.
     pub sent: usize,
     /// The reason why pending work was not sent, if any.
-    pub held: Option<Hold>,
+    pub held: Option<DeferralReason>,
     /// The suggested delay before the next round; zero if more work is ready.
     pub again: Duration,
 }
@@ -80,7 +80,7 @@ pub struct Round {
 /// A reason for not sending although the service is reachable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Hold {
+pub enum DeferralReason {
     /// The gas price exceeds `max_fee_gwei`.
     Fee {
         /// The current price, in wei per gas.
@@ -96,7 +96,7 @@ pub enum Hold {
     NodeBehind,
 }
 
-impl std::fmt::Display for Hold {
+impl std::fmt::Display for DeferralReason {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Fee { asked, ceiling } => {
@@ -208,3 +208,11 @@ pub enum AnchorError {
     #[error(transparent)]
     Evidence(#[from] EvidenceError),
 }
+
+/// The former name of [`JournalStats`], which `homing-node` exposes.
+#[deprecated(note = "use `JournalStats`")]
+pub type Waiting = JournalStats;
+
+/// The former name of [`DeferralReason`], which `homing-node` exposes.
+#[deprecated(note = "use `DeferralReason`")]
+pub type Hold = DeferralReason;

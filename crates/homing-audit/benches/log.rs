@@ -78,15 +78,15 @@ fn throughput(
     append: impl Fn(&Log, Vec<SignedEntry>, Done),
 ) -> (Duration, Vec<Duration>) {
     let (sender, acked) = mpsc::channel();
-    let (mut flying, mut waits) = (0, Vec::new());
+    let (mut in_flight, mut latencies) = (0, Vec::new());
     let begun = Instant::now();
     for some in entries.chunks(16) {
-        while flying >= IN_FLIGHT {
-            waits.push(acked.recv().unwrap());
-            flying -= 16;
+        while in_flight >= IN_FLIGHT {
+            latencies.push(acked.recv().unwrap());
+            in_flight -= 16;
         }
         let (sent, sender) = (Instant::now(), sender.clone());
-        flying += 16;
+        in_flight += 16;
         append(
             log,
             some.to_vec(),
@@ -97,20 +97,20 @@ fn throughput(
         );
     }
     drop(sender);
-    waits.extend(acked);
-    (begun.elapsed(), waits)
+    latencies.extend(acked);
+    (begun.elapsed(), latencies)
 }
 
-fn report(what: &str, count: u64, (took, waits): &(Duration, Vec<Duration>)) {
-    let mut waits = waits.clone();
-    waits.sort();
-    let at = |part: usize| waits[(waits.len() - 1) * part / 100].as_secs_f64() * 1_000.0;
+fn report(what: &str, count: u64, (took, latencies): &(Duration, Vec<Duration>)) {
+    let mut latencies = latencies.clone();
+    latencies.sort();
+    let at = |part: usize| latencies[(latencies.len() - 1) * part / 100].as_secs_f64() * 1_000.0;
     let rate = count as f64 / took.as_secs_f64();
     println!("{what:<30}{rate:>10.0} /s, ack p50 {:.2} ms, p99 {:.2} ms", at(50), at(99));
 }
 
 fn single(log: &Log) {
-    let mut waits = Vec::new();
+    let mut latencies = Vec::new();
     for n in 0..2_000 {
         let (sender, acked) = mpsc::channel();
         let begun = Instant::now();
@@ -118,9 +118,9 @@ fn single(log: &Log) {
             let _ = sender.send(ack.unwrap().size);
         });
         acked.recv().unwrap();
-        waits.push(begun.elapsed());
+        latencies.push(begun.elapsed());
     }
-    report("one writer, signed by the log", 2_000, &(waits.iter().sum(), waits));
+    report("one writer, signed by the log", 2_000, &(latencies.iter().sum(), latencies));
 }
 
 fn proofs(dir: &Path, count: u64) {

@@ -10,7 +10,7 @@ use crate::reader::{ReadError, Reader};
 
 /// The result of an export.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Exported {
+pub struct ExportSummary {
     /// Entries in the log.
     pub entries: u64,
     /// Files written.
@@ -22,7 +22,7 @@ pub struct Exported {
 ///
 /// # Errors
 /// [`ReadError`].
-pub fn export(reader: &mut Reader, to: &Path) -> Result<Exported, ReadError> {
+pub fn export(reader: &mut Reader, to: &Path) -> Result<ExportSummary, ReadError> {
     let mut out = ExportDirectory { to: to.to_path_buf(), files: 0 };
     let size = reader.size();
     for n in 0..size.div_ceil(TILE_WIDTH) {
@@ -57,7 +57,7 @@ pub fn export(reader: &mut Reader, to: &Path) -> Result<Exported, ReadError> {
     if let Some(head) = reader.head() {
         out.write("checkpoint", head.to_string().as_bytes())?;
     }
-    Ok(Exported { entries: size, files: out.files })
+    Ok(ExportSummary { entries: size, files: out.files })
 }
 
 struct ExportDirectory {

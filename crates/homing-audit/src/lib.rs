@@ -32,8 +32,8 @@ mod wal;
 mod writer;
 
 pub use error::LogError;
-pub use export::{Exported, export};
+pub use export::{ExportSummary, export};
 pub use job::Ack;
 pub use log::{Log, LogKeys, Options};
 pub use reader::{Cosigned, ReadError, Reader};
-pub use review::{Progress, ReviewError, Reviewed, Source, review};
+pub use review::{Progress, ReviewError, ReviewSummary, Source, review};

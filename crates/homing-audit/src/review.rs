@@ -58,7 +58,7 @@ pub struct Progress {
 
 /// The result of a successful verification.
 #[derive(Clone, Debug)]
-pub struct Reviewed {
+pub struct ReviewSummary {
     /// The verified checkpoint.
     pub head: Checkpoint,
     /// The log's owner.
@@ -105,7 +105,7 @@ pub fn review(
     source: &mut Source,
     known: &[SignedNote],
     mut progress: impl FnMut(Progress),
-) -> Result<Reviewed, ReviewError> {
+) -> Result<ReviewSummary, ReviewError> {
     let (key, note) = source.head()?;
     let owner = source.owner(&key)?;
     let head = Checkpoint::verify(&note, &key)?;
@@ -130,7 +130,7 @@ pub fn review(
         (None, Err(error)) => Err(error),
         (None, Ok(())) => {
             levels.compare(source, head.size)?;
-            Ok(Reviewed { head, owner })
+            Ok(ReviewSummary { head, owner })
         }
     }
 }

@@ -16,7 +16,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 use homing_base::{PublicKey, Wall};
-use homing_core::audit::review::Last;
+use homing_core::audit::review::ChainHead;
 use homing_core::audit::{Hash, SignedNote};
 
 use crate::limits::{AUTHORS_MAX, FRAME_BYTES_MAX, RESERVE_BYTES, SEGMENT_BYTES, SEGMENT_FRAMES};
@@ -29,7 +29,7 @@ const FRAME_HEAD: usize = 12;
 pub(crate) struct Head {
     pub(crate) base: u64,
     pub(crate) size: u64,
-    pub(crate) authors: Vec<(PublicKey, Last)>,
+    pub(crate) authors: Vec<(PublicKey, ChainHead)>,
 }
 
 /// The contents of a frame.
@@ -236,7 +236,7 @@ fn parse_head(payload: &[u8]) -> Option<Head> {
     let mut authors = Vec::new();
     for _ in 0..usize::try_from(count).ok().filter(|count| *count <= AUTHORS_MAX)? {
         let key = PublicKey(at.hash()?);
-        let last = Last { sequence: at.u64()?, leaf: Hash(at.hash()?), time: Wall(at.u64()?) };
+        let last = ChainHead { sequence: at.u64()?, leaf: Hash(at.hash()?), time: Wall(at.u64()?) };
         authors.push((key, last));
     }
     (at.0.is_empty() && base.is_multiple_of(256)).then_some(Head { base, size, authors })
@@ -271,7 +271,7 @@ pub(crate) struct Segment {
     /// The end of the last complete frame.
     pub(crate) offset: u64,
     /// Whether the file position equals `offset`.
-    there: bool,
+    at_offset: bool,
 }
 
 #[derive(Debug)]
@@ -301,7 +301,7 @@ impl Segment {
             path: path.to_path_buf(),
             head: Head::default(),
             offset: MAGIC.len() as u64,
-            there: true,
+            at_offset: true,
         };
         let payload = segment.frame()?.ok_or(SegmentError::Damaged("the header is incomplete"))?;
         segment.head =
@@ -311,7 +311,7 @@ impl Segment {
 
     /// Reads the next payload, or returns `None` without advancing if the frame is incomplete.
     fn frame(&mut self) -> io::Result<Option<Vec<u8>>> {
-        if !std::mem::replace(&mut self.there, false) {
+        if !std::mem::replace(&mut self.at_offset, false) {
             self.file.seek(SeekFrom::Start(self.offset))?;
         }
         let mut head = [0; FRAME_HEAD];
@@ -328,7 +328,7 @@ impl Segment {
             return Ok(None);
         }
         self.offset += (FRAME_HEAD + len) as u64;
-        self.there = true;
+        self.at_offset = true;
         Ok(Some(payload))
     }
 

@@ -27,15 +27,15 @@ use crate::audit::message::Fork;
 pub use crate::ids::{DialId, LinkId, RequestId};
 use crate::message::{ByeReason, Message, Network};
 pub use attestation::{
-    AttestationCommand, AttestationRequest, AttestationView, Challenge, Report,
-    ServiceRequirements, Standing,
+    AttestationCommand, AttestationRequest, AttestationView, Challenge, EvidenceStatus, Report,
+    ServiceRequirements,
 };
-pub use audit::{CosignError, Held, LogEvent, LogRequest, WitnessWrite};
+pub use audit::{CosignError, LogEvent, LogRequest, StoredCheckpoint, WitnessWrite};
 pub use cluster::{Bounds, Changes, Leaf, Unbounded};
 pub use commands::{
     Answer, Command, Failure, Layer, PeerRef, Resolution, StorageFault, TrustState,
 };
-pub use dht::{Contact, DhtStats, Intervals, Kind, Mode, Reach, Slot, Step};
+pub use dht::{Contact, DhtStats, Intervals, InvalidValue, Kind, Mode, Reach, Slot, Step};
 pub use discovery::{
     Convergence, DhtContactView, DhtKey, DhtLookup, DhtRole, DhtSettings, DhtView,
 };
@@ -45,8 +45,8 @@ pub use fleets::{
 };
 pub use gossip::{GossipSettings, GossipStats, GossipView};
 pub use messages::{
-    Draft, FileOffer, FileSource, Incoming, MessageCommand, MessageEvent, MessageKind,
-    MessageWrite, MessagesView, Outgoing, OutgoingState, Parcel, Seen, StoredMessages,
+    Draft, Envelope, FileOffer, FileSource, Incoming, MessageCommand, MessageEvent, MessageKind,
+    MessageWrite, MessagesView, Outgoing, OutgoingState, StoredMessages, StoredReceipt,
     Subscription, Verdict,
 };
 pub use ports::{PortCounts, PortEvent, PortRequest};
@@ -360,7 +360,7 @@ pub struct Stored {
     /// This agent's references and those it keeps for others.
     pub references: StoredReferences,
     /// Heads of others' logs that this node cosigned.
-    pub heads: Vec<Held>,
+    pub heads: Vec<StoredCheckpoint>,
     /// Evidence of forked logs.
     pub forks: Vec<Fork>,
 }
@@ -506,7 +506,7 @@ pub enum Event {
     Attestation {
         /// The attester.
         peer: NodeId,
-        /// The [`Standing::label`] of the verdict.
+        /// The [`EvidenceStatus::label`] of the verdict.
         state: &'static str,
         /// The reason for the verdict.
         reason: String,
@@ -525,3 +525,11 @@ pub enum Event {
 /// The former name of [`PortRequest`], which `homing-node` has in a public signature.
 #[deprecated(note = "use `PortRequest`")]
 pub type PortOrder = PortRequest;
+
+/// The former name of [`Envelope`], which `homing-node` exposes.
+#[deprecated(note = "use `Envelope`")]
+pub type Parcel = Envelope;
+
+/// The former name of [`StoredReceipt`], which `homing-node` exposes.
+#[deprecated(note = "use `StoredReceipt`")]
+pub type Seen = StoredReceipt;

@@ -18,7 +18,6 @@
 
 pub mod agent;
 pub mod audit;
-pub(crate) mod chance;
 pub mod cluster;
 pub mod dht;
 pub mod fleets;
@@ -35,6 +34,7 @@ pub mod ports;
 pub(crate) mod records;
 pub mod references;
 pub(crate) mod resolve;
+pub(crate) mod rng;
 pub mod session;
 pub(crate) mod trust;
 pub mod view;

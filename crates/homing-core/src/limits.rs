@@ -28,7 +28,7 @@ pub const TRIAL_MAX: Duration = Duration::from_secs(1);
 pub const CROSSING: Duration = Duration::from_secs(2);
 /// Silence on either of two duplicate links that keeps both open; shorter than [`TRIAL`], the
 /// silence after which a second link is dialled.
-pub const SILENCE_DOUBT: Duration = Duration::from_millis(200);
+pub const SILENCE_SUSPECT: Duration = Duration::from_millis(200);
 /// Liveness probes per second, across all links.
 pub const PROBES_PER_SECOND_MAX: u64 = 64;
 /// A wakeup this late means that this host was suspended, so peers are not blamed for the silence.
@@ -189,7 +189,7 @@ pub const ECHO_AFTER_REFUSAL: Duration = Duration::from_millis(150);
 pub const ECHO_REFUSALS_MAX: u32 = 6;
 
 const _: () = assert!(LINKS_UNPROVEN_MAX < LINKS_MAX && LINKS_STRANGERS_MAX < LINKS_MAX);
-const _: () = assert!(SILENCE_DOUBT.as_millis() < TRIAL.as_millis());
+const _: () = assert!(SILENCE_SUSPECT.as_millis() < TRIAL.as_millis());
 const _: () = assert!(RECORDS_CACHED_MAX < RECORDS_PRIVATE_MAX);
 const _: () = assert!(DHT_LINKS_MAX + DHT_LINKS_INBOUND_MAX + LINKS_STRANGERS_MAX < LINKS_MAX);
 const _: () = assert!(DHT_DIALS_MAX <= DHT_DIALS_QUEUED_MAX && DHT_DIALS_MAX <= DHT_DIALS_OPEN_MAX);

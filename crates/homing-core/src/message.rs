@@ -33,10 +33,10 @@ pub enum Message {
     Records(#[n(0)] Vec<ByteVec>),
     /// Looks up a key or name.
     #[n(3)]
-    Ask(#[n(0)] Ask),
+    Ask(#[n(0)] LookupRequest),
     /// Answers a lookup with zero or more records.
     #[n(4)]
-    Answer(#[n(0)] AskAnswer),
+    Answer(#[n(0)] LookupResponse),
     /// Subscribes to record changes of these nodes, replacing the previous list.
     #[n(5)]
     Watch(#[n(0)] Vec<NodeId>),
@@ -126,7 +126,7 @@ pub struct EndpointProof {
 
 /// The key to look up.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
-pub enum AskKey {
+pub enum LookupKey {
     /// A full node ID.
     #[n(1)]
     NodeId(#[n(0)] NodeId),
@@ -138,14 +138,14 @@ pub enum AskKey {
     Name(#[n(0)] Name),
 }
 
-impl AskKey {
+impl LookupKey {
     /// Returns whether `record` matches this key.
     #[must_use]
     pub fn is_about(&self, record: &Record) -> bool {
         match self {
-            AskKey::NodeId(id) => record.node_id() == *id,
-            AskKey::Address(prefix) => record.node_id().0[..15] == *prefix,
-            AskKey::Name(name) => record.name.as_ref() == Some(name),
+            LookupKey::NodeId(id) => record.node_id() == *id,
+            LookupKey::Address(prefix) => record.node_id().0[..15] == *prefix,
+            LookupKey::Name(name) => record.name.as_ref() == Some(name),
         }
     }
 }
@@ -153,22 +153,22 @@ impl AskKey {
 /// A lookup sent to a neighbour.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
-pub struct Ask {
+pub struct LookupRequest {
     /// Chosen by the requester and echoed in the answer.
     #[n(1)]
     pub id: u32,
     /// The key to look up.
     #[n(2)]
-    pub key: AskKey,
+    pub key: LookupKey,
     /// Asks a public DHT server to query the DHT for a requester that hides its address.
     #[n(3)]
     pub delegated: Option<bool>,
 }
 
-/// The answer to an [`Ask`].
+/// The answer to a [`LookupRequest`].
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
-pub struct AskAnswer {
+pub struct LookupResponse {
     /// The ID from the request.
     #[n(1)]
     pub id: u32,
@@ -357,3 +357,15 @@ impl ByeReason {
         }
     }
 }
+
+/// The former name of [`LookupRequest`], which `homing-node` exposes.
+#[deprecated(note = "use `LookupRequest`")]
+pub type Ask = LookupRequest;
+
+/// The former name of [`LookupKey`], which `homing-node` exposes.
+#[deprecated(note = "use `LookupKey`")]
+pub type AskKey = LookupKey;
+
+/// The former name of [`LookupResponse`], which `homing-node` exposes.
+#[deprecated(note = "use `LookupResponse`")]
+pub type AskAnswer = LookupResponse;

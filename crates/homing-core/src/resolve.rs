@@ -11,7 +11,7 @@ use homing_base::{Mono, NodeId};
 
 use crate::io::{Layer, LinkId};
 use crate::limits::{LOOKUP_NEIGHBOURS_MAX, LOOKUPS_MAX, MISS_MEMORY, MISSES_MAX};
-use crate::message::{Ask, AskKey};
+use crate::message::{LookupKey, LookupRequest};
 
 /// A running lookup, shared by all callers that need its key.
 #[derive(Clone, Debug)]
@@ -23,7 +23,7 @@ pub(crate) struct RunningLookup {
     /// Whether the current layer has finished.
     exhausted: bool,
     /// Whether only a record newer than the known one counts as a result.
-    wants_news: bool,
+    requires_newer: bool,
     /// Layers asked so far and the time that each took.
     pub spent: Vec<(Layer, Duration)>,
     /// The layer that answered.
@@ -43,15 +43,15 @@ pub(crate) struct RunningLookup {
 /// The result of a finished lookup.
 #[derive(Clone, Debug)]
 pub(crate) struct FinishedLookup {
-    pub key: AskKey,
+    pub key: LookupKey,
     pub flight: RunningLookup,
 }
 
 /// Running lookups and recent misses.
 #[derive(Debug, Default)]
 pub(crate) struct Resolver {
-    flights: BTreeMap<AskKey, RunningLookup>,
-    misses: BTreeMap<AskKey, Mono>,
+    flights: BTreeMap<LookupKey, RunningLookup>,
+    misses: BTreeMap<LookupKey, Mono>,
     next_id: u32,
 }
 
@@ -66,12 +66,12 @@ impl RunningLookup {
 }
 
 impl Resolver {
-    pub(crate) fn is_flying(&self, key: &AskKey) -> bool {
+    pub(crate) fn is_in_flight(&self, key: &LookupKey) -> bool {
         self.flights.contains_key(key)
     }
 
     /// Returns whether a recent lookup of `key` found nothing.
-    pub(crate) fn missed(&self, now: Mono, key: &AskKey) -> bool {
+    pub(crate) fn missed(&self, now: Mono, key: &LookupKey) -> bool {
         self.misses.get(key).is_some_and(|at| now.since(*at) < MISS_MEMORY)
     }
 
@@ -79,10 +79,10 @@ impl Resolver {
     pub(crate) fn begin(
         &mut self,
         now: Mono,
-        key: &AskKey,
+        key: &LookupKey,
         layer: Layer,
         patience: Duration,
-        wants_news: bool,
+        requires_newer: bool,
     ) -> bool {
         if self.flights.len() >= LOOKUPS_MAX {
             return false;
@@ -92,7 +92,7 @@ impl Resolver {
             layer,
             entered: now,
             exhausted: false,
-            wants_news,
+            requires_newer,
             spent: Vec::new(),
             found_in: None,
             replicas: None,
@@ -105,16 +105,16 @@ impl Resolver {
     }
 
     /// Returns the layer that a lookup is querying.
-    pub(crate) fn layer_of(&self, key: &AskKey) -> Option<Layer> {
+    pub(crate) fn layer_of(&self, key: &LookupKey) -> Option<Layer> {
         self.flights.get(key).map(|f| f.layer)
     }
 
-    pub(crate) fn wants_news(&self, key: &AskKey) -> bool {
-        self.flights.get(key).is_some_and(|f| f.wants_news)
+    pub(crate) fn requires_newer(&self, key: &LookupKey) -> bool {
+        self.flights.get(key).is_some_and(|f| f.requires_newer)
     }
 
     /// Moves a lookup on to `layer`.
-    pub(crate) fn enter(&mut self, now: Mono, key: &AskKey, layer: Layer, patience: Duration) {
+    pub(crate) fn enter(&mut self, now: Mono, key: &LookupKey, layer: Layer, patience: Duration) {
         let Some(flight) = self.flights.get_mut(key) else { return };
         flight.close_layer(now);
         flight.layer = layer;
@@ -124,7 +124,7 @@ impl Resolver {
     }
 
     /// Records the DHT's result; `replicas` is the number of nodes that returned the record.
-    pub(crate) fn on_dht(&mut self, key: &AskKey, replicas: Option<u32>) {
+    pub(crate) fn on_dht(&mut self, key: &LookupKey, replicas: Option<u32>) {
         let Some(flight) = self.flights.get_mut(key) else { return };
         flight.exhausted = flight.layer == Layer::Dht;
         if replicas.is_some() && flight.found_in.is_none() {
@@ -134,14 +134,19 @@ impl Resolver {
     }
 
     /// Records that gossip has supplied the record.
-    pub(crate) fn on_gossip(&mut self, key: &AskKey) {
+    pub(crate) fn on_gossip(&mut self, key: &LookupKey) {
         if let Some(flight) = self.flights.get_mut(key).filter(|f| f.found_in.is_none()) {
             flight.found_in = Some(Layer::Gossip);
         }
     }
 
     /// Builds the query for a neighbour, unless it or enough others have been asked.
-    pub(crate) fn question(&mut self, key: &AskKey, link: LinkId, peer: NodeId) -> Option<Ask> {
+    pub(crate) fn question(
+        &mut self,
+        key: &LookupKey,
+        link: LinkId,
+        peer: NodeId,
+    ) -> Option<LookupRequest> {
         let flight = self.flights.get_mut(key)?;
         let late = flight.layer != Layer::Neighbours;
         if late || flight.asked.contains(&peer) || flight.asked.len() >= LOOKUP_NEIGHBOURS_MAX {
@@ -150,30 +155,30 @@ impl Resolver {
         self.next_id = self.next_id.wrapping_add(1);
         flight.asked.push(peer);
         flight.open.insert(self.next_id, link);
-        Some(Ask { id: self.next_id, key: key.clone(), delegated: None })
+        Some(LookupRequest { id: self.next_id, key: key.clone(), delegated: None })
     }
 
     /// Builds a query that a neighbour runs in the DHT on our behalf.
-    pub(crate) fn delegated(&mut self, key: &AskKey, link: LinkId) -> Option<Ask> {
+    pub(crate) fn delegated(&mut self, key: &LookupKey, link: LinkId) -> Option<LookupRequest> {
         let flight = self.flights.get_mut(key)?;
         self.next_id = self.next_id.wrapping_add(1);
         flight.open.insert(self.next_id, link);
-        Some(Ask { id: self.next_id, key: key.clone(), delegated: Some(true) })
+        Some(LookupRequest { id: self.next_id, key: key.clone(), delegated: Some(true) })
     }
 
     /// Keys in flight, for a neighbour that has just come up.
-    pub(crate) fn keys(&self) -> Vec<AskKey> {
+    pub(crate) fn keys(&self) -> Vec<LookupKey> {
         self.flights.keys().cloned().collect()
     }
 
     /// Returns the key of a pending query.
-    pub(crate) fn key_of(&self, link: LinkId, id: u32) -> Option<AskKey> {
+    pub(crate) fn key_of(&self, link: LinkId, id: u32) -> Option<LookupKey> {
         let asked = |f: &RunningLookup| f.open.get(&id) == Some(&link);
         self.flights.iter().find(|(_, f)| asked(f)).map(|(key, _)| key.clone())
     }
 
     /// Records a neighbour's answer, which may be empty.
-    pub(crate) fn on_answer(&mut self, key: &AskKey, id: u32, peer: NodeId, found: bool) {
+    pub(crate) fn on_answer(&mut self, key: &LookupKey, id: u32, peer: NodeId, found: bool) {
         if let Some(flight) = self.flights.get_mut(key) {
             flight.open.remove(&id);
             if found && flight.found_in.is_none() {
@@ -191,7 +196,7 @@ impl Resolver {
     }
 
     /// Records that the record has arrived from another source.
-    pub(crate) fn on_known(&mut self, key: &AskKey) {
+    pub(crate) fn on_known(&mut self, key: &LookupKey) {
         if let Some(flight) = self.flights.get_mut(key) {
             flight.known = true;
         }
@@ -200,9 +205,9 @@ impl Resolver {
 
     /// Returns the lookups whose current layer has finished. While `joining`, a lookup without
     /// neighbours waits until its deadline.
-    pub(crate) fn over(&self, now: Mono, joining: bool) -> Vec<AskKey> {
-        let is_over = |key: &AskKey, f: &RunningLookup| {
-            let first_counts = !matches!(key, AskKey::Name(_));
+    pub(crate) fn over(&self, now: Mono, joining: bool) -> Vec<LookupKey> {
+        let is_over = |key: &LookupKey, f: &RunningLookup| {
+            let first_counts = !matches!(key, LookupKey::Name(_));
             let all_spoke = match f.layer {
                 Layer::Neighbours => f.open.is_empty() && !(joining && f.asked.is_empty()),
                 _ => f.exhausted && f.open.is_empty(),
@@ -215,12 +220,12 @@ impl Resolver {
     }
 
     /// Returns whether the lookup has found its record.
-    pub(crate) fn has_found(&self, key: &AskKey) -> bool {
+    pub(crate) fn has_found(&self, key: &LookupKey) -> bool {
         self.flights.get(key).is_some_and(|f| f.known || f.found_in.is_some())
     }
 
     /// Finishes a lookup and caches a miss.
-    pub(crate) fn land(&mut self, now: Mono, key: &AskKey) -> Option<FinishedLookup> {
+    pub(crate) fn finish(&mut self, now: Mono, key: &LookupKey) -> Option<FinishedLookup> {
         let mut flight = self.flights.remove(key)?;
         flight.close_layer(now);
         // It is not a miss if no node was asked.
@@ -231,7 +236,7 @@ impl Resolver {
         Some(FinishedLookup { key: key.clone(), flight })
     }
 
-    fn remember_miss(&mut self, now: Mono, key: AskKey) {
+    fn remember_miss(&mut self, now: Mono, key: LookupKey) {
         if self.misses.len() >= MISSES_MAX {
             self.misses.retain(|_, at| now.since(*at) < MISS_MEMORY);
         }

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use homing_base::{AgentRecord, IdentityKey, InstanceId, NodeId, Seq, Wall};
-use homing_core::dht::wire::{RealMessage, decode, encode};
+use homing_core::dht::wire::{WireMessage, decode, encode};
 use homing_core::dht::{Body, Contact, Message, Reach, Slot, Verdict};
 use serde_json::json;
 
@@ -64,7 +64,7 @@ fn bodies() -> Vec<(&'static str, RealBody)> {
         ("stored", Body::Stored { verdict: Verdict::Kept }),
         (
             "siblings",
-            Body::Siblings { contacts: some, doubted: vec![7], session_s: 60, leaf: None },
+            Body::Siblings { contacts: some, suspected: vec![7], session_s: 60, leaf: None },
         ),
         ("wanted", Body::Wanted { digests: vec![24] }),
         ("busy", Body::Busy),
@@ -75,7 +75,7 @@ fn hex(bytes: &[u8]) -> String {
     data_encoding::HEXLOWER.encode(bytes)
 }
 
-fn message(body: RealBody) -> RealMessage {
+fn message(body: RealBody) -> WireMessage {
     Message { id: 7, server: true, body }
 }
 

@@ -4,7 +4,7 @@
 mod vectors_file;
 
 use homing_base::{AgentRecord, IdentityKey, InstanceId, Seq, Wall};
-use homing_core::gossip::wire::{RealMessage, decode, encode};
+use homing_core::gossip::wire::{WireMessage, decode, encode};
 use homing_core::gossip::{Item, Message, Range, RangeBody, Ranges, RecordInTransit};
 use serde_json::json;
 
@@ -12,7 +12,7 @@ use vectors_file::{compare, kind};
 
 const ISSUED: Wall = Wall(1_795_230_000_000);
 
-fn messages() -> Vec<(&'static str, RealMessage)> {
+fn messages() -> Vec<(&'static str, WireMessage)> {
     let key = IdentityKey::from_seed([1; 32]);
     let record = AgentRecord::new(key.public(), InstanceId([0x11; 32]), Seq(ISSUED.0), ISSUED);
     let record = record.sign(&key).expect("signs");
@@ -29,8 +29,8 @@ fn messages() -> Vec<(&'static str, RealMessage)> {
         ("push", Message::Push(carried.clone())),
         ("have", Message::Have { sync: false, items: vec![item] }),
         ("have, found by comparing", Message::Have { sync: true, items: vec![item, item] }),
-        ("want", Message::Want { graft: false, prefixes: vec![1 << 63] }),
-        ("want, graft", Message::Want { graft: true, prefixes: vec![0, u64::MAX] }),
+        ("want", Message::Pull { graft: false, prefixes: vec![1 << 63] }),
+        ("want, graft", Message::Pull { graft: true, prefixes: vec![0, u64::MAX] }),
         ("records", Message::Records(carried)),
         ("prune", Message::Prune),
         ("ranges", compare(ranges)),
@@ -67,7 +67,7 @@ fn the_bytes_are_pinned_and_read_back() {
             let item = Item { prefix: 0, sequence: Seq(0), mark: 0 };
             encode(&Message::Have { sync: true, items: vec![item; 1_025] })
         }),
-        ("257 prefixes", encode(&Message::Want { graft: false, prefixes: vec![0; 257] })),
+        ("257 prefixes", encode(&Message::Pull { graft: false, prefixes: vec![0; 257] })),
         ("an empty record", vec![0x82, 0x01, 0x81, 0x82, 0x00, 0x40]),
         ("a range that ends before it begins", ranges(vec![sum(2, 1)])),
         ("ranges that overlap", ranges(vec![sum(0, 5), sum(5, 9)])),

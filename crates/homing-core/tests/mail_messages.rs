@@ -4,17 +4,17 @@
 mod vectors_file;
 
 use homing_base::{MessageId, Topic, Wall, cbor};
-use homing_core::io::{FileOffer, MessageKind, Parcel, Subscription, Verdict};
+use homing_core::io::{Envelope, FileOffer, MessageKind, Subscription, Verdict};
 use homing_core::messages::limits::{BATCH_MAX, BODY_BYTES_MAX, TOPICS_MAX};
 use homing_core::messages::wire::{Mail, Receipt, decode, encode};
 use serde_json::json;
 
 use vectors_file::{compare, kind};
 
-fn parcel(kind: MessageKind, body: &[u8]) -> Parcel {
+fn parcel(kind: MessageKind, body: &[u8]) -> Envelope {
     let topic = (kind == MessageKind::Event).then(|| topic("builds/main"));
     let created = Wall(1_795_230_000_000);
-    Parcel { id: MessageId([0xa5; 16]), created, kind, topic, body: body.to_vec() }
+    Envelope { id: MessageId([0xa5; 16]), created, kind, topic, body: body.to_vec() }
 }
 
 fn topic(text: &str) -> Topic {
@@ -60,8 +60,8 @@ fn the_bytes_are_pinned_and_read_back() {
     let deliver = |parcel| encode(&Mail::Deliver(vec![parcel]));
     let subscription = |name: &str| Subscription { topic: topic(name), keep: true };
     let many = (0..=TOPICS_MAX).map(|n| subscription(&format!("t{n:03}"))).collect();
-    let no_topic = Parcel { topic: None, ..parcel(MessageKind::Event, b"x") };
-    let with_topic = Parcel { topic: Some(topic("t")), ..parcel(MessageKind::Text, b"x") };
+    let no_topic = Envelope { topic: None, ..parcel(MessageKind::Event, b"x") };
+    let with_topic = Envelope { topic: Some(topic("t")), ..parcel(MessageKind::Text, b"x") };
     let small = [
         ("empty", vec![]),
         ("unknown message", vec![0x82, 0x18, 0x63, 0x81, 0x80]),

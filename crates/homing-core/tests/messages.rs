@@ -11,8 +11,8 @@ use homing_base::sign1::{self, Domain};
 use homing_base::{AgentRecord, IdentityKey, InstanceId, NodeId, Seq, Wall};
 use homing_core::Message;
 use homing_core::message::{
-    Ask, AskAnswer, AskKey, ByeReason, Candidates, EchoReply, EndpointProof, Hello, MESH_VERSION,
-    Network, Refusal, TrustSync,
+    ByeReason, Candidates, EchoReply, EndpointProof, Hello, LookupKey, LookupRequest,
+    LookupResponse, MESH_VERSION, Network, Refusal, TrustSync,
 };
 use homing_core::ports::wire::{ForwarderReady, Ipv4Endpoint, Offer, PortMessage, Ready};
 use proptest::prelude::*;
@@ -54,13 +54,13 @@ fn hello(proof: Option<Vec<u8>>) -> Message {
     })
 }
 
-fn dht_ping() -> homing_core::dht::wire::RealMessage {
+fn dht_ping() -> homing_core::dht::wire::WireMessage {
     homing_core::dht::Message { id: 7, server: true, body: homing_core::dht::Body::Ping }
 }
 
 /// Lists every message kind, with each optional field both present and absent.
 fn messages() -> Vec<(&'static str, Message)> {
-    let ask = |key| Message::Ask(Ask { id: 7, key, delegated: None });
+    let ask = |key| Message::Ask(LookupRequest { id: 7, key, delegated: None });
     let candidates = Candidates {
         endpoint: InstanceId([0x22; 32]),
         proof: Some(proof()),
@@ -85,19 +85,19 @@ fn messages() -> Vec<(&'static str, Message)> {
         ("hello", Message::Hello(bare)),
         ("hello with everything", hello(Some(proof()))),
         ("records", Message::Records(vec![record().into()])),
-        ("ask for a node ID", ask(AskKey::NodeId(NodeId([0x33; 32])))),
-        ("ask for an address", ask(AskKey::Address([0x33; 15]))),
-        ("ask for a name", ask(AskKey::Name("planner".parse().expect("a name")))),
+        ("ask for a node ID", ask(LookupKey::NodeId(NodeId([0x33; 32])))),
+        ("ask for an address", ask(LookupKey::Address([0x33; 15]))),
+        ("ask for a name", ask(LookupKey::Name("planner".parse().expect("a name")))),
         (
             "ask: errand",
-            Message::Ask(Ask {
+            Message::Ask(LookupRequest {
                 id: 7,
-                key: AskKey::NodeId(NodeId([0x33; 32])),
+                key: LookupKey::NodeId(NodeId([0x33; 32])),
                 delegated: Some(true),
             }),
         ),
-        ("answer", Message::Answer(AskAnswer { id: 7, records: vec![record().into()] })),
-        ("answer: not here", Message::Answer(AskAnswer { id: 7, records: vec![] })),
+        ("answer", Message::Answer(LookupResponse { id: 7, records: vec![record().into()] })),
+        ("answer: not here", Message::Answer(LookupResponse { id: 7, records: vec![] })),
         ("watch", Message::Watch(vec![NodeId([0x33; 32])])),
         ("trust", Message::Trust(TrustSync { mine: Some(vec![0xaa]), yours: Some(vec![0xbb]) })),
         ("trust: nothing held", Message::Trust(TrustSync { mine: None, yours: None })),
@@ -207,7 +207,7 @@ proptest! {
 #[test]
 fn fleet_messages_match_their_vectors() {
     use homing_base::fleet::{FleetId, NoticeId};
-    use homing_core::fleets::wire::{Exchange, FleetMessage, Greeting, Listing, Summary};
+    use homing_core::fleets::wire::{Exchange, FleetHello, FleetMessage, Listing, Summary};
 
     let (fleet, digest, member) = (FleetId(key().public()), NoticeId([7; 16]), key().node_id());
     let opaque = || vec![0xd2].into();
@@ -224,11 +224,15 @@ fn fleet_messages_match_their_vectors() {
     let valid = [
         (
             "greeting",
-            FleetMessage::Greeting(Greeting { fleets, memberships: vec![opaque()], reply: true }),
+            FleetMessage::FleetHello(FleetHello {
+                fleets,
+                memberships: vec![opaque()],
+                reply: true,
+            }),
         ),
         ("have", about(Exchange::Have { ids: vec![digest], reply: true })),
         ("notices", about(Exchange::Notices { notices: vec![opaque()], digest })),
-        ("find", about(Exchange::Find(1, AskKey::NodeId(member)))),
+        ("find", about(Exchange::Find(1, LookupKey::NodeId(member)))),
         ("list", about(Exchange::List(2, member))),
         ("members", about(Exchange::Members(2, vec![listing.clone()]))),
         ("holder", about(Exchange::Holder(listing.clone()))),

@@ -5,7 +5,7 @@ mod vectors_file;
 
 use homing_core::session::frame::{Frames, HEADER_BYTES};
 use homing_core::session::limits::DATA_BYTES_MAX;
-use homing_core::session::{Frame, FrameError, GREETING, OPEN_BYTES, Open, Reason, SessionId};
+use homing_core::session::{Frame, FrameError, OPEN_BYTES, Open, PREAMBLE, Reason, SessionId};
 use serde_json::json;
 
 use vectors_file::{compare, kind};
@@ -48,7 +48,7 @@ fn frames() -> Vec<(&'static str, Frame)> {
 
 #[test]
 fn the_bytes_are_pinned_and_read_back() {
-    assert_eq!(GREETING, *b"HSES\x01");
+    assert_eq!(PREAMBLE, *b"HSES\x01");
     assert_eq!(bytes_of(&frames()[0].1).len(), OPEN_BYTES);
     let valid: Vec<_> = frames()
         .into_iter()

@@ -96,13 +96,13 @@ async fn proxy(
             let path = request.uri().path_and_query().cloned();
             forward(gateway, request, &target, path, &host).await
         }
-        Destination::Elsewhere { host, .. } if mesh_only => Err(tunnel::blocked_host(&host)),
-        Destination::Elsewhere { .. } => {
+        Destination::External { host, .. } if mesh_only => Err(tunnel::blocked_host(&host)),
+        Destination::External { .. } => {
             let upgrade = headers::of_request(request.headers_mut());
             let near = upgrade.map(|_| hyper::upgrade::on(&mut request));
             request.headers_mut().insert(HOST, header(&host)?);
             *request.version_mut() = Version::HTTP_11;
-            let response = gateway.upstream.elsewhere(&host, request).await?;
+            let response = gateway.upstream.send_external(&host, request).await?;
             Ok(relay_response(gateway, response, near))
         }
     }

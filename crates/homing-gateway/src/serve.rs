@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 use crate::guard::OwnNames;
 use crate::limits::{
-    CONNECTIONS_MAX, DRAIN_BYTES_MAX, DRAIN_MAX, GREETING_MAX, HEAD_BYTES_MAX, HEAD_MAX,
+    CONNECTIONS_MAX, DRAIN_BYTES_MAX, DRAIN_MAX, HANDSHAKE_TIMEOUT, HEAD_BYTES_MAX, HEAD_MAX,
     REQUESTS_PER_CONNECTION_MAX,
 };
 use crate::mesh::Mesh;
@@ -96,7 +96,7 @@ async fn connection(gateway: Gateway, stream: TcpStream, from: SocketAddr) {
         return reject(stream, &error).await;
     }
     let _ = stream.set_nodelay(true);
-    match timeout(GREETING_MAX, detect_protocol(&stream)).await {
+    match timeout(HANDSHAKE_TIMEOUT, detect_protocol(&stream)).await {
         Ok(Ok(WireProtocol::Socks)) => socks::serve(&gateway, stream).await,
         Ok(Ok(WireProtocol::Http1)) => http1(gateway, stream).await,
         Ok(Ok(WireProtocol::Http2)) => http2(gateway, stream).await,

@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::http::MESH_ONLY_USER;
-use crate::limits::GREETING_MAX;
+use crate::limits::HANDSHAKE_TIMEOUT;
 use crate::serve::Gateway;
 use crate::target::Destination;
 use crate::tunnel;
@@ -50,7 +50,7 @@ pub(crate) async fn serve(gateway: &Gateway, mut stream: TcpStream) {
     let handshake = async {
         io::Result::Ok((negotiate(&mut stream).await?, request(gateway, &mut stream).await?))
     };
-    let Ok(Ok((user, asked))) = timeout(GREETING_MAX, handshake).await else { return };
+    let Ok(Ok((user, asked))) = timeout(HANDSHAKE_TIMEOUT, handshake).await else { return };
     let mesh_only = gateway.settings.mesh_only || user == MESH_ONLY_USER.as_bytes();
     let opened = match asked {
         Ok(destination) => {

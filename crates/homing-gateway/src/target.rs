@@ -133,7 +133,7 @@ pub(crate) enum Destination {
     /// A peer's service.
     Mesh(Target),
     /// A host outside the mesh.
-    Elsewhere {
+    External {
         /// Name or IP, without brackets.
         host: String,
         port: u16,
@@ -171,7 +171,7 @@ impl Destination {
         match host.strip_suffix(ZONE).and_then(|rest| rest.strip_suffix('.')) {
             Some(labels) => Target::of_labels(labels, port).map(Destination::Mesh),
             None if host.is_empty() => Err(ApiError::new(Code::Usage, "the host is missing")),
-            None => Ok(Destination::Elsewhere { host, port }),
+            None => Ok(Destination::External { host, port }),
         }
     }
 }
@@ -292,7 +292,7 @@ mod tests {
             "::1",
             "2001:db8::1",
         ] {
-            assert!(matches!(Destination::of(host, 80).unwrap(), Destination::Elsewhere { .. }));
+            assert!(matches!(Destination::of(host, 80).unwrap(), Destination::External { .. }));
         }
     }
 

@@ -21,8 +21,8 @@ pub(crate) async fn open(
 ) -> Result<Box<dyn MeshStream>, ApiError> {
     match destination {
         Destination::Mesh(target) => gateway.mesh.open(target).await,
-        Destination::Elsewhere { host, .. } if mesh_only => Err(blocked_host(host)),
-        Destination::Elsewhere { host, port } => dial(host, *port, CONNECT_MAX).await,
+        Destination::External { host, .. } if mesh_only => Err(blocked_host(host)),
+        Destination::External { host, port } => dial(host, *port, CONNECT_MAX).await,
     }
 }
 

@@ -70,7 +70,7 @@ impl Upstream {
     }
 
     /// Sends a request to a host outside the mesh.
-    pub(crate) async fn elsewhere(
+    pub(crate) async fn send_external(
         &self,
         host: &str,
         request: Request<Incoming>,
@@ -117,9 +117,9 @@ impl Pool {
 struct Dial(Arc<dyn Mesh>);
 
 impl tower_service::Service<Uri> for Dial {
-    type Response = Opened;
+    type Response = PooledStream;
     type Error = ApiError;
-    type Future = Pin<Box<dyn Future<Output = Result<Opened, ApiError>> + Send>>;
+    type Future = Pin<Box<dyn Future<Output = Result<PooledStream, ApiError>> + Send>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), ApiError>> {
         Poll::Ready(Ok(()))
@@ -134,7 +134,7 @@ impl tower_service::Service<Uri> for Dial {
                 Err(error) => return Err(error),
             };
             let stream = mesh.open(&target).await?;
-            Ok(Opened(TokioIo::new(stream)))
+            Ok(PooledStream(TokioIo::new(stream)))
         })
     }
 }
@@ -150,15 +150,15 @@ fn mesh_error(error: &(dyn Error + 'static)) -> Option<ApiError> {
 }
 
 /// Adapts a mesh stream to hyper's connection pool.
-struct Opened(TokioIo<Box<dyn MeshStream>>);
+struct PooledStream(TokioIo<Box<dyn MeshStream>>);
 
-impl Connection for Opened {
+impl Connection for PooledStream {
     fn connected(&self) -> Connected {
         Connected::new()
     }
 }
 
-impl Read for Opened {
+impl Read for PooledStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -168,7 +168,7 @@ impl Read for Opened {
     }
 }
 
-impl Write for Opened {
+impl Write for PooledStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

@@ -288,12 +288,12 @@ async fn with_mesh_only_nothing_else_is_reached() {
 async fn the_socks_user_name_selects_the_policy() {
     let world = world().await;
     // With credentials, curl offers methods 0, 1 and 2. Some libraries offer only 2.
-    for greeting in [&[5, 3, 0, 1, 2][..], &[5, 1, 2]] {
+    for methods in [&[5, 3, 0, 1, 2][..], &[5, 1, 2]] {
         for (user, reply) in [("mesh-only", 2), ("other", 0), ("", 0)] {
             let mut stream = TcpStream::connect(world.gateway).await.unwrap();
             let request = [5, 1, 0, 1, 127, 0, 0, 1];
             let port = world.app.port().to_be_bytes();
-            let all = [greeting, &[1, user.len() as u8], user.as_bytes(), &[0], &request, &port];
+            let all = [methods, &[1, user.len() as u8], user.as_bytes(), &[0], &request, &port];
             stream.write_all(&all.concat()).await.unwrap();
             let mut replies = [0; 6];
             stream.read_exact(&mut replies).await.unwrap();

@@ -12,7 +12,9 @@ use std::time::Duration;
 
 use data_encoding::BASE64;
 use homing_anchor::tsa::{TsaAnchor, TsaConfig, authorities_from_pem};
-use homing_anchor::{Anchor, AnchorError, Journal, JournalError, Point, Round, Update, Waiting};
+use homing_anchor::{
+    Anchor, AnchorError, Journal, JournalError, JournalStats, Point, Round, Update,
+};
 use homing_audit::{ReadError, Reader};
 use homing_base::Wall;
 use homing_core::audit::bundle::Anchor as BundleAnchor;
@@ -85,7 +87,7 @@ impl Anchoring {
         let Ok(head) = Checkpoint::parse(&note.text) else { return Ok(()) };
         if head.size > 0 {
             let point = Point { size: head.size, root: head.root.0 };
-            self.journal.want_point(point, &note.to_string(), now_ms)?;
+            self.journal.enqueue_point(point, &note.to_string(), now_ms)?;
         }
         Ok(())
     }
@@ -101,7 +103,7 @@ impl Anchoring {
             }
         }
         if to > from {
-            self.journal.want_entries(to, &found, now_ms)?;
+            self.journal.enqueue_entries(to, &found, now_ms)?;
         }
         Ok(())
     }
@@ -118,7 +120,7 @@ impl Anchoring {
     ///
     /// # Errors
     /// [`AnchoringError::Journal`].
-    pub fn waiting(&self) -> Result<Waiting, AnchoringError> {
+    pub fn waiting(&self) -> Result<JournalStats, AnchoringError> {
         Ok(self.journal.waiting(!self.updates)?)
     }
 }

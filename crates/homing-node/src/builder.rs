@@ -43,7 +43,7 @@ use crate::reference_watch::ReferenceWatch;
 use crate::registry_role::{self, RegistryRole, Updates};
 use crate::relay_role::RelayRole;
 pub use crate::start_error::StartError;
-use crate::store::{Contents, Deferred, Store};
+use crate::store::{Contents, DeferredWrite, Store};
 use crate::streams::Streams;
 use crate::transport::{Proxy, Transport, TransportConfig, TransportError, TransportEvent};
 use crate::tun::Interface;
@@ -271,7 +271,7 @@ struct Resources {
     store: Store,
     contents: Contents,
     relay: Option<RelayRole>,
-    registry: Option<(RegistryRole, registry_role::Prepared)>,
+    registry: Option<(RegistryRole, registry_role::BoundRegistry)>,
     proxy: Option<Proxy>,
     takeover: bool,
 }
@@ -326,7 +326,7 @@ impl Resources {
             replies: BTreeMap::new(),
             next_request: 0,
             stopping: false,
-            deferred: Deferred::default(),
+            deferred: DeferredWrite::default(),
             outage: None,
             dht: DhtWatch::default(),
             references: ReferenceWatch::default(),
@@ -399,9 +399,13 @@ impl Resources {
         }
         node.shared.exposures.restore();
         let serving = api.map(|socket| api::serve(node.clone(), socket));
-        let join = self.fleets.run(driver.agent.fleets(agent.now()), node.fleet_monitor());
+        let join_fleet = self.fleets.run(driver.agent.fleets(agent.now()), node.fleet_monitor());
         let run = supervise(driver, queue, wire, serving, (lock, down_sender), ended_sender);
-        if let (Err(error), ()) = tokio::join!(biased; join, async { drop(tokio::spawn(run)) }) {
+        let start_driver = async { drop(tokio::spawn(run)) };
+        // The first poll of `join_fleet` queues its command. `biased` puts that poll before the
+        // driver's start, so the agent's first record already carries the membership.
+        let (joined, ()) = tokio::join!(biased; join_fleet, start_driver);
+        if let Err(error) = joined {
             let _ = node.stop().await;
             return Err(error.into());
         }
@@ -560,7 +564,7 @@ async fn supervise(
     driver: Driver,
     queue: mpsc::Receiver<Request>,
     wire: mpsc::Receiver<TransportEvent>,
-    serving: Option<api::Serving>,
+    serving: Option<api::ApiServer>,
     (lock, down): (HomeLock, watch::Sender<bool>),
     ended: watch::Sender<ExitStatus>,
 ) {

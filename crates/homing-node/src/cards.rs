@@ -85,7 +85,7 @@ impl Cards {
 
     /// Adds the stored card to the record and serves it until the node stops.
     pub(crate) async fn serve(self, streams: Arc<Streams>) {
-        self.recall_card().await;
+        self.restore_card().await;
         let service = Service::CARD.parse().expect("a service name");
         let mut listener = match streams.listen_built_in(service, Protocol::Bytes) {
             Ok(listener) => listener,
@@ -102,7 +102,7 @@ impl Cards {
         }
     }
 
-    async fn recall_card(&self) {
+    async fn restore_card(&self) {
         let Ok(named) = self.agent.query(|agent| agent.own_card().cloned()).await else { return };
         let found = self.read_card().await.and_then(|text| card_ref(&text, None).ok());
         let card = match (found, named) {

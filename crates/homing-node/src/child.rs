@@ -142,7 +142,7 @@ impl Group {
     pub async fn leader_ended(self) -> Option<Signal> {
         let mut pause = POLL_PERIOD / 16;
         loop {
-            if let Some(Ended(signal)) = ended(self.0) {
+            if let Some(ProcessExit(signal)) = ended(self.0) {
                 return signal;
             }
             tokio::time::sleep(pause).await;
@@ -216,21 +216,21 @@ impl AsyncRead for Output {
 }
 
 /// The exit of a process, with the signal that caused it, if any.
-struct Ended(Option<Signal>);
+struct ProcessExit(Option<Signal>);
 
 #[cfg(target_os = "linux")]
-fn ended(process: Pid) -> Option<Ended> {
+fn ended(process: Pid) -> Option<ProcessExit> {
     use nix::sys::wait::{Id, WaitPidFlag, WaitStatus, waitid};
     let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT | WaitPidFlag::WNOHANG;
     match waitid(Id::Pid(process), flags) {
         Ok(WaitStatus::StillAlive) => None,
-        Ok(WaitStatus::Signaled(_, signal, _)) => Some(Ended(Some(signal))),
-        _ => Some(Ended(None)),
+        Ok(WaitStatus::Signaled(_, signal, _)) => Some(ProcessExit(Some(signal))),
+        _ => Some(ProcessExit(None)),
     }
 }
 
 #[cfg(not(target_os = "linux"))]
-fn ended(_: Pid) -> Option<Ended> {
+fn ended(_: Pid) -> Option<ProcessExit> {
     None
 }
 

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use homing_core::Command;
-use homing_core::dht::setting::{Advisor, Measured, SETTING_NAME};
+use homing_core::dht::mode::{Advisor, Measurements, SETTING_NAME};
 use homing_core::io::ReferenceCommand;
 
 use crate::handle::AgentHandle;
@@ -27,7 +27,7 @@ async fn look_at_churn(agent: &AgentHandle, advisor: &mut Advisor) {
     let now = agent.now();
     let Ok(Some(view)) = agent.query(move |agent| agent.dht_view(now)).await else { return };
     let (size, session) = (view.network_size, view.session);
-    let measured = Measured { size, session, deaths: view.stats.evicted };
+    let measured = Measurements { size, session, deaths: view.stats.evicted };
     let Some(mode) = advisor.observe(&measured, view.mode, now.mono) else { return };
     let (value, session_s) = (mode.setting(), session.as_secs());
     tracing::info!(%value, size, session_s, "selected the network's DHT mode");

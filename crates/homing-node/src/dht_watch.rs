@@ -36,7 +36,7 @@ impl DhtWatch {
     }
 
     /// Reports changes since the previous sample.
-    pub(crate) fn tell(&mut self, view: &DhtView, events: &Events) {
+    pub(crate) fn report_changes(&mut self, view: &DhtView, events: &Events) {
         if view.joined != self.joined {
             self.joined = view.joined;
             events.dht_joined(view.joined, view.contacts.len());

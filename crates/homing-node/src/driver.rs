@@ -28,7 +28,7 @@ use crate::health::Health;
 use crate::message_state::MessageState;
 use crate::reference_watch::ReferenceWatch;
 use crate::relay_role::RelayRole;
-use crate::store::{Deferred, Outage, Store, StoreCounts, StoreError, needs_store, remedy};
+use crate::store::{DeferredWrite, Outage, Store, StoreCounts, StoreError, needs_store, remedy};
 use crate::streams::Streams;
 use crate::transport::{Transport, TransportEvent, Via};
 
@@ -56,7 +56,7 @@ pub(crate) struct Driver {
     pub(crate) replies: BTreeMap<RequestId, PendingReply>,
     pub(crate) next_request: u64,
     pub(crate) stopping: bool,
-    pub(crate) deferred: Deferred,
+    pub(crate) deferred: DeferredWrite,
     /// Present while the store cannot be written.
     pub(crate) outage: Option<Outage>,
     pub(crate) dht: DhtWatch,
@@ -145,7 +145,7 @@ impl Driver {
         let now = self.clock.now();
         let Some(view) = self.dht.look(&self.agent, now) else { return };
         self.health.on_dht(&view);
-        self.dht.tell(&view, &self.events);
+        self.dht.report_changes(&view, &self.events);
     }
 
     /// Handles an expired deadline.
@@ -174,7 +174,7 @@ impl Driver {
                 command,
                 Command::Revoke { .. } | Command::Fleet(FleetCommand::Publish(_))
             );
-        match self.lasting_fault().filter(|_| refusable) {
+        match self.persistent_fault().filter(|_| refusable) {
             Some(fault) => drop(sender.send(Err(Failure::Storage { fault, applied: false }))),
             None => self.command(command, Some(PendingReply { sender, durable })),
         }
@@ -201,7 +201,7 @@ impl Driver {
                 let link = if let Input::LinkUp(up) = &input { Some(up.link) } else { None };
                 self.agent.handle(self.clock.now(), input);
                 if let Some(link) = link {
-                    self.tell_path(link);
+                    self.report_path(link);
                 }
                 if reachability {
                     self.introduce();
@@ -224,7 +224,7 @@ impl Driver {
     }
 
     /// Tells the core whether a link is relayed.
-    fn tell_path(&mut self, link: LinkId) {
+    fn report_path(&mut self, link: LinkId) {
         let Some(path) = self.transport.path(link) else { return };
         let relayed = matches!(path.via, Via::Relay(_));
         let news = Input::Ports(PortEvent::Relayed { link, relayed });
@@ -232,7 +232,7 @@ impl Driver {
     }
 
     fn on_path(&mut self, link: LinkId) {
-        self.tell_path(link);
+        self.report_path(link);
         let peer =
             self.agent.peer_on(link).and_then(|p| self.agent.listed_peer(self.clock.now(), p));
         if let (Some(peer), Some(path)) = (&peer, self.transport.path(link)) {
@@ -343,7 +343,7 @@ impl Driver {
     }
 
     /// Returns the cause of the outage once commands should no longer wait for it to end.
-    fn lasting_fault(&self) -> Option<StorageFault> {
+    fn persistent_fault(&self) -> Option<StorageFault> {
         let outage = self.outage.as_ref()?;
         (!outage.in_grace_period(self.clock.mono())).then_some(outage.fault)
     }
@@ -365,7 +365,7 @@ impl Driver {
 
     /// Fails the commands that cannot wait any longer, and returns whether there were any.
     fn fail_unsaved_commands(&mut self) -> bool {
-        let (Some(fault), Some(outage)) = (self.lasting_fault(), &mut self.outage) else {
+        let (Some(fault), Some(outage)) = (self.persistent_fault(), &mut self.outage) else {
             return false;
         };
         let replies = std::mem::take(&mut outage.replies);

@@ -112,9 +112,9 @@ pub(crate) fn lagged(missed: u64) -> ApiEvent {
     }
 }
 
-type Described = (&'static str, Option<PeerSummary>, String, Value);
+type EventParts = (&'static str, Option<PeerSummary>, String, Value);
 
-fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> Described {
+fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
     let about = |kind, peer: &NodeId, say: &dyn Fn(&str) -> String, detail| {
         let peer = who(peer);
         let message = say(&peer.label());
@@ -172,7 +172,7 @@ fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> Described {
 }
 
 /// Describes a message event without the message body.
-fn describe_message(event: &MessageEvent, who: &dyn Fn(&NodeId) -> PeerSummary) -> Described {
+fn describe_message(event: &MessageEvent, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
     let about = |kind, peer: &NodeId, say: &str, detail| {
         let peer = who(peer);
         let message = format!("{say} {}", peer.label());
@@ -200,7 +200,7 @@ fn describe_message(event: &MessageEvent, who: &dyn Fn(&NodeId) -> PeerSummary) 
     }
 }
 
-fn describe_fleet(event: &FleetEvent, who: &dyn Fn(&NodeId) -> PeerSummary) -> Described {
+fn describe_fleet(event: &FleetEvent, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
     use FleetChange as C;
     let (kind, peer, mut detail) = match &event.change {
         C::Admitted { member, name, invitation } => {
@@ -224,7 +224,7 @@ fn describe_fleet(event: &FleetEvent, who: &dyn Fn(&NodeId) -> PeerSummary) -> D
     (kind, peer, format!("fleet {}: {}", event.name, event.change), detail)
 }
 
-fn describe_reference(event: &ReferenceEvent) -> Described {
+fn describe_reference(event: &ReferenceEvent) -> EventParts {
     match event {
         ReferenceEvent::Updated { name, version, .. } => (
             "reference_updated",
@@ -251,7 +251,7 @@ fn describe_reference(event: &ReferenceEvent) -> Described {
     }
 }
 
-fn describe_general(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> Described {
+fn describe_general(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
     match event {
         Event::Published { sequence, links } => (
             "published",

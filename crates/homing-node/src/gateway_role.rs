@@ -94,18 +94,18 @@ impl Mesh for Dialer {
     async fn open(&self, target: &Target) -> Result<Box<dyn MeshStream>, ApiError> {
         let stream =
             self.connect_for_user(&target.peer.to_string(), &target.service, OPEN_MAX).await?;
-        Ok(Box::new(Trusted { severed: Some(Box::pin(stream.severed())), stream }))
+        Ok(Box::new(TrustedStream { severed: Some(Box::pin(stream.severed())), stream }))
     }
 }
 
 /// A stream that breaks when trust with the peer ends.
-struct Trusted {
+struct TrustedStream {
     stream: Stream,
     /// Resolves when trust ends, and is `None` afterwards.
     severed: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }
 
-impl Trusted {
+impl TrustedStream {
     fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         let over = self.severed.as_mut().is_none_or(|severed| severed.as_mut().poll(cx).is_ready());
         if over {
@@ -119,13 +119,13 @@ impl Trusted {
     }
 }
 
-impl MeshStream for Trusted {
+impl MeshStream for TrustedStream {
     fn abort(&mut self) {
         self.stream.cut();
     }
 }
 
-impl AsyncRead for Trusted {
+impl AsyncRead for TrustedStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -136,7 +136,7 @@ impl AsyncRead for Trusted {
     }
 }
 
-impl AsyncWrite for Trusted {
+impl AsyncWrite for TrustedStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

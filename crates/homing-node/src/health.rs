@@ -185,7 +185,7 @@ const SKEW_SHOWN: Duration = Duration::from_secs(90);
 const FAILURE_SHOWN: Duration = Duration::from_secs(3_600);
 
 #[derive(Clone, Debug)]
-struct Active {
+struct ActiveItem {
     since: Wall,
     text: String,
     /// When it expires unless raised again.
@@ -195,7 +195,7 @@ struct Active {
 /// The set of active health conditions.
 #[derive(Debug, Default)]
 pub struct Health {
-    active: Mutex<BTreeMap<&'static str, Active>>,
+    active: Mutex<BTreeMap<&'static str, ActiveItem>>,
 }
 
 impl Health {
@@ -211,7 +211,7 @@ impl Health {
     /// Activates a condition that expires automatically.
     fn raise_until(&self, code: &'static str, text: String, until: Mono) {
         let mut table = self.table();
-        let fresh = || Active { since: clock::wall(), text: String::new(), until };
+        let fresh = || ActiveItem { since: clock::wall(), text: String::new(), until };
         let active = table.entry(code).or_insert_with(fresh);
         (active.text, active.until) = (text, until);
     }
@@ -318,12 +318,12 @@ impl Health {
         }
     }
 
-    fn table(&self) -> std::sync::MutexGuard<'_, BTreeMap<&'static str, Active>> {
+    fn table(&self) -> std::sync::MutexGuard<'_, BTreeMap<&'static str, ActiveItem>> {
         self.active.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn describe(item: &Item, active: &Active) -> HealthItem {
+fn describe(item: &Item, active: &ActiveItem) -> HealthItem {
     let text = match active.text.is_empty() {
         true => item.advice.to_owned(),
         false => format!("{}. {}", active.text, item.advice),

@@ -61,7 +61,7 @@ pub(crate) fn state_of(view: &ReferenceView, now: Wall) -> ReferenceState {
     let remaining = view.remaining(now);
     if view.is_withdrawn() {
         ReferenceState::Withdrawn
-    } else if view.settling {
+    } else if view.in_grace_period {
         ReferenceState::Announcing
     } else if reference.record.ends() <= now {
         ReferenceState::Expired

@@ -9,7 +9,7 @@ use homing_base::fleet::FleetId;
 use homing_base::{NodeId, Record, RelayRef};
 use tokio::sync::watch;
 
-use crate::config::{RelayAccess as Access, RelayConfig as Wanted};
+use crate::config::{RelayAccess as Access, RelayConfig as RelaySettings};
 use crate::handle::AgentHandle;
 use crate::home::Home;
 use crate::relay::fleet_access::FleetAccess;
@@ -28,27 +28,27 @@ pub(crate) struct RelayRole {
 impl RelayRole {
     /// Starts the relay of `owner`.
     pub(crate) async fn start(
-        wanted: &Wanted,
+        settings: &RelaySettings,
         home: &Home,
         owner: NodeId,
     ) -> Result<Self, RelayError> {
         let (well_known, document) = watch::channel(Vec::new());
-        let allowed = match wanted.access {
+        let allowed = match settings.access {
             Access::Open => Vec::new(),
             // The operator's own node uses the relay too.
-            Access::Allow => wanted.allow.iter().copied().chain([owner]).collect(),
+            Access::Allow => settings.allow.iter().copied().chain([owner]).collect(),
         };
         let server = RelayServer::start(RelayConfig {
-            listen: wanted.listen,
-            quic_port: wanted.quic_port,
-            tls: tls(wanted, home),
-            access: access(wanted, &allowed),
-            rate_limit_bytes_per_second: NonZeroU32::new(wanted.rate_limit_bytes_per_second),
+            listen: settings.listen,
+            quic_port: settings.quic_port,
+            tls: tls(settings, home),
+            access: access(settings, &allowed),
+            rate_limit_bytes_per_second: NonZeroU32::new(settings.rate_limit_bytes_per_second),
             well_known: document,
         })
         .await?;
         let listen = server.addr();
-        let host = wanted.hostname.clone().unwrap_or_else(|| own_host(listen).to_string());
+        let host = settings.hostname.clone().unwrap_or_else(|| own_host(listen).to_string());
         let reference = server.relay_ref(&host);
         Ok(Self { server: Mutex::new(Some(server)), listen, reference, allowed, well_known })
     }
@@ -107,8 +107,8 @@ impl RelayRole {
     }
 }
 
-fn tls(wanted: &Wanted, home: &Home) -> RelayTls {
-    match (&wanted.cert, &wanted.key) {
+fn tls(settings: &RelaySettings, home: &Home) -> RelayTls {
+    match (&settings.cert, &settings.key) {
         (Some(certificate), Some(key)) => {
             RelayTls::Given { certificate: certificate.clone(), key: key.clone() }
         }
@@ -116,8 +116,8 @@ fn tls(wanted: &Wanted, home: &Home) -> RelayTls {
     }
 }
 
-fn access(wanted: &Wanted, allowed: &[NodeId]) -> RelayAccess {
-    match wanted.access {
+fn access(settings: &RelaySettings, allowed: &[NodeId]) -> RelayAccess {
+    match settings.access {
         Access::Open => RelayAccess::Open,
         Access::Allow => RelayAccess::AllowList(allowed.iter().copied().collect::<BTreeSet<_>>()),
     }

@@ -21,7 +21,7 @@ use axum::routing::get;
 use homing_base::{AgentRecord, IdentityKey, InstanceId, Record, Seq, Wall};
 use homing_registry::cards::{Fetcher, FetcherConfig};
 use homing_registry::http::{Registry, Settings, serve};
-use homing_registry::network::Alone;
+use homing_registry::network::StandaloneNetwork;
 use homing_registry::storage::sqlite::SqliteStorage;
 use nix::sys::resource::{UsageWho, getrusage};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -119,7 +119,7 @@ async fn registry(folder: &std::path::Path) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let storage = Arc::new(SqliteStorage::open(folder.join("registry.db")).unwrap());
-    let network = Arc::new(Alone { node_id: key(u64::MAX).node_id() });
+    let network = Arc::new(StandaloneNetwork { node_id: key(u64::MAX).node_id() });
     let settings = Settings { per_address: None, per_key: None, ..Settings::default() };
     let cards = Fetcher::new(FetcherConfig::default());
     let registry = Registry::new(storage, network, cards, settings);

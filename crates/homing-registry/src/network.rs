@@ -180,13 +180,13 @@ pub trait Network: Send + Sync + 'static {
 
 /// A [`Network`] without peers, for a standalone registry.
 #[derive(Clone, Copy, Debug)]
-pub struct Alone {
+pub struct StandaloneNetwork {
     /// The registry's node ID.
     pub node_id: NodeId,
 }
 
 #[async_trait]
-impl Network for Alone {
+impl Network for StandaloneNetwork {
     async fn announce(&self, _record: Record) {}
 
     async fn resolve(&self, _: &EntityKey, _: Duration) -> Result<Found, NetworkError> {

@@ -9,7 +9,7 @@ use std::time::Instant;
 use homing_base::{Mono, NodeId};
 use homing_core::dht::Contact;
 use homing_core::dht::table::Table;
-use homing_sim::dht::value::SimPlace;
+use homing_sim::dht::value::SimLocator;
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
@@ -24,7 +24,7 @@ fn main() {
     for k in [20, 5_000] {
         let mut table = Table::new(random(&mut rng), k, false);
         for handle in 0..5_000 {
-            let contact = Contact { id: random(&mut rng), place: SimPlace { handle, group: 0 } };
+            let contact = Contact { id: random(&mut rng), place: SimLocator { handle, group: 0 } };
             table.admit(&contact, Mono(1));
         }
         let targets: Vec<_> = (0..1_000).map(|_| random(&mut rng)).collect();

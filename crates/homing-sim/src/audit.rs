@@ -124,7 +124,7 @@ impl World {
     }
 
     /// Appends an arbitrary entry to the agent's log.
-    pub fn log_something(&mut self, agent: AgentIx) {
+    pub fn append_log_entry(&mut self, agent: AgentIx) {
         let run = self.run_of(agent);
         let time = self.now_of(run).wall;
         let change = homing_core::audit::entry::RoleChange { role: "relay".into(), on: true };

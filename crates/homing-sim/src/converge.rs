@@ -38,11 +38,11 @@ struct Views {
 impl World {
     /// Sends a trust request from `a` to `b` and tracks the pair.
     pub fn establish_trust(&mut self, a: AgentIx, b: AgentIx) {
-        self.befriend_for(a, b, None);
+        self.establish_trust_for(a, b, None);
     }
 
     /// Like [`World::establish_trust`], for a limited time.
-    pub fn befriend_for(&mut self, a: AgentIx, b: AgentIx, lifetime: Option<Duration>) {
+    pub fn establish_trust_for(&mut self, a: AgentIx, b: AgentIx, lifetime: Option<Duration>) {
         let known = |pair: &Pair| (pair.a, pair.b) == (a, b) || (pair.b, pair.a) == (a, b);
         match self.pairs.iter_mut().find(|pair| known(pair)) {
             Some(pair) => pair.ended |= lifetime.is_some(),
@@ -289,11 +289,11 @@ impl World {
             let (run, peer) = (self.active(pair.a), self.peer(pair.b));
             asked.push((run, self.command(run, Command::Ping { peer, timeout })));
         }
-        let waits = asked.clone();
+        let pings = asked.clone();
         self.run_until(timeout + Duration::from_millis(300), |world| {
             let open =
                 |(run, request): &(RunIx, _)| world.runs[run.0].waiting.contains_key(request);
-            !waits.iter().any(open)
+            !pings.iter().any(open)
         });
         for (run, request) in asked {
             let answered = self.runs[run.0].answered.get(&request);

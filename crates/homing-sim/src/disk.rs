@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 
 use homing_base::statement::SignedStatement;
 use homing_base::{Name, NodeId, Now, Record, Seq, Wall};
-use homing_core::audit::witness::{Fork, Held, WitnessWrite};
+use homing_core::audit::witness::{Fork, StoredCheckpoint, WitnessWrite};
 use homing_core::dht::{Contact, Reach};
 use homing_core::io::{Batch, Stored, StoredReferences, Write};
 
@@ -36,7 +36,7 @@ pub struct Disk {
     /// Published and kept references.
     pub references: StoredReferences,
     fleets: BTreeMap<Vec<u8>, Vec<u8>>,
-    heads: BTreeMap<String, Held>,
+    heads: BTreeMap<String, StoredCheckpoint>,
     /// Evidence of forked audit logs.
     pub forks: Vec<Fork>,
 }

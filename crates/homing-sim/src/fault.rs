@@ -22,7 +22,7 @@ impl std::fmt::Debug for Plan {
 
 /// The state that an agent keeps when it moves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Carry {
+pub enum MovedState {
     /// The whole home.
     Home,
     /// `identity.json` and the configuration; the store is lost.
@@ -101,7 +101,7 @@ impl World {
         self.wiped.insert(agent);
         // Undelivered revocations are lost with the store.
         self.pairs.retain(|pair| !(pair.ended && (pair.a == agent || pair.b == agent)));
-        self.move_to_new_ip(agent, kind, Carry::IdentityOnly);
+        self.move_to_new_ip(agent, kind, MovedState::IdentityOnly);
     }
 
     /// Kills a relay until `back` has passed or the faults end.
@@ -173,7 +173,7 @@ impl World {
     }
 
     /// Kills an agent and starts it with the same key on a new host behind `kind`.
-    pub fn move_to_new_ip(&mut self, agent: AgentIx, kind: NatKind, carry: Carry) -> RunIx {
+    pub fn move_to_new_ip(&mut self, agent: AgentIx, kind: NatKind, carry: MovedState) -> RunIx {
         self.kill(agent);
         let host = self.new_home(agent, kind, carry);
         self.start_on(agent, host, false)
@@ -181,16 +181,16 @@ impl World {
 
     /// Starts a second instance on a new host without stopping the first.
     pub fn start_twin(&mut self, agent: AgentIx, kind: NatKind, takeover: bool) -> RunIx {
-        let host = self.new_home(agent, kind, Carry::Home);
+        let host = self.new_home(agent, kind, MovedState::Home);
         self.start_on(agent, host, takeover)
     }
 
-    fn new_home(&mut self, agent: AgentIx, kind: NatKind, carry: Carry) -> HostIx {
+    fn new_home(&mut self, agent: AgentIx, kind: NatKind, carry: MovedState) -> HostIx {
         let old = self.identities[agent.0].host;
         let host = self.add_host(kind);
         let skew = self.network.host(old).clock.skew_ms;
         self.network.host_mut(host).clock.skew_ms = skew;
-        if carry == Carry::Home {
+        if carry == MovedState::Home {
             let home = self.homes.get(&(agent, old)).cloned().unwrap_or_default();
             self.homes.insert((agent, host), home);
         }

@@ -11,7 +11,8 @@ use homing_base::{AgentRecord, IdentityKey, InstanceId, Now, Seq, Wall, cbor};
 use homing_core::Message;
 use homing_core::io::{DialId, DialTarget, Door, Input, LinkId};
 use homing_core::message::{
-    Ask, AskKey, Candidates, EndpointProof, Hello, MESH_VERSION, Network as Measured, TrustSync,
+    Candidates, EndpointProof, Hello, LookupKey, LookupRequest, MESH_VERSION,
+    Network as Measurements, TrustSync,
 };
 
 use crate::link::Frame;
@@ -128,13 +129,14 @@ impl Hostile {
                 proof: None,
                 direct: Vec::new(),
                 relays: Vec::new(),
-                network: Measured::default(),
+                network: Measurements::default(),
                 port_prediction: None,
             })
             .encode(),
             7 => {
-                let key = AskKey::Name("agent-1".parse().expect("a label"));
-                Message::Ask(Ask { id: rng.below(10) as u32, key, delegated: Some(true) }).encode()
+                let key = LookupKey::Name("agent-1".parse().expect("a label"));
+                Message::Ask(LookupRequest { id: rng.below(10) as u32, key, delegated: Some(true) })
+                    .encode()
             }
             _ => Message::Echo(rng.number()).encode(),
         }

@@ -44,7 +44,7 @@ mod wheel;
 pub mod world;
 
 pub use clock::WorldTime;
-pub use fault::Carry;
+pub use fault::MovedState;
 pub use nat::NatKind;
 pub use random::Random;
 pub use run::{AgentIx, RunIx};

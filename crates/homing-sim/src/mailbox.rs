@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 
 use homing_base::{MessageId, NodeId, Topic};
-use homing_core::io::{Incoming, MessageWrite, Outgoing, Seen, StoredMessages};
+use homing_core::io::{Incoming, MessageWrite, Outgoing, StoredMessages, StoredReceipt};
 
 /// The outbox, inbox, replies and subscriptions, with a history of arrivals.
 #[derive(Clone, Debug, Default)]
 pub struct Mailbox {
     outgoing: BTreeMap<u64, Outgoing>,
     incoming: BTreeMap<u64, Incoming>,
-    seen: BTreeMap<(NodeId, MessageId), Seen>,
+    seen: BTreeMap<(NodeId, MessageId), StoredReceipt>,
     subscribers: BTreeMap<(NodeId, Topic), ()>,
     /// Received messages in the order they were stored, including duplicates.
     pub arrived: Vec<(NodeId, MessageId)>,

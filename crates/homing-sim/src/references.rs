@@ -25,7 +25,7 @@ use homing_core::{Answer, Failure};
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
-use crate::dht::value::SimPlace;
+use crate::dht::value::SimLocator;
 
 type Bytes = std::sync::Arc<[u8]>;
 
@@ -98,7 +98,7 @@ pub struct Availability {
 }
 
 enum Event {
-    Dht { to: usize, from: usize, message: Message<SimPlace, Bytes> },
+    Dht { to: usize, from: usize, message: Message<SimLocator, Bytes> },
     Note { to: usize, from: usize, note: ReferenceMessage },
     Wake { node: usize },
     Arrive { node: usize },
@@ -107,17 +107,17 @@ enum Event {
     Sample,
 }
 
-struct Running {
-    dht: Dht<SimPlace, Item>,
+struct RunningNode {
+    dht: Dht<SimLocator, Item>,
     references: References,
-    wants: BTreeMap<u64, (Slot, bool)>,
+    purposes: BTreeMap<u64, (Slot, bool)>,
     wake_at: u64,
 }
 
 struct Node {
     key: IdentityKey,
     disk: StoredReferences,
-    running: Option<Running>,
+    running: Option<RunningNode>,
 }
 
 struct World {
@@ -221,9 +221,9 @@ impl World {
         }
     }
 
-    fn contact(&self, node: usize) -> Contact<SimPlace> {
+    fn contact(&self, node: usize) -> Contact<SimLocator> {
         let handle = u32::try_from(node).expect("few nodes");
-        Contact { id: self.nodes[node].key.node_id(), place: SimPlace { handle, group: 0 } }
+        Contact { id: self.nodes[node].key.node_id(), place: SimLocator { handle, group: 0 } }
     }
 
     fn serves_the_dht(node: usize) -> bool {
@@ -243,10 +243,10 @@ impl World {
         let state = &mut self.nodes[node];
         let settings = ReferenceSettings { lifetime: self.scenario.lifetime, ..Default::default() };
         let (key, disk) = (state.key.clone(), state.disk.clone());
-        state.running = Some(Running {
+        state.running = Some(RunningNode {
             dht: Dht::new(config, me, Self::serves_the_dht(node), first, now),
             references: References::new(settings, key, false, disk, second, now),
-            wants: BTreeMap::new(),
+            purposes: BTreeMap::new(),
             wake_at: u64::MAX,
         });
         let up =
@@ -264,7 +264,7 @@ impl World {
 
     /// Links the owner to every keeper that is up.
     fn link(&mut self, node: usize) {
-        let standing = PeerRole { trusted: true, public: false };
+        let role = PeerRole { trusted: true, public: false };
         let others: Vec<usize> = match node {
             OWNER => self.keepers().collect(),
             _ if self.keepers().contains(&node) => vec![OWNER],
@@ -276,7 +276,7 @@ impl World {
             }
             for (here, there) in [(node, other), (other, node)] {
                 let peer = self.nodes[there].key.node_id();
-                self.refer(here, ReferencesInput::PeerUp { peer, standing });
+                self.refer(here, ReferencesInput::PeerUp { peer, role });
             }
         }
     }
@@ -293,7 +293,7 @@ impl World {
         }
     }
 
-    fn dht(&mut self, node: usize, input: DhtInput<SimPlace, Item>) {
+    fn dht(&mut self, node: usize, input: DhtInput<SimLocator, Item>) {
         let now = self.time();
         if let Some(running) = &mut self.nodes[node].running {
             running.dht.handle(now, input);
@@ -312,14 +312,14 @@ impl World {
     fn command(
         &mut self,
         node: usize,
-        want: Option<(Slot, bool)>,
-        command: DhtCommand<SimPlace, Item>,
+        purpose: Option<(Slot, bool)>,
+        command: DhtCommand<SimLocator, Item>,
     ) {
         self.next_command += 1;
         let (now, id) = (self.time(), self.next_command);
         let Some(running) = &mut self.nodes[node].running else { return };
-        if let Some(want) = want {
-            running.wants.insert(id, want);
+        if let Some(purpose) = purpose {
+            running.purposes.insert(id, purpose);
         }
         running.dht.handle(now, DhtInput::Command { id: CommandId(id), command });
         self.drain(node);
@@ -366,13 +366,13 @@ impl World {
         let plain = reference.unbound();
         for value in [plain, reference] {
             let slot = Slot::reference(&value);
-            let want = value.binding.is_some().then_some((slot, true));
+            let purpose = value.binding.is_some().then_some((slot, true));
             let value = Item::Reference(value.into());
-            self.command(node, want, DhtCommand::Put { slot, value, keep: false });
+            self.command(node, purpose, DhtCommand::Put { slot, value, keep: false });
         }
     }
 
-    fn on_dht(&mut self, node: usize, output: DhtOutput<SimPlace, Item>) {
+    fn on_dht(&mut self, node: usize, output: DhtOutput<SimLocator, Item>) {
         match output {
             DhtOutput::Send { to, message, .. } => {
                 let (to, delay) = (to.place.handle as usize, self.delay());
@@ -380,7 +380,7 @@ impl World {
             }
             DhtOutput::Done { id: CommandId(id), outcome, report } => {
                 let Some(running) = &mut self.nodes[node].running else { return };
-                let Some((slot, stored)) = running.wants.remove(&id) else { return };
+                let Some((slot, stored)) = running.purposes.remove(&id) else { return };
                 let input = match (stored, outcome) {
                     (true, Outcome::Stored { replicas, asked }) => {
                         ReferencesInput::Stored { slot, replicas, asked }

@@ -10,7 +10,7 @@ use homing_core::io::{
     Answer, Batch, Command, DialId, DialTarget, Door, EndpointFacts, Event as Notice, Failure,
     Input, LinkId, Output, RequestId, TrustState, Write,
 };
-use homing_core::message::Network as Measured;
+use homing_core::message::Network as Measurements;
 
 use crate::link::{Frame, LinkIx};
 use crate::run::{Attempt, CommandKind, CommandResult, PendingCommand, Process, RunIx};
@@ -264,7 +264,7 @@ impl World {
     }
 
     /// Reports a run's current reachability to its core.
-    pub(crate) fn tell_facts(&mut self, run: RunIx) {
+    pub(crate) fn report_facts(&mut self, run: RunIx) {
         if !self.runs[run.0].alive() {
             return;
         }
@@ -294,7 +294,7 @@ impl World {
             direct,
             publish_direct: !self.runs[run.0].two_doors(),
             online: self.identities[agent.0].relays.is_empty() || !reached.is_empty(),
-            network: Measured {
+            network: Measurements {
                 udp_v4: measured(kind.udp()),
                 udp_v6: measured(false),
                 mapping_varies: measured(kind.mapping_varies()),

@@ -10,7 +10,7 @@ use homing_core::io::{DhtSettings, GossipSettings};
 use serde::Serialize;
 
 use crate::error_log::ErrorLog;
-use crate::fault::Carry;
+use crate::fault::MovedState;
 use crate::link::{Loss, RelayIx};
 use crate::nat::NatKind;
 use crate::random::Random;
@@ -329,7 +329,7 @@ fn ask(world: &mut World, a: AgentIx, b: AgentIx, lifetime: Option<Duration>, mo
         world.plan(Duration::from_secs(2), move |w| ask(w, a, b, lifetime, more));
         return;
     }
-    world.befriend_for(a, b, lifetime);
+    world.establish_trust_for(a, b, lifetime);
     if more > 0 {
         world.plan(Duration::from_secs(4), move |w| {
             let ended =
@@ -370,7 +370,7 @@ fn apply_fault(
             world.plan(pause, move |w| w.start_if_down(victim));
         }
         Fault::Move => {
-            world.move_to_new_ip(victim, kind, Carry::Home);
+            world.move_to_new_ip(victim, kind, MovedState::Home);
         }
         Fault::Twin | Fault::Takeover => {
             world.start_twin(victim, kind, fault == Fault::Takeover);

@@ -289,7 +289,7 @@ impl World {
             Event::Idle(link) => self.idle(link),
             Event::Punch(link) => self.punch(link),
             Event::Attempt(run, dial, number) => self.attempt(run, dial, number),
-            Event::Facts(run) => self.tell_facts(run),
+            Event::Facts(run) => self.report_facts(run),
             Event::Log(run, news) => self.on_log(run, news),
             Event::Inspect(run) => self.inspect_run(run),
             Event::StreamKnock(stream) => self.authorize_stream(stream),

@@ -76,8 +76,8 @@ pub async fn deploy(
         }
     }
     let found: Option<Value> = chain.rpc.call("eth_getTransactionByHash", json!([hash])).await?;
-    let place = if found.is_some() { "is still pending" } else { "is unknown to the node" };
-    Err(AnchorError::Setting(format!("transaction {hash} {place} after five minutes")))
+    let state = if found.is_some() { "is still pending" } else { "is unknown to the node" };
+    Err(AnchorError::Setting(format!("transaction {hash} {state} after five minutes")))
 }
 
 /// Builds the deployment transaction within the cost limits.

@@ -28,7 +28,7 @@ use alloy_primitives::Address;
 
 pub use contract::{creation_code, deployed_code};
 pub use deploy::{Deployed, Terms, deploy};
-pub use online::{Standing, standing};
+pub use online::{BlockStatus, block_status};
 pub(crate) use receipt::confirm;
 pub use signer::{Account, KeySource};
 

@@ -6,27 +6,28 @@ use serde_json::json;
 use super::chain::Chain;
 use super::contract;
 use super::rpc::Rpc;
-use crate::{AnchorError, EvidenceError, Finding};
+use crate::{AnchorError, EvidenceError, VerifiedAnchor};
 
 /// The status of an anchor's block, according to one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Standing {
+pub struct BlockStatus {
     /// Whether the block is finalized.
     pub is_final: bool,
     /// The number of confirmations.
     pub depth: u64,
 }
 
-/// Checks `finding` and the expected `contract` against the node at `rpc_url`.
+/// Checks `verified_anchor` and the expected `contract` against the node at `rpc_url`.
 ///
 /// # Errors
 /// [`AnchorError::Evidence`] if the chain disagrees; other variants if the query fails.
-pub async fn standing(
+pub async fn block_status(
     rpc_url: &str,
-    finding: &Finding,
+    verified_anchor: &VerifiedAnchor,
     contract: [u8; 20],
-) -> Result<Standing, AnchorError> {
-    let Finding::Chain { chain_id, contract: said_by, owner, block, block_hash, .. } = finding
+) -> Result<BlockStatus, AnchorError> {
+    let VerifiedAnchor::Chain { chain_id, contract: said_by, owner, block, block_hash, .. } =
+        verified_anchor
     else {
         return Err(AnchorError::Setting("only EVM anchors can be looked up on a chain".into()));
     };
@@ -62,5 +63,5 @@ pub async fn standing(
         Err(AnchorError::Refused { .. }) => 0,
         number => number?,
     };
-    Ok(Standing { is_final: last_final >= *block, depth: head.saturating_sub(*block) })
+    Ok(BlockStatus { is_final: last_final >= *block, depth: head.saturating_sub(*block) })
 }

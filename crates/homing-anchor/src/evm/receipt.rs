@@ -11,7 +11,7 @@ use super::contract;
 use crate::evidence::Claim;
 use crate::journal::Subject;
 use crate::limits::{EVIDENCE_BYTES_MAX, PROOF_NODES_MAX};
-use crate::{EvidenceError, EvmEvidence, Finding, origin_hash};
+use crate::{EvidenceError, EvmEvidence, VerifiedAnchor, origin_hash};
 
 /// The type of the deposit transaction that opens every OP Stack block.
 const DEPOSIT_TYPE: u8 = 0x7e;
@@ -98,10 +98,10 @@ pub(crate) fn prove(
     (header, receipts): (&Header, &[RpcReceipt]),
     is_it: impl Fn(&contract::ContractEvent) -> bool,
 ) -> Result<Option<EvmEvidence>, EvidenceError> {
-    let Some(place) = receipts.iter().position(|r| r.transaction_hash == transaction) else {
+    let Some(index) = receipts.iter().position(|r| r.transaction_hash == transaction) else {
         return Ok(None);
     };
-    let receipt = &receipts[place];
+    let receipt = &receipts[index];
     let fits = |log: &RpcReceiptLog| {
         log.address == contract
             && contract::decode_event(&log.topics, &log.data).is_some_and(|decoded| is_it(&decoded))
@@ -113,7 +113,7 @@ pub(crate) fn prove(
         ));
     }
     let encoded: Vec<_> = receipts.iter().map(RpcReceipt::encoded).collect();
-    let (root, nodes) = trie(&encoded, place);
+    let (root, nodes) = trie(&encoded, index);
     if root != header.receipts_root {
         return Err(proof(
             "the receipts do not match the header; this chain's receipt format is not supported",
@@ -124,8 +124,8 @@ pub(crate) fn prove(
         contract: contract.into_array().into(),
         transaction: transaction.0.into(),
         header: alloy_rlp::encode(header).into(),
-        place: place as u64,
-        receipt: encoded[place].clone().into(),
+        index: index as u64,
+        receipt: encoded[index].clone().into(),
         proof: nodes.into_iter().map(|node| node.to_vec().into()).collect(),
         log: log as u64,
     };
@@ -135,14 +135,14 @@ pub(crate) fn prove(
     }
 }
 
-/// Returns the root of the receipts trie and the nodes from the root to index `place`.
-fn trie(receipts: &[Vec<u8>], place: usize) -> (B256, Vec<Bytes>) {
-    let key = |place: usize| Nibbles::unpack(alloy_rlp::encode(place));
+/// Returns the root of the receipts trie and the nodes from the root to index `index`.
+fn trie(receipts: &[Vec<u8>], index: usize) -> (B256, Vec<Bytes>) {
+    let key = |index: usize| Nibbles::unpack(alloy_rlp::encode(index));
     let mut leaves: Vec<_> =
-        receipts.iter().enumerate().map(|(place, bytes)| (key(place), bytes)).collect();
+        receipts.iter().enumerate().map(|(index, bytes)| (key(index), bytes)).collect();
     leaves.sort();
     let mut builder =
-        HashBuilder::default().with_proof_retainer(ProofRetainer::new(vec![key(place)]));
+        HashBuilder::default().with_proof_retainer(ProofRetainer::new(vec![key(index)]));
     for (key, bytes) in leaves {
         builder.add_leaf(key, bytes);
     }
@@ -156,7 +156,7 @@ pub(crate) fn confirm(
     evidence: &EvmEvidence,
     origin: &str,
     wanted: Claim<'_>,
-) -> Result<Finding, EvidenceError> {
+) -> Result<VerifiedAnchor, EvidenceError> {
     let header = Header::decode(&mut &evidence.header[..]).map_err(|e| format("header", &e))?;
     if alloy_rlp::encode(&header) != evidence.header[..] {
         return Err(EvidenceError::Format("the header has unknown fields".into()));
@@ -166,7 +166,7 @@ pub(crate) fn confirm(
     }
     let nodes: Vec<Bytes> =
         evidence.proof.iter().map(|node| Bytes::copy_from_slice(node)).collect();
-    let key = Nibbles::unpack(alloy_rlp::encode(evidence.place));
+    let key = Nibbles::unpack(alloy_rlp::encode(evidence.index));
     verify_proof(header.receipts_root, key, Some(evidence.receipt.to_vec()), &nodes)
         .map_err(|e| proof(&format!("the receipt is not in the block: {e}")))?;
     let receipt = receipt(&evidence.receipt)?;
@@ -174,7 +174,7 @@ pub(crate) fn confirm(
         return Err(proof("the transaction reverted"));
     }
     let owner = owner_of(evidence, &receipt, origin, wanted)?;
-    Ok(Finding::Chain {
+    Ok(VerifiedAnchor::Chain {
         chain_id: evidence.chain_id,
         contract: *evidence.contract,
         owner: owner.into_array(),

@@ -7,7 +7,7 @@ use super::chain::{Head, tag};
 use super::{EvmAnchor, Finality, discovery, receipt};
 use crate::journal::{Mark, Subject};
 use crate::limits::OPEN_MARKS_PER_ROUND_MAX;
-use crate::{Anchor, AnchorError, Evidence, Hold, Journal, Round};
+use crate::{Anchor, AnchorError, DeferralReason, Evidence, Journal, Round};
 
 #[async_trait]
 impl Anchor for EvmAnchor {
@@ -23,14 +23,14 @@ impl Anchor for EvmAnchor {
         let height: u64 = head.number.to();
         let (last, open) = (journal.final_before(u64::MAX)?, journal.open_marks(usize::MAX >> 1)?);
         if last.iter().chain(open.last()).any(|mark| mark.block > height) {
-            round.held = Some(Hold::NodeBehind);
+            round.held = Some(DeferralReason::NodeBehind);
             return Ok(round);
         }
         round.removed = self.remove_orphans(journal).await?;
         let nonce = self.chain.nonce(&tag(height)).await?;
         let is_settled = self.settle_transactions(journal, height, nonce).await?;
         if is_settled && !self.discover(journal, height, last_final, nonce).await? {
-            (round.held, round.again) = (Some(Hold::Reading), std::time::Duration::ZERO);
+            (round.held, round.again) = (Some(DeferralReason::Reading), std::time::Duration::ZERO);
         }
         // A block that yields no evidence is reported, but does not hold up later anchors.
         let confirmed = self.confirm_final(journal, last_final).await;

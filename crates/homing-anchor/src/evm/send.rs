@@ -7,7 +7,7 @@ use super::chain::Head;
 use super::{EvmAnchor, Mode, contract};
 use crate::journal::{SentTransaction, Subject};
 use crate::limits::IDLE_INTERVAL;
-use crate::{AnchorError, Hold, Journal, Point, Round};
+use crate::{AnchorError, DeferralReason, Journal, Point, Round};
 
 /// EIP-1559 fees, in wei per gas.
 #[derive(Clone, Copy)]
@@ -45,7 +45,7 @@ impl EvmAnchor {
         }
         if before.is_none() && self.chain.nonce("pending").await? > nonce {
             if !is_late(*self.foreign_since_ms.get_or_insert(now_ms)) {
-                round.held = Some(Hold::ForeignTransaction);
+                round.held = Some(DeferralReason::ForeignTransaction);
                 return Ok(());
             }
         } else {
@@ -129,7 +129,7 @@ impl EvmAnchor {
             asked = asked.max(before.fee + before.fee / 8 + 1);
         }
         if asked > ceiling {
-            round.held = Some(Hold::Fee { asked, ceiling });
+            round.held = Some(DeferralReason::Fee { asked, ceiling });
             return Ok(None);
         }
         // Twice the base fee: five full blocks raise it by a factor of 1.8 (EIP-1559).

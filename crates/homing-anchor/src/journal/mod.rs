@@ -78,7 +78,7 @@ pub struct Anchored {
 
 /// The journal's backlog and counters, for metrics and health.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Waiting {
+pub struct JournalStats {
     /// Log entries (points) or updates that no final mark covers.
     pub entries: u64,
     /// When the oldest of them was queued, in Unix milliseconds.
@@ -120,7 +120,7 @@ impl Journal {
     ///
     /// # Errors
     /// [`JournalError`].
-    pub fn want_point(
+    pub fn enqueue_point(
         &mut self,
         point: Point,
         note: &str,
@@ -142,7 +142,7 @@ impl Journal {
     ///
     /// # Errors
     /// [`JournalError::Gap`], [`JournalError::Full`].
-    pub fn want_updates(
+    pub fn enqueue_updates(
         &mut self,
         first: u64,
         updates: &[Update],
@@ -162,7 +162,7 @@ impl Journal {
     ///
     /// # Errors
     /// [`JournalError::Full`].
-    pub fn want_entries(
+    pub fn enqueue_entries(
         &mut self,
         entries: u64,
         updates: &[(u64, Update)],
@@ -287,7 +287,7 @@ impl Journal {
     ///
     /// # Errors
     /// [`JournalError::Sqlite`].
-    pub fn waiting(&self, points: bool) -> Result<Waiting, JournalError> {
+    pub fn waiting(&self, points: bool) -> Result<JournalStats, JournalError> {
         let anchored = self.reached(points, true)?;
         let wanted = match points {
             true => self.newest_point()?.map_or(0, |(point, _)| point.size),
@@ -299,7 +299,7 @@ impl Journal {
         };
         let since: Option<i64> = self.one(oldest, [int(anchored)], |row| row.get(0))?.flatten();
         let marks = self.one("SELECT count(*) FROM marks WHERE final = 1", [], |row| row.get(0))?;
-        Ok(Waiting {
+        Ok(JournalStats {
             entries: wanted.saturating_sub(anchored),
             since_ms: since.map(uint),
             anchored,

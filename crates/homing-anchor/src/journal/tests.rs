@@ -14,9 +14,9 @@ fn journal(dir: &tempfile::TempDir) -> Journal {
 fn numbers_of_updates_leave_no_gap() {
     let dir = tempfile::tempdir().unwrap();
     let mut journal = journal(&dir);
-    journal.want_updates(0, &[update(0), update(1)], 5).unwrap();
-    journal.want_updates(1, &[update(1), update(2)], 6).unwrap();
-    let gap = journal.want_updates(4, &[update(4)], 7);
+    journal.enqueue_updates(0, &[update(0), update(1)], 5).unwrap();
+    journal.enqueue_updates(1, &[update(1), update(2)], 6).unwrap();
+    let gap = journal.enqueue_updates(4, &[update(4)], 7);
     assert!(matches!(gap, Err(JournalError::Gap { expected: 3, got: 4 })), "{gap:?}");
     assert_eq!(journal.waiting(false).unwrap().since_ms, Some(5));
 }
@@ -26,8 +26,8 @@ fn a_smaller_checkpoint_does_not_replace_the_newest() {
     let dir = tempfile::tempdir().unwrap();
     let mut journal = journal(&dir);
     let (small, large) = (Point { size: 3, root: [3; 32] }, Point { size: 9, root: [9; 32] });
-    journal.want_point(large, "note", 1).unwrap();
-    journal.want_point(small, "note", 2).unwrap();
+    journal.enqueue_point(large, "note", 1).unwrap();
+    journal.enqueue_point(small, "note", 2).unwrap();
     assert_eq!(journal.newest_point().unwrap(), Some((large, 1)));
     assert_eq!(journal.waiting(true).unwrap().entries, 9);
 }
@@ -37,8 +37,8 @@ fn a_smaller_checkpoint_does_not_replace_the_newest() {
 fn updates_come_back_as_they_were() {
     let dir = tempfile::tempdir().unwrap();
     let mut journal = journal(&dir);
-    journal.want_updates(0, &[update(0), update(1)], 5).unwrap();
-    journal.want_updates(1, &[update(1), update(2)], 6).unwrap();
+    journal.enqueue_updates(0, &[update(0), update(1)], 5).unwrap();
+    journal.enqueue_updates(1, &[update(1), update(2)], 6).unwrap();
     let all = [update(0), update(1), update(2)];
     assert_eq!(journal.updates(0, 9).unwrap(), all, "known numbers are skipped");
 }
@@ -113,10 +113,10 @@ fn a_failed_write_changes_nothing_and_can_be_repeated() {
     for (pragma, normal) in [("max_page_count", 1 << 20), ("query_only", 0)] {
         let first = journal.updates_wanted().unwrap();
         journal.connection.pragma_update(None, pragma, 1).unwrap();
-        assert!(journal.want_updates(first, &[update(1); 100], 5).is_err(), "{pragma}");
+        assert!(journal.enqueue_updates(first, &[update(1); 100], 5).is_err(), "{pragma}");
         assert_eq!(journal.updates_wanted().unwrap(), first);
         journal.connection.pragma_update(None, pragma, normal).unwrap();
-        journal.want_updates(first, &[update(1); 100], 5).unwrap();
+        journal.enqueue_updates(first, &[update(1); 100], 5).unwrap();
         assert_eq!(journal.updates_wanted().unwrap(), first + 100);
     }
 }

@@ -20,7 +20,7 @@ use x509_cert::ext::pkix::ExtendedKeyUsage;
 
 use super::checkpoint_body;
 use super::parse::{ID_CT_TST_INFO, Token};
-use crate::{EvidenceError, Finding, Point};
+use crate::{EvidenceError, Point, VerifiedAnchor};
 
 /// id-kp-timeStamping, 1.3.6.1.5.5.7.3.8, as DER content.
 const TIME_STAMPING: &[u8] = &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x08];
@@ -73,7 +73,7 @@ pub(crate) fn confirm(
     origin: &str,
     point: &Point,
     authorities: &[Vec<u8>],
-) -> Result<Finding, EvidenceError> {
+) -> Result<VerifiedAnchor, EvidenceError> {
     verify(token, checkpoint_body(origin, point).as_bytes(), authorities)
 }
 
@@ -86,7 +86,7 @@ pub fn verify(
     token: &[u8],
     data: &[u8],
     authorities: &[Vec<u8>],
-) -> Result<Finding, EvidenceError> {
+) -> Result<VerifiedAnchor, EvidenceError> {
     let token = Token::parse(token).map_err(format)?;
     if token.imprint.hashed_message.as_bytes() != digest(token.imprint.hash_algorithm.oid, data)? {
         return Err(EvidenceError::Subject("the token covers different data".into()));
@@ -104,7 +104,7 @@ pub fn verify(
             check_path(der, &others, authorities, UnixTime::since_unix_epoch(token.time))?;
         }
     }
-    Ok(Finding::Authority {
+    Ok(VerifiedAnchor::Authority {
         name: certificate.tbs_certificate.subject.to_string(),
         trusted,
         serial: data_encoding::HEXLOWER.encode(&token.serial),

@@ -7,7 +7,7 @@ mod server;
 use std::time::Duration;
 
 use homing_anchor::tsa::{TsaAnchor, TsaConfig, authorities_from_pem, checkpoint_body};
-use homing_anchor::{Anchor, AnchorError, Evidence, EvidenceError, Finding, Journal, Point};
+use homing_anchor::{Anchor, AnchorError, Evidence, EvidenceError, Journal, Point, VerifiedAnchor};
 use server::{Authority, Behaviour, openssl};
 
 const ORIGIN: &str = "homing.example/log/1";
@@ -22,7 +22,7 @@ fn anchor(authority: &Authority, pem: &str) -> TsaAnchor {
 
 fn journal(authority: &Authority) -> Journal {
     let mut journal = Journal::open(&authority.path("anchor.db"), ORIGIN).unwrap();
-    journal.want_point(POINT, "", 1).unwrap();
+    journal.enqueue_point(POINT, "", 1).unwrap();
     journal
 }
 
@@ -42,13 +42,16 @@ async fn a_token_is_kept_and_both_we_and_openssl_accept_it() {
         assert_eq!(anchored.point, POINT);
         let roots =
             authorities_from_pem(&std::fs::read(authority.path("ca.pem")).unwrap()).unwrap();
-        let finding = evidence.confirm_point(ORIGIN, &POINT, &roots).unwrap();
-        let Finding::Authority { name, trusted: true, .. } = &finding else {
-            panic!("{finding:?}")
+        let verified_anchor = evidence.confirm_point(ORIGIN, &POINT, &roots).unwrap();
+        let VerifiedAnchor::Authority { name, trusted: true, .. } = &verified_anchor else {
+            panic!("{verified_anchor:?}")
         };
         assert!(name.contains("Test Authority"), "{name}");
         let unnamed = evidence.confirm_point(ORIGIN, &POINT, &[]).unwrap();
-        assert!(matches!(unnamed, Finding::Authority { trusted: false, .. }), "nobody was named");
+        assert!(
+            matches!(unnamed, VerifiedAnchor::Authority { trusted: false, .. }),
+            "nobody was named"
+        );
 
         // OpenSSL verifies the token against the checkpoint text.
         let Evidence::TimeStamp(stamp) = &evidence else { panic!() };
@@ -77,7 +80,7 @@ async fn no_byte_of_a_token_can_be_changed() {
     anchor(&authority, "ca.pem").round(&mut journal, 2).await.unwrap();
     let (_, evidence) = journal.evidence_of_entry(0).unwrap().expect("anchored");
     let roots = authorities_from_pem(&std::fs::read(authority.path("ca.pem")).unwrap()).unwrap();
-    let finding = evidence.confirm_point(ORIGIN, &POINT, &roots).unwrap();
+    let verified_anchor = evidence.confirm_point(ORIGIN, &POINT, &roots).unwrap();
     let other = Point { size: 4_712, ..POINT };
     assert!(matches!(
         evidence.confirm_point(ORIGIN, &other, &roots),
@@ -92,7 +95,7 @@ async fn no_byte_of_a_token_can_be_changed() {
             Evidence::from_bytes(&copy).and_then(|e| e.confirm_point(ORIGIN, &POINT, &roots));
         // Only version numbers and algorithm names are unsigned, and nothing depends on them.
         if let Ok(found) = read {
-            assert_eq!(found, finding, "byte {at} changed what the token says");
+            assert_eq!(found, verified_anchor, "byte {at} changed what the token says");
             harmless += 1;
         }
     }
@@ -142,11 +145,11 @@ async fn any_certificate_of_the_chain_works_as_the_ca_file_however_it_was_saved(
         let utf16 = edited.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let der = openssl(&authority.path(""), &["x509", "-in", name, "-outform", "DER"]).1;
         for file in [edited.into_bytes(), utf16, der] {
-            let finding =
+            let verified_anchor =
                 evidence.confirm_point(ORIGIN, &POINT, &authorities_from_pem(&file).unwrap());
             assert!(
-                matches!(finding, Ok(Finding::Authority { trusted: true, .. })),
-                "{name}: {finding:?}"
+                matches!(verified_anchor, Ok(VerifiedAnchor::Authority { trusted: true, .. })),
+                "{name}: {verified_anchor:?}"
             );
         }
     }
@@ -157,7 +160,7 @@ async fn requests_respect_the_interval() {
     let Some(authority) = Authority::start("request interval", "ec").await else { return };
     let (mut journal, mut anchor) = (journal(&authority), anchor(&authority, "ca.pem"));
     for (now_ms, sent) in [(1, 1), (600_000, 0), (600_001, 1)] {
-        journal.want_point(Point { size: POINT.size + now_ms, ..POINT }, "", now_ms).unwrap();
+        journal.enqueue_point(Point { size: POINT.size + now_ms, ..POINT }, "", now_ms).unwrap();
         assert_eq!(anchor.round(&mut journal, now_ms).await.unwrap().sent, sent);
     }
 }

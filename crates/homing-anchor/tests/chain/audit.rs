@@ -1,7 +1,7 @@
 //! Verification by an auditor who has only the evidence and the contract's address.
 
-use homing_anchor::evm::{Mode, standing};
-use homing_anchor::{Evidence, EvidenceError, Finding, Point};
+use homing_anchor::evm::{Mode, block_status};
+use homing_anchor::{Evidence, EvidenceError, Point, VerifiedAnchor};
 
 use crate::anvil::{Anvil, CHAIN_ID, binary};
 use crate::worker::{ORIGIN, Worker, config, contract, point, update, updates};
@@ -14,7 +14,7 @@ async fn evidence_holds_offline_and_the_chain_agrees() {
     let contract = contract(&chain, dir.path()).await;
     let config = config(&chain.url(), contract, dir.path(), Mode::Checkpoint);
     let mut worker = Worker::new(config, &dir.path().join("anchor.db"));
-    worker.journal.want_point(point(1_000), "", worker.now_ms).unwrap();
+    worker.journal.enqueue_point(point(1_000), "", worker.now_ms).unwrap();
     worker.finish(&chain, true).await;
     let (covered, evidence) =
         worker.journal.evidence_of_entry(17).unwrap().expect("entry 17 is covered");
@@ -24,30 +24,30 @@ async fn evidence_holds_offline_and_the_chain_agrees() {
 
     let bytes = evidence.to_bytes();
     let evidence = Evidence::from_bytes(&bytes).unwrap();
-    let finding = evidence.confirm_point(ORIGIN, &covered, &[]).unwrap();
-    let Finding::Chain { chain_id, contract: said_by, owner, .. } = &finding else {
-        panic!("{finding:?}")
+    let verified_anchor = evidence.confirm_point(ORIGIN, &covered, &[]).unwrap();
+    let VerifiedAnchor::Chain { chain_id, contract: said_by, owner, .. } = &verified_anchor else {
+        panic!("{verified_anchor:?}")
     };
     assert_eq!((*chain_id, *said_by, *owner), (CHAIN_ID, contract, worker.anchor.owner()));
     println!("evidence of a checkpoint: {} bytes", bytes.len());
 
-    let wrong = |result: Result<Finding, EvidenceError>| {
+    let wrong = |result: Result<VerifiedAnchor, EvidenceError>| {
         assert!(matches!(result, Err(EvidenceError::Subject(_))))
     };
     wrong(evidence.confirm_point("homing.example/log/2", &covered, &[]));
     wrong(evidence.confirm_point(ORIGIN, &Point { size: 999, ..covered }, &[]));
     wrong(evidence.confirm_point(ORIGIN, &Point { root: [0; 32], ..covered }, &[]));
 
-    let there = standing(&chain.url(), &finding, contract).await.unwrap();
+    let there = block_status(&chain.url(), &verified_anchor, contract).await.unwrap();
     assert!(there.depth >= 3, "{there:?}");
     assert!(
-        standing(&chain.url(), &finding, [7; 20]).await.is_err(),
+        block_status(&chain.url(), &verified_anchor, [7; 20]).await.is_err(),
         "another contract was expected"
     );
     let elsewhere = Anvil::start(&binary).await;
     elsewhere.mine(10).await;
     assert!(
-        standing(&elsewhere.url(), &finding, contract).await.is_err(),
+        block_status(&elsewhere.url(), &verified_anchor, contract).await.is_err(),
         "a chain without that block"
     );
 }
@@ -60,10 +60,10 @@ async fn no_byte_of_evidence_can_be_changed() {
     let contract = contract(&chain, dir.path()).await;
     let config = config(&chain.url(), contract, dir.path(), Mode::Update { batch: 3 });
     let mut worker = Worker::new(config, &dir.path().join("anchor.db"));
-    worker.journal.want_updates(0, &updates(0, 3), worker.now_ms).unwrap();
+    worker.journal.enqueue_updates(0, &updates(0, 3), worker.now_ms).unwrap();
     worker.finish(&chain, false).await;
     let evidence = worker.journal.evidence_of_update(2).unwrap().expect("update 2 is final");
-    let finding = evidence.confirm_update(ORIGIN, 2, &update(2)).unwrap();
+    let verified_anchor = evidence.confirm_update(ORIGIN, 2, &update(2)).unwrap();
     assert!(evidence.confirm_update(ORIGIN, 2, &update(1)).is_err(), "another update");
     assert!(evidence.confirm_update(ORIGIN, 3, &update(2)).is_err(), "another number");
 
@@ -76,11 +76,11 @@ async fn no_byte_of_evidence_can_be_changed() {
         let Ok(found) = read.confirm_update(ORIGIN, 2, &update(2)) else { continue };
         // No hash covers the chain ID, contract, transaction hash or log index. A changed header
         // yields a block that is not on the chain.
-        assert!(found != finding || read != evidence, "byte {at}");
-        if found != finding {
+        assert!(found != verified_anchor || read != evidence, "byte {at}");
+        if found != verified_anchor {
             assert!(
-                standing(&chain.url(), &found, contract).await.is_err()
-                    || is_hint(&found, &finding),
+                block_status(&chain.url(), &found, contract).await.is_err()
+                    || is_hint(&found, &verified_anchor),
                 "byte {at}"
             );
         }
@@ -90,15 +90,22 @@ async fn no_byte_of_evidence_can_be_changed() {
 }
 
 /// Returns whether only the unverified transaction hash differs.
-fn is_hint(found: &Finding, finding: &Finding) -> bool {
-    match (found.clone(), finding) {
+fn is_hint(found: &VerifiedAnchor, verified_anchor: &VerifiedAnchor) -> bool {
+    match (found.clone(), verified_anchor) {
         (
-            Finding::Chain { chain_id, contract, owner, block, block_hash, time_ms, .. },
-            Finding::Chain { transaction, .. },
+            VerifiedAnchor::Chain { chain_id, contract, owner, block, block_hash, time_ms, .. },
+            VerifiedAnchor::Chain { transaction, .. },
         ) => {
             let transaction = *transaction;
-            Finding::Chain { chain_id, contract, owner, transaction, block, block_hash, time_ms }
-                == *finding
+            VerifiedAnchor::Chain {
+                chain_id,
+                contract,
+                owner,
+                transaction,
+                block,
+                block_hash,
+                time_ms,
+            } == *verified_anchor
         }
         _ => false,
     }

@@ -1,7 +1,7 @@
 //! Chain and worker failures at the worst possible moments.
 
 use homing_anchor::evm::{Finality, Mode};
-use homing_anchor::{AnchorError, Hold};
+use homing_anchor::{AnchorError, DeferralReason};
 use serde_json::json;
 
 use crate::anvil::{Anvil, binary, number};
@@ -20,16 +20,16 @@ async fn a_chain_that_comes_back_without_its_last_blocks_gets_them_again() {
         config(&chain.url(), contract, dir.path(), UPDATES),
         &dir.path().join("anchor.db"),
     );
-    worker.journal.want_updates(0, &updates(0, 100), worker.now_ms).unwrap();
+    worker.journal.enqueue_updates(0, &updates(0, 100), worker.now_ms).unwrap();
     worker.finish(&chain, false).await;
     let state = chain.ask("anvil_dumpState", json!([])).await;
-    worker.journal.want_updates(100, &updates(100, 100), worker.now_ms).unwrap();
+    worker.journal.enqueue_updates(100, &updates(100, 100), worker.now_ms).unwrap();
     worker.finish(&chain, false).await;
 
     let port = chain.port;
     chain.kill();
     assert!(matches!(worker.round().await, Err(AnchorError::Away { .. })), "nobody answers");
-    worker.journal.want_updates(200, &updates(200, 100), worker.now_ms).unwrap();
+    worker.journal.enqueue_updates(200, &updates(200, 100), worker.now_ms).unwrap();
     assert_eq!(
         worker.journal.waiting(false).unwrap().entries,
         100,
@@ -57,8 +57,8 @@ async fn anchors_lost_in_a_reorg_are_sent_again() {
         let mut worker = Worker::new(config, &dir.path().join("anchor.db"));
         // One block each: sent in one round, seen in the next.
         for i in 0..10 {
-            worker.journal.want_updates(i, &updates(i, 1), worker.now_ms).unwrap();
-            worker.journal.want_point(point(i + 1), "", worker.now_ms).unwrap();
+            worker.journal.enqueue_updates(i, &updates(i, 1), worker.now_ms).unwrap();
+            worker.journal.enqueue_point(point(i + 1), "", worker.now_ms).unwrap();
             while worker.round().await.unwrap().sent == 0 {}
         }
         worker.round().await.unwrap();
@@ -95,10 +95,10 @@ async fn nothing_is_sent_above_the_ceilings_and_all_of_it_below() {
     let mut config = config(&chain.url(), contract, dir.path(), Mode::Update { batch: 100 });
     config.max_fee = 1;
     let mut worker = Worker::new(config.clone(), &journal);
-    worker.journal.want_updates(0, &updates(0, 100), worker.now_ms).unwrap();
+    worker.journal.enqueue_updates(0, &updates(0, 100), worker.now_ms).unwrap();
     let round = worker.round().await.unwrap();
     assert_eq!(round.sent, 0);
-    assert!(matches!(round.held, Some(Hold::Fee { ceiling: 1, .. })), "{:?}", round.held);
+    assert!(matches!(round.held, Some(DeferralReason::Fee { ceiling: 1, .. })), "{:?}", round.held);
 
     config.max_fee = 100 * GWEI;
     config.max_gas = 25_000;
@@ -122,7 +122,7 @@ async fn a_stuck_transaction_is_replaced_with_a_higher_fee() {
     let config = config(&chain.url(), contract, dir.path(), UPDATES);
     let mut worker = Worker::new(config, &dir.path().join("anchor.db"));
     chain.ask("evm_setAutomine", json!([false])).await;
-    worker.journal.want_updates(0, &updates(0, 1), worker.now_ms).unwrap();
+    worker.journal.enqueue_updates(0, &updates(0, 1), worker.now_ms).unwrap();
     assert_eq!(worker.round().await.unwrap().sent, 1);
     assert_eq!(worker.round().await.unwrap().sent, 0, "it is under way");
     worker.now_ms += 61_000;
@@ -147,11 +147,11 @@ async fn a_nonce_that_somebody_else_used_is_not_missed() {
     chain.ask("evm_setAutomine", json!([false])).await;
     let payment = json!([{ "from": owner, "to": owner, "value": "0x1" }]);
     chain.ask("eth_sendTransaction", payment).await;
-    worker.journal.want_updates(0, &updates(0, 1), worker.now_ms).unwrap();
+    worker.journal.enqueue_updates(0, &updates(0, 1), worker.now_ms).unwrap();
     let round = worker.round().await.unwrap();
     assert_eq!(
         (round.sent, round.held),
-        (0, Some(Hold::ForeignTransaction)),
+        (0, Some(DeferralReason::ForeignTransaction)),
         "it waits for the other one"
     );
     chain.ask("evm_setAutomine", json!([true])).await;
@@ -170,7 +170,7 @@ async fn two_workers_with_one_account_anchor_everything_once() {
     let mut workers =
         ["a.db", "b.db"].map(|name| Worker::new(config.clone(), &dir.path().join(name)));
     for worker in &mut workers {
-        worker.journal.want_updates(0, &updates(0, 300), worker.now_ms).unwrap();
+        worker.journal.enqueue_updates(0, &updates(0, 300), worker.now_ms).unwrap();
     }
     // Blocks are mined between rounds, so that both see the same chain in every round.
     chain.ask("evm_setAutomine", json!([false])).await;
@@ -216,7 +216,7 @@ async fn a_worker_that_dies_around_sending_neither_loses_nor_repeats() {
         let journal = dir.path().join("anchor.db");
         for i in 0..10 {
             let mut worker = Worker::new(config.clone(), &journal);
-            worker.journal.want_updates(i, &updates(i, 1), worker.now_ms).unwrap();
+            worker.journal.enqueue_updates(i, &updates(i, 1), worker.now_ms).unwrap();
             proxy.set(fail);
             assert!(
                 worker.round().await.is_err(),
@@ -239,11 +239,11 @@ async fn a_worker_that_lost_its_journal_finds_its_marks_on_the_chain() {
     let contract = contract(&chain, dir.path()).await;
     let config = config(&chain.url(), contract, dir.path(), Mode::Update { batch: 10 });
     let mut worker = Worker::new(config.clone(), &dir.path().join("a.db"));
-    worker.journal.want_updates(0, &updates(0, 55), worker.now_ms).unwrap();
+    worker.journal.enqueue_updates(0, &updates(0, 55), worker.now_ms).unwrap();
     worker.finish(&chain, false).await;
     drop(worker);
     let mut worker = Worker::new(config, &dir.path().join("b.db"));
-    worker.journal.want_updates(0, &updates(0, 60), worker.now_ms).unwrap();
+    worker.journal.enqueue_updates(0, &updates(0, 60), worker.now_ms).unwrap();
     worker.finish(&chain, false).await;
     assert_numbers(&chain, contract, 60).await;
     assert!(worker.journal.evidence_of_update(3).unwrap().is_some(), "evidence was made again");
@@ -257,17 +257,17 @@ async fn an_old_copy_and_another_history_are_reported_and_send_nothing() {
     let contract = contract(&chain, dir.path()).await;
     let config = config(&chain.url(), contract, dir.path(), Mode::Checkpoint);
     let mut worker = Worker::new(config.clone(), &dir.path().join("a.db"));
-    worker.journal.want_point(point(100), "", worker.now_ms).unwrap();
+    worker.journal.enqueue_point(point(100), "", worker.now_ms).unwrap();
     worker.finish(&chain, true).await;
 
     let mut old = Worker::new(config.clone(), &dir.path().join("b.db"));
-    old.journal.want_point(point(60), "", old.now_ms).unwrap();
+    old.journal.enqueue_point(point(60), "", old.now_ms).unwrap();
     let found = old.round().await;
     assert!(matches!(found, Err(AnchorError::Behind { anchored: 100, own: 60 })), "{found:?}");
 
     let mut other = Worker::new(config, &dir.path().join("c.db"));
     let forked = homing_anchor::Point { size: 100, root: [1; 32] };
-    other.journal.want_point(forked, "", other.now_ms).unwrap();
+    other.journal.enqueue_point(forked, "", other.now_ms).unwrap();
     let found = other.round().await;
     assert!(matches!(found, Err(AnchorError::Fork { size: 100 })), "{found:?}");
     assert_eq!(sizes(&chain, contract).await, [100]);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use homing_anchor::Hold;
+use homing_anchor::DeferralReason;
 use homing_anchor::evm::{EvmConfig, Mode};
 use homing_anchor::limits::IDLE_INTERVAL;
 use serde_json::{Value, json};
@@ -33,7 +33,7 @@ impl Fixture {
             EvmConfig { rpc_url, ..self.config.clone() },
             &self.dir.path().join(journal),
         );
-        worker.journal.want_updates(0, &updates(0, count), worker.now_ms).unwrap();
+        worker.journal.enqueue_updates(0, &updates(0, count), worker.now_ms).unwrap();
         worker
     }
 
@@ -80,7 +80,7 @@ async fn missing_events_cause_no_second_payment() {
 async fn a_syncing_or_pruned_node_erases_no_evidence() {
     let Some(fixture) = Fixture::start(&[]).await else { return };
     fixture.anchor("a.db", 4, honest()).await;
-    for (head, held) in [("0x1", Some(Hold::NodeBehind)), ("latest", None)] {
+    for (head, held) in [("0x1", Some(DeferralReason::NodeBehind)), ("latest", None)] {
         let head = fixture.chain.ask("eth_getBlockByNumber", json!([head, false])).await;
         let quirk = move |method: &str, params: &Value| {
             (method == "eth_getBlockByNumber")

@@ -17,7 +17,7 @@ async fn a_rejected_transaction_is_reported_and_resent() {
     let proxy = Proxy::start(chain.port).await;
     let config = config(&proxy.url(), contract, dir.path(), Mode::Update { batch: 4 });
     let mut worker = Worker::new(config, &dir.path().join("anchor.db"));
-    worker.journal.want_updates(0, &updates(0, 10), worker.now_ms).unwrap();
+    worker.journal.enqueue_updates(0, &updates(0, 10), worker.now_ms).unwrap();
     proxy.set(Fail::Refuse);
     for _ in 0..3 {
         let refused = worker.round().await;
@@ -40,8 +40,8 @@ async fn a_reverted_transaction_is_reported_and_repeated() {
         let contract = contract(&chain, dir.path()).await;
         let config = config(&chain.url(), contract, dir.path(), mode);
         let mut worker = Worker::new(config, &dir.path().join("anchor.db"));
-        worker.journal.want_point(point(10), "", worker.now_ms).unwrap();
-        worker.journal.want_updates(0, &updates(0, 10), worker.now_ms).unwrap();
+        worker.journal.enqueue_point(point(10), "", worker.now_ms).unwrap();
+        worker.journal.enqueue_updates(0, &updates(0, 10), worker.now_ms).unwrap();
         // After the estimate, swap the contract for one that always reverts.
         chain.ask("evm_setAutomine", json!([false])).await;
         assert_eq!(worker.round().await.unwrap().sent, 1);

@@ -14,7 +14,7 @@ async fn ten_thousand_updates_under_ten_checkpoints() {
     let config = config(&chain.url(), contract, dir.path(), Mode::Checkpoint);
     let mut worker = Worker::new(config, &dir.path().join("anchor.db"));
     for batch in 1..=10 {
-        worker.journal.want_point(point(batch * 1_000), "", worker.now_ms).unwrap();
+        worker.journal.enqueue_point(point(batch * 1_000), "", worker.now_ms).unwrap();
         worker.finish(&chain, true).await;
     }
     assert_eq!(sizes(&chain, contract).await, (1..=10).map(|b| b * 1_000).collect::<Vec<_>>());
@@ -38,7 +38,7 @@ async fn ten_thousand_updates_as_events_a_thousand_per_transaction() {
     for batch in 0..10 {
         worker
             .journal
-            .want_updates(batch * 1_000, &updates(batch * 1_000, 1_000), worker.now_ms)
+            .enqueue_updates(batch * 1_000, &updates(batch * 1_000, 1_000), worker.now_ms)
             .unwrap();
         worker.finish(&chain, false).await;
     }
@@ -68,7 +68,7 @@ async fn a_transaction_for_every_update() {
     let all = alone();
     for first in (0..all).step_by(1_000) {
         let some = updates(first, (all - first).min(1_000));
-        worker.journal.want_updates(first, &some, worker.now_ms).unwrap();
+        worker.journal.enqueue_updates(first, &some, worker.now_ms).unwrap();
         worker.finish(&chain, false).await;
     }
     assert_numbers(&chain, contract, all).await;

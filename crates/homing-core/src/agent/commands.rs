@@ -8,13 +8,13 @@ use homing_base::record::CardRef;
 use homing_base::{InstanceId, Mono, Name, NodeId, Now, Scope, Seq, Service, StatementKind, Wall};
 
 use super::Agent;
-use super::lookups::Located;
+use super::lookups::LocalResolution;
 use super::pending::{Echoes, Stage};
 use crate::io::{
     Answer, Command, Failure, LinkId, Output, PeerHint, PeerRef, RequestId, TrustState, Write,
 };
 use crate::limits::{ALIASES_MAX, COMMANDS_MAX, LOOKUP_TIMEOUT_JOINING, SEEDS_MAX};
-use crate::message::{AskKey, ByeReason, Refusal};
+use crate::message::{ByeReason, LookupKey, Refusal};
 use crate::names::NameMatch;
 use crate::resolve::FinishedLookup;
 use crate::trust::access::{scope_of, services_of, union};
@@ -94,9 +94,9 @@ impl Agent {
     ) {
         let Some(reference) = command.peer().cloned() else { return };
         match self.locate(&reference) {
-            Located::Found(found) => self.run(now, request, command, found, ends, None),
-            Located::Failed(failure) => self.reply(request, Err(failure)),
-            Located::Ask(key) => {
+            LocalResolution::Found(found) => self.run(now, request, command, found, ends, None),
+            LocalResolution::Failed(failure) => self.reply(request, Err(failure)),
+            LocalResolution::Lookup(key) => {
                 if self.look_up(now, &key) {
                     let command = Box::new(command);
                     return self.wait(now, request, Stage::Find { reference, command }, ends);
@@ -167,7 +167,7 @@ impl Agent {
     ) {
         self.wait(now, request, stage, ends);
         self.add_contact(now, peer);
-        self.hurry(now.mono, peer);
+        self.skip_backoff(now.mono, peer);
     }
 
     fn resolve(
@@ -184,7 +184,7 @@ impl Agent {
             let outcome = own.ok_or(Failure::NotFound { what, asked: 0 });
             return self.reply(request, outcome.map(|record| Answer::local(now, record)));
         }
-        let key = AskKey::NodeId(peer);
+        let key = LookupKey::NodeId(peer);
         let is_known = self.known.valid(now, peer).is_some();
         // Serve the known record now, and refresh it unless the peer pushes its own updates.
         let asks = !self.links.is_connected(peer) && finished.is_none() && self.look_up(now, &key);

@@ -14,7 +14,7 @@ use super::Agent;
 use crate::io::{DialError, DialId, DialTarget, Door, LinkId, Output, PeerHint, PeerRef};
 use crate::limits::{DIALS_MAX, MAIN_DIAL_DELAY, SEEDS_MAX, TRUSTED_CONNECTED_MAX};
 use crate::links::redial::{Goal, Redial, backoff};
-use crate::message::AskKey;
+use crate::message::LookupKey;
 
 /// A configured relay or peer to join through.
 #[derive(Clone, Debug)]
@@ -107,8 +107,8 @@ impl Agent {
         match named {
             PeerRef::NodeId(id) => *id == peer,
             PeerRef::Address(address) => address.matches(&peer),
-            PeerRef::Member(_) => self.meaning(self.last, named) == Ok(peer),
-            PeerRef::Name(name) => match self.meaning(self.last, named) {
+            PeerRef::Member(_) => self.resolve_locally(self.last, named) == Ok(peer),
+            PeerRef::Name(name) => match self.resolve_locally(self.last, named) {
                 Ok(id) => id == peer,
                 Err(_) => {
                     let record = self.known.record(peer);
@@ -134,7 +134,7 @@ impl Agent {
         let mut goals: BTreeSet<Goal> =
             peers.filter(|peer| *peer != self.me).map(Goal::Peer).collect();
         goals.extend((0..self.seeds.len()).map(Goal::Seed));
-        let contacts = self.contacts().filter(|peer| self.links.has_lasting(*peer));
+        let contacts = self.contacts().filter(|peer| self.links.has_persistent(*peer));
         let admitted = trusted.into_iter().chain(contacts);
         let doors = admitted.filter(|p| self.candidates.contains_key(p) && self.links.carries(*p));
         goals.extend(doors.map(Goal::Main));
@@ -144,7 +144,7 @@ impl Agent {
     fn is_reached(&self, goal: Goal) -> bool {
         match goal {
             Goal::Peer(peer) => self.links.carries(peer),
-            Goal::Main(peer) => self.main_link(peer).is_some_and(|l| !l.liveness.is_doubted()),
+            Goal::Main(peer) => self.main_link(peer).is_some_and(|l| !l.liveness.is_suspected()),
             Goal::Dht(_) => true,
             Goal::Seed(index) => self.seeds[index]
                 .peer
@@ -155,8 +155,8 @@ impl Agent {
     /// Returns the link between the main doors, or the most recently active one if there are two.
     pub(super) fn main_link(&self, peer: NodeId) -> Option<&crate::links::Link> {
         let endpoint = self.candidates.get(&peer)?.endpoint;
-        let links = self.links.of(peer).filter(|l| l.main_here && l.remote == endpoint);
-        links.max_by_key(|l| (!l.liveness.is_doubted(), l.is_confirmed(), l.liveness.heard))
+        let links = self.links.of(peer).filter(|l| l.local_main && l.remote == endpoint);
+        links.max_by_key(|l| (!l.liveness.is_suspected(), l.is_confirmed(), l.liveness.heard))
     }
 
     pub(super) fn reconcile_goals(&mut self, now: Now) {
@@ -191,22 +191,22 @@ impl Agent {
             Goal::Dht(_) => Vec::new(),
         };
         let redial = &self.goals[&goal];
-        routes.retain(|(target, _)| !redial.is_flying(target));
+        routes.retain(|(target, _)| !redial.is_in_flight(target));
         // DHT dials have their own limit, so they never delay trusted peers.
-        let flying = self.dials.values().filter(|goal| !matches!(goal, Goal::Dht(_))).count();
-        if flying + routes.len() > DIALS_MAX {
-            let later = now.mono.after(self.chance.jitter(Duration::from_millis(100)));
+        let in_flight = self.dials.values().filter(|goal| !matches!(goal, Goal::Dht(_))).count();
+        if in_flight + routes.len() > DIALS_MAX {
+            let later = now.mono.after(self.rng.jitter(Duration::from_millis(100)));
             return self.with_goal(goal, |redial| redial.put_off(later));
         }
         let descriptions: Vec<String> =
             routes.iter().map(|(_, descriptions)| descriptions.clone()).collect();
         let dials: Vec<_> = routes.into_iter().map(|(target, _)| self.dial(goal, target)).collect();
         let asked = match goal {
-            Goal::Peer(peer) => self.look_up(now, &AskKey::NodeId(peer)),
+            Goal::Peer(peer) => self.look_up(now, &LookupKey::NodeId(peer)),
             _ => false,
         };
         let wait = backoff(self.goals[&goal].failures() + 1);
-        let wait = self.chance.jitter(wait);
+        let wait = self.rng.jitter(wait);
         self.with_goal(goal, |redial| {
             redial.tried.extend(descriptions);
             redial.tried.extend(asked.then(|| "a record lookup at neighbours".to_owned()));
@@ -333,14 +333,14 @@ impl Agent {
         }
         let Some(redial) = self.goals.get(&goal) else { return };
         if redial.owns(dial) {
-            let wait = self.chance.jitter(backoff(redial.failures() + 1));
+            let wait = self.rng.jitter(backoff(redial.failures() + 1));
             self.with_goal(goal, |redial| redial.on_failed(now.mono, dial, wait));
         }
     }
 
     pub(super) fn on_dial_succeeded(&mut self, dial: DialId, peer: NodeId) {
         let Some(goal) = self.dials.remove(&dial) else { return };
-        self.with_goal(goal, |redial| redial.on_landed(dial));
+        self.with_goal(goal, |redial| redial.on_connected(dial));
         if let Goal::Seed(index) = goal {
             self.seeds[index].peer = Some(peer);
             self.dirty = true;
@@ -352,23 +352,23 @@ impl Agent {
 
     pub(super) fn on_goal_lost(&mut self, now: Now, goal: Goal, was_stable: bool) {
         let Some(redial) = self.goals.get(&goal) else { return };
-        let wait = self.chance.jitter(backoff(redial.failures() + 1));
+        let wait = self.rng.jitter(backoff(redial.failures() + 1));
         self.with_goal(goal, |redial| redial.on_lost(now.mono, was_stable, wait));
     }
 
     /// Skips the backoff for a peer that a user is waiting for, unless a dial is in flight.
-    pub(super) fn hurry(&mut self, now: Mono, peer: NodeId) {
+    pub(super) fn skip_backoff(&mut self, now: Mono, peer: NodeId) {
         self.with_goal(Goal::Peer(peer), |redial| {
             if !redial.has_fresh_dials(now) {
-                redial.hurry(now);
+                redial.skip_backoff(now);
             }
         });
     }
 
     pub(super) fn redial_all(&mut self, now: Now) {
         for redial in self.goals.values_mut() {
-            redial.doubt_flights();
-            redial.hurry(now.mono);
+            redial.allow_redial();
+            redial.skip_backoff(now.mono);
         }
         self.dirty = true;
     }
@@ -378,7 +378,7 @@ impl Agent {
         self.active()
             && (0..self.seeds.len()).any(|index| {
                 let redial = self.goals.get(&Goal::Seed(index));
-                !self.is_reached(Goal::Seed(index)) && redial.is_none_or(|r| !r.seasoned)
+                !self.is_reached(Goal::Seed(index)) && redial.is_none_or(|r| !r.attempted)
             })
     }
 
@@ -390,7 +390,7 @@ impl Agent {
             && tried(Goal::Peer(peer))
             && seeds.is_empty()
             && self.routes_to(now, peer).is_empty()
-            && !self.resolver.is_flying(&AskKey::NodeId(peer))
+            && !self.resolver.is_in_flight(&LookupKey::NodeId(peer))
             && !self.is_joining()
             && self.own.record().is_some()
     }

@@ -15,7 +15,9 @@ use super::{Agent, MainDoor};
 use crate::io::{Event, LinkId, Output, TrustState, Write};
 use crate::limits::{ANSWER_RECORDS_MAX, WATCHES_MAX};
 use crate::links::hello;
-use crate::message::{Ask, AskAnswer, AskKey, ByeReason, Candidates, EchoReply, Message, Refusal};
+use crate::message::{
+    ByeReason, Candidates, EchoReply, LookupKey, LookupRequest, LookupResponse, Message, Refusal,
+};
 
 impl Agent {
     pub(super) fn on_message(&mut self, now: Now, id: LinkId, message: Message) {
@@ -138,7 +140,7 @@ impl Agent {
         self.drop_duplicates(now, peer);
     }
 
-    fn on_ask(&mut self, now: Now, id: LinkId, peer: NodeId, ask: &Ask) {
+    fn on_ask(&mut self, now: Now, id: LinkId, peer: NodeId, ask: &LookupRequest) {
         if !self.settings.public && !self.is_admitted(now, peer) {
             return;
         }
@@ -147,20 +149,20 @@ impl Agent {
             return;
         }
         self.counters.asks_answered += 1;
-        self.send(id, Message::Answer(AskAnswer { id: ask.id, records }));
+        self.send(id, Message::Answer(LookupResponse { id: ask.id, records }));
     }
 
-    pub(super) fn records_for(&self, now: Now, key: &AskKey) -> Vec<minicbor::bytes::ByteVec> {
+    pub(super) fn records_for(&self, now: Now, key: &LookupKey) -> Vec<minicbor::bytes::ByteVec> {
         let own = self.own.superseded().or(self.own.record());
         let mut found: Vec<&homing_base::Record> = Vec::new();
         match key {
-            AskKey::NodeId(id) => found.extend(self.known.valid(now, *id)),
-            AskKey::Address(prefix) => {
+            LookupKey::NodeId(id) => found.extend(self.known.valid(now, *id)),
+            LookupKey::Address(prefix) => {
                 found.extend(
                     self.known.by_address(*prefix).and_then(|id| self.known.valid(now, id)),
                 );
             }
-            AskKey::Name(name) => {
+            LookupKey::Name(name) => {
                 let ids = self.known.claimants(now, name);
                 found.extend(ids.into_iter().filter_map(|id| self.known.valid(now, id)));
             }

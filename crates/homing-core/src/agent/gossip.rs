@@ -18,7 +18,7 @@ use crate::io::{
     Answer, Batch, Event, Failure, GossipSettings, GossipView, LinkId, Output, Settings, Write,
 };
 use crate::limits::ANSWER_RECORDS_MAX;
-use crate::message::{AskKey, Message};
+use crate::message::{LookupKey, Message};
 
 pub(super) const PROTOCOL: Protocol = Protocol {
     payload: |message| if let Message::Gossip(bytes) = message { Some(bytes) } else { None },
@@ -45,8 +45,8 @@ impl GossipState {
     ) -> Option<Box<Self>> {
         let GossipSettings { round } = settings.gossip?;
         let usual = Config::of(settings.public);
-        let round_restless = usual.round_restless.min(round);
-        let config = Config { round, round_restless, ..usual };
+        let round_fast = usual.round_fast.min(round);
+        let config = Config { round, round_fast, ..usual };
         let mut gossip = Gossip::new(config, me, seed, now);
         gossip.restore(now, stored.into_iter().filter(|(record, _)| record.node_id() != me));
         Some(Box::new(Self { machine: gossip, up: BTreeSet::new() }))
@@ -75,7 +75,8 @@ impl Agent {
     fn gossip_link(&self, now: Now, peer: NodeId) -> Option<LinkId> {
         let may = self.settings.public || self.is_neighbour(peer) || self.is_admitted(now, peer);
         let main = self.candidates.get(&peer).map(|door| door.endpoint);
-        let link = self.links.best(peer, main).filter(|_| may && self.links.has_lasting(peer))?;
+        let link =
+            self.links.best(peer, main).filter(|_| may && self.links.has_persistent(peer))?;
         (!link.brief && link.last_sent.record.is_some()).then_some(link.id)
     }
 
@@ -217,10 +218,10 @@ impl Agent {
         }
         self.learn_memberships(now, &record, Interest::Incidental);
         self.outputs.push_back(Output::Heard { record: Box::new(record.clone()), from, hops });
-        let by_name = record.name.clone().filter(|_| !record.is_withdrawn()).map(AskKey::Name);
-        let by_id = [AskKey::NodeId(peer), AskKey::Address(Address::of(&peer).prefix())];
-        let mut sought: Vec<AskKey> = by_id.into_iter().chain(by_name).collect();
-        sought.retain(|key| self.resolver.is_flying(key) && self.is_answer(key, &record));
+        let by_name = record.name.clone().filter(|_| !record.is_withdrawn()).map(LookupKey::Name);
+        let by_id = [LookupKey::NodeId(peer), LookupKey::Address(Address::of(&peer).prefix())];
+        let mut sought: Vec<LookupKey> = by_id.into_iter().chain(by_name).collect();
+        sought.retain(|key| self.resolver.is_in_flight(key) && self.is_answer(key, &record));
         if self.is_related(peer) || !sought.is_empty() {
             sought.iter().for_each(|key| self.resolver.on_gossip(key));
             self.accept_record(now, record, None);
@@ -242,17 +243,17 @@ impl Agent {
     }
 
     /// Returns the gossiped records that match `key`, without tombstones.
-    pub(super) fn gossiped_about(&self, key: &AskKey) -> Vec<Record> {
+    pub(super) fn gossiped_about(&self, key: &LookupKey) -> Vec<Record> {
         let Some(gossip) = self.gossip.as_deref().filter(|_| self.active()) else {
             return Vec::new();
         };
         let table = gossip.machine.table();
         let ids = match key {
-            AskKey::NodeId(id) => vec![*id],
-            AskKey::Address(prefix) => {
+            LookupKey::NodeId(id) => vec![*id],
+            LookupKey::Address(prefix) => {
                 table.by_address(&Address::from_prefix(*prefix)).into_iter().collect()
             }
-            AskKey::Name(name) => table.claimants(self.last, name),
+            LookupKey::Name(name) => table.claimants(self.last, name),
         };
         let records = ids.iter().filter_map(|id| self.gossiped(id));
         let live = records.filter(|r| !r.is_withdrawn() && r.node_id() != self.me);
@@ -261,7 +262,7 @@ impl Agent {
 
     /// Copies matching gossiped records to the local table and returns whether one answers the
     /// lookup.
-    pub(super) fn find_in_gossip(&mut self, now: Now, key: &AskKey) -> bool {
+    pub(super) fn find_in_gossip(&mut self, now: Now, key: &LookupKey) -> bool {
         let records = self.gossiped_about(key);
         let found = records.iter().any(|record| self.is_answer(key, record));
         if found {

@@ -14,19 +14,19 @@ use crate::limits::{
 use crate::links::hello::{self, HelloError};
 use crate::links::liveness::Verdict;
 use crate::links::redial::Goal;
-use crate::links::{Link, Proven, duplicates};
+use crate::links::{Link, PeerIdentity, duplicates};
 use crate::message::{ByeReason, Hello, MESH_VERSION, Message};
-use crate::records::known::Freshness;
+use crate::records::cache::Freshness;
 use homing_base::{Mono, NodeId};
 
 impl Agent {
     pub(super) fn on_link_up(&mut self, now: Now, up: LinkUp) {
         self.dirty = true;
         let two_doors = self.settings.main != self.settings.instance;
-        let main_here = !two_doors || up.door == crate::io::Door::Main;
+        let local_main = !two_doors || up.door == crate::io::Door::Main;
         let crowded = self.links.len() >= LINKS_MAX
             || (up.dial.is_none() && self.links.unproven_inbound() >= LINKS_UNPROVEN_MAX);
-        self.links.insert(Link::new(now.mono, up, main_here));
+        self.links.insert(Link::new(now.mono, up, local_main));
         if self.stopped {
             self.close(now, up.link, ByeReason::Stopping);
         } else if crowded {
@@ -50,7 +50,7 @@ impl Agent {
         let hello = Hello {
             version: MESH_VERSION,
             record: record.bytes().to_vec(),
-            proof: self.main_proof.clone().filter(|_| link.main_here),
+            proof: self.main_proof.clone().filter(|_| link.local_main),
             public: self.settings.public.then_some(true),
             software: Some(self.settings.software.clone()),
             dht,
@@ -142,12 +142,17 @@ impl Agent {
     fn on_proven(&mut self, now: Now, id: LinkId, record: &Record, public: bool) {
         let peer = record.node_id();
         let Some((dial, remote)) = self.links.link(id).map(|l| (l.dial, l.remote)) else { return };
-        let is_first = !self.links.has_lasting(peer) && !self.is_brief(id);
+        let is_first = !self.links.has_persistent(peer) && !self.is_brief(id);
         if let Err(reason) = self.room_for(peer, id) {
             return self.close(now, id, reason);
         }
-        let proven =
-            Proven { peer, instance: record.instance, public, at: now.mono, confirmed: false };
+        let proven = PeerIdentity {
+            peer,
+            instance: record.instance,
+            public,
+            at: now.mono,
+            confirmed: false,
+        };
         self.links.prove(id, proven);
         self.counters.links_proven += 1;
         self.last_seen.insert(peer, now.wall);
@@ -182,7 +187,7 @@ impl Agent {
         if self.settings.public || self.is_brief(id) || self.is_related(peer) {
             return Ok(());
         }
-        let lasting = self.links.peers().filter(|p| self.links.has_lasting(*p));
+        let lasting = self.links.peers().filter(|p| self.links.has_persistent(*p));
         let strangers = lasting.filter(|p| !self.is_related(*p)).count();
         if strangers >= LINKS_STRANGERS_MAX { Err(ByeReason::Overload) } else { Ok(()) }
     }
@@ -217,7 +222,8 @@ impl Agent {
     pub(super) fn drop_link(&mut self, now: Now, id: LinkId, reason: &str) {
         let Some(link) = self.links.remove(id) else { return };
         self.dirty = true;
-        let was_shown = !link.brief && link.proven.is_some_and(|p| !self.links.has_lasting(p.peer));
+        let was_shown =
+            !link.brief && link.proven.is_some_and(|p| !self.links.has_persistent(p.peer));
         self.resolver.on_link_gone(id);
         if self.links.iter().all(|other| other.remote != link.remote) {
             self.admission.on_link_gone(link.remote);
@@ -268,7 +274,7 @@ impl Agent {
 
     /// Probes silent links and closes dead, unauthenticated and unneeded ones.
     pub(super) fn tick_links(&mut self, now: Now) {
-        let count = self.links.lasting();
+        let count = self.links.persistent_count();
         let mut unneeded = Vec::new();
         let (mut dead, mut probes, mut late) = (Vec::new(), Vec::new(), Vec::new());
         for link in self.links.iter_mut() {
@@ -287,11 +293,11 @@ impl Agent {
             match link.liveness.verdict(now.mono, count) {
                 Verdict::Dead => dead.push(link.id),
                 Verdict::Probe => probes.push(link.id),
-                Verdict::Doubt => {
-                    link.liveness.doubt();
+                Verdict::Suspect => {
+                    link.liveness.suspect();
                     self.dirty = true;
                 }
-                Verdict::Fine => {}
+                Verdict::Healthy => {}
             }
             if link.idle_since.is_some_and(|at| now.mono.since(at) >= LINK_IDLE) {
                 unneeded.push(link.id);
@@ -309,7 +315,7 @@ impl Agent {
     }
 
     fn probe(&mut self, now: Now, id: LinkId) {
-        let token = self.chance.token();
+        let token = self.rng.token();
         if let Some(link) = self.links.link_mut(id) {
             link.liveness.on_probe(now.mono, token);
             self.send(id, Message::Ping(token));
@@ -318,7 +324,7 @@ impl Agent {
 
     /// Probes every link after a suspend, ignoring the silence so far.
     pub(super) fn probe_all(&mut self, now: Now) {
-        self.links.iter_mut().for_each(|link| link.liveness.forgive(now.mono));
+        self.links.iter_mut().for_each(|link| link.liveness.restart_timers(now.mono));
         self.probe_proven(now);
     }
 
@@ -356,7 +362,7 @@ impl Agent {
     }
 
     pub(super) fn links_deadline(&self, now: Now) -> Option<Mono> {
-        let count = self.links.lasting();
+        let count = self.links.persistent_count();
         let of = |link: &Link| match link.proven {
             None => link.up_at.after(HELLO_TIMEOUT),
             Some(_) if link.brief => {

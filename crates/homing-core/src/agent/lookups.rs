@@ -11,26 +11,28 @@ use crate::io::{Failure, Layer, LinkId, PeerRef};
 use crate::limits::{
     ANSWER_RECORDS_MAX, LOOKUP_NEIGHBOURS_MAX, LOOKUP_TIMEOUT, LOOKUP_TIMEOUT_JOINING,
 };
-use crate::message::{AskAnswer, AskKey, Message};
+use crate::message::{LookupKey, LookupResponse, Message};
 use crate::names::{self, Claims, NameMatch};
 use crate::resolve::FinishedLookup;
 
 /// The result of resolving a reference locally.
-pub(super) enum Located {
+pub(super) enum LocalResolution {
     /// The reference identifies this peer.
     Found(NameMatch),
     /// A network lookup is needed.
-    Ask(AskKey),
+    Lookup(LookupKey),
     /// The reference cannot be resolved, even with a lookup.
     Failed(Failure),
 }
 
 impl Agent {
-    pub(super) fn locate(&self, reference: &PeerRef) -> Located {
+    pub(super) fn locate(&self, reference: &PeerRef) -> LocalResolution {
         match (self.decide(self.last, reference, 0), reference) {
-            (Ok(meaning), _) if meaning.settled => Located::Found(meaning),
-            (Ok(_) | Err(Failure::NotFound { .. }), _) => Located::Ask(ask_key(reference)),
-            (Err(failure), _) => Located::Failed(failure),
+            (Ok(meaning), _) if meaning.settled => LocalResolution::Found(meaning),
+            (Ok(_) | Err(Failure::NotFound { .. }), _) => {
+                LocalResolution::Lookup(lookup_key(reference))
+            }
+            (Err(failure), _) => LocalResolution::Failed(failure),
         }
     }
 
@@ -55,7 +57,7 @@ impl Agent {
                 ids.find(|id| address.matches(id)).map(settled).ok_or_else(not_found)
             }
             PeerRef::Name(name) => {
-                if let Some(meaning) = self.names.meaning(name, &self.claims(now, name))? {
+                if let Some(meaning) = self.names.resolve_locally(name, &self.claims(now, name))? {
                     return Ok(meaning);
                 }
                 let ids = self.known_ids().into_iter().chain([self.me]);
@@ -113,8 +115,8 @@ impl Agent {
 
     /// Starts or joins a lookup of `key`; returns `false` if no node can be asked or a miss is
     /// cached.
-    pub(super) fn look_up(&mut self, now: Now, key: &AskKey) -> bool {
-        if self.resolver.is_flying(key) {
+    pub(super) fn look_up(&mut self, now: Now, key: &LookupKey) -> bool {
+        if self.resolver.is_in_flight(key) {
             return true;
         }
         let neighbours = self.neighbours(now);
@@ -127,14 +129,14 @@ impl Agent {
         }
         let patience = if joining { LOOKUP_TIMEOUT_JOINING } else { LOOKUP_TIMEOUT };
         let patience = if alone { Duration::ZERO } else { patience };
-        let is_known = matches!(key, AskKey::NodeId(id) if self.known.valid(now, *id).is_some());
+        let is_known = matches!(key, LookupKey::NodeId(id) if self.known.valid(now, *id).is_some());
         let gossips = self.gossip.is_some();
         let first = if gossips { Layer::Gossip } else { Layer::Neighbours };
         if !self.resolver.begin(now.mono, key, first, patience, is_known) {
             return false;
         }
         // A name can have several claimants, so neighbours are asked even after a hit.
-        if self.find_in_gossip(now, key) && !matches!(key, AskKey::Name(_)) {
+        if self.find_in_gossip(now, key) && !matches!(key, LookupKey::Name(_)) {
             return true;
         }
         if gossips {
@@ -146,9 +148,9 @@ impl Agent {
         true
     }
 
-    fn ask(&mut self, link: LinkId, peer: NodeId, key: &AskKey) {
+    fn ask(&mut self, link: LinkId, peer: NodeId, key: &LookupKey) {
         // Do not ask a peer for its own location.
-        if *key == AskKey::NodeId(peer) {
+        if *key == LookupKey::NodeId(peer) {
             return;
         }
         if let Some(ask) = self.resolver.question(key, link, peer) {
@@ -159,7 +161,7 @@ impl Agent {
     /// Lists the peers to query: public nodes, then seeds, then trusted peers.
     fn neighbours(&self, now: Now) -> Vec<(LinkId, NodeId)> {
         let mut ranked: Vec<(u8, LinkId, NodeId)> = Vec::new();
-        for peer in self.links.peers().filter(|peer| self.links.has_lasting(*peer)) {
+        for peer in self.links.peers().filter(|peer| self.links.has_persistent(*peer)) {
             let main = self.candidates.get(&peer).map(|c| c.endpoint);
             let Some(link) = self.links.best(peer, main) else { continue };
             if let Some(rank) = self.neighbour_rank(now, peer) {
@@ -196,12 +198,18 @@ impl Agent {
         }
     }
 
-    pub(super) fn on_answer(&mut self, now: Now, id: LinkId, peer: NodeId, answer: &AskAnswer) {
+    pub(super) fn on_answer(
+        &mut self,
+        now: Now,
+        id: LinkId,
+        peer: NodeId,
+        answer: &LookupResponse,
+    ) {
         let Some(key) = self.resolver.key_of(id, answer.id) else { return };
         let mut found = false;
         for bytes in answer.records.iter().take(ANSWER_RECORDS_MAX) {
             match self.read_record(now, bytes) {
-                Ok(None) => found |= !self.resolver.wants_news(&key),
+                Ok(None) => found |= !self.resolver.requires_newer(&key),
                 Ok(Some(record)) if !key.is_about(&record) => {
                     debug!(link = id.0, "an answer that does not match the lookup");
                 }
@@ -220,16 +228,16 @@ impl Agent {
     }
 
     /// Returns whether a record satisfies a lookup: it must be newer than any previously known one.
-    pub(super) fn is_answer(&self, key: &AskKey, record: &Record) -> bool {
+    pub(super) fn is_answer(&self, key: &LookupKey, record: &Record) -> bool {
         let newer = |known: &Record| record.precedence(known).is_gt();
-        !self.resolver.wants_news(key) || self.known.record(record.node_id()).is_none_or(newer)
+        !self.resolver.requires_newer(key) || self.known.record(record.node_id()).is_none_or(newer)
     }
 
     /// Continues a lookup in the DHT; returns `false` if it is unavailable or was already queried.
-    fn continue_in_dht(&mut self, now: Now, key: &AskKey) -> bool {
+    fn continue_in_dht(&mut self, now: Now, key: &LookupKey) -> bool {
         let asked_so_far = self.resolver.layer_of(key);
         // The DHT would only return this run's own record.
-        let own = *key == AskKey::NodeId(self.me);
+        let own = *key == LookupKey::NodeId(self.me);
         if own || asked_so_far.is_none_or(|layer| layer == Layer::Dht) {
             return false;
         }
@@ -247,8 +255,8 @@ impl Agent {
             if !self.resolver.has_found(&key) && self.continue_in_dht(now, &key) {
                 continue;
             }
-            let Some(finished) = self.resolver.land(now.mono, &key) else { continue };
-            if finished.key == AskKey::NodeId(self.me) {
+            let Some(finished) = self.resolver.finish(now.mono, &key) else { continue };
+            if finished.key == LookupKey::NodeId(self.me) {
                 self.finish_recovery(now);
             }
             self.resume_pending(now, &finished);
@@ -257,16 +265,16 @@ impl Agent {
 }
 
 /// Converts a peer reference to a lookup key.
-pub(super) fn ask_key(reference: &PeerRef) -> AskKey {
+pub(super) fn lookup_key(reference: &PeerRef) -> LookupKey {
     match reference {
-        PeerRef::NodeId(id) => AskKey::NodeId(*id),
-        PeerRef::Address(address) => AskKey::Address(address.prefix()),
-        PeerRef::Name(name) => AskKey::Name(name.clone()),
-        PeerRef::Member(name) => AskKey::Name(name.member.clone()),
+        PeerRef::NodeId(id) => LookupKey::NodeId(*id),
+        PeerRef::Address(address) => LookupKey::Address(address.prefix()),
+        PeerRef::Name(name) => LookupKey::Name(name.clone()),
+        PeerRef::Member(name) => LookupKey::Name(name.member.clone()),
     }
 }
 
 /// Returns whether the answer came from a neighbour.
-pub(super) fn came_from(finished: Option<&FinishedLookup>) -> Option<NodeId> {
+pub(super) fn is_from_neighbour(finished: Option<&FinishedLookup>) -> Option<NodeId> {
     finished.and_then(|l| l.flight.found_by)
 }

@@ -11,12 +11,12 @@ use super::Agent;
 use super::attestation::{Call, Gate};
 use super::protocols::Protocol;
 use crate::io::{
-    Answer, Batch, Draft, Event, Failure, Incoming, LinkId, MessageCommand, MessagesView, Outgoing,
+    Answer, Batch, Draft, Event, Failure, Incoming, LinkId, MessageCommand, Outgoing,
     OutgoingState, StoredMessages, Subscription, Verdict, Write,
 };
 use crate::message::Message;
 use crate::messages::wire::{self, Mail, Receipt};
-use crate::messages::{Full, Messages, MessagesInput, MessagesOutput, Rights, SendError};
+use crate::messages::{LimitReached, Messages, MessagesInput, MessagesOutput, Rights, SendError};
 
 pub(super) const PROTOCOL: Protocol = Protocol {
     payload: |message| if let Message::Mail(bytes) = message { Some(bytes) } else { None },
@@ -150,7 +150,7 @@ impl Agent {
     ) -> Result<Answer, Failure> {
         self.check_active()?;
         let messages = &mut self.mail.machine;
-        let full = |full: Full| Failure::Limit { what: full.what, max: full.max };
+        let full = |full: LimitReached| Failure::Limit { what: full.what, max: full.max };
         let answer = match command {
             MessageCommand::Cancel(id) => Ok(Answer::Done { changed: messages.cancel(id) }),
             MessageCommand::Consume(list) => {
@@ -255,17 +255,11 @@ impl Agent {
     pub fn subscribers(&self) -> Vec<(NodeId, Subscription)> {
         self.mail.machine.subscribers()
     }
-
-    /// Sizes and counts of messages.
-    #[must_use]
-    pub fn messages_view(&self) -> MessagesView {
-        self.mail.machine.view()
-    }
 }
 
 fn failure(error: SendError) -> Failure {
     match error {
-        SendError::Full(Full { what, max }) => Failure::Limit { what, max },
+        SendError::Full(LimitReached { what, max }) => Failure::Limit { what, max },
         SendError::Long(bytes) => Failure::Invalid(format!(
             "the limit for a message is {} bytes and this one has {bytes}; send it as a file",
             crate::messages::limits::BODY_BYTES_MAX

@@ -45,7 +45,6 @@ use homing_base::{
     IdentityKey, InstanceId, Mono, Name, NodeId, Now, Record, RelayRef, StatementKind, Wall,
 };
 
-use crate::chance::Chance;
 use crate::io::{
     Batch, DialId, EndpointFacts, Event, Failure, Input, LinkId, Output, PeerRef, RequestId,
     Settings, Stored, Write,
@@ -58,9 +57,10 @@ use crate::links::redial::{Goal, Redial};
 use crate::links::{Links, hello};
 use crate::message::{ByeReason, Message, Network};
 use crate::names::Names;
-use crate::records::known::Known;
-use crate::records::own::Own;
+use crate::records::cache::RecordCache;
+use crate::records::own::OwnRecord;
 use crate::resolve::Resolver;
+use crate::rng::SeededRng;
 use crate::trust::Trust;
 use crate::view::Counters;
 use dht::DhtState;
@@ -80,8 +80,8 @@ pub struct Agent {
     facts: Option<EndpointFacts>,
     /// Binds the main door's endpoint to this run; `None`: one door.
     main_proof: Option<Vec<u8>>,
-    own: Own,
-    known: Known,
+    own: OwnRecord,
+    known: RecordCache,
     trust: Trust,
     attestation: attestation::AttestationState,
     names: Names,
@@ -108,7 +108,7 @@ pub struct Agent {
     last_seen: BTreeMap<NodeId, Wall>,
     outputs: VecDeque<Output>,
     counters: Counters,
-    chance: Chance,
+    rng: SeededRng,
     wakeup: Option<Mono>,
     /// The time of the last input, used to detect system sleep.
     last: Now,
@@ -147,7 +147,7 @@ impl Agent {
         now: Now,
     ) -> Self {
         let me = key.node_id();
-        let mut own = Own::new(now, &settings, stored.own_record.as_ref());
+        let mut own = OwnRecord::new(now, &settings, stored.own_record.as_ref());
         // A revocation raises the floor even if no record was ever published with it.
         let revocations = stored.statements.iter().filter(|s| s.kind == StatementKind::Revoke);
         own.raise_floor(revocations.filter(|s| s.from == key.public()).map(|s| s.issued).max());
@@ -159,16 +159,16 @@ impl Agent {
         let joins = !settings.relays.is_empty() || !settings.peers.is_empty();
         let records_max = if settings.public { RECORDS_PUBLIC_MAX } else { RECORDS_PRIVATE_MAX };
         let two_doors = settings.main != settings.instance;
-        let mut chance = Chance::new(seed);
-        let dht_seed = chance.bytes();
+        let mut rng = SeededRng::new(seed);
+        let dht_seed = rng.bytes();
         let dht = DhtState::new(&settings, me, stored.dht_contacts, dht_seed, now);
-        let gossip = settings.gossip.is_some().then(|| chance.bytes());
+        let gossip = settings.gossip.is_some().then(|| rng.bytes());
         let gossip =
             gossip.and_then(|seed| GossipState::new(&settings, me, stored.gossip, seed, now));
-        let mail = MailState::new(me, stored.messages, chance.bytes(), now);
-        let seed = chance.bytes();
+        let mail = MailState::new(me, stored.messages, rng.bytes(), now);
+        let seed = rng.bytes();
         let references = ReferenceState::new(&settings, &key, stored.references, seed, now);
-        let seed = if settings.port_prediction { chance.bytes() } else { [0; 32] };
+        let seed = if settings.port_prediction { rng.bytes() } else { [0; 32] };
         let ports = Box::new(crate::ports::Ports::new(seed));
         let mut agent = Self {
             main_proof: two_doors
@@ -176,7 +176,7 @@ impl Agent {
             me,
             facts: None,
             own,
-            known: Known::new(
+            known: RecordCache::new(
                 stored.records.into_iter().filter(|r| r.node_id() != me).collect(),
                 records_max,
             ),
@@ -203,7 +203,7 @@ impl Agent {
             last_seen: stored.last_seen.into_iter().collect(),
             outputs: VecDeque::new(),
             counters: Counters::default(),
-            chance,
+            rng,
             wakeup: None,
             last: now,
             dirty: true,
@@ -282,7 +282,7 @@ impl Agent {
     ///
     /// # Errors
     /// [`Failure::NotFound`], [`Failure::Ambiguous`], [`Failure::NameMoved`].
-    pub fn meaning(&self, now: Now, reference: &PeerRef) -> Result<NodeId, Failure> {
+    pub fn resolve_locally(&self, now: Now, reference: &PeerRef) -> Result<NodeId, Failure> {
         self.decide(now, reference, 0).map(|meaning| meaning.peer)
     }
 

@@ -12,14 +12,14 @@ use homing_base::{Mono, NodeId, Now, Service};
 
 use super::Agent;
 use super::attestation::Gate;
-use super::lookups::{ask_key, came_from};
+use super::lookups::{is_from_neighbour, lookup_key};
 use crate::io::{
     Answer, Command, DialTarget, Door, Failure, Layer, LinkId, Output, PeerRef, RequestId,
     Resolution, TrustState,
 };
 use crate::limits::{ECHO_AFTER_REFUSAL, ECHO_REFUSALS_MAX, ECHO_REPEAT};
 use crate::links::redial::Goal;
-use crate::message::{AskKey, EchoReply, Message, Refusal};
+use crate::message::{EchoReply, LookupKey, Message, Refusal};
 use crate::resolve::FinishedLookup;
 
 /// A command in progress.
@@ -102,8 +102,8 @@ impl Agent {
     /// Resumes the commands that were waiting for a finished lookup.
     pub(super) fn resume_pending(&mut self, now: Now, finished: &FinishedLookup) {
         let waiting = |wait: &PendingCommand| match &wait.stage {
-            Stage::Find { reference, .. } => ask_key(reference) == finished.key,
-            Stage::Record { peer } => AskKey::NodeId(*peer) == finished.key,
+            Stage::Find { reference, .. } => lookup_key(reference) == finished.key,
+            Stage::Record { peer } => LookupKey::NodeId(*peer) == finished.key,
             _ => false,
         };
         let resumed: Vec<(RequestId, PendingCommand)> = self
@@ -132,11 +132,11 @@ impl Agent {
     }
 
     /// Returns whether a user is waiting for this lookup.
-    pub(super) fn is_awaited(&self, key: &AskKey) -> bool {
+    pub(super) fn is_awaited(&self, key: &LookupKey) -> bool {
         self.pending_commands.values().any(|wait| match &wait.stage {
-            Stage::Find { reference, .. } => ask_key(reference) == *key,
+            Stage::Find { reference, .. } => lookup_key(reference) == *key,
             Stage::Record { peer } | Stage::Echo { peer, .. } | Stage::Path { peer, .. } => {
-                AskKey::NodeId(*peer) == *key
+                LookupKey::NodeId(*peer) == *key
             }
             Stage::Statement { .. } | Stage::DhtLookup => false,
         })
@@ -162,7 +162,7 @@ impl Agent {
             record,
             layer: found.unwrap_or(Layer::Local),
             spent: [local].into_iter().chain(asked).collect(),
-            from: came_from(finished),
+            from: is_from_neighbour(finished),
             replicas: finished.and_then(|l| l.flight.replicas),
         };
         self.reply(request, Ok(Answer::Resolved(Box::new(resolution))));
@@ -232,7 +232,7 @@ impl Agent {
         }
         let is_new_link = echoes.sent.values().all(|(over, _)| *over != link);
         if is_new_link || echoes.again.is_none_or(|at| at <= now.mono) {
-            let token = self.chance.token();
+            let token = self.rng.token();
             echoes.sent.insert(token, (link, now.mono));
             echoes.again = Some(now.mono.after(ECHO_REPEAT));
             self.send(link, Message::Echo(token));
@@ -311,7 +311,7 @@ impl Agent {
         let goal = self.goals.get(&Goal::Peer(peer));
         let tried: Vec<String> =
             goal.map(|g| g.tried.iter().cloned().collect()).unwrap_or_default();
-        let was_attempted = goal.is_some_and(|g| g.seasoned);
+        let was_attempted = goal.is_some_and(|g| g.attempted);
         if was_attempted && self.is_unroutable(now, peer) {
             let missing = self.missing_for(peer);
             return self.reply(request, Err(Failure::NoRoute { peer, missing }));

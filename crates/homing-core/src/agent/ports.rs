@@ -44,7 +44,7 @@ impl Agent {
 
     fn tick_ports(&mut self, now: Now) {
         let pairs = self.port_pairs(now);
-        self.ports.tend(now.mono, pairs);
+        self.ports.maintain(now.mono, pairs);
         self.pump_ports(now);
     }
 

@@ -13,9 +13,9 @@ use crate::fleets::Interest;
 use crate::io::{EndpointFacts, Event, LinkId, Write};
 use crate::limits::{RECORDS_CACHED_MAX, RECORDS_SWEEP, WATCHES_MAX};
 use crate::links::redial::Goal;
-use crate::message::{AskKey, ByeReason, Message};
-use crate::records::known::Freshness;
-use crate::records::own::{OwnRecordOutcome, Signed};
+use crate::message::{ByeReason, LookupKey, Message};
+use crate::records::cache::Freshness;
+use crate::records::own::{OwnRecordOutcome, PendingRecord};
 
 /// Returns whether one address replaced another, which may have broken existing links.
 fn has_moved(old: &[SocketAddr], new: &[SocketAddr]) -> bool {
@@ -62,7 +62,7 @@ impl Agent {
         (begins || self.own.record().is_some()).then_some(facts)
     }
 
-    pub(super) fn sign_own(&self, now: Now) -> Option<Signed> {
+    pub(super) fn sign_own(&self, now: Now) -> Option<PendingRecord> {
         let facts = self.facts_to_publish()?;
         match self.own.sign(now, &self.key, &self.settings, facts) {
             Ok(signed) => Some(signed),
@@ -74,7 +74,7 @@ impl Agent {
     }
 
     /// Adopts a persisted record and sends it on every link.
-    pub(super) fn keep_own(&mut self, now: Now, signed: Signed) {
+    pub(super) fn keep_own(&mut self, now: Now, signed: PendingRecord) {
         let sequence = signed.record.sequence;
         self.audit_record(now, &signed.record);
         self.own.keep(now, signed);
@@ -197,10 +197,10 @@ impl Agent {
         }
         self.learn_memberships(now, &record, Interest::Needed);
         self.forward(&record, from);
-        self.resolver.on_known(&AskKey::NodeId(peer));
-        self.resolver.on_known(&AskKey::Address(homing_base::Address::of(&peer).prefix()));
+        self.resolver.on_known(&LookupKey::NodeId(peer));
+        self.resolver.on_known(&LookupKey::Address(homing_base::Address::of(&peer).prefix()));
         if let Some(goal) = self.goals.get_mut(&Goal::Peer(peer)) {
-            goal.hurry(now.mono);
+            goal.skip_backoff(now.mono);
         }
     }
 

@@ -13,7 +13,7 @@ use super::Agent;
 use super::pending::{PendingCommand, Stage};
 use crate::io::{Command, Layer, TrustState};
 use crate::limits::{LINKS_MAX, RECOVERY_LOOKUP_TIMEOUT, RECOVERY_TIMEOUT};
-use crate::message::{AskKey, TrustSync};
+use crate::message::{LookupKey, TrustSync};
 use crate::trust::SyncOutcome;
 
 /// The state of a recovery in progress.
@@ -35,7 +35,7 @@ impl Agent {
     /// Looks up this identity's latest record to learn its trust floor.
     pub(super) fn begin_recovery(&mut self, now: Now) {
         if self.recovery.is_some() {
-            let me = AskKey::NodeId(self.me);
+            let me = LookupKey::NodeId(self.me);
             self.resolver.begin(now.mono, &me, Layer::Neighbours, RECOVERY_LOOKUP_TIMEOUT, false);
         }
     }

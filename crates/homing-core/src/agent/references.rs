@@ -78,12 +78,12 @@ impl Agent {
         link.proven.map(|_| link.id)
     }
 
-    fn standing(&self, now: Now, peer: NodeId) -> Option<(PeerRole, LinkId)> {
+    fn peer_role(&self, now: Now, peer: NodeId) -> Option<(PeerRole, LinkId)> {
         let trusted = self.is_admitted(now, peer);
-        let standing = PeerRole { trusted, public: self.is_neighbour(peer) };
-        let matters = self.settings.public || standing != PeerRole::default();
+        let role = PeerRole { trusted, public: self.is_neighbour(peer) };
+        let matters = self.settings.public || role != PeerRole::default();
         let link = self.reference_link(peer).filter(|_| matters)?;
-        Some((standing, link))
+        Some((role, link))
     }
 
     /// Returns early when nothing is due, because this runs after almost every input.
@@ -103,13 +103,13 @@ impl Agent {
     fn sync_reference_peers(&mut self, now: Now) {
         let peers = self.links.peers();
         let up: BTreeMap<_, _> =
-            peers.filter_map(|peer| Some((peer, self.standing(now, peer)?))).collect();
+            peers.filter_map(|peer| Some((peer, self.peer_role(now, peer)?))).collect();
         let ReferenceState { machine: references, up: before, stale } = &mut *self.references;
         for peer in before.keys().filter(|peer| !up.contains_key(peer)) {
             references.handle(now, ReferencesInput::PeerDown { peer: *peer });
         }
         for (peer, at) in up.iter().filter(|(peer, at)| before.get(peer) != Some(at)) {
-            references.handle(now, ReferencesInput::PeerUp { peer: *peer, standing: at.0 });
+            references.handle(now, ReferencesInput::PeerUp { peer: *peer, role: at.0 });
         }
         (*before, *stale) = (up, false);
     }

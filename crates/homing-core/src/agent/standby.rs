@@ -102,7 +102,7 @@ impl Agent {
         let seeds = (0..self.seeds.len()).flat_map(|index| self.routes_to_seed(now, index));
         let mut routes: Vec<_> = seeds.take(STANDBY_CONTROLS_MAX / 2).collect();
         let mut peers: Vec<_> = self.mutual_peers(now).collect();
-        let first = self.chance.token().checked_rem(peers.len() as u64).unwrap_or(0);
+        let first = self.rng.token().checked_rem(peers.len() as u64).unwrap_or(0);
         peers.rotate_left(first as usize);
         let room = STANDBY_CONTROLS_MAX - routes.len();
         routes.extend(peers.into_iter().flat_map(|peer| self.routes_to(now, peer)).take(room));

@@ -16,7 +16,7 @@ use crate::links::Link;
 use crate::links::redial::Goal;
 use crate::message::{ByeReason, Candidates, Message, TrustSync};
 use crate::trust::access::services_of;
-use crate::trust::{Refused, SyncOutcome, Terms, Trust, is_undelivered};
+use crate::trust::{StatementRejection, SyncOutcome, Terms, Trust, is_undelivered};
 
 impl Agent {
     pub(super) fn on_trust(&mut self, now: Now, id: LinkId, peer: NodeId, sync: &TrustSync) {
@@ -88,13 +88,21 @@ impl Agent {
         self.trust.sign(now, &self.key, peer, terms).ok()
     }
 
-    fn on_statement_refused(&mut self, now: Now, id: LinkId, peer: NodeId, refused: Refused) {
+    fn on_statement_refused(
+        &mut self,
+        now: Now,
+        id: LinkId,
+        peer: NodeId,
+        refused: StatementRejection,
+    ) {
         self.counters.statements_refused += 1;
         debug!(peer = %peer.fmt_short(), ?refused, "statement refused");
         match refused {
-            Refused::Invalid(what) => self.notify(Event::Misbehaviour { link: id, what }),
-            Refused::Clock(ms) => self.report_clock_skew(now, Some(peer), Some(ms)),
-            Refused::Full => {}
+            StatementRejection::Invalid(what) => {
+                self.notify(Event::Misbehaviour { link: id, what })
+            }
+            StatementRejection::Clock(ms) => self.report_clock_skew(now, Some(peer), Some(ms)),
+            StatementRejection::Full => {}
         }
     }
 
@@ -152,7 +160,7 @@ impl Agent {
         self.send_trust(now, peer);
         self.send_candidates(now, peer);
         if let Some(goal) = self.goals.get_mut(&Goal::Peer(peer)) {
-            goal.hurry(now.mono);
+            goal.skip_backoff(now.mono);
         }
     }
 

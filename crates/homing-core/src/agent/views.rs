@@ -13,7 +13,7 @@ impl Agent {
     /// Lists every related or connected peer, ordered by node ID.
     #[must_use]
     pub fn peers(&self, now: Now) -> Vec<PeerView> {
-        let shown = self.links.peers().filter(|peer| self.links.has_lasting(*peer));
+        let shown = self.links.peers().filter(|peer| self.links.has_persistent(*peer));
         let seeds = self.seeds.iter().filter_map(|seed| seed.peer);
         let all: BTreeSet<NodeId> = self.related().into_iter().chain(shown).chain(seeds).collect();
         all.into_iter().filter(|peer| *peer != self.me).map(|p| self.peer(now, p)).collect()
@@ -52,7 +52,7 @@ impl Agent {
     /// Describes one peer if [`Agent::peers`] lists it.
     #[must_use]
     pub fn listed_peer(&self, now: Now, peer: NodeId) -> Option<PeerView> {
-        let listed = peer != self.me && (self.links.has_lasting(peer) || self.is_related(peer));
+        let listed = peer != self.me && (self.links.has_persistent(peer) || self.is_related(peer));
         listed.then(|| self.peer(now, peer))
     }
 

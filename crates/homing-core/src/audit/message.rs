@@ -11,10 +11,10 @@ use super::tree::Hash;
 pub enum WitnessMessage {
     /// Requests the latest checkpoint of this origin that the receiver cosigned.
     #[n(1)]
-    Ask(#[n(0)] String),
+    Query(#[n(0)] String),
     /// Replies with the origin and that checkpoint, which is empty if there is none.
     #[n(2)]
-    Known(#[n(0)] String, #[n(1)] String),
+    Latest(#[n(0)] String, #[n(1)] String),
     /// Requests a cosignature.
     #[n(3)]
     Submit(#[n(0)] Submission),
@@ -26,7 +26,7 @@ pub enum WitnessMessage {
     Fork(#[n(0)] Fork),
     /// Shares a checkpoint of a third party's log for comparison.
     #[n(6)]
-    Seen(#[n(0)] Seen),
+    Observation(#[n(0)] Observation),
 }
 
 /// A checkpoint for a witness to cosign.
@@ -65,7 +65,7 @@ pub struct Cosigned {
 /// A third party's checkpoint, or a hub's announcement.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
-pub struct Seen {
+pub struct Observation {
     /// Delegation of the log's key.
     #[cbor(n(1), with = "minicbor::bytes")]
     pub delegation: Vec<u8>,

@@ -12,7 +12,7 @@ use super::tree::{Frontier, Hash};
 
 /// The end of an author's chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Last {
+pub struct ChainHead {
     /// The sequence of its newest entry.
     pub sequence: u64,
     /// The leaf of its newest entry.
@@ -24,12 +24,12 @@ pub struct Last {
 /// The end of each author's chain in one log.
 #[derive(Clone, Debug, Default)]
 pub struct Chains {
-    authors: BTreeMap<PublicKey, Last>,
+    authors: BTreeMap<PublicKey, ChainHead>,
 }
 
 impl Chains {
     /// Sets the end of an author's chain, to load a snapshot or undo an entry.
-    pub fn set(&mut self, author: PublicKey, last: Option<Last>) {
+    pub fn set(&mut self, author: PublicKey, last: Option<ChainHead>) {
         match last {
             Some(last) => self.authors.insert(author, last),
             None => self.authors.remove(&author),
@@ -37,13 +37,13 @@ impl Chains {
     }
 
     /// Returns every author with the end of its chain.
-    pub fn authors(&self) -> impl ExactSizeIterator<Item = (PublicKey, Last)> + '_ {
+    pub fn authors(&self) -> impl ExactSizeIterator<Item = (PublicKey, ChainHead)> + '_ {
         self.authors.iter().map(|(author, last)| (*author, *last))
     }
 
     /// Returns the newest entry of an author.
     #[must_use]
-    pub fn last(&self, author: &PublicKey) -> Option<Last> {
+    pub fn last(&self, author: &PublicKey) -> Option<ChainHead> {
         self.authors.get(author).copied()
     }
 
@@ -64,7 +64,7 @@ impl Chains {
         if let Some(before) = last.map(|last| last.time).filter(|before| entry.time < *before) {
             return Err(Fault::Backdated { index, time: entry.time, before });
         }
-        self.authors.insert(entry.author, Last { sequence: got, leaf, time: entry.time });
+        self.authors.insert(entry.author, ChainHead { sequence: got, leaf, time: entry.time });
         Ok(())
     }
 }

@@ -2,14 +2,14 @@
 //!
 //! ```text
 //! owner                              witness
-//!   Ask {origin}               ───►  on every new link
-//!                              ◄───  Known {the latest checkpoint it cosigned}
+//!   Query {origin}             ───►  on every new link
+//!                              ◄───  Latest {the latest checkpoint it cosigned}
 //!   Submit {head, old, proof}  ───►  verifies and stores it
-//!                              ◄───  Cosigned {line}, or Known if it does not fit
+//!                              ◄───  Cosigned {line}, or Latest if it does not fit
 //! ```
 //! The checks follow C2SP tlog-witness, and only a log's owner may submit. Witnesses compare
-//! checkpoints with `Seen` and spread evidence with `Fork`. If a witness knows a longer history
-//! than the owner, the log was restored from an old copy and must stop signing.
+//! checkpoints with `Observation` and spread evidence with `Fork`. If a witness knows a longer
+//! history than the owner, the log was restored from an old copy and must stop signing.
 
 mod comparison;
 mod cosigning;
@@ -24,16 +24,16 @@ pub use self::comparison::COMPARE_DELAY;
 use self::comparison::Exchange;
 use super::checkpoint::{Checkpoint, Cosignature};
 use super::limits::{COSIGNATURES_MAX, FANOUT, HEAD_BYTES_MAX};
-pub use super::message::{Cosigned, Fork, Seen, Submission, WitnessMessage};
+pub use super::message::{Cosigned, Fork, Observation, Submission, WitnessMessage};
 use super::note::{KeyType, NoteKey, NoteSignature, NoteSigner, SignedNote};
 use super::proof::Consistency;
 use super::watch::Watch;
 use super::{PURPOSE_COSIGNER, PURPOSE_LOG, cosigner_name, is_log_of};
 use crate::ids::LinkId;
-pub use crate::io::{CosignError, Held, WitnessWrite};
+pub use crate::io::{CosignError, StoredCheckpoint, WitnessWrite};
 
 /// How long a log waits for its witnesses at startup.
-pub const ASK_PATIENCE: Duration = Duration::from_secs(10);
+pub const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long entries are batched before their checkpoint is submitted.
 pub const SUBMIT_DELAY: Duration = Duration::from_secs(2);
 /// Replaces [`SUBMIT_DELAY`] on a node with more than [`FANOUT`] peers.
@@ -109,7 +109,7 @@ struct Peer {
 struct Log {
     key: NoteKey,
     owner: NodeId,
-    held: Held,
+    held: StoredCheckpoint,
     head: Checkpoint,
 }
 
@@ -133,7 +133,7 @@ pub struct Witness {
 impl Witness {
     /// Restores the state machine from stored checkpoints and forks.
     #[must_use]
-    pub fn new(key: &IdentityKey, held: Vec<Held>, forks: Vec<Fork>) -> Self {
+    pub fn new(key: &IdentityKey, held: Vec<StoredCheckpoint>, forks: Vec<Fork>) -> Self {
         let me = key.node_id();
         let name = cosigner_name(&me);
         let secret = key.derive(PURPOSE_COSIGNER);
@@ -142,7 +142,7 @@ impl Witness {
         let public = cosigner.key().key;
         // A fixed time makes the delegation identical in every run.
         let delegation = key.delegate(public, PURPOSE_COSIGNER, &name, Wall(0));
-        let read = |held: Held| {
+        let read = |held: StoredCheckpoint| {
             let (owner, key) = read_log(&held.delegation)?;
             let head = read_head(&held.note, &key)?.1;
             Some((head.origin.clone(), Log { key, owner, held, head }))
@@ -172,7 +172,7 @@ impl Witness {
     pub fn open(&mut self, now: Now, delegation: &Delegation, note: SignedNote) {
         let Some((_, key)) = read_log(delegation.bytes()) else { return };
         let Ok(head) = Checkpoint::verify(&note, &key) else { return };
-        let until = now.mono.after(ASK_PATIENCE);
+        let until = now.mono.after(QUERY_TIMEOUT);
         let empty = head.size == 0;
         self.own = Some(OwnLog {
             key,
@@ -188,7 +188,7 @@ impl Witness {
             self.outputs.push_back(WitnessOutput::Release);
         }
         let up: Vec<NodeId> = self.up.keys().copied().collect();
-        up.into_iter().for_each(|peer| self.ask(peer));
+        up.into_iter().for_each(|peer| self.query(peer));
     }
 
     /// Schedules a new checkpoint of the local log for submission.
@@ -206,7 +206,7 @@ impl Witness {
     /// been lost.
     pub fn peer_up(&mut self, peer: NodeId, link: LinkId) {
         if self.up.insert(peer, link) != Some(link) {
-            self.ask(peer);
+            self.query(peer);
             for fork in self.forks.clone() {
                 self.outputs.push_back(WitnessOutput::Send(peer, WitnessMessage::Fork(fork)));
             }
@@ -228,10 +228,10 @@ impl Witness {
         self.up.keys().copied()
     }
 
-    fn ask(&mut self, peer: NodeId) {
+    fn query(&mut self, peer: NodeId) {
         let Some(own) = &mut self.own else { return };
         own.witnesses.insert(peer, Peer::default());
-        let message = WitnessMessage::Ask(own.key.name.clone());
+        let message = WitnessMessage::Query(own.key.name.clone());
         self.outputs.push_back(WitnessOutput::Send(peer, message));
     }
 
@@ -341,23 +341,23 @@ impl Witness {
     /// Handles a message from a trusted peer.
     pub fn on_message(&mut self, now: Now, from: NodeId, message: WitnessMessage) {
         // Every new link starts with one of these.
-        if matches!(message, WitnessMessage::Ask(_) | WitnessMessage::Known(..)) {
+        if matches!(message, WitnessMessage::Query(_) | WitnessMessage::Latest(..)) {
             self.schedule_comparison(now);
         }
         match message {
-            WitnessMessage::Ask(origin) => self.on_ask(from, origin),
-            WitnessMessage::Known(origin, note) => self.on_known(now, from, &origin, &note),
+            WitnessMessage::Query(origin) => self.on_query(from, origin),
+            WitnessMessage::Latest(origin, note) => self.on_known(now, from, &origin, &note),
             WitnessMessage::Submit(submission) => self.on_submit(now, from, &submission),
             WitnessMessage::Cosigned(cosigned) => self.on_cosigned(now, from, &cosigned),
             WitnessMessage::Fork(fork) => self.on_fork(fork),
-            WitnessMessage::Seen(seen) => self.on_seen(now, from, &seen),
+            WitnessMessage::Observation(seen) => self.on_seen(now, from, &seen),
         }
     }
 
-    fn on_ask(&mut self, from: NodeId, origin: String) {
+    fn on_query(&mut self, from: NodeId, origin: String) {
         let held = self.logs.get(&origin).filter(|log| log.owner == from);
         let note = held.map(|log| log.held.note.clone()).unwrap_or_default();
-        self.outputs.push_back(WitnessOutput::Send(from, WitnessMessage::Known(origin, note)));
+        self.outputs.push_back(WitnessOutput::Send(from, WitnessMessage::Latest(origin, note)));
     }
 
     /// Compares the checkpoint that a witness holds with the local log.
@@ -492,6 +492,10 @@ pub fn proves_fork(fork: &Fork) -> Option<(NodeId, String)> {
     let (_, second) = read_head(&fork.second, &key)?;
     (first.size == second.size && first.root != second.root).then_some((owner, key.name))
 }
+
+/// The former name of [`StoredCheckpoint`], which `homing-node` exposes.
+#[deprecated(note = "use `StoredCheckpoint`")]
+pub type Held = StoredCheckpoint;
 
 #[cfg(test)]
 mod tests;

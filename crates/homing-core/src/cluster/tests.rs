@@ -27,7 +27,7 @@ fn leaf(depth: u8, members: u16) -> Leaf {
 fn settled(depth: u8, members: u16) -> Topology {
     let mut topology = Topology::new(Bounds::default(), at(0));
     for peer in 0..5 {
-        topology.hear(peer, usize::from(depth) + 1, leaf(depth, members), at(0));
+        topology.on_report(peer, usize::from(depth) + 1, leaf(depth, members), at(0));
     }
     topology.decide(Census::default(), DWELL, at(0));
     assert_eq!(topology.depth(), Some(depth), "a newcomer starts where the others are");
@@ -55,7 +55,7 @@ fn two_small_clusters_merge_and_a_divided_sibling_forbids_it() {
     let small = census(15, 8);
     let with_sibling = |depth, members| {
         let mut topology = settled(3, 15);
-        (10..13).for_each(|peer| topology.hear(peer, 2, leaf(depth, members), at(0)));
+        (10..13).for_each(|peer| topology.on_report(peer, 2, leaf(depth, members), at(0)));
         topology
     };
     assert_eq!(decide_for(&mut with_sibling(3, 16), small, 40), Some(Change::Merge), "31 together");
@@ -81,13 +81,13 @@ fn a_minority_count_changes_nothing() {
 fn a_minority_of_liars_moves_nobody_and_a_majority_is_followed_late() {
     let mut lied_to = settled(3, 40);
     for peer in 0..4 {
-        lied_to.hear(100 + peer, 4, leaf(9, 1), at(0));
+        lied_to.on_report(100 + peer, 4, leaf(9, 1), at(0));
     }
     let forty = census(40, 20);
     assert_eq!(decide_for(&mut lied_to, forty, 500), None, "4 of 9");
     let mut left_behind = settled(3, 40);
     for peer in 0..7 {
-        left_behind.hear(100 + peer, 4, leaf(4, 20), at(0));
+        left_behind.on_report(100 + peer, 4, leaf(4, 20), at(0));
     }
     assert_eq!(decide_for(&mut left_behind, forty, 59), None);
     assert_eq!(decide_for(&mut left_behind, forty, 120), Some(Change::Follow));
@@ -132,7 +132,7 @@ fn an_adversary_in_one_prefix_pays_for_each_change() {
 
 /// An all-knowing attacker that joins or leaves wherever a split or merge is closest.
 struct Adversary {
-    chance: ChaCha8Rng,
+    rng: ChaCha8Rng,
     /// The maximum number of nodes it controls.
     most: usize,
     /// One in this many events is random.
@@ -162,19 +162,19 @@ impl Adversary {
     }
 
     fn random_in(&mut self, (depth, bits): Region) -> u64 {
-        let random = self.chance.next_u64();
+        let random = self.rng.next_u64();
         if depth == 0 { random } else { bits << (64 - depth) | random >> depth }
     }
 
     fn act(&mut self, trie: &mut Trie) {
-        let whim = self.chance.next_u32().is_multiple_of(self.whim);
+        let whim = self.rng.next_u32().is_multiple_of(self.whim);
         let id = match self.nearest(trie).filter(|_| !whim) {
             Some((_, region, true)) => self.random_in(region),
             Some((_, (depth, bits), false)) => {
                 let within = |id: &&u64| depth == 0 || **id >> (64 - depth) == bits;
                 *trie.members.iter().find(within).expect("a pair of clusters is not empty")
             }
-            None => self.chance.next_u64(),
+            None => self.rng.next_u64(),
         };
         trie.toggle(id);
     }
@@ -185,7 +185,7 @@ impl Adversary {
 fn an_adversary_that_sees_all_never_gets_two_changes_of_a_region_closer_than_half_of_s() {
     for (most, whim) in [(66, u32::MAX), (100, 50), (300, 20), (1_000, 100)] {
         for seed in 0..2 {
-            let mut adversary = Adversary { chance: ChaCha8Rng::seed_from_u64(seed), most, whim };
+            let mut adversary = Adversary { rng: ChaCha8Rng::seed_from_u64(seed), most, whim };
             let mut trie = Trie::new();
             for _ in 0..8_000 {
                 adversary.act(&mut trie);
@@ -207,13 +207,13 @@ fn balanced_churn_of_ten_thousand_changes_a_region_every_thousands_of_events() {
     // 12,288 lies farthest from a power of two times S/2: the worst phase.
     for (nodes, least) in [(10_000, 2_500), (12_288, 1_000)] {
         for seed in 0..2 {
-            let mut chance = ChaCha8Rng::seed_from_u64(seed);
+            let mut rng = ChaCha8Rng::seed_from_u64(seed);
             let mut trie = Trie::new();
-            (0..nodes).for_each(|_| trie.toggle(chance.next_u64()));
+            (0..nodes).for_each(|_| trie.toggle(rng.next_u64()));
             (trie.changes, trie.joins_and_leaves) = (0, 0);
             for _ in 0..100_000 {
-                trie.toggle(trie.members[chance.next_u32() as usize % nodes]);
-                trie.toggle(chance.next_u64());
+                trie.toggle(trie.members[rng.next_u32() as usize % nodes]);
+                trie.toggle(rng.next_u64());
             }
             let per_change = trie.joins_and_leaves / trie.changes.max(1);
             assert!(per_change >= least, "seed {seed}, {nodes} nodes: {per_change}");
@@ -225,15 +225,14 @@ fn balanced_churn_of_ten_thousand_changes_a_region_every_thousands_of_events() {
 #[test]
 fn random_churn_keeps_the_gap_and_the_trie_covers_every_id_once() {
     for seed in 0..4u64 {
-        let mut chance = ChaCha8Rng::seed_from_u64(seed);
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let mut trie = Trie::new();
         for step in 0..6_000 {
             let target = if step < 3_000 { 300 } else { 60 };
-            let grow =
-                chance.next_u32() % 1_000 < if trie.members.len() < target { 700 } else { 300 };
+            let grow = rng.next_u32() % 1_000 < if trie.members.len() < target { 700 } else { 300 };
             let id = match (grow, trie.members.len()) {
-                (false, n) if n > 0 => trie.members[chance.next_u32() as usize % n],
-                _ => chance.next_u64(),
+                (false, n) if n > 0 => trie.members[rng.next_u32() as usize % n],
+                _ => rng.next_u64(),
             };
             trie.toggle(id);
         }

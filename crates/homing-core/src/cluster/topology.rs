@@ -16,7 +16,7 @@ const QUORUM: usize = 3;
 /// The maximum depth, enough for 2^40 clusters.
 const DEPTH_MAX: u8 = 40;
 /// Dwell times to wait before following peers, so that local decisions come first.
-const PATIENCE: u32 = 2;
+const FOLLOW_DWELLS: u32 = 2;
 
 /// A node's member counts, including itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -94,7 +94,7 @@ impl Topology {
 
     /// Records a verified peer's report. `peer` is the first 64 bits of its ID, and `common_bits`
     /// the length of the prefix it shares with this node.
-    pub fn hear(&mut self, peer: u64, common_bits: usize, leaf: Leaf, now: Mono) {
+    pub fn on_report(&mut self, peer: u64, common_bits: usize, leaf: Leaf, now: Mono) {
         self.heard.retain(|h| h.peer != peer && now.since(h.at) < HEARD_FOR);
         if self.heard.len() == 2 * HEARD_MAX {
             self.heard.pop_front();
@@ -123,7 +123,7 @@ impl Topology {
             self.depth = self.first_depth(census.network, dwell, now);
             return self.depth.map(|_| Change::Follow);
         };
-        let Some((change, to, patience)) = self.wanted(depth, census, now) else {
+        let Some((change, to, dwells)) = self.wanted(depth, census, now) else {
             self.due = None;
             return None;
         };
@@ -132,7 +132,7 @@ impl Topology {
             _ => now,
         };
         self.due = Some((change, to, since));
-        if now.since(since) < dwell * patience {
+        if now.since(since) < dwell * dwells {
             return None;
         }
         self.change(change, to);
@@ -154,7 +154,7 @@ impl Topology {
         let mut reported: Vec<_> =
             self.reported(Side::Ours, now).map(|l| l.depth.min(DEPTH_MAX)).collect();
         reported.sort_unstable();
-        let waited = now.since(self.began) >= dwell * PATIENCE;
+        let waited = now.since(self.began) >= dwell * FOLLOW_DWELLS;
         match reported.len() {
             0 => waited.then(|| self.depth_for(network)),
             n if n >= QUORUM || waited => Some(reported[n / 2]),
@@ -168,8 +168,8 @@ impl Topology {
     }
 
     fn wanted(&self, depth: u8, census: Census, now: Mono) -> Option<(Change, u8, u32)> {
-        if let Some(elsewhere) = self.elsewhere(depth, now) {
-            return Some((Change::Follow, elsewhere, PATIENCE));
+        if let Some(elsewhere) = self.majority_depth(depth, now) {
+            return Some((Change::Follow, elsewhere, FOLLOW_DWELLS));
         }
         let (fewer, more) = self.counts(depth, census.members, now);
         let half = usize::from(self.bounds.half_min());
@@ -180,8 +180,8 @@ impl Topology {
             && depth < DEPTH_MAX
         {
             // At twice the threshold, split without waiting.
-            let patience = u32::from(fewer < 2 * usize::from(self.bounds.split_above));
-            return Some((Change::Split, depth + 1, patience));
+            let dwells = u32::from(fewer < 2 * usize::from(self.bounds.split_above));
+            return Some((Change::Split, depth + 1, dwells));
         }
         let sibling = self.sibling(depth, more, now)?;
         let small = more + sibling < usize::from(self.bounds.merge_below());
@@ -189,7 +189,7 @@ impl Topology {
     }
 
     /// Returns the depth used by most peers on this side, if it differs.
-    fn elsewhere(&self, depth: u8, now: Mono) -> Option<u8> {
+    fn majority_depth(&self, depth: u8, now: Mono) -> Option<u8> {
         let mut reported: Vec<_> = self.reported(Side::Ours, now).map(|l| l.depth).collect();
         reported.sort_unstable();
         let there = *reported.get(reported.len() / 2).filter(|d| **d != depth)?;

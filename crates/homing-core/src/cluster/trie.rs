@@ -48,7 +48,7 @@ impl Trie {
 
     fn observer(depth: u8, now: u64) -> Topology {
         let mut observer = Topology::new(Bounds::default(), at(now));
-        observer.hear(1, 64, leaf(depth, 1), at(now));
+        observer.on_report(1, 64, leaf(depth, 1), at(now));
         observer.decide(Census::default(), Duration::ZERO, at(now));
         assert_eq!(observer.depth(), Some(depth));
         observer
@@ -107,9 +107,9 @@ impl Trie {
             false => leaf(depth + 1, 0),
         };
         let Some(observer) = self.clusters.get_mut(&here) else { return false };
-        observer.hear(1, 64, leaf(depth, members), now);
+        observer.on_report(1, 64, leaf(depth, members), now);
         if depth > 0 {
-            observer.hear(2, usize::from(depth) - 1, beside, now);
+            observer.on_report(2, usize::from(depth) - 1, beside, now);
         }
         match observer.decide(Census { members, near, network: 0 }, Duration::ZERO, now) {
             Some(Change::Split) => self.divide(here),

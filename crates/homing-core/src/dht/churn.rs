@@ -53,7 +53,7 @@ impl Estimates {
     }
 
     /// Records a sibling's session estimate.
-    pub fn hear(&mut self, from: NodeId, session_s: u32) {
+    pub fn on_report(&mut self, from: NodeId, session_s: u32) {
         self.heard_s.retain(|(who, _)| *who != from);
         if self.heard_s.len() == SAMPLES {
             self.heard_s.remove(0);

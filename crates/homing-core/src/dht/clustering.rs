@@ -9,7 +9,7 @@ use homing_base::{Mono, Now};
 
 use super::Dht;
 use super::config::Mode;
-use super::contact::{Contact, Distance, Place, id_prefix};
+use super::contact::{Contact, Distance, Locator, id_prefix};
 use super::table::Entry;
 use super::value::{Slot, Value};
 use crate::cluster::{Census, Changes, Leaf, Topology};
@@ -27,17 +27,17 @@ const SETTLE_MAX: Duration = Duration::from_secs(600);
 /// Timing for promoting spares to core members.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Roles {
-    settling: Duration,
-    looked: Mono,
+    promotion_delay: Duration,
+    checked_at: Mono,
 }
 
 impl Roles {
     pub(super) fn new(now: Mono) -> Self {
-        Self { settling: SETTLE_MAX, looked: now }
+        Self { promotion_delay: SETTLE_MAX, checked_at: now }
     }
 }
 
-impl<P: Place, V: Value> Dht<P, V> {
+impl<P: Locator, V: Value> Dht<P, V> {
     /// Switches between cluster mode and plain Kademlia, keeping stored values and running lookups.
     pub fn set_mode(&mut self, mode: Mode, now: Now) {
         self.topology = match mode {
@@ -75,15 +75,15 @@ impl<P: Place, V: Value> Dht<P, V> {
     }
 
     /// Records a verified peer's cluster report.
-    pub(super) fn hear_leaf(&mut self, from: &Contact<P>, leaf: Option<Leaf>, now: Now) {
+    pub(super) fn on_leaf(&mut self, from: &Contact<P>, leaf: Option<Leaf>, now: Now) {
         let common = Distance::between(&self.me.id, &from.id).common_bits();
         if let (Some(topology), Some(leaf)) = (&mut self.topology, leaf) {
-            topology.hear(id_prefix(&from.id), common, leaf, now.mono);
+            topology.on_report(id_prefix(&from.id), common, leaf, now.mono);
         }
     }
 
     /// Updates the depth and promotes spares. Runs at each exchange.
-    pub(super) fn tend_cluster(&mut self, now: Now) {
+    pub(super) fn maintain_cluster(&mut self, now: Now) {
         let dwell = self.intervals().exchange * DWELL_EXCHANGES;
         let Some(topology) = &mut self.topology else { return };
         let depth = topology.depth().unwrap_or(0);
@@ -122,18 +122,18 @@ impl<P: Place, V: Value> Dht<P, V> {
     /// without clusters.
     pub(super) fn is_core(&self, entry: &Entry<P>, now: Mono) -> bool {
         let Some(leaf) = self.leaf() else { return true };
-        let settling = self.roles.settling;
+        let promotion_delay = self.roles.promotion_delay;
         let is_member = self.table.bucket_of(&entry.contact.id) >= usize::from(leaf.depth);
-        let before_us = entry.since < self.started.after(settling);
-        !is_member || before_us || now.since(entry.since) >= settling
+        let before_us = entry.since < self.started.after(promotion_delay);
+        !is_member || before_us || now.since(entry.since) >= promotion_delay
     }
 
     /// Offers values to spares that have settled since the last exchange.
     fn promote(&mut self, now: Now) {
         let members = self.table.members();
-        let last = std::mem::replace(&mut self.roles.looked, now.mono);
-        let settling = self.estimates.session().mul_f64(SETTLE_SHARE);
-        self.roles.settling = settling.clamp(SETTLE_MIN, SETTLE_MAX);
+        let last = std::mem::replace(&mut self.roles.checked_at, now.mono);
+        let promotion_delay = self.estimates.session().mul_f64(SETTLE_SHARE);
+        self.roles.promotion_delay = promotion_delay.clamp(SETTLE_MIN, SETTLE_MAX);
         let was_core = |e: &Entry<P>| self.is_core(e, last);
         let promoted = |e: &&Entry<P>| !was_core(e) && self.is_core(e, now.mono) && e.failures == 0;
         let entries = self.table.entries()[members].iter();

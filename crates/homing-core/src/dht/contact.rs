@@ -12,14 +12,14 @@ pub use crate::io::{Contact, Reach};
 use crate::ip::is_public;
 
 /// A node's network location. It should be small, because a table holds hundreds.
-pub trait Place: Clone + fmt::Debug + PartialEq {
+pub trait Locator: Clone + fmt::Debug + PartialEq {
     /// Returns the subnet (IPv4 /24 or IPv6 /48), or `None` if subnet limits do not apply.
     fn group(&self) -> Option<u64>;
     /// Returns the encoded size in bytes.
     fn wire_len(&self) -> usize;
 }
 
-impl Place for Reach {
+impl Locator for Reach {
     fn group(&self) -> Option<u64> {
         ip_group(self.direct?.ip())
     }

@@ -70,10 +70,10 @@ pub const PERSIST_INTERVAL: Duration = Duration::from_secs(600);
 /// Evicted contacts remembered in case they return after a partition (Bamboo: 20).
 pub const LOST_MAX: usize = 20;
 /// The interval between probes of evicted contacts.
-pub const REUNITE_INTERVAL: Duration = Duration::from_secs(30);
+pub const PARTITION_PROBE_INTERVAL: Duration = Duration::from_secs(30);
 /// The number of unknown nearby nodes in one response that indicates another partition. Fewer are
 /// probably just new nodes.
-pub const REUNITE_STRANGERS: usize = 3;
+pub const PARTITION_STRANGERS: usize = 3;
 
 /// The minimum RTO, lower than in RFC 6298 to suit a LAN.
 pub const RTO_MIN: Duration = Duration::from_millis(100);

@@ -1,4 +1,4 @@
-//! The candidate list of an iterative lookup, sorted by distance. [`super::drive`] sends the
+//! The candidate list of an iterative lookup, sorted by distance. [`super::search`] sends the
 //! requests.
 //!
 //! Each candidate belongs to the path that found it first, which keeps paths disjoint (S/Kademlia
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use homing_base::NodeId;
 
-use super::contact::{Contact, Place, id_prefix};
+use super::contact::{Contact, Locator, id_prefix};
 use super::limits::{CANDIDATES_MAX, CANDIDATES_PER_PATH, GROUP_PER_LOOKUP, K_MAX, PATH_WIDTH};
 use super::subnets::SubnetCounts;
 
@@ -72,7 +72,7 @@ impl<P> Candidate<P> {
 
 /// The parameters of a lookup.
 #[derive(Clone, Copy, Debug)]
-pub struct Shape {
+pub struct LookupParams {
     /// The number of closest nodes that must answer.
     pub k: usize,
     /// Requests in flight.
@@ -92,20 +92,20 @@ pub struct Shape {
 pub struct Candidates<P> {
     me: NodeId,
     target: NodeId,
-    shape: Shape,
+    shape: LookupParams,
     list: Vec<Candidate<P>>,
     improving: bool,
     /// A subnet has exceeded its limit. Until then every candidate is preferred.
     skewed: bool,
 }
 
-impl<P: Place> Candidates<P> {
+impl<P: Locator> Candidates<P> {
     /// Creates a list from `start`, assigning contacts to paths round-robin.
     #[must_use]
     pub fn new(
         me: NodeId,
         target: NodeId,
-        shape: Shape,
+        shape: LookupParams,
         start: impl Iterator<Item = (Contact<P>, Option<Duration>)>,
     ) -> Self {
         let mut list = Self { me, target, shape, list: Vec::new(), improving: true, skewed: false };
@@ -146,13 +146,13 @@ impl<P: Place> Candidates<P> {
         if known || contact.id == self.me {
             return false;
         }
-        self.skewed = self.skewed || self.crowded(&contact);
+        self.skewed = self.skewed || self.exceeds_subnet_limit(&contact);
         let (state, rank) = (State::Fresh, Rank::Preferred);
         self.list.insert(at, Candidate { contact, state, depth, path, distance, rtt, rank });
         true
     }
 
-    fn crowded(&self, contact: &Contact<P>) -> bool {
+    fn exceeds_subnet_limit(&self, contact: &Contact<P>) -> bool {
         let Some(group) = contact.place.group().filter(|_| self.shape.caps) else { return false };
         let same = |c: &&Candidate<P>| c.contact.place.group() == Some(group);
         self.list.iter().filter(same).count() >= GROUP_PER_LOOKUP

@@ -5,7 +5,7 @@
 //! FindNode {target}             → Nodes {≤ 20 contacts}
 //! FindValue {slot}              → Values {≤ 8 values, ≤ 20 contacts}
 //! Store {slot, value}           → Stored {verdict}
-//! Exchange {known, fresh, …}    → Siblings {contacts, doubted, …}
+//! Exchange {known, fresh, …}    → Siblings {contacts, suspected, …}
 //! Offer {digests}               → Wanted {digests}
 //! Leaving                       (no answer)           any request → Busy
 //! ```
@@ -14,7 +14,7 @@ use homing_base::NodeId;
 
 use crate::cluster::Leaf;
 
-use super::contact::{Contact, Place};
+use super::contact::{Contact, Locator};
 use super::value::{Slot, Value};
 
 /// A DHT message with location type `P` and encoded value type `W`.
@@ -92,7 +92,7 @@ pub enum Body<P, W> {
         /// Nodes close to the requester that it did not list.
         contacts: Vec<Contact<P>>,
         /// Listed prefixes that the responder considers dead.
-        doubted: Vec<u64>,
+        suspected: Vec<u64>,
         /// The responder's estimate of the mean session, in seconds.
         session_s: u32,
         /// The responder's cluster, if any.
@@ -170,7 +170,7 @@ impl<P, W> Body<P, W> {
     }
 }
 
-impl<P: Place, W> Message<P, W> {
+impl<P: Locator, W> Message<P, W> {
     /// Returns the encoded size without encoding the message.
     #[must_use]
     pub fn wire_len<V: Value<Wire = W>>(&self) -> usize {

@@ -3,7 +3,7 @@
 //! ```text
 //!            Message / PeerGone / Command / Wakeup
 //!                          │ handle
-//!   serve ── answers ── drive (lookups) ── recovery (timers)     share: table, flights, values,
+//!   serve ── responses ── search (lookups) ── recovery (timers)  share: table, flights, values,
 //!                          │ poll_output                                  estimates, rates
 //!            Send / Done / Newer / Persist
 //! ```
@@ -12,24 +12,24 @@
 //! whole crate: after `handle`, drain `poll_output`; then wait until `next_wakeup` or the next input.
 //! Not here: links and dialling, trust, the other discovery layers.
 
-mod answers;
 pub mod churn;
 mod clustering;
 pub mod config;
 pub mod contact;
-mod drive;
 pub mod io;
 pub mod limits;
 pub mod lookup;
 pub mod message;
+pub mod mode;
+mod partitions;
 mod proximity;
 pub mod rate;
 mod recovery;
 mod request;
-mod reunion;
+mod responses;
 pub mod rtt;
+mod search;
 mod serve;
-pub mod setting;
 pub mod store;
 mod subnets;
 pub mod table;
@@ -47,19 +47,19 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 pub use config::{Config, ConfigError, Intervals, Mode, Recovery};
-pub use contact::{Contact, Distance, Place, Reach};
+pub use contact::{Contact, Distance, Locator, Reach};
 pub use io::{Class, CommandId, DhtCommand, DhtInput, DhtOutput, Outcome, Report, Stats, Step};
 pub use message::{Body, Message, Verdict};
 pub use value::{InvalidValue, Item, Kind, Slot, Value};
 
 use churn::Estimates;
 use clustering::Roles;
-use drive::Lookup;
 use proximity::Swaps;
 use rate::Rates;
 use recovery::Timers;
 use request::{PendingRequests, Purpose};
 use rtt::Rtt;
+use search::Lookup;
 use store::Values;
 use table::Table;
 
@@ -70,16 +70,16 @@ const OUTPUTS_KEPT: usize = 8;
 
 /// One node of the DHT.
 #[derive(Debug)]
-pub struct Dht<P: Place, V: Value> {
+pub struct Dht<P: Locator, V: Value> {
     me: Contact<P>,
     server: bool,
     config: Config,
-    chance: ChaCha8Rng,
+    rng: ChaCha8Rng,
     table: Table<P>,
     values: Values<V>,
     own: Vec<(Slot, V)>,
     /// The smallest network size at which any own value was last published.
-    own_among: f64,
+    size_at_publish: f64,
     rates: Rates,
     rtt: Rtt,
     estimates: Estimates,
@@ -88,7 +88,7 @@ pub struct Dht<P: Place, V: Value> {
     next_lookup: u64,
     verify: VecDeque<Contact<P>>,
     fresh: VecDeque<NodeId>,
-    doubted: VecDeque<(u64, Mono)>,
+    suspected: VecDeque<(u64, Mono)>,
     lost: Vec<Contact<P>>,
     swaps: Swaps,
     topology: Option<Box<Topology>>,
@@ -102,7 +102,7 @@ pub struct Dht<P: Place, V: Value> {
     stats: Stats,
 }
 
-impl<P: Place, V: Value> Dht<P, V> {
+impl<P: Locator, V: Value> Dht<P, V> {
     /// Creates a node with an empty table. Send it [`DhtCommand::Join`] to start.
     ///
     /// # Panics
@@ -112,22 +112,22 @@ impl<P: Place, V: Value> Dht<P, V> {
         if let Err(error) = config.check() {
             panic!("settings were not checked: {error}");
         }
-        let mut chance = ChaCha8Rng::from_seed(seed);
+        let mut rng = ChaCha8Rng::from_seed(seed);
         let mode = config.mode;
         let mut dht = Self {
             table: Table::new(me.id, config.k, config.ip_caps),
             values: Values::new(me.id, config.quota),
             own: Vec::new(),
-            own_among: 1.0,
-            rates: Rates::new(chance.next_u64(), now.mono),
+            size_at_publish: 1.0,
+            rates: Rates::new(rng.next_u64(), now.mono),
             rtt: Rtt::default(),
             estimates: Estimates::new(now.mono),
-            requests: PendingRequests::new(chance.next_u32()),
+            requests: PendingRequests::new(rng.next_u32()),
             lookups: BTreeMap::new(),
             next_lookup: 1,
             verify: VecDeque::new(),
             fresh: VecDeque::new(),
-            doubted: VecDeque::new(),
+            suspected: VecDeque::new(),
             lost: Vec::new(),
             swaps: Swaps::default(),
             topology: None,
@@ -141,7 +141,7 @@ impl<P: Place, V: Value> Dht<P, V> {
             me,
             server,
             config,
-            chance,
+            rng,
         };
         dht.set_mode(mode, now);
         dht
@@ -238,8 +238,9 @@ impl<P: Place, V: Value> Dht<P, V> {
             DhtCommand::Put { slot, value, keep } => {
                 if keep {
                     self.own.retain(|(s, _)| *s != slot);
-                    let others = if self.own.is_empty() { f64::INFINITY } else { self.own_among };
-                    self.own_among = others.min(self.size());
+                    let others =
+                        if self.own.is_empty() { f64::INFINITY } else { self.size_at_publish };
+                    self.size_at_publish = others.min(self.size());
                     self.own.push((slot, value.clone()));
                 }
                 self.put(Some(id), slot, value, Class::Command, now);
@@ -252,7 +253,7 @@ impl<P: Place, V: Value> Dht<P, V> {
     fn leave(&mut self, id: CommandId) {
         let siblings: Vec<_> = self.table.siblings().map(|e| e.contact.clone()).collect();
         for to in siblings {
-            self.tell(to, 0, Body::Leaving, Class::Maintenance);
+            self.send_one_way(to, 0, Body::Leaving, Class::Maintenance);
         }
         self.finish(id, Outcome::Refused, Report::default());
     }
@@ -262,7 +263,7 @@ impl<P: Place, V: Value> Dht<P, V> {
     }
 
     /// Sends a message that expects no answer.
-    fn tell(&mut self, to: Contact<P>, id: u32, body: Body<P, V::Wire>, class: Class) {
+    fn send_one_way(&mut self, to: Contact<P>, id: u32, body: Body<P, V::Wire>, class: Class) {
         let message = Message { id, server: self.server, body };
         self.outputs.push_back(DhtOutput::Send { to, message, class });
     }
@@ -278,7 +279,7 @@ impl<P: Place, V: Value> Dht<P, V> {
             return false;
         };
         self.stats.requests += 1;
-        self.tell(to, id, body, class);
+        self.send_one_way(to, id, body, class);
         true
     }
 
@@ -289,7 +290,7 @@ impl<P: Place, V: Value> Dht<P, V> {
 
     /// Returns a random number in 0..1.
     fn unit(&mut self) -> f64 {
-        f64::from(self.chance.next_u32()) / (f64::from(u32::MAX) + 1.0)
+        f64::from(self.rng.next_u32()) / (f64::from(u32::MAX) + 1.0)
     }
 
     /// Returns a random index below `n`, which must not be zero.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use homing_base::{Mono, Now};
 
 use super::Dht;
-use super::contact::{Contact, Place};
+use super::contact::{Contact, Locator};
 use super::limits::{SWAP_SHARE, SWAP_WINDOW};
 use super::recovery::JOINING;
 use super::request::Purpose;
@@ -36,7 +36,7 @@ impl Swaps {
     }
 }
 
-impl<P: Place, V: Value> Dht<P, V> {
+impl<P: Locator, V: Value> Dht<P, V> {
     /// Pings a random spare.
     pub(super) fn sample(&mut self, now: Now) {
         let spares = self.table.spares().len();
@@ -60,7 +60,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
         let settled = self.intervals().stale.min(JOINING);
         let range = self.table.bucket(usize::from(bucket));
-        let crowded = self.table.crowded(spare);
+        let crowded = self.table.exceeds_subnet_limit(spare);
         let slowest = self.table.entries()[range.clone()]
             .iter()
             .zip(range)

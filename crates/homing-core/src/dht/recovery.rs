@@ -11,14 +11,14 @@ use homing_base::{Mono, NodeId, Now};
 use rand_core::Rng;
 
 use super::Dht;
-use super::contact::{Contact, Distance, Place, flip_bit, id_prefix};
-use super::drive::Goal;
+use super::contact::{Contact, Distance, Locator, flip_bit, id_prefix};
 use super::io::{Class, CommandId, DhtOutput, Outcome, Report};
 use super::limits::{
-    FRESH_MAX, K_MAX, KNOWN_MAX, OFFER_MAX, PERSIST_INTERVAL, PERSIST_MAX, REUNITE_INTERVAL,
+    FRESH_MAX, K_MAX, KNOWN_MAX, OFFER_MAX, PARTITION_PROBE_INTERVAL, PERSIST_INTERVAL, PERSIST_MAX,
 };
 use super::message::Body;
 use super::request::Purpose;
+use super::search::Goal;
 use super::store::digest;
 use super::value::{Slot, Value};
 
@@ -32,7 +32,7 @@ const SUSPECTS_PER_TICK: usize = 2;
 /// Each exchange probes k divided by this many siblings.
 const SIBLINGS_SHARE: usize = 5;
 /// Holders of a value, closest first, that offer it to a newcomer.
-const HANDING_ON: usize = 2;
+const HANDOFF_HOLDERS: usize = 2;
 /// Refreshes right after joining, one per second.
 const FILL_ROUNDS_MAX: u32 = 40;
 /// Minimum number of those refreshes: nodes that start together find an almost empty network.
@@ -50,7 +50,7 @@ pub(super) enum Timer {
     Republish,
     Sweep,
     Persist,
-    Reunite,
+    Heal,
 }
 
 const TIMERS: [Timer; 9] = [
@@ -62,7 +62,7 @@ const TIMERS: [Timer; 9] = [
     Timer::Republish,
     Timer::Sweep,
     Timer::Persist,
-    Timer::Reunite,
+    Timer::Heal,
 ];
 
 /// One deadline per timer; none is set until the node joins.
@@ -89,7 +89,7 @@ impl Timers {
     }
 }
 
-impl<P: Place, V: Value> Dht<P, V> {
+impl<P: Locator, V: Value> Dht<P, V> {
     pub(super) fn on_wakeup(&mut self, now: Now) {
         self.expire_requests(now);
         while let Some(timer) = self.timers.due(now.mono) {
@@ -154,9 +154,9 @@ impl<P: Place, V: Value> Dht<P, V> {
                 self.persist();
                 PERSIST_INTERVAL
             }
-            Timer::Reunite => {
+            Timer::Heal => {
                 self.probe_evicted(now);
-                REUNITE_INTERVAL
+                PARTITION_PROBE_INTERVAL
             }
         }
     }
@@ -173,7 +173,7 @@ impl<P: Place, V: Value> Dht<P, V> {
                 Timer::Republish => self.config.republish,
                 Timer::Sweep => self.config.sweep,
                 Timer::Persist => PERSIST_INTERVAL,
-                Timer::Reunite => REUNITE_INTERVAL,
+                Timer::Heal => PARTITION_PROBE_INTERVAL,
             };
             // Rejoining must not postpone running timers.
             let at = now.mono.after(self.jittered(interval)).min(self.timers.0[timer as usize]);
@@ -219,7 +219,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.forget_doubts(now);
         self.sample_own_size();
         self.follow_growth(now);
-        self.tend_cluster(now);
+        self.maintain_cluster(now);
         let siblings: Vec<_> = self.table.siblings().map(|e| e.contact.clone()).collect();
         let Some(partner) = self.partner(&siblings) else { return };
         let body = self.exchange_body(&siblings, FRESH_MAX);
@@ -287,11 +287,11 @@ impl<P: Place, V: Value> Dht<P, V> {
     }
 
     /// Probes the siblings that a peer reports as dead.
-    pub(super) fn check_doubted(&mut self, doubted: &[u64]) {
+    pub(super) fn probe_suspected(&mut self, suspected: &[u64]) {
         let listed: Vec<_> = self
             .table
             .siblings()
-            .filter(|e| doubted.contains(&id_prefix(&e.contact.id)))
+            .filter(|e| suspected.contains(&id_prefix(&e.contact.id)))
             .map(|e| e.contact.clone())
             .collect();
         for contact in listed {
@@ -348,7 +348,7 @@ impl<P: Place, V: Value> Dht<P, V> {
             }
             self.estimates.death();
             self.stats.evicted += 1;
-            self.doubt(&id, now);
+            self.suspect(&id, now);
             let bucket = self.table.bucket_of(&id);
             let spare = self.table.spares_of(bucket).next().cloned();
             if let Some(spare) = spare {
@@ -420,7 +420,7 @@ impl<P: Place, V: Value> Dht<P, V> {
 
     pub(super) fn random_in_bucket(&mut self, bucket: usize) -> NodeId {
         let mut random = [0; 32];
-        self.chance.fill_bytes(&mut random);
+        self.rng.fill_bytes(&mut random);
         let mut id = flip_bit(&self.me.id, bucket);
         for bit in bucket + 1..256 {
             let mask = 0x80 >> (bit % 8);
@@ -490,16 +490,17 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.core_closer(slot, contact, now) < self.config.k
     }
 
-    /// Returns whether we are among the [`HANDING_ON`] nodes nearest a slot, ignoring the newcomer.
+    /// Returns whether we are among the [`HANDOFF_HOLDERS`] nodes nearest a slot, ignoring the
+    /// newcomer.
     fn is_close_holder(&self, slot: &Slot, newcomer: &Contact<P>) -> bool {
         let ours = Distance::between(&self.me.id, &slot.key);
         let mut closer = 0;
         self.table.visit_closest(&slot.key, |e| {
             let before_us = Distance::between(&e.contact.id, &slot.key) < ours;
             closer += usize::from(before_us && e.failures == 0 && e.contact.id != newcomer.id);
-            before_us && closer < HANDING_ON
+            before_us && closer < HANDOFF_HOLDERS
         });
-        closer < HANDING_ON
+        closer < HANDOFF_HOLDERS
     }
 
     pub(super) fn offer(&mut self, to: &Contact<P>, digests: Vec<u64>, now: Now) {
@@ -517,7 +518,7 @@ impl<P: Place, V: Value> Dht<P, V> {
     /// Republishes after fourfold growth, because other nodes are now closest to the key and values
     /// are only handed over between siblings.
     fn follow_growth(&mut self, now: Now) {
-        if !self.own.is_empty() && self.size() >= GROWTH * self.own_among {
+        if !self.own.is_empty() && self.size() >= GROWTH * self.size_at_publish {
             self.timers.set(Timer::Republish, now.mono);
         }
     }
@@ -525,7 +526,7 @@ impl<P: Place, V: Value> Dht<P, V> {
     /// Republishes own values, and replicas that this node is closest to and that were not
     /// refreshed for a whole interval.
     fn republish(&mut self, now: Now) {
-        self.own_among = self.size();
+        self.size_at_publish = self.size();
         for (slot, value) in self.own.clone() {
             self.put(None, slot, value, Class::Maintenance, now);
         }

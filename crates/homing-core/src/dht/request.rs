@@ -36,7 +36,7 @@ pub(super) enum Purpose {
     Exchange,
     Refresh,
     /// Checks whether an evicted or unknown node leads to another partition.
-    Reunite,
+    Heal,
     /// Offers value digests.
     Offer,
 }

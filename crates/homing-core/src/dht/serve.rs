@@ -2,7 +2,7 @@
 
 use homing_base::{NodeId, Now, Wall};
 
-use super::contact::{Contact, Distance, Place, id_prefix};
+use super::contact::{Contact, Distance, Locator, id_prefix};
 use super::io::Class;
 use super::limits::{
     CACHE_LIFE_MAX, CACHE_LIFE_MIN, FRESH_MAX, GROUP_PER_QUEUE, K_MAX, KNOWN_MAX, OFFER_MAX,
@@ -15,9 +15,9 @@ use super::wire::contact_len;
 use super::{Dht, Recovery};
 use crate::cluster::Leaf;
 
-impl<P: Place, V: Value> Dht<P, V> {
+impl<P: Locator, V: Value> Dht<P, V> {
     pub(super) fn on_request(&mut self, from: Contact<P>, message: Message<P, V::Wire>, now: Now) {
-        self.meet(&from, message.server, now);
+        self.observe_sender(&from, message.server, now);
         let (id, body) = (message.id, message.body);
         let storing = matches!(body, Body::Store { .. });
         let granted = match storing {
@@ -26,7 +26,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         };
         if !granted || (!self.server && !matches!(body, Body::Ping)) {
             self.stats.shed += 1;
-            return self.tell(from, id, Body::Busy, Class::Maintenance);
+            return self.send_one_way(from, id, Body::Busy, Class::Maintenance);
         }
         let answer = match body {
             Body::Ping => Body::Pong,
@@ -40,8 +40,8 @@ impl<P: Place, V: Value> Dht<P, V> {
             }
             Body::Exchange { known, fresh, session_s, leaf } => {
                 if self.table.entry(&from.id).is_some() {
-                    self.estimates.hear(from.id, session_s);
-                    self.hear_leaf(&from, leaf, now);
+                    self.estimates.on_report(from.id, session_s);
+                    self.on_leaf(&from, leaf, now);
                 }
                 self.compare_siblings(&from, &known, fresh, leaf, now)
             }
@@ -52,11 +52,11 @@ impl<P: Place, V: Value> Dht<P, V> {
             Body::Leaving => return self.on_leaving(&from.id),
             _ => return,
         };
-        self.tell(from, id, answer, Class::Maintenance);
+        self.send_one_way(from, id, answer, Class::Maintenance);
     }
 
     /// Marks a known sender as alive, or queues an unknown one for verification if it would fit.
-    fn meet(&mut self, from: &Contact<P>, server: bool, now: Now) {
+    fn observe_sender(&mut self, from: &Contact<P>, server: bool, now: Now) {
         if !server {
             return;
         }
@@ -74,13 +74,13 @@ impl<P: Place, V: Value> Dht<P, V> {
     pub(super) fn queue_verification(&mut self, contact: &Contact<P>) {
         let queued = self.verify.iter().any(|c| c.id == contact.id)
             || self.requests.to(&contact.id).next().is_some();
-        if !queued && !self.queue_is_crowded(contact) && self.verify.len() < VERIFY_QUEUE_MAX {
+        if !queued && !self.exceeds_queue_limit(contact) && self.verify.len() < VERIFY_QUEUE_MAX {
             self.verify.push_back(contact.clone());
         }
     }
 
     /// Returns whether the contact's subnet has too many pending pings; see [`GROUP_PER_QUEUE`].
-    fn queue_is_crowded(&self, contact: &Contact<P>) -> bool {
+    fn exceeds_queue_limit(&self, contact: &Contact<P>) -> bool {
         let Some(group) = contact.place.group().filter(|_| self.config.ip_caps) else {
             return false;
         };
@@ -196,17 +196,17 @@ impl<P: Place, V: Value> Dht<P, V> {
             self.on_referral(&contact);
         }
         let known = &known[..known.len().min(KNOWN_MAX)];
-        let contacts = self.lacking(&from.id, known, leaf);
+        let contacts = self.missing_from(&from.id, known, leaf);
         if trusted {
             contacts.iter().for_each(|c| self.recheck_omitted(c, now));
         }
-        let doubted = known.iter().filter(|p| self.doubts(**p)).copied().collect();
-        Body::Siblings { contacts, doubted, session_s: self.session_s(), leaf: self.leaf() }
+        let suspected = known.iter().filter(|p| self.doubts(**p)).copied().collect();
+        Body::Siblings { contacts, suspected, session_s: self.session_s(), leaf: self.leaf() }
     }
 
     /// Returns nodes missing from the requester's leafset. Listed nodes are excluded before
     /// truncating to k, or they would fill the response.
-    fn lacking(&self, asker: &NodeId, known: &[u64], leaf: Option<Leaf>) -> Vec<Contact<P>> {
+    fn missing_from(&self, asker: &NodeId, known: &[u64], leaf: Option<Leaf>) -> Vec<Contact<P>> {
         let distance = |prefix: u64| prefix ^ id_prefix(asker);
         let whole = known.len() >= self.config.k;
         let reach = known.iter().map(|p| distance(*p)).max().filter(|_| whole).unwrap_or(u64::MAX);
@@ -236,7 +236,7 @@ impl<P: Place, V: Value> Dht<P, V> {
     }
 
     fn doubts(&self, prefix: u64) -> bool {
-        self.is_doubted(prefix)
+        self.is_suspected(prefix)
             || self
                 .table
                 .entries()
@@ -250,7 +250,7 @@ impl<P: Place, V: Value> Dht<P, V> {
 
     /// Queues a referred contact for verification if it would fit, or keeps it as a spare.
     pub(super) fn on_referral(&mut self, contact: &Contact<P>) {
-        if self.table.entry(&contact.id).is_some() || self.is_doubted(id_prefix(&contact.id)) {
+        if self.table.entry(&contact.id).is_some() || self.is_suspected(id_prefix(&contact.id)) {
             return;
         }
         if self.table.has_room_for(contact) {

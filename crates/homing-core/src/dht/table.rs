@@ -18,7 +18,7 @@ use std::ops::Range;
 
 use homing_base::{Mono, NodeId};
 
-use super::contact::{Contact, Distance, Place, id_prefix};
+use super::contact::{Contact, Distance, Locator, id_prefix};
 use super::limits::{
     FAILURES_TO_EVICT, GROUP_PER_BUCKET, GROUP_PER_TABLE, SPARES_MAX, SPARES_PER_BUCKET,
 };
@@ -90,7 +90,7 @@ pub struct Table<P> {
     spares: Vec<Spare<P>>,
 }
 
-impl<P: Place> Table<P> {
+impl<P: Locator> Table<P> {
     /// Creates an empty table for the node `me`. `caps` enables the subnet limits.
     #[must_use]
     pub fn new(me: NodeId, k: usize, caps: bool) -> Self {
@@ -298,7 +298,7 @@ impl<P: Place> Table<P> {
             self.add_spare(contact, None);
             return Admission::Spare;
         }
-        self.skewed |= self.crowded(contact);
+        self.skewed |= self.exceeds_subnet_limit(contact);
         self.enter(place, contact, now);
         self.trim(self.bucket_of(&contact.id));
         Admission::Entered
@@ -368,7 +368,7 @@ impl<P: Place> Table<P> {
     }
 
     /// Returns whether adding `contact` would make its subnet over-represented.
-    pub(super) fn crowded(&self, contact: &Contact<P>) -> bool {
+    pub(super) fn exceeds_subnet_limit(&self, contact: &Contact<P>) -> bool {
         self.same_subnet(contact, self.bucket(self.bucket_of(&contact.id))) >= GROUP_PER_BUCKET
             || self.same_subnet(contact, 0..self.len()) >= GROUP_PER_TABLE
     }
@@ -476,7 +476,7 @@ impl<P: Place> Table<P> {
     fn adds_diversity(&self, contact: &Contact<P>, bucket: Range<usize>) -> bool {
         self.most_redundant(bucket.clone()).is_some_and(|at| {
             let theirs = self.same_subnet(&self.entries[at].contact, bucket.clone());
-            !self.crowded(contact) || self.same_subnet(contact, bucket) + 1 < theirs
+            !self.exceeds_subnet_limit(contact) || self.same_subnet(contact, bucket) + 1 < theirs
         })
     }
 

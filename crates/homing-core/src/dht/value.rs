@@ -20,7 +20,7 @@ use homing_base::{
     Wall,
 };
 
-pub use crate::io::{Kind, Slot};
+pub use crate::io::{InvalidValue, Kind, Slot};
 
 impl Slot {
     /// Returns the maximum number of values in this slot.
@@ -56,17 +56,6 @@ pub trait Value: Clone + fmt::Debug + PartialEq {
     fn is_current(&self, now: Now) -> bool;
     /// Orders two values from the same signer; the greater one wins.
     fn precedence(&self, other: &Self) -> Ordering;
-}
-
-/// The reason a value is rejected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum InvalidValue {
-    /// The value cannot be decoded or is too long.
-    Malformed,
-    /// The signature is invalid or from the wrong key.
-    Forged,
-    /// Expired, or from the future.
-    Untimely,
 }
 
 /// Returns whether a node ID matches `slot`.

@@ -25,19 +25,19 @@ use minicbor::{Decode, Encode};
 
 use crate::cluster::Leaf;
 
-use super::contact::{Contact, Place, Reach};
+use super::contact::{Contact, Locator, Reach};
 use super::limits::{CONTACTS_PER_ANSWER_MAX, K_MAX, KNOWN_MAX, OFFER_MAX, VALUES_PER_ANSWER_MAX};
 use super::message::{Body, Message, Verdict};
 use super::value::{Kind, Slot, Value};
 
 /// A message between real nodes.
-pub type RealMessage = Message<Reach, Arc<[u8]>>;
+pub type WireMessage = Message<Reach, Arc<[u8]>>;
 type RealBody = Body<Reach, Arc<[u8]>>;
-type Written<W> = Result<(), EncodeError<<W as Write>::Error>>;
+type EncodeResult<W> = Result<(), EncodeError<<W as Write>::Error>>;
 
 /// Encodes a message.
 #[must_use]
-pub fn encode(message: &RealMessage) -> Vec<u8> {
+pub fn encode(message: &WireMessage) -> Vec<u8> {
     cbor::encode(message)
 }
 
@@ -45,18 +45,18 @@ pub fn encode(message: &RealMessage) -> Vec<u8> {
 ///
 /// # Errors
 /// Fails if the input is too long, is not deterministic CBOR or has an unknown type.
-pub fn decode(bytes: &[u8]) -> Result<RealMessage, CborError> {
+pub fn decode(bytes: &[u8]) -> Result<WireMessage, CborError> {
     cbor::decode(bytes, MESSAGE_BYTES_MAX)
 }
 
-impl<C> Encode<C> for RealMessage {
-    fn encode<W: Write>(&self, e: &mut Encoder<W>, _: &mut C) -> Written<W> {
+impl<C> Encode<C> for WireMessage {
+    fn encode<W: Write>(&self, e: &mut Encoder<W>, _: &mut C) -> EncodeResult<W> {
         e.array(3)?.u32(self.id)?.bool(self.server)?;
         encode_body(e, &self.body)
     }
 }
 
-fn encode_body<W: Write>(e: &mut Encoder<W>, body: &RealBody) -> Written<W> {
+fn encode_body<W: Write>(e: &mut Encoder<W>, body: &RealBody) -> EncodeResult<W> {
     match body {
         Body::Ping => e.array(1)?.u8(1)?.ok()?,
         Body::FindNode { target } => e.array(2)?.u8(2)?.bytes(&target.0)?.ok()?,
@@ -82,9 +82,9 @@ fn encode_body<W: Write>(e: &mut Encoder<W>, body: &RealBody) -> Written<W> {
             encode_contacts(e, contacts)?;
         }
         Body::Stored { verdict } => e.array(2)?.u8(14)?.u8(*verdict as u8)?.ok()?,
-        Body::Siblings { contacts, doubted, session_s, leaf } => {
+        Body::Siblings { contacts, suspected, session_s, leaf } => {
             encode_contacts(e.array(4 + u64::from(leaf.is_some()))?.u8(15)?, contacts)?;
-            encode_numbers(e, doubted)?;
+            encode_numbers(e, suspected)?;
             encode_leaf(e.u32(*session_s)?, leaf)?;
         }
         Body::Wanted { digests } => encode_numbers(e.array(2)?.u8(16)?, digests)?,
@@ -93,23 +93,23 @@ fn encode_body<W: Write>(e: &mut Encoder<W>, body: &RealBody) -> Written<W> {
     Ok(())
 }
 
-fn encode_slot<W: Write>(e: &mut Encoder<W>, slot: &Slot) -> Written<W> {
+fn encode_slot<W: Write>(e: &mut Encoder<W>, slot: &Slot) -> EncodeResult<W> {
     e.u8(slot.kind as u8)?.bytes(&slot.key.0)?.ok()
 }
 
-fn encode_leaf<W: Write>(e: &mut Encoder<W>, leaf: &Option<Leaf>) -> Written<W> {
+fn encode_leaf<W: Write>(e: &mut Encoder<W>, leaf: &Option<Leaf>) -> EncodeResult<W> {
     match leaf {
         Some(leaf) => e.array(2)?.u8(leaf.depth)?.u16(leaf.members)?.ok(),
         None => Ok(()),
     }
 }
 
-fn encode_numbers<W: Write>(e: &mut Encoder<W>, numbers: &[u64]) -> Written<W> {
+fn encode_numbers<W: Write>(e: &mut Encoder<W>, numbers: &[u64]) -> EncodeResult<W> {
     e.array(numbers.len() as u64)?;
     numbers.iter().try_for_each(|n| e.u64(*n)?.ok())
 }
 
-fn encode_contacts<W: Write>(e: &mut Encoder<W>, contacts: &[Contact<Reach>]) -> Written<W> {
+fn encode_contacts<W: Write>(e: &mut Encoder<W>, contacts: &[Contact<Reach>]) -> EncodeResult<W> {
     e.array(contacts.len() as u64)?;
     for Contact { id, place } in contacts {
         e.array(if place.relay.is_some() { 4 } else { 3 })?.bytes(&id.0)?;
@@ -122,7 +122,7 @@ fn encode_contacts<W: Write>(e: &mut Encoder<W>, contacts: &[Contact<Reach>]) ->
     Ok(())
 }
 
-impl<'b, C> Decode<'b, C> for RealMessage {
+impl<'b, C> Decode<'b, C> for WireMessage {
     fn decode(d: &mut Decoder<'b>, _: &mut C) -> Result<Self, DecodeError> {
         expect_array(d, 3)?;
         let (id, server) = (d.u32()?, d.bool()?);
@@ -160,9 +160,9 @@ fn decode_body(d: &mut Decoder<'_>, number: u8, fields: u64) -> Result<RealBody,
         }
         15 => {
             let contacts = decode_contacts(d, CONTACTS_PER_ANSWER_MAX)?;
-            let doubted = decode_numbers(d, KNOWN_MAX)?;
+            let suspected = decode_numbers(d, KNOWN_MAX)?;
             let (session_s, leaf) = (d.u32()?, decode_leaf(d, fields)?);
-            (Body::Siblings { contacts, doubted, session_s, leaf }, fields.clamp(4, 5))
+            (Body::Siblings { contacts, suspected, session_s, leaf }, fields.clamp(4, 5))
         }
         16 => (Body::Wanted { digests: decode_numbers(d, OFFER_MAX)? }, 2),
         17 => (Body::Busy, 1),
@@ -267,7 +267,7 @@ pub(super) fn reach_len(reach: &Reach) -> usize {
     ID_LEN + direct + reach.relay.as_ref().map_or(0, |r| cbor::encode(r.as_ref()).len())
 }
 
-pub(super) fn contact_len<P: Place>(contact: &Contact<P>) -> usize {
+pub(super) fn contact_len<P: Locator>(contact: &Contact<P>) -> usize {
     1 + ID_LEN + contact.place.wire_len()
 }
 
@@ -276,7 +276,7 @@ fn leaf_len(leaf: &Option<Leaf>) -> usize {
     leaf.map_or(0, |l| 1 + number(u16::from(l.depth)) + number(l.members))
 }
 
-pub(super) fn message_len<P: Place, V: Value>(message: &Message<P, V::Wire>) -> usize {
+pub(super) fn message_len<P: Locator, V: Value>(message: &Message<P, V::Wire>) -> usize {
     let numbers = |list: &[u64]| {
         head_len(list.len() as u64) + list.iter().map(|n| head_len(*n)).sum::<usize>()
     };
@@ -299,9 +299,9 @@ pub(super) fn message_len<P: Place, V: Value>(message: &Message<P, V::Wire>) -> 
             head_len(values.len() as u64) + values.iter().map(value).sum::<usize>() + contacts(list)
         }
         Body::Stored { .. } => 1,
-        Body::Siblings { contacts: list, doubted, session_s, leaf } => {
+        Body::Siblings { contacts: list, suspected, session_s, leaf } => {
             let session = head_len(u64::from(*session_s));
-            contacts(list) + numbers(doubted) + session + leaf_len(leaf)
+            contacts(list) + numbers(suspected) + session + leaf_len(leaf)
         }
     };
     1 + head_len(u64::from(message.id)) + 1 + 2 + fields

@@ -4,10 +4,10 @@ use homing_base::fleet::{FleetError, FleetId, Ledger, Membership, Verdict};
 use homing_base::{Name, NodeId, Now, Service, Wall};
 
 use super::directory::{Directory, Member};
-use super::queries::has_vanished;
+use super::queries::is_long_offline;
 use super::{Fleet, Fleets, failure};
 use crate::io::{Failure, FleetCause, FleetView, RosterEntry};
-use crate::message::AskKey;
+use crate::message::LookupKey;
 
 impl Fleets {
     /// Returns whether this node knows no fleet at all.
@@ -98,7 +98,7 @@ impl Fleets {
     pub fn exclusion(&self, now: Now, peer: NodeId) -> Option<Failure> {
         self.involved().find_map(|(_, fleet)| {
             let theirs = fleet.directory.check(now.wall, fleet.directory.member(peer)?);
-            let cause = match self.standing(now, fleet) {
+            let cause = match self.own_membership(now, fleet) {
                 None => FleetCause::Unknown,
                 Some((_, Err(error))) => FleetCause::Own(error),
                 Some(_) => FleetCause::Peer { peer, error: theirs.err()? },
@@ -116,7 +116,7 @@ impl Fleets {
         &self,
         now: Now,
         fleet: Option<&Name>,
-        key: &AskKey,
+        key: &LookupKey,
     ) -> Result<Option<NodeId>, Failure> {
         if let Some(name) = fleet.filter(|_| self.named(fleet).next().is_none()) {
             return Err(failure(name, FleetCause::Unknown));
@@ -134,7 +134,7 @@ impl Fleets {
             }
         }
         match key {
-            AskKey::Name(name) if claimants.len() > 1 => {
+            LookupKey::Name(name) if claimants.len() > 1 => {
                 Err(Failure::Ambiguous { name: name.clone(), claimants })
             }
             _ => Ok(claimants.pop()),
@@ -159,7 +159,7 @@ impl Fleets {
         let entries = directories.filter_map(|directory| {
             Some(self.entry(now, directory, directory.valid(now.wall, node)?))
         });
-        entries.filter(|entry| !(self.public && has_vanished(now, entry))).collect()
+        entries.filter(|entry| !(self.public && is_long_offline(now, entry))).collect()
     }
 
     pub(super) fn entry(&self, now: Now, directory: &Directory, member: &Member) -> RosterEntry {
@@ -178,7 +178,7 @@ impl Fleets {
     }
 
     /// Returns this agent's membership, or its application if it has no valid one.
-    fn standing<'a>(
+    fn own_membership<'a>(
         &self,
         now: Now,
         fleet: &'a Fleet,
@@ -192,21 +192,21 @@ impl Fleets {
                 .map(|own| (&own.membership, directory.check(now.wall, own)));
         };
         let refused = open.membership.invitation().limit.filter(|_| open.retry.is_none());
-        let standing = match (directory.ledger.check(now.wall, &open.membership), refused) {
+        let validity = match (directory.ledger.check(now.wall, &open.membership), refused) {
             (Err(FleetError::Uncounted | FleetError::Expired { .. }), Some(limit)) => {
                 Err(FleetError::UsedUp { count: limit.count })
             }
-            (standing, _) => standing,
+            (validity, _) => validity,
         };
-        Some((&open.membership, standing))
+        Some((&open.membership, validity))
     }
 
     /// Describes the fleets that this agent has joined or administers.
     #[must_use]
     pub fn views(&self, now: Now) -> Vec<FleetView> {
         let view = |(id, fleet): (FleetId, &Fleet)| {
-            let (ledger, (own, standing)) =
-                (&fleet.directory.ledger, self.standing(now, fleet).unzip());
+            let (ledger, (own, validity)) =
+                (&fleet.directory.ledger, self.own_membership(now, fleet).unzip());
             let digest = ledger.digest();
             let counted = ledger.invitations().filter(|(_, invitation)| {
                 invitation.limit.is_some_and(|limit| limit.counter == self.key.public())
@@ -214,7 +214,7 @@ impl Fleets {
             FleetView {
                 ledger: ledger.clone(),
                 membership: own.cloned(),
-                standing,
+                validity,
                 name_holder: own.and_then(|own| fleet.directory.holder_for(now.wall, own)),
                 administered: fleet.administered,
                 peers: self.followers(id).count(),

@@ -11,7 +11,7 @@ use homing_base::fleet::{FleetError, Ledger, Membership, Party, Verdict};
 use homing_base::{Mono, Name, NodeId, Service, Wall};
 
 use crate::io::Presence;
-use crate::message::AskKey;
+use crate::message::LookupKey;
 
 /// A known member, whose membership may have become invalid.
 #[derive(Clone, Debug)]
@@ -115,16 +115,16 @@ impl Directory {
     }
 
     /// Finds a member, or else a former one so that the failure can be explained.
-    pub(super) fn find(&self, now: Wall, key: &AskKey) -> Option<&Member> {
+    pub(super) fn find(&self, now: Wall, key: &LookupKey) -> Option<&Member> {
         match key {
-            AskKey::NodeId(id) => self.member(*id),
-            AskKey::Address(prefix) => {
+            LookupKey::NodeId(id) => self.member(*id),
+            LookupKey::Address(prefix) => {
                 let least = NodeId(std::array::from_fn(|at| prefix.get(at).copied().unwrap_or(0)));
                 self.after(least)
                     .next()
                     .filter(|next| next.membership.node_id().0.starts_with(prefix))
             }
-            AskKey::Name(name) => self.holder(now, name).or_else(|| {
+            LookupKey::Name(name) => self.holder(now, name).or_else(|| {
                 let former = self.claimants(name).filter(|member| self.check(now, member).is_err());
                 former.max_by_key(|member| member.membership.since)
             }),

@@ -1,6 +1,6 @@
 //! Accepts memberships into the directories and keeps those bounded.
 //!
-//! Memberships from greetings, records and answers all pass through [`Fleets::learn`].
+//! Memberships from hellos, records and answers all pass through [`Fleets::learn`].
 
 use homing_base::fleet::{FleetError, FleetId, Membership};
 use homing_base::{NodeId, Now, Record};
@@ -89,30 +89,30 @@ impl Fleets {
             return Ok(());
         }
         let directory = &self.fleets.get(&id).ok_or(FleetError::OtherFleet)?.directory;
-        let standing = directory.ledger.check(now.wall, membership);
+        let validity = directory.ledger.check(now.wall, membership);
         if let Err(
             FleetError::Unauthorized { .. }
             | FleetError::Uncounted
             | FleetError::FromTheFuture { .. },
-        ) = standing
+        ) = validity
         {
-            return standing;
+            return validity;
         }
         let is_better = match directory.member(node).map(|known| &known.membership) {
             Some(known) => {
-                (standing.is_ok(), membership.from)
+                (validity.is_ok(), membership.from)
                     > (directory.ledger.check(now.wall, known).is_ok(), known.from)
             }
             None => {
                 let contested = directory.holder_for(now.wall, membership).is_some();
                 !self.is_full(id)
-                    || (standing.is_ok() && (interest == Interest::Needed || contested))
+                    || (validity.is_ok() && (interest == Interest::Needed || contested))
             }
         };
         if is_better {
             self.keep(now, membership.clone());
         }
-        standing
+        validity
     }
 
     /// Stores a membership and reports an admission or a change of its name's holder.

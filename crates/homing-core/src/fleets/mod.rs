@@ -2,7 +2,7 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | `sync` | greetings, and the replication of ledgers |
+//! | `sync` | hellos, and the replication of ledgers |
 //! | `own` | joining, renewing, leaving, and counting an invitation's uses |
 //! | `members`, `directory` | the known memberships and their names |
 //! | `queries` | lookups and the roster |
@@ -85,9 +85,9 @@ pub struct PeerInfo {
 #[derive(Default)]
 struct Peer {
     info: PeerInfo,
-    /// Whether it has sent a greeting. Older versions do not, and tolerate few unknown messages.
-    speaks: bool,
-    greeted: bool,
+    /// Whether it has sent a hello. Older versions do not, and tolerate few unknown messages.
+    hello_received: bool,
+    hello_sent: bool,
     /// The fleets that it follows, with the digests of its ledgers.
     follows: BTreeMap<FleetId, NoticeId>,
     /// Its memberships whose signer may be authorised by a notice that is still on its way.
@@ -170,7 +170,7 @@ impl Fleets {
     /// Handles a message from a connected peer.
     pub fn handle_message(&mut self, now: Now, from: NodeId, message: FleetMessage) {
         let (id, exchange) = match message {
-            FleetMessage::Greeting(greeting) => return self.on_greeting(now, from, greeting),
+            FleetMessage::FleetHello(hello) => return self.on_hello(now, from, hello),
             FleetMessage::About(id, exchange) => (id, exchange),
         };
         if !self.fleets.contains_key(&id) || !self.follows(from, id) {

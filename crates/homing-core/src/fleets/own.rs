@@ -72,7 +72,7 @@ impl Fleets {
         }
         let changed = self.merge(now, id, notices, None);
         if is_new {
-            self.greet_all();
+            self.broadcast_hello();
         }
         Ok(changed)
     }
@@ -140,7 +140,7 @@ impl Fleets {
             }
             self.keep(now, membership);
         }
-        self.greet_all();
+        self.broadcast_hello();
     }
 
     /// Returns the open application, or else the membership.

@@ -16,7 +16,7 @@ use super::wire::{Exchange, Listing};
 use super::{Fleets, FleetsOutput, Interest, failure};
 use crate::io::{Failure, FleetCause, RequestId, Roster, RosterEntry};
 use crate::limits::SOFTWARE_CHARS_MAX;
-use crate::message::AskKey;
+use crate::message::LookupKey;
 
 /// A lookup or a request for a page of the roster.
 pub(super) struct Query {
@@ -39,18 +39,18 @@ struct Page {
 impl Fleets {
     /// Returns whether `key` identifies a member without a lookup.
     #[must_use]
-    pub fn is_settled(&self, now: Now, fleet: Option<&Name>, key: &AskKey) -> bool {
+    pub fn is_settled(&self, now: Now, fleet: Option<&Name>, key: &LookupKey) -> bool {
         self.named(fleet).any(|(_, fleet)| {
             let found = fleet.directory.find(now.wall, key);
             let is_current =
-                !matches!(key, AskKey::Name(name) if !fleet.watched.contains_key(name));
+                !matches!(key, LookupKey::Name(name) if !fleet.watched.contains_key(name));
             is_current
                 && found.is_some_and(|member| fleet.directory.check(now.wall, member).is_ok())
         })
     }
 
     /// Looks up a member in one or all of this agent's fleets; [`FleetsOutput::Found`] follows.
-    pub fn find(&mut self, now: Now, request: RequestId, fleet: Option<&Name>, key: &AskKey) {
+    pub fn find(&mut self, now: Now, request: RequestId, fleet: Option<&Name>, key: &LookupKey) {
         let open = self.named(fleet).flat_map(|(id, _)| self.sources(now, id)).collect();
         let query = Query { deadline: now.mono.after(FIND_TIMEOUT), open, page: None };
         self.start(now, request, query, &Exchange::Find(request.0, key.clone()));
@@ -145,7 +145,14 @@ impl Fleets {
         self.send(from, id, Exchange::Members(query, self.listings_after(now, id, after)));
     }
 
-    pub(super) fn on_find(&mut self, now: Now, from: NodeId, id: FleetId, query: u64, key: AskKey) {
+    pub(super) fn on_find(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        id: FleetId,
+        query: u64,
+        key: LookupKey,
+    ) {
         let directory = &self.fleets[&id].directory;
         let found = directory
             .find(now.wall, &key)
@@ -170,7 +177,7 @@ impl Fleets {
             || directory.claimants(name).any(|other| !other.membership.has_tags(&claim.tags));
         if matters && self.has_seed(id) && !self.public {
             for (_, seed) in self.sources(now, id) {
-                self.send(seed, id, Exchange::Find(u64::MAX, AskKey::Name(name.clone())));
+                self.send(seed, id, Exchange::Find(u64::MAX, LookupKey::Name(name.clone())));
             }
         }
     }
@@ -341,14 +348,14 @@ impl Page {
         let listed = entries.into_values().filter(|entry| {
             next.is_none_or(|next| entry.membership.node_id() <= next)
                 && !left.contains(&entry.membership)
-                && !has_vanished(now, entry)
+                && !is_long_offline(now, entry)
         });
         Roster { entries: listed.collect(), next, sources }
     }
 }
 
 /// Returns whether an ephemeral member has been disconnected for too long to be listed.
-pub(super) fn has_vanished(now: Now, entry: &RosterEntry) -> bool {
+pub(super) fn is_long_offline(now: Now, entry: &RosterEntry) -> bool {
     let last_sign = entry.presence.last_seen.map(|seen| seen.max(entry.membership.from));
     entry.membership.is_ephemeral()
         && !entry.presence.online

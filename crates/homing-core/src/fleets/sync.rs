@@ -1,7 +1,7 @@
-//! Greets peers and replicates ledgers.
+//! Exchanges hellos and replicates ledgers.
 //!
 //! ```text
-//! Greeting {digest} ──►  differs  ◄── Have {ids}      Notices ──►  new ones go to all other followers
+//! FleetHello {digest} ──►  differs  ◄── Have {ids}    Notices ──►  new ones go to other followers
 //! ```
 
 use std::collections::BTreeSet;
@@ -12,13 +12,13 @@ use minicbor::bytes::ByteVec;
 
 use super::limits::{BATCH_BYTES_MAX, CARRIED_MAX, FLEETS_MAX, SYNC_BYTES_MAX};
 use super::rows::Row;
-use super::wire::{Exchange, FleetMessage, Greeting, Summary};
+use super::wire::{Exchange, FleetHello, FleetMessage, Summary};
 use super::{Fleets, FleetsOutput, Interest, Peer, PeerInfo};
 use crate::io::FleetChange;
 
-/// The occasion for a greeting.
+/// The reason for sending a hello.
 #[derive(Clone, Copy, PartialEq)]
-enum Occasion {
+enum HelloKind {
     Open,
     Reply,
     /// Carries only the digests.
@@ -26,12 +26,12 @@ enum Occasion {
 }
 
 impl Fleets {
-    /// Registers a peer, or its new link, and greets it if there is anything to say.
+    /// Registers a peer, or its new link, and sends a hello unless it would be empty.
     pub fn handle_peer_up(&mut self, node: NodeId, info: PeerInfo) {
         let peer = self.peers.entry(node).or_default();
-        (peer.info, peer.greeted) = (info, false);
+        (peer.info, peer.hello_sent) = (info, false);
         self.unwatch(node);
-        self.greet(node, Occasion::Open);
+        self.send_hello(node, HelloKind::Open);
     }
 
     /// Forgets a peer whose last link has closed.
@@ -52,20 +52,20 @@ impl Fleets {
 
     /// Sends the ledger digests to a peer that speaks this protocol.
     pub fn refresh(&mut self, node: NodeId) {
-        if self.has_greeted(node) {
-            self.greet(node, Occasion::Refresh);
+        if self.has_hello_from(node) {
+            self.send_hello(node, HelloKind::Refresh);
         }
     }
 
-    /// Returns whether a connected peer has sent a greeting.
+    /// Returns whether a connected peer has sent a hello.
     #[must_use]
-    pub fn has_greeted(&self, node: NodeId) -> bool {
-        self.peers.get(&node).is_some_and(|peer| peer.speaks)
+    pub fn has_hello_from(&self, node: NodeId) -> bool {
+        self.peers.get(&node).is_some_and(|peer| peer.hello_received)
     }
 
-    pub(super) fn greet_all(&mut self) {
+    pub(super) fn broadcast_hello(&mut self) {
         for node in self.peers.keys().copied().collect::<Vec<_>>() {
-            self.greet(node, Occasion::Open);
+            self.send_hello(node, HelloKind::Open);
         }
     }
 
@@ -79,8 +79,9 @@ impl Fleets {
         }
     }
 
-    fn greet(&mut self, node: NodeId, occasion: Occasion) {
-        let Some(peer) = self.peers.get_mut(&node).filter(|peer| peer.speaks || !peer.greeted)
+    fn send_hello(&mut self, node: NodeId, kind: HelloKind) {
+        let Some(peer) =
+            self.peers.get_mut(&node).filter(|peer| peer.hello_received || !peer.hello_sent)
         else {
             return;
         };
@@ -96,42 +97,36 @@ impl Fleets {
                 });
             }
             own.extend(fleet.directory.member(self.me));
-            lost.extend(
-                theirs.filter(|_| occasion == Occasion::Reply && (!followed || self.public)),
-            );
+            lost.extend(theirs.filter(|_| kind == HelloKind::Reply && (!followed || self.public)));
         }
-        if fleets.is_empty() && occasion != Occasion::Reply {
+        if fleets.is_empty() && kind != HelloKind::Reply {
             return;
         }
-        peer.greeted = true;
-        let shown = own
-            .into_iter()
-            .chain(lost)
-            .take(2 * FLEETS_MAX)
-            .filter(|_| occasion != Occasion::Refresh);
+        peer.hello_sent = true;
+        let shown =
+            own.into_iter().chain(lost).take(2 * FLEETS_MAX).filter(|_| kind != HelloKind::Refresh);
         let memberships = shown.map(|member| member.membership.bytes().to_vec().into()).collect();
-        let greeting = Greeting { fleets, memberships, reply: occasion == Occasion::Open };
-        self.outputs.push_back(FleetsOutput::Send(node, FleetMessage::Greeting(greeting)));
+        let hello = FleetHello { fleets, memberships, reply: kind == HelloKind::Open };
+        self.outputs.push_back(FleetsOutput::Send(node, FleetMessage::FleetHello(hello)));
     }
 
-    pub(super) fn on_greeting(&mut self, now: Now, from: NodeId, greeting: Greeting) {
+    pub(super) fn on_hello(&mut self, now: Now, from: NodeId, hello: FleetHello) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
-        let is_first = !std::mem::replace(&mut peer.speaks, true);
-        peer.follows =
-            greeting.fleets.iter().map(|summary| (summary.fleet, summary.digest)).collect();
+        let is_first = !std::mem::replace(&mut peer.hello_received, true);
+        peer.follows = hello.fleets.iter().map(|summary| (summary.fleet, summary.digest)).collect();
         let allowance = if peer.info.seed { CARRIED_MAX } else { FLEETS_MAX };
-        for summary in greeting.fleets.iter().take(allowance) {
+        for summary in hello.fleets.iter().take(allowance) {
             self.carry(summary.fleet, &summary.name);
         }
-        for bytes in &greeting.memberships {
+        for bytes in &hello.memberships {
             self.on_presented(now, from, bytes);
         }
-        // Our first greeting may be outdated by now, and it did not return lost memberships.
-        if greeting.reply || is_first {
-            self.greet(from, Occasion::Reply);
+        // Our first hello may be outdated by now, and it did not return lost memberships.
+        if hello.reply || is_first {
+            self.send_hello(from, HelloKind::Reply);
         }
-        for Summary { fleet: id, digest, .. } in greeting.fleets {
-            if !greeting.reply && self.ledger(id).is_some_and(|ledger| ledger.digest() != digest) {
+        for Summary { fleet: id, digest, .. } in hello.fleets {
+            if !hello.reply && self.ledger(id).is_some_and(|ledger| ledger.digest() != digest) {
                 self.send_have(from, id, true);
             }
             if is_first {
@@ -183,7 +178,7 @@ impl Fleets {
         self.open(id, name);
         let carriers = self.peers.iter().filter(|(_, peer)| peer.info.public);
         for node in carriers.map(|(node, _)| *node).collect::<Vec<_>>() {
-            self.greet(node, Occasion::Open);
+            self.send_hello(node, HelloKind::Open);
         }
     }
 

@@ -9,14 +9,14 @@ use minicbor::{Decode, Encode};
 
 use super::limits::{CARRIED_MAX, FLEETS_MAX, PAGE_MEMBERS_MAX};
 use crate::io::Presence;
-use crate::message::AskKey;
+use crate::message::LookupKey;
 
 /// A message of the fleet protocol.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 pub enum FleetMessage {
     /// Lists the sender's fleets and subscribes to their notices.
     #[n(1)]
-    Greeting(#[n(0)] Greeting),
+    FleetHello(#[n(0)] FleetHello),
     /// Concerns one fleet that both sides have listed.
     #[n(2)]
     About(#[n(0)] FleetId, #[n(1)] Exchange),
@@ -25,14 +25,14 @@ pub enum FleetMessage {
 /// The first fleet message on a link, repeated after changes.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
-pub struct Greeting {
+pub struct FleetHello {
     /// The fleets that the sender follows.
     #[n(1)]
     pub fleets: Vec<Summary>,
     /// The sender's memberships, and any of the receiver's that it may have lost.
     #[n(2)]
     pub memberships: Vec<ByteVec>,
-    /// Whether the sender asks for a greeting in return.
+    /// Whether the sender asks for a hello in return.
     #[n(3)]
     pub reply: bool,
 }
@@ -77,7 +77,7 @@ pub enum Exchange {
     },
     /// Looks up one member under a query ID. A name is also watched for a new holder.
     #[n(3)]
-    Find(#[n(0)] u64, #[n(1)] AskKey),
+    Find(#[n(0)] u64, #[n(1)] LookupKey),
     /// Requests, under a query ID, the members whose node IDs are greater than this one.
     #[n(4)]
     List(#[n(0)] u64, #[n(1)] NodeId),
@@ -139,7 +139,7 @@ impl FleetMessage {
     pub fn decode(bytes: &[u8]) -> Result<Self, CborError> {
         let message = cbor::decode(bytes, MESSAGE_BYTES_MAX)?;
         let within = match &message {
-            Self::Greeting(Greeting { fleets, memberships, .. }) => {
+            Self::FleetHello(FleetHello { fleets, memberships, .. }) => {
                 fleets.len() <= CARRIED_MAX + FLEETS_MAX && memberships.len() <= 2 * FLEETS_MAX
             }
             Self::About(_, Exchange::Members(_, listings)) => listings.len() <= PAGE_MEMBERS_MAX,

@@ -31,12 +31,12 @@ impl<V: Value> Gossip<V> {
             self.changed = Some(now.wall);
             self.report(contradicts, &value);
             self.shed(now);
-            self.finish_want(prefix(&id), value.sequence());
+            self.finish_pull(prefix(&id), value.sequence());
             self.spread(now, &value, 0, None, false);
         }
     }
 
-    pub(super) fn hear(
+    pub(super) fn on_record(
         &mut self,
         now: Now,
         from: NodeId,
@@ -57,18 +57,18 @@ impl<V: Value> Gossip<V> {
                     peer.shown(now.mono, place);
                     peer.acknowledge(now.mono, place);
                 }
-                self.finish_want(place, claim.sequence);
+                self.finish_pull(place, claim.sequence);
                 return Reception::Again;
             }
             Freshness::Stale => {
                 self.stats.stale += 1;
-                self.finish_want(place, claim.sequence);
+                self.finish_pull(place, claim.sequence);
                 return Reception::Refused;
             }
             Freshness::Fresh { .. } | Freshness::Disputed => {}
         }
         let newcomer = novelty == Freshness::Fresh { newcomer: true };
-        if !self.affords(now, &from, solicited, newcomer) {
+        if !self.has_budget(now, &from, solicited, newcomer) {
             self.stats.shed += 1;
             return Reception::Refused;
         }
@@ -77,12 +77,12 @@ impl<V: Value> Gossip<V> {
                 if let Some(peer) = self.peers.get_mut(&from) {
                     peer.shown(now.mono, place);
                 }
-                self.finish_want(place, claim.sequence);
+                self.finish_pull(place, claim.sequence);
                 self.take(now, value, from, carried.hops, sync, newcomer)
             }
             Err(InvalidValue::Untimely) => {
                 self.stats.untimely += 1;
-                self.finish_want(place, claim.sequence);
+                self.finish_pull(place, claim.sequence);
                 Reception::Refused
             }
             Err(InvalidValue::Forged | InvalidValue::Malformed) => {
@@ -101,7 +101,7 @@ impl<V: Value> Gossip<V> {
         }
     }
 
-    fn affords(&mut self, now: Now, from: &NodeId, solicited: bool, newcomer: bool) -> bool {
+    fn has_budget(&mut self, now: Now, from: &NodeId, solicited: bool, newcomer: bool) -> bool {
         let Some(peer) = self.peers.get_mut(from) else { return false };
         (solicited || peer.budget.pushes_in.take(1, now.mono))
             && (!newcomer || peer.budget.newcomers_in.take(1, now.mono))
@@ -146,7 +146,7 @@ impl<V: Value> Gossip<V> {
         let output = GossipOutput::Accepted { value: value.clone(), from, hops, kept };
         self.outputs.push_back(output);
         if sync {
-            self.stir(now);
+            self.speed_up_rounds(now);
         }
         self.spread(now, &value, hops, Some(from), sync);
         Reception::Fresh
@@ -190,7 +190,7 @@ impl<V: Value> Gossip<V> {
         if offence.forged >= FORGED_MAX {
             *offence = super::Offence { forged: 0, muted_until: now.mono.after(MUTE) };
             self.outputs.push_back(GossipOutput::Muted { peer });
-            self.forsake(now, &peer);
+            self.reassign_pulls(now, &peer);
             if let Some(state) = self.peers.get_mut(&peer) {
                 *state = super::Peer::new(now.mono, now.mono.after(MUTE));
                 state.eager = false;

@@ -40,14 +40,14 @@ impl Announcement {
 
 /// Announcements and retransmissions that are due.
 #[derive(Debug, Default)]
-pub(super) struct Due {
+pub(super) struct DueBatch {
     /// To announce: fresh ones, reconciled ones. At most [`ITEMS_MAX`] of each.
     pub(super) announce: [Vec<u64>; 2],
     /// Pushed, not acknowledged, to be sent once more; at most [`ITEMS_MAX`].
     pub(super) resend: Vec<u64>,
 }
 
-impl Due {
+impl DueBatch {
     fn list(&mut self, announcement: &Announcement) -> &mut Vec<u64> {
         match announcement.pushed.is_some() && announcement.made == 0 {
             true => &mut self.resend,
@@ -96,8 +96,8 @@ impl Announcements {
 
     /// Takes the due announcements and all unsent ones. Repeats are requeued with exponential
     /// backoff, starting at twice `timeout`.
-    pub(super) fn take_due(&mut self, now: Mono, timeout: Duration) -> Due {
-        let mut due = Due::default();
+    pub(super) fn take_due(&mut self, now: Mono, timeout: Duration) -> DueBatch {
+        let mut due = DueBatch::default();
         let ready = self.order.range(..=(true, now, u64::MAX)).map(|(.., place)| *place);
         for place in ready.collect::<Vec<u64>>() {
             self.make(place, now, timeout, &mut due);
@@ -105,7 +105,7 @@ impl Announcements {
         due
     }
 
-    fn make(&mut self, place: u64, now: Mono, timeout: Duration, due: &mut Due) {
+    fn make(&mut self, place: u64, now: Mono, timeout: Duration, due: &mut DueBatch) {
         let Some(waiting) = self.waiting.get(&place).copied() else { return };
         let list = due.list(&waiting);
         if list.len() >= ITEMS_MAX {

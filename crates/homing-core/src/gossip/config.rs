@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::limits::{
     ENTRIES_PRIVATE_MAX, ENTRIES_PUBLIC_MAX, ENTRY_BYTES_PRIVATE_MAX, ENTRY_BYTES_PUBLIC_MAX,
-    ROUND, ROUND_RESTLESS,
+    ROUND, ROUND_FAST,
 };
 use crate::io::GossipSettings;
 
@@ -32,7 +32,7 @@ pub struct Config {
     /// The reconciliation interval when idle.
     pub round: Duration,
     /// The reconciliation interval after a difference was found.
-    pub round_restless: Duration,
+    pub round_fast: Duration,
 }
 
 impl Config {
@@ -40,7 +40,7 @@ impl Config {
     #[must_use]
     pub fn of(public: bool) -> Self {
         let capacity = if public { Capacity::PUBLIC } else { Capacity::PRIVATE };
-        Self { capacity, round: ROUND, round_restless: ROUND_RESTLESS }
+        Self { capacity, round: ROUND, round_fast: ROUND_FAST }
     }
 }
 

@@ -19,9 +19,9 @@ pub const PASSING_MAX: usize = 512;
 /// Deepest horizon: bits that a kept ID shares with ours.
 pub const DEPTH_MAX: u8 = 40;
 /// The horizon widens when the table is below its capacity divided by this.
-pub const RECEDE_PART: usize = 3;
+pub const WIDEN_DIVISOR: usize = 3;
 /// The minimum interval between widenings of the horizon.
-pub const RECEDE_INTERVAL: Duration = Duration::from_secs(600);
+pub const WIDEN_INTERVAL: Duration = Duration::from_secs(600);
 /// A full table first evicts records with less remaining lifetime than this. Agents renew halfway
 /// through 24 h, so only offline agents are affected.
 pub const AGED_LIFE_MIN: Duration = Duration::from_secs(11 * 3_600);
@@ -34,14 +34,14 @@ pub const PEERS_MAX: usize = 256;
 pub const ITEMS_MAX: usize = 1_024;
 /// Entries offered per `Ranges` message; the next reconciliation finds the rest.
 pub const OFFERS_MAX: usize = 2_048;
-/// Entries asked for in one `Want`.
-pub const WANT_MAX: usize = 256;
+/// Entries asked for in one `Pull`.
+pub const PULL_MAX: usize = 256;
 /// Announcements waiting for one peer.
 pub const HAVE_QUEUE_MAX: usize = 8_192;
 /// Requested records queued for one peer.
 pub const SERVE_QUEUE_MAX: usize = 4_096;
 /// Missing records tracked across all peers.
-pub const WANTED_MAX: usize = 16_384;
+pub const MISSING_MAX: usize = 16_384;
 /// Outstanding record requests per peer.
 pub const WINDOW: usize = 192;
 /// Peers remembered per wanted record.
@@ -59,11 +59,11 @@ pub const LEAF: usize = 32;
 /// The reconciliation interval when idle, ± 25 %.
 pub const ROUND: Duration = Duration::from_secs(30);
 /// The reconciliation interval after a difference was found.
-pub const ROUND_RESTLESS: Duration = Duration::from_secs(5);
+pub const ROUND_FAST: Duration = Duration::from_secs(5);
 /// How long the shorter interval applies after a difference.
-pub const RESTLESS: Duration = Duration::from_secs(20);
+pub const FAST_PERIOD: Duration = Duration::from_secs(20);
 /// How long the higher ID on a new link waits for the lower one to start reconciling.
-pub const FIRST_PATIENCE: Duration = Duration::from_secs(3);
+pub const FIRST_ROUND_TIMEOUT: Duration = Duration::from_secs(3);
 /// The number of records pulled from one peer that triggers another reconciliation.
 pub const BULK_MIN: usize = 256;
 
@@ -92,7 +92,7 @@ pub const UNDER_WAY: Duration = Duration::from_secs(5);
 /// How long to wait for a push before requesting an announced record (Plumtree §3.4).
 pub const GRAFT_DELAY: Duration = Duration::from_millis(500);
 /// The timeout after which a record is requested from another peer.
-pub const WANT_TIMEOUT: Duration = Duration::from_secs(1);
+pub const PULL_TIMEOUT: Duration = Duration::from_secs(1);
 /// The retry interval for rate-limited work.
 pub const BUDGET_TICK: Duration = Duration::from_millis(250);
 /// Expired entries are dropped this often; they are not served in between.

@@ -2,11 +2,11 @@
 //!
 //! ```text
 //! Push    {hops, record}…       fresh records, along the tree                → Prune when known already
-//! Have    {sync, item…}         "I hold these"                               → Want
-//! Want    {graft, prefix…}      "send me these"; graft: and push from now on → Records
+//! Have    {sync, item…}         "I hold these"                               → Pull
+//! Pull    {graft, prefix…}      "send me these"; graft: and push from now on → Records
 //! Records {hops, record}…       what was wanted
 //! Prune                         "announce to me, do not push"
-//! Ranges  {salt, cut, depth, range…}   one step of a reconciliation          → Ranges, Have, Want
+//! Ranges  {salt, cut, depth, range…}   one step of a reconciliation          → Ranges, Have, Pull
 //! ```
 
 use homing_base::{NodeId, Seq, Wall};
@@ -30,7 +30,7 @@ pub enum Message<W> {
         items: Vec<Item>,
     },
     /// Requests records.
-    Want {
+    Pull {
         /// Whether to make the link eager, because a push was missed.
         graft: bool,
         /// Prefixes of node IDs.

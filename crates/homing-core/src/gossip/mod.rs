@@ -41,7 +41,7 @@ pub use message::{Item, Message, Range, RangeBody, Ranges, RecordInTransit};
 pub use table::{Entry, Table};
 pub use value::{Claim, InvalidValue, Value};
 
-use limits::{FIRST_PATIENCE, PEERS_MAX, RECEDE_INTERVAL, RESTLESS, SWEEP, VERIFIES};
+use limits::{FAST_PERIOD, FIRST_ROUND_TIMEOUT, PEERS_MAX, SWEEP, VERIFIES, WIDEN_INTERVAL};
 use peer::Peer;
 use pull::MissingRecord;
 use rate::Tokens;
@@ -66,7 +66,7 @@ struct Offence {
 pub struct Gossip<V: Value> {
     me: NodeId,
     config: Config,
-    chance: ChaCha8Rng,
+    rng: ChaCha8Rng,
     table: Table<V>,
     passing: BTreeMap<NodeId, ForwardedRecord<V>>,
     passing_order: VecDeque<NodeId>,
@@ -80,9 +80,9 @@ pub struct Gossip<V: Value> {
     delayed: VecDeque<(Mono, u64, NodeId)>,
     verifies: Tokens,
     round_at: Mono,
-    restless_until: Mono,
+    fast_until: Mono,
     sweep_at: Mono,
-    recede_at: Mono,
+    widen_at: Mono,
     /// Whether pushes or prunes are waiting to be sent.
     unflushed: bool,
     /// When to retry rate-limited work.
@@ -100,7 +100,7 @@ impl<V: Value> Gossip<V> {
     pub fn new(config: Config, me: NodeId, seed: [u8; 32], now: Now) -> Self {
         Self {
             me,
-            chance: ChaCha8Rng::from_seed(seed),
+            rng: ChaCha8Rng::from_seed(seed),
             table: Table::new(me, config.capacity),
             passing: BTreeMap::new(),
             passing_order: VecDeque::new(),
@@ -111,9 +111,9 @@ impl<V: Value> Gossip<V> {
             delayed: VecDeque::new(),
             verifies: Tokens::full(VERIFIES, now.mono),
             round_at: now.mono.after(config.round),
-            restless_until: now.mono,
+            fast_until: now.mono,
             sweep_at: now.mono.after(SWEEP),
-            recede_at: now.mono.after(RECEDE_INTERVAL),
+            widen_at: now.mono.after(WIDEN_INTERVAL),
             unflushed: false,
             tick_at: None,
             peers_at: Mono::MAX,
@@ -209,15 +209,15 @@ impl<V: Value> Gossip<V> {
         if self.peers.is_empty() {
             self.round_at = now.mono.after(self.config.round);
         }
-        let patience = if self.me < peer { Duration::ZERO } else { FIRST_PATIENCE };
+        let patience = if self.me < peer { Duration::ZERO } else { FIRST_ROUND_TIMEOUT };
         self.peers.insert(peer, Peer::new(now.mono, now.mono.after(patience)));
-        self.stir(now);
-        self.announce_strays(now, &peer);
+        self.speed_up_rounds(now);
+        self.announce_outside_horizon(now, &peer);
     }
 
     fn on_peer_down(&mut self, now: Now, peer: &NodeId) {
         if self.peers.remove(peer).is_some() {
-            self.forsake(now, peer);
+            self.reassign_pulls(now, peer);
         }
     }
 
@@ -240,7 +240,7 @@ impl<V: Value> Gossip<V> {
         match message {
             Message::Push(list) => self.on_push(now, from, list),
             Message::Have { sync, items } => self.on_have(now, from, sync, &items),
-            Message::Want { graft, prefixes } => self.on_want(now, from, graft, prefixes),
+            Message::Pull { graft, prefixes } => self.on_pull(now, from, graft, prefixes),
             Message::Records(list) => self.on_records(now, from, list),
             Message::Prune => peer.eager = false,
             Message::Ranges(ranges) => self.on_ranges(now, from, &ranges),
@@ -280,21 +280,21 @@ impl<V: Value> Gossip<V> {
         self.passing.retain(|_, p| p.value.expires() > now.wall);
         self.passing_order.retain(|id| self.passing.contains_key(id));
         self.offenders.retain(|_, o| o.muted_until > now.mono || o.forged > 0);
-        if self.recede_at <= now.mono && self.table.recede() {
-            self.recede_at = now.mono.after(RECEDE_INTERVAL);
-            self.stir(now);
+        if self.widen_at <= now.mono && self.table.widen() {
+            self.widen_at = now.mono.after(WIDEN_INTERVAL);
+            self.speed_up_rounds(now);
         }
     }
 
     /// Shortens the reconciliation interval for a while after a difference.
-    fn stir(&mut self, now: Now) {
-        self.restless_until = now.mono.after(RESTLESS);
-        let soon = now.mono.after(self.jitter(self.config.round_restless));
+    fn speed_up_rounds(&mut self, now: Now) {
+        self.fast_until = now.mono.after(FAST_PERIOD);
+        let soon = now.mono.after(self.jitter(self.config.round_fast));
         self.round_at = self.round_at.min(soon);
     }
 
     /// Returns `duration` ± 25 %, so that many nodes do not act in step.
     fn jitter(&mut self, duration: Duration) -> Duration {
-        duration * (750 + self.chance.next_u32() % 501) / 1_000
+        duration * (750 + self.rng.next_u32() % 501) / 1_000
     }
 }

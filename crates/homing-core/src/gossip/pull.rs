@@ -7,8 +7,8 @@ use homing_base::{Mono, NodeId, Now, Seq};
 use super::Gossip;
 use super::accept::Reception;
 use super::limits::{
-    BUDGET_TICK, BULK_MIN, GRAFT_DELAY, SERVE_QUEUE_MAX, SOURCES_MAX, TRIES_MAX, WANT_MAX,
-    WANT_TIMEOUT, WANTED_MAX, WINDOW,
+    BUDGET_TICK, BULK_MIN, GRAFT_DELAY, MISSING_MAX, PULL_MAX, PULL_TIMEOUT, SERVE_QUEUE_MAX,
+    SOURCES_MAX, TRIES_MAX, WINDOW,
 };
 use super::message::{Item, Message, RecordInTransit};
 use super::value::Value;
@@ -37,7 +37,7 @@ impl<V: Value> Gossip<V> {
                 peer.heard_of(now.mono, item.prefix);
             }
             if mine != Some((item.sequence, item.mark)) {
-                self.want(now, from, *item, sync, !sync);
+                self.note_missing(now, from, *item, sync, !sync);
             }
         }
         self.ask(now, from);
@@ -45,7 +45,14 @@ impl<V: Value> Gossip<V> {
 
     /// Records `from` as a source of a missing item within the horizon. With `later`, waits for a
     /// push first.
-    pub(super) fn want(&mut self, now: Now, from: NodeId, item: Item, sync: bool, later: bool) {
+    pub(super) fn note_missing(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        item: Item,
+        sync: bool,
+        later: bool,
+    ) {
         let Item { prefix, sequence, mark } = item;
         if !self.table.covers(prefix) || self.knows(prefix, sequence, mark) {
             return;
@@ -57,11 +64,11 @@ impl<V: Value> Gossip<V> {
             }
             if wanted.sources.len() < SOURCES_MAX && !wanted.sources.contains(&from) {
                 wanted.sources.push(from);
-                if !later && peer.offered.len() < WANTED_MAX {
+                if !later && peer.offered.len() < MISSING_MAX {
                     peer.offered.push_back(prefix);
                 }
             }
-        } else if self.wanted.len() < WANTED_MAX {
+        } else if self.wanted.len() < MISSING_MAX {
             let sources = vec![from];
             self.wanted
                 .insert(prefix, MissingRecord { sequence, sources, asked: None, tries: 0, sync });
@@ -88,7 +95,7 @@ impl<V: Value> Gossip<V> {
             wanted.asked = Some(of);
             peer.asked += 1;
             room -= 1;
-            self.asked.push_back((now.mono.after(WANT_TIMEOUT), prefix, of));
+            self.asked.push_back((now.mono.after(PULL_TIMEOUT), prefix, of));
             batches[usize::from(!wanted.sync)].push(prefix);
         }
         if room == 0 && !peer.offered.is_empty() {
@@ -98,8 +105,8 @@ impl<V: Value> Gossip<V> {
             if graft && !prefixes.is_empty() {
                 self.graft(&of);
             }
-            for chunk in prefixes.chunks(WANT_MAX) {
-                self.send(of, Message::Want { graft, prefixes: chunk.to_vec() });
+            for chunk in prefixes.chunks(PULL_MAX) {
+                self.send(of, Message::Pull { graft, prefixes: chunk.to_vec() });
             }
         }
     }
@@ -119,7 +126,7 @@ impl<V: Value> Gossip<V> {
     }
 
     /// Stops fetching a record once the wanted version or a newer one arrives.
-    pub(super) fn finish_want(&mut self, prefix: u64, sequence: Seq) {
+    pub(super) fn finish_pull(&mut self, prefix: u64, sequence: Seq) {
         let Some(wanted) = self.wanted.get(&prefix) else { return };
         let asked = wanted.asked;
         if sequence >= wanted.sequence {
@@ -139,7 +146,7 @@ impl<V: Value> Gossip<V> {
         list: Vec<RecordInTransit<V::Wire>>,
     ) {
         let fresh = list.into_iter().filter_map(|carried| {
-            (self.hear(now, from, carried) == Reception::Fresh).then_some(())
+            (self.on_record(now, from, carried) == Reception::Fresh).then_some(())
         });
         let fresh = fresh.count();
         self.ask(now, from);
@@ -196,7 +203,7 @@ impl<V: Value> Gossip<V> {
     }
 
     /// Reassigns the requests of a disconnected or muted peer.
-    pub(super) fn forsake(&mut self, now: Now, peer: &NodeId) {
+    pub(super) fn reassign_pulls(&mut self, now: Now, peer: &NodeId) {
         let mentions = self.wanted.iter().filter(|(_, w)| w.sources.contains(peer));
         let mentions: Vec<(u64, bool)> =
             mentions.map(|(prefix, w)| (*prefix, w.asked == Some(*peer))).collect();
@@ -213,7 +220,7 @@ impl<V: Value> Gossip<V> {
 
     // ---- serving
 
-    pub(super) fn on_want(&mut self, now: Now, from: NodeId, graft: bool, prefixes: Vec<u64>) {
+    pub(super) fn on_pull(&mut self, now: Now, from: NodeId, graft: bool, prefixes: Vec<u64>) {
         if graft {
             self.graft(&from);
         }

@@ -11,7 +11,7 @@ use rand_core::Rng;
 
 use super::Gossip;
 use super::accept::Reception;
-use super::announcements::{Announcement, Due};
+use super::announcements::{Announcement, DueBatch};
 use super::limits::{
     BULK_MIN, HAVE_DELAY, HAVES_MAX, ITEMS_MAX, PRUNE_PART, PRUNE_SETTLES, SERVE_QUEUE_MAX, SETTLED,
 };
@@ -41,7 +41,7 @@ impl<W> Peer<W> {
     }
 
     /// Takes the due announcements and all unsent ones.
-    fn take_due(&mut self, now: Mono) -> Due {
+    fn take_due(&mut self, now: Mono) -> DueBatch {
         let due = self.have.take_due(now, self.returns.timeout());
         self.have_at = self.have.next_due();
         if !due.resend.is_empty() {
@@ -97,7 +97,7 @@ impl<V: Value> Gossip<V> {
     }
 
     /// Announces local values outside the horizon, which reconciliation does not cover.
-    pub(super) fn announce_strays(&mut self, now: Now, peer: &NodeId) {
+    pub(super) fn announce_outside_horizon(&mut self, now: Now, peer: &NodeId) {
         let strays = self.table.local().filter(|(id, _)| !self.table.covers(prefix(id)));
         let strays: Vec<u64> = strays.map(|(id, _)| prefix(id)).take(ITEMS_MAX).collect();
         let Some(peer) = self.peers.get_mut(peer) else { return };
@@ -107,14 +107,14 @@ impl<V: Value> Gossip<V> {
     pub(super) fn on_push(&mut self, now: Now, from: NodeId, list: Vec<RecordInTransit<V::Wire>>) {
         let (mut fresh, mut again) = (0, 0);
         for carried in list {
-            match self.hear(now, from, carried) {
+            match self.on_record(now, from, carried) {
                 Reception::Fresh => fresh += 1,
                 Reception::Again => again += 1,
                 Reception::Refused => {}
             }
         }
         let others = self.peers.iter().any(|(id, p)| *id != from && p.eager);
-        let drawn = again > 0 && self.chance.next_u32().is_multiple_of(PRUNE_PART);
+        let drawn = again > 0 && self.rng.next_u32().is_multiple_of(PRUNE_PART);
         let Some(peer) = self.peers.get_mut(&from) else { return };
         let in_flight = peer.pruned.is_some_and(|at| now.mono.since(at) < PRUNE_SETTLES);
         if fresh > 0 && fresh >= again {
@@ -159,7 +159,7 @@ impl<V: Value> Gossip<V> {
             self.resend(now, id, due.resend);
             for (sync, prefixes) in [false, true].into_iter().zip(due.announce) {
                 let items = prefixes.iter().filter_map(|place| self.item(now, *place)).collect();
-                self.tell_have(now, id, sync, items);
+                self.send_have(now, id, sync, items);
             }
         }
     }
@@ -179,7 +179,7 @@ impl<V: Value> Gossip<V> {
     }
 
     /// Sends a `Have` of up to [`ITEMS_MAX`] items, budget permitting; reconciliation fills gaps.
-    pub(super) fn tell_have(&mut self, now: Now, to: NodeId, sync: bool, items: Vec<Item>) {
+    pub(super) fn send_have(&mut self, now: Now, to: NodeId, sync: bool, items: Vec<Item>) {
         if items.is_empty() {
             return;
         }

@@ -5,7 +5,7 @@
 //!   Ranges{salt, cut, depth, [all: n, Σ]} ─►     equal: Ranges{[]}, done
 //!   ◄─ Ranges{[16 parts: n, Σ]}                  else split …
 //!   Ranges{[one part: list]} ─►                  … until small enough to list
-//!   ◄─ Have{…}  ◄─► Want · Records               each asks for what it lacks
+//!   ◄─ Have{…}  ◄─► Pull · Records               each asks for what it lacks
 //! ```
 //! The responder keeps no state, and the initiator retries a few times with backoff. Both compare
 //! the intersection of their horizons. A message that assumed another scope is answered with a new
@@ -17,8 +17,8 @@ use rand_core::Rng;
 
 use super::Gossip;
 use super::limits::{
-    BEGINS_MAX, BRANCHES, BULK_MIN, DEPTH_MAX, ITEMS_MAX, LEAF, OFFERS_MAX, RANGES_MAX,
-    RECEDE_PART, SETTLED, UNDER_WAY,
+    BEGINS_MAX, BRANCHES, BULK_MIN, DEPTH_MAX, ITEMS_MAX, LEAF, OFFERS_MAX, RANGES_MAX, SETTLED,
+    UNDER_WAY, WIDEN_DIVISOR,
 };
 use super::message::{Item, Message, Range, RangeBody, Ranges};
 use super::table::{Scope, horizon};
@@ -30,7 +30,7 @@ struct Step {
     reply: Vec<Range>,
     items: usize,
     offers: Vec<Item>,
-    wants: Vec<Item>,
+    pulls: Vec<Item>,
     differs: bool,
 }
 
@@ -58,20 +58,20 @@ impl<V: Value> Gossip<V> {
         if self.round_at > now.mono {
             return;
         }
-        let restless = self.restless_until > now.mono;
-        let round = if restless { self.config.round_restless } else { self.config.round };
+        let restless = self.fast_until > now.mono;
+        let round = if restless { self.config.round_fast } else { self.config.round };
         self.round_at = now.mono.after(self.jitter(round));
         let willing: Vec<NodeId> =
             self.peers.keys().filter(|id| !self.is_muted(now, id)).copied().collect();
         if !willing.is_empty() {
             self.stats.timed_rounds += 1;
-            let chosen = self.chance.next_u64() % willing.len() as u64;
+            let chosen = self.rng.next_u64() % willing.len() as u64;
             self.begin(now, willing[usize::try_from(chosen).expect("below a length")]);
         }
     }
 
     pub(super) fn begin(&mut self, now: Now, with: NodeId) {
-        let salt = self.chance.next_u64();
+        let salt = self.rng.next_u64();
         let cut = now.wall.after(self.table.life_min());
         let muted = self.is_muted(now, &with);
         let Some(peer) = self.peers.get_mut(&with) else { return };
@@ -133,9 +133,9 @@ impl<V: Value> Gossip<V> {
     fn conclude(&mut self, now: Now, with: NodeId, head: Ranges, began: bool, step: Step) {
         self.stats.differences += u64::from(began && step.differs);
         let Some(peer) = self.peers.get(&with) else { return };
-        let later = now.mono.since(peer.since) >= SETTLED && step.wants.len() < BULK_MIN;
-        for item in step.wants {
-            self.want(now, with, item, true, later);
+        let later = now.mono.since(peer.since) >= SETTLED && step.pulls.len() < BULK_MIN;
+        for item in step.pulls {
+            self.note_missing(now, with, item, true, later);
         }
         self.offer(now, &with, &step.offers);
         // The initiator does not need to send an empty reply.
@@ -163,7 +163,7 @@ impl<V: Value> Gossip<V> {
         let lacking: Vec<u64> = items.iter().map(|item| item.prefix).filter(is_old).collect();
         if !lacking.is_empty() {
             peer.offer(now.mono, lacking);
-            self.stir(now);
+            self.speed_up_rounds(now);
         }
     }
 
@@ -221,11 +221,11 @@ impl<V: Value> Gossip<V> {
         let in_scope = |item: &&Item| (scope.from..=scope.to).contains(&item.prefix);
         let offers: Vec<Item> =
             mine.iter().filter(|item| newer_than(item, theirs)).copied().collect();
-        let wants = theirs.iter().filter(in_scope).filter(|item| newer_than(item, &mine)).copied();
-        step.wants.extend(wants);
-        step.differs |= !offers.is_empty() || !step.wants.is_empty();
+        let pulls = theirs.iter().filter(in_scope).filter(|item| newer_than(item, &mine)).copied();
+        step.pulls.extend(pulls);
+        step.differs |= !offers.is_empty() || !step.pulls.is_empty();
         step.offer(offers);
     }
 }
 
-const _: () = assert!(RECEDE_PART > 2, "one step back doubles the table");
+const _: () = assert!(WIDEN_DIVISOR > 2, "one step back doubles the table");

@@ -16,7 +16,7 @@ use std::time::Duration;
 use homing_base::{Address, Mono, Name, NodeId, Now, Seq, Wall};
 
 use super::config::Capacity;
-use super::limits::{AGED_LIFE_MIN, DEPTH_MAX, FLOORS_MAX, LIFE_MIN, RECEDE_PART};
+use super::limits::{AGED_LIFE_MIN, DEPTH_MAX, FLOORS_MAX, LIFE_MIN, WIDEN_DIVISOR};
 use super::message::Item;
 use super::value::{Claim, Value, prefix};
 
@@ -407,8 +407,8 @@ impl<V: Value> Table<V> {
     }
 
     /// Widens the horizon by one step if there is ample room, and returns whether it did.
-    pub(super) fn recede(&mut self) -> bool {
-        if self.fills(RECEDE_PART) || (self.depth == 0 && !self.aged) {
+    pub(super) fn widen(&mut self) -> bool {
+        if self.fills(WIDEN_DIVISOR) || (self.depth == 0 && !self.aged) {
             return false;
         }
         if self.depth > 0 {

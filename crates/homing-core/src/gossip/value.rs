@@ -8,6 +8,8 @@ use std::sync::Arc;
 use homing_base::limits::RECORD_BYTES_MAX;
 use homing_base::{Name, NodeId, Now, Record, RecordError, Seq, UnverifiedRecord, Wall};
 
+pub use crate::io::InvalidValue;
+
 /// The unverified identity of a value, used to detect duplicates cheaply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claim {
@@ -52,17 +54,6 @@ pub trait Value: Clone + fmt::Debug + PartialEq {
     fn name(&self) -> Option<&Name>;
     /// Orders two values from one signer by sequence; the smaller hash wins a tie.
     fn precedence(&self, other: &Self) -> Ordering;
-}
-
-/// The reason a value is rejected.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum InvalidValue {
-    /// The value cannot be decoded or is too long.
-    Malformed,
-    /// The signature is invalid or from the wrong key.
-    Forged,
-    /// Expired, or from the future.
-    Untimely,
 }
 
 /// Returns the first 8 bytes of an ID as the table's sort key.

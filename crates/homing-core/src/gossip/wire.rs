@@ -4,7 +4,7 @@
 //! carried = [hops, bstr 1..1000]       items = bstr, 20 bytes each: prefix u64 ‖ sequence u64 ‖ mark u32
 //! range   = [from, to, count, fingerprint] | [from, to, items]          (integers of bstr are big-endian)
 //!
-//! 1 Push [carried…]     2 Have sync items     3 Want graft bstr (8 bytes each)
+//! 1 Push [carried…]     2 Have sync items     3 Pull graft bstr (8 bytes each)
 //! 4 Records [carried…]  5 Prune               6 Ranges salt cut depth [range…]
 //! ```
 //! The specification is `spec/09-gossip.md`.
@@ -18,17 +18,17 @@ use minicbor::decode::{Decoder, Error as DecodeError};
 use minicbor::encode::{Encoder, Error as EncodeError, Write};
 use minicbor::{Decode, Encode};
 
-use super::limits::{ITEMS_MAX, RANGES_MAX, WANT_MAX};
+use super::limits::{ITEMS_MAX, PULL_MAX, RANGES_MAX};
 use super::message::{ITEM_BYTES, Item, Message, Range, RangeBody, Ranges, RecordInTransit};
 use super::value::Value;
 
 /// A message between real nodes.
-pub type RealMessage = Message<Arc<[u8]>>;
-type Written<W> = Result<(), EncodeError<<W as Write>::Error>>;
+pub type WireMessage = Message<Arc<[u8]>>;
+type EncodeResult<W> = Result<(), EncodeError<<W as Write>::Error>>;
 
 /// Encodes a message.
 #[must_use]
-pub fn encode(message: &RealMessage) -> Vec<u8> {
+pub fn encode(message: &WireMessage) -> Vec<u8> {
     cbor::encode(message)
 }
 
@@ -36,18 +36,18 @@ pub fn encode(message: &RealMessage) -> Vec<u8> {
 ///
 /// # Errors
 /// Fails if the input is too long, is not deterministic CBOR or has an unknown type.
-pub fn decode(bytes: &[u8]) -> Result<RealMessage, CborError> {
+pub fn decode(bytes: &[u8]) -> Result<WireMessage, CborError> {
     cbor::decode(bytes, MESSAGE_BYTES_MAX)
 }
 
-impl<C> Encode<C> for RealMessage {
-    fn encode<W: Write>(&self, e: &mut Encoder<W>, _: &mut C) -> Written<W> {
+impl<C> Encode<C> for WireMessage {
+    fn encode<W: Write>(&self, e: &mut Encoder<W>, _: &mut C) -> EncodeResult<W> {
         match self {
             Message::Push(list) => encode_carried(e.array(2)?.u8(1)?, list),
             Message::Have { sync, items } => {
                 e.array(3)?.u8(2)?.bool(*sync)?.bytes(&item_bytes(items))?.ok()
             }
-            Message::Want { graft, prefixes } => {
+            Message::Pull { graft, prefixes } => {
                 let bytes: Vec<u8> = prefixes.iter().flat_map(|p| p.to_be_bytes()).collect();
                 e.array(3)?.u8(3)?.bool(*graft)?.bytes(&bytes)?.ok()
             }
@@ -62,12 +62,15 @@ impl<C> Encode<C> for RealMessage {
     }
 }
 
-fn encode_carried<W: Write>(e: &mut Encoder<W>, list: &[RecordInTransit<Arc<[u8]>>]) -> Written<W> {
+fn encode_carried<W: Write>(
+    e: &mut Encoder<W>,
+    list: &[RecordInTransit<Arc<[u8]>>],
+) -> EncodeResult<W> {
     e.array(list.len() as u64)?;
     list.iter().try_for_each(|c| e.array(2)?.u8(c.hops)?.bytes(&c.wire)?.ok())
 }
 
-fn encode_range<W: Write>(e: &mut Encoder<W>, range: &Range) -> Written<W> {
+fn encode_range<W: Write>(e: &mut Encoder<W>, range: &Range) -> EncodeResult<W> {
     match &range.body {
         RangeBody::Summary { count, fingerprint } => {
             e.array(4)?.u64(range.from)?.u64(range.to)?.u32(*count)?.u64(*fingerprint)?.ok()
@@ -88,14 +91,14 @@ fn item_bytes(items: &[Item]) -> Vec<u8> {
     bytes
 }
 
-impl<'b, C> Decode<'b, C> for RealMessage {
+impl<'b, C> Decode<'b, C> for WireMessage {
     fn decode(d: &mut Decoder<'b>, _: &mut C) -> Result<Self, DecodeError> {
         let fields = d.array()?.ok_or_else(|| DecodeError::message("definite length expected"))?;
         let number = d.u8()?;
         let (message, expected) = match number {
             1 => (Message::Push(decode_carried(d)?), 2),
             2 => (Message::Have { sync: d.bool()?, items: decode_items(d, ITEMS_MAX)? }, 3),
-            3 => (Message::Want { graft: d.bool()?, prefixes: decode_prefixes(d)? }, 3),
+            3 => (Message::Pull { graft: d.bool()?, prefixes: decode_prefixes(d)? }, 3),
             4 => (Message::Records(decode_carried(d)?), 2),
             5 => (Message::Prune, 1),
             6 => (Message::Ranges(decode_ranges(d)?), 5),
@@ -147,7 +150,7 @@ fn decode_items(d: &mut Decoder<'_>, max: usize) -> Result<Vec<Item>, DecodeErro
 
 fn decode_prefixes(d: &mut Decoder<'_>) -> Result<Vec<u64>, DecodeError> {
     let (prefixes, rest) = d.bytes()?.as_chunks::<8>();
-    if !rest.is_empty() || prefixes.len() > WANT_MAX {
+    if !rest.is_empty() || prefixes.len() > PULL_MAX {
         return Err(DecodeError::message("invalid prefix list length"));
     }
     Ok(prefixes.iter().map(|p| u64::from_be_bytes(*p)).collect())
@@ -221,7 +224,7 @@ pub(super) fn message_len<V: Value>(message: &Message<V::Wire>) -> usize {
     let fields = match message {
         Message::Push(list) | Message::Records(list) => carried(list),
         Message::Have { items, .. } => 1 + bytes_len(items.len() * ITEM_BYTES),
-        Message::Want { prefixes, .. } => 1 + bytes_len(prefixes.len() * 8),
+        Message::Pull { prefixes, .. } => 1 + bytes_len(prefixes.len() * 8),
         Message::Prune => 0,
         Message::Ranges(Ranges { salt, cut, depth, ranges }) => {
             let head = head_len(*salt) + head_len(cut.0) + head_len(u64::from(*depth));

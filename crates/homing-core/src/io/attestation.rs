@@ -62,7 +62,7 @@ pub struct Report {
 
 /// Whether a peer's evidence meets its requirements.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum EvidenceStatus {
     /// The current instance has not been asked for the required kinds.
     Unchecked,
     /// The requirements are met, or there are none.
@@ -73,7 +73,7 @@ pub enum Standing {
     Expired,
 }
 
-impl Standing {
+impl EvidenceStatus {
     /// Returns the machine-readable name.
     #[must_use]
     pub fn label(&self) -> &'static str {
@@ -103,7 +103,7 @@ pub struct AttestationView {
     /// The peer's node ID.
     pub peer: NodeId,
     /// The verdict.
-    pub standing: Standing,
+    pub status: EvidenceStatus,
     /// The reason for the verdict.
     pub reason: String,
     /// The requirements of our grant and of the services that the peer has called.

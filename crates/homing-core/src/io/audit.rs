@@ -49,7 +49,7 @@ pub enum LogRequest {
 
 /// A checkpoint that this node cosigned, as it is stored.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Held {
+pub struct StoredCheckpoint {
     /// Delegation of the log's key.
     pub delegation: Vec<u8>,
     /// The signed checkpoint.
@@ -64,7 +64,7 @@ pub enum WitnessWrite {
         /// The origin line that identifies the log.
         origin: String,
         /// The checkpoint and its delegation.
-        held: Held,
+        held: StoredCheckpoint,
     },
     /// Evidence of a fork.
     Fork(Fork),

@@ -167,3 +167,14 @@ pub struct DhtStats {
     /// Leafset exchanges begun.
     pub exchanges: u64,
 }
+
+/// The reason why the DHT or gossip rejects a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum InvalidValue {
+    /// The value cannot be decoded or is too long.
+    Malformed,
+    /// The signature is invalid or from the wrong key.
+    Forged,
+    /// Expired, or from the future.
+    Untimely,
+}

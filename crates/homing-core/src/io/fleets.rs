@@ -84,7 +84,7 @@ pub struct FleetView {
     /// This agent's membership or application, which may be invalid.
     pub membership: Option<Membership>,
     /// The validity of that membership.
-    pub standing: Option<Result<(), FleetError>>,
+    pub validity: Option<Result<(), FleetError>>,
     /// The member that holds the name which this agent claims.
     pub name_holder: Option<NodeId>,
     /// Whether notices were published through this agent.

@@ -56,14 +56,15 @@ pub struct Draft {
     pub body: Vec<u8>,
     /// The local file, for [`MessageKind::File`].
     pub source: Option<FileSource>,
-    /// The time after which delivery is abandoned; at most [`crate::messages::limits::LIFETIME_MAX`].
+    /// The time after which delivery is abandoned; at most
+    /// [`crate::messages::limits::LIFETIME_MAX`].
     pub lifetime: Duration,
 }
 
 /// A message as it is sent on the wire.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 #[cbor(map)]
-pub struct Parcel {
+pub struct Envelope {
     /// A random ID chosen by the sender.
     #[n(1)]
     pub id: MessageId,
@@ -89,7 +90,7 @@ pub struct Outgoing {
     /// The recipient.
     pub to: NodeId,
     /// The message content.
-    pub parcel: Parcel,
+    pub parcel: Envelope,
     /// The local time at which delivery is abandoned.
     pub expires: Wall,
     /// The local file, for [`MessageKind::File`].
@@ -104,7 +105,7 @@ pub struct Incoming {
     /// The authenticated sender.
     pub from: NodeId,
     /// The message content.
-    pub parcel: Parcel,
+    pub parcel: Envelope,
     /// The local time of arrival.
     pub received: Wall,
     /// The path of the file once it is fetched and verified.
@@ -184,7 +185,7 @@ impl Verdict {
 
 /// An acknowledged message, remembered to detect duplicates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Seen {
+pub struct StoredReceipt {
     /// The eviction order; the lowest goes first.
     pub number: u64,
     /// The sender.
@@ -219,7 +220,7 @@ pub enum MessageWrite {
     /// Removes a message from the inbox.
     ForgetIncoming(u64),
     /// Adds or replaces an acknowledgement.
-    Seen(Seen),
+    Seen(StoredReceipt),
     /// Removes an acknowledgement.
     ForgetSeen(NodeId, MessageId),
     /// Adds a durable subscription, either this agent's or a peer's.
@@ -236,7 +237,7 @@ pub struct StoredMessages {
     /// The inbox.
     pub incoming: Vec<Incoming>,
     /// The acknowledged messages.
-    pub seen: Vec<Seen>,
+    pub seen: Vec<StoredReceipt>,
     /// Durable subscriptions of this agent and its peers.
     pub subscribers: Vec<(NodeId, Topic)>,
 }

@@ -218,7 +218,7 @@ pub struct ReferenceView {
     /// How long the owner was offline before this start, if the reference has no keeper.
     pub away: Option<Duration>,
     /// Whether it is too early to report that no other node holds it.
-    pub settling: bool,
+    pub in_grace_period: bool,
 }
 
 impl ReferenceView {

@@ -12,16 +12,16 @@ use homing_base::{InstanceId, Mono, NodeId};
 
 use super::Link;
 use crate::io::LinkId;
-use crate::limits::{CROSSING, SILENCE_DOUBT};
+use crate::limits::{CROSSING, SILENCE_SUSPECT};
 
-/// Selects the redundant links among a peer's authenticated `links`. `main_there` is the peer's
+/// Selects the redundant links among a peer's authenticated `links`. `remote_main` is the peer's
 /// main endpoint, if announced.
 pub(crate) fn redundant(
     now: Mono,
     links: &[&Link],
     me: NodeId,
     peer: NodeId,
-    main_there: Option<InstanceId>,
+    remote_main: Option<InstanceId>,
 ) -> Vec<LinkId> {
     let mut closed = Vec::new();
     for (i, a) in links.iter().enumerate() {
@@ -29,9 +29,9 @@ pub(crate) fn redundant(
             if closed.contains(&a.id) || closed.contains(&b.id) {
                 continue;
             }
-            let Some((winner, loser)) = order(a, b, me < peer, main_there) else { continue };
+            let Some((winner, loser)) = order(a, b, me < peer, remote_main) else { continue };
             let heard = winner.liveness.heard.min(loser.liveness.heard);
-            if !winner.liveness.is_doubted() && now.since(heard) < SILENCE_DOUBT {
+            if !winner.liveness.is_suspected() && now.since(heard) < SILENCE_SUSPECT {
                 closed.push(loser.id);
             }
         }
@@ -44,10 +44,10 @@ fn order<'l>(
     a: &'l Link,
     b: &'l Link,
     i_am_smaller: bool,
-    main_there: Option<InstanceId>,
+    remote_main: Option<InstanceId>,
 ) -> Option<(&'l Link, &'l Link)> {
-    if a.remote != b.remote || a.main_here != b.main_here {
-        let is_main = |l: &Link| l.main_here && main_there == Some(l.remote) && l.is_confirmed();
+    if a.remote != b.remote || a.local_main != b.local_main {
+        let is_main = |l: &Link| l.local_main && remote_main == Some(l.remote) && l.is_confirmed();
         return match (is_main(a), is_main(b)) {
             (true, false) => Some((a, b)),
             (false, true) => Some((b, a)),

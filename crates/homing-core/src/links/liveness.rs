@@ -35,23 +35,23 @@ pub(crate) struct Liveness {
 #[derive(Clone, Copy, Debug)]
 struct Trial {
     began: Mono,
-    patience: Duration,
-    doubted: bool,
+    timeout: Duration,
+    suspected: bool,
 }
 
 impl Trial {
     fn ends(self) -> Mono {
-        self.began.after(self.patience)
+        self.began.after(self.timeout)
     }
 }
 
 /// The action that a link needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    Fine,
+    Healthy,
     Probe,
-    /// The link seems not to have migrated; call [`Liveness::doubt`].
-    Doubt,
+    /// The link seems not to have migrated; call [`Liveness::suspect`].
+    Suspect,
     Dead,
 }
 
@@ -105,7 +105,7 @@ impl Liveness {
     }
 
     /// Restarts the timers, for example after a suspend.
-    pub(crate) fn forgive(&mut self, now: Mono) {
+    pub(crate) fn restart_timers(&mut self, now: Mono) {
         self.since = now;
         self.probe = None;
         self.trial = None;
@@ -115,21 +115,21 @@ impl Liveness {
     /// to [`TRIAL_MAX`]. Repeated calls do not extend the deadline.
     pub(crate) fn put_on_trial(&mut self, now: Mono) {
         if self.trial.is_none() {
-            self.forgive(now);
-            let patience = (self.rtt.unwrap_or_default() * 3).clamp(TRIAL, TRIAL_MAX);
-            self.trial = Some(Trial { began: now, patience, doubted: false });
+            self.restart_timers(now);
+            let timeout = (self.rtt.unwrap_or_default() * 3).clamp(TRIAL, TRIAL_MAX);
+            self.trial = Some(Trial { began: now, timeout, suspected: false });
         }
     }
 
     /// Marks the link as suspect until it answers.
-    pub(crate) fn doubt(&mut self) {
+    pub(crate) fn suspect(&mut self) {
         if let Some(trial) = &mut self.trial {
-            trial.doubted = true;
+            trial.suspected = true;
         }
     }
 
-    pub(crate) fn is_doubted(&self) -> bool {
-        self.trial.is_some_and(|trial| trial.doubted)
+    pub(crate) fn is_suspected(&self) -> bool {
+        self.trial.is_some_and(|trial| trial.suspected)
     }
 
     pub(crate) fn verdict(&self, now: Mono, links: usize) -> Verdict {
@@ -138,12 +138,12 @@ impl Liveness {
         let failed = self.given_up_at().is_some_and(|at| now >= at);
         if failed || silence >= after + SILENCE_GRACE {
             Verdict::Dead
-        } else if self.trial.is_some_and(|trial| now >= trial.ends() && !trial.doubted) {
-            Verdict::Doubt
+        } else if self.trial.is_some_and(|trial| now >= trial.ends() && !trial.suspected) {
+            Verdict::Suspect
         } else if silence >= after + self.probe_delay && !self.has_probed_since_heard() {
             Verdict::Probe
         } else {
-            Verdict::Fine
+            Verdict::Healthy
         }
     }
 
@@ -155,15 +155,15 @@ impl Liveness {
         } else {
             self.probe_delay
         });
-        let doubt = self.trial.filter(|trial| !trial.doubted).map(Trial::ends);
-        let trial = doubt.or_else(|| self.given_up_at());
+        let suspect = self.trial.filter(|trial| !trial.suspected).map(Trial::ends);
+        let trial = suspect.or_else(|| self.given_up_at());
         trial.map_or(silence, |at| at.min(silence))
     }
 
     /// Returns when to close a suspect link that has been silent since the network change.
     fn given_up_at(&self) -> Option<Mono> {
-        let trial = self.trial.filter(|trial| trial.doubted && self.heard <= trial.began)?;
-        Some(trial.ends().after(trial.patience))
+        let trial = self.trial.filter(|trial| trial.suspected && self.heard <= trial.began)?;
+        Some(trial.ends().after(trial.timeout))
     }
 
     fn has_probed_since_heard(&self) -> bool {

@@ -1,7 +1,7 @@
 //! The table of links. A link is one transport connection to a peer.
 //!
 //! ```text
-//! LinkUp ──► greeting ──valid Hello──► proven ──silence, Bye, LinkDown──► gone
+//! LinkUp ──► unproven ──valid Hello──► proven ──silence, Bye, LinkDown──► gone
 //!               └──5 s, bad Hello──────────────────────────────────────────┘
 //! ```
 //! Submodules cover authentication ([`hello`]), failure detection ([`liveness`]), [`duplicates`],
@@ -37,9 +37,9 @@ pub(crate) struct Link {
     pub remote: InstanceId,
     pub door: Door,
     /// It ends at our main door (or our only one).
-    pub main_here: bool,
+    pub local_main: bool,
     pub up_at: Mono,
-    pub proven: Option<Proven>,
+    pub proven: Option<PeerIdentity>,
     pub liveness: Liveness,
     pub messages: Bucket,
     pub statements: Bucket,
@@ -70,7 +70,7 @@ pub(crate) struct Link {
 
 /// The facts established by a valid `Hello`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Proven {
+pub(crate) struct PeerIdentity {
     pub peer: NodeId,
     pub instance: InstanceId,
     /// Whether the peer answers queries from untrusted nodes.
@@ -93,13 +93,13 @@ pub(crate) struct LastSent {
 }
 
 impl Link {
-    pub(crate) fn new(now: Mono, up: LinkUp, main_here: bool) -> Self {
+    pub(crate) fn new(now: Mono, up: LinkUp, local_main: bool) -> Self {
         Self {
             id: up.link,
             dial: up.dial,
             remote: up.remote,
             door: up.door,
-            main_here,
+            local_main,
             up_at: now,
             proven: None,
             liveness: if up.dial.is_some() { Liveness::new(now) } else { Liveness::accepted(now) },
@@ -172,7 +172,7 @@ impl Links {
     }
 
     /// Marks a link as authenticated.
-    pub(crate) fn prove(&mut self, id: LinkId, proven: Proven) {
+    pub(crate) fn prove(&mut self, id: LinkId, proven: PeerIdentity) {
         if let Some(link) = self.table.get_mut(&id) {
             link.proven = Some(proven);
             self.by_peer.entry(proven.peer).or_default().insert(id);
@@ -187,7 +187,7 @@ impl Links {
         self.table.values_mut()
     }
 
-    pub(crate) fn proven(&self) -> impl Iterator<Item = (&Link, Proven)> {
+    pub(crate) fn proven(&self) -> impl Iterator<Item = (&Link, PeerIdentity)> {
         self.table.values().filter_map(|l| l.proven.map(|p| (l, p)))
     }
 
@@ -206,7 +206,7 @@ impl Links {
 
     /// Returns whether the peer has a link that is not suspect.
     pub(crate) fn carries(&self, peer: NodeId) -> bool {
-        self.of(peer).any(|link| !link.liveness.is_doubted())
+        self.of(peer).any(|link| !link.liveness.is_suspected())
     }
 
     pub(crate) fn peers(&self) -> impl Iterator<Item = NodeId> {
@@ -214,12 +214,12 @@ impl Links {
     }
 
     /// Returns whether there is a link that is not only for the DHT.
-    pub(crate) fn has_lasting(&self, peer: NodeId) -> bool {
+    pub(crate) fn has_persistent(&self, peer: NodeId) -> bool {
         self.of(peer).any(|l| !l.brief)
     }
 
     /// Links that are not only for the DHT.
-    pub(crate) fn lasting(&self) -> usize {
+    pub(crate) fn persistent_count(&self) -> usize {
         self.iter().filter(|l| !l.brief).count()
     }
 
@@ -229,10 +229,10 @@ impl Links {
 
     /// Picks the best link to a peer, preferring in order: not suspect, not DHT-only, main door,
     /// most recently active.
-    pub(crate) fn best(&self, peer: NodeId, main_there: Option<InstanceId>) -> Option<&Link> {
+    pub(crate) fn best(&self, peer: NodeId, remote_main: Option<InstanceId>) -> Option<&Link> {
         self.of(peer).max_by_key(|l| {
-            let main = l.main_here && main_there == Some(l.remote);
-            (!l.liveness.is_doubted(), main, !l.brief, l.is_confirmed(), l.liveness.heard, l.id)
+            let main = l.local_main && remote_main == Some(l.remote);
+            (!l.liveness.is_suspected(), main, !l.brief, l.is_confirmed(), l.liveness.heard, l.id)
         })
     }
 }

@@ -31,11 +31,11 @@ pub(crate) struct Redial {
     attempt: u32,
     due: Option<Mono>,
     /// Pending dials. The target is `None` if it may be dialled again in parallel.
-    flying: BTreeMap<DialId, (Mono, Option<DialTarget>)>,
+    in_flight: BTreeMap<DialId, (Mono, Option<DialTarget>)>,
     /// Descriptions of the targets tried since the last success, for error messages.
     pub tried: BTreeSet<String>,
     /// At least one attempt has ended.
-    pub seasoned: bool,
+    pub attempted: bool,
 }
 
 /// Returns the delay after `failures` failed attempts, without jitter.
@@ -61,12 +61,12 @@ impl Redial {
         self.attempt
     }
 
-    pub(crate) fn is_flying(&self, target: &DialTarget) -> bool {
-        self.flying.values().any(|(_, t)| t.as_ref() == Some(target))
+    pub(crate) fn is_in_flight(&self, target: &DialTarget) -> bool {
+        self.in_flight.values().any(|(_, t)| t.as_ref() == Some(target))
     }
 
     pub(crate) fn has_fresh_dials(&self, now: Mono) -> bool {
-        self.flying.values().any(|(at, _)| now.since(*at) < DIAL_STALE)
+        self.in_flight.values().any(|(at, _)| now.since(*at) < DIAL_STALE)
     }
 
     /// Starts an attempt; `wait` is the jittered delay to apply if it fails.
@@ -77,10 +77,10 @@ impl Redial {
         wait: Duration,
     ) {
         let nothing_new = dials.is_empty() && !self.has_fresh_dials(now);
-        self.flying.extend(dials.into_iter().map(|(id, target)| (id, (now, Some(target)))));
+        self.in_flight.extend(dials.into_iter().map(|(id, target)| (id, (now, Some(target)))));
         if nothing_new {
             self.attempt = self.attempt.saturating_add(1);
-            self.seasoned = true;
+            self.attempted = true;
             self.due = Some(now.after(wait));
         } else {
             self.due = Some(now.after(DIAL_STALE + wait));
@@ -89,10 +89,10 @@ impl Redial {
 
     /// Handles a dial that produced no authenticated link; see [`Redial::on_attempt`] for `wait`.
     pub(crate) fn on_failed(&mut self, now: Mono, dial: DialId, wait: Duration) {
-        let Some(_) = self.flying.remove(&dial) else { return };
-        if self.flying.is_empty() {
+        let Some(_) = self.in_flight.remove(&dial) else { return };
+        if self.in_flight.is_empty() {
             self.attempt = self.attempt.saturating_add(1);
-            self.seasoned = true;
+            self.attempted = true;
             let next = now.after(wait);
             self.due = Some(self.due.map_or(next, |due| due.min(next)));
         }
@@ -102,12 +102,12 @@ impl Redial {
     pub(crate) fn on_reached(&mut self) {
         self.due = None;
         self.tried.clear();
-        self.seasoned = true;
+        self.attempted = true;
     }
 
     /// Handles a dial that produced an authenticated link.
-    pub(crate) fn on_landed(&mut self, dial: DialId) {
-        self.flying.remove(&dial);
+    pub(crate) fn on_connected(&mut self, dial: DialId) {
+        self.in_flight.remove(&dial);
     }
 
     /// Schedules a redial for a lost link, immediately if it had been stable.
@@ -122,14 +122,14 @@ impl Redial {
     }
 
     /// Skips the backoff, because there is new information or a user is waiting.
-    pub(crate) fn hurry(&mut self, now: Mono) {
+    pub(crate) fn skip_backoff(&mut self, now: Mono) {
         self.attempt = 0;
         self.due = Some(self.due.map_or(now, |due| due.min(now)));
     }
 
     /// Allows pending targets to be dialled again after a network change.
-    pub(crate) fn doubt_flights(&mut self) {
-        self.flying.values_mut().for_each(|(_, target)| *target = None);
+    pub(crate) fn allow_redial(&mut self) {
+        self.in_flight.values_mut().for_each(|(_, target)| *target = None);
     }
 
     /// Postpones the next attempt without counting a failure.
@@ -139,11 +139,11 @@ impl Redial {
 
     /// Returns whether a pending dial belongs to this goal.
     pub(crate) fn owns(&self, dial: DialId) -> bool {
-        self.flying.contains_key(&dial)
+        self.in_flight.contains_key(&dial)
     }
 
     /// Returns whether no dial is pending.
     pub(crate) fn is_idle(&self) -> bool {
-        self.flying.is_empty()
+        self.in_flight.is_empty()
     }
 }

@@ -9,7 +9,7 @@ use super::duplicates::redundant;
 use super::liveness::{Liveness, Verdict, probe_after};
 use super::rate::Bucket;
 use super::redial::{Redial, backoff};
-use super::{Link, Links, Proven, hello};
+use super::{Link, Links, PeerIdentity, hello};
 use crate::io::{DialId, DialTarget, Door, LinkId, LinkUp};
 use crate::limits::{DRAIN, PROBES_PER_SECOND_MAX, REDIAL_MAX};
 
@@ -28,8 +28,13 @@ fn endpoint(n: u8) -> InstanceId {
 fn link(id: u64, dial: Option<u64>, remote: u8) -> Link {
     let (link, remote, dial) = (LinkId(id), endpoint(remote), dial.map(DialId));
     let mut link = Link::new(at(0), LinkUp { link, dial, remote, door: Door::Main }, true);
-    link.proven =
-        Some(Proven { peer: peer(2), instance: remote, public: false, at: at(0), confirmed: true });
+    link.proven = Some(PeerIdentity {
+        peer: peer(2),
+        instance: remote,
+        public: false,
+        at: at(0),
+        confirmed: true,
+    });
     link
 }
 
@@ -49,28 +54,28 @@ fn after_a_move_a_link_must_answer_sooner() {
     liveness.put_on_trial(at(100));
     liveness.on_probe(at(100), 7);
     assert_eq!(liveness.deadline(1), at(350));
-    assert_eq!(liveness.verdict(at(349), 1), Verdict::Fine);
-    assert_eq!(liveness.verdict(at(350), 1), Verdict::Doubt);
-    liveness.doubt();
+    assert_eq!(liveness.verdict(at(349), 1), Verdict::Healthy);
+    assert_eq!(liveness.verdict(at(350), 1), Verdict::Suspect);
+    liveness.suspect();
     liveness.put_on_trial(at(351));
-    assert!(liveness.is_doubted(), "a second word of the change prolongs nothing");
-    assert_eq!(liveness.verdict(at(351), 1), Verdict::Fine);
+    assert!(liveness.is_suspected(), "a second word of the change prolongs nothing");
+    assert_eq!(liveness.verdict(at(351), 1), Verdict::Healthy);
     assert_eq!(liveness.deadline(1), at(600));
     assert_eq!(liveness.verdict(at(600), 1), Verdict::Dead);
     liveness.on_heard(at(599));
-    assert!(liveness.is_doubted(), "that we hear does not say that we are heard");
-    assert_eq!(liveness.verdict(at(600), 1), Verdict::Fine, "but its streams may come back");
+    assert!(liveness.is_suspected(), "that we hear does not say that we are heard");
+    assert_eq!(liveness.verdict(at(600), 1), Verdict::Healthy, "but its streams may come back");
     liveness.on_pong(at(700), 7);
-    assert!(!liveness.is_doubted());
+    assert!(!liveness.is_suspected());
 
     liveness.rtt = Some(Duration::from_millis(300));
     liveness.put_on_trial(at(1_000));
     assert_eq!(liveness.verdict(at(1_899), 1), Verdict::Probe, "three long round trips");
-    assert_eq!(liveness.verdict(at(1_900), 1), Verdict::Doubt);
+    assert_eq!(liveness.verdict(at(1_900), 1), Verdict::Suspect);
     liveness.rtt = Some(Duration::from_secs(5));
-    liveness.forgive(at(2_000));
+    liveness.restart_timers(at(2_000));
     liveness.put_on_trial(at(2_000));
-    assert_eq!(liveness.verdict(at(3_000), 1), Verdict::Doubt, "but a second at most");
+    assert_eq!(liveness.verdict(at(3_000), 1), Verdict::Suspect, "but a second at most");
 }
 
 #[test]
@@ -82,16 +87,16 @@ fn a_slow_move_does_not_make_the_next_one_slower() {
     assert_eq!(liveness.rtt, None, "it waited behind what was lost with the old path");
     liveness.on_heard(at(5_000));
     liveness.put_on_trial(at(5_000));
-    assert_eq!(liveness.verdict(at(5_250), 1), Verdict::Doubt);
+    assert_eq!(liveness.verdict(at(5_250), 1), Verdict::Suspect);
 }
 
 #[test]
 fn silence_is_probed_then_given_up() {
     let mut liveness = Liveness::new(at(0));
-    assert_eq!(liveness.verdict(at(799), 1), Verdict::Fine);
+    assert_eq!(liveness.verdict(at(799), 1), Verdict::Healthy);
     assert_eq!(liveness.verdict(at(800), 1), Verdict::Probe);
     liveness.on_probe(at(800), 7);
-    assert_eq!(liveness.verdict(at(801), 1), Verdict::Fine);
+    assert_eq!(liveness.verdict(at(801), 1), Verdict::Healthy);
     assert_eq!(liveness.deadline(1), at(2_000));
     assert_eq!(liveness.verdict(at(2_000), 1), Verdict::Dead);
     liveness.on_heard(at(900));
@@ -142,14 +147,14 @@ fn a_silent_winner_wins_nothing_yet() {
 
     let (mut mine, theirs) = (link(10, Some(1), 7), link(11, None, 7));
     mine.liveness.put_on_trial(at(0));
-    mine.liveness.doubt();
+    mine.liveness.suspect();
     assert!(redundant(at(1), &[&mine, &theirs], peer(1), peer(2), None).is_empty());
 }
 
 #[test]
 fn a_suspect_link_is_not_used_while_another_exists() {
     let (mut front, mut main) = (link(10, Some(1), 7), link(11, None, 8));
-    front.main_here = false;
+    front.local_main = false;
     main.liveness.put_on_trial(at(0));
     let mut links = Links::default();
     for one in [front, main] {
@@ -160,14 +165,14 @@ fn a_suspect_link_is_not_used_while_another_exists() {
     }
     let best = |links: &Links| links.best(peer(2), Some(endpoint(8))).map(|l| l.id);
     assert_eq!(best(&links), Some(LinkId(11)), "main door first");
-    links.link_mut(LinkId(11)).expect("put in").liveness.doubt();
+    links.link_mut(LinkId(11)).expect("put in").liveness.suspect();
     assert_eq!(best(&links), Some(LinkId(10)));
 }
 
 #[test]
 fn a_main_door_link_makes_the_front_one_redundant() {
     let mut front = link(10, Some(1), 7);
-    front.main_here = false;
+    front.local_main = false;
     let main = link(11, None, 8);
     let both = [&front, &main];
     assert_eq!(redundant(at(1), &both, peer(2), peer(1), Some(endpoint(8))), [LinkId(10)]);
@@ -188,7 +193,7 @@ fn an_attempt_has_failed_when_all_its_dials_have() {
     let target = |n: u8| DialTarget::Sockets { direct: vec![([10, 0, 0, n], 1).into()] };
     let wait = Duration::from_millis(200);
     redial.on_attempt(at(0), vec![(DialId(1), target(1)), (DialId(2), target(2))], wait);
-    assert!(redial.is_flying(&target(1)) && !redial.is_flying(&target(3)));
+    assert!(redial.is_in_flight(&target(1)) && !redial.is_in_flight(&target(3)));
     redial.on_failed(at(10), DialId(1), wait);
     assert!(!redial.is_due(at(1_000)));
     redial.on_failed(at(20), DialId(2), wait);
@@ -246,7 +251,7 @@ fn a_peers_software_is_short_and_printable() {
 #[test]
 fn the_accepting_side_probes_later_but_detects_failure_as_fast() {
     let (dialler, acceptor) = (Liveness::new(Mono(0)), Liveness::accepted(Mono(0)));
-    assert_eq!(acceptor.verdict(dialler.deadline(1), 1), Verdict::Fine);
+    assert_eq!(acceptor.verdict(dialler.deadline(1), 1), Verdict::Healthy);
     assert_eq!(acceptor.verdict(acceptor.deadline(1), 1), Verdict::Probe);
     assert_eq!(acceptor.verdict(Mono(2_000_000), 1), Verdict::Dead);
 }

@@ -12,7 +12,7 @@ use super::limits::{
     SEEN_PEER_MAX,
 };
 use super::wire::cost;
-use crate::io::{Incoming, MessageKind, Parcel, Seen, Verdict};
+use crate::io::{Envelope, Incoming, MessageKind, StoredReceipt, Verdict};
 
 /// One sender's share of the inbox.
 #[derive(Clone, Copy, Debug, Default)]
@@ -40,7 +40,7 @@ impl Inbox {
         }
     }
 
-    pub(super) fn has_room(&self, from: NodeId, parcel: &Parcel) -> bool {
+    pub(super) fn has_room(&self, from: NodeId, parcel: &Envelope) -> bool {
         let share = self.shares.get(&from).copied().unwrap_or_default();
         let bytes = cost(parcel);
         self.entries.len() < INBOX_MAX
@@ -51,7 +51,7 @@ impl Inbox {
     }
 
     /// Assigns a number and arrival time without inserting the message.
-    pub(super) fn stamp(&mut self, now: Now, from: NodeId, parcel: Parcel) -> Incoming {
+    pub(super) fn stamp(&mut self, now: Now, from: NodeId, parcel: Envelope) -> Incoming {
         let number = self.next_number;
         self.next_number += 1;
         Incoming { number, from, parcel, received: now.wall, file: None }
@@ -103,14 +103,14 @@ impl Inbox {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct ReceiptCache {
-    by_id: BTreeMap<(NodeId, MessageId), Seen>,
+    by_id: BTreeMap<(NodeId, MessageId), StoredReceipt>,
     by_number: BTreeMap<u64, (NodeId, MessageId)>,
     by_sender: BTreeMap<NodeId, BTreeMap<u64, MessageId>>,
     next_number: u64,
 }
 
 impl ReceiptCache {
-    pub(super) fn restore(&mut self, stored: Vec<Seen>) {
+    pub(super) fn restore(&mut self, stored: Vec<StoredReceipt>) {
         for seen in stored {
             self.next_number = self.next_number.max(seen.number + 1);
             self.insert(seen);
@@ -127,12 +127,12 @@ impl ReceiptCache {
         from: NodeId,
         id: MessageId,
         verdict: Verdict,
-    ) -> (Seen, Option<(NodeId, MessageId)>) {
+    ) -> (StoredReceipt, Option<(NodeId, MessageId)>) {
         if let Some(seen) = self.by_id.get_mut(&(from, id)) {
             seen.verdict = verdict;
             return (*seen, None);
         }
-        let seen = Seen { number: self.next_number, from, id, verdict };
+        let seen = StoredReceipt { number: self.next_number, from, id, verdict };
         self.next_number += 1;
         self.insert(seen);
         let own = &self.by_sender[&from];
@@ -150,7 +150,7 @@ impl ReceiptCache {
         (seen, forgotten)
     }
 
-    fn insert(&mut self, seen: Seen) {
+    fn insert(&mut self, seen: StoredReceipt) {
         self.by_id.insert((seen.from, seen.id), seen);
         self.by_number.insert(seen.number, (seen.from, seen.id));
         self.by_sender.entry(seen.from).or_default().insert(seen.number, seen.id);

@@ -25,13 +25,13 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 use crate::io::{
-    Draft, Incoming, MessageEvent, MessageKind, MessageWrite, MessagesView, Outgoing,
-    OutgoingState, Parcel, StoredMessages, Verdict,
+    Draft, Envelope, Incoming, MessageEvent, MessageKind, MessageWrite, MessagesView, Outgoing,
+    OutgoingState, StoredMessages, Verdict,
 };
 use inbox::{Inbox, ReceiptCache};
 use limits::{BODY_BYTES_MAX, LIFETIME_MAX, LIVE_EVENT_LIFETIME, SWEEP};
-pub use outbox::Full;
-use outbox::{Outbox, Removed};
+pub use outbox::LimitReached;
+use outbox::{Outbox, RemovedMessage};
 use topics::Topics;
 use wire::{Mail, Receipt};
 
@@ -182,7 +182,7 @@ impl Messages {
     /// If the outbox is full, or the body is too long or malformed.
     pub fn send(&mut self, now: Now, to: NodeId, draft: Draft) -> Result<MessageId, SendError> {
         let Draft { kind, body, source, lifetime } = draft;
-        let parcel = Parcel { id: self.random_id(), created: now.wall, kind, topic: None, body };
+        let parcel = Envelope { id: self.random_id(), created: now.wall, kind, topic: None, body };
         check(&parcel)?;
         let id = parcel.id;
         let expires = now.wall.after(lifetime.min(LIFETIME_MAX));
@@ -209,7 +209,8 @@ impl Messages {
         let subscribers = self.topics.subscribers(topic);
         let id = self.random_id();
         let (kind, created) = (MessageKind::Event, now.wall);
-        let parcel = Parcel { id, created, kind, topic: Some(topic.clone()), body: body.to_vec() };
+        let parcel =
+            Envelope { id, created, kind, topic: Some(topic.clone()), body: body.to_vec() };
         check(&parcel)?;
         let mut recipients = 0;
         for (to, keep) in subscribers {
@@ -339,7 +340,7 @@ impl Messages {
     }
 
     /// Accepts messages in order, stopping at the first refusal.
-    fn on_deliver(&mut self, now: Now, from: NodeId, parcels: Vec<Parcel>, rights: Rights) {
+    fn on_deliver(&mut self, now: Now, from: NodeId, parcels: Vec<Envelope>, rights: Rights) {
         let mut receipts = Vec::new();
         let mut events = Vec::new();
         for parcel in parcels {
@@ -359,7 +360,7 @@ impl Messages {
         &mut self,
         now: Now,
         from: NodeId,
-        parcel: Parcel,
+        parcel: Envelope,
         rights: Rights,
         events: &mut Vec<MessageEvent>,
     ) -> Verdict {
@@ -433,19 +434,19 @@ impl Messages {
         self.sweep_at = self.sweep_at.min(now.mono.after(left));
     }
 
-    fn on_removed(&mut self, left: &Removed) {
+    fn on_removed(&mut self, left: &RemovedMessage) {
         if left.durable {
             self.persist(MessageWrite::ForgetOutgoing(left.message.number));
         }
     }
 
-    fn succeed(&mut self, left: &Removed) {
+    fn succeed(&mut self, left: &RemovedMessage) {
         self.stats.delivered += 1;
         let (to, id) = (left.message.to, left.message.parcel.id);
         self.notify(MessageEvent::Delivered { to, id });
     }
 
-    fn fail(&mut self, left: &Removed, why: &'static str) {
+    fn fail(&mut self, left: &RemovedMessage, why: &'static str) {
         if left.durable {
             let (to, id) = (left.message.to, left.message.parcel.id);
             self.notify(MessageEvent::Failed { to, id, why });
@@ -485,20 +486,20 @@ impl Messages {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SendError {
     /// The outbox is full.
-    Full(Full),
+    Full(LimitReached),
     /// The body has this length, which exceeds the limit.
     Long(usize),
     /// The body does not match its kind.
     Malformed,
 }
 
-impl From<Full> for SendError {
-    fn from(full: Full) -> Self {
+impl From<LimitReached> for SendError {
+    fn from(full: LimitReached) -> Self {
         Self::Full(full)
     }
 }
 
-fn check(parcel: &Parcel) -> Result<(), SendError> {
+fn check(parcel: &Envelope) -> Result<(), SendError> {
     match parcel.body.len() {
         long if long > BODY_BYTES_MAX => Err(SendError::Long(long)),
         _ if !wire::is_well_formed(parcel) => Err(SendError::Malformed),

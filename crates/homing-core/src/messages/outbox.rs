@@ -15,11 +15,11 @@ use super::limits::{
 };
 use super::wire::Receipt;
 use super::wire::cost;
-use crate::io::{MessageKind, Outgoing, OutgoingState, Parcel, Verdict};
+use crate::io::{Envelope, MessageKind, Outgoing, OutgoingState, Verdict};
 
 /// A limit that was reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Full {
+pub struct LimitReached {
     /// The name of the limited resource.
     pub what: &'static str,
     /// The value of the limit.
@@ -60,7 +60,7 @@ pub(super) struct Outbox {
 
 /// A message that left the outbox.
 #[derive(Clone, Debug)]
-pub(super) struct Removed {
+pub(super) struct RemovedMessage {
     pub(super) message: Outgoing,
     pub(super) durable: bool,
 }
@@ -79,7 +79,7 @@ impl Outbox {
         to: NodeId,
         durable: bool,
         make: impl FnOnce(u64) -> Outgoing,
-    ) -> Result<Outgoing, Full> {
+    ) -> Result<Outgoing, LimitReached> {
         let message = make(self.next_number);
         self.check(to, durable, cost(&message.parcel))?;
         self.next_number += 1;
@@ -87,8 +87,8 @@ impl Outbox {
         Ok(message)
     }
 
-    fn check(&self, to: NodeId, durable: bool, bytes: usize) -> Result<(), Full> {
-        let full = |what, max| Err(Full { what, max });
+    fn check(&self, to: NodeId, durable: bool, bytes: usize) -> Result<(), LimitReached> {
+        let full = |what, max| Err(LimitReached { what, max });
         let (count, used, live) =
             self.peers.get(&to).map_or((0, 0, 0), |l| (l.queue.len(), l.bytes, l.live));
         match () {
@@ -117,7 +117,7 @@ impl Outbox {
         pending.queue.insert(held.message.number, held);
     }
 
-    fn remove(&mut self, peer: NodeId, number: u64) -> Option<Removed> {
+    fn remove(&mut self, peer: NodeId, number: u64) -> Option<RemovedMessage> {
         let pending = self.peers.get_mut(&peer)?;
         let Entry { message, durable } = pending.queue.remove(&number)?;
         let bytes = cost(&message.parcel);
@@ -131,7 +131,7 @@ impl Outbox {
         if pending.queue.is_empty() && !pending.up {
             self.peers.remove(&peer);
         }
-        Some(Removed { message, durable })
+        Some(RemovedMessage { message, durable })
     }
 
     /// Schedules all unacknowledged messages for retransmission on a new link.
@@ -180,7 +180,7 @@ impl Outbox {
     }
 
     /// Returns the next batch for a peer, which is empty if nothing is due.
-    pub(super) fn batch(&mut self, now: Now, peer: NodeId) -> Vec<Parcel> {
+    pub(super) fn batch(&mut self, now: Now, peer: NodeId) -> Vec<Envelope> {
         let Some(pending) = self.peers.get_mut(&peer) else { return Vec::new() };
         if pending.deadline().is_none_or(|at| at > now.mono) {
             return Vec::new();
@@ -189,7 +189,7 @@ impl Outbox {
         let mut bytes = 0;
         let waiting =
             pending.queue.iter().filter(|(number, _)| !pending.offered.contains_key(number));
-        let batch: Vec<(u64, Parcel)> = waiting
+        let batch: Vec<(u64, Envelope)> = waiting
             .map(|(number, held)| (*number, held.message.parcel.clone()))
             .take(BATCH_MAX)
             .take_while(|(_, parcel)| {
@@ -209,7 +209,7 @@ impl Outbox {
         now: Now,
         peer: NodeId,
         receipts: &[Receipt],
-    ) -> Vec<(Removed, Verdict)> {
+    ) -> Vec<(RemovedMessage, Verdict)> {
         let Some(pending) = self.peers.get_mut(&peer) else { return Vec::new() };
         let by_id: BTreeMap<MessageId, (u64, bool)> = pending
             .queue
@@ -242,13 +242,13 @@ impl Outbox {
         left.filter_map(|(number, verdict)| Some((self.remove(peer, number)?, verdict))).collect()
     }
 
-    pub(super) fn cancel(&mut self, id: MessageId) -> Option<Removed> {
+    pub(super) fn cancel(&mut self, id: MessageId) -> Option<RemovedMessage> {
         let (peer, number) = self.iter().find(|m| m.parcel.id == id).map(|m| (m.to, m.number))?;
         self.remove(peer, number)
     }
 
     /// Removes and returns the expired messages.
-    pub(super) fn expire(&mut self, now: Wall) -> Vec<Removed> {
+    pub(super) fn expire(&mut self, now: Wall) -> Vec<RemovedMessage> {
         let old: Vec<_> =
             self.iter().filter(|m| m.expires <= now).map(|m| (m.to, m.number)).collect();
         old.into_iter().filter_map(|(peer, number)| self.remove(peer, number)).collect()
@@ -285,9 +285,9 @@ impl PeerQueue {
         if !self.up {
             return None;
         }
-        let waits = self.queue.len() > self.offered.len();
+        let has_unsent = self.queue.len() > self.offered.len();
         let asks = self.offered.values().min().copied();
-        let next = if waits { Some(Mono::default()) } else { asks };
+        let next = if has_unsent { Some(Mono::default()) } else { asks };
         next.map(|at| at.max(self.retry_at.unwrap_or_default()))
     }
 

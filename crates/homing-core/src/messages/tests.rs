@@ -321,7 +321,7 @@ fn a_flood_of_topics_and_of_events_is_bounded() {
 #[test]
 fn an_unwanted_event_corrects_the_subscription_list() {
     let mut pair = Pair::new();
-    let parcel = Parcel {
+    let parcel = Envelope {
         id: MessageId([1; 16]),
         created: pair.now.wall,
         kind: MessageKind::Event,

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use homing_base::{InstanceId, NodeId, Topic};
 
 use super::limits::TOPICS_MAX;
-use super::outbox::Full;
+use super::outbox::LimitReached;
 use super::wire::Mail;
 use super::{Messages, MessagesOutput};
 use crate::io::{MessageWrite, Subscription};
@@ -101,8 +101,8 @@ impl Messages {
     /// Replaces the non-persistent subscriptions.
     ///
     /// # Errors
-    /// [`Full`] if the total would exceed [`TOPICS_MAX`].
-    pub fn listen(&mut self, topics: Vec<Topic>) -> Result<bool, Full> {
+    /// [`LimitReached`] if the total would exceed [`TOPICS_MAX`].
+    pub fn listen(&mut self, topics: Vec<Topic>) -> Result<bool, LimitReached> {
         let live: BTreeSet<Topic> = topics.into_iter().collect();
         check(live.union(&self.topics.kept).count())?;
         let before = self.topics.list();
@@ -113,8 +113,8 @@ impl Messages {
     /// Starts or ends a persistent subscription and returns whether anything changed.
     ///
     /// # Errors
-    /// [`Full`] if the total would exceed [`TOPICS_MAX`].
-    pub fn keep(&mut self, topic: Topic, keep: bool) -> Result<bool, Full> {
+    /// [`LimitReached`] if the total would exceed [`TOPICS_MAX`].
+    pub fn keep(&mut self, topic: Topic, keep: bool) -> Result<bool, LimitReached> {
         let before = self.topics.list();
         let changed = match keep {
             true => {
@@ -171,9 +171,9 @@ impl Messages {
     }
 }
 
-fn check(count: usize) -> Result<(), Full> {
+fn check(count: usize) -> Result<(), LimitReached> {
     match count {
         0..=TOPICS_MAX => Ok(()),
-        _ => Err(Full { what: "topics", max: TOPICS_MAX }),
+        _ => Err(LimitReached { what: "topics", max: TOPICS_MAX }),
     }
 }

@@ -1,7 +1,7 @@
 //! The messaging wire format: deterministic CBOR in mesh message 15 (`spec/12-messages.md`).
 //!
 //! ```text
-//! 1 Deliver [parcel…]     2 Receipts [{id, verdict}…]     3 Topics [{topic, keep}…]
+//! 1 Deliver [envelope…]     2 Receipts [{id, verdict}…]     3 Topics [{topic, keep}…]
 //! ```
 //! There is no sender field because the link authenticates the sender.
 
@@ -11,14 +11,14 @@ use homing_base::limits::MESSAGE_BYTES_MAX;
 use minicbor::{Decode, Encode};
 
 use super::limits::{BATCH_MAX, BODY_BYTES_MAX, FILE_NAME_BYTES_MAX, OVERHEAD_BYTES, TOPICS_MAX};
-use crate::io::{FileOffer, MessageKind, Parcel, Subscription, Verdict};
+use crate::io::{Envelope, FileOffer, MessageKind, Subscription, Verdict};
 
 /// A message of the messaging protocol.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 pub enum Mail {
     /// Messages in order, 1 to [`BATCH_MAX`]. Answered by one [`Mail::Receipts`].
     #[n(1)]
-    Deliver(#[n(0)] Vec<Parcel>),
+    Deliver(#[n(0)] Vec<Envelope>),
     /// Verdicts on delivered messages, also sent when the state of a download changes.
     #[n(2)]
     Receipts(#[n(0)] Vec<Receipt>),
@@ -65,8 +65,8 @@ pub fn decode(bytes: &[u8]) -> Result<Mail, CborError> {
 
 /// Checks that a body matches its kind. JSON is only checked for valid UTF-8.
 #[must_use]
-pub fn is_well_formed(parcel: &Parcel) -> bool {
-    let Parcel { kind, topic, body, .. } = parcel;
+pub fn is_well_formed(parcel: &Envelope) -> bool {
+    let Envelope { kind, topic, body, .. } = parcel;
     let is_event = *kind == MessageKind::Event;
     body.len() <= BODY_BYTES_MAX
         && topic.is_some() == is_event
@@ -85,6 +85,6 @@ pub fn file_offer(body: &[u8]) -> Option<FileOffer> {
 
 /// Returns the size that a message counts for in byte limits, including overhead.
 #[must_use]
-pub(super) fn cost(parcel: &Parcel) -> usize {
+pub(super) fn cost(parcel: &Envelope) -> usize {
     parcel.body.len() + OVERHEAD_BYTES
 }

@@ -76,7 +76,7 @@ impl Names {
     }
 
     /// Resolves `name`, or returns `None` if no agent claims it.
-    pub(crate) fn meaning(
+    pub(crate) fn resolve_locally(
         &self,
         name: &Name,
         claims: &Claims,

@@ -18,22 +18,22 @@ fn claims(trusted: &[u8], all: &[u8]) -> Claims {
     Claims { trusted: ids(trusted), all: ids(all) }
 }
 
-fn meaning(names: &Names, claims: &Claims) -> Result<Option<NodeId>, Failure> {
-    names.meaning(&name("planner"), claims).map(|found| found.map(|m| m.peer))
+fn resolve_locally(names: &Names, claims: &Claims) -> Result<Option<NodeId>, Failure> {
+    names.resolve_locally(&name("planner"), claims).map(|found| found.map(|m| m.peer))
 }
 
 #[test]
 fn an_alias_outranks_everything() {
     let names = Names::new(vec![(name("planner"), id(1))], vec![(name("planner"), id(2))]);
-    assert_eq!(meaning(&names, &claims(&[3, 4], &[3, 4, 5])), Ok(Some(id(1))));
+    assert_eq!(resolve_locally(&names, &claims(&[3, 4], &[3, 4, 5])), Ok(Some(id(1))));
 }
 
 #[test]
 fn a_trusted_peer_outranks_other_claims() {
     let names = Names::default();
-    assert_eq!(meaning(&names, &claims(&[3], &[3, 4, 5])), Ok(Some(id(3))));
+    assert_eq!(resolve_locally(&names, &claims(&[3], &[3, 4, 5])), Ok(Some(id(3))));
     assert!(matches!(
-        meaning(&names, &claims(&[3, 4], &[3, 4])),
+        resolve_locally(&names, &claims(&[3, 4], &[3, 4])),
         Err(Failure::Ambiguous { claimants, .. }) if claimants == [id(3), id(4)]
     ));
 }
@@ -41,11 +41,11 @@ fn a_trusted_peer_outranks_other_claims() {
 #[test]
 fn one_claim_is_enough_only_after_asking_others_and_is_then_pinned() {
     let names = Names::default();
-    let found = names.meaning(&name("planner"), &claims(&[], &[4])).unwrap().unwrap();
+    let found = names.resolve_locally(&name("planner"), &claims(&[], &[4])).unwrap().unwrap();
     assert!(found.peer == id(4) && !found.settled && found.pin);
-    assert_eq!(meaning(&names, &claims(&[], &[])), Ok(None));
+    assert_eq!(resolve_locally(&names, &claims(&[], &[])), Ok(None));
     assert!(matches!(
-        meaning(&names, &claims(&[], &[4, 5])),
+        resolve_locally(&names, &claims(&[], &[4, 5])),
         Err(Failure::Ambiguous { claimants, .. }) if claimants == [id(4), id(5)]
     ));
 }
@@ -54,10 +54,10 @@ fn one_claim_is_enough_only_after_asking_others_and_is_then_pinned() {
 fn a_pin_holds_against_newcomers_and_reports_a_move() {
     let mut names = Names::default();
     names.keep_pin(name("planner"), id(4));
-    assert_eq!(meaning(&names, &claims(&[], &[4, 5])), Ok(Some(id(4))));
-    assert_eq!(meaning(&names, &claims(&[], &[])), Ok(Some(id(4))));
+    assert_eq!(resolve_locally(&names, &claims(&[], &[4, 5])), Ok(Some(id(4))));
+    assert_eq!(resolve_locally(&names, &claims(&[], &[])), Ok(Some(id(4))));
     assert!(matches!(
-        meaning(&names, &claims(&[5], &[5])),
+        resolve_locally(&names, &claims(&[5], &[5])),
         Err(Failure::NameMoved { pinned, claimant, .. }) if pinned == id(4) && claimant == id(5)
     ));
 }

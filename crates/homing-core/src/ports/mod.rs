@@ -141,7 +141,7 @@ pub(crate) struct Ports {
     recent: VecDeque<(Mono, NodeId, Role)>,
     out: VecDeque<PortsOutput>,
     counts: PortCounts,
-    chance: ChaCha8Rng,
+    rng: ChaCha8Rng,
 }
 
 impl Ports {
@@ -155,7 +155,7 @@ impl Ports {
             recent: VecDeque::new(),
             out: VecDeque::new(),
             counts: PortCounts::default(),
-            chance: ChaCha8Rng::from_seed(seed),
+            rng: ChaCha8Rng::from_seed(seed),
         }
     }
 
@@ -168,7 +168,7 @@ impl Ports {
     }
 
     /// Updates the eligible peers, cancels an obsolete or overdue attempt, and starts the next one.
-    pub(crate) fn tend(&mut self, now: Mono, mut pairs: BTreeMap<NodeId, Pair>) {
+    pub(crate) fn maintain(&mut self, now: Mono, mut pairs: BTreeMap<NodeId, Pair>) {
         // Ordinary hole punching needs no forwarder, so it gets a head start after every fallback.
         for (peer, pair) in pairs.iter_mut().filter(|(_, pair)| !pair.role.guesses()) {
             pair.since = pair.since.max(self.pairs.get(peer).map_or(now, |known| known.since));
@@ -252,7 +252,7 @@ impl Ports {
 
     /// Starts an attempt as the offering side.
     fn begin(&mut self, now: Mono, peer: NodeId) {
-        let id = self.chance.next_u64();
+        let id = self.rng.next_u64();
         if self.count(now, id, peer, PREPARE_MAX) {
             self.out.push_back(PortsOutput::Order(PortRequest::Measure { attempt: id }));
         }
@@ -311,7 +311,7 @@ impl Ports {
         // When a fleet starts, most peers are busy with another attempt for a moment.
         if punch && let Some(retry) = self.retries.get_mut(&peer) {
             let wait = RETRY_DECLINED.saturating_mul(2_u32.saturating_pow(retry.failures - 1));
-            let jitter = 1.0 + f64::from(self.chance.next_u32()) / f64::from(u32::MAX);
+            let jitter = 1.0 + f64::from(self.rng.next_u32()) / f64::from(u32::MAX);
             retry.next = now.after(wait.mul_f64(jitter).min(RETRY_MAX));
         }
     }

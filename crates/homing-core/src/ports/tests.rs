@@ -52,17 +52,17 @@ fn declines(ports: &mut Ports, attempt: u64) -> bool {
 #[test]
 fn hole_punching_comes_first() {
     let mut ports = machine();
-    ports.tend(secs(1), pairs(Role::Easy));
+    ports.maintain(secs(1), pairs(Role::Easy));
     assert_eq!(measured(&mut ports), None);
     assert_eq!(ports.deadline(), Some(secs(2)));
-    ports.tend(secs(2), pairs(Role::Easy));
+    ports.maintain(secs(2), pairs(Role::Easy));
     assert!(measured(&mut ports).is_some());
 }
 
 #[test]
 fn the_symmetric_side_waits_to_be_asked() {
     let mut ports = machine();
-    ports.tend(secs(60), pairs(Role::Hard));
+    ports.maintain(secs(60), pairs(Role::Hard));
     assert!(outputs(&mut ports).is_empty());
     ports.on_message(secs(60), id(1), offer(7, at(5_000)));
     let endpoint = InstanceId([9; 32]);
@@ -79,7 +79,7 @@ fn nobody_is_aimed_at_a_third_party() {
         let mut hard = pairs(Role::Hard);
         // A private address is not scanned even if the peer lists it.
         hard.get_mut(&id(1)).unwrap().named.insert(*private.ip());
-        ports.tend(secs(60), hard);
+        ports.maintain(secs(60), hard);
         ports.on_message(secs(60), id(1), offer(7, bad));
         assert!(declines(&mut ports, 7), "{bad}");
     }
@@ -88,7 +88,7 @@ fn nobody_is_aimed_at_a_third_party() {
 #[test]
 fn an_answer_from_an_address_that_was_not_named_ends_the_attempt() {
     let mut ports = machine();
-    ports.tend(secs(2), pairs(Role::Easy));
+    ports.maintain(secs(2), pairs(Role::Easy));
     let attempt = measured(&mut ports).unwrap();
     ports.on_news(secs(2), PortEvent::Measured { attempt, found: Some((at(5_000), [5; 32])) });
     outputs(&mut ports);
@@ -100,7 +100,7 @@ fn an_answer_from_an_address_that_was_not_named_ends_the_attempt() {
 fn one_attempt_at_a_time() {
     let mut ports = machine();
     let both = BTreeMap::from([(id(1), pair(Role::Hard)), (id(2), pair(Role::Hard))]);
-    ports.tend(secs(60), both);
+    ports.maintain(secs(60), both);
     ports.on_message(secs(60), id(2), offer(6, at(5_000)));
     outputs(&mut ports);
     ports.on_message(secs(60), id(1), offer(7, at(5_000)));
@@ -114,7 +114,7 @@ fn one_attempt_at_a_time() {
 #[test]
 fn attempts_are_limited_per_peer_and_hour() {
     let mut ports = machine();
-    ports.tend(secs(60), pairs(Role::Hard));
+    ports.maintain(secs(60), pairs(Role::Hard));
     let mut taken = 0;
     for n in 0..100 {
         ports.on_message(secs(60 + n), id(1), offer(n, at(5_000)));
@@ -133,7 +133,7 @@ fn the_easy_side_tries_less_and_less_often() {
     let mut began = Vec::new();
     let mut now = secs(0);
     while now < secs(7_200) {
-        ports.tend(now, pairs(Role::Easy));
+        ports.maintain(now, pairs(Role::Easy));
         if let Some(attempt) = measured(&mut ports) {
             began.push(now.since(secs(0)).as_secs());
             ports.on_news(now, PortEvent::Measured { attempt, found: None });
@@ -150,9 +150,9 @@ fn the_easy_side_tries_less_and_less_often() {
 #[test]
 fn trust_that_ends_drops_the_attempt() {
     let mut ports = machine();
-    ports.tend(secs(2), pairs(Role::Easy));
+    ports.maintain(secs(2), pairs(Role::Easy));
     let attempt = measured(&mut ports).unwrap();
-    ports.tend(secs(3), BTreeMap::new());
+    ports.maintain(secs(3), BTreeMap::new());
     assert_eq!(outputs(&mut ports), [PortsOutput::Order(PortRequest::Drop { attempt })]);
     ports.on_message(secs(3), id(1), PortMessage::Ready(Ready { attempt, ip: IP.octets() }));
     assert!(outputs(&mut ports).is_empty());
@@ -171,7 +171,7 @@ fn an_entry_is_shown_when_both_are_through() {
         let mut ports = machine();
         let mut hard = pairs(Role::Hard);
         hard.get_mut(&id(1)).unwrap().dialled = false;
-        ports.tend(secs(60), hard);
+        ports.maintain(secs(60), hard);
         ports.on_message(secs(60), id(1), offer(7, at(5_000)));
         ports.on_news(secs(60), PortEvent::Fanned { attempt: 7, ip: Some(IP) });
         outputs(&mut ports);
@@ -199,14 +199,14 @@ fn an_entry_is_shown_when_both_are_through() {
 fn a_path_that_ends_soon_counts_as_a_failure() {
     for (lasted, again) in [(29, secs(2 + 29 + 30)), (31, secs(2 + 31))] {
         let mut ports = machine();
-        ports.tend(secs(2), pairs(Role::Easy));
+        ports.maintain(secs(2), pairs(Role::Easy));
         let attempt = measured(&mut ports).unwrap();
         let found = Some((at(5_000), [5; 32]));
         ports.on_news(secs(2), PortEvent::Measured { attempt, found });
         ports.on_message(secs(2), id(1), PortMessage::Ready(Ready { attempt, ip: IP.octets() }));
         let entry = SocketAddrV4::new(Ipv4Addr::LOCALHOST, 40_000);
         ports.on_news(secs(2), PortEvent::Through { attempt, entry });
-        ports.tend(secs(3), BTreeMap::new());
+        ports.maintain(secs(3), BTreeMap::new());
         outputs(&mut ports);
         ports.on_news(secs(2 + lasted), PortEvent::Ended { attempt });
         ports.pairs = pairs(Role::Easy);
@@ -217,13 +217,13 @@ fn a_path_that_ends_soon_counts_as_a_failure() {
 #[test]
 fn another_network_is_tried_at_once() {
     let mut ports = machine();
-    ports.tend(secs(2), pairs(Role::Easy));
+    ports.maintain(secs(2), pairs(Role::Easy));
     let attempt = measured(&mut ports).unwrap();
     ports.on_news(secs(2), PortEvent::Measured { attempt, found: None });
     outputs(&mut ports);
     ports.on_network_changed(secs(3));
     assert_eq!(outputs(&mut ports), [PortsOutput::Order(PortRequest::EndAll)]);
-    ports.tend(secs(3), pairs(Role::Easy));
+    ports.maintain(secs(3), pairs(Role::Easy));
     assert!(measured(&mut ports).is_some());
 }
 
@@ -251,15 +251,15 @@ fn messages_round_trip_and_are_bounded() {
 #[test]
 fn a_peer_that_moved_is_retried() {
     let mut ports = machine();
-    ports.tend(secs(2), pairs(Role::Easy));
+    ports.maintain(secs(2), pairs(Role::Easy));
     let attempt = measured(&mut ports).unwrap();
     ports.on_news(secs(2), PortEvent::Measured { attempt, found: None });
     outputs(&mut ports);
-    ports.tend(secs(3), pairs(Role::Easy));
+    ports.maintain(secs(3), pairs(Role::Easy));
     assert_eq!(measured(&mut ports), None);
     let mut moved = pairs(Role::Easy);
     moved.get_mut(&id(1)).unwrap().named = BTreeSet::from([Ipv4Addr::new(203, 0, 113, 8)]);
-    ports.tend(secs(3), moved);
+    ports.maintain(secs(3), moved);
     assert!(measured(&mut ports).is_some());
 }
 
@@ -279,9 +279,9 @@ fn fan(attempt: u64, at: SocketAddrV4) -> PortsOutput {
 /// Returns an initiator that has sent its offer at second 62, and the attempt ID.
 fn initiator() -> (Ports, u64) {
     let mut ports = machine();
-    ports.tend(secs(60), pairs(Role::Initiator));
+    ports.maintain(secs(60), pairs(Role::Initiator));
     assert_eq!(ports.deadline(), Some(secs(62)), "hole punching gets a head start");
-    ports.tend(secs(62), pairs(Role::Initiator));
+    ports.maintain(secs(62), pairs(Role::Initiator));
     let attempt = measured(&mut ports).unwrap();
     ports.on_news(secs(62), PortEvent::Measured { attempt, found: Some((at(5_000), [5; 32])) });
     assert_eq!(outputs(&mut ports), [PortsOutput::Send(id(1), offer(attempt, at(5_000)))]);
@@ -291,7 +291,7 @@ fn initiator() -> (Ports, u64) {
 #[test]
 fn two_cone_nats_exchange_measured_addresses_and_punch() {
     let ((mut first, attempt), mut second) = (initiator(), machine());
-    second.tend(secs(62), pairs(Role::Responder));
+    second.maintain(secs(62), pairs(Role::Responder));
     second.on_message(secs(62), id(1), offer(attempt, at(5_000)));
     assert_eq!(measured(&mut second), Some(attempt));
     second.on_news(secs(62), PortEvent::Measured { attempt, found: Some((at(6_000), [6; 32])) });

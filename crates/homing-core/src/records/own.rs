@@ -21,7 +21,7 @@ use crate::limits::{ADOPT_WINDOW, ADOPTIONS_MAX, CLOCK_BACK_MAX, PUBLISH_INTERVA
 
 /// The state of this agent's own record.
 #[derive(Debug)]
-pub(crate) struct Own {
+pub(crate) struct OwnRecord {
     /// The record of this run.
     record: Option<Record>,
     /// The record's content before it was trimmed to fit.
@@ -62,7 +62,7 @@ pub(crate) enum OwnRecordOutcome {
     Superseded,
 }
 
-impl Own {
+impl OwnRecord {
     pub(crate) fn new(now: Now, settings: &Settings, stored: Option<&Record>) -> Self {
         Self {
             record: None,
@@ -152,7 +152,7 @@ impl Own {
         OwnRecordOutcome::Superseded
     }
 
-    /// Returns the time when [`Own::due`] may next become true without an input.
+    /// Returns the time when [`OwnRecord::due`] may next become true without an input.
     pub(crate) fn deadline(&self, now: Now, settings: &Settings) -> Option<Mono> {
         let record = self.record.as_ref().filter(|_| self.superseded.is_none())?;
         let half = record.issued.after(half_life(settings));
@@ -211,15 +211,15 @@ impl Own {
         content
     }
 
-    /// Signs the next record, which takes effect after [`Own::keep`]. An oversized record drops
-    /// addresses first, then services, then all relays except the home relay.
+    /// Signs the next record, which takes effect after [`OwnRecord::keep`]. An oversized record
+    /// drops addresses first, then services, then all relays except the home relay.
     pub(crate) fn sign(
         &self,
         now: Now,
         key: &IdentityKey,
         settings: &Settings,
         facts: &EndpointFacts,
-    ) -> Result<Signed, RecordError> {
+    ) -> Result<PendingRecord, RecordError> {
         let content = self.content(key, settings, facts);
         let mut record = content.clone();
         record.sequence = match self.resumed_step {
@@ -234,14 +234,14 @@ impl Own {
                 Err(e) => return Err(e),
                 Ok(record) => {
                     let record = Membership::attach(record, key, &self.memberships);
-                    return Ok(Signed { record, content });
+                    return Ok(PendingRecord { record, content });
                 }
             }
         }
     }
 
     /// Makes a signed record current once it has been persisted.
-    pub(crate) fn keep(&mut self, now: Now, signed: Signed) {
+    pub(crate) fn keep(&mut self, now: Now, signed: PendingRecord) {
         self.previous = self.previous.max(signed.record.sequence);
         self.record = Some(signed.record);
         self.wanted = Some(signed.content);
@@ -253,7 +253,7 @@ impl Own {
 
 /// A record that is to be persisted before it is [kept](Own::keep).
 #[derive(Clone, Debug)]
-pub(crate) struct Signed {
+pub(crate) struct PendingRecord {
     pub record: Record,
     content: AgentRecord,
 }

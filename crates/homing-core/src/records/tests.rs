@@ -2,8 +2,8 @@
 
 use homing_base::{AgentRecord, IdentityKey, InstanceId, Mono, NodeId, Now, Record, Seq, Wall};
 
-use super::known::{Freshness, Known};
-use super::own::{Own, OwnRecordOutcome};
+use super::cache::{Freshness, RecordCache};
+use super::own::{OwnRecord, OwnRecordOutcome};
 use crate::io::{EndpointFacts, Settings};
 use crate::limits::{ADOPT_WINDOW, ADOPTIONS_MAX};
 
@@ -48,7 +48,7 @@ fn settings() -> Settings {
 #[test]
 fn only_a_newer_record_is_news() {
     let (old, new) = (record(1, 1, Wall(WALL), None), record(1, 2, Wall(WALL), None));
-    let mut known = Known::new(vec![], 10);
+    let mut known = RecordCache::new(vec![], 10);
     assert_eq!(known.novelty(&old), Freshness::First);
     known.keep(old.clone(), true);
     assert_eq!(known.novelty(&old), Freshness::Same);
@@ -60,7 +60,7 @@ fn only_a_newer_record_is_news() {
 #[test]
 fn a_name_is_claimed_by_valid_newest_records_only() {
     let planner = "planner".parse().unwrap();
-    let mut known = Known::new(vec![record(1, 1, Wall(WALL), Some("planner"))], 10);
+    let mut known = RecordCache::new(vec![record(1, 1, Wall(WALL), Some("planner"))], 10);
     known.keep(record(2, 1, Wall(WALL), Some("planner")), true);
     let mut both = vec![key(1).node_id(), key(2).node_id()];
     both.sort();
@@ -72,7 +72,7 @@ fn a_name_is_claimed_by_valid_newest_records_only() {
 
 #[test]
 fn at_the_bound_the_oldest_without_a_relation_goes() {
-    let mut known = Known::new(vec![], 32);
+    let mut known = RecordCache::new(vec![], 32);
     for n in 0..33 {
         known.keep(record(n, 1, Wall(WALL + u64::from(n)), None), true);
     }
@@ -84,7 +84,7 @@ fn at_the_bound_the_oldest_without_a_relation_goes() {
 
 #[test]
 fn an_address_finds_the_node_it_abbreviates() {
-    let known = Known::new(vec![record(1, 1, Wall(WALL), None)], 10);
+    let known = RecordCache::new(vec![record(1, 1, Wall(WALL), None)], 10);
     let id = key(1).node_id();
     assert_eq!(known.by_address(homing_base::Address::of(&id).prefix()), Some(id));
     assert_eq!(known.by_address([0; 15]), None);
@@ -94,7 +94,7 @@ fn an_address_finds_the_node_it_abbreviates() {
 #[test]
 fn a_record_is_signed_again_only_when_necessary() {
     let (settings, facts, key) = (settings(), EndpointFacts::default(), key(1));
-    let mut own = Own::new(at(0), &settings, None);
+    let mut own = OwnRecord::new(at(0), &settings, None);
     assert!(own.due(at(0), &key, &settings, &facts));
     let signed = own.sign(at(0), &key, &settings, &facts).unwrap();
     own.keep(at(0), signed);
@@ -119,7 +119,7 @@ fn oversized_content_is_omitted_and_not_retried() {
         publish_direct: true,
         ..EndpointFacts::default()
     };
-    let mut own = Own::new(at(0), &settings, None);
+    let mut own = OwnRecord::new(at(0), &settings, None);
     let signed = own.sign(at(0), &key(1), &settings, &facts).unwrap();
     assert!(signed.record.bytes().len() <= 1_000 && !signed.record.relays.is_empty());
     own.keep(at(0), signed);
@@ -130,7 +130,7 @@ fn oversized_content_is_omitted_and_not_retried() {
 fn the_sequence_follows_every_run_before() {
     let stored = record(1, WALL * 2, Wall(WALL), None);
     let settings = settings();
-    let own = Own::new(at(0), &settings, Some(&stored));
+    let own = OwnRecord::new(at(0), &settings, Some(&stored));
     let signed = own.sign(at(0), &key(1), &settings, &EndpointFacts::default()).unwrap();
     assert_eq!(signed.record.sequence, Seq(WALL * 2 + 1));
 }
@@ -139,7 +139,7 @@ fn the_sequence_follows_every_run_before() {
 fn a_higher_sequence_is_outbid_early_and_obeyed_late() {
     let (settings, facts) = (settings(), EndpointFacts::default());
     let fresh = || {
-        let mut own = Own::new(at(0), &settings, None);
+        let mut own = OwnRecord::new(at(0), &settings, None);
         let signed = own.sign(at(0), &key(1), &settings, &facts).unwrap();
         own.keep(at(0), signed);
         own

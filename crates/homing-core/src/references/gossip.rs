@@ -1,8 +1,8 @@
 //! Gossips references between trusted peers, independently of the DHT (`spec/17-references.md`).
 //!
-//! On a new link both sides send `Have`, then exchange the differences with `Want` and `Tell`. One
-//! `Have` is enough, since the other side may not be ready yet. Updates are forwarded to all other
-//! trusted peers at most once per [`FORWARD_INTERVAL`].
+//! On a new link both sides send `Have`, then exchange the differences with `Pull` and `Update`.
+//! One `Have` is enough, since the other side may not be ready yet. Updates are forwarded to all
+//! other trusted peers at most once per [`FORWARD_INTERVAL`].
 //!
 //! Only unexpired bound references and tombstones are gossiped, and never those received from
 //! strangers. Each peer has a cache quota.
@@ -10,9 +10,9 @@
 use homing_base::{Mono, NodeId, Now, Reference};
 use minicbor::bytes::ByteVec;
 
-use super::kept::Known;
-use super::limits::{FORWARD_INTERVAL, HAVE_MAX, WANT_MAX};
-use super::wire::{Have, Item, ReferenceMessage, Tell, Want};
+use super::kept::RemoteEntry;
+use super::limits::{FORWARD_INTERVAL, HAVE_MAX, PULL_MAX};
+use super::wire::{Have, Item, Pull, ReferenceMessage, Update};
 use super::{PeerRole, References};
 use crate::io::Slot;
 
@@ -33,7 +33,7 @@ fn prefix(slot: &Slot) -> u64 {
     u64::from_be_bytes(slot.key.0[..8].try_into().expect("a key has 32 bytes"))
 }
 
-impl Known {
+impl RemoteEntry {
     /// Schedules forwarding to every peer except the source.
     pub(super) fn schedule_forward(&mut self, now: Now, from: Option<NodeId>) {
         self.heard |= from.is_some();
@@ -51,14 +51,14 @@ impl Known {
 
 impl References {
     /// Returns whether references are gossiped with this peer.
-    pub(super) fn gossips(&self, standing: PeerRole) -> bool {
-        standing.trusted && self.settings.gossip
+    pub(super) fn gossips(&self, role: PeerRole) -> bool {
+        role.trusted && self.settings.gossip
     }
 
     /// Iterates over the references that are eligible for gossip.
     fn gossip_references(&self, now: Now) -> impl Iterator<Item = &Reference> {
         let own = self.own.values().map(|own| &own.stored.reference);
-        let known = self.known.values().filter_map(Known::for_gossip);
+        let known = self.known.values().filter_map(RemoteEntry::for_gossip);
         own.chain(known).filter(move |r| r.record.ends() > now.wall)
     }
 
@@ -69,36 +69,36 @@ impl References {
         self.send(peer, ReferenceMessage::Have(Have::of(&items)));
     }
 
-    pub(super) fn on_have(&mut self, now: Now, from: NodeId, standing: PeerRole, have: &Have) {
-        let Some(items) = have.items().filter(|_| self.gossips(standing)) else {
+    pub(super) fn on_have(&mut self, now: Now, from: NodeId, role: PeerRole, have: &Have) {
+        let Some(items) = have.items().filter(|_| self.gossips(role)) else {
             self.refused += 1;
             return;
         };
         let held: Vec<Item> = self.gossip_references(now).filter_map(Item::of).collect();
         let wanted = newer(&items, &held, now);
         if !wanted.is_empty() {
-            self.send(from, ReferenceMessage::Want(Want::of(&wanted)));
+            self.send(from, ReferenceMessage::Pull(Pull::of(&wanted)));
         }
-        self.tell_all(now, from, &newer(&held, &items, now));
+        self.send_updates(now, from, &newer(&held, &items, now));
     }
 
-    pub(super) fn on_want(&mut self, now: Now, from: NodeId, standing: PeerRole, want: &Want) {
-        let Some(prefixes) = want.prefixes().filter(|_| self.gossips(standing)) else {
+    pub(super) fn on_pull(&mut self, now: Now, from: NodeId, role: PeerRole, pull: &Pull) {
+        let Some(prefixes) = pull.prefixes().filter(|_| self.gossips(role)) else {
             self.refused += 1;
             return;
         };
-        self.tell_all(now, from, &prefixes);
+        self.send_updates(now, from, &prefixes);
     }
 
-    fn tell_all(&mut self, now: Now, peer: NodeId, prefixes: &[u64]) {
+    fn send_updates(&mut self, now: Now, peer: NodeId, prefixes: &[u64]) {
         let is_wanted = |r: &&Reference| prefixes.contains(&prefix(&Slot::reference(r)));
-        let announced: Vec<_> = self.gossip_references(now).filter(is_wanted).map(tell).collect();
-        announced.into_iter().take(WANT_MAX).for_each(|note| self.send(peer, note));
+        let announced: Vec<_> = self.gossip_references(now).filter(is_wanted).map(update).collect();
+        announced.into_iter().take(PULL_MAX).for_each(|note| self.send(peer, note));
     }
 
-    pub(super) fn on_tell(&mut self, now: Now, from: NodeId, standing: PeerRole, tell: &Tell) {
-        let verified = Reference::verify(&tell.reference, now).ok();
-        let bound = verified.filter(|r| self.gossips(standing) && r.binding.is_some());
+    pub(super) fn on_update(&mut self, now: Now, from: NodeId, role: PeerRole, update: &Update) {
+        let verified = Reference::verify(&update.reference, now).ok();
+        let bound = verified.filter(|r| self.gossips(role) && r.binding.is_some());
         let Some(reference) = bound else {
             self.refused += 1;
             return;
@@ -118,7 +118,7 @@ impl References {
 
     /// Forwards the updates that are due.
     pub(super) fn tick_gossip(&mut self, now: Now) {
-        let due = |k: &Known| k.forward_at.is_some_and(|at| at <= now.mono);
+        let due = |k: &RemoteEntry| k.forward_at.is_some_and(|at| at <= now.mono);
         let slots: Vec<Slot> =
             self.known.iter().filter(|(_, k)| due(k)).map(|(slot, _)| *slot).collect();
         for slot in slots {
@@ -132,7 +132,7 @@ impl References {
             let lacking = |peer: &NodeId| known.announced.get(peer) != Some(&ends);
             let peers: Vec<NodeId> = trusted.filter(lacking).collect();
             known.announced.extend(peers.iter().map(|peer| (*peer, ends)));
-            peers.into_iter().for_each(|peer| self.send(peer, tell(&reference)));
+            peers.into_iter().for_each(|peer| self.send(peer, update(&reference)));
         }
     }
 
@@ -141,15 +141,15 @@ impl References {
     }
 }
 
-/// Returns up to [`WANT_MAX`] prefixes that are missing or outdated in `others`.
+/// Returns up to [`PULL_MAX`] prefixes that are missing or outdated in `others`.
 fn newer(these: &[Item], others: &[Item], now: Now) -> Vec<u64> {
     let is_news = |item: &&Item| {
         let other = others.iter().find(|other| other.prefix == item.prefix);
         item.ends > now.wall && other.is_none_or(|other| item.order() > other.order())
     };
-    these.iter().filter(is_news).map(|item| item.prefix).take(WANT_MAX).collect()
+    these.iter().filter(is_news).map(|item| item.prefix).take(PULL_MAX).collect()
 }
 
-pub(super) fn tell(reference: &Reference) -> ReferenceMessage {
-    ReferenceMessage::Tell(Tell { reference: ByteVec::from(reference.to_bytes()) })
+pub(super) fn update(reference: &Reference) -> ReferenceMessage {
+    ReferenceMessage::Update(Update { reference: ByteVec::from(reference.to_bytes()) })
 }

@@ -14,7 +14,7 @@ use super::limits::{
     START_WAIT,
 };
 use super::own::first_name;
-use super::wire::{Ask, Held, ReferenceMessage, Show};
+use super::wire::{Announce, Query, Receipt, ReferenceMessage};
 use super::{PeerRole, References, ReferencesOutput, Replication};
 use crate::io::{
     Answer, Failure, Keep, KnownReference, ReferenceEvent, ReferenceKey, ReferenceView,
@@ -22,7 +22,7 @@ use crate::io::{
 };
 
 /// Another agent's reference.
-pub(super) struct Known {
+pub(super) struct RemoteEntry {
     pub(super) known: KnownReference,
     /// The DHT key of its IPNS name.
     pub(super) point: Option<NodeId>,
@@ -43,7 +43,7 @@ pub(super) struct Known {
     pub(super) passed: Option<Mono>,
 }
 
-impl Known {
+impl RemoteEntry {
     fn new(known: KnownReference) -> Self {
         let point = known.reference.as_ref().map(|r| r.record.name().point());
         Self {
@@ -91,7 +91,7 @@ impl Known {
             next: self.announce_at.map(|at| now.wall.after(at.since(now.mono))),
             history: Vec::new(),
             away: None,
-            settling: false,
+            in_grace_period: false,
         })
     }
 }
@@ -101,7 +101,7 @@ impl References {
         self.restore_own(stored.own, now);
         for known in stored.known.into_iter().take(KEPT_MAX + RESOLVED_MAX) {
             let kept = known.kept.is_some();
-            let mut entry = Known::new(known);
+            let mut entry = RemoteEntry::new(known);
             entry.announce_at = kept.then(|| now.mono.after(START_WAIT));
             // Only kept and resolved references are persisted.
             entry.resolved = (!kept).then_some(entry.known.since);
@@ -133,7 +133,7 @@ impl References {
             _ => {}
         }
         let empty = KnownReference { slot, reference: None, since: now.wall, kept: None };
-        let entry = self.known.entry(slot).or_insert_with(|| Known::new(empty));
+        let entry = self.known.entry(slot).or_insert_with(|| RemoteEntry::new(empty));
         entry.known.kept = Some(keep);
         entry.shown_by = None;
         entry.announce_at = Some(now.mono);
@@ -142,7 +142,7 @@ impl References {
         Ok(())
     }
 
-    pub(super) fn unkeep(&mut self, now: Now, key: &ReferenceKey) -> Answer {
+    pub(super) fn stop_keeping(&mut self, now: Now, key: &ReferenceKey) -> Answer {
         let slot = key.slot();
         let Some(entry) = self.known.get_mut(&slot).filter(|k| k.known.kept.is_some()) else {
             return Answer::Done { changed: false };
@@ -183,9 +183,15 @@ impl References {
 
     // ---- announcements from peers
 
-    pub(super) fn on_show(&mut self, now: Now, from: NodeId, standing: PeerRole, show: &Show) {
-        let reference = match Reference::verify(&show.reference, now) {
-            Ok(reference) if standing.trusted || self.public => reference,
+    pub(super) fn on_announce(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        role: PeerRole,
+        announcement: &Announce,
+    ) {
+        let reference = match Reference::verify(&announcement.reference, now) {
+            Ok(reference) if role.trusted || self.public => reference,
             // A registry passes on what a delegate published there.
             Ok(reference) if self.is_own(&Slot::reference(&reference)) => reference,
             _ => {
@@ -200,8 +206,8 @@ impl References {
         let owner = reference.owner().map(|(owner, name)| (owner, name.clone()));
         if let Some((owner, name)) = owner
             && owner == from
-            && show.keep == Some(true)
-            && standing.trusted
+            && announcement.keep == Some(true)
+            && role.trusted
             && self.settings.keep_for_trusted
             && self.asked_by(from) < KEPT_PER_PEER_MAX
         {
@@ -210,15 +216,15 @@ impl References {
             let _ = self.keep_slot(now, slot, Keep { key, asked: true });
         }
         let news = self.remember(now, slot, &reference, Some(from));
-        let passes = news && self.gossips(standing);
+        let passes = news && self.gossips(role);
         let Some(known) = self.known.get_mut(&slot) else { return };
         if passes {
             known.schedule_forward(now, Some(from));
         }
         let (ends, keeps) = (known.ends(), known.known.kept.is_some());
         let stale = known.replication.stored < Some(ends);
-        let held = Held { kind: slot.kind as u8, key: slot.key, ends, keeps };
-        self.send(from, ReferenceMessage::Held(held));
+        let held = Receipt { kind: slot.kind as u8, key: slot.key, ends, keeps };
+        self.send(from, ReferenceMessage::Receipt(held));
         self.tick_gossip(now);
         if (news || stale) && self.public && !keeps {
             self.outputs.push_back(ReferencesOutput::Put(Box::new(reference)));
@@ -244,7 +250,7 @@ impl References {
             return false;
         }
         let empty = KnownReference { slot, reference: None, since: now.wall, kept: None };
-        let entry = self.known.entry(slot).or_insert_with(|| Known::new(empty));
+        let entry = self.known.entry(slot).or_insert_with(|| RemoteEntry::new(empty));
         if entry.is_evictable() {
             entry.shown_by = from.or(entry.shown_by);
         }
@@ -253,7 +259,7 @@ impl References {
 
     /// Frees a cache slot, or returns `false` if the peer has used its quota.
     fn make_room(&mut self, from: Option<NodeId>) -> bool {
-        let shown = |k: &&Known| from.is_some() && k.shown_by == from;
+        let shown = |k: &&RemoteEntry| from.is_some() && k.shown_by == from;
         let trusted = from.and_then(|from| self.peers.get(&from)).is_some_and(|s| s.trusted);
         let share = if trusted { HEARD_PER_PEER_MAX } else { SHOWN_PER_PEER_MAX };
         if self.known.values().filter(shown).count() >= share {
@@ -330,7 +336,7 @@ impl References {
 
     pub(super) fn tick_kept(&mut self, now: Now) {
         let announce = self.settings.announce;
-        let due = |k: &Known| k.announce_at.is_some_and(|at| at <= now.mono);
+        let due = |k: &RemoteEntry| k.announce_at.is_some_and(|at| at <= now.mono);
         let slots: Vec<Slot> =
             self.known.iter().filter(|(_, k)| due(k)).map(|(slot, _)| *slot).collect();
         for slot in slots {
@@ -347,8 +353,8 @@ impl References {
         let ReferenceKey::Bound { owner, .. } = key else { return };
         if self.peers.contains_key(owner) {
             let Slot { kind, key } = key.slot();
-            let id = self.ask_id();
-            self.send(*owner, ReferenceMessage::Ask(Ask { id, kind: kind as u8, key }));
+            let id = self.query_id();
+            self.send(*owner, ReferenceMessage::Query(Query { id, kind: kind as u8, key }));
         }
     }
 
@@ -364,8 +370,9 @@ impl References {
         for peer in public.collect::<Vec<_>>() {
             let Some(entry) = self.known.get_mut(&slot) else { return };
             entry.announced.insert(peer, ends);
-            let show = Show { reference: ByteVec::from(reference.to_bytes()), keep: None };
-            self.send(peer, ReferenceMessage::Show(show));
+            let announcement =
+                Announce { reference: ByteVec::from(reference.to_bytes()), keep: None };
+            self.send(peer, ReferenceMessage::Announce(announcement));
         }
     }
 

@@ -23,8 +23,8 @@ pub const SHOWN_PER_PEER_MAX: usize = 64;
 pub const HEARD_PER_PEER_MAX: usize = 512;
 /// The maximum number of items in a `Have` message (32 KiB).
 pub const HAVE_MAX: usize = 1_024;
-/// The maximum number of items in a `Want` message, so that the replies fit a link's rate limit.
-pub const WANT_MAX: usize = 256;
+/// The maximum number of items in a `Pull` message, so that the replies fit a link's rate limit.
+pub const PULL_MAX: usize = 256;
 /// The minimum interval between forwarded updates of one reference.
 pub const FORWARD_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -63,6 +63,6 @@ pub const PROXY_LOOKUPS_MAX: usize = 64;
 pub const PROXY_LOOKUPS_PER_PEER_MAX: usize = 8;
 
 const _: () = assert!(32 * HAVE_MAX + 16 < homing_base::limits::MESSAGE_BYTES_MAX);
-const _: () = assert!(HEARD_PER_PEER_MAX < KNOWN_MAX && WANT_MAX <= HEARD_PER_PEER_MAX);
+const _: () = assert!(HEARD_PER_PEER_MAX < KNOWN_MAX && PULL_MAX <= HEARD_PER_PEER_MAX);
 const _: () = assert!(KEPT_PER_PEER_MAX < KEPT_MAX && SHOWN_PER_PEER_MAX < KNOWN_MAX);
 const _: () = assert!(LIFETIME_MIN.as_secs() * 8 < LIFETIME_MAX.as_secs());

@@ -7,7 +7,7 @@ use homing_base::{IpnsRecord, Now, Reference};
 use minicbor::bytes::ByteVec;
 
 use super::limits::LIFETIME_MAX;
-use super::wire::{ReferenceMessage, Show};
+use super::wire::{Announce, ReferenceMessage};
 use super::{References, ReferencesOutput};
 use crate::io::{Kind, ReferenceKey, Slot};
 
@@ -28,8 +28,9 @@ impl References {
             }
             if let Some((owner, _)) = reference.owner().filter(|(o, _)| self.peers.contains_key(o))
             {
-                let show = Show { reference: ByteVec::from(reference.to_bytes()), keep: None };
-                self.send(owner, ReferenceMessage::Show(show));
+                let announcement =
+                    Announce { reference: ByteVec::from(reference.to_bytes()), keep: None };
+                self.send(owner, ReferenceMessage::Announce(announcement));
             }
             self.outputs.push_back(ReferencesOutput::Put(Box::new(reference)));
         }

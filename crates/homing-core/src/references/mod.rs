@@ -1,9 +1,9 @@
 //! Publishes, renews, replicates and resolves mutable references.
 //!
 //! ```text
-//! own      publish, renew ── Persist ──► Show to keepers and public neighbours, Put in the DHT
-//! kept     every hour: Find ──► latest version ──► Put, Show
-//! resolve  Find in the DHT (5 replicas) ∥ Ask the owner and peers ──► latest version
+//! own      publish, renew ── Persist ──► Announce to keepers and public neighbours, Put in the DHT
+//! kept     every hour: Find ──► latest version ──► Put, Announce
+//! resolve  Find in the DHT (5 replicas) ∥ Query the owner and peers ──► latest version
 //! gossip   update from a trusted peer ──► all other trusted peers
 //! ```
 //! A renewal keeps the sequence and extends the expiry. A new value raises the sequence and is
@@ -31,8 +31,8 @@ use crate::io::{
     Answer, Failure, Kind, ReferenceCommand, ReferenceEvent, ReferenceSettings, ReferenceView,
     ReferenceWrite, RequestId, Slot, StoredReferences,
 };
-use kept::Known;
-use own::Own;
+use kept::RemoteEntry;
+use own::OwnEntry;
 use resolve::{ProxyLookup, Resolution};
 use wire::ReferenceMessage;
 
@@ -48,12 +48,12 @@ pub struct PeerRole {
 /// An input to the reference state machine.
 #[derive(Clone, Debug)]
 pub enum ReferencesInput {
-    /// A peer connected, switched links or changed its standing.
+    /// A peer connected, switched links or changed its role.
     PeerUp {
         /// The connected peer.
         peer: NodeId,
         /// Its relationship to this agent.
-        standing: PeerRole,
+        role: PeerRole,
     },
     /// A peer is no longer available.
     PeerDown {
@@ -125,8 +125,8 @@ pub struct References {
     settings: ReferenceSettings,
     /// Whether this is a public node.
     public: bool,
-    own: BTreeMap<homing_base::ReferenceName, Own>,
-    known: BTreeMap<Slot, Known>,
+    own: BTreeMap<homing_base::ReferenceName, OwnEntry>,
+    known: BTreeMap<Slot, RemoteEntry>,
     peers: BTreeMap<NodeId, PeerRole>,
     resolutions: BTreeMap<RequestId, Resolution>,
     proxy_lookups: Vec<ProxyLookup>,
@@ -174,7 +174,7 @@ impl References {
     /// Processes an input and queues the resulting outputs.
     pub fn handle(&mut self, now: Now, input: ReferencesInput) {
         match input {
-            ReferencesInput::PeerUp { peer, standing } => self.on_peer_up(now, peer, standing),
+            ReferencesInput::PeerUp { peer, role } => self.on_peer_up(now, peer, role),
             ReferencesInput::PeerDown { peer } => self.on_peer_down(now, peer),
             ReferencesInput::Note { from, note } => self.on_note(now, from, note),
             ReferencesInput::Stored { slot, replicas, asked } => {
@@ -201,7 +201,7 @@ impl References {
             ReferenceCommand::Renew(name) => self.renew_now(now, &name),
             ReferenceCommand::Withdraw(name) => self.withdraw(now, &name),
             ReferenceCommand::Keep { key, keep: true } => self.keep(now, key),
-            ReferenceCommand::Keep { key, keep: false } => Ok(self.unkeep(now, &key)),
+            ReferenceCommand::Keep { key, keep: false } => Ok(self.stop_keeping(now, &key)),
             ReferenceCommand::Offer(reference) => Ok(self.offer(now, *reference)),
         };
         self.due = self.soonest();
@@ -220,7 +220,7 @@ impl References {
     }
 
     fn soonest(&self) -> Option<Mono> {
-        let own = self.own.values().filter_map(Own::deadline);
+        let own = self.own.values().filter_map(OwnEntry::deadline);
         let known = self.known.values().filter_map(|k| k.announce_at);
         let resolutions = self.resolutions.values().map(Resolution::deadline);
         let proxy_lookups = self.proxy_lookups.iter().map(|e| e.ends);
@@ -261,12 +261,12 @@ impl References {
         self.refused
     }
 
-    fn on_peer_up(&mut self, now: Now, peer: NodeId, standing: PeerRole) {
-        self.peers.insert(peer, standing);
+    fn on_peer_up(&mut self, now: Now, peer: NodeId, role: PeerRole) {
+        self.peers.insert(peer, role);
         // Messages sent over the previous link may have been lost.
         self.forget_sent(peer);
-        self.show_own_to(now, peer);
-        if self.gossips(standing) {
+        self.send_all_own(now, peer);
+        if self.gossips(role) {
             self.send_have(now, peer);
         }
         self.ask_for_kept_of(peer);
@@ -285,18 +285,20 @@ impl References {
     }
 
     fn on_note(&mut self, now: Now, from: NodeId, note: ReferenceMessage) {
-        let Some(standing) = self.peers.get(&from).copied() else {
+        let Some(role) = self.peers.get(&from).copied() else {
             self.refused += 1;
             return;
         };
         match note {
-            ReferenceMessage::Show(show) => self.on_show(now, from, standing, &show),
-            ReferenceMessage::Held(held) => self.on_held(now, from, held),
-            ReferenceMessage::Ask(ask) => self.on_ask(now, from, standing, ask),
+            ReferenceMessage::Announce(announcement) => {
+                self.on_announce(now, from, role, &announcement)
+            }
+            ReferenceMessage::Receipt(held) => self.on_receipt(now, from, held),
+            ReferenceMessage::Query(query) => self.on_query(now, from, role, query),
             ReferenceMessage::Answer(answer) => self.on_answer(now, from, answer),
-            ReferenceMessage::Tell(tell) => self.on_tell(now, from, standing, &tell),
-            ReferenceMessage::Have(have) => self.on_have(now, from, standing, &have),
-            ReferenceMessage::Want(want) => self.on_want(now, from, standing, &want),
+            ReferenceMessage::Update(update) => self.on_update(now, from, role, &update),
+            ReferenceMessage::Have(have) => self.on_have(now, from, role, &have),
+            ReferenceMessage::Pull(pull) => self.on_pull(now, from, role, &pull),
         }
     }
 
@@ -346,7 +348,7 @@ impl References {
         self.finish_resolutions(now);
     }
 
-    fn ask_id(&mut self) -> u32 {
+    fn query_id(&mut self) -> u32 {
         self.next_ask = self.next_ask.wrapping_add(1);
         self.next_ask
     }

@@ -11,13 +11,13 @@ use homing_base::{
 };
 use minicbor::bytes::ByteVec;
 
-use super::gossip::tell;
+use super::gossip::update;
 use super::limits::{
     AWAY_SHARE, HISTORY_MAX, KEEPERS_MAX, LIFETIME_MAX, LIFETIME_MIN, OWN_MAX, RENEW_SHARE,
     SETTLE_TIME, START_WAIT, TTL_DEFAULT,
 };
 use super::merge::{can_bind, supersedes};
-use super::wire::{Held, ReferenceMessage, Show};
+use super::wire::{Announce, Receipt, ReferenceMessage};
 use super::{References, ReferencesOutput, Replication};
 use crate::io::{
     Answer, Failure, OwnReference, ReferenceEvent, ReferenceKey, ReferenceView, ReferenceWrite,
@@ -32,7 +32,7 @@ pub(super) struct PublishOptions {
 }
 
 /// A reference owned by this agent.
-pub(super) struct Own {
+pub(super) struct OwnEntry {
     pub(super) stored: OwnReference,
     /// The time of the next renewal; `None` if it is withdrawn.
     pub(super) renew_at: Option<Mono>,
@@ -42,14 +42,14 @@ pub(super) struct Own {
     /// The expiry of the record last sent to each connected peer.
     pub(super) announced: BTreeMap<NodeId, Wall>,
     /// The latest receipt from each peer.
-    pub(super) held: BTreeMap<NodeId, Held>,
+    pub(super) held: BTreeMap<NodeId, Receipt>,
     /// How long it had gone without renewal at the last startup.
     away: Option<Duration>,
     /// When it was created or loaded.
     since: Mono,
 }
 
-impl Own {
+impl OwnEntry {
     fn new(stored: OwnReference, since: Mono) -> Self {
         Self {
             since,
@@ -95,7 +95,7 @@ impl Own {
             outside: self.outside(),
             next: next.map(|at| now.wall.after(at.since(now.mono))),
             history: self.stored.history.clone(),
-            settling: self.outside().is_none() && now.mono.since(self.since) < SETTLE_TIME,
+            in_grace_period: self.outside().is_none() && now.mono.since(self.since) < SETTLE_TIME,
             away: self.away.filter(|_| !self.held.values().any(|h| h.keeps)),
         }
     }
@@ -236,7 +236,7 @@ impl References {
         };
         self.outputs.push_back(ReferencesOutput::Notify(event));
         let own =
-            self.own.entry(name.clone()).or_insert_with(|| Own::new(stored.clone(), now.mono));
+            self.own.entry(name.clone()).or_insert_with(|| OwnEntry::new(stored.clone(), now.mono));
         if own.stored.generation != stored.generation {
             own.replication = Replication::default();
             own.held.clear();
@@ -270,7 +270,7 @@ impl References {
             let renew_at =
                 self.renew_after(now, &reference).map(|at| at.max(now.mono.after(START_WAIT)));
             let over = reference.reference.record.ends() <= now.wall;
-            let mut own = Own::new(reference, now.mono);
+            let mut own = OwnEntry::new(reference, now.mono);
             let gone = own.stored.reference.is_withdrawn() && over;
             own.announce_at = (!gone).then(|| now.mono.after(START_WAIT));
             own.renew_at = renew_at;
@@ -364,42 +364,45 @@ impl References {
         own.announced.retain(|p, _| !keepers.contains(p) && all.get(p).is_some_and(|s| !s.public));
         let reference = own.stored.reference.clone();
         let peers: Vec<NodeId> = self.peers.keys().copied().collect();
-        peers.into_iter().for_each(|peer| self.show_own(peer, name));
+        peers.into_iter().for_each(|peer| self.send_own(peer, name));
         self.outputs.push_back(ReferencesOutput::Put(Box::new(reference)));
     }
 
     /// Sends all unexpired references to a peer that has connected.
-    pub(super) fn show_own_to(&mut self, now: Now, peer: NodeId) {
-        let current = |own: &Own| own.ends() > now.wall;
+    pub(super) fn send_all_own(&mut self, now: Now, peer: NodeId) {
+        let current = |own: &OwnEntry| own.ends() > now.wall;
         let names: Vec<_> =
             self.own.iter().filter(|(_, o)| current(o)).map(|(n, _)| n.clone()).collect();
-        names.iter().for_each(|name| self.show_own(peer, name));
+        names.iter().for_each(|name| self.send_own(peer, name));
     }
 
-    fn show_own(&mut self, peer: NodeId, name: &ReferenceName) {
-        let Some(standing) = self.peers.get(&peer).copied() else { return };
-        let gossips = self.gossips(standing);
+    fn send_own(&mut self, peer: NodeId, name: &ReferenceName) {
+        let Some(role) = self.peers.get(&peer).copied() else { return };
+        let gossips = self.gossips(role);
         let Some(own) = self.own.get_mut(name) else { return };
-        let keep = standing.trusted && own.stored.keepers.contains(&peer);
+        let keep = role.trusted && own.stored.keepers.contains(&peer);
         let ends = own.ends();
-        let may = keep || standing.public || gossips;
+        let may = keep || role.public || gossips;
         if !may || own.announced.get(&peer) == Some(&ends) {
             return;
         }
         own.announced.insert(peer, ends);
-        if !(keep || standing.public) {
-            let note = tell(&own.stored.reference);
+        if !(keep || role.public) {
+            let note = update(&own.stored.reference);
             return self.send(peer, note);
         }
         let reference = ByteVec::from(own.stored.reference.to_bytes());
-        self.send(peer, ReferenceMessage::Show(Show { reference, keep: keep.then_some(true) }));
+        self.send(
+            peer,
+            ReferenceMessage::Announce(Announce { reference, keep: keep.then_some(true) }),
+        );
     }
 
     /// Handles a peer's receipt for an announcement.
-    pub(super) fn on_held(&mut self, now: Now, from: NodeId, held: Held) {
+    pub(super) fn on_receipt(&mut self, now: Now, from: NodeId, held: Receipt) {
         let wait = self.jitter(self.settings.announce);
         let slot = super::wire::slot(held.kind, held.key);
-        let of_slot = |o: &&mut Own| Some(Slot::reference(&o.stored.reference)) == slot;
+        let of_slot = |o: &&mut OwnEntry| Some(Slot::reference(&o.stored.reference)) == slot;
         if let Some(own) = self.own.values_mut().find(of_slot) {
             // Ignore receipts for records that were never sent to this peer.
             if own.announced.get(&from) != Some(&held.ends) {

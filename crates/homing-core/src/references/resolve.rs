@@ -13,7 +13,7 @@ use super::limits::{
     ASKED_MAX, DHT_TIMEOUT, PEER_TIMEOUT, PROXY_LOOKUP_TIMEOUT, PROXY_LOOKUPS_MAX,
     PROXY_LOOKUPS_PER_PEER_MAX, RESOLUTIONS_MAX,
 };
-use super::wire::{Answer as WireAnswer, Ask, ReferenceMessage, slot};
+use super::wire::{Answer as WireAnswer, Query, ReferenceMessage, slot};
 use super::{PeerRole, References, ReferencesOutput};
 use crate::io::{Answer, Failure, Layer, ReferenceKey, ReferenceResolution, RequestId, Slot};
 
@@ -121,11 +121,11 @@ impl References {
             return self.finish_resolutions(now);
         }
         for peer in self.peers_to_ask(&resolution.key) {
-            let id = self.ask_id();
+            let id = self.query_id();
             resolution.asked.push((id, peer));
             resolution.asked_peers += 1;
-            let ask = Ask { id, kind: target.kind as u8, key: target.key };
-            self.send(peer, ReferenceMessage::Ask(ask));
+            let query = Query { id, kind: target.kind as u8, key: target.key };
+            self.send(peer, ReferenceMessage::Query(query));
         }
         self.resolutions.insert(request, resolution);
         self.outputs.push_back(ReferencesOutput::Find(target));
@@ -138,7 +138,7 @@ impl References {
             ReferenceKey::Ipns(_) => None,
         };
         let mut peers: Vec<(NodeId, PeerRole)> =
-            self.peers.iter().map(|(peer, standing)| (*peer, *standing)).collect();
+            self.peers.iter().map(|(peer, role)| (*peer, *role)).collect();
         peers.retain(|(_, s)| s.trusted || s.public);
         peers.sort_by_key(|(peer, s)| (Some(*peer) != owner, !s.public));
         peers.into_iter().map(|(peer, _)| peer).take(ASKED_MAX).collect()
@@ -254,8 +254,8 @@ impl References {
 
     // ---- queries from peers
 
-    pub(super) fn on_ask(&mut self, now: Now, from: NodeId, standing: PeerRole, ask: Ask) {
-        let Some(target) = slot(ask.kind, ask.key).filter(|_| standing.trusted || self.public)
+    pub(super) fn on_query(&mut self, now: Now, from: NodeId, role: PeerRole, query: Query) {
+        let Some(target) = slot(query.kind, query.key).filter(|_| role.trusted || self.public)
         else {
             self.refused += 1;
             return;
@@ -266,10 +266,10 @@ impl References {
             self.proxy_lookups.len() < PROXY_LOOKUPS_MAX && of_peer < PROXY_LOOKUPS_PER_PEER_MAX;
         if self.public && !is_own && room {
             let ends = now.mono.after(PROXY_LOOKUP_TIMEOUT);
-            self.proxy_lookups.push(ProxyLookup { from, slot: target, ends, id: ask.id });
+            self.proxy_lookups.push(ProxyLookup { from, slot: target, ends, id: query.id });
             return self.outputs.push_back(ReferencesOutput::Find(target));
         }
-        self.reply_with_known(now, from, ask.id, target);
+        self.reply_with_known(now, from, query.id, target);
     }
 
     pub(super) fn finish_proxy_lookups(&mut self, now: Now, over: impl Fn(&ProxyLookup) -> bool) {

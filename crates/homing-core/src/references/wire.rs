@@ -1,13 +1,13 @@
 //! The reference wire format: deterministic CBOR in mesh message 16 (`spec/17-references.md`).
 //!
 //! ```text
-//! 1 Show   {1 reference, 2 keep?}           announcement
-//! 2 Held   {1 kind, 2 key, 3 ends, 4 keeps} receipt for Show
-//! 3 Ask    {1 id, 2 kind, 3 key}            query
-//! 4 Answer {1 id, 2 reference?}             reply to Ask
-//! 5 Tell   {1 reference}                    gossip update
-//! 6 Have   {1 items}                        gossip inventory, 32 bytes per item
-//! 7 Want   {1 prefixes}                     gossip request, 8 bytes per item
+//! 1 Announce {1 reference, 2 keep?}           announcement
+//! 2 Receipt  {1 kind, 2 key, 3 ends, 4 keeps} receipt for Announce
+//! 3 Query    {1 id, 2 kind, 3 key}            query
+//! 4 Answer   {1 id, 2 reference?}             reply to Query
+//! 5 Update   {1 reference}                    gossip update
+//! 6 Have     {1 items}                        gossip inventory, 32 bytes per item
+//! 7 Pull     {1 prefixes}                     gossip request, 8 bytes per item
 //! ```
 
 use homing_base::cbor::{self, CborError};
@@ -16,7 +16,7 @@ use homing_base::{NodeId, Wall};
 use minicbor::bytes::ByteVec;
 use minicbor::{Decode, Encode};
 
-use super::limits::{HAVE_MAX, WANT_MAX};
+use super::limits::{HAVE_MAX, PULL_MAX};
 use crate::io::{Kind, Slot};
 
 /// A message of the reference protocol.
@@ -24,31 +24,31 @@ use crate::io::{Kind, Slot};
 pub enum ReferenceMessage {
     /// Announces the latest version of a reference.
     #[n(1)]
-    Show(#[n(0)] Show),
+    Announce(#[n(0)] Announce),
     /// Acknowledges an announcement.
     #[n(2)]
-    Held(#[n(0)] Held),
+    Receipt(#[n(0)] Receipt),
     /// Requests the latest version of a reference.
     #[n(3)]
-    Ask(#[n(0)] Ask),
+    Query(#[n(0)] Query),
     /// Answers a request.
     #[n(4)]
     Answer(#[n(0)] Answer),
     /// Gossips a reference to a trusted peer.
     #[n(5)]
-    Tell(#[n(0)] Tell),
+    Update(#[n(0)] Update),
     /// Lists the references that the sender can gossip.
     #[n(6)]
     Have(#[n(0)] Have),
     /// Requests references from that list.
     #[n(7)]
-    Want(#[n(0)] Want),
+    Pull(#[n(0)] Pull),
 }
 
 /// An announcement of a reference's latest version.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
-pub struct Show {
+pub struct Announce {
     /// The encoded, unverified reference.
     #[n(1)]
     pub reference: ByteVec,
@@ -57,10 +57,10 @@ pub struct Show {
     pub keep: Option<bool>,
 }
 
-/// A receipt for a [`Show`].
+/// A receipt for an [`Announce`].
 #[derive(Clone, Copy, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
-pub struct Held {
+pub struct Receipt {
     /// Kind of its slot.
     #[n(1)]
     pub kind: u8,
@@ -78,7 +78,7 @@ pub struct Held {
 /// A query for the latest version of a reference.
 #[derive(Clone, Copy, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
-pub struct Ask {
+pub struct Query {
     /// The ID to echo in the answer.
     #[n(1)]
     pub id: u32,
@@ -90,7 +90,7 @@ pub struct Ask {
     pub key: NodeId,
 }
 
-/// The answer to [`Ask`].
+/// The answer to [`Query`].
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
 pub struct Answer {
@@ -105,7 +105,7 @@ pub struct Answer {
 /// A gossiped update of a bound reference.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
-pub struct Tell {
+pub struct Update {
     /// The encoded, unverified reference.
     #[n(1)]
     pub reference: ByteVec,
@@ -166,13 +166,13 @@ impl Have {
 /// A request for missing or outdated references.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
-pub struct Want {
+pub struct Pull {
     #[n(1)]
     prefixes: ByteVec,
 }
 
-impl Want {
-    /// Encodes up to [`WANT_MAX`] prefixes.
+impl Pull {
+    /// Encodes up to [`PULL_MAX`] prefixes.
     #[must_use]
     pub fn of(prefixes: &[u64]) -> Self {
         let bytes: Vec<u8> = prefixes.iter().flat_map(|p| p.to_be_bytes()).collect();
@@ -183,7 +183,7 @@ impl Want {
     #[must_use]
     pub fn prefixes(&self) -> Option<Vec<u64>> {
         let (prefixes, rest) = self.prefixes.as_chunks::<8>();
-        let fits = rest.is_empty() && prefixes.len() <= WANT_MAX;
+        let fits = rest.is_empty() && prefixes.len() <= PULL_MAX;
         fits.then(|| prefixes.iter().map(|p| u64::from_be_bytes(*p)).collect())
     }
 }
@@ -208,13 +208,13 @@ pub fn encode(note: &ReferenceMessage) -> Vec<u8> {
 pub fn decode(bytes: &[u8]) -> Result<ReferenceMessage, CborError> {
     let note = cbor::decode(bytes, MESSAGE_BYTES_MAX)?;
     let len = match &note {
-        ReferenceMessage::Show(show) => show.reference.len(),
+        ReferenceMessage::Announce(announcement) => announcement.reference.len(),
         ReferenceMessage::Answer(answer) => answer.reference.as_ref().map_or(0, |r| r.len()),
-        ReferenceMessage::Tell(tell) => tell.reference.len(),
-        ReferenceMessage::Held(_)
-        | ReferenceMessage::Ask(_)
+        ReferenceMessage::Update(update) => update.reference.len(),
+        ReferenceMessage::Receipt(_)
+        | ReferenceMessage::Query(_)
         | ReferenceMessage::Have(_)
-        | ReferenceMessage::Want(_) => 0,
+        | ReferenceMessage::Pull(_) => 0,
     };
     if len <= REFERENCE_BYTES_MAX { Ok(note) } else { Err(CborError::OutOfBounds) }
 }

@@ -17,7 +17,7 @@ use std::fmt;
 use super::limits::{BODY_BYTES_MAX, DATA_BYTES_MAX};
 
 /// The magic number and version that a host sends first on every stream.
-pub const GREETING: [u8; 5] = *b"HSES\x01";
+pub const PREAMBLE: [u8; 5] = *b"HSES\x01";
 /// Bytes before the body of a frame.
 pub const HEADER_BYTES: usize = 5;
 /// The size of the `open` frame that starts each direction.

@@ -11,8 +11,8 @@
 //! A session is not persisted and ends with either process. The caller authorises each stream and
 //! routes it to its session. The wire format is in `spec/11-sessions.md`.
 
+mod buffers;
 pub mod frame;
-mod halves;
 pub mod limits;
 
 #[cfg(test)]
@@ -22,11 +22,11 @@ use std::time::Duration;
 
 use homing_base::Mono;
 
-pub use frame::{Frame, FrameError, GREETING, OPEN_BYTES, Open, Reason, SessionId};
-pub use halves::Delivery;
+pub use buffers::Delivery;
+pub use frame::{Frame, FrameError, OPEN_BYTES, Open, PREAMBLE, Reason, SessionId};
 
+use buffers::{Incoming, Outgoing};
 use frame::Frames;
-use halves::{Incoming, Outgoing};
 
 /// A protocol violation by the peer, which ends the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -66,7 +66,7 @@ pub enum SessionFailure {
 
 /// The action to take after a wakeup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Due {
+pub enum WakeupAction {
     /// Keep the stream and poll for data to transmit.
     Nothing,
     /// The stream is dead: drop it and call [`Session::detach`].
@@ -75,7 +75,7 @@ pub enum Due {
 
 /// The state of the current stream.
 #[derive(Debug)]
-struct Wire {
+struct StreamState {
     frames: Frames,
     /// Our `open` has not been sent yet.
     open_due: bool,
@@ -100,7 +100,7 @@ pub struct Session {
     established: bool,
     outgoing: Outgoing,
     incoming: Incoming,
-    wire: Option<Wire>,
+    wire: Option<StreamState>,
     detached_since: Mono,
     detached_max: Duration,
     ending: Option<SessionFailure>,
@@ -236,7 +236,7 @@ impl Session {
     fn begin(&mut self, now: Mono) {
         self.incoming.forget();
         self.incoming.last_ack = self.incoming.delivered;
-        self.wire = Some(Wire {
+        self.wire = Some(StreamState {
             frames: Frames::default(),
             open_due: true,
             open: false,
@@ -291,7 +291,7 @@ impl Session {
             _ if !wire.open => return Err(Violation::Order),
             Frame::Data { offset, bytes } => {
                 wire.idle = false;
-                self.incoming.hear(offset, &bytes)?;
+                self.incoming.receive(offset, &bytes)?;
             }
             Frame::End { offset } => self.incoming.receive_end(offset)?,
             Frame::Ack { received } => self.outgoing.confirm(received)?,
@@ -353,7 +353,7 @@ impl Session {
     #[must_use]
     pub fn next_wakeup(&self) -> Mono {
         match &self.wire {
-            Some(Wire { probed: Some(probed), .. }) => probed.after(limits::PROBE_GRACE),
+            Some(StreamState { probed: Some(probed), .. }) => probed.after(limits::PROBE_GRACE),
             Some(wire) => {
                 let busy = !(wire.open && wire.idle) || self.outgoing.is_unconfirmed();
                 let silence = if busy { limits::SILENCE_BUSY } else { limits::SILENCE_IDLE };
@@ -367,23 +367,23 @@ impl Session {
     }
 
     /// Handles an expired deadline.
-    pub fn on_wakeup(&mut self, now: Mono) -> Due {
+    pub fn on_wakeup(&mut self, now: Mono) -> WakeupAction {
         if now < self.next_wakeup() {
-            return Due::Nothing;
+            return WakeupAction::Nothing;
         }
         match &mut self.wire {
-            Some(Wire { probed: Some(_), .. }) => Due::HangUp,
+            Some(StreamState { probed: Some(_), .. }) => WakeupAction::HangUp,
             Some(wire) => {
                 wire.probed = Some(now);
                 wire.probe_due = true;
-                Due::Nothing
+                WakeupAction::Nothing
             }
             None => {
                 if !self.is_complete() {
                     self.fail(SessionFailure::Away, None);
                 }
                 self.closed = true;
-                Due::Nothing
+                WakeupAction::Nothing
             }
         }
     }

@@ -48,7 +48,7 @@ impl End {
 
 /// Both sides and the bytes in flight.
 struct World {
-    chance: ChaCha8Rng,
+    rng: ChaCha8Rng,
     now: Mono,
     opener: End,
     host: Option<End>,
@@ -63,17 +63,17 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let mut chance = ChaCha8Rng::seed_from_u64(seed);
+        let mut rng = ChaCha8Rng::seed_from_u64(seed);
         let mut program = |max: u32| {
-            let mut bytes = vec![0; (chance.next_u32() % max) as usize];
-            chance.fill_bytes(&mut bytes);
+            let mut bytes = vec![0; (rng.next_u32() % max) as usize];
+            rng.fill_bytes(&mut bytes);
             bytes
         };
         let (opener_says, host_says) = (program(3_000_000), program(200_000));
         let id = SessionId([seed as u8; 16]);
         let opener = End::new(Session::opener(Mono(0), id, PATIENCE), opener_says);
         Self {
-            chance,
+            rng,
             now: Mono(0),
             opener,
             host: None,
@@ -87,7 +87,7 @@ impl World {
     }
 
     fn below(&mut self, most: usize) -> usize {
-        self.chance.next_u64() as usize % most
+        self.rng.next_u64() as usize % most
     }
 
     fn step(&mut self) {
@@ -255,10 +255,10 @@ fn a_silent_stream_is_probed_and_then_given_up() {
     opener.write(b"x");
     opener.poll_transmit();
     let due = opener.next_wakeup();
-    assert_eq!(opener.on_wakeup(due), Due::Nothing);
+    assert_eq!(opener.on_wakeup(due), WakeupAction::Nothing);
     assert_eq!(opener.poll_transmit().unwrap(), [5, 0, 0, 0, 0]);
     let due = opener.next_wakeup();
-    assert_eq!(opener.on_wakeup(due), Due::HangUp);
+    assert_eq!(opener.on_wakeup(due), WakeupAction::HangUp);
     // A live host acknowledges a probe.
     host.receive(Mono(1), &[5, 0, 0, 0, 0]);
     assert_eq!(host.poll_transmit().unwrap(), [3, 0, 0, 0, 8, 0, 0, 0, 0, 0, 0, 0, 0]);

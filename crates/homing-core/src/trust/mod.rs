@@ -90,12 +90,12 @@ pub(crate) struct SyncOutcome {
     /// Our own consent from before the floor, which the peer still considers valid.
     pub void: Option<SignedStatement>,
     /// Statements that were refused, and why.
-    pub refused: Vec<Refused>,
+    pub refused: Vec<StatementRejection>,
 }
 
 /// The reason a statement was rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Refused {
+pub(crate) enum StatementRejection {
     /// The encoding, signature, key or sequence is invalid, which indicates misbehaviour.
     Invalid(String),
     /// One of the clocks is wrong; ours minus theirs in ms.
@@ -219,7 +219,9 @@ impl Trust {
         let mut synced = SyncOutcome::default();
         let pair = self.pairs.get(&peer).cloned().unwrap_or_default();
         match newer(now, (peer, me), sync.mine.as_deref(), pair.theirs.as_ref()) {
-            Ok(Some(s)) if self.is_full_for(now, &pair, &s) => synced.refused.push(Refused::Full),
+            Ok(Some(s)) if self.is_full_for(now, &pair, &s) => {
+                synced.refused.push(StatementRejection::Full)
+            }
             Ok(found) => synced.theirs = found,
             Err(refused) => synced.refused.push(refused),
         }
@@ -301,25 +303,27 @@ fn newer(
     (from, to): (NodeId, NodeId),
     shown: Option<&[u8]>,
     held: Option<&SignedStatement>,
-) -> Result<Option<SignedStatement>, Refused> {
+) -> Result<Option<SignedStatement>, StatementRejection> {
     let Some(bytes) = shown else { return Ok(None) };
     if held.is_some_and(|held| held.bytes() == bytes) {
         return Ok(None);
     }
-    let invalid = |e: StatementError| Refused::Invalid(e.to_string());
+    let invalid = |e: StatementError| StatementRejection::Invalid(e.to_string());
     let statement = match UnverifiedStatement::parse(bytes).map_err(invalid)?.verify(now) {
         Ok(statement) => statement,
         Err(StatementError::FromTheFuture { issued, now }) => {
             let ms = i64::try_from(issued.since(now).as_millis()).unwrap_or(i64::MAX);
-            return Err(Refused::Clock(-ms));
+            return Err(StatementRejection::Clock(-ms));
         }
         Err(e) => return Err(invalid(e)),
     };
     if statement.from.node_id() != from || statement.to != to {
-        return Err(Refused::Invalid("the statement concerns another pair of identities".into()));
+        return Err(StatementRejection::Invalid(
+            "the statement concerns another pair of identities".into(),
+        ));
     }
     if statement.sequence.0 >= SEQUENCE_MAX {
-        return Err(Refused::Invalid("the sequence number is out of range".into()));
+        return Err(StatementRejection::Invalid("the sequence number is out of range".into()));
     }
     Ok(held.is_none_or(|held| outranks(&statement, held)).then_some(statement))
 }

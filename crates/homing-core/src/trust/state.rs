@@ -29,7 +29,7 @@ pub(crate) fn derive(now: Now, ours: Option<&Statement>, theirs: Option<&Stateme
         (Some(ours), Some(theirs)) => (ours, theirs),
     };
     match (is_consent(ours), is_consent(theirs)) {
-        (true, true) => both_said_yes(now, ours, theirs),
+        (true, true) => both_consented(now, ours, theirs),
         (false, true) if asks_again(now, theirs, ours) => TrustState::Pending,
         (true, false) if asks_again(now, ours, theirs) => TrustState::Requested,
         (true, false) => refused_by_peer(theirs),
@@ -45,7 +45,7 @@ fn alone(now: Now, said: &Statement, open: TrustState, refused: TrustState) -> T
     }
 }
 
-fn both_said_yes(now: Now, ours: &Statement, theirs: &Statement) -> TrustState {
+fn both_consented(now: Now, ours: &Statement, theirs: &Statement) -> TrustState {
     match (ours.consents(now), theirs.consents(now)) {
         (true, true) => TrustState::Mutual,
         (true, false) if asks_again(now, ours, theirs) => TrustState::Requested,

@@ -6,7 +6,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use homing_anchor::{AnchorError, Journal, Round, Waiting};
+use homing_anchor::{AnchorError, Journal, JournalStats, Round};
 use homing_audit::Reader;
 use homing_base::{Mono, with_causes};
 use tracing::{debug, info};
@@ -22,15 +22,15 @@ const BACKOFF_MAX: Duration = Duration::from_secs(120);
 
 /// The latest journal counters, for metrics.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct AnchorWatch(Arc<Mutex<Option<Waiting>>>);
+pub(crate) struct AnchorWatch(Arc<Mutex<Option<JournalStats>>>);
 
 impl AnchorWatch {
     /// Returns `None` if anchoring is off.
-    pub(crate) fn waiting(&self) -> Option<Waiting> {
+    pub(crate) fn waiting(&self) -> Option<JournalStats> {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn set(&self, waiting: Waiting) {
+    fn set(&self, waiting: JournalStats) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(waiting);
     }
 }

@@ -11,22 +11,22 @@ use serde::de::DeserializeOwned;
 
 /// An error, sent with the HTTP status of its code.
 #[derive(Debug)]
-pub(super) struct Failed(pub(super) ApiError);
+pub(super) struct ErrorResponse(pub(super) ApiError);
 
-impl From<ApiError> for Failed {
+impl From<ApiError> for ErrorResponse {
     fn from(error: ApiError) -> Self {
         Self(error)
     }
 }
 
-impl IntoResponse for Failed {
+impl IntoResponse for ErrorResponse {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.0.code.http_status());
         (status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), Json(self.0)).into_response()
     }
 }
 
-pub(super) type Answer<T> = Result<Json<T>, Failed>;
+pub(super) type Answer<T> = Result<Json<T>, ErrorResponse>;
 
 pub(super) fn json<T>(result: Result<T, ApiError>) -> Answer<T> {
     Ok(Json(result?))

@@ -8,7 +8,7 @@ use homing_api::attestation::{AttestationStatus, AttestedPeer, PublishedEvidence
 use homing_api::operations as op;
 
 use super::answer::{Answer, body, json};
-use super::state::{ApiState, Body, Here};
+use super::state::{ApiState, AppState, Body};
 
 pub(super) fn routes() -> Router<ApiState> {
     Router::new()
@@ -17,18 +17,18 @@ pub(super) fn routes() -> Router<ApiState> {
         .route(op::ATTESTATION_REQUIRE, post(require))
 }
 
-async fn status(State(s): Here) -> Answer<AttestationStatus> {
+async fn status(State(s): AppState) -> Answer<AttestationStatus> {
     json(s.node.attestation().await)
 }
 
-async fn publish(State(s): Here, bytes: Body) -> Answer<PublishedEvidence> {
+async fn publish(State(s): AppState, bytes: Body) -> Answer<PublishedEvidence> {
     json(s.node.publish_evidence(body(bytes)?).await)
 }
 
-async fn check(State(s): Here, bytes: Body) -> Answer<AttestedPeer> {
+async fn check(State(s): AppState, bytes: Body) -> Answer<AttestedPeer> {
     json(s.node.attest_peer(body(bytes)?).await)
 }
 
-async fn require(State(s): Here, bytes: Body) -> Answer<Done> {
+async fn require(State(s): AppState, bytes: Body) -> Answer<Done> {
     json(s.node.require_evidence(body(bytes)?).await)
 }

@@ -9,7 +9,7 @@ use homing_api::operations as op;
 use serde::Deserialize;
 
 use super::answer::{Answer, body, json, number, parameters};
-use super::state::{ApiState, Body, Here};
+use super::state::{ApiState, AppState, Body};
 
 pub(super) fn routes() -> Router<ApiState> {
     Router::new()
@@ -19,15 +19,18 @@ pub(super) fn routes() -> Router<ApiState> {
         .route(op::AUDIT_CONSISTENCY, get(consistency))
 }
 
-async fn log(State(s): Here, query: Result<Query<AuditQuery>, QueryRejection>) -> Answer<AuditLog> {
+async fn log(
+    State(s): AppState,
+    query: Result<Query<AuditQuery>, QueryRejection>,
+) -> Answer<AuditLog> {
     json(s.node.audit_log(&parameters(query)?).await)
 }
 
-async fn proof(State(s): Here, Path(index): Path<String>) -> Answer<AuditProof> {
+async fn proof(State(s): AppState, Path(index): Path<String>) -> Answer<AuditProof> {
     json(s.node.audit_proof(number(&index)?).await)
 }
 
-async fn verify(State(s): Here, bytes: Body) -> Answer<VerifiedProof> {
+async fn verify(State(s): AppState, bytes: Body) -> Answer<VerifiedProof> {
     json(s.node.verify_proof(&body(bytes)?))
 }
 
@@ -38,7 +41,7 @@ struct ConsistencyQuery {
 }
 
 async fn consistency(
-    State(s): Here,
+    State(s): AppState,
     query: Result<Query<ConsistencyQuery>, QueryRejection>,
 ) -> Answer<AuditConsistency> {
     json(s.node.audit_consistency(parameters(query)?.old).await)

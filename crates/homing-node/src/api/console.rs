@@ -12,7 +12,7 @@ use homing_api::operations as op;
 
 use super::answer::{Answer, body, json};
 use super::references::valid;
-use super::state::{ApiState, Body, Here};
+use super::state::{ApiState, AppState, Body};
 
 pub(super) fn routes() -> Router<ApiState> {
     Router::new()
@@ -24,33 +24,33 @@ pub(super) fn routes() -> Router<ApiState> {
         .route(op::LAB_PLAN, get(plan).post(start_plan))
 }
 
-async fn open(State(s): Here, bytes: Body) -> Answer<ConsoleLink> {
+async fn open(State(s): AppState, bytes: Body) -> Answer<ConsoleLink> {
     json(s.node.open_console(body(bytes)?).await)
 }
 
-async fn stop(State(s): Here) -> Answer<Done> {
+async fn stop(State(s): AppState) -> Answer<Done> {
     json(s.node.stop_console().await)
 }
 
 async fn agents(
-    State(s): Here,
+    State(s): AppState,
     query: Result<Query<AgentQuery>, QueryRejection>,
 ) -> Answer<AgentList> {
     json(s.node.agents(&valid(query)?).await)
 }
 
-async fn agent(State(s): Here, Path(peer): Path<String>) -> Answer<AgentDetails> {
+async fn agent(State(s): AppState, Path(peer): Path<String>) -> Answer<AgentDetails> {
     json(s.node.agent_details(&peer).await)
 }
 
-async fn history(State(s): Here) -> Answer<History> {
+async fn history(State(s): AppState) -> Answer<History> {
     json(Ok(s.node.history()))
 }
 
-async fn plan(State(s): Here) -> Answer<PlanRun> {
+async fn plan(State(s): AppState) -> Answer<PlanRun> {
     json(s.node.plan())
 }
 
-async fn start_plan(State(s): Here, bytes: Body) -> Answer<PlanRun> {
+async fn start_plan(State(s): AppState, bytes: Body) -> Answer<PlanRun> {
     json(s.node.start_plan(body(bytes)?))
 }

@@ -10,9 +10,9 @@ use futures_util::{FutureExt, stream};
 use homing_api::content::{AddedContent, ContentList, FetchRequest};
 use homing_api::{agent, operations as op};
 
-use super::answer::{Answer, Failed, body, json};
+use super::answer::{Answer, ErrorResponse, body, json};
 use super::sse::{event, respond};
-use super::state::{ApiState, Body, Here};
+use super::state::{ApiState, AppState, Body};
 
 /// The interval between progress events.
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
@@ -24,20 +24,20 @@ pub(super) fn routes() -> Router<ApiState> {
         .route(op::CONTENT_FETCH, post(fetch))
 }
 
-async fn list(State(s): Here) -> Answer<ContentList> {
+async fn list(State(s): AppState) -> Answer<ContentList> {
     json(s.node.content().await)
 }
 
-async fn add(State(s): Here, bytes: Body) -> Answer<AddedContent> {
+async fn add(State(s): AppState, bytes: Body) -> Answer<AddedContent> {
     json(s.node.add_content(body(bytes)?).await)
 }
 
-async fn remove(State(s): Here, bytes: Body) -> Answer<agent::Done> {
+async fn remove(State(s): AppState, bytes: Body) -> Answer<agent::Done> {
     json(s.node.remove_content(body(bytes)?).await)
 }
 
 /// Streams the progress of a fetch, which is cancelled if the caller disconnects.
-async fn fetch(State(s): Here, bytes: Body) -> Result<Response, Failed> {
+async fn fetch(State(s): AppState, bytes: Body) -> Result<Response, ErrorResponse> {
     let request: FetchRequest = body(bytes)?;
     let (cid, likely) = s.node.resolve_content(&request.what).await?;
     let request =

@@ -9,9 +9,9 @@ use homing_api::agent::Done;
 use homing_api::exposures::{Exposed, Services, UnexposeRequest};
 use homing_api::operations as op;
 
-use super::answer::{Answer, Failed, body, json};
+use super::answer::{Answer, ErrorResponse, body, json};
 use super::sse;
-use super::state::{ApiState, Body, Here};
+use super::state::{ApiState, AppState, Body};
 use crate::own_record;
 
 pub(super) fn routes() -> Router<ApiState> {
@@ -21,11 +21,11 @@ pub(super) fn routes() -> Router<ApiState> {
         .route(op::EXPOSE_HELD, post(expose_held))
 }
 
-async fn services(State(s): Here) -> Answer<Services> {
+async fn services(State(s): AppState) -> Answer<Services> {
     json(s.node.services())
 }
 
-async fn expose(State(s): Here, bytes: Body) -> Answer<Exposed> {
+async fn expose(State(s): AppState, bytes: Body) -> Answer<Exposed> {
     let exposed = s.node.expose(body(bytes)?).await?;
     if exposed.service.listed {
         let name = exposed.service.name.clone();
@@ -35,7 +35,7 @@ async fn expose(State(s): Here, bytes: Body) -> Answer<Exposed> {
     json(Ok(exposed))
 }
 
-async fn unexpose(State(s): Here, bytes: Body) -> Answer<Done> {
+async fn unexpose(State(s): AppState, bytes: Body) -> Answer<Done> {
     let request: UnexposeRequest = body(bytes)?;
     let done = s.node.unexpose(&request.name).await?;
     own_record::wait_until(&s.node.shared.agent, move |record| {
@@ -46,7 +46,7 @@ async fn unexpose(State(s): Here, bytes: Body) -> Answer<Done> {
 }
 
 /// Exposes a service until the caller disconnects or the node stops.
-async fn expose_held(State(s): Here, bytes: Body) -> Result<Response, Failed> {
+async fn expose_held(State(s): AppState, bytes: Body) -> Result<Response, ErrorResponse> {
     let (exposed, held) = s.node.expose_held(body(bytes)?).await?;
     let first = sse::event("exposed", &exposed);
     Ok(sse::respond(stream::unfold((Some(first), held, s), |(first, held, s)| async move {

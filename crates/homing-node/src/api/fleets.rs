@@ -14,7 +14,7 @@ use serde::Deserialize;
 
 use super::answer::{Answer, body, json};
 use super::references::valid;
-use super::state::{ApiState, Body, Here};
+use super::state::{ApiState, AppState, Body};
 
 pub(super) fn routes() -> Router<ApiState> {
     Router::new()
@@ -40,58 +40,58 @@ pub(super) struct Selection {
 
 pub(super) type FleetQuery = Result<Query<Selection>, QueryRejection>;
 
-async fn list(State(s): Here) -> Answer<FleetList> {
+async fn list(State(s): AppState) -> Answer<FleetList> {
     json(s.node.fleets().await)
 }
 
-async fn create(State(s): Here, bytes: Body) -> Answer<Fleet> {
+async fn create(State(s): AppState, bytes: Body) -> Answer<Fleet> {
     json(s.node.fleet_admin().create(&body(bytes)?, true).await)
 }
 
-async fn join(State(s): Here, bytes: Body) -> Answer<Fleet> {
+async fn join(State(s): AppState, bytes: Body) -> Answer<Fleet> {
     json(s.node.join_fleet(&body(bytes)?).await)
 }
 
-async fn leave(State(s): Here, bytes: Body) -> Answer<Done> {
+async fn leave(State(s): AppState, bytes: Body) -> Answer<Done> {
     json(s.node.leave_fleet(&body(bytes)?).await)
 }
 
-async fn members(State(s): Here, query: FleetQuery) -> Answer<FleetMembers> {
+async fn members(State(s): AppState, query: FleetQuery) -> Answer<FleetMembers> {
     json(s.node.fleet_members(valid(query)?.fleet.as_deref()).await)
 }
 
-async fn details(State(s): Here, query: FleetQuery) -> Answer<FleetDetails> {
+async fn details(State(s): AppState, query: FleetQuery) -> Answer<FleetDetails> {
     json(s.node.fleet_admin().details(valid(query)?.fleet.as_deref()).await)
 }
 
-async fn invite(State(s): Here, bytes: Body) -> Answer<Invited> {
+async fn invite(State(s): AppState, bytes: Body) -> Answer<Invited> {
     json(s.node.fleet_admin().invite(&body(bytes)?).await)
 }
 
-async fn remove(State(s): Here, bytes: Body) -> Answer<FleetChange> {
+async fn remove(State(s): AppState, bytes: Body) -> Answer<FleetChange> {
     json(s.node.fleet_admin().remove(&body(bytes)?).await)
 }
 
-async fn revoke(State(s): Here, bytes: Body) -> Answer<FleetChange> {
+async fn revoke(State(s): AppState, bytes: Body) -> Answer<FleetChange> {
     json(s.node.fleet_admin().revoke(&body(bytes)?).await)
 }
 
-async fn export(State(s): Here) -> Answer<FleetLedgers> {
+async fn export(State(s): AppState) -> Answer<FleetLedgers> {
     json(s.node.export_fleets().await)
 }
 
-async fn apply(State(s): Here, bytes: Body) -> Answer<FleetChange> {
+async fn apply(State(s): AppState, bytes: Body) -> Answer<FleetChange> {
     json(s.node.apply_fleet_update(&body(bytes)?).await)
 }
 
-async fn policy(State(s): Here, query: FleetQuery) -> Answer<FleetPolicy> {
+async fn policy(State(s): AppState, query: FleetQuery) -> Answer<FleetPolicy> {
     json(s.node.fleet_admin().policy(valid(query)?.fleet.as_deref()).await)
 }
 
-async fn set_policy(State(s): Here, bytes: Body) -> Answer<FleetChange> {
+async fn set_policy(State(s): AppState, bytes: Body) -> Answer<FleetChange> {
     json(s.node.fleet_admin().set_policy(&body(bytes)?).await)
 }
 
-async fn test_policy(State(s): Here, bytes: Body) -> Answer<PolicyVerdict> {
+async fn test_policy(State(s): AppState, bytes: Body) -> Answer<PolicyVerdict> {
     json(s.node.fleet_admin().test_policy(&body(bytes)?).await)
 }

@@ -13,9 +13,9 @@ use homing_api::{ApiError, Code, Schema, agent, operations as op};
 use homing_base::{MessageId, Topic};
 use serde::Deserialize;
 
-use super::answer::{Answer, Failed, body, json, parameters};
+use super::answer::{Answer, ErrorResponse, body, json, parameters};
 use super::sse::{event, respond};
-use super::state::{ApiState, Body, Here};
+use super::state::{ApiState, AppState, Body};
 
 pub(super) fn routes() -> Router<ApiState> {
     Router::new()
@@ -41,48 +41,48 @@ struct MessageQuery {
 
 type Selection = Result<Query<MessageQuery>, QueryRejection>;
 
-async fn send(State(s): Here, bytes: Body) -> Answer<Sent> {
+async fn send(State(s): AppState, bytes: Body) -> Answer<Sent> {
     json(s.node.send_message(body(bytes)?).await)
 }
 
-async fn outbox(State(s): Here) -> Answer<OutboxList> {
+async fn outbox(State(s): AppState) -> Answer<OutboxList> {
     json(s.node.outbox().await)
 }
 
-async fn outbox_message(State(s): Here, Path(id): Path<String>) -> Answer<OutboxMessage> {
+async fn outbox_message(State(s): AppState, Path(id): Path<String>) -> Answer<OutboxMessage> {
     json(s.node.outbox_message(message_id(&id)?).await)
 }
 
-async fn cancel(State(s): Here, Path(id): Path<String>) -> Answer<agent::Done> {
+async fn cancel(State(s): AppState, Path(id): Path<String>) -> Answer<agent::Done> {
     json(s.node.cancel_message(message_id(&id)?).await)
 }
 
-async fn inbox(State(s): Here, query: Selection) -> Answer<InboxList> {
+async fn inbox(State(s): AppState, query: Selection) -> Answer<InboxList> {
     json(s.node.inbox(parameters(query)?.from.as_deref()).await)
 }
 
-async fn acknowledge(State(s): Here, bytes: Body) -> Answer<agent::Done> {
+async fn acknowledge(State(s): AppState, bytes: Body) -> Answer<agent::Done> {
     json(s.node.acknowledge(&body(bytes)?).await)
 }
 
-async fn topics(State(s): Here) -> Answer<TopicList> {
+async fn topics(State(s): AppState) -> Answer<TopicList> {
     json(s.node.topics().await)
 }
 
-async fn publish(State(s): Here, bytes: Body) -> Answer<Published> {
+async fn publish(State(s): AppState, bytes: Body) -> Answer<Published> {
     json(s.node.publish(body(bytes)?).await)
 }
 
-async fn keep(State(s): Here, bytes: Body) -> Answer<agent::Done> {
+async fn keep(State(s): AppState, bytes: Body) -> Answer<agent::Done> {
     json(s.node.keep_topic(body(bytes)?).await)
 }
 
-async fn follow_inbox(State(s): Here, query: Selection) -> Result<Response, Failed> {
+async fn follow_inbox(State(s): AppState, query: Selection) -> Result<Response, ErrorResponse> {
     let MessageQuery { from, .. } = parameters(query)?;
     follow(s, from, None).await
 }
 
-async fn follow_topic(State(s): Here, query: Selection) -> Result<Response, Failed> {
+async fn follow_topic(State(s): AppState, query: Selection) -> Result<Response, ErrorResponse> {
     let MessageQuery { from, topic } = parameters(query)?;
     let topic = topic.ok_or_else(|| ApiError::new(Code::Usage, "topic is missing"))?;
     let topic: Topic = topic.parse().map_err(|e| ApiError::new(Code::Usage, format!("{e}")))?;
@@ -93,7 +93,7 @@ async fn follow(
     state: ApiState,
     from: Option<String>,
     topic: Option<Topic>,
-) -> Result<Response, Failed> {
+) -> Result<Response, ErrorResponse> {
     let follower = state.node.follow(from.as_deref(), topic).await?;
     let ready = event("ready", &FollowReady { schema: Schema::new() });
     let feed = (Some(ready), follower, state);

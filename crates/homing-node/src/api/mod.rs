@@ -72,23 +72,23 @@ fn remove_stale(path: &Path) -> io::Result<()> {
 
 /// The running server.
 #[derive(Debug)]
-pub(crate) struct Serving {
+pub(crate) struct ApiServer {
     task: JoinHandle<()>,
     path: PathBuf,
 }
 
 /// Serves `node` until it stops.
-pub(crate) fn serve(node: Node, socket: ApiSocket) -> Serving {
+pub(crate) fn serve(node: Node, socket: ApiSocket) -> ApiServer {
     let ApiSocket { listener, path } = socket;
     let router = router::router(node.clone());
     let task = tokio::spawn(async move {
         let until_end = node.shared.agent.ended();
         serve::serve(listener, router, until_end).await;
     });
-    Serving { task, path }
+    ApiServer { task, path }
 }
 
-impl Serving {
+impl ApiServer {
     /// Drains open requests, then removes the socket.
     pub(crate) async fn finish(mut self) {
         if tokio::time::timeout(DRAIN_MAX, &mut self.task).await.is_err() {

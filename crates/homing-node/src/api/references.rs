@@ -12,7 +12,7 @@ use homing_api::{ApiError, Code, agent, operations as op};
 use serde::Deserialize;
 
 use super::answer::{Answer, body, json};
-use super::state::{ApiState, Body, Here};
+use super::state::{ApiState, AppState, Body};
 
 pub(super) fn routes() -> Router<ApiState> {
     Router::new()
@@ -44,45 +44,45 @@ pub(super) fn valid<T>(query: Result<Query<T>, QueryRejection>) -> Result<T, Api
     query.map(|query| query.0).map_err(invalid)
 }
 
-async fn list(State(s): Here) -> Answer<ReferenceList> {
+async fn list(State(s): AppState) -> Answer<ReferenceList> {
     json(s.node.references().await)
 }
 
-async fn publish(State(s): Here, bytes: Body) -> Answer<Reference> {
+async fn publish(State(s): AppState, bytes: Body) -> Answer<Reference> {
     json(s.node.publish_reference(body(bytes)?).await)
 }
 
-async fn resolve(State(s): Here, bytes: Body) -> Answer<ReferenceResolution> {
+async fn resolve(State(s): AppState, bytes: Body) -> Answer<ReferenceResolution> {
     json(s.node.resolve_reference(body(bytes)?).await)
 }
 
-async fn take(State(s): Here, bytes: Body) -> Answer<agent::Done> {
+async fn take(State(s): AppState, bytes: Body) -> Answer<agent::Done> {
     json(s.node.take_reference(&body(bytes)?).await)
 }
 
-async fn renew(State(s): Here, bytes: Body) -> Answer<Reference> {
+async fn renew(State(s): AppState, bytes: Body) -> Answer<Reference> {
     let request: ReferenceRequest = body(bytes)?;
     json(s.node.renew_reference(&request.name).await)
 }
 
-async fn withdraw(State(s): Here, bytes: Body) -> Answer<Reference> {
+async fn withdraw(State(s): AppState, bytes: Body) -> Answer<Reference> {
     let request: ReferenceRequest = body(bytes)?;
     json(s.node.withdraw_reference(&request.name).await)
 }
 
-async fn keep(State(s): Here, bytes: Body) -> Answer<agent::Done> {
+async fn keep(State(s): AppState, bytes: Body) -> Answer<agent::Done> {
     json(s.node.keep_reference(&body(bytes)?).await)
 }
 
 async fn history(
-    State(s): Here,
+    State(s): AppState,
     query: Result<Query<NameQuery>, QueryRejection>,
 ) -> Answer<ReferenceHistory> {
     json(s.node.reference_history(&valid(query)?.name).await)
 }
 
 async fn export(
-    State(s): Here,
+    State(s): AppState,
     query: Result<Query<ReferenceQuery>, QueryRejection>,
 ) -> Answer<ReferenceRecord> {
     json(s.node.export_reference(&valid(query)?.reference).await)

@@ -16,9 +16,9 @@ use homing_api::{
 };
 use serde::Deserialize;
 
-use super::answer::{Answer, Failed, body, json, parameters};
+use super::answer::{Answer, ErrorResponse, body, json, parameters};
 use super::caller::Caller;
-use super::state::{ApiState, Body, Here};
+use super::state::{ApiState, AppState, Body};
 use super::{content, exposures, messages, references, sse, upgrade};
 use crate::VERSION;
 use crate::node::Node;
@@ -78,8 +78,8 @@ async fn guard(ConnectInfo(caller): ConnectInfo<Caller>, request: Request, next:
     let bytes = announced.and_then(|text| text.parse::<usize>().ok()).unwrap_or(0);
     let mut response = match (caller.is_authorized(), bytes) {
         (true, 0..=BODY_BYTES_MAX) => next.run(request).await,
-        (true, _) => Failed(too_long(bytes)).into_response(),
-        (false, _) => Failed(stranger(caller)).into_response(),
+        (true, _) => ErrorResponse(too_long(bytes)).into_response(),
+        (false, _) => ErrorResponse(stranger(caller)).into_response(),
     };
     let headers = response.headers_mut();
     headers.insert(HEADER_API, HeaderValue::from(API_MAJOR));
@@ -98,9 +98,9 @@ fn too_long(bytes: usize) -> ApiError {
     ApiError::new(Code::Usage, format!("the body has {bytes} bytes; the limit is {BODY_BYTES_MAX}"))
 }
 
-async fn no_operation(request: Request) -> Failed {
+async fn no_operation(request: Request) -> ErrorResponse {
     let message = format!("unknown operation {} {}", request.method(), request.uri().path());
-    Failed(ApiError::new(Code::Usage, message).hint("homing schema lists the operations"))
+    ErrorResponse(ApiError::new(Code::Usage, message).hint("homing schema lists the operations"))
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -109,7 +109,7 @@ struct PeerQuery {
     peer: Option<String>,
 }
 
-async fn version(State(s): Here) -> Answer<agent::Version> {
+async fn version(State(s): AppState) -> Answer<agent::Version> {
     json(Ok(s.node.version()))
 }
 
@@ -117,88 +117,88 @@ async fn openapi() -> Response {
     ([(header::CONTENT_TYPE, "application/json")], crate::OPENAPI).into_response()
 }
 
-async fn info(State(s): Here) -> Answer<agent::Info> {
+async fn info(State(s): AppState) -> Answer<agent::Info> {
     json(s.node.info().await)
 }
 
 async fn status(
-    State(s): Here,
+    State(s): AppState,
     query: Result<Query<PeerQuery>, QueryRejection>,
 ) -> Answer<peers::Status> {
     json(s.node.status(parameters(query)?.peer.as_deref()).await)
 }
 
-async fn ping(State(s): Here, bytes: Body) -> Answer<peers::Pong> {
+async fn ping(State(s): AppState, bytes: Body) -> Answer<peers::Pong> {
     json(s.node.ping(body(bytes)?).await)
 }
 
-async fn handshake(State(s): Here, bytes: Body) -> Answer<trust::TrustChange> {
+async fn handshake(State(s): AppState, bytes: Body) -> Answer<trust::TrustChange> {
     json(s.node.handshake(body(bytes)?).await)
 }
 
-async fn pending(State(s): Here) -> Answer<trust::Pending> {
+async fn pending(State(s): AppState) -> Answer<trust::Pending> {
     json(s.node.pending().await)
 }
 
-async fn approve(State(s): Here, bytes: Body) -> Answer<trust::TrustChange> {
+async fn approve(State(s): AppState, bytes: Body) -> Answer<trust::TrustChange> {
     json(s.node.approve_if(body(bytes)?).await)
 }
 
-async fn reject(State(s): Here, bytes: Body) -> Answer<trust::TrustChange> {
+async fn reject(State(s): AppState, bytes: Body) -> Answer<trust::TrustChange> {
     let request: trust::PeerRequest = body(bytes)?;
     json(s.node.reject(&request.peer).await)
 }
 
-async fn trust_list(State(s): Here) -> Answer<trust::TrustList> {
+async fn trust_list(State(s): AppState) -> Answer<trust::TrustList> {
     json(s.node.trust_list().await)
 }
 
-async fn trust_show(State(s): Here, Path(peer): Path<String>) -> Answer<trust::TrustShow> {
+async fn trust_show(State(s): AppState, Path(peer): Path<String>) -> Answer<trust::TrustShow> {
     json(s.node.trust_show(&peer).await)
 }
 
-async fn revoke(State(s): Here, bytes: Body) -> Answer<trust::TrustChange> {
+async fn revoke(State(s): AppState, bytes: Body) -> Answer<trust::TrustChange> {
     let request: trust::PeerRequest = body(bytes)?;
     json(s.node.revoke(&request.peer).await)
 }
 
 async fn resolve(
-    State(s): Here,
+    State(s): AppState,
     bytes: Body,
 ) -> Answer<homing_api::attestation::AttestedResolution> {
     json(s.node.resolve_with_evidence(body(bytes)?).await)
 }
 
-async fn add_peer(State(s): Here, bytes: Body) -> Answer<agent::Done> {
+async fn add_peer(State(s): AppState, bytes: Body) -> Answer<agent::Done> {
     json(s.node.add_peer(body(bytes)?).await)
 }
 
-async fn dht_peers(State(s): Here) -> Answer<dht::DhtPeers> {
+async fn dht_peers(State(s): AppState) -> Answer<dht::DhtPeers> {
     json(s.node.dht_peers().await)
 }
 
-async fn dht_lookup(State(s): Here, bytes: Body) -> Answer<dht::DhtLookup> {
+async fn dht_lookup(State(s): AppState, bytes: Body) -> Answer<dht::DhtLookup> {
     json(s.node.dht_lookup(body(bytes)?).await)
 }
 
-async fn gossip_stats(State(s): Here) -> Answer<gossip::GossipStats> {
+async fn gossip_stats(State(s): AppState) -> Answer<gossip::GossipStats> {
     json(s.node.gossip_stats().await)
 }
 
-async fn dht_stats(State(s): Here) -> Answer<dht::DhtStats> {
+async fn dht_stats(State(s): AppState) -> Answer<dht::DhtStats> {
     json(s.node.dht_stats().await)
 }
 
-async fn aliases(State(s): Here) -> Answer<peers::Aliases> {
+async fn aliases(State(s): AppState) -> Answer<peers::Aliases> {
     json(s.node.aliases().await)
 }
 
-async fn set_alias(State(s): Here, bytes: Body) -> Answer<agent::Done> {
+async fn set_alias(State(s): AppState, bytes: Body) -> Answer<agent::Done> {
     json(s.node.set_alias(body(bytes)?).await)
 }
 
 async fn find(
-    State(s): Here,
+    State(s): AppState,
     query: super::fleets::FleetQuery,
     bytes: Body,
 ) -> Answer<homing_api::find::Found> {
@@ -208,37 +208,37 @@ async fn find(
     })
 }
 
-async fn card(State(s): Here) -> Answer<cards::PublishedCard> {
+async fn card(State(s): AppState) -> Answer<cards::PublishedCard> {
     json(s.node.published_card().await)
 }
 
-async fn publish_card(State(s): Here, bytes: Body) -> Answer<agent::Done> {
+async fn publish_card(State(s): AppState, bytes: Body) -> Answer<agent::Done> {
     json(s.node.publish_card(body(bytes)?).await)
 }
 
-async fn config(State(s): Here) -> Answer<agent::ConfigView> {
+async fn config(State(s): AppState) -> Answer<agent::ConfigView> {
     json(Ok(s.node.config_view()))
 }
 
 async fn netcheck(
-    State(s): Here,
+    State(s): AppState,
     query: Result<Query<PeerQuery>, QueryRejection>,
 ) -> Answer<network::Netcheck> {
     json(s.node.netcheck(parameters(query)?.peer.as_deref()).await)
 }
 
-async fn doctor(State(s): Here) -> Answer<network::Doctor> {
+async fn doctor(State(s): AppState) -> Answer<network::Doctor> {
     json(Ok(s.node.doctor()))
 }
 
-async fn metrics(State(s): Here) -> Result<Response, Failed> {
+async fn metrics(State(s): AppState) -> Result<Response, ErrorResponse> {
     let text = s.node.metrics().await?;
     let kind = (header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8");
     Ok(([kind], text).into_response())
 }
 
 /// Responds once peers are notified and the agent has stopped; the process then exits.
-async fn stop(State(s): Here) -> Answer<agent::Done> {
+async fn stop(State(s): AppState) -> Answer<agent::Done> {
     s.node.shared.agent.request_stop().await;
     s.node.shared.agent.ended().await;
     s.node.shared.agent.failure().map_or(Ok(()), Err)?;

@@ -16,7 +16,7 @@ use serde::Serialize;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
-use super::answer::{Failed, body};
+use super::answer::{ErrorResponse, body};
 use super::state::ApiState;
 use crate::events::lagged;
 use crate::streams::Listener;
@@ -63,7 +63,7 @@ async fn next_event(feed: &mut Receiver<events::Event>) -> Option<events::Event>
 pub(super) async fn listen(
     State(state): State<ApiState>,
     bytes: Result<Bytes, BytesRejection>,
-) -> Result<Response, Failed> {
+) -> Result<Response, ErrorResponse> {
     let request: ListenRequest = body(bytes)?;
     let listener = state.node.listen_as(request.service.clone(), request.protocol)?;
     let ready = ListenReady { schema: Schema::new(), service: request.service };

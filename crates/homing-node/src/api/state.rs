@@ -20,4 +20,4 @@ pub(super) struct ApiState {
 
 pub(super) type Body = Result<Bytes, BytesRejection>;
 
-pub(super) type Here = State<ApiState>;
+pub(super) type AppState = State<ApiState>;

@@ -27,7 +27,7 @@ use tokio::net::UnixStream;
 use tokio::time::timeout;
 use tracing::debug;
 
-use super::answer::{Answer, Failed, number, parameters};
+use super::answer::{Answer, ErrorResponse, number, parameters};
 use super::state::ApiState;
 use crate::local::Local;
 use crate::node::Node;
@@ -43,7 +43,7 @@ const HANDOVER_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Wanted {
+struct ConnectQuery {
     peer: String,
     service: String,
     timeout_ms: Option<u64>,
@@ -53,9 +53,9 @@ struct Wanted {
 pub(super) async fn connect(
     State(state): State<ApiState>,
     mut request: Request,
-) -> Result<Response, Failed> {
+) -> Result<Response, ErrorResponse> {
     let switch = upgradable(&mut request)?;
-    let wanted: Wanted = parameters(Query::try_from_uri(request.uri()))?;
+    let wanted: ConnectQuery = parameters(Query::try_from_uri(request.uri()))?;
     let service = wanted.service.parse().map_err(|e: homing_base::name::LabelError| {
         ApiError::new(Code::Usage, format!("{:?} is not a valid service name", wanted.service))
             .why(e.to_string())
@@ -71,7 +71,7 @@ pub(super) async fn take(
     State(state): State<ApiState>,
     Path(id): Path<String>,
     mut request: Request,
-) -> Result<Response, Failed> {
+) -> Result<Response, ErrorResponse> {
     let (id, switch) = (number(&id)?, upgradable(&mut request)?);
     let stream = state.waiting.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
     let stream = stream.ok_or_else(|| {
@@ -123,18 +123,18 @@ pub(super) async fn outcome(
 }
 
 /// A pending connection upgrade.
-struct Switch {
+struct PendingUpgrade {
     to: &'static str,
     switch: OnUpgrade,
 }
 
-fn upgradable(request: &mut Request) -> Result<Switch, ApiError> {
+fn upgradable(request: &mut Request) -> Result<PendingUpgrade, ApiError> {
     let wanted = request.headers().get(header::UPGRADE).map(|v| v.as_bytes().to_ascii_lowercase());
     let known = [UPGRADE_PROTOCOL, UPGRADE_SOCKET];
     let to = known.into_iter().find(|known| wanted.as_deref() == Some(known.as_bytes()));
     let switch = request.extensions_mut().remove::<OnUpgrade>();
     match (to, switch) {
-        (Some(to), Some(switch)) => Ok(Switch { to, switch }),
+        (Some(to), Some(switch)) => Ok(PendingUpgrade { to, switch }),
         _ => Err(ApiError::new(Code::Usage, "this operation requires a connection upgrade")
             .hint(format!("send Connection: Upgrade and Upgrade: {UPGRADE_PROTOCOL}"))),
     }
@@ -142,10 +142,10 @@ fn upgradable(request: &mut Request) -> Result<Switch, ApiError> {
 
 /// Responds with 101 and forwards the stream over the upgraded connection.
 async fn carry(
-    Switch { to, switch }: Switch,
+    PendingUpgrade { to, switch }: PendingUpgrade,
     stream: Stream,
     node: &Node,
-) -> Result<Response, Failed> {
+) -> Result<Response, ErrorResponse> {
     let peer = stream.peer();
     let mut response = Response::builder()
         .status(StatusCode::SWITCHING_PROTOCOLS)

@@ -275,7 +275,7 @@ impl Attester {
             "published",
             &kinds.join(", "),
         );
-        self.verifier.tell(AttestationCommand::Log(entry)).await?;
+        self.verifier.send_command(AttestationCommand::Log(entry)).await?;
         self.announce(Some((bytes, own))).await?;
         self.health.clear("attestation_failed");
         Ok(bundle)
@@ -289,7 +289,7 @@ impl Attester {
             None => self.published().clear(),
         }
         self.published().truncate(PUBLISHED_MAX);
-        self.verifier.tell(AttestationCommand::Publish(digest)).await?;
+        self.verifier.send_command(AttestationCommand::Publish(digest)).await?;
         crate::own_record::wait_until(&self.agent, move |record| record.attestation == digest)
             .await;
         Ok(())

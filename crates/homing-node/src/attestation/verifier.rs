@@ -78,7 +78,7 @@ impl Verifier {
         self.dialer.agent.now().wall
     }
 
-    pub(crate) async fn tell(&self, command: AttestationCommand) -> Result<(), ApiError> {
+    pub(crate) async fn send_command(&self, command: AttestationCommand) -> Result<(), ApiError> {
         self.dialer.agent.command("attestation", Command::Attestation(command)).await.map(drop)
     }
 
@@ -118,7 +118,7 @@ impl Verifier {
         let result = exchange.await;
         let findings = Findings::new(digest, result);
         let report = Report { challenge, digest, appraisal: findings.appraisal.clone() };
-        self.tell(AttestationCommand::Report(Box::new(report))).await?;
+        self.send_command(AttestationCommand::Report(Box::new(report))).await?;
         Ok(findings)
     }
 

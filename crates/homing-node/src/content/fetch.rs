@@ -52,7 +52,7 @@ pub(crate) struct Progress {
 
 /// The result of a successful download.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Done {
+pub(crate) struct FetchSummary {
     pub(crate) size: u64,
     /// Bytes that came from peers.
     pub(crate) fetched: u64,
@@ -106,7 +106,7 @@ struct Fetch<'a> {
     download: Arc<Download>,
     wanted: FetchSpec,
     partial: Option<Partial>,
-    done: Done,
+    done: FetchSummary,
 }
 
 impl Content {
@@ -121,7 +121,7 @@ impl Content {
     pub(crate) async fn fetch_content(
         self: &Arc<Self>,
         wanted: FetchSpec,
-    ) -> Result<Done, ApiError> {
+    ) -> Result<FetchSummary, ApiError> {
         let content = self;
         let download = content.download(wanted.cid);
         let _gate = download.gate.lock().await;
@@ -132,11 +132,11 @@ impl Content {
             download: download.clone(),
             wanted,
             partial: None,
-            done: Done::default(),
+            done: FetchSummary::default(),
         };
         if let Some(size) = fetch.here().await? {
             fetch.check_size(size)?;
-            return Ok(Done { size, ..fetch.done });
+            return Ok(FetchSummary { size, ..fetch.done });
         }
         let asked = fetch.ask_holders().await;
         let counts = &content.counts;
@@ -209,8 +209,8 @@ impl Fetch<'_> {
             if self.done.fetched > before {
                 (last_byte, wait) = (clock.mono(), Duration::from_millis(250));
             }
-            let waits = self.done.fetched > 0 && clock.mono().since(last_byte) < RETRY_WINDOW;
-            if holders.is_empty() || !waits {
+            let may_retry = self.done.fetched > 0 && clock.mono().since(last_byte) < RETRY_WINDOW;
+            if holders.is_empty() || !may_retry {
                 return Err(self.final_error(&notes).await);
             }
             tokio::time::sleep(wait).await;
@@ -472,7 +472,7 @@ async fn receive(
         }
     });
     let read = async {
-        let (mut pace, mut buffer) = (Pace::default(), BytesMut::new());
+        let (mut pace, mut buffer) = (TransferRate::default(), BytesMut::new());
         loop {
             // Read in large pieces, because waking the verifier for each packet is expensive.
             if buffer.capacity() < PIECE_BYTES / 4 {
@@ -502,12 +502,12 @@ async fn receive(
 
 /// A holder's transfer rate, excluding time spent on local hashing and disk I/O.
 #[derive(Default)]
-struct Pace {
+struct TransferRate {
     waited: Duration,
     bytes: usize,
 }
 
-impl Pace {
+impl TransferRate {
     fn note(&mut self, waited: Duration, bytes: usize) -> io::Result<()> {
         self.waited += waited;
         self.bytes += bytes;

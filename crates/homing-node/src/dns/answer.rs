@@ -63,7 +63,7 @@ impl Reply {
 }
 
 /// An agent within the configured DNS scope.
-struct Found {
+struct ResolvedAgent {
     address: Address,
     /// Its local name, if that is unambiguous.
     name: Option<homing_base::Name>,
@@ -167,7 +167,7 @@ impl Responder {
     }
 
     /// Looks up a peer within the configured scope.
-    async fn find(&self, peer: PeerRef, zone: Zone) -> Result<Found, Reply> {
+    async fn find(&self, peer: PeerRef, zone: Zone) -> Result<ResolvedAgent, Reply> {
         if self.scope == DnsScope::All || matches!(peer, PeerRef::Member(_)) {
             // Resolve unknown peers over the network, which caches their record.
             let command =
@@ -193,8 +193,8 @@ fn look(
     peer: &PeerRef,
     scope: DnsScope,
     zone: Zone,
-) -> Result<Found, Reply> {
-    let id = agent.meaning(now, peer).map_err(|failure| refused(&failure, zone))?;
+) -> Result<ResolvedAgent, Reply> {
+    let id = agent.resolve_locally(now, peer).map_err(|failure| refused(&failure, zone))?;
     if id == agent.node_id() {
         let name = agent.own_record().and_then(|record| record.name.clone());
         let expires = agent.own_record().map(|record| record.expires);
@@ -218,12 +218,12 @@ fn found(
     id: NodeId,
     name: Option<homing_base::Name>,
     expires: Option<homing_base::Wall>,
-) -> Found {
+) -> ResolvedAgent {
     let means = |name: &homing_base::Name| {
-        agent.meaning(now, &PeerRef::Name(name.clone())).is_ok_and(|peer| peer == id)
+        agent.resolve_locally(now, &PeerRef::Name(name.clone())).is_ok_and(|peer| peer == id)
     };
     let left = expires.map_or(Duration::ZERO, |end| end.since(now.wall)).as_secs();
-    Found {
+    ResolvedAgent {
         address: Address::of(&id),
         name: name.filter(means),
         ttl_s: u32::try_from(left).unwrap_or(u32::MAX).min(TTL_S_MAX),

@@ -17,7 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
-use super::first::is_http_greeting;
+use super::detect::is_http_banner;
 use super::limits::{CONNECT_TIMEOUT, SILENCE};
 use crate::local::Local;
 
@@ -60,31 +60,31 @@ async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// A connection to a target, with any greeting already read from it.
+/// A connection to a target, with any banner already read from it.
 #[derive(Debug)]
 pub(super) struct TargetConnection {
     pub(super) local: Local,
-    pub(super) said: Vec<u8>,
+    pub(super) received: Vec<u8>,
 }
 
 impl TargetConnection {
     pub(super) fn new(local: Local) -> Self {
-        Self { local, said: Vec::new() }
+        Self { local, received: Vec::new() }
     }
 
     /// Waits for the target to send data or close, and returns whether it is HTTP. Cancel-safe.
-    pub(super) async fn is_http_greeting(&mut self) -> bool {
+    pub(super) async fn is_http_banner(&mut self) -> bool {
         loop {
-            let answer = is_http_greeting(&self.said).filter(|_| !self.said.is_empty());
+            let answer = is_http_banner(&self.received).filter(|_| !self.received.is_empty());
             if let Some(answer) = answer {
                 return answer;
             }
             let mut chunk = [0; 256];
-            let (first, reading) = (self.said.is_empty(), self.local.read(&mut chunk));
+            let (first, reading) = (self.received.is_empty(), self.local.read(&mut chunk));
             // A partial match that stalls is not HTTP.
             let read = if first { Ok(reading.await) } else { timeout(SILENCE, reading).await };
             match read {
-                Ok(Ok(count)) if count > 0 => self.said.extend_from_slice(&chunk[..count]),
+                Ok(Ok(count)) if count > 0 => self.received.extend_from_slice(&chunk[..count]),
                 _ => return false,
             }
         }

@@ -11,7 +11,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::file::Entry;
 use super::headers::Identity;
-use super::proxy::{Ended, Proxy};
+use super::proxy::{Proxy, ShutdownSignal};
 use crate::handle::AgentHandle;
 use crate::reset::ResetCause;
 use crate::shares::Share;
@@ -44,7 +44,7 @@ pub(super) struct StreamContext {
     pub(super) summary: PeerSummary,
     pub(super) membership: Option<homing_api::fleets::Membership>,
     pub(super) identity: Identity,
-    pub(super) ended: Ended,
+    pub(super) ended: ShutdownSignal,
     pub(super) id: u64,
     pub(super) _permit: Permits,
 }
@@ -55,7 +55,7 @@ impl StreamContext {
     }
 
     /// Resolves when trust ends or the service is removed.
-    pub(super) fn ended(&self) -> Ended {
+    pub(super) fn ended(&self) -> ShutdownSignal {
         self.ended.clone()
     }
 

@@ -30,7 +30,7 @@ type Chunks = Pin<Box<dyn Stream<Item = io::Result<Frame<Bytes>>> + Send>>;
 pub(super) type FileBody = Either<Full<Bytes>, StreamBody<Chunks>>;
 
 /// The result of a path lookup.
-enum Found {
+enum PathMatch {
     File {
         file: File,
         facts: Metadata,
@@ -54,9 +54,9 @@ pub(super) async fn answer(root: &Path, request: &Request<Incoming>) -> Response
     let (root, slash) = (root.to_owned(), request.uri().path().ends_with('/'));
     let found = tokio::task::spawn_blocking(move || find(&root, &relative, slash)).await;
     match found.ok().and_then(Result::ok) {
-        Some(Found::File { file, facts, path }) => of_file(request, file, &facts, &path),
-        Some(Found::Listing(html)) => text(StatusCode::OK, html),
-        Some(Found::Below(place)) => {
+        Some(PathMatch::File { file, facts, path }) => of_file(request, file, &facts, &path),
+        Some(PathMatch::Listing(html)) => text(StatusCode::OK, html),
+        Some(PathMatch::Below(place)) => {
             let mut response = text(StatusCode::MOVED_PERMANENTLY, String::new());
             match place.parse() {
                 Ok(place) => drop(response.headers_mut().insert(LOCATION, place)),
@@ -64,7 +64,7 @@ pub(super) async fn answer(root: &Path, request: &Request<Incoming>) -> Response
             }
             response
         }
-        Some(Found::Nothing) | None => missing(),
+        Some(PathMatch::Nothing) | None => missing(),
     }
 }
 
@@ -91,20 +91,20 @@ fn relative(path: &str) -> Option<PathBuf> {
         .collect()
 }
 
-fn find(root: &Path, relative: &Path, slash: bool) -> io::Result<Found> {
+fn find(root: &Path, relative: &Path, slash: bool) -> io::Result<PathMatch> {
     let root = fs::canonicalize(root)?;
-    let Some(path) = inside(&root, &root.join(relative)) else { return Ok(Found::Nothing) };
+    let Some(path) = inside(&root, &root.join(relative)) else { return Ok(PathMatch::Nothing) };
     if fs::metadata(&path)?.is_file() {
-        return if slash { Ok(Found::Nothing) } else { open(path) };
+        return if slash { Ok(PathMatch::Nothing) } else { open(path) };
     }
     if !slash {
         let last = relative.file_name().unwrap_or_default().to_string_lossy();
-        return Ok(Found::Below(format!("{}/", homing_api::client::percent_encode(&last))));
+        return Ok(PathMatch::Below(format!("{}/", homing_api::client::percent_encode(&last))));
     }
     match inside(&root, &path.join("index.html")) {
         Some(index) if index.is_file() => open(index),
-        _ if path.is_dir() => Ok(Found::Listing(listing::html(&root, &path, relative)?)),
-        _ => Ok(Found::Nothing),
+        _ if path.is_dir() => Ok(PathMatch::Listing(listing::html(&root, &path, relative)?)),
+        _ => Ok(PathMatch::Nothing),
     }
 }
 
@@ -117,12 +117,12 @@ pub(super) fn inside(root: &Path, path: &Path) -> Option<PathBuf> {
 }
 
 /// Opens a resolved path. Fails if the file has since been replaced by a symbolic link.
-fn open(path: PathBuf) -> io::Result<Found> {
+fn open(path: PathBuf) -> io::Result<PathMatch> {
     // Do not block if the file has been replaced by a FIFO.
     let flags = nix::libc::O_NOFOLLOW | nix::libc::O_NONBLOCK;
     let file = OpenOptions::new().read(true).custom_flags(flags).open(&path)?;
     let facts = file.metadata()?;
-    Ok(if facts.is_file() { Found::File { file, facts, path } } else { Found::Nothing })
+    Ok(if facts.is_file() { PathMatch::File { file, facts, path } } else { PathMatch::Nothing })
 }
 
 fn of_file(

@@ -15,17 +15,17 @@ use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tracing::debug;
 
 use super::context::{Content, StreamContext};
+use super::detect::DetectedProtocol;
 use super::directory::{self, FileBody};
-use super::first::DetectedProtocol;
 use super::headers;
 use super::limits::{HEADER_BYTES_MAX, HEADER_TIMEOUT, HTTP2_PING, REQUESTS_MAX};
-use super::opened::Opened;
 use super::problem::problem;
+use super::replay::ReplayStream;
 
 type Body = Either<super::announced::UpstreamBody, FileBody>;
 
 /// Serves one connection until it closes, trust ends or the service is removed.
-pub(super) async fn serve(io: Opened, first: DetectedProtocol, context: Arc<StreamContext>) {
+pub(super) async fn serve(io: ReplayStream, first: DetectedProtocol, context: Arc<StreamContext>) {
     let ended = context.ended();
     let stopped = io.stream.send.stopped();
     let connection = connection(TokioIo::new(io), first, context);
@@ -42,7 +42,7 @@ pub(super) async fn serve(io: Opened, first: DetectedProtocol, context: Arc<Stre
 }
 
 async fn connection(
-    io: TokioIo<Opened>,
+    io: TokioIo<ReplayStream>,
     first: DetectedProtocol,
     context: Arc<StreamContext>,
 ) -> hyper::Result<()> {

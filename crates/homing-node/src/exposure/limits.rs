@@ -32,7 +32,7 @@ pub(super) const HEADER_BYTES_MAX: usize = 64 * 1_024;
 pub(super) const FIRST_LINE_BYTES_MAX: usize = 8 * 1_024;
 /// The timeout for request headers, including idle time between requests.
 pub(super) const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long to wait for the peer's first bytes before letting the target send a greeting.
+/// How long to wait for the peer's first bytes before letting the target send a banner.
 pub(super) const SILENCE: Duration = Duration::from_millis(100);
 /// The idle timeout of a raw stream. Shells and database pools can be idle for hours.
 pub(super) const IDLE_MAX: Duration = Duration::from_secs(24 * 3_600);

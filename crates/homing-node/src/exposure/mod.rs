@@ -12,17 +12,17 @@
 mod announced;
 mod connector;
 mod context;
+mod detect;
 mod directory;
 mod file;
-mod first;
 mod headers;
 mod http;
 mod limits;
 mod listing;
-mod opened;
 mod problem;
 mod process;
 mod proxy;
+mod replay;
 mod serve;
 #[cfg(test)]
 mod tests;
@@ -47,7 +47,7 @@ use crate::handle::AgentHandle;
 use crate::health::Health;
 use crate::home::Home;
 use crate::streams::Streams;
-use serve::Running;
+use serve::RunningService;
 
 /// The table of exposed services.
 #[derive(Debug)]
@@ -72,7 +72,7 @@ struct Exposure {
     entry: Entry,
     /// The ID of the guard that owns a temporary service.
     hold: Option<u64>,
-    running: Result<Running, ApiError>,
+    running: Result<RunningService, ApiError>,
 }
 
 impl Exposure {
@@ -165,7 +165,7 @@ impl Exposures {
         if let Some(view) = self.existing(&entry)? {
             return Ok(Exposed { schema: Schema::new(), changed: false, service: view });
         }
-        let running = Running::start(&self.agent, &self.streams, &entry)?;
+        let running = RunningService::start(&self.agent, &self.streams, &entry)?;
         if let Err(error) = self.save(Some(&entry), None) {
             running.stop(&self.streams).await;
             return Err(error);
@@ -183,7 +183,7 @@ impl Exposures {
             return Err(taken(&entry.name));
         }
         let (running, name) =
-            (Running::start(&self.agent, &self.streams, &entry)?, entry.name.clone());
+            (RunningService::start(&self.agent, &self.streams, &entry)?, entry.name.clone());
         let hold = self.next_hold.fetch_add(1, Ordering::Relaxed);
         // Create the guard first, so that a cancelled call cleans up.
         let held = HeldExposure { exposures: self.clone(), name, hold, runtime: Handle::current() };
@@ -263,7 +263,7 @@ impl Exposures {
         let entries: Vec<_> = self.table().values().map(|e| e.entry.clone()).collect();
         let mut failed = Vec::new();
         for entry in &entries {
-            let running = Running::start(&self.agent, &self.streams, entry);
+            let running = RunningService::start(&self.agent, &self.streams, entry);
             if let Err(error) = &running {
                 warn!(service = %entry.name, %error, "a service is not exposed");
                 failed.push(format!("{}: {error}", entry.name));
@@ -322,7 +322,7 @@ impl Exposures {
         }
     }
 
-    async fn insert(&self, entry: Entry, hold: Option<u64>, running: Running) -> Exposed {
+    async fn insert(&self, entry: Entry, hold: Option<u64>, running: RunningService) -> Exposed {
         let name = entry.name.clone();
         info!(service = %name, target = %entry.target, "exposed");
         let exposure = Exposure { entry, hold, running: Ok(running) };
@@ -352,7 +352,7 @@ fn view(exposure: &Exposure, advertised: &[Service]) -> ServiceView {
         listed: advertised.contains(&entry.name),
         kept: exposure.kept(),
         since: entry.since,
-        streams: running.as_ref().map_or(0, Running::streams),
+        streams: running.as_ref().map_or(0, RunningService::streams),
         error: running.as_ref().err().cloned(),
     }
 }

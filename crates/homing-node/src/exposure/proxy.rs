@@ -27,7 +27,7 @@ use url::Url;
 use super::announced::{AnnouncedPaths, UpstreamBody};
 use super::connector::{Connector, TargetAddress};
 use super::context::StreamContext;
-use super::first::PREFACE;
+use super::detect::PREFACE;
 use super::headers;
 use super::limits::{
     CONNECT_TIMEOUT, CONNECTIONS_MAX, HTTP2_PING, HTTP2_PROBE_TTL, IDLE_CONNECTIONS_MAX,
@@ -37,20 +37,20 @@ use super::problem::problem;
 use crate::shares::Shares;
 
 /// A request body with identity fields removed from its trailers.
-type Asked = MapFrame<Incoming, fn(Frame<Bytes>) -> Frame<Bytes>>;
+type RequestBody = MapFrame<Incoming, fn(Frame<Bytes>) -> Frame<Bytes>>;
 
 /// The target's response or an error response.
 pub(super) type Answer = Response<Either<UpstreamBody, Full<Bytes>>>;
 /// Resolves when trust ends or the service is removed.
-pub(super) type Ended = Shared<BoxFuture<'static, ()>>;
+pub(super) type ShutdownSignal = Shared<BoxFuture<'static, ()>>;
 
 /// An empty SETTINGS frame (RFC 9113 §6.5).
 const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
 
 /// A web server behind a service.
 pub(super) struct Proxy {
-    http1: Client<Connector, Asked>,
-    http2: Client<Connector, Asked>,
+    http1: Client<Connector, RequestBody>,
+    http2: Client<Connector, RequestBody>,
     /// The connector used to probe for HTTP/2.
     second: Connector,
     /// The probe's result and expiry, since the server behind a port can change.
@@ -332,7 +332,7 @@ fn same_machine(scheme: &Scheme, authority: &str, origin: String) -> Vec<String>
     }
 }
 
-fn client(connector: Connector, http2: bool) -> Client<Connector, Asked> {
+fn client(connector: Connector, http2: bool) -> Client<Connector, RequestBody> {
     let mut builder = Client::builder(TokioExecutor::new());
     builder
         .pool_timer(TokioTimer::new())

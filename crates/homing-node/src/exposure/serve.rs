@@ -14,12 +14,12 @@ use tracing::debug;
 
 use super::connector::{TargetAddress, TargetConnection};
 use super::context::{Content, Host, Permits, StreamContext};
+use super::detect::DetectedProtocol;
 use super::file::Entry;
-use super::first::DetectedProtocol;
 use super::headers::Identity;
 use super::limits::{HEADER_TIMEOUT, IDLE_MAX, SILENCE, STREAMS_MAX, STREAMS_PER_PEER_MAX};
-use super::opened::Opened;
 use super::proxy::Proxy;
+use super::replay::ReplayStream;
 use super::{http, process, protocol};
 use crate::handle::AgentHandle;
 use crate::reset::ResetCause;
@@ -31,13 +31,13 @@ const IDLE: &str = "the stream was idle for a day";
 
 /// A running service.
 #[derive(Debug)]
-pub(super) struct Running {
+pub(super) struct RunningService {
     stop: watch::Sender<bool>,
     accepting: JoinHandle<()>,
     open: Arc<Mutex<BTreeSet<u64>>>,
 }
 
-impl Running {
+impl RunningService {
     /// Starts accepting streams.
     ///
     /// # Errors
@@ -127,19 +127,19 @@ async fn serve(host: Arc<Host>, stream: Stream, place: Permits) {
         Content::Command { argv, cwd } => {
             process::serve(argv, cwd.as_deref(), stream, &context).await
         }
-        Content::Directory(_) => serve_http(Opened::new(stream), context).await,
+        Content::Directory(_) => serve_http(ReplayStream::new(stream), context).await,
         Content::Proxy(_) => match (host.entry.mode, &host.entry.target) {
             (Mode::Http, _) | (_, Target::Url { .. }) => {
-                serve_http(Opened::new(stream), context).await
+                serve_http(ReplayStream::new(stream), context).await
             }
-            (Mode::Tcp, _) => serve_bytes(Opened::new(stream), None, &context).await,
-            (Mode::Auto, _) => detect_protocol(Opened::new(stream), context).await,
+            (Mode::Tcp, _) => serve_bytes(ReplayStream::new(stream), None, &context).await,
+            (Mode::Auto, _) => detect_protocol(ReplayStream::new(stream), context).await,
         },
     }
 }
 
 /// Serves the stream as HTTP. Anything else gets a 400.
-async fn serve_http(mut opened: Opened, context: Arc<StreamContext>) {
+async fn serve_http(mut opened: ReplayStream, context: Arc<StreamContext>) {
     match timeout(HEADER_TIMEOUT, opened.first()).await {
         Ok(Ok(DetectedProtocol::Http2)) => {
             http::serve(opened, DetectedProtocol::Http2, context).await
@@ -150,7 +150,7 @@ async fn serve_http(mut opened: Opened, context: Arc<StreamContext>) {
 }
 
 /// Detects the protocol from the first bytes that either side sends.
-async fn detect_protocol(mut opened: Opened, context: Arc<StreamContext>) {
+async fn detect_protocol(mut opened: ReplayStream, context: Arc<StreamContext>) {
     let (first, local) = match timeout(SILENCE, opened.first()).await {
         Ok(first) => (first, None),
         Err(_) => {
@@ -159,7 +159,7 @@ async fn detect_protocol(mut opened: Opened, context: Arc<StreamContext>) {
             };
             let first = tokio::select! {
                 first = opened.first() => first,
-                web = local.is_http_greeting() => match web {
+                web = local.is_http_banner() => match web {
                     true => return serve_http(opened, context.clone()).await,
                     false => Ok(DetectedProtocol::Bytes),
                 },
@@ -177,20 +177,24 @@ async fn detect_protocol(mut opened: Opened, context: Arc<StreamContext>) {
 }
 
 /// Copies raw bytes between the stream and the target.
-async fn serve_bytes(opened: Opened, local: Option<TargetConnection>, context: &StreamContext) {
+async fn serve_bytes(
+    opened: ReplayStream,
+    local: Option<TargetConnection>,
+    context: &StreamContext,
+) {
     let local = match local {
         Some(local) => Some(local),
         None => reach(context).await,
     };
     let (stream, seen) = opened.into_parts();
-    let Some(TargetConnection { mut local, said }) = local else {
+    let Some(TargetConnection { mut local, received }) = local else {
         return stream.refuse(ResetCause::TargetDown, DOWN);
     };
     if local.write_all(&seen).await.is_err() {
         return stream.refuse(ResetCause::TargetDown, DOWN);
     }
     let idle = stream.idle_for(IDLE_MAX);
-    let mut carrying = pin!(stream.carry_over(local, said));
+    let mut carrying = pin!(stream.carry_over(local, received));
     let carried = tokio::select! {
         carried = &mut carrying => carried,
         () = idle => {

@@ -64,11 +64,11 @@ impl Monitor {
             let problems: Vec<_> = fleets.iter().filter_map(describe).collect();
             self.health.set(code, !problems.is_empty(), || problems.join("; "));
         };
-        report("fleet_membership_ended", &|fleet| match fleet.standing.as_ref()? {
+        report("fleet_membership_ended", &|fleet| match fleet.validity.as_ref()? {
             Ok(()) | Err(FleetError::Uncounted | FleetError::Left) => None,
             Err(error) => Some(error.to_string()),
         });
-        report("fleet_admission_pending", &|fleet| match fleet.standing.as_ref()? {
+        report("fleet_admission_pending", &|fleet| match fleet.validity.as_ref()? {
             Err(error @ FleetError::Uncounted) => Some(error.to_string()),
             _ => None,
         });
@@ -95,5 +95,5 @@ impl Monitor {
 }
 
 fn valid_membership(fleet: &FleetView) -> Option<&Membership> {
-    fleet.membership.as_ref().filter(|_| matches!(fleet.standing, Some(Ok(()))))
+    fleet.membership.as_ref().filter(|_| matches!(fleet.validity, Some(Ok(()))))
 }

@@ -26,7 +26,7 @@ pub(super) fn of_ledger(ledger: &Ledger, keyring: &Keyring) -> api::Fleet {
 }
 
 pub(crate) fn fleet(view: &FleetView, keyring: &Keyring, members: usize) -> api::Fleet {
-    let state = match &view.standing {
+    let state = match &view.validity {
         None | Some(Err(FleetError::Left | FleetError::UsedUp { .. })) => "not_member",
         Some(Ok(())) if lost_name(view).is_some() => "replaced",
         Some(Ok(())) => "member",

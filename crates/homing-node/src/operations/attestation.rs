@@ -9,7 +9,7 @@ use homing_api::peers::PeerSummary;
 use homing_api::{ApiError, Code, Schema, Stamp};
 use homing_base::Service;
 use homing_core::audit::entry::EvidenceVerdict;
-use homing_core::io::{AttestationCommand, AttestationView, Report, Standing};
+use homing_core::io::{AttestationCommand, AttestationView, EvidenceStatus, Report};
 
 use crate::events::summary;
 use crate::node::Node;
@@ -89,21 +89,23 @@ impl Node {
             true => verifier.published(stream, &record, requirement.as_ref()).await,
             false => verifier.challenge(Ok(stream), challenge.clone()).await?,
         };
-        let (standing, reason) = match findings.appraisal.check(requirement.as_ref()) {
-            Ok(()) => (Standing::Verified, findings.appraisal.summary(requirement.as_slice())),
-            Err(reason) => (Standing::Rejected(reason.clone()), reason),
+        let (status, reason) = match findings.appraisal.check(requirement.as_ref()) {
+            Ok(()) => {
+                (EvidenceStatus::Verified, findings.appraisal.summary(requirement.as_slice()))
+            }
+            Err(reason) => (EvidenceStatus::Rejected(reason.clone()), reason),
         };
         // The core logs only the verdicts that govern access.
         if request.published || request.require.is_some() {
             let reason = format!("{reason} (one-off check)");
             let entry =
-                EvidenceVerdict::attestation(peer, findings.digest, standing.label(), &reason);
-            verifier.tell(AttestationCommand::Log(entry)).await?;
+                EvidenceVerdict::attestation(peer, findings.digest, status.label(), &reason);
+            verifier.send_command(AttestationCommand::Log(entry)).await?;
         }
         let report =
             Some(Report { challenge, digest: findings.digest, appraisal: findings.appraisal });
         let required = requirement.into_iter().collect();
-        let view = AttestationView { peer, standing, reason, required, report, expires: None };
+        let view = AttestationView { peer, status, reason, required, report, expires: None };
         let verdict = verdict_of(self.summary(peer).await?, view);
         Ok(AttestedPeer {
             schema: Schema::new(),
@@ -116,11 +118,11 @@ impl Node {
 fn verdict_of(peer: PeerSummary, view: AttestationView) -> PeerAttestation {
     PeerAttestation {
         peer,
-        state: match view.standing {
-            Standing::Unchecked => VerdictState::Unchecked,
-            Standing::Verified => VerdictState::Verified,
-            Standing::Rejected(_) => VerdictState::Rejected,
-            Standing::Expired => VerdictState::Expired,
+        state: match view.status {
+            EvidenceStatus::Unchecked => VerdictState::Unchecked,
+            EvidenceStatus::Verified => VerdictState::Verified,
+            EvidenceStatus::Rejected(_) => VerdictState::Rejected,
+            EvidenceStatus::Expired => VerdictState::Expired,
         },
         reason: view.reason,
         required: view.required,

@@ -166,7 +166,7 @@ impl Node {
     async fn known_agent(&self, what: &str, members: &Members) -> Result<PeerView, ApiError> {
         let (now, reference) = (self.now(), peer_ref(what)?);
         let found = self.query(move |agent| {
-            agent.meaning(now, &reference).map(|id| {
+            agent.resolve_locally(now, &reference).map(|id| {
                 let mut view = agent.peer(now, id);
                 view.record = view.record.take().or_else(|| agent.gossiped(&id).cloned());
                 view

@@ -73,14 +73,14 @@ impl Node {
             // This fails for the agent's own ticket.
             let _ = self.shared.agent.raw_command(Command::AddPeer(hint)).await?;
         }
-        let is_counted = |f: &FleetView| !matches!(f.standing, Some(Err(FleetError::Uncounted)));
+        let is_counted = |f: &FleetView| !matches!(f.validity, Some(Err(FleetError::Uncounted)));
         self.wait_for_fleet(id, COUNT_TIMEOUT, &is_counted).await?;
         let is_settled = |f: &FleetView| {
             let is_alone = f.peers == 0 && (f.administered || !has_route);
-            f.synced > 0 || is_alone || !matches!(f.standing, Some(Ok(())))
+            f.synced > 0 || is_alone || !matches!(f.validity, Some(Ok(())))
         };
         let fleet = self.wait_for_fleet(id, SYNC_TIMEOUT, &is_settled).await?;
-        if let Some(Err(error)) = &fleet.standing {
+        if let Some(Err(error)) = &fleet.validity {
             return Err(problem::of_membership(fleet.ledger.name(), error));
         }
         // Fetching the roster at every join would cost a large fleet quadratic traffic.

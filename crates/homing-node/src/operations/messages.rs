@@ -263,7 +263,7 @@ impl Node {
         let Some(text) = from else { return Ok(None) };
         let reference = peer_ref(text)?;
         let now = self.now();
-        let found = self.query(move |agent| agent.meaning(now, &reference)).await?;
+        let found = self.query(move |agent| agent.resolve_locally(now, &reference)).await?;
         let now = self.now().wall;
         found.map(Some).map_err(|failure| crate::problem::of_failure(text, &failure, now))
     }

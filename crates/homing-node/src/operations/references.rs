@@ -13,7 +13,7 @@ use homing_api::{ApiError, Code, Schema, Stamp};
 use homing_base::reference::content_path;
 use homing_base::{IpnsName, NodeId, Reference, ReferenceName};
 use homing_core::dht::Mode;
-use homing_core::dht::setting::SETTING_NAME;
+use homing_core::dht::mode::SETTING_NAME;
 use homing_core::io::{ReferenceCommand, ReferenceKey, ReferenceView};
 use homing_core::{Answer, Command};
 
@@ -349,7 +349,7 @@ impl Node {
         }
         let known = peer.clone();
         let now = self.now();
-        if let Ok(id) = self.query(move |agent| agent.meaning(now, &known)).await? {
+        if let Ok(id) = self.query(move |agent| agent.resolve_locally(now, &known)).await? {
             return Ok(id);
         }
         let command = Command::Resolve { peer, timeout: OWNER_LOOKUP_TIMEOUT };

@@ -194,7 +194,7 @@ impl Node {
         }
         let found = self
             .query(move |agent| {
-                agent.meaning(now, &reference).map(|peer| {
+                agent.resolve_locally(now, &reference).map(|peer| {
                     let is_member = || {
                         peer != agent.node_id() && !shared_memberships(agent, now, peer).is_empty()
                     };

@@ -48,7 +48,7 @@ pub(super) async fn run(
                             Err(_) => look.reset_immediately(),
                         }
                     }
-                    registry.hear_all(batch).await;
+                    registry.ingest_all(batch).await;
                 }
                 Err(RecvError::Lagged(_)) => look.reset_immediately(),
                 Err(RecvError::Closed) => return,
@@ -70,17 +70,17 @@ pub(super) async fn run(
 
 async fn own(agent: &AgentHandle, registry: &Registry) {
     if let Ok(Some(record)) = agent.query(|agent| agent.own_record().cloned()).await {
-        registry.hear(record, Source::Registered).await;
+        registry.ingest(record, Source::Registered).await;
     }
 }
 
 async fn everything(agent: &AgentHandle, registry: &Registry) {
     own(agent, registry).await;
-    registry.hear_all(peers(agent).await).await;
+    registry.ingest_all(peers(agent).await).await;
     let mut after = None;
     while let Some(page) = gossiped(agent, after).await {
         after = page.last().map(Record::node_id);
-        registry.hear_all(page).await;
+        registry.ingest_all(page).await;
     }
 }
 

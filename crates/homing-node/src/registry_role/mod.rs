@@ -35,7 +35,7 @@ pub(crate) use feed::{Updates, known};
 pub(crate) use network::NodeNetwork;
 
 /// A registry whose database and port are open but which is not serving yet.
-pub(crate) struct Prepared {
+pub(crate) struct BoundRegistry {
     listener: TcpListener,
     storage: Arc<dyn Storage>,
     wanted: RegistryConfig,
@@ -54,7 +54,7 @@ impl RegistryRole {
     pub(crate) async fn prepare(
         wanted: &RegistryConfig,
         home: &Home,
-    ) -> Result<(Self, Prepared), RegistryStartError> {
+    ) -> Result<(Self, BoundRegistry), RegistryStartError> {
         let storage: Arc<dyn Storage> = match &wanted.database {
             RegistryDatabase::Embedded => {
                 let _ = crate::home::private_database(&home.registry());
@@ -74,7 +74,7 @@ impl RegistryRole {
             RegistryDatabase::Embedded => home.registry().display().to_string(),
             RegistryDatabase::Postgres(url) => without_password(url),
         };
-        let prepared = Prepared { listener, storage, wanted: wanted.clone() };
+        let prepared = BoundRegistry { listener, storage, wanted: wanted.clone() };
         Ok((Self { listen, public_url, database, registry: OnceLock::new() }, prepared))
     }
 
@@ -97,7 +97,7 @@ impl RegistryRole {
     }
 }
 
-impl Prepared {
+impl BoundRegistry {
     /// Serves requests until the node stops.
     pub(crate) fn serve(
         self,

@@ -16,7 +16,7 @@ const WAIT_FIRST: Duration = Duration::from_millis(100);
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
-pub(crate) struct Deferred {
+pub(crate) struct DeferredWrite {
     waiting: Option<Write>,
     /// The time of the last deferred write.
     written: Option<Mono>,
@@ -24,7 +24,7 @@ pub(crate) struct Deferred {
     wait: Duration,
 }
 
-impl Deferred {
+impl DeferredWrite {
     /// Holds back deferrable writes and returns the batch to commit now.
     pub(crate) fn sort(&mut self, batch: Batch, now: Mono) -> Batch {
         let (may_wait, mut urgent): (Batch, Batch) =
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn contacts_alone_are_written_soon_at_first_and_once_a_minute_in_the_end() {
-        let mut deferred = Deferred::default();
+        let mut deferred = DeferredWrite::default();
         let mut written = Vec::new();
         for second in 0..300 {
             assert!(deferred.sort(vec![contacts()], at(second)).is_empty());
@@ -90,7 +90,7 @@ mod tests {
 
     #[test]
     fn an_urgent_write_also_flushes_the_contacts() {
-        let mut deferred = Deferred::default();
+        let mut deferred = DeferredWrite::default();
         deferred.sort(vec![contacts()], at(0));
         assert_eq!(deferred.take_due(at(0)).len(), 1);
         assert_eq!(deferred.sort(vec![promise()], at(1)), vec![promise()]);

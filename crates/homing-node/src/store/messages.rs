@@ -4,7 +4,7 @@
 
 use homing_base::{MessageId, NodeId, Wall, cbor};
 use homing_core::io::{
-    FileSource, Incoming, MessageWrite, Outgoing, Parcel, Seen, StoredMessages, Verdict,
+    Envelope, FileSource, Incoming, MessageWrite, Outgoing, StoredMessages, StoredReceipt, Verdict,
 };
 use homing_core::messages::limits::BATCH_BYTES_MAX;
 use homing_core::messages::wire::is_well_formed;
@@ -45,7 +45,7 @@ pub(super) fn write(t: &Transaction<'_>, write: &MessageWrite) -> rusqlite::Resu
             ],
         ),
         MessageWrite::ForgetIncoming(number) => forget("inbox", *number),
-        MessageWrite::Seen(Seen { number, from, id, verdict }) => run(
+        MessageWrite::Seen(StoredReceipt { number, from, id, verdict }) => run(
             t,
             "INSERT OR REPLACE INTO seen VALUES (?1, ?2, ?3, ?4)",
             params![signed(*number), from.0, id.0, cbor::encode(verdict)],
@@ -118,17 +118,17 @@ fn outgoing_of(row: &Row<'_>) -> Option<Outgoing> {
     })
 }
 
-fn seen_of(row: &Row<'_>) -> Option<Seen> {
+fn seen_of(row: &Row<'_>) -> Option<StoredReceipt> {
     let verdict: Vec<u8> = row.get(3).ok()?;
     let verdict: Verdict = cbor::decode(&verdict, 8).ok()?;
     let id = MessageId(row.get(2).ok()?);
     let from: NodeId = id_of(row, 1)?;
-    Some(Seen { number: number_of(row, 0)?, from, id, verdict })
+    Some(StoredReceipt { number: number_of(row, 0)?, from, id, verdict })
 }
 
-fn parcel_of(row: &Row<'_>, column: usize) -> Option<Parcel> {
+fn parcel_of(row: &Row<'_>, column: usize) -> Option<Envelope> {
     let bytes: Vec<u8> = row.get(column).ok()?;
-    let parcel: Parcel = cbor::decode(&bytes, BATCH_BYTES_MAX).ok()?;
+    let parcel: Envelope = cbor::decode(&bytes, BATCH_BYTES_MAX).ok()?;
     is_well_formed(&parcel).then_some(parcel)
 }
 

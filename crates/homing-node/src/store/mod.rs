@@ -34,7 +34,7 @@ use rusqlite::Connection;
 use tokio::sync::{mpsc, oneshot};
 
 pub use check::{verify, verify_pages};
-pub(crate) use deferred::Deferred;
+pub(crate) use deferred::DeferredWrite;
 pub use error::StoreError;
 pub(crate) use error::{remedy, unsaved};
 pub use load::Contents;

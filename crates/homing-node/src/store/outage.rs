@@ -43,14 +43,14 @@ pub(crate) struct Outage {
     /// The latest write to each row, with its position in the original order.
     writes: BTreeMap<String, (u64, Write)>,
     next_position: u64,
-    unsaved: Unsaved,
+    unsaved: UnsavedWrites,
     messages: Vec<(LinkId, Message)>,
     audit_entries: Vec<Output>,
 }
 
 /// An index of the unsaved writes that peers must not learn about yet.
 #[derive(Debug, Default)]
-struct Unsaved {
+struct UnsavedWrites {
     messages: BTreeSet<MessageId>,
     statements: BTreeMap<(NodeId, NodeId), Vec<u8>>,
     /// Public keys of this agent's references that have a new value.
@@ -68,7 +68,7 @@ impl Outage {
             since: now,
             writes: BTreeMap::new(),
             next_position: 0,
-            unsaved: Unsaved::default(),
+            unsaved: UnsavedWrites::default(),
             messages: Vec::new(),
             audit_entries: Vec::new(),
         }
@@ -138,7 +138,7 @@ impl Outage {
     }
 }
 
-impl Unsaved {
+impl UnsavedWrites {
     fn add(&mut self, write: &Write) {
         match write {
             Write::Statement(s) => {
@@ -171,7 +171,7 @@ impl Unsaved {
                 _ => false,
             },
             Message::Reference(bytes) => match notes::decode(bytes) {
-                Ok(ReferenceMessage::Held(held)) => self.kept_references.contains(&held.key),
+                Ok(ReferenceMessage::Receipt(held)) => self.kept_references.contains(&held.key),
                 _ => self.has_reference(bytes),
             },
             Message::Dht(bytes) => self.has_reference(bytes),

@@ -1,7 +1,7 @@
 //! Tables for cosigned audit log heads and evidence of forks. The core verifies them on load.
 
 use homing_core::audit::Hash;
-use homing_core::audit::witness::{Fork, Held, WitnessWrite};
+use homing_core::audit::witness::{Fork, StoredCheckpoint, WitnessWrite};
 use rusqlite::{Connection, Transaction, params};
 
 use super::sql::{rows, run};
@@ -32,9 +32,9 @@ pub(super) fn write(t: &Transaction<'_>, write: &WitnessWrite) -> rusqlite::Resu
 pub(super) fn load(
     connection: &Connection,
     damaged: &mut usize,
-) -> rusqlite::Result<(Vec<Held>, Vec<Fork>)> {
+) -> rusqlite::Result<(Vec<StoredCheckpoint>, Vec<Fork>)> {
     let heads = rows(connection, "SELECT delegation, note FROM audit_heads", damaged, |row| {
-        Some(Held { delegation: row.get(0).ok()?, note: row.get(1).ok()? })
+        Some(StoredCheckpoint { delegation: row.get(0).ok()?, note: row.get(1).ok()? })
     })?;
     let sql = "SELECT delegation, first, second FROM audit_forks";
     let forks = rows(connection, sql, damaged, |row| {

@@ -26,7 +26,7 @@ pub(super) async fn run(shared: Arc<Shared>, dial: DialId, target: DialTarget) {
         Err(_) => DialError::Unreachable("no answer".into()),
     };
     forget_back_off(&shared, &target);
-    shared.tell(TransportEvent::Input(Input::DialFailed { dial, error })).await;
+    shared.emit(TransportEvent::Input(Input::DialFailed { dial, error })).await;
 }
 
 /// Resets iroh's backoff (up to 16 s) for a failed target's relays. Skips relays in use, where a

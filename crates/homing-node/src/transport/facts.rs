@@ -59,7 +59,7 @@ async fn watch(shared: Arc<Shared>, publish_direct: bool, own: Option<IpAddr>) {
     let mut reached = shared.reached.subscribe();
     let mut mapping = MappingWatch::default();
     let first = shared.facts.borrow().clone();
-    if !shared.tell(TransportEvent::Input(Input::Endpoint(Box::new(first)))).await {
+    if !shared.emit(TransportEvent::Input(Input::Endpoint(Box::new(first)))).await {
         return;
     }
     loop {
@@ -84,7 +84,7 @@ async fn watch(shared: Arc<Shared>, publish_direct: bool, own: Option<IpAddr>) {
         };
         if facts != *shared.facts.borrow() {
             shared.facts.send_replace(facts.clone());
-            if !shared.tell(TransportEvent::Input(Input::Endpoint(Box::new(facts)))).await {
+            if !shared.emit(TransportEvent::Input(Input::Endpoint(Box::new(facts)))).await {
                 return;
             }
         }

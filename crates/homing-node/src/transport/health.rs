@@ -36,7 +36,7 @@ use super::types::TransportEvent;
 /// Failed probes in a row that make a relay *down*.
 const FAILURES_MAX: u32 = 2;
 /// Probes answered while iroh is not connected, before the connection is renewed.
-const PATIENCE_PROBES: u32 = 2;
+const PROBES_BEFORE_RECONNECT: u32 = 2;
 /// How long a relay that has denied access may take to answer the next attempt.
 const VERDICT_TIMEOUT: Duration = Duration::from_secs(10);
 const VERDICT_POLL: Duration = Duration::from_millis(50);
@@ -167,7 +167,7 @@ impl RelayMonitor {
         match home_status {
             HomeStatus::Connected => {
                 self.denied = false;
-                self.come_up().await;
+                self.on_reachable().await;
             }
             HomeStatus::Denied(reason) if passes.choose(&self.relay, &reason) => {
                 self.retry_access().await
@@ -183,7 +183,7 @@ impl RelayMonitor {
             HomeStatus::NotHome if self.is_replaced() => {
                 sleep(PROBE_DENIED_REPLACED).await;
                 self.denied = false;
-                self.come_up().await;
+                self.on_reachable().await;
             }
             HomeStatus::NotHome | HomeStatus::Waiting => {}
         }
@@ -216,10 +216,10 @@ impl RelayMonitor {
     async fn on_answer(&mut self, home_status: &HomeStatus, down: bool) {
         self.failures = 0;
         if down {
-            return self.come_up().await;
+            return self.on_reachable().await;
         }
         self.waiting = if *home_status == HomeStatus::Waiting { self.waiting + 1 } else { 0 };
-        if self.waiting > PATIENCE_PROBES {
+        if self.waiting > PROBES_BEFORE_RECONNECT {
             self.waiting = 0;
             self.renew().await;
         }
@@ -300,15 +300,15 @@ impl RelayMonitor {
         self.shared.health.down().insert(self.relay.clone(), error.clone());
         self.settle().await;
         let relay = self.relay.clone();
-        self.shared.tell(TransportEvent::RelayDown { relay, error }).await;
+        self.shared.emit(TransportEvent::RelayDown { relay, error }).await;
     }
 
-    async fn come_up(&self) {
+    async fn on_reachable(&self) {
         self.shared.health.down().remove(&self.relay);
         if self.settle().await == 0 {
             self.renew().await;
         }
-        self.shared.tell(TransportEvent::RelayUp { relay: self.relay.clone() }).await;
+        self.shared.emit(TransportEvent::RelayUp { relay: self.relay.clone() }).await;
     }
 
     /// Updates iroh's relay map and returns the number of relays restored.

@@ -169,7 +169,7 @@ pub(super) fn close_now(connection: &Connection, reason: ByeReason) {
 
 async fn read(shared: Arc<Shared>, up: LinkUp, connection: Connection, mut recv: RecvStream) {
     let link = up.link;
-    let mut listening = shared.tell(TransportEvent::Input(Input::LinkUp(up))).await;
+    let mut listening = shared.emit(TransportEvent::Input(Input::LinkUp(up))).await;
     let mut end = String::from("the peer finished");
     while listening {
         let input = match frame(&mut recv).await {
@@ -186,7 +186,7 @@ async fn read(shared: Arc<Shared>, up: LinkUp, connection: Connection, mut recv:
             },
             Ok(None) => break,
             Err(FrameError::TooLong) => {
-                shared.tell(TransportEvent::Input(Input::Garbage { link })).await;
+                shared.emit(TransportEvent::Input(Input::Garbage { link })).await;
                 close_now(&connection, ByeReason::Protocol);
                 end = "the peer sent an oversized message".into();
                 break;
@@ -196,11 +196,11 @@ async fn read(shared: Arc<Shared>, up: LinkUp, connection: Connection, mut recv:
                 break;
             }
         };
-        listening = shared.tell(TransportEvent::Input(input)).await;
+        listening = shared.emit(TransportEvent::Input(input)).await;
     }
     shared.links.table().remove(&link);
     close_now(&connection, ByeReason::Idle);
-    shared.tell(TransportEvent::Input(Input::LinkDown { link, reason: end })).await;
+    shared.emit(TransportEvent::Input(Input::LinkDown { link, reason: end })).await;
 }
 
 enum FrameError {

@@ -33,7 +33,7 @@ const GROUPS: u32 = 0x1 | 0x10 | 0x40 | 0x100 | 0x400;
 /// The netlink buffer size. Truncation is harmless because the content is ignored.
 const NEWS_BYTES: usize = 4_096;
 /// Documentation addresses (RFC 5737, RFC 3849) stand for "somewhere on the internet".
-const SOMEWHERE: [SocketAddr; 2] = [
+const ROUTE_PROBES: [SocketAddr; 2] = [
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9),
     SocketAddr::new(IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)), 9),
 ];
@@ -64,7 +64,7 @@ pub(super) async fn run(shared: Arc<Shared>, notifier: watch::Sender<Option<Chan
     let mut moved = std::pin::pin!(sleep(STACK_MOVES));
     loop {
         tokio::select! {
-            heard = hear(news.as_ref()) => {
+            heard = next_notification(news.as_ref()) => {
                 if let Err(error) = heard {
                     // The state is read again below, so lost notifications do not matter.
                     tracing::debug!(%error, "missed network change notifications");
@@ -82,7 +82,7 @@ pub(super) async fn run(shared: Arc<Shared>, notifier: watch::Sender<Option<Chan
             }
             () = &mut moved, if moving => {
                 moving = false;
-                shared.tell(TransportEvent::NetworkChanged).await;
+                shared.emit(TransportEvent::NetworkChanged).await;
             }
             _ = tick.tick() => {
                 let now = Clocks::read();
@@ -111,7 +111,7 @@ impl NetworkState {
             .filter(|i| i.flags.contains(up) && !i.flags.contains(InterfaceFlags::IFF_LOOPBACK))
             .filter(|i| i.address.as_ref().is_some_and(is_configured));
         Self {
-            sources: SOMEWHERE.map(source),
+            sources: ROUTE_PROBES.map(source),
             running: running.map(|i| i.interface_name).collect(),
         }
     }
@@ -134,7 +134,7 @@ fn is_configured(address: &SockaddrStorage) -> bool {
 
 /// Returns the source address of the default IPv4 route, if there is one.
 pub(crate) fn own_v4() -> Option<IpAddr> {
-    SOMEWHERE.into_iter().filter(SocketAddr::is_ipv4).find_map(source)
+    ROUTE_PROBES.into_iter().filter(SocketAddr::is_ipv4).find_map(source)
 }
 
 /// Returns the source address for packets to `there`, or `None` if there is no route.
@@ -173,7 +173,7 @@ fn listen() -> io::Result<UdpSocket> {
 }
 
 /// Waits for a notification and drains the socket.
-async fn hear(news: Option<&UdpSocket>) -> io::Result<()> {
+async fn next_notification(news: Option<&UdpSocket>) -> io::Result<()> {
     let Some(news) = news else { return std::future::pending().await };
     news.readable().await?;
     let mut buffer = [0; NEWS_BYTES];

@@ -31,7 +31,7 @@ pub(super) struct Shared {
 
 impl Shared {
     /// Sends an event, waiting if the queue is full. Returns `false` if the receiver is gone.
-    pub(super) async fn tell(&self, event: TransportEvent) -> bool {
+    pub(super) async fn emit(&self, event: TransportEvent) -> bool {
         self.events.send(event).await.is_ok()
     }
 }

@@ -199,7 +199,7 @@ async fn read_header(
     match header.ok().and_then(Result::ok).map(|bytes| StreamHeader::decode(&bytes)) {
         Some(Ok(header)) => {
             let stream = IncomingStream::new(endpoint, header, connection, (send, recv));
-            shared.tell(TransportEvent::Stream(stream)).await;
+            shared.emit(TransportEvent::Stream(stream)).await;
         }
         _ => {
             send.reset(RESET_REFUSED).ok();

@@ -57,7 +57,7 @@ pub(super) fn datagrams(
 
 /// The reassembly buffer.
 #[derive(Debug, Default)]
-pub(super) struct Halves {
+pub(super) struct Fragments {
     waiting: VecDeque<(u8, u16, Bytes)>,
 }
 
@@ -72,7 +72,7 @@ pub(super) enum Reassembly {
     Unknown,
 }
 
-impl Halves {
+impl Fragments {
     pub(super) fn take(&mut self, datagram: &Bytes) -> Reassembly {
         match datagram.first() {
             Some(&WHOLE) => Reassembly::Packet(datagram.slice(1..)),
@@ -126,7 +126,7 @@ mod tests {
             let second = second.unwrap();
             assert!(first.len() <= 1_162 && second.len() <= 1_162);
             for (one, two) in [(&first, &second), (&second, &first)] {
-                let mut halves = Halves::default();
+                let mut halves = Fragments::default();
                 assert_eq!(halves.take(one), Reassembly::Half);
                 assert_eq!(halves.take(two), Reassembly::Packet(packet.to_vec().into()));
                 assert!(halves.waiting.is_empty());
@@ -136,7 +136,7 @@ mod tests {
 
     #[test]
     fn fragments_are_bounded_and_unknown_frames_ignored() {
-        let mut halves = Halves::default();
+        let mut halves = Fragments::default();
         for id in 0..1_000_u16 {
             let half = [&[FIRST][..], &id.to_be_bytes(), b"x"].concat();
             assert_eq!(halves.take(&half.into()), Reassembly::Half);

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tun_rs::{GROTable, VIRTIO_NET_HDR_LEN};
 
 use super::counts::Drop;
-use super::frame::{Halves, Reassembly};
+use super::frame::{Fragments, Reassembly};
 use super::{Interface, limits, packet};
 use crate::streams::{Listener, Stream};
 
@@ -38,7 +38,7 @@ struct Ingress {
     peer: Ipv6Addr,
     /// The transport's UDP ports, which tunnelled packets must not reach.
     ports: Arc<[u16]>,
-    halves: Halves,
+    halves: Fragments,
     gro: GROTable,
     buffers: Vec<Vec<u8>>,
 }
@@ -49,7 +49,7 @@ impl Ingress {
             interface,
             peer: Address::of(&peer).ip(),
             ports,
-            halves: Halves::default(),
+            halves: Fragments::default(),
             gro: GROTable::default(),
             buffers: Vec::new(),
         }

@@ -76,7 +76,7 @@ impl Queue {
 }
 
 /// How a flow ended.
-struct Ended {
+struct FlowEnd {
     peer: Address,
     /// The reason and duration of a backoff. Without one, the next packet retries.
     because: Option<(Unreachable, Duration)>,
@@ -88,7 +88,7 @@ pub(super) struct Outgoing {
     dialer: Dialer,
     clock: Clock,
     flows: BTreeMap<Address, Flow>,
-    courses: JoinSet<Ended>,
+    flow_tasks: JoinSet<FlowEnd>,
     /// UDP ports of the transport.
     ports: Vec<u16>,
     errors: (u64, u32),
@@ -101,7 +101,7 @@ impl Outgoing {
             dialer: dialer.clone(),
             clock: dialer.agent.clock,
             flows: BTreeMap::new(),
-            courses: JoinSet::new(),
+            flow_tasks: JoinSet::new(),
             ports,
             errors: (0, 0),
         }
@@ -116,7 +116,7 @@ impl Outgoing {
             let read = interface.device.recv_multiple(&mut raw, &mut packets, &mut sizes, 0);
             let read = tokio::select! {
                 read = read => read,
-                Some(ended) = self.courses.join_next() => {
+                Some(ended) = self.flow_tasks.join_next() => {
                     if let Ok(ended) = ended {
                         self.on_end(ended).await;
                     }
@@ -213,18 +213,18 @@ impl Outgoing {
             queue: queue.clone(),
         };
         let (clock, began) = (self.clock, self.clock.mono());
-        self.courses.spawn(async move {
+        self.flow_tasks.spawn(async move {
             let because = flow_task.run().await;
             // Back off after a flow that ends immediately, to avoid a busy loop.
             let brief = clock.mono().since(began) < limits::FAILURE_LASTS;
             let failed = Some((Unreachable::Address, limits::FAILURE_LASTS)).filter(|_| brief);
-            Ended { peer, because: because.or(failed) }
+            FlowEnd { peer, because: because.or(failed) }
         });
         self.flows.insert(peer, Flow { queue, closed: None });
         true
     }
 
-    async fn on_end(&mut self, Ended { peer, because }: Ended) {
+    async fn on_end(&mut self, FlowEnd { peer, because }: FlowEnd) {
         let Some(flow) = self.flows.get_mut(&peer) else { return };
         let waiting = flow.queue.clear();
         match because {
@@ -277,7 +277,7 @@ impl FlowTask {
             Ok(stream) => stream,
             Err(error) => {
                 debug!(peer = %self.peer.fmt_short(), %error, "no route for packets");
-                return Some(meaning(&error));
+                return Some(icmp_error(&error));
             }
         };
         let connection = stream.connection();
@@ -297,7 +297,8 @@ impl FlowTask {
         let dialer = &self.dialer;
         let reference = PeerRef::Address(self.peer);
         let now = dialer.agent.clock.now();
-        let id = dialer.agent.query(move |agent| agent.meaning(now, &reference).ok()).await?;
+        let id =
+            dialer.agent.query(move |agent| agent.resolve_locally(now, &reference).ok()).await?;
         let id = id.ok_or_else(|| {
             ApiError::new(Code::PeerNotTrusted, format!("{} is not a trusted peer", self.peer))
         })?;
@@ -351,7 +352,7 @@ impl FlowTask {
 }
 
 /// Maps an error to an ICMPv6 code and a backoff.
-fn meaning(error: &ApiError) -> (Unreachable, Duration) {
+fn icmp_error(error: &ApiError) -> (Unreachable, Duration) {
     match error.code {
         code if code.denies_access() => (Unreachable::Prohibited, limits::REFUSAL_LASTS),
         Code::NoSuchService => (Unreachable::Address, limits::REFUSAL_LASTS),

@@ -239,15 +239,15 @@ async fn a_server_that_speaks_first_is_heard_from_its_first_byte() {
     expose(&a, listener.local_addr().unwrap().port(), "mail", Mode::Auto).await;
     let mut stream = open(&b, &a, "mail").await;
     let (mut server, _) = listener.accept().await.unwrap();
-    // The greeting starts like an HTTP/2 SETTINGS frame.
+    // The banner starts like an HTTP/2 SETTINGS frame.
     for piece in [&b"\0\0"[..], b"\x12\x04", b"220 ready"] {
         server.write_all(piece).await.unwrap();
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     stream.write_all(b"EHLO").await.unwrap();
-    let (mut greeting, mut answer) = ([0; 13], [0; 4]);
-    stream.read_exact(&mut greeting).await.unwrap();
-    assert_eq!(&greeting, b"\0\0\x12\x04220 ready");
+    let (mut banner, mut answer) = ([0; 13], [0; 4]);
+    stream.read_exact(&mut banner).await.unwrap();
+    assert_eq!(&banner, b"\0\0\x12\x04220 ready");
     server.read_exact(&mut answer).await.unwrap();
     assert_eq!(&answer, b"EHLO");
 }

@@ -27,8 +27,8 @@ impl Gate {
         let count = tunnels.clone();
         tokio::spawn(async move {
             loop {
-                let (guest, _) = listener.accept().await.unwrap();
-                tokio::spawn(serve(guest, count.clone()));
+                let (client, _) = listener.accept().await.unwrap();
+                tokio::spawn(serve(client, count.clone()));
             }
         });
         Self { port, tunnels }
@@ -39,10 +39,10 @@ impl Gate {
     }
 }
 
-async fn serve(mut guest: TcpStream, tunnels: Arc<AtomicUsize>) {
+async fn serve(mut client: TcpStream, tunnels: Arc<AtomicUsize>) {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
-        if guest.read_buf(&mut head).await.unwrap_or(0) == 0 {
+        if client.read_buf(&mut head).await.unwrap_or(0) == 0 {
             return;
         }
     }
@@ -50,12 +50,12 @@ async fn serve(mut guest: TcpStream, tunnels: Arc<AtomicUsize>) {
     let target = head.split(' ').nth(1).unwrap().to_owned();
     if !head.to_ascii_lowercase().contains(&format!("authorization: {EXPECTED}").to_lowercase()) {
         let refusal = b"HTTP/1.1 407 Proxy Authentication Required\r\ncontent-length: 0\r\n\r\n";
-        return guest.write_all(refusal).await.unwrap();
+        return client.write_all(refusal).await.unwrap();
     }
     let Ok(mut relay) = TcpStream::connect(&target).await else { return };
     tunnels.fetch_add(1, Ordering::Relaxed);
-    guest.write_all(b"HTTP/1.1 200 Connection established\r\n\r\n").await.unwrap();
-    copy_bidirectional(&mut guest, &mut relay).await.ok();
+    client.write_all(b"HTTP/1.1 200 Connection established\r\n\r\n").await.unwrap();
+    copy_bidirectional(&mut client, &mut relay).await.ok();
 }
 
 async fn behind(relay: &Relay, proxy: Proxy) -> Peer {

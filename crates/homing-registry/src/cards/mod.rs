@@ -22,7 +22,7 @@ pub mod signature;
 pub mod target;
 pub mod wire;
 
-pub use fetch::{FetchError, Fetched, Fetcher, FetcherConfig};
+pub use fetch::{FetchError, FetchedDocument, Fetcher, FetcherConfig};
 use serde_json::{Map, Value};
 use sha2::{Digest, Sha256};
 

@@ -25,7 +25,7 @@ const MEMBER_CACHE_MS: u64 = 1_000;
 
 /// A serialised entity.
 #[derive(Debug)]
-pub(super) struct Rendered {
+pub(super) struct RenderedEntity {
     pub(super) node_id: NodeId,
     /// The JSON object without its closing brace, so that `found` can be appended.
     pub(super) json: Bytes,
@@ -41,7 +41,7 @@ pub(super) struct Rendered {
     valid_until: Wall,
 }
 
-impl Rendered {
+impl RenderedEntity {
     pub(super) fn of(entity: &Entity, now: Now, fleets: Vec<MembershipView>) -> Self {
         let view = EntityView { fleets, ..EntityView::of(entity, now) };
         let mut json = serde_json::to_vec(&view).expect("plain values serialise");
@@ -83,7 +83,7 @@ pub(super) struct Answers {
 
 #[derive(Default)]
 struct CachedResponse {
-    by_key: HashMap<String, Arc<Rendered>>,
+    by_key: HashMap<String, Arc<RenderedEntity>>,
     keys: HashMap<NodeId, Vec<String>>,
     /// Cache keys by name, invalidated when another agent claims the name.
     names: HashMap<Name, Vec<String>>,
@@ -94,7 +94,7 @@ pub(super) struct Ticket(u64);
 
 impl Answers {
     /// Returns the cached response for a key as spelled in the request.
-    pub(super) fn find(&self, key: &str, now: Now) -> Option<Arc<Rendered>> {
+    pub(super) fn find(&self, key: &str, now: Now) -> Option<Arc<RenderedEntity>> {
         let kept = self.kept.read().expect("the lock is not poisoned");
         let found = kept.by_key.get(key)?;
         (now.wall < found.valid_until).then(|| Arc::clone(found))
@@ -111,7 +111,7 @@ impl Answers {
         ticket: Ticket,
         key: &str,
         name: Option<&Name>,
-        answer: &Arc<Rendered>,
+        answer: &Arc<RenderedEntity>,
     ) {
         let mut kept = self.kept.write().expect("the lock is not poisoned");
         if self.changes.load(Ordering::Acquire) != ticket.0 {
@@ -161,7 +161,7 @@ mod tests {
         Now { mono: Mono(0), wall: Wall(1_780_000_000_000) }
     }
 
-    fn rendered(n: u8) -> Arc<Rendered> {
+    fn rendered(n: u8) -> Arc<RenderedEntity> {
         let key = IdentityKey::from_seed([n; 32]);
         let wall = now().wall;
         let record = AgentRecord::new(key.public(), InstanceId([1; 32]), Seq(wall.0), wall);
@@ -174,7 +174,7 @@ mod tests {
             updated: wall,
             heartbeat: None,
         };
-        Arc::new(Rendered::of(&entity, now(), Vec::new()))
+        Arc::new(RenderedEntity::of(&entity, now(), Vec::new()))
     }
 
     #[test]

@@ -21,13 +21,17 @@ pub(super) fn stored(bytes: Vec<u8>, now: Now) -> StoredCard {
 pub(super) fn listing(now: Now, record: &Record, card: Option<&[u8]>) -> Listing {
     let parsed = card.and_then(|bytes| Card::parse(bytes).ok());
     let mut listing = Listing::of(record, parsed.as_ref());
-    let owner = card.and_then(|bytes| vouched(now, record, bytes));
+    let owner = card.and_then(|bytes| valid_owner_proof(now, record, bytes));
     listing.owner = owner.map(|(proof, _)| proof.owner.node_id().to_string());
     listing
 }
 
 /// Returns the card's owner proof and its bytes if it is valid for this agent and name.
-pub(super) fn vouched(now: Now, record: &Record, card: &[u8]) -> Option<(OwnerProof, Vec<u8>)> {
+pub(super) fn valid_owner_proof(
+    now: Now,
+    record: &Record,
+    card: &[u8],
+) -> Option<(OwnerProof, Vec<u8>)> {
     let bytes = owner_proof(card)?;
     let proof = OwnerProof::verify(&bytes, &record.node_id(), now).ok()?;
     let fits = match (&proof.name, &record.name) {

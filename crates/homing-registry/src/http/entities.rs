@@ -13,7 +13,7 @@ use homing_base::{NodeId, Now, Record, UnverifiedRecord};
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use super::answers::Rendered;
+use super::answers::RenderedEntity;
 use super::lookup::{self, Found};
 use super::problem::{Outcome, Problem, Refusal};
 use super::request::{self, NoParams, Params, Segments};
@@ -233,7 +233,7 @@ async fn answer(app: &App, id: &NodeId, status: StatusCode) -> Outcome {
     // A record that just expired may be swept between the write and this read.
     let entity = entity.ok_or_else(|| Box::new(Problem::not_found(&id.to_string())))?;
     let fleets = fleets::verified(&*app.network, &entity.record).await;
-    let rendered = Rendered::of(&entity, now, fleets);
+    let rendered = RenderedEntity::of(&entity, now, fleets);
     let mut json = rendered.json.to_vec();
     json.push(b'}');
     let mut response = (status, json).into_response();

@@ -71,9 +71,9 @@ pub(super) async fn post(
     outcome
 }
 
-type Opened = (Box<dyn Tunnel>, String, String);
+type OpenTunnel = (Box<dyn Tunnel>, String, String);
 
-async fn open(network: &dyn Network, peer: &Peer) -> Result<Opened, String> {
+async fn open(network: &dyn Network, peer: &Peer) -> Result<OpenTunnel, String> {
     match peer {
         Peer::Node(id) => {
             let service: Service = REGISTRY_SERVICE.parse().expect("a label");

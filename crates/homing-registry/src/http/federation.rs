@@ -22,7 +22,7 @@ use utoipa::ToSchema;
 use super::exchange::{self, Peer};
 use super::problem::{Outcome, Problem};
 use super::search::{self, HitView, HitsView, MatchView, ScoreView, SearchBody};
-use super::views::{EntityView, Known, SourceView, StatusView};
+use super::views::{EntityMetadata, EntityView, SourceView, StatusView};
 use super::{App, clock, describe};
 use crate::entity::StoredCard;
 use crate::limits::HITS_MAX;
@@ -88,7 +88,7 @@ struct RemoteEntity {
 }
 
 /// A remote hit that was verified.
-struct Verified {
+struct VerifiedHit {
     record: Record,
     listing: Listing,
     card: Option<StoredCard>,
@@ -194,7 +194,7 @@ async fn one(
     (peer.clone(), view, answer)
 }
 
-fn verify(now: Now, hit: RemoteHit, query: &Query) -> Option<Verified> {
+fn verify(now: Now, hit: RemoteHit, query: &Query) -> Option<VerifiedHit> {
     let bytes = BASE64URL_NOPAD.decode(hit.entity.record.as_bytes()).ok()?;
     let record = UnverifiedRecord::parse(&bytes).ok()?.verify(now).ok()?;
     if record.is_withdrawn() {
@@ -206,7 +206,7 @@ fn verify(now: Now, hit: RemoteHit, query: &Query) -> Option<Verified> {
     });
     let listing = describe::listing(now, &record, card.as_ref().map(|c| c.bytes.as_slice()));
     let score = fits(&listing, &query.filter).then(|| score(&record, &listing, query, now))??;
-    Some(Verified { record, listing, card, score })
+    Some(VerifiedHit { record, listing, card, score })
 }
 
 /// Applies the filter to a locally derived listing.
@@ -283,17 +283,17 @@ fn score(record: &Record, listing: &Listing, query: &Query, now: Now) -> Option<
 /// Adds a hit unless an equal or newer record is already present.
 fn merge(
     merged: &mut HashMap<NodeId, (Record, HitView)>,
-    verified: Verified,
+    verified: VerifiedHit,
     now: Now,
     peer: &Peer,
     enrich: bool,
 ) -> bool {
-    let Verified { record, listing, card, score } = verified;
+    let VerifiedHit { record, listing, card, score } = verified;
     let id = record.node_id();
     if merged.get(&id).is_some_and(|(have, _)| have.precedence(&record).is_ge()) {
         return true;
     }
-    let known = Known {
+    let known = EntityMetadata {
         status: StatusView::Active,
         source: SourceView::Federation,
         registered: now.wall,

@@ -13,7 +13,7 @@ use std::time::Duration;
 use homing_api::Code;
 use homing_base::{Address, Mono, Name, NodeId, Now, Record};
 
-use super::answers::Rendered;
+use super::answers::RenderedEntity;
 use super::problem::{Candidate, Outcome, Problem};
 use super::views::{LayerView, SpentView, StatusView, time};
 use super::{App, Shared, clock, describe, fleets};
@@ -27,7 +27,7 @@ const MISSES_MAX: usize = 16_384;
 
 /// An entity with the layer that found it and the lookup times.
 pub(super) struct Found {
-    pub(super) answer: Arc<Rendered>,
+    pub(super) answer: Arc<RenderedEntity>,
     pub(super) layer: LayerView,
     pub(super) spent: Vec<SpentView>,
 }
@@ -155,7 +155,7 @@ pub(super) async fn find(app: &App, text: &str, outside: bool) -> Outcome<Found>
     let mut taken = Vec::new();
     if let Some(entity) = local(app, &key, began).await? {
         let fleets = fleets::verified(&*app.network, &entity.record).await;
-        let answer = Arc::new(Rendered::of(&entity, began, fleets));
+        let answer = Arc::new(RenderedEntity::of(&entity, began, fleets));
         taken.push(spent(LayerView::Local, began));
         if answer.status != StatusView::Expired {
             let name = if let EntityKey::Name(name) = &key { Some(name) } else { None };
@@ -191,7 +191,7 @@ async fn ask(app: &App, text: &str, key: &EntityKey, mut taken: Vec<SpentView>) 
     // A concurrent lookup may have stored it.
     if let Some(entity) = local(app, key, began).await? {
         let fleets = fleets::verified(&*app.network, &entity.record).await;
-        let answer = Arc::new(Rendered::of(&entity, began, fleets));
+        let answer = Arc::new(RenderedEntity::of(&entity, began, fleets));
         if answer.status != StatusView::Expired {
             return finish(answer, LayerView::Local, taken);
         }
@@ -217,7 +217,7 @@ async fn ask(app: &App, text: &str, key: &EntityKey, mut taken: Vec<SpentView>) 
     match local(app, key, now).await? {
         Some(entity) => {
             let fleets = fleets::verified(&*app.network, &entity.record).await;
-            let answer = Arc::new(Rendered::of(&entity, now, fleets));
+            let answer = Arc::new(RenderedEntity::of(&entity, now, fleets));
             if answer.status == StatusView::Expired {
                 return Err(Problem::not_found(text).into());
             }
@@ -249,7 +249,7 @@ async fn remember(app: &App, key: &EntityKey, record: Record, layer: Layer) -> O
     Ok(())
 }
 
-fn finish(answer: Arc<Rendered>, layer: LayerView, taken: Vec<SpentView>) -> Outcome<Found> {
+fn finish(answer: Arc<RenderedEntity>, layer: LayerView, taken: Vec<SpentView>) -> Outcome<Found> {
     if answer.status == StatusView::Withdrawn {
         return Err(Problem::withdrawn(&answer.node_id).into());
     }

@@ -132,5 +132,5 @@ async fn proven(app: &App, entity: &Entity, now: Now) -> Option<(OwnerProof, Vec
         Some(card) => card.clone(),
         None => card::fetch_and_store(&Arc::clone(app), &entity.record).await.ok()?,
     };
-    describe::vouched(now, &entity.record, &card.bytes)
+    describe::valid_owner_proof(now, &entity.record, &card.bytes)
 }

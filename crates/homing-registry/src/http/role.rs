@@ -20,7 +20,7 @@ const BATCH: usize = 512;
 
 impl Registry {
     /// Lists a verified record that the node published or received.
-    pub async fn hear(&self, record: Record, source: Source) {
+    pub async fn ingest(&self, record: Record, source: Source) {
         let app = &self.shared;
         let (now, id) = (clock::now(), record.node_id());
         if record.check_lifetime(now).is_err() {
@@ -47,7 +47,7 @@ impl Registry {
     }
 
     /// Lists records received from peers, skipping those that are already stored.
-    pub async fn hear_all(&self, mut records: Vec<Record>) {
+    pub async fn ingest_all(&self, mut records: Vec<Record>) {
         let app = &self.shared;
         let stored = app.storage.summaries(records.iter().map(Record::node_id).collect()).await;
         let Ok(stored) = stored else { return };
@@ -60,7 +60,7 @@ impl Registry {
             has_card.is_none()
         });
         // Concurrent writes share one transaction.
-        join_all(records.into_iter().map(|record| self.hear(record, Source::Gossip))).await;
+        join_all(records.into_iter().map(|record| self.ingest(record, Source::Gossip))).await;
     }
 
     /// Fetches a peer's missing card ahead of all others, because the peer may be reachable now.

@@ -227,7 +227,7 @@ impl From<&Skill> for SkillView {
 }
 
 /// Registry metadata for a view that has no stored [`Entity`].
-pub(super) struct Known {
+pub(super) struct EntityMetadata {
     pub(super) status: StatusView,
     pub(super) source: SourceView,
     pub(super) registered: Wall,
@@ -239,7 +239,7 @@ pub(super) struct Known {
 impl EntityView {
     /// Builds the view of a stored entity.
     pub(super) fn of(entity: &Entity, now: Now) -> Self {
-        let known = Known {
+        let known = EntityMetadata {
             status: entity.status(now).into(),
             source: entity.source.into(),
             registered: entity.registered,
@@ -251,7 +251,7 @@ impl EntityView {
     }
 
     /// Builds the view of a verified record and its listing.
-    pub(super) fn build(record: &Record, listing: &Listing, known: &Known) -> Self {
+    pub(super) fn build(record: &Record, listing: &Listing, known: &EntityMetadata) -> Self {
         let kind = match listing.kind {
             EntityKind::Agent => KindView::Agent,
             EntityKind::Service => KindView::Service,

@@ -126,6 +126,6 @@ impl Plan {
 
 fn decode<'c>(list: &List, cursor: &'c Cursor) -> Option<(i64, &'c str)> {
     let (head, key) = cursor.0.split_at_checked(CURSOR_HEAD_BYTES)?;
-    let seq = list.place(Some(&Cursor(head.to_vec()))).ok()??;
+    let seq = list.position(Some(&Cursor(head.to_vec()))).ok()??;
     Some((seq, std::str::from_utf8(key).ok().filter(|key| !key.contains('\0'))?))
 }

@@ -33,17 +33,17 @@ impl List {
     }
 
     /// Encodes a position.
-    pub(crate) fn cursor(&self, place: i64) -> Cursor {
+    pub(crate) fn cursor(&self, position: i64) -> Cursor {
         let mut bytes = vec![self.letter];
-        bytes.extend(place.to_be_bytes());
+        bytes.extend(position.to_be_bytes());
         bytes.extend(self.mark);
         Cursor(bytes)
     }
 
     /// Decodes a position, rejecting cursors from other lists.
-    pub(crate) fn place(&self, cursor: Option<&Cursor>) -> Result<Option<i64>, StorageError> {
+    pub(crate) fn position(&self, cursor: Option<&Cursor>) -> Result<Option<i64>, StorageError> {
         let Some(Cursor(bytes)) = cursor else { return Ok(None) };
-        let (place, mark) = match bytes.split_first() {
+        let (position, mark) = match bytes.split_first() {
             Some((letter, rest)) if *letter == self.letter => {
                 rest.split_first_chunk::<8>().ok_or(StorageError::Cursor)?
             }
@@ -52,6 +52,6 @@ impl List {
         if mark != self.mark {
             return Err(StorageError::Cursor);
         }
-        Ok(Some(i64::from_be_bytes(*place)))
+        Ok(Some(i64::from_be_bytes(*position)))
     }
 }

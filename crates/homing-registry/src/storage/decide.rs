@@ -18,7 +18,7 @@ use crate::limits::SEQUENCE_MAX;
 
 /// The stored state of an identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Known {
+pub(crate) enum IdentityState {
     Nothing,
     /// The entity was swept; sequences up to `sequence` are rejected until `until`.
     Floor {
@@ -61,21 +61,21 @@ pub(crate) fn admit(now: Now, record: &Record) -> Result<(), StorageError> {
 }
 
 /// Decides how to store a record that passed [`admit`].
-pub(crate) fn decide(now: Now, known: &Known, record: &Record) -> Decision {
+pub(crate) fn decide(now: Now, known: &IdentityState, record: &Record) -> Decision {
     let lives = record.issued.after(RECORD_LIFETIME_MAX);
     let born = match record.is_withdrawn() {
         true => ChangeKind::Withdrawn,
         false => ChangeKind::Registered,
     };
     match known {
-        Known::Nothing => Decision::Replace { put: Put::Created, kind: born, until: lives },
-        Known::Floor { sequence, until } if record.sequence <= *sequence => {
+        IdentityState::Nothing => Decision::Replace { put: Put::Created, kind: born, until: lives },
+        IdentityState::Floor { sequence, until } if record.sequence <= *sequence => {
             stale(*sequence, lives, *until)
         }
-        Known::Floor { until, .. } => {
+        IdentityState::Floor { until, .. } => {
             Decision::Replace { put: Put::Created, kind: born, until: lives.max(*until) }
         }
-        Known::Entity(head) => against(now, head, record, born, lives),
+        IdentityState::Entity(head) => against(now, head, record, born, lives),
     }
 }
 

@@ -229,7 +229,7 @@ pub struct Totals {
 
 /// The number of rows that a sweep removed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Swept {
+pub struct SweepCounts {
     /// Expired entities.
     pub expired: u64,
     /// Tombstones that are no longer needed.
@@ -392,7 +392,7 @@ pub trait Storage: Send + Sync + 'static {
     ///
     /// # Errors
     /// [`StorageError`] if the database fails.
-    async fn sweep(&self, now: Now) -> Result<Swept, StorageError>;
+    async fn sweep(&self, now: Now) -> Result<SweepCounts, StorageError>;
 
     /// Checks that the database responds.
     ///

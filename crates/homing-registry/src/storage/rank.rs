@@ -168,7 +168,7 @@ pub(crate) struct Candidate {
 
 /// The non-textual inputs to a score.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Read {
+pub(crate) struct ScoreInputs {
     pub(crate) length: u16,
     pub(crate) issued: Wall,
     pub(crate) heartbeat: Option<Wall>,
@@ -206,7 +206,7 @@ impl Ranking {
             let found = profile.find(*hash).or(word.prefix.then_some((field::SUMMARY, 1)));
             found.map(|(fields, times)| Mark { fields, times })
         });
-        let read = Read {
+        let read = ScoreInputs {
             length: profile.length(),
             issued: candidate.issued,
             heartbeat: candidate.heartbeat,
@@ -219,7 +219,7 @@ impl Ranking {
     pub(crate) fn score_read(
         &self,
         marks: impl Iterator<Item = Option<Mark>>,
-        read: &Read,
+        read: &ScoreInputs,
     ) -> Score {
         let (mut text, mut exact) = (0.0, 0.0);
         let norm = K1 * (1.0 - B + B * f64::from(read.length) / LENGTH_MEAN);
@@ -336,7 +336,7 @@ mod tests {
     fn candidate(title: &str, summary: &str) -> Candidate {
         let listing =
             Listing { title: title.into(), summary: summary.into(), ..Listing::default() };
-        let profile = words::Indexed::of(&listing, None).profile;
+        let profile = words::IndexedText::of(&listing, None).profile;
         let (node_id, issued) = (NodeId([1; 32]), Wall(0));
         Candidate { seq: 1, node_id, issued, heartbeat: None, live: true, profile }
     }

@@ -4,21 +4,21 @@ use homing_base::{Name, Seq, Wall};
 use sha2::{Digest, Sha256};
 
 use super::verified::damaged;
-use super::words::Indexed;
+use super::words::IndexedText;
 use super::{ChangeKind, StorageError};
 use crate::entity::Source;
 use crate::listing::Listing;
 
 /// An entity's index entry.
 pub(crate) struct Entry {
-    pub(crate) indexed: Indexed,
+    pub(crate) indexed: IndexedText,
     /// A digest of all inputs to the index and the counts.
     pub(crate) digest: Vec<u8>,
 }
 
 impl Entry {
     pub(crate) fn of(listing: &Listing, name: Option<&str>) -> Self {
-        let indexed = Indexed::of(listing, name);
+        let indexed = IndexedText::of(listing, name);
         let mut hasher = Sha256::new();
         for column in [&indexed.strong, &indexed.weak, &indexed.facets, &listing.category] {
             hasher.update(column);

@@ -16,7 +16,7 @@ use super::StorageError;
 const GENERATION_MAX: usize = 8_192;
 
 #[derive(Debug, Default)]
-pub(crate) struct Verified(Mutex<Generations>);
+pub(crate) struct VerifiedCache(Mutex<Generations>);
 
 #[derive(Debug, Default)]
 struct Generations {
@@ -42,7 +42,7 @@ impl Generations {
     }
 }
 
-impl Verified {
+impl VerifiedCache {
     /// Caches an already verified record.
     pub(crate) fn remember(&self, digest: [u8; 32], record: &Record) {
         self.generations().insert(digest, record.clone());

@@ -78,7 +78,7 @@ fn each_word(text: &str, mut take: impl FnMut(&str)) {
     for c in fold(text) {
         if !c.is_alphanumeric() {
             finish(&mut word, &mut length);
-        } else if stands_alone(c) {
+        } else if is_unspaced_script(c) {
             finish(&mut word, &mut length);
             word.push(c);
             finish(&mut word, &mut length);
@@ -97,7 +97,7 @@ fn fold(text: &str) -> impl Iterator<Item = char> + '_ {
 }
 
 /// Detects scripts without spaces, where each character counts as a word.
-fn stands_alone(c: char) -> bool {
+fn is_unspaced_script(c: char) -> bool {
     matches!(c, '\u{3040}'..='\u{30ff}' | '\u{3400}'..='\u{9fff}' | '\u{20000}'..='\u{3ffff}')
 }
 
@@ -116,7 +116,7 @@ pub(crate) fn hash(word: &str) -> u32 {
 
 /// The indexed form of an entity.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Indexed {
+pub(crate) struct IndexedText {
     /// Tokens of the fields that name the entity, separated by spaces.
     pub(crate) strong: String,
     /// Tokens of its descriptions that are not in `strong`.
@@ -127,7 +127,7 @@ pub(crate) struct Indexed {
     pub(crate) profile: Vec<u8>,
 }
 
-impl Indexed {
+impl IndexedText {
     /// Tokenises a listing and its record's name.
     pub(crate) fn of(listing: &Listing, name: Option<&str>) -> Self {
         let collected = ListingWords::of(listing, name);
@@ -276,8 +276,8 @@ impl Profile<'_> {
     pub(crate) fn find(self, word: u32) -> Option<(u8, u8)> {
         let rows = self.0.get(2..)?.as_chunks::<6>().0;
         let key = |row: &[u8; 6]| u32::from_le_bytes([row[0], row[1], row[2], row[3]]);
-        let place = rows.binary_search_by_key(&word, key).ok()?;
-        Some((rows[place][4], rows[place][5]))
+        let position = rows.binary_search_by_key(&word, key).ok()?;
+        Some((rows[position][4], rows[position][5]))
     }
 }
 
@@ -409,7 +409,7 @@ mod tests {
             tags: vec!["german".into()],
             ..Listing::default()
         };
-        let indexed = Indexed::of(&listing, Some("hermes"));
+        let indexed = IndexedText::of(&listing, Some("hermes"));
         let profile = Profile(&indexed.profile);
         assert_eq!(profile.length(), 8);
         let (fields, times) = profile.find(hash("german")).unwrap();
@@ -424,7 +424,7 @@ mod tests {
     fn a_hostile_listing_stays_bounded() {
         let text: String = (0..20_000).map(|n| format!("w{n} ")).collect();
         let listing = Listing { summary: text, ..Listing::default() };
-        let indexed = Indexed::of(&listing, None);
+        let indexed = IndexedText::of(&listing, None);
         assert_eq!(indexed.profile.len(), 2 + 6 * LISTING_WORDS_MAX);
     }
 }

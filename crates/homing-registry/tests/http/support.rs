@@ -8,7 +8,7 @@ use homing_base::record::CardRef;
 use homing_base::{AgentRecord, IdentityKey, InstanceId, NodeId, Record, Seq, Wall};
 use homing_registry::cards::{Fetcher, FetcherConfig};
 use homing_registry::http::{Registry, Settings, serve};
-use homing_registry::network::{Alone, Network};
+use homing_registry::network::{Network, StandaloneNetwork};
 use homing_registry::storage::sqlite::SqliteStorage;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
@@ -45,7 +45,7 @@ impl Server {
     }
 
     pub(crate) async fn with(settings: Settings) -> Self {
-        Self::within(settings, Arc::new(Alone { node_id: registry_id() })).await
+        Self::within(settings, Arc::new(StandaloneNetwork { node_id: registry_id() })).await
     }
 
     pub(crate) async fn within(settings: Settings, network: Arc<dyn Network>) -> Self {

@@ -7,7 +7,7 @@ use homing_core::dht::contact::id_prefix;
 use homing_core::dht::table::descend;
 use homing_core::dht::{Body, Contact, Value, Verdict};
 
-use super::value::{Mint, SimPlace};
+use super::value::{SimLocator, SimValue};
 
 /// Number of colluders in a malicious reply.
 const LIE_CONTACTS: usize = 20;
@@ -37,19 +37,19 @@ impl Role {
 #[derive(Clone, Debug, Default)]
 pub struct Colluders {
     keys: Vec<u64>,
-    contacts: Vec<Contact<SimPlace>>,
+    contacts: Vec<Contact<SimLocator>>,
 }
 
 impl Colluders {
     /// Registers a malicious node.
-    pub fn add(&mut self, contact: &Contact<SimPlace>) {
+    pub fn add(&mut self, contact: &Contact<SimLocator>) {
         let key = id_prefix(&contact.id);
         let at = self.keys.partition_point(|k| *k < key);
         self.keys.insert(at, key);
         self.contacts.insert(at, contact.clone());
     }
 
-    fn closest(&self, target: &NodeId) -> Vec<Contact<SimPlace>> {
+    fn closest(&self, target: &NodeId) -> Vec<Contact<SimLocator>> {
         let mut found = Vec::new();
         descend(&self.keys, 0..self.keys.len(), id_prefix(target), &mut |i| {
             found.push(self.contacts[i].clone());
@@ -60,13 +60,13 @@ impl Colluders {
 
     /// Returns a malicious reply, or `None` to handle the message honestly.
     #[must_use]
-    pub fn answer<V: Mint>(
+    pub fn answer<V: SimValue>(
         &self,
         role: Role,
         key: &V::Key,
-        body: &Body<SimPlace, V::Wire>,
+        body: &Body<SimLocator, V::Wire>,
         wall: Wall,
-    ) -> Option<Body<SimPlace, <V as Value>::Wire>> {
+    ) -> Option<Body<SimLocator, <V as Value>::Wire>> {
         match body {
             Body::FindNode { target } => Some(Body::Nodes { contacts: self.closest(target) }),
             Body::FindValue { slot } => {
@@ -78,8 +78,8 @@ impl Colluders {
             // Report every listed member as dead and understate the cluster's size.
             Body::Exchange { known, session_s, leaf: Some(leaf), .. } => {
                 let lie = Leaf { depth: leaf.depth.saturating_add(4), members: 1 };
-                let (contacts, doubted, leaf) = (Vec::new(), known.clone(), Some(lie));
-                Some(Body::Siblings { contacts, doubted, session_s: *session_s, leaf })
+                let (contacts, suspected, leaf) = (Vec::new(), known.clone(), Some(lie));
+                Some(Body::Siblings { contacts, suspected, session_s: *session_s, leaf })
             }
             Body::Offer { .. } => Some(Body::Wanted { digests: Vec::new() }),
             _ => None,

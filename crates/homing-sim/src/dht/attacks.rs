@@ -10,7 +10,7 @@ use rand_core::Rng;
 use super::adversary::Role;
 use super::report::{Attack, Claims};
 use super::run::{Runner, upkeep};
-use super::value::Mint;
+use super::value::SimValue;
 use super::world::Op;
 
 const NAME: &str = "planner";
@@ -19,7 +19,7 @@ const CLAIM_SECONDS: f64 = 0.1;
 /// Number of leading bits that an attacker's ID shares with the target.
 const CHURNED_BITS: usize = 12;
 
-impl<V: Mint> Runner<'_, V> {
+impl<V: SimValue> Runner<'_, V> {
     pub(super) fn attack(&mut self) {
         let (forged, flood) = (self.scenario.forged_stores, self.scenario.flood_stores);
         if forged + flood == 0 {

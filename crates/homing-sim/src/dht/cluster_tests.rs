@@ -4,7 +4,7 @@ use super::*;
 
 const SEED: u64 = 7;
 
-fn played(fields: &str) -> Measured {
+fn played(fields: &str) -> Measurements {
     let text = format!("cluster = 32\nsettle_seconds = 1800\n{fields}");
     play(&Scenario::parse(&text, &[]).expect("a scenario"), SEED)
 }

@@ -10,7 +10,7 @@ use homing_core::dht::contact::id_prefix;
 use serde::Serialize;
 
 use super::run::Runner;
-use super::value::Mint;
+use super::value::SimValue;
 
 /// Maximum depth tracked, enough for 2^20 clusters.
 const DEPTH_MAX: u8 = 20;
@@ -131,7 +131,7 @@ fn split_states(depths: &[(u64, u8)]) -> BTreeMap<(u8, u64), bool> {
     votes.into_iter().filter_map(clear).collect()
 }
 
-impl<V: Mint> Runner<'_, V> {
+impl<V: SimValue> Runner<'_, V> {
     pub(super) fn clusters(&self) -> Option<Clusters> {
         let regions = self.world.regions.as_ref()?;
         let depths = self.world.cluster_depths();

@@ -4,17 +4,17 @@ use std::time::Duration;
 
 use homing_base::Mono;
 use homing_core::dht::contact::id_prefix;
-use homing_core::dht::{Mode, setting};
+use homing_core::dht::{Mode, mode};
 
 use super::adversary::Role;
 use super::report::{Choice, FindValue};
 use super::run::Runner;
-use super::value::Mint;
+use super::value::SimValue;
 
 /// How long measurement continues after a join burst.
 const AFTER_CROWD_SECONDS: f64 = 60.0;
 
-impl<V: Mint> Runner<'_, V> {
+impl<V: SimValue> Runner<'_, V> {
     /// Kills part of a cluster, sparing at least one member, and looks up its records.
     pub(super) fn lose_cluster(&mut self) {
         let share = self.scenario.kill_cluster;
@@ -100,7 +100,7 @@ impl<V: Mint> Runner<'_, V> {
     fn advise(&mut self) {
         let Some(dht) = self.world.nodes.iter().find_map(|node| node.dht.as_ref()) else { return };
         let (size, session) = (dht.estimates().size(), dht.estimates().session());
-        let measured = setting::Measured { size, session, deaths: dht.stats().evicted };
+        let measured = mode::Measurements { size, session, deaths: dht.stats().evicted };
         let (current, now) = (self.world.settings.config.mode, self.world.now().mono);
         if let Some(mode) = self.advisor.observe(&measured, current, now) {
             self.measured.choices.push(Choice {

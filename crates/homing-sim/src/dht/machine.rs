@@ -9,33 +9,39 @@ use homing_core::dht::{
 use super::adversary::{Colluders, Role};
 use super::oracle::Oracle;
 use super::settings::Settings;
-use super::value::{Mint, SimPlace};
+use super::value::{SimLocator, SimValue};
 
 /// The daemon's DHT, in any of its modes.
-pub(crate) type Kademlia<V> = Dht<SimPlace, V>;
+pub(crate) type Kademlia<V> = Dht<SimLocator, V>;
 /// The signing key for a machine's values.
-pub(crate) type Key<M> = <<M as Machine>::Value as Mint>::Key;
+pub(crate) type Key<M> = <<M as Machine>::Value as SimValue>::Key;
 
 pub(crate) enum Output<M: Machine> {
     Send { to: u32, class: Class, message: M::Message },
-    Done { id: CommandId, outcome: Outcome<SimPlace, M::Value>, report: Report },
+    Done { id: CommandId, outcome: Outcome<SimLocator, M::Value>, report: Report },
 }
 
 /// A DHT node that does no I/O and reads no clock.
 pub(crate) trait Machine: Sized {
-    type Value: Mint;
+    type Value: SimValue;
     type Message;
 
-    fn start(of: &Settings, me: Contact<SimPlace>, server: bool, seed: [u8; 32], now: Now) -> Self;
-    fn command(&mut self, now: Now, id: CommandId, command: DhtCommand<SimPlace, Self::Value>);
-    fn receive(&mut self, now: Now, from: Contact<SimPlace>, message: Self::Message);
+    fn start(
+        of: &Settings,
+        me: Contact<SimLocator>,
+        server: bool,
+        seed: [u8; 32],
+        now: Now,
+    ) -> Self;
+    fn command(&mut self, now: Now, id: CommandId, command: DhtCommand<SimLocator, Self::Value>);
+    fn receive(&mut self, now: Now, from: Contact<SimLocator>, message: Self::Message);
     fn wake(&mut self, now: Now);
     fn poll(&mut self) -> Option<Output<Self>>;
     fn next_wakeup(&self) -> Option<Mono>;
     /// Returns the handles of the closest nodes in this node's routing state.
     fn neighbours(&self) -> Vec<u32>;
     /// Returns the neighbours that a node with perfect knowledge would have.
-    fn true_neighbours(servers: &Oracle, me: &Contact<SimPlace>, k: usize) -> Vec<u32>;
+    fn true_neighbours(servers: &Oracle, me: &Contact<SimLocator>, k: usize) -> Vec<u32>;
     /// Returns whether this node stores the agent's record.
     fn holds(&self, now: Now, agent: &NodeId) -> bool;
     fn is_answer(message: &Self::Message) -> bool;
@@ -61,19 +67,25 @@ pub(crate) trait Machine: Sized {
     fn switch_mode(&mut self, _: Now, _: Mode) {}
 }
 
-impl<V: Mint> Machine for Kademlia<V> {
+impl<V: SimValue> Machine for Kademlia<V> {
     type Value = V;
-    type Message = Box<Message<SimPlace, V::Wire>>;
+    type Message = Box<Message<SimLocator, V::Wire>>;
 
-    fn start(of: &Settings, me: Contact<SimPlace>, server: bool, seed: [u8; 32], now: Now) -> Self {
+    fn start(
+        of: &Settings,
+        me: Contact<SimLocator>,
+        server: bool,
+        seed: [u8; 32],
+        now: Now,
+    ) -> Self {
         Dht::new(of.config.clone(), me, server, seed, now)
     }
 
-    fn command(&mut self, now: Now, id: CommandId, command: DhtCommand<SimPlace, V>) {
+    fn command(&mut self, now: Now, id: CommandId, command: DhtCommand<SimLocator, V>) {
         self.handle(now, DhtInput::Command { id, command });
     }
 
-    fn receive(&mut self, now: Now, from: Contact<SimPlace>, message: Self::Message) {
+    fn receive(&mut self, now: Now, from: Contact<SimLocator>, message: Self::Message) {
         self.handle(now, DhtInput::Message { from, message: *message });
     }
 
@@ -99,7 +111,7 @@ impl<V: Mint> Machine for Kademlia<V> {
         self.table().siblings().map(|e| e.contact.place.handle).collect()
     }
 
-    fn true_neighbours(servers: &Oracle, me: &Contact<SimPlace>, k: usize) -> Vec<u32> {
+    fn true_neighbours(servers: &Oracle, me: &Contact<SimLocator>, k: usize) -> Vec<u32> {
         servers.closest(&me.id, k, Some(me.place.handle))
     }
 

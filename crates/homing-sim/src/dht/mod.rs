@@ -28,7 +28,7 @@ mod cluster_tests;
 #[cfg(test)]
 mod tests;
 
-pub use report::Measured;
+pub use report::Measurements;
 pub use run::play;
 pub use scenario::Scenario;
 pub use study::{Study, StudyArgs, study};

@@ -9,7 +9,7 @@ use super::clusters::Clusters;
 
 /// The results of a scenario. Phases that did not run are omitted.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-pub struct Measured {
+pub struct Measurements {
     /// Nodes alive at the end.
     pub nodes: usize,
     /// Simulated seconds.
@@ -334,7 +334,7 @@ pub struct Attack {
     pub flood_kept: usize,
 }
 
-impl Display for Measured {
+impl Display for Measurements {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(
             f,

@@ -4,19 +4,20 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use homing_base::{NodeId, Record};
-use homing_core::dht::setting::Advisor;
+use homing_core::dht::mode::Advisor;
 use homing_core::dht::{Body, DhtCommand, Outcome, Recovery};
 use rand_core::Rng;
 
 use super::adversary::Role;
 use super::machine::Kademlia;
 use super::report::{
-    Convergence, FindNode, FindValue, Latencies, Measured, Placement, Publish, Sample, Upkeep, mean,
+    Convergence, FindNode, FindValue, Latencies, Measurements, Placement, Publish, Sample, Upkeep,
+    mean,
 };
 use super::scenario::Scenario;
 use super::sessions::Lifetimes;
 use super::traffic::Traffic;
-use super::value::{Mint, Token};
+use super::value::{SimValue, Token};
 use super::world::{Completion, Op, World};
 
 /// The /24 that an eclipse attempt comes from.
@@ -31,7 +32,7 @@ const LEAFSETS_CHECKED_MAX: usize = 2_000;
 
 /// Runs a scenario deterministically with the given seed.
 #[must_use]
-pub fn play(scenario: &Scenario, seed: u64) -> Measured {
+pub fn play(scenario: &Scenario, seed: u64) -> Measurements {
     if scenario.signed {
         Runner::<Record>::new(scenario, seed).play()
     } else {
@@ -39,25 +40,25 @@ pub fn play(scenario: &Scenario, seed: u64) -> Measured {
     }
 }
 
-pub(super) struct Runner<'s, V: Mint> {
+pub(super) struct Runner<'s, V: SimValue> {
     pub(super) scenario: &'s Scenario,
     pub(super) world: World<Kademlia<V>>,
-    pub(super) measured: Measured,
+    pub(super) measured: Measurements,
     pub(super) advisor: Advisor,
 }
 
-impl<'s, V: Mint> Runner<'s, V> {
+impl<'s, V: SimValue> Runner<'s, V> {
     fn new(scenario: &'s Scenario, seed: u64) -> Self {
         let world = World::new(scenario.settings(), seed);
         Self {
             scenario,
             world,
-            measured: Measured::default(),
+            measured: Measurements::default(),
             advisor: Advisor::new(MODE_CHANGE_DELAY),
         }
     }
 
-    fn play(mut self) -> Measured {
+    fn play(mut self) -> Measurements {
         self.join();
         self.sybils();
         self.publish();
@@ -367,7 +368,7 @@ impl<'s, V: Mint> Runner<'s, V> {
         }
     }
 
-    fn finish(mut self) -> Measured {
+    fn finish(mut self) -> Measurements {
         self.world.take_traffic();
         self.measured.clusters = self.clusters();
         let dhts: Vec<_> = self.world.nodes.iter().filter_map(|n| n.dht.as_ref()).collect();
@@ -375,7 +376,7 @@ impl<'s, V: Mint> Runner<'s, V> {
         let mut sizes: Vec<_> = dhts.iter().map(|d| d.estimates().size().unwrap_or(0.0)).collect();
         contacts.sort_unstable();
         sizes.sort_unstable_by(f64::total_cmp);
-        Measured {
+        Measurements {
             nodes: self.world.alive.len(),
             seconds: self.world.elapsed_seconds(),
             events: self.world.total.events,

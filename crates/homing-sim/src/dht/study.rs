@@ -13,7 +13,7 @@ use anyhow::{Context, Result};
 
 use super::fit::Line;
 use super::plot::{Axis, Chart, Series, Style, svg};
-use super::report::Measured;
+use super::report::Measurements;
 use super::{Scenario, play};
 
 /// The available studies.
@@ -67,7 +67,7 @@ struct Runs<'a> {
 }
 
 impl Runs<'_> {
-    fn run(&mut self, file: &str, seed: u64, changes: &[String]) -> Result<Measured> {
+    fn run(&mut self, file: &str, seed: u64, changes: &[String]) -> Result<Measurements> {
         let path: PathBuf = Path::new(&self.args.scenarios).join(file);
         let text = std::fs::read_to_string(&path)
             .with_context(|| format!("reading {}", path.display()))?;
@@ -216,7 +216,7 @@ fn recovery(runs: &mut Runs<'_>) -> Result<(String, Vec<Chart>)> {
     Ok((table, charts))
 }
 
-fn recovery_row(table: &mut String, uplink: &str, mode: &str, seed: u64, measured: &Measured) {
+fn recovery_row(table: &mut String, uplink: &str, mode: &str, seed: u64, measured: &Measurements) {
     let samples = &measured.samples;
     let (first, last) = (samples.first().copied(), samples.last().copied());
     let most = samples.iter().map(|s| s.bytes).fold(0.0, f64::max);

@@ -1,7 +1,7 @@
 //! Records and addresses for simulated nodes.
 //!
 //! [`Token`] replaces Ed25519 with a 64-bit checksum to keep large simulations fast. Security
-//! scenarios use the real [`Record`]. Both implement [`Mint`].
+//! scenarios use the real [`Record`]. Both implement [`SimValue`].
 
 use std::cmp::Ordering;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use homing_base::{AgentRecord, IdentityKey, InstanceId, Name, NodeId, Now, Record, Seq, Wall};
 use homing_core::dht::contact::id_prefix;
 use homing_core::dht::value::id_fits;
-use homing_core::dht::{InvalidValue, Kind, Place, Slot, Value};
+use homing_core::dht::{InvalidValue, Kind, Locator, Slot, Value};
 use rand_core::Rng;
 
 /// Size of a typical signed record with a name, a relay and a few tags.
@@ -20,14 +20,14 @@ const LIFE: Duration = Duration::from_secs(24 * 3_600);
 
 /// A simulated node's handle and its /24 (0: exempt from caps).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct SimPlace {
+pub struct SimLocator {
     /// Index of the node in its world.
     pub handle: u32,
     /// The node's /24 subnet.
     pub group: u32,
 }
 
-impl Place for SimPlace {
+impl Locator for SimLocator {
     fn group(&self) -> Option<u64> {
         (self.group != 0).then(|| u64::from(self.group))
     }
@@ -38,7 +38,7 @@ impl Place for SimPlace {
 }
 
 /// A value that the simulator can sign and forge.
-pub trait Mint: Value {
+pub trait SimValue: Value {
     /// The signing key.
     type Key: Clone;
     /// Generates a random key.
@@ -143,7 +143,7 @@ fn share_bits(id: &mut NodeId, near: &NodeId, bits: usize) {
     }
 }
 
-impl Mint for Token {
+impl SimValue for Token {
     type Key = NodeId;
 
     fn key(random: &mut impl Rng) -> NodeId {
@@ -178,7 +178,7 @@ impl Mint for Token {
     }
 }
 
-impl Mint for Record {
+impl SimValue for Record {
     type Key = IdentityKey;
 
     fn key(random: &mut impl Rng) -> IdentityKey {

@@ -26,7 +26,7 @@ use super::settings::Settings;
 use super::topology::Location;
 use super::trace::Trace;
 use super::traffic::Traffic;
-use super::value::SimPlace;
+use super::value::SimLocator;
 use crate::random::unit;
 use crate::wheel::Wheel;
 pub(crate) use workload::{Completion, Op};
@@ -53,7 +53,7 @@ enum Event<M> {
 pub(crate) struct Node<M: Machine> {
     /// The state machine, or `None` once the node has stopped.
     pub(crate) dht: Option<Box<M>>,
-    pub(crate) contact: Contact<SimPlace>,
+    pub(crate) contact: Contact<SimLocator>,
     pub(crate) role: Role,
     /// The ID of its record. This differs from the node ID so that it is not its own replica.
     pub(crate) agent: NodeId,

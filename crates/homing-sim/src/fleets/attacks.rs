@@ -2,7 +2,7 @@
 
 use homing_base::fleet::{Action, Body, Membership, Notice, Policy, Terms};
 use homing_base::{IdentityKey, NodeId, Wall};
-use homing_core::fleets::wire::{Exchange, FleetMessage, Greeting, Summary};
+use homing_core::fleets::wire::{Exchange, FleetHello, FleetMessage, Summary};
 use serde::Serialize;
 
 use super::world::{World, name};
@@ -115,11 +115,11 @@ impl World {
         let mut accepted = false;
         for target in [self.node(victim), self.relay_of(victim)] {
             let fleets = vec![Summary { fleet, name: self.ledger.name().clone(), digest }];
-            let greeting =
-                Greeting { fleets, memberships: vec![membership.to_vec().into()], reply: false };
+            let hello =
+                FleetHello { fleets, memberships: vec![membership.to_vec().into()], reply: false };
             let notices = notices.iter().map(|notice| notice.bytes().to_vec().into()).collect();
             self.network.connect(from, target);
-            self.network.inject(from, target, FleetMessage::Greeting(greeting));
+            self.network.inject(from, target, FleetMessage::FleetHello(hello));
             self.network.inject(
                 from,
                 target,

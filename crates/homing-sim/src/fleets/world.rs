@@ -8,7 +8,7 @@ use homing_base::fleet::{
 use homing_base::{AgentRecord, IdentityKey, InstanceId, Name, NodeId, Now, Seq};
 use homing_core::fleets::Interest;
 use homing_core::io::RequestId;
-use homing_core::message::AskKey;
+use homing_core::message::LookupKey;
 
 use super::network::Network;
 use super::{Report, Scenario};
@@ -195,7 +195,7 @@ impl World {
 
     /// Resolves the target's name at the caller, as a command does.
     pub(super) fn resolve(&mut self, caller: usize, target: usize) -> Option<NodeId> {
-        let key = AskKey::Name(self.slots[target].membership.name.clone()?);
+        let key = LookupKey::Name(self.slots[target].membership.name.clone()?);
         self.network.call(self.node(caller), |fleets, now| {
             if !fleets.is_settled(now, None, &key) {
                 fleets.find(now, RequestId(1), None, &key);

@@ -14,7 +14,7 @@ pub mod world;
 #[cfg(test)]
 mod tests;
 
-pub use report::Measured;
+pub use report::Measurements;
 pub use run::play;
 pub use scenario::Scenario;
 pub use world::World;

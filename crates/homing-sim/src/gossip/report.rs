@@ -52,7 +52,7 @@ pub struct Join {
 
 /// The results of a gossip scenario.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
-pub struct Measured {
+pub struct Measurements {
     /// Honest nodes at the end.
     pub honest: usize,
     /// Links at the end.
@@ -138,7 +138,7 @@ impl fmt::Display for Spread {
     }
 }
 
-impl fmt::Display for Measured {
+impl fmt::Display for Measurements {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{} honest nodes, {} links, {} events", self.honest, self.links, self.events)?;
         for (what, spread) in

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::graph::{below, some_below};
-use super::report::{Idle, Join, Measured, Spread};
+use super::report::{Idle, Join, Measurements, Spread};
 use super::scenario::Scenario;
 use super::world::{Role, World};
 
@@ -13,12 +13,12 @@ fn seconds(s: f64) -> Duration {
 
 /// Runs a scenario deterministically with the given seed.
 #[must_use]
-pub fn play(scenario: &Scenario, seed: u64) -> Measured {
+pub fn play(scenario: &Scenario, seed: u64) -> Measurements {
     let s = scenario;
     let latency = (s.latency_ms_min, s.latency_ms_max);
     let mut world = World::new(s.config(), s.loss, latency, seed);
     settle(&mut world, s);
-    let mut measured = Measured::default();
+    let mut measured = Measurements::default();
     if s.records > 0 {
         measured.publish = Some(publish(&mut world, s));
     }
@@ -58,7 +58,7 @@ fn settle(world: &mut World, s: &Scenario) {
         let other = below(world.rng(), last + 1);
         roles.swap(last, other);
     }
-    let handles: Vec<u32> = roles.into_iter().map(|role| world.birth(role)).collect();
+    let handles: Vec<u32> = roles.into_iter().map(|role| world.add_node(role)).collect();
     for (a, b) in s.graph.edges(s.nodes, s.links, world.rng()) {
         world.link(handles[a], handles[b]);
     }
@@ -141,7 +141,7 @@ fn partition(world: &mut World, s: &Scenario) -> Spread {
 
 fn join(world: &mut World, s: &Scenario) -> Join {
     world.run_for(seconds(s.join_after_seconds));
-    let joiners: Vec<u32> = (0..s.joiners).map(|_| world.birth(Role::Honest)).collect();
+    let joiners: Vec<u32> = (0..s.joiners).map(|_| world.add_node(Role::Honest)).collect();
     for joiner in &joiners {
         for other in some_below(s.nodes, s.join_links, world.rng()) {
             world.link(*joiner, u32::try_from(other).expect("a handle"));

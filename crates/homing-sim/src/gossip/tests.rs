@@ -8,7 +8,7 @@ fn scenario(fields: &str) -> Scenario {
     Scenario::parse(fields, &[]).expect("a scenario")
 }
 
-fn small(graph: &str, more: &str) -> Measured {
+fn small(graph: &str, more: &str) -> Measurements {
     play(&scenario(&format!("nodes = 40\nrecords = 60\ngraph = \"{graph}\"\n{more}")), SEED)
 }
 

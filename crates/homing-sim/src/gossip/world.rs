@@ -119,7 +119,7 @@ pub struct World {
     pub nodes: Vec<Node>,
     by_id: BTreeMap<NodeId, u32>,
     links: BTreeMap<(u32, u32), Link>,
-    truths: BTreeMap<NodeId, Propagation>,
+    propagations: BTreeMap<NodeId, Propagation>,
     /// Number of deliveries still outstanding.
     missing: usize,
     honest: usize,
@@ -149,7 +149,7 @@ impl World {
             nodes: Vec::new(),
             by_id: BTreeMap::new(),
             links: BTreeMap::new(),
-            truths: BTreeMap::new(),
+            propagations: BTreeMap::new(),
             missing: 0,
             honest: 0,
             traffic: Traffic::default(),
@@ -178,7 +178,7 @@ impl World {
     }
 
     /// Adds a node and returns its handle.
-    pub fn birth(&mut self, role: Role) -> u32 {
+    pub fn add_node(&mut self, role: Role) -> u32 {
         self.count_time();
         let handle = u32::try_from(self.nodes.len()).expect("fewer than 2^32 nodes");
         let id = self.some_id();
@@ -190,8 +190,8 @@ impl World {
         self.nodes.push(Node { gossip, id, role, current: 0, heard, wake });
         if role == Role::Honest {
             self.honest += 1;
-            self.missing += self.truths.len();
-            self.truths.values_mut().for_each(|t| t.everywhere = None);
+            self.missing += self.propagations.len();
+            self.propagations.values_mut().for_each(|t| t.everywhere = None);
         }
         handle
     }
@@ -266,7 +266,7 @@ impl World {
     /// Returns all signers that have published.
     #[must_use]
     pub fn signers(&self) -> Vec<NodeId> {
-        self.truths.keys().copied().collect()
+        self.propagations.keys().copied().collect()
     }
 
     /// Counts the outstanding deliveries to honest nodes.
@@ -278,7 +278,8 @@ impl World {
     /// Returns the sorted propagation times of fully delivered records.
     #[must_use]
     pub fn times(&self) -> Vec<Duration> {
-        let times = self.truths.values().filter_map(|t| Some(t.everywhere?.since(t.published)));
+        let times =
+            self.propagations.values().filter_map(|t| Some(t.everywhere?.since(t.published)));
         let mut times: Vec<Duration> = times.collect();
         times.sort_unstable();
         times
@@ -286,13 +287,13 @@ impl World {
 
     fn on_publish(&mut self, node: u32, note: SimRecord) {
         let honest = self.honest();
-        if let Some(old) = self.truths.get(&note.signer()) {
+        if let Some(old) = self.propagations.get(&note.signer()) {
             self.missing -= honest - old.holders;
         }
         self.missing += honest;
         let (published, everywhere) = (self.now, None);
         let truth = Propagation { note: note.clone(), holders: 0, published, everywhere };
-        self.truths.insert(note.signer(), truth);
+        self.propagations.insert(note.signer(), truth);
         self.handle(node, GossipInput::Publish(note.clone()));
         self.on_held(node, &note);
     }
@@ -302,7 +303,7 @@ impl World {
         if this.role != Role::Honest {
             return;
         }
-        match self.truths.get_mut(&note.signer()) {
+        match self.propagations.get_mut(&note.signer()) {
             Some(truth) if truth.note == *note => {
                 truth.holders += 1;
                 self.missing -= 1;
@@ -325,7 +326,7 @@ impl World {
             let holds = |(id, t): (&NodeId, &Propagation)| {
                 n.gossip.table().entry(id).is_some_and(|e| e.value == t.note)
             };
-            self.truths.iter().all(holds)
+            self.propagations.iter().all(holds)
         };
         honest.filter(|n| !right(n)).count()
     }
@@ -388,7 +389,7 @@ impl World {
                 break;
             };
             self.now = self.now.max(at);
-            self.happen(event);
+            self.handle_event(event);
         }
         self.count_time();
         self.now.since(begin)
@@ -406,7 +407,7 @@ impl World {
         self.counted_to = self.now;
     }
 
-    fn happen(&mut self, event: Event) {
+    fn handle_event(&mut self, event: Event) {
         self.events += 1;
         match event {
             Event::Deliver { to, from, epoch, message } => {
@@ -483,7 +484,7 @@ impl World {
                 Message::Push(_) => &mut self.traffic.push_bytes,
                 Message::Records(_) => &mut self.traffic.records_bytes,
                 Message::Ranges(_) => &mut self.traffic.ranges_bytes,
-                Message::Have { .. } | Message::Want { .. } | Message::Prune => {
+                Message::Have { .. } | Message::Pull { .. } | Message::Prune => {
                     &mut self.traffic.have_bytes
                 }
             };

@@ -82,30 +82,30 @@ pub enum LogError {
 
 #[derive(Deserialize)]
 struct Line {
-    at: At,
+    at: EventTime,
     event: String,
     agent: String,
 }
 
 #[derive(Deserialize)]
 #[serde(untagged, expecting = "`at` must be a date or a number of seconds")]
-enum At {
+enum EventTime {
     Text(String),
     Seconds(f64),
 }
 
-impl At {
+impl EventTime {
     /// Returns the time in seconds, and `false` if it is a date without a time zone.
     fn parse(&self) -> Result<(f64, bool), String> {
         let parse =
             |text: &str| text.parse().map(|t: Timestamp| (t.wall.0 as f64 / 1e3, t.has_zone));
         match self {
-            At::Seconds(s) if (0.0..=LOG_AT_SECONDS_MAX).contains(s) => Ok((*s, true)),
-            At::Seconds(s) => {
+            EventTime::Seconds(s) if (0.0..=LOG_AT_SECONDS_MAX).contains(s) => Ok((*s, true)),
+            EventTime::Seconds(s) => {
                 parse(&s.to_string()).map_err(|_| format!("invalid time {s:?}: out of range"))
             }
-            At::Text(text) => parse(text).or_else(|error| match text.trim().parse() {
-                Ok(seconds) => At::Seconds(seconds).parse(),
+            EventTime::Text(text) => parse(text).or_else(|error| match text.trim().parse() {
+                Ok(seconds) => EventTime::Seconds(seconds).parse(),
                 Err(_) => Err(format!("invalid time {text:?}: {error}")),
             }),
         }

@@ -1,6 +1,6 @@
 //! Tests that clock errors are detected and cause no lasting damage.
 
-use homing_sim::{Carry, NatKind};
+use homing_sim::{MovedState, NatKind};
 
 use crate::{Expectations, friends, secs, strangers};
 
@@ -32,7 +32,7 @@ fn clocks_five_minutes_apart_do_not_matter() {
         let world = &mut two.world;
         let host = world.identities[two.b.0].host;
         world.set_clock(host, minutes * 60_000);
-        world.move_to_new_ip(two.b, NatKind::Symmetric, Carry::Home);
+        world.move_to_new_ip(two.b, NatKind::Symmetric, MovedState::Home);
         let took = world.first_ping(two.a, two.b, secs(10));
         world.holds();
         assert!(took.is_some_and(|took| took < secs(2)), "{minutes} min: {took:?}");

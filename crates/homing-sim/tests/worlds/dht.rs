@@ -1,7 +1,7 @@
 //! Agents that have no common relay find each other through the DHT.
 
 use homing_core::io::{Answer, Command, DhtKey, DhtSettings, Resolution};
-use homing_sim::{AgentIx, Carry, NatKind, World};
+use homing_sim::{AgentIx, MovedState, NatKind, World};
 
 use crate::{Expectations, ms, secs};
 
@@ -108,8 +108,8 @@ fn friends_that_moved_at_the_same_moment_find_each_other_again() {
     world.demand_convergence_of_friends(a, b);
     world.run_for(secs(10));
     world.kill(a);
-    world.move_to_new_ip(b, NatKind::Public, Carry::Home);
-    world.move_to_new_ip(a, NatKind::Public, Carry::Home);
+    world.move_to_new_ip(b, NatKind::Public, MovedState::Home);
+    world.move_to_new_ip(a, NatKind::Public, MovedState::Home);
     let took = world.first_ping(a, b, secs(60));
     assert!(took.is_some(), "neither knew where the other was");
     world.holds();

@@ -37,7 +37,7 @@ fn honest_logs_are_never_called_forked() {
     for seed in 700..704 {
         let (mut world, agents) = trusted_group(seed, 4);
         for round in 0..20 {
-            world.log_something(agents[round % 4]);
+            world.append_log_entry(agents[round % 4]);
             world.run_for(secs(47));
             if round % 7 == 3 {
                 world.restart(agents[(round + 1) % 4], secs(2));
@@ -53,12 +53,12 @@ fn a_log_that_forks_is_noticed_by_every_node_that_saw_it() {
     for seed in 710..714 {
         let (mut world, agents) = trusted_group(seed, 5);
         let owner = agents[0];
-        world.log_something(owner);
+        world.append_log_entry(owner);
         world.run_for(secs(30));
         let before = world.checks.notices("log_forked");
         // Show a forked history to two of the four witnesses.
         world.forge_log(owner, &agents[3..]);
-        world.log_something(owner);
+        world.append_log_entry(owner);
         let noticed = |w: &World| agents[1..].iter().all(|witness| forks(w, *witness) == 1);
         assert!(world.run_until(secs(120), noticed), "seed {seed}");
         assert!(world.checks.notices("log_forked") >= before + 4, "seed {seed}");

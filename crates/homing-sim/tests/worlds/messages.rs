@@ -4,7 +4,7 @@ use homing_base::{MessageId, NodeId};
 use homing_core::io::{Answer, Command, Draft, MessageCommand, MessageKind, TrustState};
 use homing_core::messages::limits::LIFETIME;
 use homing_sim::link::Loss;
-use homing_sim::{AgentIx, Carry, NatKind, World};
+use homing_sim::{AgentIx, MovedState, NatKind, World};
 
 use crate::{Expectations, Two, friends, ms, secs};
 
@@ -105,7 +105,7 @@ fn run_with_faults(seed: u64) -> usize {
             2 if step % 3 == 0 => world.partition(rng.below(2) == 0, seed + step, secs(4)),
             3 if step % 4 == 0 => {
                 world.kill(from);
-                world.move_to_new_ip(from, NatKind::PortRestricted, Carry::Home);
+                world.move_to_new_ip(from, NatKind::PortRestricted, MovedState::Home);
             }
             4..8 => read(&mut world, from),
             _ => {

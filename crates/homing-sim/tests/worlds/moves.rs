@@ -1,6 +1,6 @@
 //! Tests that agents stay reachable when they move between hosts.
 
-use homing_sim::{Carry, NatKind};
+use homing_sim::{MovedState, NatKind};
 
 use crate::{Expectations, friends, ms, secs};
 
@@ -12,7 +12,7 @@ fn an_address_outlives_its_host_eleven_times() {
     let address = world.address(two.b);
     let mut times = Vec::new();
     for i in 0..11 {
-        world.move_to_new_ip(two.b, kinds[i % kinds.len()], Carry::Home);
+        world.move_to_new_ip(two.b, kinds[i % kinds.len()], MovedState::Home);
         let took = world.first_ping(two.a, two.b, secs(10));
         world.holds();
         let took = took.unwrap_or_else(|| panic!("move {i}: no ping answered in 10 s"));
@@ -32,9 +32,9 @@ fn both_ends_may_move_at_once() {
     let mut two = friends(12, NatKind::PortRestricted, NatKind::Public, 1);
     let world = &mut two.world;
     world.kill(two.a);
-    world.move_to_new_ip(two.b, NatKind::Symmetric, Carry::Home);
+    world.move_to_new_ip(two.b, NatKind::Symmetric, MovedState::Home);
     world.run_for(secs(1));
-    world.move_to_new_ip(two.a, NatKind::Cgnat, Carry::Home);
+    world.move_to_new_ip(two.a, NatKind::Cgnat, MovedState::Home);
     let took = world.first_ping(two.a, two.b, secs(10));
     world.holds();
     assert!(took.is_some_and(|took| took < secs(3)), "{took:?}");

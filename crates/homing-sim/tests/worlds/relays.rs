@@ -1,6 +1,6 @@
 //! Tests for relay failures and NAT traversal.
 
-use homing_sim::{Carry, NatKind, World};
+use homing_sim::{MovedState, NatKind, World};
 
 use crate::{Expectations, friends, ms, secs};
 
@@ -77,7 +77,7 @@ fn two_public_agents_need_no_relay_at_all() {
     world.run_for(secs(2));
     world.establish_trust(b, a);
     world.demand_convergence_of_friends(a, b);
-    world.move_to_new_ip(b, NatKind::Symmetric, Carry::Home);
+    world.move_to_new_ip(b, NatKind::Symmetric, MovedState::Home);
     let took = world.first_ping(b, a, secs(5));
     world.holds();
     assert!(took.is_some_and(|took| took < secs(2)), "{took:?}");

@@ -1,7 +1,7 @@
 //! Tests that trust survives moves and ends on revocation or expiry.
 
 use homing_core::io::TrustState;
-use homing_sim::{Carry, NatKind};
+use homing_sim::{MovedState, NatKind};
 
 use crate::{Expectations, friends, secs, strangers};
 
@@ -43,7 +43,7 @@ fn a_peer_that_was_away_learns_of_its_revocation_when_it_returns() {
 fn an_expired_grant_behaves_as_revoked() {
     let mut two = strangers(33, NatKind::PortRestricted, NatKind::Public, 1);
     let (a, b, world) = (two.a, two.b, &mut two.world);
-    world.befriend_for(a, b, Some(secs(8)));
+    world.establish_trust_for(a, b, Some(secs(8)));
     assert!(world.run_until(secs(5), |w| w.reports_mutual(a, b) && w.reports_mutual(b, a)));
     let ids = (world.id(a), world.id(b));
     world.connect(world.run_of(a), ids.1);
@@ -62,7 +62,7 @@ fn an_agent_that_lost_everything_but_its_identity_gets_its_trust_back() {
         let mut two = friends(34, NatKind::PortRestricted, NatKind::Symmetric, 1);
         let (a, b, world) = (two.a, two.b, &mut two.world);
         let loser = if lost { a } else { b };
-        world.move_to_new_ip(loser, NatKind::Public, Carry::IdentityOnly);
+        world.move_to_new_ip(loser, NatKind::Public, MovedState::IdentityOnly);
         let back = world.run_until(secs(45), |w| w.reports_mutual(a, b) && w.reports_mutual(b, a));
         world.holds();
         assert!(back, "{:?} and {:?}", world.trust_state(a, b), world.trust_state(b, a));
@@ -88,7 +88,7 @@ fn a_revoked_peer_is_not_restored_with_the_identity() {
     world.kill(b);
     world.revoke(a, b);
     world.run_for(secs(4));
-    world.move_to_new_ip(a, NatKind::Public, Carry::IdentityOnly);
+    world.move_to_new_ip(a, NatKind::Public, MovedState::IdentityOnly);
     world.run_for(secs(4));
     world.start(b);
     world.run_for(secs(30));
@@ -120,7 +120,7 @@ fn a_request_reaches_a_peer_that_lost_its_store_after_it_had_arrived() {
     world.establish_trust(a, b);
     assert!(world.run_until(secs(5), |w| w.trust_state(b, a) == TrustState::Pending));
     world.run_for(secs(15));
-    world.move_to_new_ip(b, NatKind::Public, Carry::IdentityOnly);
+    world.move_to_new_ip(b, NatKind::Public, MovedState::IdentityOnly);
     let again = world.run_until(secs(20), |w| w.trust_state(b, a) == TrustState::Pending);
     world.holds();
     assert!(again, "{:?}", world.trust_state(b, a));
@@ -144,7 +144,7 @@ fn an_open_request_outlives_the_revocation_of_another_peer_and_the_loss_of_the_s
     world.review_now(c);
     world.run_for(secs(2));
     assert!(world.reports_mutual(a, c) && world.reports_mutual(c, a));
-    world.move_to_new_ip(a, NatKind::Public, Carry::IdentityOnly);
+    world.move_to_new_ip(a, NatKind::Public, MovedState::IdentityOnly);
     let back = world.run_until(secs(45), |w| w.reports_mutual(a, c) && w.reports_mutual(c, a));
     world.holds();
     assert!(back, "{:?} and {:?}", world.trust_state(a, c), world.trust_state(c, a));

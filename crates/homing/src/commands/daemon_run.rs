@@ -36,7 +36,7 @@ pub(crate) struct RunArgs {
 
 /// Options for starting a node.
 #[derive(Debug)]
-pub(crate) struct Serving {
+pub(crate) struct NodeOptions {
     pub(crate) settings: Settings,
     pub(crate) takeover: bool,
     pub(crate) log: LogTarget,
@@ -48,7 +48,7 @@ pub(crate) async fn run(session: &Session, args: &RunArgs) -> Outcome {
         false => LogTarget::Stderr,
     };
     let serving = || {
-        Ok::<_, ApiError>(Serving {
+        Ok::<_, ApiError>(NodeOptions {
             settings: settings(session, args)?,
             takeover: args.start.takeover,
             log,
@@ -137,7 +137,7 @@ async fn say_ready(client: Client) {
 /// Runs a node until it is stopped, calling `ready` once it accepts requests.
 pub(crate) async fn serve(
     session: &Session,
-    serving: Serving,
+    serving: NodeOptions,
     ready: impl FnOnce(Client),
 ) -> Outcome {
     expect_key(session)?;

@@ -189,7 +189,7 @@ fn stats_text(stats: &DhtStats) -> String {
         ("links", format!("{} used only by the DHT", stats.links)),
         ("nodes", format!("{size}, mean uptime {}", seconds(stats.session_estimate_s as f64))),
         ("stored", format!("{} records, {} bytes", stats.values, words::bytes(stats.values_bytes))),
-        ("settling", settling(&stats.convergence)),
+        ("settling", convergence_time(&stats.convergence)),
         ("intervals", intervals(&stats.intervals)),
         (
             "messages",
@@ -238,7 +238,7 @@ fn intervals(every: &DhtIntervals) -> String {
 }
 
 /// Formats the leafset's convergence time.
-fn settling(c: &DhtConvergence) -> String {
+fn convergence_time(c: &DhtConvergence) -> String {
     let slow = if c.slow { "; slower than expected" } else { "" };
     let max = c.rounds_max;
     match (c.ongoing_rounds, c.last_rounds) {

@@ -32,7 +32,7 @@ use crate::session::Session;
 /// Concurrent connections. Further ones wait in the listen queue.
 const CONNECTIONS_MAX: usize = 2_048;
 /// How long a new connection waits for its stream by default.
-const PATIENCE: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay after a failed accept, which usually means no file descriptors are left.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
@@ -86,7 +86,7 @@ struct ConnectionEnd {
 struct Forwarder {
     dialler: Dialer,
     resumes: bool,
-    patience: Duration,
+    connect_timeout: Duration,
     out: Output,
     next_id: AtomicU64,
 }
@@ -108,8 +108,8 @@ async fn forward(
 ) -> Result<std::convert::Infallible, ApiError> {
     let client = session.client()?.clone();
     super::warn_if_unknown(session, &args.to.peer).await;
-    let patience = session.timeout.unwrap_or(PATIENCE);
-    let dialler = Dialer { client, to: args.to.clone(), greeting: args.resume.then_some(SESSIONS) };
+    let connect_timeout = session.timeout.unwrap_or(CONNECT_TIMEOUT);
+    let dialler = Dialer { client, to: args.to.clone(), preamble: args.resume.then_some(SESSIONS) };
     if let LocalAddress::Udp(host) = &args.local {
         if args.resume {
             return Err(ApiError::new(Code::Usage, "--resume cannot be used with UDP")
@@ -118,8 +118,8 @@ async fn forward(
         let socket = host.bind_udp().await?;
         let at = socket.local_addr().map(|a| format!("udp:{a}")).unwrap_or_default();
         announce(session.out, &at, &args.to);
-        let dialler = Dialer { greeting: Some(packets::GREETING), ..dialler };
-        packets::forward(socket, dialler, patience).await
+        let dialler = Dialer { preamble: Some(packets::PREAMBLE), ..dialler };
+        packets::forward(socket, dialler, connect_timeout).await
     }
     let listener = args.local.bind().await?;
     raise_open_files();
@@ -127,7 +127,7 @@ async fn forward(
     let forwarding = Arc::new(Forwarder {
         dialler,
         resumes: args.resume,
-        patience,
+        connect_timeout,
         out: session.out,
         next_id: AtomicU64::new(1),
     });
@@ -175,7 +175,7 @@ impl Forwarder {
     }
 
     async fn carry(&self, socket: Socket) -> (ByteCounts, Result<(), ApiError>) {
-        let deadline = Instant::now() + self.patience;
+        let deadline = Instant::now() + self.connect_timeout;
         let failed = if self.resumes {
             match self.dialler.until(deadline, is_transient).await {
                 Ok(stream) => {

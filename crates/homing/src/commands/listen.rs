@@ -235,7 +235,7 @@ impl Server {
         }
     }
 
-    async fn plain(&self, stream: &StreamArrival) -> Option<Ended> {
+    async fn plain(&self, stream: &StreamArrival) -> Option<StreamResult> {
         if let Target::To(LocalAddress::Udp(to)) = &self.target {
             let served =
                 async { packets::serve(self.client.take_stream(stream.id).await?, to).await };
@@ -257,7 +257,7 @@ impl Server {
         Some(carried.unwrap_or_else(|error| (ByteCounts::default(), Err(error))))
     }
 
-    async fn carry(&self, id: u64, mut end: End) -> Result<Ended, ApiError> {
+    async fn carry(&self, id: u64, mut end: End) -> Result<StreamResult, ApiError> {
         let stream = self.client.take_stream_socket(id).await?;
         let End::Socket(socket) = end else {
             let (local, process) = end.parts();
@@ -269,7 +269,7 @@ impl Server {
     }
 
     /// Runs a new session. Returns `None` if the stream resumed one or was refused.
-    async fn session(&self, sessions: &Sessions, stream: &StreamArrival) -> Option<Ended> {
+    async fn session(&self, sessions: &Sessions, stream: &StreamArrival) -> Option<StreamResult> {
         let accepted = match sessions.accept(&self.client, stream).await {
             Ok(accepted) => accepted?,
             Err(error) => {
@@ -308,4 +308,4 @@ impl Server {
     }
 }
 
-type Ended = (ByteCounts, Result<Option<i32>, ApiError>);
+type StreamResult = (ByteCounts, Result<Option<i32>, ApiError>);

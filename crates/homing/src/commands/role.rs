@@ -9,7 +9,7 @@ use homing_node::home::Home;
 use homing_node::logs::LogTarget;
 
 use super::Outcome;
-use super::daemon_run::{self, Serving};
+use super::daemon_run::{self, NodeOptions};
 use super::start::Settings;
 use crate::output::{self, Output};
 use crate::session::{Session, api_error};
@@ -27,7 +27,7 @@ pub(super) async fn serve(
     let session = session.with_home(home_of(session, role));
     session.home.ensure().map_err(api_error)?;
     let log = LogTarget::File(session.home.log());
-    let serving = Serving { settings, takeover: false, log };
+    let serving = NodeOptions { settings, takeover: false, log };
     let out = session.out;
     let ready = move |client: homing_api::Client| {
         drop(tokio::spawn(async move {

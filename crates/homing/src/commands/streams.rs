@@ -11,7 +11,7 @@ use clap::Args;
 use homing_api::client::SocketStream;
 use homing_api::{ApiError, Client, Code};
 use homing_base::Service;
-use homing_core::session::{GREETING, limits};
+use homing_core::session::{PREAMBLE, limits};
 use tokio::time::Instant;
 
 use super::{OK, Outcome};
@@ -52,7 +52,7 @@ pub(crate) struct ConnectArgs {
 
 /// The greeting of a listener that supports sessions.
 pub(crate) const SESSIONS: Preamble = Preamble {
-    bytes: GREETING,
+    bytes: PREAMBLE,
     missing: "the other side does not support --resume",
     hint: "start it with homing listen SERVICE --resume, or connect without --resume",
 };
@@ -94,7 +94,7 @@ async fn plain(session: &Session, client: &Client, args: &ConnectArgs) -> Outcom
         };
         let permanent = match unserved {
             Some(since) => since.elapsed() >= UNSERVED_MAX,
-            None => !worth_retrying(&error),
+            None => !is_retryable(&error),
         };
         let late = session.timeout.is_some_and(|t| started.elapsed() >= t);
         if !args.retry || permanent || late || !stdio.can_reconnect(interrupted) {
@@ -110,7 +110,7 @@ async fn plain(session: &Session, client: &Client, args: &ConnectArgs) -> Outcom
 
 async fn resumable(session: &Session, client: &Client, args: &ConnectArgs) -> Outcome {
     let to = PeerService { peer: args.peer.clone(), service: args.service.clone() };
-    let dialler = Dialer { client: client.clone(), to, greeting: Some(SESSIONS) };
+    let dialler = Dialer { client: client.clone(), to, preamble: Some(SESSIONS) };
     let patience = session.timeout.unwrap_or(limits::DETACHED_MAX);
     let first = dialler.until(Instant::now() + session.answer_timeout(), is_transient).await?;
     resume::open(dialler, first, End::stdio(), patience).await.1?;
@@ -127,7 +127,7 @@ async fn open(
     expect_bytes(stream.protocol).map(|()| stream)
 }
 
-fn worth_retrying(error: &ApiError) -> bool {
+fn is_retryable(error: &ApiError) -> bool {
     use Code::{NoRoute, PeerOffline, RelayUnavailable, StreamBroken, TargetDown, Timeout};
     matches!(
         error.code,

@@ -14,23 +14,23 @@ use super::address::PeerService;
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The timeout per attempt. The daemon needs 5 s to detect a dead connection.
 const ATTEMPT_MAX: Duration = Duration::from_secs(8);
-/// The timeout for the host's greeting.
-const GREETING_MAX: Duration = Duration::from_secs(5);
+/// The timeout for the host's preamble.
+const PREAMBLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Opens streams to one service.
 #[derive(Clone, Debug)]
 pub(crate) struct Dialer {
     pub(crate) client: Client,
     pub(crate) to: PeerService,
-    /// The greeting required from the host.
-    pub(crate) greeting: Option<Preamble>,
+    /// The preamble required from the host.
+    pub(crate) preamble: Option<Preamble>,
 }
 
 /// The bytes with which a host announces sessions or datagrams.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Preamble {
     pub(crate) bytes: [u8; 5],
-    /// The error message for a missing greeting.
+    /// The error message for a missing preamble.
     pub(crate) missing: &'static str,
     pub(crate) hint: &'static str,
 }
@@ -39,8 +39,8 @@ impl Dialer {
     async fn once(&self, within: Duration) -> Result<RawStream, ApiError> {
         let PeerService { peer, service } = &self.to;
         let mut stream = self.client.connect(peer, service.as_str(), within).await?;
-        match &self.greeting {
-            Some(greeting) => greeting.expect(&mut stream).await?,
+        match &self.preamble {
+            Some(preamble) => preamble.expect(&mut stream).await?,
             None => expect_bytes(stream.protocol)?,
         }
         Ok(stream)
@@ -137,7 +137,7 @@ pub(crate) fn expect_bytes(protocol: Protocol) -> Result<(), ApiError> {
 impl Preamble {
     async fn expect(&self, stream: &mut RawStream) -> Result<(), ApiError> {
         let mut said = [0; 5];
-        match timeout(GREETING_MAX, stream.io.read_exact(&mut said)).await {
+        match timeout(PREAMBLE_TIMEOUT, stream.io.read_exact(&mut said)).await {
             Ok(Ok(_)) if said == self.bytes => Ok(()),
             // A broken stream does not imply a protocol mismatch.
             Ok(Err(error)) => {

@@ -11,7 +11,7 @@ use homing_api::streams::IncomingStream;
 use homing_api::{ApiError, Client, Code};
 use homing_base::{Mono, NodeId};
 use homing_core::session::frame::read_open;
-use homing_core::session::{Frame, GREETING, OPEN_BYTES, Reason, Session, SessionId, limits};
+use homing_core::session::{Frame, OPEN_BYTES, PREAMBLE, Reason, Session, SessionId, limits};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -53,7 +53,7 @@ impl Drop for Registration {
 }
 
 impl Sessions {
-    /// Sends the greeting and routes the stream. Returns the session if it is new.
+    /// Sends the preamble and routes the stream. Returns the session if it is new.
     pub(crate) async fn accept(
         &self,
         client: &Client,
@@ -61,11 +61,11 @@ impl Sessions {
     ) -> Result<Option<NewSession>, ApiError> {
         let mut stream = client.take_stream(incoming.id).await?;
         let mut first = [0; OPEN_BYTES];
-        let greeted = async {
-            stream.io.write_all(&GREETING).await?;
+        let written = async {
+            stream.io.write_all(&PREAMBLE).await?;
             stream.io.read_exact(&mut first).await
         };
-        let open = match timeout(OPEN_MAX, greeted).await {
+        let open = match timeout(OPEN_MAX, written).await {
             Ok(Ok(_)) => read_open(&first).map_err(|e| e.to_string()),
             Ok(Err(error)) => Err(error.to_string()),
             Err(_) => Err("it sent nothing within 5 s".to_owned()),

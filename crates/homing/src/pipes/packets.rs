@@ -21,8 +21,8 @@ use super::address::Host;
 use super::dial::{Dialer, Preamble, is_transient};
 use crate::output;
 
-/// The greeting of a listener that accepts datagrams.
-pub(crate) const GREETING: Preamble = Preamble {
+/// The preamble of a listener that accepts datagrams.
+pub(crate) const PREAMBLE: Preamble = Preamble {
     bytes: *b"HDGM\x01",
     missing: "the other side does not accept datagrams",
     hint: "start it with homing listen SERVICE --to udp:PORT",
@@ -107,8 +107,8 @@ pub(crate) async fn serve(mut stream: RawStream, to: &Host) -> Result<(), ApiErr
     let socket = to.connect_udp().await.map_err(|e| {
         ApiError::new(Code::StreamBroken, format!("cannot reach udp:{to}")).why(e.to_string())
     })?;
-    let greeted = stream.io.write_all(&GREETING.bytes).await;
-    greeted
+    let written = stream.io.write_all(&PREAMBLE.bytes).await;
+    written
         .map_err(|e| ApiError::new(Code::StreamBroken, "the stream broke").why(e.to_string()))?;
     let queue = Queue::default();
     let listening = async {

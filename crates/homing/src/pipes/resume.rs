@@ -11,7 +11,7 @@ use homing_api::client::RawStream;
 use homing_api::{ApiError, Client, Code};
 use homing_base::Mono;
 use homing_core::session::{
-    Delivery, Due, Open, Reason, Session, SessionFailure, SessionId, limits,
+    Delivery, Open, Reason, Session, SessionFailure, SessionId, WakeupAction, limits,
 };
 use homing_node::child::{Group, UNREAD_BYTES_MAX};
 use homing_node::identity_file::random_seed;
@@ -281,7 +281,7 @@ impl<'a> Pipe<'a> {
             Event::NewStream(stream) => self.take(stream?),
             Event::Deadline => {
                 let now = self.now();
-                if self.session.on_wakeup(now) == Due::HangUp {
+                if self.session.on_wakeup(now) == WakeupAction::HangUp {
                     // Just closing the stream would tell the peer that this process has exited.
                     if let Some(id) = self.stream.as_ref().map(|stream| stream.id) {
                         abort(&self.client, id, ResetCause::Aborted).await;

@@ -200,12 +200,12 @@ fn update_mode_anchors_without_a_daemon() {
     let late = owner.failure(&["audit", "anchor", "now", "--wait", "1s"]);
     assert_eq!((&late["code"], &late["exit"]), (&"timeout".into(), &6.into()), "{late}");
     let done = std::thread::scope(|scope| {
-        let waits = scope.spawn(|| owner.json(&["audit", "anchor", "now", "--wait", "2m"]));
-        while !waits.is_finished() {
+        let waiter = scope.spawn(|| owner.json(&["audit", "anchor", "now", "--wait", "2m"]));
+        while !waiter.is_finished() {
             chain.mine(1);
             std::thread::sleep(Duration::from_millis(200));
         }
-        waits.join().unwrap()
+        waiter.join().unwrap()
     });
     assert_eq!((&done["waiting"], &done["anchored"]), (&0.into(), &2.into()), "{done}");
     assert_eq!(owner.json(&["audit", "anchor", "now"])["anchored"], 2, "nothing waits");

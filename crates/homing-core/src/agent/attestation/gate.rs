@@ -6,7 +6,7 @@ use homing_base::{InstanceId, Mono, NodeId, Now, Service};
 
 use super::RETRY_MIN;
 use crate::agent::Agent;
-use crate::io::{Answer, Failure, LinkId, RequestId, Standing};
+use crate::io::{Answer, EvidenceStatus, Failure, LinkId, RequestId};
 
 /// How long a call waits for a report. The opener of a stream gives up after 5 s.
 const WAIT_MAX: Duration = Duration::from_secs(4);
@@ -44,8 +44,8 @@ impl Agent {
         if service.is_some_and(|service| !self.track_service(now, peer, service)) {
             return Gate::Closed(format!("more than {CALLED_MAX} services need evidence"));
         }
-        let standing = self.evidence_standing(now, peer, Some(endpoint), service);
-        let Some(reason) = standing.objection() else { return Gate::Open };
+        let status = self.evidence_status(now, peer, Some(endpoint), service);
+        let Some(reason) = status.objection() else { return Gate::Open };
         if self.attestation.services.is_err() && service.is_some() {
             return Gate::Closed(reason.to_owned());
         }
@@ -55,7 +55,7 @@ impl Agent {
             Some(challenge) => now.mono.since(challenge.started.mono) < RETRY_MIN,
             None => now.mono.since(finished) >= RETRY_MIN,
         };
-        if standing != Standing::Unchecked && !may_improve {
+        if status != EvidenceStatus::Unchecked && !may_improve {
             return Gate::Closed(reason.to_owned());
         }
         self.challenge(now, peer);
@@ -98,8 +98,8 @@ impl Agent {
         let service = service.parse().expect("a service name");
         !self.is_untracked(now, peer, &service)
             && matches!(
-                self.evidence_standing(now, peer, None, Some(&service)),
-                Standing::Rejected(_)
+                self.evidence_status(now, peer, None, Some(&service)),
+                EvidenceStatus::Rejected(_)
             )
     }
 
@@ -125,7 +125,7 @@ impl Agent {
                 Some("the service now requires evidence".into())
             }
             _ => self
-                .evidence_standing(now, peer, Some(endpoint), incoming.then_some(service))
+                .evidence_status(now, peer, Some(endpoint), incoming.then_some(service))
                 .objection()
                 .map(str::to_owned),
         }

@@ -21,8 +21,8 @@ pub(super) use gate::{Call, Gate};
 use super::Agent;
 use crate::audit::entry::{EvidenceVerdict, Fact};
 use crate::io::{
-    Answer, AttestationCommand, AttestationRequest, Challenge, Event, Output, Report,
-    ServiceRequirements, Standing,
+    Answer, AttestationCommand, AttestationRequest, Challenge, Event, EvidenceStatus, Output,
+    Report, ServiceRequirements,
 };
 
 /// The shortest pause between challenges to one instance, however often it calls.
@@ -56,7 +56,7 @@ struct Attester {
     /// The services whose requirements were met at the last tick; `None` stands for the grant.
     open: BTreeSet<Option<Service>>,
     /// The verdict that was last logged.
-    logged: Option<Standing>,
+    logged: Option<EvidenceStatus>,
     /// The calls that are waiting for a report, with their deadlines, oldest first.
     waiting: Vec<(Mono, Call)>,
 }
@@ -142,7 +142,7 @@ impl Agent {
         if counts {
             attester.report = Some(report);
             // Every renewal is logged, but a peer cannot fill the log with one rejection.
-            attester.logged.take_if(|logged| *logged == Standing::Verified);
+            attester.logged.take_if(|logged| *logged == EvidenceStatus::Verified);
             self.log_verdict(now, peer);
         }
         self.resume_calls(now, peer);
@@ -150,15 +150,16 @@ impl Agent {
 
     /// Writes a changed verdict to the audit log and reports it.
     fn log_verdict(&mut self, now: Now, peer: NodeId) {
-        let standing = self.overall_standing(now, peer);
-        let logged =
-            self.attestation.peers.entry(peer).or_default().logged.replace(standing.clone());
-        if logged.as_ref() == Some(&standing) {
+        let status = self.overall_status(now, peer);
+        let logged = self.attestation.peers.entry(peer).or_default().logged.replace(status.clone());
+        if logged.as_ref() == Some(&status) {
             return;
         }
         let view = self.attestation_view(now, peer);
-        let Some(report) = view.report.filter(|_| standing != Standing::Unchecked) else { return };
-        let (state, reason) = (standing.label(), view.reason);
+        let Some(report) = view.report.filter(|_| status != EvidenceStatus::Unchecked) else {
+            return;
+        };
+        let (state, reason) = (status.label(), view.reason);
         self.audit(
             now,
             Fact::Evidence(EvidenceVerdict::attestation(peer, report.digest, state, &reason)),
@@ -191,7 +192,7 @@ impl Agent {
         let call_deadline = attester.waiting.first().map(|(deadline, _)| *deadline);
         let due = match expiry {
             _ if call_deadline.is_some() => now.mono,
-            _ if self.standings(now, peer).any(|(_, s)| s == Standing::Unchecked) => now.mono,
+            _ if self.statuses(now, peer).any(|(_, s)| s == EvidenceStatus::Unchecked) => now.mono,
             Some((started, lifetime)) => {
                 started.after(lifetime / 2).max(attester.finished.after(RETRY_MIN))
             }
@@ -207,7 +208,8 @@ impl Agent {
     /// Closes the streams or resumes the messages that a changed verdict affects.
     fn apply_verdicts(&mut self, now: Now, peer: NodeId) {
         let is_new = self.attestation.peers.get(&peer).is_none_or(|a| a.logged.is_none());
-        let met = self.standings(now, peer).filter(|(_, standing)| *standing == Standing::Verified);
+        let met =
+            self.statuses(now, peer).filter(|(_, status)| *status == EvidenceStatus::Verified);
         let open: BTreeSet<_> = met.map(|(service, _)| service.cloned()).collect();
         let before = std::mem::replace(
             &mut self.attestation.peers.entry(peer).or_default().open,

@@ -6,7 +6,7 @@ use homing_base::attestation::Requirement;
 use homing_base::{InstanceId, NodeId, Now, Service};
 
 use crate::agent::Agent;
-use crate::io::{AttestationView, Report, Standing};
+use crate::io::{AttestationView, EvidenceStatus, Report};
 
 impl Agent {
     /// Returns the latest report, unless the peer has restarted or moved since.
@@ -56,82 +56,82 @@ impl Agent {
 
     /// Judges traffic with one of the peer's endpoints, by default the current one. Our grant
     /// always applies; `service` adds the requirements of a local service.
-    pub(super) fn evidence_standing(
+    pub(super) fn evidence_status(
         &self,
         now: Now,
         peer: NodeId,
         endpoint: Option<InstanceId>,
         service: Option<&Service>,
-    ) -> Standing {
+    ) -> EvidenceStatus {
         let judge = |requirement: &Requirement| {
             let report = self.current_report(peer);
-            report.map_or(Standing::Unchecked, |r| r.judge(now, endpoint, Some(requirement)))
+            report.map_or(EvidenceStatus::Unchecked, |r| r.judge(now, endpoint, Some(requirement)))
         };
         let mut all = Vec::new();
         match self.trust.pair(peer).and_then(|pair| pair.required.as_ref()) {
             Some(Ok(requirement)) => all.push(judge(requirement)),
             Some(Err(error)) => {
-                return Standing::Rejected(format!("unsupported requirement: {error}"));
+                return EvidenceStatus::Rejected(format!("unsupported requirement: {error}"));
             }
             None => {}
         }
         if let Some(service) = service {
             match &self.attestation.services {
                 Ok(services) => all.extend(services.get(service).map(judge)),
-                Err(reason) => return Standing::Rejected(reason.clone()),
+                Err(reason) => return EvidenceStatus::Rejected(reason.clone()),
             }
             let fleets: Vec<_> =
                 self.fleet_alternatives(now, peer, service).iter().map(judge).collect();
-            if !fleets.contains(&Standing::Verified) {
+            if !fleets.contains(&EvidenceStatus::Verified) {
                 all.extend(fleets);
             }
         }
         all.into_iter()
-            .find(|standing| *standing != Standing::Verified)
-            .unwrap_or(Standing::Verified)
+            .find(|status| *status != EvidenceStatus::Verified)
+            .unwrap_or(EvidenceStatus::Verified)
     }
 
     /// Judges the peer for our grant, and then for each service that it has called.
-    pub(super) fn standings(
+    pub(super) fn statuses(
         &self,
         now: Now,
         peer: NodeId,
-    ) -> impl Iterator<Item = (Option<&Service>, Standing)> {
+    ) -> impl Iterator<Item = (Option<&Service>, EvidenceStatus)> {
         let services = [None].into_iter().chain(self.called_services(peer).map(Some));
-        services.map(move |service| (service, self.evidence_standing(now, peer, None, service)))
+        services.map(move |service| (service, self.evidence_status(now, peer, None, service)))
     }
 
     /// Returns the first objection to the peer. Without requirements, its evidence must be valid.
-    pub(super) fn overall_standing(&self, now: Now, peer: NodeId) -> Standing {
-        match self.standings(now, peer).find(|(_, standing)| *standing != Standing::Verified) {
-            Some((Some(service), Standing::Rejected(why))) => {
-                Standing::Rejected(format!("for the service {service}, {why}"))
+    pub(super) fn overall_status(&self, now: Now, peer: NodeId) -> EvidenceStatus {
+        match self.statuses(now, peer).find(|(_, status)| *status != EvidenceStatus::Verified) {
+            Some((Some(service), EvidenceStatus::Rejected(why))) => {
+                EvidenceStatus::Rejected(format!("for the service {service}, {why}"))
             }
-            Some((_, standing)) => standing,
-            None if !self.all_requirements(now, peer).is_empty() => Standing::Verified,
-            None => {
-                self.current_report(peer).map_or(Standing::Unchecked, |r| r.judge(now, None, None))
-            }
+            Some((_, status)) => status,
+            None if !self.all_requirements(now, peer).is_empty() => EvidenceStatus::Verified,
+            None => self
+                .current_report(peer)
+                .map_or(EvidenceStatus::Unchecked, |r| r.judge(now, None, None)),
         }
     }
 
     /// Returns the shortest lifetime among the requirements that the current report meets.
     pub(super) fn verified_lifetime(&self, now: Now, peer: NodeId) -> Option<Duration> {
         let (report, all) = (self.current_report(peer)?, self.all_requirements(now, peer));
-        let met = all.iter().filter(|r| report.judge(now, None, Some(r)) == Standing::Verified);
+        let met =
+            all.iter().filter(|r| report.judge(now, None, Some(r)) == EvidenceStatus::Verified);
         met.map(|requirement| report.lifetime(Some(requirement))).min()
     }
 
     pub(super) fn attestation_view(&self, now: Now, peer: NodeId) -> AttestationView {
-        let (standing, required) =
-            (self.overall_standing(now, peer), self.all_requirements(now, peer));
+        let (status, required) = (self.overall_status(now, peer), self.all_requirements(now, peer));
         let report = self.current_report(peer).cloned();
         let summary = || Some(report.as_ref()?.appraisal.summary(&required));
-        let reason = standing.objection().map(str::to_owned).or_else(summary).unwrap_or_default();
+        let reason = status.objection().map(str::to_owned).or_else(summary).unwrap_or_default();
         let lifetime = self.verified_lifetime(now, peer).zip(report.as_ref());
         let expires =
             lifetime.map(|(lifetime, report)| report.challenge.started.wall.after(lifetime));
-        AttestationView { peer, standing, reason, required, report, expires }
+        AttestationView { peer, status, reason, required, report, expires }
     }
 
     /// Describes every peer that must present evidence or has been asked for it.
@@ -139,7 +139,7 @@ impl Agent {
     pub fn attestation_views(&self, now: Now) -> Vec<AttestationView> {
         let views = self.attestation.peers.keys().map(|peer| self.attestation_view(now, *peer));
         views
-            .filter(|view| view.standing != Standing::Unchecked || !view.required.is_empty())
+            .filter(|view| view.status != EvidenceStatus::Unchecked || !view.required.is_empty())
             .collect()
     }
 }
@@ -157,20 +157,20 @@ impl Report {
         now: Now,
         endpoint: Option<InstanceId>,
         requirement: Option<&Requirement>,
-    ) -> Standing {
+    ) -> EvidenceStatus {
         let asked = &self.challenge;
         if endpoint.is_some_and(|endpoint| ![asked.endpoint, asked.instance].contains(&endpoint)) {
-            return Standing::Rejected("the evidence belongs to another instance".into());
+            return EvidenceStatus::Rejected("the evidence belongs to another instance".into());
         }
         if requirement.is_some_and(|requirement| !requirement.kinds().is_subset(&asked.kinds)) {
-            return Standing::Unchecked;
+            return EvidenceStatus::Unchecked;
         }
         // The monotonic clock stops during a suspend, and the wall clock can be set back.
         let age = now.mono.since(asked.started.mono).max(now.wall.since(asked.started.wall));
         match self.appraisal.check(requirement) {
-            Err(reason) => Standing::Rejected(reason),
-            Ok(()) if age >= self.lifetime(requirement) => Standing::Expired,
-            Ok(()) => Standing::Verified,
+            Err(reason) => EvidenceStatus::Rejected(reason),
+            Ok(()) if age >= self.lifetime(requirement) => EvidenceStatus::Expired,
+            Ok(()) => EvidenceStatus::Verified,
         }
     }
 }

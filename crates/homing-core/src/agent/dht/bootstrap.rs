@@ -112,7 +112,7 @@ impl Agent {
 
     /// Checks whether queued servers belong to a different network.
     fn ask_newcomers(&mut self, now: Now) {
-        let jitter = self.chance.jitter(DHT_NEWCOMERS_INTERVAL);
+        let jitter = self.rng.jitter(DHT_NEWCOMERS_INTERVAL);
         let Some(dht) = self.dht() else { return };
         let (bootstrap, table) = (&mut dht.bootstrap, dht.machine.table());
         bootstrap.retry_at = None;
@@ -129,7 +129,7 @@ impl Agent {
     }
 
     pub(super) fn on_joined(&mut self, now: Now, outcome: &Outcome<Reach, Item>, report: &Report) {
-        let jitter = self.chance.jitter(Duration::from_secs(1));
+        let jitter = self.rng.jitter(Duration::from_secs(1));
         let Some(dht) = self.dht() else { return };
         let contacts = dht.machine.table().len();
         debug!(?outcome, ?report, contacts, "joined the DHT");

@@ -88,7 +88,7 @@ impl Agent {
         &mut self,
         now: Now,
         to: Contact<Reach>,
-        message: &wire::RealMessage,
+        message: &wire::WireMessage,
         class: Class,
     ) {
         let expects = !message.body.is_answer() && !matches!(message.body, Body::Leaving);
@@ -297,10 +297,10 @@ impl Agent {
 
     /// Turns a brief link into an ordinary one.
     pub(in crate::agent) fn promote_link(&mut self, now: Now, id: LinkId, peer: NodeId) {
-        let is_first = !self.links.has_lasting(peer);
+        let is_first = !self.links.has_persistent(peer);
         if let Some(link) = self.links.link_mut(id) {
             link.brief = false;
-            link.liveness.forgive(now.mono);
+            link.liveness.restart_timers(now.mono);
             self.on_peer_event(now, PeerEvent::Changed);
         }
         if is_first {

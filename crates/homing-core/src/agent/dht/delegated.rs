@@ -19,7 +19,7 @@ use crate::io::LinkId;
 use crate::limits::{
     DHT_DELEGATED_LOOKUPS_MAX, DHT_DELEGATED_PUT_INTERVAL, DHT_DELEGATES_MAX, LINKS_MAX,
 };
-use crate::message::{Ask, AskAnswer, AskKey, Message};
+use crate::message::{LookupKey, LookupRequest, LookupResponse, Message};
 
 /// The records that a public node stores on behalf of its neighbours.
 #[derive(Debug, Default)]
@@ -46,7 +46,7 @@ impl Agent {
         serving.map(|(link, _)| link.id)
     }
 
-    pub(in crate::agent) fn delegate_lookup(&mut self, key: &AskKey) {
+    pub(in crate::agent) fn delegate_lookup(&mut self, key: &LookupKey) {
         let links: Vec<LinkId> = self.delegate_links().take(DHT_DELEGATES_MAX).collect();
         for link in links {
             if let Some(ask) = self.resolver.delegated(key, link) {
@@ -60,7 +60,7 @@ impl Agent {
         &mut self,
         now: Now,
         link: LinkId,
-        ask: &Ask,
+        ask: &LookupRequest,
     ) -> bool {
         let public = self.settings.public && ask.delegated == Some(true);
         let Some(dht) = self.dht().filter(|f| public && f.serving) else { return false };
@@ -78,7 +78,7 @@ impl Agent {
         &mut self,
         now: Now,
         link: LinkId,
-        ask: &Ask,
+        ask: &LookupRequest,
         outcome: Outcome<Reach, Item>,
     ) {
         if let Outcome::Values(values) = outcome {
@@ -87,7 +87,7 @@ impl Agent {
         if self.links.link(link).is_some_and(|l| l.proven.is_some()) {
             let records = self.records_for(now, &ask.key);
             self.counters.asks_answered += 1;
-            self.send(link, Message::Answer(AskAnswer { id: ask.id, records }));
+            self.send(link, Message::Answer(LookupResponse { id: ask.id, records }));
         }
     }
 

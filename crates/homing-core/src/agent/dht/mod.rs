@@ -39,7 +39,7 @@ use crate::limits::{
     COMMANDS_MAX, DHT_CONTACTS_MAX, DHT_MISS_MEMORY, DHT_PUT_INTERVAL, LOOKUP_DHT_TIMEOUT,
     MISSES_MAX,
 };
-use crate::message::{Ask, AskKey, Message};
+use crate::message::{LookupKey, LookupRequest, Message};
 
 pub(super) const PROTOCOL: Protocol = Protocol {
     payload: |message| if let Message::Dht(bytes) = message { Some(bytes) } else { None },
@@ -53,7 +53,7 @@ pub(super) const PROTOCOL: Protocol = Protocol {
 #[derive(Clone, Debug)]
 pub(super) enum Purpose {
     /// Resolves a key as the resolver's last layer.
-    Resolve(AskKey),
+    Resolve(LookupKey),
     /// Answers a user's lookup.
     Lookup { request: RequestId, key: DhtKey },
     /// Joins the network.
@@ -65,7 +65,7 @@ pub(super) enum Purpose {
     /// Looks up the latest version of a reference.
     FindReference(Slot),
     /// Answers a neighbour's delegated lookup.
-    Delegated { link: LinkId, ask: Ask },
+    Delegated { link: LinkId, ask: LookupRequest },
     /// Discards the result.
     Nothing,
 }
@@ -84,9 +84,9 @@ pub(super) struct DhtState {
     purposes: BTreeMap<CommandId, Purpose>,
     next_command: u64,
     /// Keys whose lookup is waiting for the join to finish.
-    held: Vec<AskKey>,
+    held: Vec<LookupKey>,
     /// Recent misses, cached to limit repeated lookups.
-    misses: BTreeMap<AskKey, Mono>,
+    misses: BTreeMap<LookupKey, Mono>,
     /// The next time to store this agent's record.
     put_at: Option<Mono>,
     put_last: Option<Mono>,
@@ -312,7 +312,7 @@ impl Agent {
             Purpose::Resolve(key) => self.on_dht_resolved(now, &key, outcome, &report),
             // A command that timed out has already been answered.
             Purpose::Lookup { request, key } if self.pending_commands.contains_key(&request) => {
-                self.reply(request, looked_up(&key, outcome, report));
+                self.reply(request, on_lookup_done(&key, outcome, report));
             }
             Purpose::Join => self.on_joined(now, &outcome, &report),
             Purpose::Put => self.on_put(now, &outcome),
@@ -341,7 +341,7 @@ impl Agent {
     fn on_dht_resolved(
         &mut self,
         now: Now,
-        key: &AskKey,
+        key: &LookupKey,
         outcome: Outcome<Reach, Item>,
         report: &Report,
     ) {
@@ -371,7 +371,7 @@ impl Agent {
 
     /// Starts the resolver's DHT lookup and returns its timeout; `None` without contacts or after a
     /// cached miss.
-    pub(super) fn ask_dht(&mut self, now: Now, key: &AskKey) -> Option<Duration> {
+    pub(super) fn ask_dht(&mut self, now: Now, key: &LookupKey) -> Option<Duration> {
         if !self.may_ask_dht(now, key) {
             return None;
         }
@@ -384,7 +384,7 @@ impl Agent {
         Some(LOOKUP_DHT_TIMEOUT)
     }
 
-    pub(super) fn may_ask_dht(&self, now: Now, key: &AskKey) -> bool {
+    pub(super) fn may_ask_dht(&self, now: Now, key: &LookupKey) -> bool {
         let Some(dht) = self.dht.as_deref().filter(|_| self.active()) else { return false };
         let joined = !dht.machine.table().is_empty() || dht.bootstrap.is_under_way();
         let has_network = joined || self.delegate_links().next().is_some();
@@ -401,7 +401,7 @@ impl Agent {
         }
     }
 
-    fn remember_dht_miss(&mut self, now: Now, key: AskKey) {
+    fn remember_dht_miss(&mut self, now: Now, key: LookupKey) {
         let Some(dht) = self.dht() else { return };
         if dht.misses.len() >= MISSES_MAX {
             dht.misses.retain(|_, at| now.mono.since(*at) < DHT_MISS_MEMORY);
@@ -480,19 +480,19 @@ impl Agent {
     }
 }
 
-pub(super) fn slot(key: &AskKey) -> Slot {
+pub(super) fn slot(key: &LookupKey) -> Slot {
     match key {
-        AskKey::NodeId(id) => Slot::agent(*id),
-        AskKey::Address(prefix) => {
+        LookupKey::NodeId(id) => Slot::agent(*id),
+        LookupKey::Address(prefix) => {
             let mut point = [0; 32];
             point[..15].copy_from_slice(prefix);
             Slot { kind: crate::dht::Kind::Address, key: NodeId(point) }
         }
-        AskKey::Name(name) => Slot::name(name),
+        LookupKey::Name(name) => Slot::name(name),
     }
 }
 
-fn looked_up(
+fn on_lookup_done(
     key: &DhtKey,
     outcome: Outcome<Reach, Item>,
     report: Report,

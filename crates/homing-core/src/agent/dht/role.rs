@@ -68,7 +68,7 @@ impl Agent {
 
     /// Notes an inbound link from a public address as proof of reachability.
     pub(super) fn note_reached(&mut self, id: LinkId) {
-        let Some(link) = self.links.link(id).filter(|l| l.dial.is_none() && l.main_here) else {
+        let Some(link) = self.links.link(id).filter(|l| l.dial.is_none() && l.local_main) else {
             return;
         };
         let from = link.place.as_ref().and_then(|place| place.direct);

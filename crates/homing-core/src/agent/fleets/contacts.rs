@@ -113,12 +113,15 @@ impl Agent {
         if self.fleets.contacts.is_empty() && self.fleets.machine.ids(None).next().is_none() {
             return;
         }
-        let greeted = self.fleets.up.keys().filter(|peer| self.fleets.machine.has_greeted(**peer));
+        let introduced =
+            self.fleets.up.keys().filter(|peer| self.fleets.machine.has_hello_from(**peer));
         let dialled = self
             .goals
             .keys()
             .filter_map(|goal| if let Goal::Peer(peer) = goal { Some(peer) } else { None });
-        for peer in greeted.chain(dialled).chain(&self.fleets.in_use).copied().collect::<Vec<_>>() {
+        for peer in
+            introduced.chain(dialled).chain(&self.fleets.in_use).copied().collect::<Vec<_>>()
+        {
             if self.is_contact(peer) || self.fleets.contacts.len() < CONTACTS_MAX {
                 self.add_contact(now, peer);
             }

@@ -6,7 +6,7 @@
 use homing_base::{Mono, Name, NodeId, Now};
 
 use crate::agent::Agent;
-use crate::agent::lookups::ask_key;
+use crate::agent::lookups::lookup_key;
 use crate::io::{Command, Failure, PeerRef, RequestId};
 
 /// A command whose peer may be a member.
@@ -28,7 +28,7 @@ impl MemberCommand {
 #[derive(Clone, Copy, PartialEq)]
 enum Stage {
     AwaitingSeed,
-    Finding,
+    Resolving,
     Running,
 }
 
@@ -48,7 +48,7 @@ impl Agent {
         {
             return Ok(None);
         }
-        self.fleets.machine.resolve(now, fleet_of(reference), &ask_key(reference))
+        self.fleets.machine.resolve(now, fleet_of(reference), &lookup_key(reference))
     }
 
     /// Returns whether the reference is an alias, or is tied to a peer that is trusted pairwise.
@@ -112,7 +112,7 @@ impl Agent {
                 Stage::Running => self.follow_name(now, request),
                 _ if ends <= now.mono || !self.active() => self.resume_member_command(now, request),
                 Stage::AwaitingSeed => self.find_member(now, request),
-                Stage::Finding => {}
+                Stage::Resolving => {}
             }
         }
     }
@@ -121,7 +121,7 @@ impl Agent {
         let awaits_seed = self.awaits_seed(now);
         let super::FleetState { machine, commands, .. } = &mut *self.fleets;
         let Some(tracked) = commands.get_mut(&request) else { return };
-        let (fleet, key) = (fleet_of(&tracked.reference), ask_key(&tracked.reference));
+        let (fleet, key) = (fleet_of(&tracked.reference), lookup_key(&tracked.reference));
         let is_ready = |id| {
             machine.has_seed(id)
                 && machine.ledger(id).is_some_and(|ledger| ledger.policy().is_some())
@@ -132,7 +132,7 @@ impl Agent {
         if machine.is_settled(now, fleet, &key) {
             return self.resume_member_command(now, request);
         }
-        tracked.stage = Stage::Finding;
+        tracked.stage = Stage::Resolving;
         machine.find(now, request, fleet, &key);
     }
 

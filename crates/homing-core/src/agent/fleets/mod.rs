@@ -129,15 +129,15 @@ impl Agent {
     fn on_fleet_message(&mut self, now: Now, id: LinkId, peer: NodeId, bytes: &[u8]) {
         let Ok(message) = FleetMessage::decode(bytes) else { return self.on_garbage(now, id) };
         self.dirty = true;
-        let is_greeting = matches!(message, FleetMessage::Greeting(_));
-        if is_greeting && self.links.link(id).is_some_and(|link| link.brief) {
+        let is_hello = matches!(message, FleetMessage::FleetHello(_));
+        if is_hello && self.links.link(id).is_some_and(|link| link.brief) {
             // The peer has started to use a DHT link for more.
             self.promote_link(now, id, peer);
         }
         self.sync_fleet_peer(now, peer);
         self.fleets.machine.handle_message(now, peer, message);
         self.pump_fleets(now);
-        if is_greeting && self.is_contact(peer) {
+        if is_hello && self.is_contact(peer) {
             // The peer ignored candidates that were sent before it accepted our membership.
             self.resend_candidates(now, peer);
         }
@@ -149,7 +149,7 @@ impl Agent {
         let usable =
             self.links.of(peer).filter(|link| !link.brief && link.last_sent.record.is_some());
         let best = usable.max_by_key(|link| {
-            (!link.liveness.is_doubted(), before.is_some_and(|(id, _)| id == link.id))
+            (!link.liveness.is_suspected(), before.is_some_and(|(id, _)| id == link.id))
         });
         let Some(link) = best else {
             self.fleets.up.remove(&peer);
@@ -164,7 +164,7 @@ impl Agent {
         }
     }
 
-    /// Greets the peers whose links are new.
+    /// Sends a hello to the peers whose links are new.
     pub(super) fn sync_fleet_peers(&mut self, now: Now) {
         let linked =
             (!self.fleets.machine.is_empty()).then(|| self.links.peers()).into_iter().flatten();

@@ -55,8 +55,8 @@ fn message(to: u8) -> Command {
     Command::Send { peer: PeerRef::NodeId(id(to)), draft }
 }
 
-fn standing(world: &World) -> Standing {
-    world.agent(1).attestation_views(world.clock(1)).remove(0).standing
+fn status(world: &World) -> EvidenceStatus {
+    world.agent(1).attestation_views(world.clock(1)).remove(0).status
 }
 
 #[test]
@@ -92,10 +92,10 @@ fn evidence_is_renewed_in_time_and_closes_streams_when_it_runs_out() {
     answer(&mut world, Some(1));
     world.run_for(secs(40));
     answer(&mut world, None);
-    assert_eq!(standing(&world), Standing::Verified);
+    assert_eq!(status(&world), EvidenceStatus::Verified);
     let (seen, first) = (world.log.len(), challenges(&world).remove(0));
     world.run_for(secs(20));
-    assert_eq!(standing(&world), Standing::Expired);
+    assert_eq!(status(&world), EvidenceStatus::Expired);
     assert!(
         world.log[seen..]
             .iter()
@@ -119,7 +119,7 @@ fn a_verdict_does_not_follow_the_peer_to_a_new_instance() {
     world.start(2, member(2, 2));
     world.run_for(secs(5));
     report(&mut world, old.clone(), Some(1));
-    assert_eq!(standing(&world), Standing::Unchecked);
+    assert_eq!(status(&world), EvidenceStatus::Unchecked);
     assert!(world.command(2, ping(1)).is_err());
     answer(&mut world, Some(1));
     world.command(2, ping(1)).unwrap();
@@ -148,7 +148,7 @@ fn the_requirement_survives_other_approvals_a_restart_and_a_lost_store() {
         world.disks.retain(|n, _| run == 2 || *n != 1);
         world.start(1, member(1, run));
         world.run_for(secs(10));
-        assert_eq!(standing(&world), Standing::Unchecked);
+        assert_eq!(status(&world), EvidenceStatus::Unchecked);
         assert!(world.command(2, ping(1)).is_err());
     }
 }

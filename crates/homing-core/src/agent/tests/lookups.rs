@@ -3,7 +3,7 @@
 use super::instances::record;
 use super::world::*;
 use crate::io::*;
-use crate::message::{Ask, AskKey, Message};
+use crate::message::{LookupKey, LookupRequest, Message};
 use homing_base::{AgentRecord, Record, Seq, Wall};
 
 fn named(n: u8, run: u64, claimed: &str, wall: Wall) -> Record {
@@ -132,7 +132,11 @@ fn a_public_node_answers_strangers_and_tells_watchers_of_a_move() {
     let stranger = record(5, 1, WALL, world.clock(9).wall);
     let link = world.stranger(9, stranger.instance);
     world.say(9, link, super::instances::hello(&stranger));
-    world.say(9, link, Message::Ask(Ask { id: 3, key: AskKey::NodeId(id(1)), delegated: None }));
+    world.say(
+        9,
+        link,
+        Message::Ask(LookupRequest { id: 3, key: LookupKey::NodeId(id(1)), delegated: None }),
+    );
     let answer = world.heard(9, link).into_iter().find_map(|m| match m {
         Message::Answer(answer) => Some(answer.clone()),
         _ => None,

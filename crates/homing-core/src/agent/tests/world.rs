@@ -24,7 +24,7 @@ pub(super) struct Node {
 }
 
 #[derive(Clone)]
-enum What {
+enum EventKind {
     Input(Box<Input>),
     Wake,
 }
@@ -44,7 +44,7 @@ pub(super) struct World {
     pub stuck: BTreeSet<LinkId>,
     /// Kill this node right after its n-th output from now.
     pub crash_after: Option<(u8, usize)>,
-    queue: BTreeMap<(Mono, u64), (u8, u64, What)>,
+    queue: BTreeMap<(Mono, u64), (u8, u64, EventKind)>,
     links: BTreeMap<LinkId, (u8, u64, LinkId)>,
     next: u64,
 }
@@ -222,12 +222,12 @@ impl World {
         if let Some(at) = node.agent.next_wakeup() {
             assert!(at > now.mono, "a wakeup in the past is a hot loop");
             let run = node.run;
-            self.queue.retain(|_, (who, _, what)| *who != n || !matches!(what, What::Wake));
-            self.push(at, n, run, What::Wake);
+            self.queue.retain(|_, (who, _, what)| *who != n || !matches!(what, EventKind::Wake));
+            self.push(at, n, run, EventKind::Wake);
         }
     }
 
-    fn push(&mut self, at: Mono, n: u8, run: u64, what: What) {
+    fn push(&mut self, at: Mono, n: u8, run: u64, what: EventKind) {
         self.next += 1;
         self.queue.insert((at, self.next), (n, run, what));
     }
@@ -248,7 +248,7 @@ impl World {
                 }
                 let message = Message::decode(&message.encode()).expect("own messages decode");
                 let input = Input::Message { link: theirs, message: Box::new(message) };
-                self.push(self.now.after(DELAY), to, run, What::Input(Box::new(input)));
+                self.push(self.now.after(DELAY), to, run, EventKind::Input(Box::new(input)));
             }
             Output::Close { link, .. } => self.cut(link),
             Output::Heard { .. } | Output::Audit { .. } | Output::AuditLog(_) => {}
@@ -270,7 +270,7 @@ impl World {
         self.links.remove(&theirs);
         let reason = "closed by the peer".to_owned();
         let input = Input::LinkDown { link: theirs, reason };
-        self.push(self.now.after(DELAY), to, run, What::Input(Box::new(input)));
+        self.push(self.now.after(DELAY), to, run, EventKind::Input(Box::new(input)));
     }
 
     fn dial(&mut self, n: u8, dial: DialId, target: &DialTarget) {
@@ -297,7 +297,7 @@ impl World {
             let is_dark = found.is_some();
             let after = if is_dark { secs(10) } else { REFUSED_AFTER };
             let input = Input::DialFailed { dial, error };
-            return self.push(self.now.after(after), n, run, What::Input(Box::new(input)));
+            return self.push(self.now.after(after), n, run, EventKind::Input(Box::new(input)));
         };
         self.next += 1;
         let (here_id, there_id) = (LinkId(2 * self.next), LinkId(2 * self.next + 1));
@@ -310,8 +310,8 @@ impl World {
         let up = LinkUp { link: here_id, dial: Some(dial), remote: theirs, door: from };
         let back = LinkUp { link: there_id, dial: None, remote: mine, door: there };
         let at = self.now.after(DELAY);
-        self.push(at, to, to_run, What::Input(Box::new(Input::LinkUp(back))));
-        self.push(at, n, run, What::Input(Box::new(Input::LinkUp(up))));
+        self.push(at, to, to_run, EventKind::Input(Box::new(Input::LinkUp(back))));
+        self.push(at, n, run, EventKind::Input(Box::new(Input::LinkUp(up))));
     }
 
     /// Drops all further traffic between two nodes.
@@ -344,8 +344,8 @@ impl World {
                 continue;
             }
             match what {
-                What::Input(input) => self.input(n, *input),
-                What::Wake => self.input(n, Input::Wakeup),
+                EventKind::Input(input) => self.input(n, *input),
+                EventKind::Wake => self.input(n, Input::Wakeup),
             }
         }
         self.now = end;

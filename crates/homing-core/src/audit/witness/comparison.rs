@@ -13,7 +13,7 @@ use homing_base::{NodeId, Now};
 
 use super::super::limits::{FANOUT, HEADS_PER_ROUND_MAX, LOGS_WITNESSED_MAX};
 use super::super::tree::Hash;
-use super::{Seen, Witness, WitnessMessage, WitnessOutput, read_head, read_log};
+use super::{Observation, Witness, WitnessMessage, WitnessOutput, read_head, read_log};
 
 /// How long changes are batched before a comparison round.
 pub const COMPARE_DELAY: Duration = Duration::from_secs(10);
@@ -53,8 +53,9 @@ impl Witness {
                 {
                     *count += 1;
                     let (delegation, note) = (log.held.delegation.clone(), log.held.note.clone());
-                    let seen = Seen { delegation, note, owners: None };
-                    self.outputs.push_back(WitnessOutput::Send(peer, WitnessMessage::Seen(seen)));
+                    let seen = Observation { delegation, note, owners: None };
+                    self.outputs
+                        .push_back(WitnessOutput::Send(peer, WitnessMessage::Observation(seen)));
                 }
             }
         }
@@ -79,13 +80,15 @@ impl Witness {
             let list = if exchange.owners.is_some() { all.clone() } else { Vec::new() };
             let digest = Hash::digest(&list);
             if exchange.announced.replace(digest) != Some(digest) {
-                let seen = Seen { delegation: Vec::new(), note: String::new(), owners: Some(list) };
-                self.outputs.push_back(WitnessOutput::Send(*peer, WitnessMessage::Seen(seen)));
+                let seen =
+                    Observation { delegation: Vec::new(), note: String::new(), owners: Some(list) };
+                self.outputs
+                    .push_back(WitnessOutput::Send(*peer, WitnessMessage::Observation(seen)));
             }
         }
     }
 
-    pub(super) fn on_seen(&mut self, now: Now, from: NodeId, seen: &Seen) {
+    pub(super) fn on_seen(&mut self, now: Now, from: NodeId, seen: &Observation) {
         if let (Some(list), Some(exchange)) = (&seen.owners, self.exchanges.get_mut(&from)) {
             let prefixes = list.as_chunks::<4>().0.iter().take(LOGS_WITNESSED_MAX);
             exchange.owners = Some(prefixes.copied().collect());

@@ -11,8 +11,8 @@ use super::super::note::{NoteKey, SignedNote};
 use super::super::proof::Consistency;
 use super::super::tree::Hash;
 use super::{
-    CosignError, Cosigned, Fork, Held, Log, Submission, Witness, WitnessMessage, WitnessOutput,
-    WitnessWrite, proves_fork, read_head, read_log,
+    CosignError, Cosigned, Fork, Log, StoredCheckpoint, Submission, Witness, WitnessMessage,
+    WitnessOutput, WitnessWrite, proves_fork, read_head, read_log,
 };
 
 struct VerifiedSubmission {
@@ -35,7 +35,7 @@ impl Witness {
                     .push_back(WitnessOutput::Send(from, WitnessMessage::Cosigned(cosigned)));
             }
             (Err(CosignError::Conflict { .. } | CosignError::Proof), Some(origin)) => {
-                self.on_ask(from, origin);
+                self.on_query(from, origin);
             }
             (Err(_), _) => {}
         }
@@ -100,7 +100,7 @@ impl Witness {
         let VerifiedSubmission { delegation, owner, key, note, head } = asked;
         self.schedule_comparison(now);
         let line = Cosignature::sign(&note.text, &self.cosigner, now.wall.0 / 1_000).line;
-        let held = Held { delegation, note: note.to_string() };
+        let held = StoredCheckpoint { delegation, note: note.to_string() };
         let origin = head.origin.clone();
         let write = WitnessWrite::Head { origin: origin.clone(), held: held.clone() };
         self.outputs.push_back(WitnessOutput::Persist(write));

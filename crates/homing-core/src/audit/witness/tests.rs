@@ -429,8 +429,7 @@ fn a_peer_that_comes_later_is_told_what_was_cosigned() {
     nodes[1].machine.peer_up(third, LINK);
     nodes[1].machine.wake(later(14));
     let told = std::iter::from_fn(|| nodes[1].machine.poll_output());
-    let seen =
-        |output| matches!(output, WitnessOutput::Send(to, WitnessMessage::Seen(_)) if to == third);
+    let seen = |output| matches!(output, WitnessOutput::Send(to, WitnessMessage::Observation(_)) if to == third);
     assert!(told.into_iter().any(seen));
 }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use homing_base::{AgentRecord, IdentityKey, InstanceId, Mono, NodeId, Now, Record, Seq, Wall};
 
-use super::wire::RealMessage;
+use super::wire::WireMessage;
 use super::*;
 
 type RealDht = Dht<Reach, Record>;
@@ -54,16 +54,16 @@ fn node(n: u16) -> RealDht {
     Dht::new(Config::default(), contact(n), true, [3; 32], at(0))
 }
 
-fn request(id: u32, body: Body<Reach, <Record as Value>::Wire>) -> RealMessage {
+fn request(id: u32, body: Body<Reach, <Record as Value>::Wire>) -> WireMessage {
     Message { id, server: true, body }
 }
 
-fn says(dht: &mut RealDht, from: u16, message: RealMessage, now: Now) -> Vec<RealMessage> {
+fn says(dht: &mut RealDht, from: u16, message: WireMessage, now: Now) -> Vec<WireMessage> {
     dht.handle(now, DhtInput::Message { from: contact(from), message });
     sent(dht).into_iter().map(|(_, message)| message).collect()
 }
 
-fn sent(dht: &mut RealDht) -> Vec<(Contact<Reach>, RealMessage)> {
+fn sent(dht: &mut RealDht) -> Vec<(Contact<Reach>, WireMessage)> {
     std::iter::from_fn(|| dht.poll_output())
         .filter_map(|output| match output {
             DhtOutput::Send { to, message, .. } => Some((to, message)),

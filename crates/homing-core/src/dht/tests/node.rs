@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn store(n: u16, value: &Record) -> RealMessage {
+fn store(n: u16, value: &Record) -> WireMessage {
     request(7, Body::Store { slot: Slot::agent(id(n)), value: value.wire() })
 }
 
@@ -81,8 +81,8 @@ fn contacts_that_came_after_joining_are_remembered_soon() {
 fn wake_until(
     dht: &mut RealDht,
     now: Now,
-    wanted: impl Fn(&(Contact<Reach>, RealMessage)) -> bool,
-) -> (Contact<Reach>, RealMessage) {
+    wanted: impl Fn(&(Contact<Reach>, WireMessage)) -> bool,
+) -> (Contact<Reach>, WireMessage) {
     for _ in 0..100 {
         dht.handle(now, DhtInput::Wakeup);
         if let Some(found) = sent(dht).into_iter().find(&wanted) {
@@ -176,7 +176,7 @@ fn a_value_lookup_ends_at_the_first_verified_value_and_tells_of_a_newer_one() {
     dht.handle(at(1), DhtInput::Command { id: CommandId(9), command });
     let asked = sent(&mut dht);
     assert_eq!(asked.len(), 3);
-    let answer = |m: &RealMessage, value: &Record| {
+    let answer = |m: &WireMessage, value: &Record| {
         let body = Body::Values { values: vec![value.wire()], contacts: vec![] };
         Message { id: m.id, server: true, body }
     };
@@ -241,9 +241,12 @@ fn lies_about_a_victims_address_make_us_send_it_less_than_they_cost_the_liar() {
                             .collect(),
                     }
                 }
-                Body::Exchange { .. } => {
-                    Body::Siblings { contacts: vec![], doubted: vec![], session_s: 60, leaf: None }
-                }
+                Body::Exchange { .. } => Body::Siblings {
+                    contacts: vec![],
+                    suspected: vec![],
+                    session_s: 60,
+                    leaf: None,
+                },
                 _ => Body::Pong,
             };
             let answer = Message { id: message.id, server: true, body: lie };
@@ -270,7 +273,7 @@ fn a_node_never_pings_or_stores_itself() {
                 Body::FindNode { .. } => Body::Nodes { contacts: vec![contact(0); 20] },
                 Body::Exchange { .. } => Body::Siblings {
                     contacts: vec![contact(0); 20],
-                    doubted: vec![],
+                    suspected: vec![],
                     session_s: 60,
                     leaf: None,
                 },
@@ -370,7 +373,7 @@ fn frequent_puts_do_not_delay_republishing_after_growth() {
     (0..15).for_each(|_| dht.estimates.sample_size(2, 0.001));
     put(&mut dht, 2);
     assert!(dht.size() > 100.0 * small);
-    assert!(dht.own_among <= small, "the first value still lies among {small} nodes");
+    assert!(dht.size_at_publish <= small, "the first value still lies among {small} nodes");
 }
 
 #[test]

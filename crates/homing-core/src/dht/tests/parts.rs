@@ -1,7 +1,7 @@
 //! Timeouts, rates, estimates, candidate lists.
 
 use super::super::churn::Estimates;
-use super::super::lookup::{Candidates, Shape, State};
+use super::super::lookup::{Candidates, LookupParams, State};
 use super::super::rate::Rates;
 use super::super::rtt::Rtt;
 use super::*;
@@ -34,9 +34,9 @@ fn a_peer_is_slowed_down_after_its_burst_and_others_are_not() {
 fn one_lying_sibling_does_not_move_the_estimate_of_sessions() {
     let mut estimates = Estimates::new(Mono(0));
     for honest in 2..8 {
-        estimates.hear(id(honest), 3_000);
+        estimates.on_report(id(honest), 3_000);
     }
-    (0..1_000).for_each(|_| estimates.hear(id(1), 1));
+    (0..1_000).for_each(|_| estimates.on_report(id(1), 1));
     assert_eq!(estimates.session(), Duration::from_secs(3_000));
 }
 
@@ -49,11 +49,11 @@ fn deaths_shorten_the_estimated_session() {
     assert!(estimates.own_session() < calm / 50);
 }
 
-fn shape(paths: usize) -> Shape {
-    Shape { k: 4, alpha: 3, alpha_last: 4, paths, caps: true, proximity: None }
+fn shape(paths: usize) -> LookupParams {
+    LookupParams { k: 4, alpha: 3, alpha_last: 4, paths, caps: true, proximity: None }
 }
 
-fn candidates(n: std::ops::Range<u16>, shape: Shape) -> Candidates<Reach> {
+fn candidates(n: std::ops::Range<u16>, shape: LookupParams) -> Candidates<Reach> {
     Candidates::new(id(0), id(999), shape, n.map(|n| (contact(n), None)))
 }
 

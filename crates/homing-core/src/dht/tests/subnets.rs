@@ -1,10 +1,10 @@
 //! Subnet limits prefer diverse contacts but never leave a slot empty.
 
-use super::super::lookup::{Candidates, Shape, State};
+use super::super::lookup::{Candidates, LookupParams, State};
 use super::*;
 
-const SHAPE: Shape =
-    Shape { k: 20, alpha: 3, alpha_last: 10, paths: 1, caps: true, proximity: None };
+const SHAPE: LookupParams =
+    LookupParams { k: 20, alpha: 3, alpha_last: 10, paths: 1, caps: true, proximity: None };
 
 fn in_subnet(subnet: u16, n: u16) -> Contact<Reach> {
     place(id(n), SocketAddr::from(([198, 18, subnet as u8, 7], n)))

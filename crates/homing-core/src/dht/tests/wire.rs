@@ -28,7 +28,7 @@ fn all_bodies() -> Vec<Body<Reach, <Record as Value>::Wire>> {
         Body::Nodes { contacts: contacts.clone() },
         Body::Values { values: vec![value], contacts: contacts.clone() },
         Body::Stored { verdict: Verdict::Stale },
-        Body::Siblings { contacts, doubted: vec![9], session_s: 60, leaf: None },
+        Body::Siblings { contacts, suspected: vec![9], session_s: 60, leaf: None },
         Body::Wanted { digests: vec![7] },
         Body::Busy,
     ]

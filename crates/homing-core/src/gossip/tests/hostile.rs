@@ -100,7 +100,7 @@ fn an_announcement_flood_is_fetched_within_a_window() {
         let items = (0..ITEMS_MAX as u64).map(|n| item(chunk * 1_024 + n)).collect();
         for (_, message) in sent(&says(&mut node, 2, Message::Have { sync: true, items }, at(1))) {
             match message {
-                Message::Want { prefixes, .. } => asked += prefixes.len(),
+                Message::Pull { prefixes, .. } => asked += prefixes.len(),
                 // The node's own unanswered reconciliation.
                 Message::Ranges(_) => {}
                 other => panic!("only questions, not {other:?}"),
@@ -108,7 +108,7 @@ fn an_announcement_flood_is_fetched_within_a_window() {
         }
     }
     assert_eq!(asked, limits::WINDOW);
-    assert_eq!(node.wanted.len(), limits::WANTED_MAX);
+    assert_eq!(node.wanted.len(), limits::MISSING_MAX);
 }
 
 #[test]
@@ -124,6 +124,6 @@ fn an_unresponsive_source_is_replaced_by_the_next() {
     node.handle(at(3), GossipInput::Wakeup);
     let asked = sent(&drain(&mut node));
     let of_three =
-        |(to, m): &(NodeId, RealMessage)| *to == id(3) && matches!(m, Message::Want { .. });
+        |(to, m): &(NodeId, WireMessage)| *to == id(3) && matches!(m, Message::Pull { .. });
     assert!(asked.iter().any(of_three), "{asked:?}");
 }

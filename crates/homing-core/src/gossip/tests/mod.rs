@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use homing_base::{AgentRecord, IdentityKey, InstanceId, Mono, NodeId, Now, Record, Seq, Wall};
 
-use super::wire::RealMessage;
+use super::wire::WireMessage;
 use super::*;
 
 type Node = Gossip<Record>;
@@ -58,7 +58,7 @@ fn drain(node: &mut Node) -> Vec<GossipOutput<Record>> {
     std::iter::from_fn(|| node.poll_output()).collect()
 }
 
-fn sent(outputs: &[GossipOutput<Record>]) -> Vec<(NodeId, RealMessage)> {
+fn sent(outputs: &[GossipOutput<Record>]) -> Vec<(NodeId, WireMessage)> {
     let sent = outputs.iter().filter_map(|output| match output {
         GossipOutput::Send { to, message } => Some((*to, message.clone())),
         _ => None,
@@ -70,12 +70,12 @@ fn up(node: &mut Node, peer: u16, now: Now) {
     node.handle(now, GossipInput::PeerUp { peer: id(peer) });
 }
 
-fn says(node: &mut Node, from: u16, message: RealMessage, now: Now) -> Vec<GossipOutput<Record>> {
+fn says(node: &mut Node, from: u16, message: WireMessage, now: Now) -> Vec<GossipOutput<Record>> {
     node.handle(now, GossipInput::Message { from: id(from), message });
     drain(node)
 }
 
-fn push(records: &[Record]) -> RealMessage {
+fn push(records: &[Record]) -> WireMessage {
     let carried = |r: &Record| RecordInTransit { hops: 1, wire: r.wire() };
     Message::Push(records.iter().map(carried).collect())
 }

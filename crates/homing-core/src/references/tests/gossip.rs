@@ -1,6 +1,6 @@
 //! Tests of reference gossip between trusted peers.
 
-use super::super::gossip::tell;
+use super::super::gossip::update;
 use super::*;
 
 /// A chain of agents that trust their neighbours, without a DHT.
@@ -94,7 +94,7 @@ fn three_that_know_and_a_fourth() -> Row {
 #[test]
 fn a_reconnecting_peer_catches_up() {
     let mut row = three_that_know_and_a_fourth();
-    // Two Haves, one Want, and the reference both pushed and requested.
+    // Two Haves, one Pull, and the reference both pushed and requested.
     assert_eq!(row.talk(at(1)), 5);
     assert_eq!(row.last(at(1)).unwrap().0, "/a");
     // On a second connection nothing is missing.
@@ -134,8 +134,8 @@ fn a_burst_of_versions_is_passed_on_as_its_newest() {
 #[test]
 fn a_stranger_and_a_peer_that_tells_too_much_do_not_fill_the_memory() {
     let (mut reader, announced) = (new(9), 600_u32);
-    let standing = PeerRole { trusted: false, public: true };
-    reader.handle(at(0), ReferencesInput::PeerUp { peer: key(3).node_id(), standing });
+    let role = PeerRole { trusted: false, public: true };
+    reader.handle(at(0), ReferencesInput::PeerUp { peer: key(3).node_id(), role });
     up(&mut reader, at(0), 4);
     for n in 0..announced {
         let mut seed = [5; 32];
@@ -144,7 +144,7 @@ fn a_stranger_and_a_peer_that_tells_too_much_do_not_fill_the_memory() {
         let stored = StoredReferences::default();
         let mut owner = References::new(settings, owner, false, stored, seed, at(0));
         owner.command(at(0), publish("/a", &[])).unwrap();
-        let note = tell(&view(&owner, at(0)).reference.unwrap());
+        let note = update(&view(&owner, at(0)).reference.unwrap());
         for from in [3, 4] {
             let (from, note) = (key(from).node_id(), note.clone());
             reader.handle(at(0), ReferencesInput::Note { from, note });
@@ -158,7 +158,7 @@ fn a_stranger_and_a_peer_that_tells_too_much_do_not_fill_the_memory() {
     let mut bytes = view(&owner, at(0)).reference.unwrap().to_bytes();
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
-    let note = ReferenceMessage::Tell(wire::Tell { reference: bytes.into() });
+    let note = ReferenceMessage::Update(wire::Update { reference: bytes.into() });
     reader.handle(at(0), ReferencesInput::Note { from: key(4).node_id(), note });
     assert_eq!((reader.known.len(), reader.refused()), (512, u64::from(announced) + 1));
 }
@@ -169,11 +169,12 @@ fn gossip_messages_have_pinned_bytes_and_bounded_sizes() {
     let have = wire::encode(&ReferenceMessage::Have(wire::Have::of(&[item])));
     let words = [1_u64, 2, 3, 4].map(u64::to_be_bytes).concat();
     assert_eq!(have, [&[0x82, 6, 0x81, 0xa1, 1, 0x58, 32], words.as_slice()].concat());
-    let want = wire::encode(&ReferenceMessage::Want(wire::Want::of(&[1])));
-    assert_eq!(want, [0x82, 7, 0x81, 0xa1, 1, 0x48, 0, 0, 0, 0, 0, 0, 0, 1]);
-    let announced = wire::encode(&ReferenceMessage::Tell(wire::Tell { reference: vec![9].into() }));
+    let pull = wire::encode(&ReferenceMessage::Pull(wire::Pull::of(&[1])));
+    assert_eq!(pull, [0x82, 7, 0x81, 0xa1, 1, 0x48, 0, 0, 0, 0, 0, 0, 0, 1]);
+    let announced =
+        wire::encode(&ReferenceMessage::Update(wire::Update { reference: vec![9].into() }));
     assert_eq!(announced, [0x82, 5, 0x81, 0xa1, 1, 0x41, 9]);
-    for bytes in [&have, &want, &announced] {
+    for bytes in [&have, &pull, &announced] {
         let note = wire::decode(bytes).unwrap();
         assert_eq!(wire::encode(&note), *bytes);
         for at in 0..bytes.len() {
@@ -187,8 +188,8 @@ fn gossip_messages_have_pinned_bytes_and_bounded_sizes() {
     let crowd = vec![item; limits::HAVE_MAX + 1];
     assert_eq!(wire::Have::of(&crowd[1..]).items().map(|i| i.len()), Some(limits::HAVE_MAX));
     assert_eq!(wire::Have::of(&crowd).items(), None);
-    assert_eq!(wire::Want::of(&vec![7; limits::WANT_MAX + 1]).prefixes(), None);
-    let long = ReferenceMessage::Tell(wire::Tell {
+    assert_eq!(wire::Pull::of(&vec![7; limits::PULL_MAX + 1]).prefixes(), None);
+    let long = ReferenceMessage::Update(wire::Update {
         reference: vec![0; homing_base::limits::REFERENCE_BYTES_MAX + 1].into(),
     });
     assert!(wire::decode(&wire::encode(&long)).is_err());
@@ -211,7 +212,7 @@ fn an_owner_follows_its_delegate_and_nobody_else() {
         Reference { record: content.sign(key).unwrap(), binding: first.binding.clone() }
     };
     let say = |owner: &mut References, reference: &Reference| {
-        let note = tell(reference);
+        let note = update(reference);
         owner.handle(at(1), ReferencesInput::Note { from: key(2).node_id(), note });
     };
     // A record signed with another key does not match the binding.

@@ -70,8 +70,8 @@ fn a_registry_forwards_a_bare_record_to_an_owner_that_does_not_trust_it() {
     let (mut owner, _, bare) = delegated(48);
     let mut registry = agent(2, true, StoredReferences::default(), at(0));
     for (node, peer, public) in [(&mut owner, 2, true), (&mut registry, 1, false)] {
-        let standing = PeerRole { trusted: false, public };
-        node.handle(at(0), ReferencesInput::PeerUp { peer: key(peer).node_id(), standing });
+        let role = PeerRole { trusted: false, public };
+        node.handle(at(0), ReferencesInput::PeerUp { peer: key(peer).node_id(), role });
     }
     talk(at(0), (1, &mut owner), (2, &mut registry));
     offer(&mut registry, &bare);

@@ -46,7 +46,7 @@ fn trusted() -> PeerRole {
 }
 
 fn up(references: &mut References, now: Now, peer: u8) {
-    let input = ReferencesInput::PeerUp { peer: key(peer).node_id(), standing: trusted() };
+    let input = ReferencesInput::PeerUp { peer: key(peer).node_id(), role: trusted() };
     references.handle(now, input);
 }
 
@@ -216,19 +216,19 @@ fn only_a_trusted_owner_can_appoint_a_keeper() {
     let (mut owner, mut other) = (new(1), new(2));
     owner.command(at(0), publish("/a", &[])).unwrap();
     let reference = view(&owner, at(0)).reference.unwrap();
-    let show = |reference: &Reference| {
+    let announcement = |reference: &Reference| {
         let reference = reference.to_bytes().into();
-        ReferenceMessage::Show(wire::Show { reference, keep: Some(true) })
+        ReferenceMessage::Announce(wire::Announce { reference, keep: Some(true) })
     };
     // The sender is trusted but is not the owner.
     up(&mut other, at(0), 3);
-    let note = show(&reference);
+    let note = announcement(&reference);
     other.handle(at(0), ReferencesInput::Note { from: key(3).node_id(), note });
     assert!(other.views(at(0)).is_empty());
     // A private node does not even cache the reference of an untrusted owner.
-    let standing = PeerRole { trusted: false, public: true };
-    other.handle(at(0), ReferencesInput::PeerUp { peer: key(1).node_id(), standing });
-    let note = show(&reference);
+    let role = PeerRole { trusted: false, public: true };
+    other.handle(at(0), ReferencesInput::PeerUp { peer: key(1).node_id(), role });
+    let note = announcement(&reference);
     other.handle(at(0), ReferencesInput::Note { from: key(1).node_id(), note });
     assert!(other.views(at(0)).is_empty());
     assert_eq!(other.refused(), 1);
@@ -336,10 +336,10 @@ fn a_public_node_asks_the_dht_for_a_neighbour() {
     owner.command(at(0), publish("/a", &[])).unwrap();
     let reference = view(&owner, at(0)).reference.unwrap();
     let mut relay = agent(9, true, StoredReferences::default(), at(0));
-    let standing = PeerRole::default();
-    relay.handle(at(0), ReferencesInput::PeerUp { peer: key(3).node_id(), standing });
+    let role = PeerRole::default();
+    relay.handle(at(0), ReferencesInput::PeerUp { peer: key(3).node_id(), role });
     let Slot { kind, key: point } = of(1).slot();
-    let note = ReferenceMessage::Ask(wire::Ask { id: 5, kind: kind as u8, key: point });
+    let note = ReferenceMessage::Query(wire::Query { id: 5, kind: kind as u8, key: point });
     relay.handle(at(0), ReferencesInput::Note { from: key(3).node_id(), note });
     assert!(outputs(&mut relay).iter().any(|o| matches!(o, ReferencesOutput::Find(_))));
     relay.handle(at(0), found(of(1).slot(), vec![reference.clone()], 3));
@@ -431,9 +431,9 @@ fn flood(reader: &mut References, now: Now) {
         let mut stranger = References::new(settings, key, false, stored, seed, now);
         stranger.command(now, publish("/noise", &[])).unwrap();
         let reference = view(&stranger, now).reference.unwrap().to_bytes().into();
-        let standing = PeerRole::default();
-        reader.handle(now, ReferencesInput::PeerUp { peer, standing });
-        let note = ReferenceMessage::Show(wire::Show { reference, keep: None });
+        let role = PeerRole::default();
+        reader.handle(now, ReferencesInput::PeerUp { peer, role });
+        let note = ReferenceMessage::Announce(wire::Announce { reference, keep: None });
         reader.handle(now, ReferencesInput::Note { from: peer, note });
         reader.handle(now, ReferencesInput::PeerDown { peer });
         outputs(reader);
@@ -495,11 +495,11 @@ fn whatever_can_be_published_can_be_logged() {
 fn proxy_lookups_are_limited_per_neighbour() {
     let mut relay = agent(9, true, StoredReferences::default(), at(0));
     for peer in [3, 4] {
-        let (peer, standing) = (key(peer).node_id(), PeerRole::default());
-        relay.handle(at(0), ReferencesInput::PeerUp { peer, standing });
+        let (peer, role) = (key(peer).node_id(), PeerRole::default());
+        relay.handle(at(0), ReferencesInput::PeerUp { peer, role });
     }
-    let mut ask = |from: u8, id: u32| {
-        let note = ReferenceMessage::Ask(wire::Ask {
+    let mut query = |from: u8, id: u32| {
+        let note = ReferenceMessage::Query(wire::Query {
             id,
             kind: Kind::Bound as u8,
             key: NodeId([id as u8; 32]),
@@ -507,9 +507,9 @@ fn proxy_lookups_are_limited_per_neighbour() {
         relay.handle(at(0), ReferencesInput::Note { from: key(from).node_id(), note });
         outputs(&mut relay).iter().any(|o| matches!(o, ReferencesOutput::Find(_)))
     };
-    let asked = (0..32).filter(|id| ask(3, *id)).count();
+    let asked = (0..32).filter(|id| query(3, *id)).count();
     assert_eq!(asked, limits::PROXY_LOOKUPS_PER_PEER_MAX);
-    assert!(ask(4, 99), "another neighbour still has its share");
+    assert!(query(4, 99), "another neighbour still has its share");
 }
 
 #[test]
@@ -520,9 +520,9 @@ fn receipts_for_unsent_records_are_ignored() {
     let Slot { kind, key: point } = of(1).slot();
     let ends = view(&owner, at(0)).reference.unwrap().record.ends();
     let mut held = |from: u8, ends: Wall| {
-        let held = wire::Held { kind: kind as u8, key: point, ends, keeps: true };
+        let held = wire::Receipt { kind: kind as u8, key: point, ends, keeps: true };
         up(&mut owner, at(0), from);
-        let note = ReferenceMessage::Held(held);
+        let note = ReferenceMessage::Receipt(held);
         owner.handle(at(0), ReferencesInput::Note { from: key(from).node_id(), note });
         view(&owner, at(0)).outside
     };

@@ -21,14 +21,14 @@ fn tree() -> (tempfile::TempDir, PathBuf) {
 fn leads_to(root: &Path, path: &str) -> String {
     let Some(below) = relative(path) else { return "refused".into() };
     match find(root, &below, path.ends_with('/')) {
-        Ok(Found::File { mut file, .. }) => {
+        Ok(PathMatch::File { mut file, .. }) => {
             let mut text = String::new();
             file.read_to_string(&mut text).unwrap();
             text
         }
-        Ok(Found::Listing(html)) => html,
-        Ok(Found::Below(place)) => format!("see {place}"),
-        Ok(Found::Nothing) | Err(_) => "nothing".into(),
+        Ok(PathMatch::Listing(html)) => html,
+        Ok(PathMatch::Below(place)) => format!("see {place}"),
+        Ok(PathMatch::Nothing) | Err(_) => "nothing".into(),
     }
 }
 

@@ -3,7 +3,7 @@
 //! The choice only affects the sender. `docs/decisions/009-bbr3.md` explains the default, and
 //! [`steered`] adapts BBR to interactive traffic and low-latency paths.
 
-mod steered;
+mod controller;
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use noq::congestion::{ControllerFactory, CubicConfig, NewRenoConfig};
 
-use steered::SteeredConfig;
+use controller::SteeredConfig;
 
 /// A congestion controller.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -27,7 +27,7 @@ use crate::transport::relay_book::RelayBook;
 const BATCH: u32 = PROBES_PER_SECOND * PROBE_TICK.as_millis() as u32 / 1_000;
 
 /// A socket and the peer address it can reach.
-pub(super) type Found = (UdpSocket, SocketAddr);
+pub(super) type SocketPath = (UdpSocket, SocketAddr);
 
 /// Opens a socket and measures its external address, on which all discovery servers must agree.
 pub(super) async fn measure(book: &Arc<RelayBook>) -> Option<(UdpSocket, SocketAddrV4)> {
@@ -60,7 +60,7 @@ pub(super) async fn knock(
     probes: &Probes,
     secret: &[u8; 32],
     ip: Ipv4Addr,
-) -> Option<Found> {
+) -> Option<SocketPath> {
     let mut targets = Targets { secret, ip, next: 0 };
     let mut tick = ticking(PROBE_TICK);
     let mut settle = ticking(SETTLE_TICK);
@@ -158,7 +158,7 @@ pub(super) async fn wait(
     sockets: Vec<Arc<UdpSocket>>,
     probes: &Probes,
     at: SocketAddrV4,
-) -> Option<Found> {
+) -> Option<SocketPath> {
     let (heard, mut hear) = mpsc::channel(64);
     let mut readers = JoinSet::new();
     for (index, socket) in sockets.iter().cloned().enumerate() {

@@ -41,7 +41,7 @@ struct Wire {
 impl Forwarder {
     /// Binds the entry socket. `door` is iroh's local address.
     pub(super) async fn bind(
-        (punched, peer): super::attempt::Found,
+        (punched, peer): super::attempt::SocketPath,
         door: SocketAddr,
         probes: Probes,
     ) -> io::Result<Self> {

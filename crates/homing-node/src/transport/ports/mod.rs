@@ -30,7 +30,7 @@ use super::shared::Shared;
 use super::tasks::Tasks;
 use super::types::TransportEvent;
 use crate::identity_file::random_seed;
-use attempt::Found;
+use attempt::SocketPath;
 use forward::Forwarder;
 use probe::Probes;
 
@@ -116,9 +116,9 @@ pub(super) fn perform(shared: &Arc<Shared>, tasks: &Tasks, order: PortRequest) {
     }
 }
 
-async fn tell(shared: &Shared, news: PortEvent) {
+async fn emit(shared: &Shared, news: PortEvent) {
     tracing::debug!(?news, "port prediction");
-    shared.tell(TransportEvent::Input(Input::Ports(news))).await;
+    shared.emit(TransportEvent::Input(Input::Ports(news))).await;
 }
 
 async fn measure(shared: Arc<Shared>, attempt: u64) {
@@ -126,10 +126,15 @@ async fn measure(shared: Arc<Shared>, attempt: u64) {
         shared.ports.inner().measured.insert(attempt, socket);
         (at, random_seed())
     });
-    tell(&shared, PortEvent::Measured { attempt, found }).await;
+    emit(&shared, PortEvent::Measured { attempt, found }).await;
 }
 
-async fn fan(shared: Arc<Shared>, attempt: u64, probes: Probes, at: SocketAddrV4) -> Option<Found> {
+async fn fan(
+    shared: Arc<Shared>,
+    attempt: u64,
+    probes: Probes,
+    at: SocketAddrV4,
+) -> Option<SocketPath> {
     let sockets = attempt::open().await;
     let report = shared.doors.pair().and_then(|pair| pair.main.net_report().get());
     let seen = report.and_then(|report| report.global_v4).map(|at| *at.ip());
@@ -137,7 +142,7 @@ async fn fan(shared: Arc<Shared>, attempt: u64, probes: Probes, at: SocketAddrV4
         attempt::fan(sockets, &probes, at, 1).await;
     }
     let ip = seen.filter(|_| sockets.is_some());
-    tell(&shared, PortEvent::Fanned { attempt, ip }).await;
+    emit(&shared, PortEvent::Fanned { attempt, ip }).await;
     attempt::wait(sockets.filter(|_| ip.is_some())?, &probes, at).await
 }
 
@@ -150,7 +155,7 @@ struct Job {
 }
 
 impl Job {
-    async fn run(self, search: impl Future<Output = Option<Found>>) {
+    async fn run(self, search: impl Future<Output = Option<SocketPath>>) {
         let (stop, stopped) = oneshot::channel();
         self.shared.ports.inner().running = Some((self.attempt, stop));
         let found = tokio::select! {
@@ -169,7 +174,7 @@ impl Job {
         };
         let (shared, attempt) = (self.shared, self.attempt);
         let Some((forwarder, peer)) = forwarder else {
-            return tell(&shared, PortEvent::Failed { attempt }).await;
+            return emit(&shared, PortEvent::Failed { attempt }).await;
         };
         let entry = forwarder.at();
         let (stop, stopped) = oneshot::channel();
@@ -180,13 +185,13 @@ impl Job {
             inner.paths.retain(|_, older| older.endpoint != path.endpoint);
             inner.paths.insert(attempt, path);
         }
-        tell(&shared, PortEvent::Through { attempt, entry }).await;
+        emit(&shared, PortEvent::Through { attempt, entry }).await;
         tokio::select! {
             () = forwarder.run() => {}
             _ = stopped => {}
         }
         shared.ports.inner().paths.remove(&attempt);
-        tell(&shared, PortEvent::Ended { attempt }).await;
+        emit(&shared, PortEvent::Ended { attempt }).await;
     }
 }
 

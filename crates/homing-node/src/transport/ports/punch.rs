@@ -17,7 +17,7 @@ use nix::sys::socket::sockopt::SetOsString;
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
-use super::attempt::{Found, ticking};
+use super::attempt::{SocketPath, ticking};
 use super::probe::{Kind, Probes};
 use crate::transport::limits::SETTLE_TICK;
 
@@ -75,7 +75,11 @@ pub(super) async fn send(
 }
 
 /// Probes the peer's measured address until it confirms a probe. Both sides run this.
-pub(super) async fn run(socket: UdpSocket, probes: &Probes, at: SocketAddrV4) -> Option<Found> {
+pub(super) async fn run(
+    socket: UdpSocket,
+    probes: &Probes,
+    at: SocketAddrV4,
+) -> Option<SocketPath> {
     let peer = SocketAddr::V4(at);
     let work = async {
         let (mut tick, mut buffer) = (ticking(SETTLE_TICK), [0; 64]);

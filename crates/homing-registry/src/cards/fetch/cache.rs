@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::{FetchError, Fetched, Outcome};
+use super::{FetchError, FetchedDocument, Outcome};
 use crate::cards::limits::{CACHE_ENTRIES_MAX, FAILURE_LIFE};
 use crate::cards::wire::Validators;
 
@@ -22,9 +22,9 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    pub(super) fn fetched(&self) -> Fetched {
+    pub(super) fn fetched(&self) -> FetchedDocument {
         let age = self.fetched.elapsed();
-        Fetched { bytes: self.bytes.clone(), sha256: self.sha256, age }
+        FetchedDocument { bytes: self.bytes.clone(), sha256: self.sha256, age }
     }
 
     /// Returns the entry after a successful revalidation.
@@ -45,7 +45,7 @@ impl Entry {
     }
 }
 
-pub(super) enum Found {
+pub(super) enum CacheLookup {
     Fresh(Arc<Entry>),
     Stale {
         entry: Arc<Entry>,
@@ -82,19 +82,19 @@ impl Cache {
     }
 
     /// Looks up a URL; a fresh copy takes precedence over a failure.
-    pub(super) fn find(&mut self, key: &str, now: Instant) -> Option<Found> {
+    pub(super) fn find(&mut self, key: &str, now: Instant) -> Option<CacheLookup> {
         self.touch(key);
         let slot = self.slots.get(key)?;
         let failure = slot.failure.as_ref().filter(|(_, until)| now < *until);
         match (&slot.copy, failure) {
             (Some(entry), _) if now < entry.fetched + entry.life => {
-                Some(Found::Fresh(entry.clone()))
+                Some(CacheLookup::Fresh(entry.clone()))
             }
-            (Some(entry), failure) => Some(Found::Stale {
+            (Some(entry), failure) => Some(CacheLookup::Stale {
                 entry: entry.clone(),
                 failure: failure.map(|(error, _)| error.clone()),
             }),
-            (None, Some((error, _))) => Some(Found::Failed(error.clone())),
+            (None, Some((error, _))) => Some(CacheLookup::Failed(error.clone())),
             (None, None) => None,
         }
     }
@@ -182,7 +182,7 @@ mod tests {
         }
         assert_eq!(cache.slots.len(), CACHE_ENTRIES_MAX);
         let last = (CACHE_ENTRIES_MAX + 9).to_string();
-        assert!(matches!(cache.find(&last, now), Some(Found::Failed(FetchError::Busy))));
+        assert!(matches!(cache.find(&last, now), Some(CacheLookup::Failed(FetchError::Busy))));
         assert!(cache.find(&last, now + FAILURE_LIFE).is_none());
     }
 
@@ -194,8 +194,8 @@ mod tests {
         cache.keep("a", &entry(40), now);
         cache.keep("a", &Err(FetchError::Redirects), now);
         let later = now + Duration::from_secs(61);
-        assert!(matches!(cache.find("a", now), Some(Found::Fresh(_))));
+        assert!(matches!(cache.find("a", now), Some(CacheLookup::Fresh(_))));
         let in_a_minute = cache.find("a", later);
-        assert!(matches!(in_a_minute, Some(Found::Stale { failure: None, .. })));
+        assert!(matches!(in_a_minute, Some(CacheLookup::Stale { failure: None, .. })));
     }
 }

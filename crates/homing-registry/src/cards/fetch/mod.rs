@@ -28,7 +28,7 @@ use rustls_pki_types::CertificateDer;
 use sha2::{Digest, Sha256};
 use tokio::time::timeout;
 
-use self::cache::{Cache, Entry, Found};
+use self::cache::{Cache, CacheLookup, Entry};
 pub use self::error::FetchError;
 use super::guard::AllowedNetwork;
 use super::limits::{
@@ -73,7 +73,7 @@ impl Default for FetcherConfig {
 
 /// A fetched document.
 #[derive(Clone, Debug)]
-pub struct Fetched {
+pub struct FetchedDocument {
     /// The document exactly as received.
     pub bytes: Arc<[u8]>,
     /// SHA-256 of `bytes`.
@@ -152,14 +152,14 @@ impl Fetcher {
     ///
     /// # Errors
     /// [`FetchError`]; a failure is cached for [`super::limits::FAILURE_LIFE`].
-    pub async fn get(&self, url: &str) -> Result<Fetched, FetchError> {
+    pub async fn get(&self, url: &str) -> Result<FetchedDocument, FetchError> {
         let target = Target::parse(url, self.0.config.allow_http)?;
         let source = Source::Web(target);
         let found = self.state().cache.find(&source.key(), Instant::now());
         match found {
-            Some(Found::Fresh(entry)) => Ok(entry.fetched()),
-            Some(Found::Failed(error)) => Err(error),
-            Some(Found::Stale { entry, failure }) if entry.is_within(STALE_MAX) => {
+            Some(CacheLookup::Fresh(entry)) => Ok(entry.fetched()),
+            Some(CacheLookup::Failed(error)) => Err(error),
+            Some(CacheLookup::Stale { entry, failure }) if entry.is_within(STALE_MAX) => {
                 // Refresh in the background; if that fails, the stale copy stays usable for a
                 // while.
                 if failure.is_none() {
@@ -167,7 +167,7 @@ impl Fetcher {
                 }
                 Ok(entry.fetched())
             }
-            Some(Found::Stale { failure: Some(error), .. }) => Err(error),
+            Some(CacheLookup::Stale { failure: Some(error), .. }) => Err(error),
             _ => Ok(self.flight(&source)?.await?.fetched()),
         }
     }
@@ -181,21 +181,23 @@ impl Fetcher {
         &self,
         record: &Record,
         network: Option<Arc<dyn Network>>,
-    ) -> Result<Fetched, FetchError> {
+    ) -> Result<FetchedDocument, FetchError> {
         let Some(wanted) = &record.card else { return Err(FetchError::NoCard) };
         let source = self.source(record.node_id(), wanted, network)?;
         let found = self.state().cache.find(&source.key(), Instant::now());
         match found {
-            Some(Found::Fresh(entry) | Found::Stale { entry, .. })
+            Some(CacheLookup::Fresh(entry) | CacheLookup::Stale { entry, .. })
                 if entry.sha256 == wanted.sha256 =>
             {
                 return Ok(entry.fetched());
             }
             // The mismatching copy was only just fetched, so another fetch would return the same.
-            Some(Found::Fresh(entry)) if entry.fetched.elapsed() < self.0.config.fresh_min => {
+            Some(CacheLookup::Fresh(entry))
+                if entry.fetched.elapsed() < self.0.config.fresh_min =>
+            {
                 return Err(FetchError::digest(wanted, entry.sha256));
             }
-            Some(Found::Failed(error) | Found::Stale { failure: Some(error), .. }) => {
+            Some(CacheLookup::Failed(error) | CacheLookup::Stale { failure: Some(error), .. }) => {
                 return Err(error);
             }
             _ => {}
@@ -267,7 +269,7 @@ impl Fetcher {
             async move {
                 let limit = FetchError::Timeout { what: "the whole fetch" };
                 let fetched = timeout(FETCH_TIMEOUT, fetcher.fetch(&source, stale)).await;
-                fetcher.land(&key, fetched.unwrap_or(Err(limit)))
+                fetcher.complete(&key, fetched.unwrap_or(Err(limit)))
             }
         });
         let aborted = |_| FetchError::Connect { why: "the fetch was aborted".into() };
@@ -276,7 +278,7 @@ impl Fetcher {
         Ok(outcome)
     }
 
-    fn land(&self, key: &str, outcome: Outcome) -> Outcome {
+    fn complete(&self, key: &str, outcome: Outcome) -> Outcome {
         let mut state = self.state();
         state.flights.remove(key);
         state.cache.keep(key, &outcome, Instant::now());

@@ -14,7 +14,7 @@ use homing_base::Now;
 use super::lists::{self, Cursor, PLAIN, Posting};
 use super::{Index, Slot};
 use crate::entity::{HEARTBEAT_LIFE_MS, Status};
-use crate::storage::rank::{self, Ranking, Read, TOTAL_MAX, Word};
+use crate::storage::rank::{self, Ranking, ScoreInputs, TOTAL_MAX, Word};
 use crate::storage::terms::Mark;
 use crate::storage::words::{self, Facet};
 use crate::storage::{Filter, Query, Score};
@@ -27,7 +27,7 @@ const PREFIX_WORDS_MAX: usize = 1_024;
 type List<'i> = Cow<'i, [Posting]>;
 
 /// The result of an index query.
-pub(crate) struct Found {
+pub(crate) struct QueryResult {
     /// Row numbers in rank order, with scores (without `matched`) and per-word marks.
     pub(crate) hits: Vec<(i64, Score, Vec<Option<Mark>>)>,
     /// The number of matches, capped at [`TOTAL_MAX`].
@@ -47,14 +47,14 @@ struct Criteria<'i> {
 
 impl Index {
     /// Returns the ranked hits of a query.
-    pub(crate) fn find(&self, now: Now, query: &Query) -> Found {
+    pub(crate) fn find(&self, now: Now, query: &Query) -> QueryResult {
         let words = self.weighted(&query.text);
         let entities = self.slots.len() - self.gone;
         let ranking = Ranking::new(now, words.clone(), entities as u64);
         let lists: Vec<_> = words.iter().map(|word| self.list(word)).collect();
         let known = lists.iter().filter(|list| !list.is_empty()).count();
         if known == 0 && !words.is_empty() {
-            return Found { hits: Vec::new(), total: 0, ranking };
+            return QueryResult { hits: Vec::new(), total: 0, ranking };
         }
         let (facets, status) = (self.facets(&query.filter), query.filter.status);
         let mut wanted = Criteria { words: lists, any: false, facets, status, now };
@@ -69,9 +69,9 @@ impl Index {
         let hits = best.into_iter().map(|(_, at)| {
             let marks = wanted.marks(at);
             let score = ranking.score_read(marks.iter().copied(), &self.read(at, now));
-            (self.slots[at as usize].place.seq, score, marks)
+            (self.slots[at as usize].position.seq, score, marks)
         });
-        Found { hits: hits.collect(), total, ranking }
+        QueryResult { hits: hits.collect(), total, ranking }
     }
 
     /// Returns up to `limit` matching row numbers after `after`, in registration order.
@@ -80,12 +80,12 @@ impl Index {
         let fits = |at: u32| {
             let slot = &self.slots[at as usize];
             let there = |list: &List<'_>| {
-                list.binary_search_by_key(&at, |posting| lists::place(*posting)).is_ok()
+                list.binary_search_by_key(&at, |posting| lists::position(*posting)).is_ok()
             };
             fits(slot, filter.status, now) && facets.iter().all(there)
         };
-        let first = self.slots.partition_point(|slot| slot.place.seq <= after) as u32;
-        let seq = |at: u32| self.slots[at as usize].place.seq;
+        let first = self.slots.partition_point(|slot| slot.position.seq <= after) as u32;
+        let seq = |at: u32| self.slots[at as usize].position.seq;
         match facets.iter().min_by_key(|list| list.len()) {
             None => (first..self.slots.len() as u32)
                 .filter(|at| fits(*at))
@@ -93,7 +93,7 @@ impl Index {
                 .take(limit)
                 .collect(),
             Some(list) => {
-                let rest = list.iter().map(|posting| lists::place(*posting));
+                let rest = list.iter().map(|posting| lists::position(*posting));
                 rest.filter(|at| *at >= first && fits(*at)).map(seq).take(limit).collect()
             }
         }
@@ -139,7 +139,7 @@ impl Index {
     fn union<'l>(&self, several: impl Iterator<Item = List<'l>>) -> List<'static> {
         let mut there = vec![0_u64; self.slots.len().div_ceil(64)];
         for posting in several.flat_map(Cow::into_owned) {
-            let at = lists::place(posting);
+            let at = lists::position(posting);
             there[at as usize / 64] |= 1 << (at % 64);
         }
         let mut all = Vec::new();
@@ -178,7 +178,7 @@ impl Index {
         };
         // Stops early at the limit.
         let _ = match shortest {
-            Some(list) => list.iter().rev().all(|posting| visit(lists::place(*posting))),
+            Some(list) => list.iter().rev().all(|posting| visit(lists::position(*posting))),
             None => (0..self.slots.len() as u32).rev().all(visit),
         };
         matched
@@ -186,7 +186,7 @@ impl Index {
 
     /// Selects ranks `first..end`.
     fn best(&self, mut matched: Vec<(f64, u32)>, first: usize, end: usize) -> Vec<(f64, u32)> {
-        let tie = |at: u32| self.slots[at as usize].place.tie;
+        let tie = |at: u32| self.slots[at as usize].position.tie;
         let order = |a: &(f64, u32), b: &(f64, u32)| {
             b.0.total_cmp(&a.0).then_with(|| tie(a.1).cmp(&tie(b.1))).then(a.1.cmp(&b.1))
         };
@@ -199,34 +199,34 @@ impl Index {
         matched
     }
 
-    fn read(&self, at: u32, now: Now) -> Read {
+    fn read(&self, at: u32, now: Now) -> ScoreInputs {
         self.slots[at as usize].read(now)
     }
 }
 
 impl Slot {
-    fn read(&self, now: Now) -> Read {
-        Read {
+    fn read(&self, now: Now) -> ScoreInputs {
+        ScoreInputs {
             length: self.length,
-            issued: self.place.issued,
-            heartbeat: self.place.heartbeat,
-            live: !self.place.withdrawn && self.place.expires > now.wall,
+            issued: self.position.issued,
+            heartbeat: self.position.heartbeat,
+            live: !self.position.withdrawn && self.position.expires > now.wall,
         }
     }
 }
 
 fn fits(slot: &Slot, status: Option<Status>, now: Now) -> bool {
-    let place = &slot.place;
+    let position = &slot.position;
     let oldest = now.wall.0.saturating_sub(HEARTBEAT_LIFE_MS);
-    let heard = place.heartbeat.is_none_or(|at| at.0 >= oldest);
+    let heard = position.heartbeat.is_none_or(|at| at.0 >= oldest);
     let fits = match status {
-        Some(Status::Withdrawn) => return place.withdrawn && !slot.gone,
-        Some(Status::Expired) => place.expires <= now.wall,
-        Some(Status::Active) => place.expires > now.wall && heard,
-        Some(Status::Inactive) => place.expires > now.wall && !heard,
-        None => place.expires > now.wall,
+        Some(Status::Withdrawn) => return position.withdrawn && !slot.gone,
+        Some(Status::Expired) => position.expires <= now.wall,
+        Some(Status::Active) => position.expires > now.wall && heard,
+        Some(Status::Inactive) => position.expires > now.wall && !heard,
+        None => position.expires > now.wall,
     };
-    fits && !place.withdrawn && !slot.gone
+    fits && !position.withdrawn && !slot.gone
 }
 
 impl Criteria<'_> {

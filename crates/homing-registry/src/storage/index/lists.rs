@@ -25,11 +25,11 @@ const ALONE: u64 = 1 << 63;
 /// An entry in a posting list.
 pub(super) type Posting = u32;
 
-pub(super) fn posting(place: u32, mark: Mark) -> Posting {
-    place << SHIFT | u32::from(mark.times.min(7)) << 8 | u32::from(mark.fields)
+pub(super) fn posting(position: u32, mark: Mark) -> Posting {
+    position << SHIFT | u32::from(mark.times.min(7)) << 8 | u32::from(mark.fields)
 }
 
-pub(super) fn place(posting: Posting) -> u32 {
+pub(super) fn position(posting: Posting) -> u32 {
     posting >> SHIFT
 }
 
@@ -43,9 +43,9 @@ pub(super) const PLAIN: Mark = Mark { fields: field::SUMMARY, times: 1 };
 
 /// An identity hasher for keys that are already hashes.
 #[derive(Default)]
-struct Hashed(u64);
+struct IdentityHasher(u64);
 
-impl Hasher for Hashed {
+impl Hasher for IdentityHasher {
     fn finish(&self) -> u64 {
         self.0
     }
@@ -59,7 +59,7 @@ impl Hasher for Hashed {
 
 #[derive(Default)]
 pub(super) struct Lists {
-    terms: HashMap<u64, u64, BuildHasherDefault<Hashed>>,
+    terms: HashMap<u64, u64, BuildHasherDefault<IdentityHasher>>,
     lists: Vec<Vec<Posting>>,
     key: RandomState,
 }
@@ -97,7 +97,7 @@ impl Lists {
             return false;
         }
         let old = value as Posting;
-        if place(old) == place(new) {
+        if position(old) == position(new) {
             entry.insert(ALONE | u64::from(new));
         } else {
             entry.insert(self.lists.len() as u64);
@@ -134,10 +134,10 @@ impl Lists {
         let value = *entry.get();
         if value & ALONE == 0 {
             let list = &mut self.lists[value as usize];
-            if let Ok(at) = list.binary_search_by_key(&gone, |p| place(*p)) {
+            if let Ok(at) = list.binary_search_by_key(&gone, |p| position(*p)) {
                 list.remove(at);
             }
-        } else if place(value as Posting) == gone {
+        } else if position(value as Posting) == gone {
             entry.remove();
         }
     }
@@ -145,7 +145,7 @@ impl Lists {
     /// Renumbers the slots, dropping deleted postings and empty terms.
     pub(super) fn renumber(&mut self, new: &[Option<u32>]) {
         let moved = |p: Posting| {
-            let to = new.get(place(p) as usize).copied().flatten()?;
+            let to = new.get(position(p) as usize).copied().flatten()?;
             Some(posting(to, mark(p)))
         };
         let mut lists = Vec::new();
@@ -172,14 +172,14 @@ impl Lists {
 }
 
 fn insert(list: &mut Vec<Posting>, new: Posting) {
-    if list.last().is_none_or(|last| place(*last) < place(new)) {
+    if list.last().is_none_or(|last| position(*last) < position(new)) {
         if list.len() == list.capacity() {
             // Grow by a quarter; doubling would leave a third of the memory unused.
             list.reserve_exact(list.len() / 4 + 2);
         }
         return list.push(new);
     }
-    match list.binary_search_by_key(&place(new), |p| place(*p)) {
+    match list.binary_search_by_key(&position(new), |p| position(*p)) {
         Ok(at) => list[at] = new,
         Err(at) => list.insert(at, new),
     }
@@ -192,13 +192,13 @@ impl Cursor<'_> {
     /// Returns a slot's posting. Slots must be requested in descending order.
     pub(super) fn seek(&mut self, asked: u32) -> Option<Posting> {
         let (list, mut step) = (self.0, 1);
-        while step <= list.len() && place(list[list.len() - step]) > asked {
+        while step <= list.len() && position(list[list.len() - step]) > asked {
             step *= 2;
         }
         let (low, high) = (list.len().saturating_sub(step), list.len() - step / 2);
-        let cut = low + list[low..high].partition_point(|p| place(*p) <= asked);
+        let cut = low + list[low..high].partition_point(|p| position(*p) <= asked);
         self.0 = &list[..cut];
-        self.0.last().copied().filter(|p| place(*p) == asked)
+        self.0.last().copied().filter(|p| position(*p) == asked)
     }
 }
 
@@ -206,23 +206,23 @@ impl Cursor<'_> {
 mod tests {
     use super::*;
 
-    fn at(place: u32) -> Posting {
-        posting(place, PLAIN)
+    fn at(position: u32) -> Posting {
+        posting(position, PLAIN)
     }
 
     #[test]
     fn a_posting_holds_the_last_place_and_every_field() {
         let last = (1 << PLACE_BITS) - 1;
         let held = posting(last, Mark { fields: 0xff, times: 5 });
-        assert_eq!((place(held), mark(held)), (last, Mark { fields: 0xff, times: 5 }));
+        assert_eq!((position(held), mark(held)), (last, Mark { fields: 0xff, times: 5 }));
         assert_eq!(mark(posting(0, Mark { fields: 1, times: 200 })).times, 7);
     }
 
     #[test]
     fn lists_ascend_whatever_the_order_of_insertion() {
         let mut lists = Lists::default();
-        for place in [5, 3, 9, 3, 1] {
-            lists.insert(7, at(place));
+        for position in [5, 3, 9, 3, 1] {
+            lists.insert(7, at(position));
         }
         assert_eq!(lists.find(7).as_ref(), [at(1), at(3), at(5), at(9)]);
         for gone in [3, 4, 9] {
@@ -241,7 +241,7 @@ mod tests {
         for stride in [1, 2, 5, 64, 399] {
             let mut cursor = Cursor(&list);
             for asked in (0..420).rev().step_by(stride) {
-                let there = list.iter().copied().find(|p| place(*p) == asked);
+                let there = list.iter().copied().find(|p| position(*p) == asked);
                 assert_eq!(cursor.seek(asked), there, "{asked} by {stride}");
             }
         }

@@ -56,7 +56,7 @@ pub(crate) enum Change {
 /// An entity's entry in the index.
 #[derive(Clone, Copy)]
 struct Slot {
-    place: IndexedEntity,
+    position: IndexedEntity,
     /// The word count of its listing.
     length: u16,
     gone: bool,
@@ -95,7 +95,7 @@ impl Index {
                 Change::Terms { seq, old, new } if old.0.is_empty() => {
                     self.gather(seq, &new, &mut gathered);
                 }
-                Change::Row(place) if self.slots.len() < 1 << PLACE_BITS => self.row(place),
+                Change::Row(position) if self.slots.len() < 1 << PLACE_BITS => self.row(position),
                 other => {
                     self.flush(&mut gathered);
                     self.apply(other);
@@ -139,7 +139,7 @@ impl Index {
 
     pub(crate) fn apply(&mut self, change: Change) {
         match change {
-            Change::Row(place) => self.row(place),
+            Change::Row(position) => self.row(position),
             Change::Terms { seq, old, new } => {
                 let Some(at) = self.at(seq) else { return };
                 self.forget(at, &old);
@@ -147,7 +147,7 @@ impl Index {
             }
             Change::Heartbeat { seq, at } => {
                 if let Some(slot) = self.at(seq) {
-                    self.slots[slot].place.heartbeat = Some(at);
+                    self.slots[slot].position.heartbeat = Some(at);
                 }
             }
             Change::Gone { seq } => {
@@ -160,21 +160,21 @@ impl Index {
         }
     }
 
-    fn row(&mut self, place: IndexedEntity) {
-        if let Some(at) = self.at(place.seq) {
-            self.slots[at].place = place;
+    fn row(&mut self, position: IndexedEntity) {
+        if let Some(at) = self.at(position.seq) {
+            self.slots[at].position = position;
             return;
         }
         if self.slots.len() >= 1 << PLACE_BITS {
             self.renumber();
         }
-        self.slots.push(Slot { place, length: 0, gone: false });
+        self.slots.push(Slot { position, length: 0, gone: false });
     }
 
     fn at(&self, seq: i64) -> Option<usize> {
         match self.slots.last() {
-            Some(last) if last.place.seq == seq => Some(self.slots.len() - 1),
-            _ => self.slots.binary_search_by_key(&seq, |slot| slot.place.seq).ok(),
+            Some(last) if last.position.seq == seq => Some(self.slots.len() - 1),
+            _ => self.slots.binary_search_by_key(&seq, |slot| slot.position.seq).ok(),
         }
     }
 
@@ -205,16 +205,16 @@ impl Index {
     pub(crate) fn difference(&self, other: &Self) -> Option<String> {
         let there = |index: &Self| {
             let slots = index.slots.iter().filter(|slot| !slot.gone);
-            slots.map(|slot| (slot.place, slot.length)).collect::<Vec<_>>()
+            slots.map(|slot| (slot.position, slot.length)).collect::<Vec<_>>()
         };
         if there(self) != there(other) {
             return Some("entities".into());
         }
         let of_word = |index: &Self, word: &str| {
             let list = index.lists.find(index.lists.word(word));
-            let at = |p: &lists::Posting| &index.slots[lists::place(*p) as usize];
+            let at = |p: &lists::Posting| &index.slots[lists::position(*p) as usize];
             let there = list.iter().filter(|p| !at(p).gone);
-            there.map(|p| (at(p).place.seq, lists::mark(*p))).collect::<Vec<_>>()
+            there.map(|p| (at(p).position.seq, lists::mark(*p))).collect::<Vec<_>>()
         };
         let mut words = self.words.iter().chain(&other.words);
         words

@@ -12,10 +12,10 @@ use super::writer::{Answer, Failure, Work};
 use crate::entity::StoredCard;
 use crate::limits::ENTITIES_MAX;
 use crate::listing::Listing;
-use crate::storage::decide::{self, Decision, Head, Known};
+use crate::storage::decide::{self, Decision, Head, IdentityState};
 use crate::storage::rows::{self, Entry, int};
-use crate::storage::verified::Verified;
-use crate::storage::words::Indexed;
+use crate::storage::verified::VerifiedCache;
+use crate::storage::words::IndexedText;
 use crate::storage::{ChangeKind, Put, Registration, StorageError};
 
 pub(super) type Outcome<T> = Result<T, Failure>;
@@ -45,7 +45,7 @@ pub(super) struct State {
 }
 
 /// A version that was replaced.
-pub(super) struct Replaced {
+pub(super) struct ReplacedVersion {
     pub(super) entity: i64,
     pub(super) record: Vec<u8>,
     pub(super) received: i64,
@@ -62,16 +62,16 @@ pub(super) struct PendingChange {
 
 pub(super) struct Batch<'c> {
     pub(super) connection: &'c mut PgConnection,
-    verified: &'c Verified,
+    verified: &'c VerifiedCache,
     pub(super) ledger: Ledger,
     pub(super) states: BTreeMap<NodeId, State>,
     pub(super) floors: BTreeMap<NodeId, (Seq, Wall)>,
     pub(super) gone_floors: Vec<NodeId>,
-    pub(super) replaced: Vec<Replaced>,
+    pub(super) replaced: Vec<ReplacedVersion>,
     pub(super) evidence: Vec<Record>,
     pub(super) notes: Vec<PendingChange>,
     pub(super) counts: BTreeMap<(char, String), i64>,
-    pub(super) words: BTreeMap<i64, Option<Indexed>>,
+    pub(super) words: BTreeMap<i64, Option<IndexedText>>,
     pub(super) cards: BTreeMap<i64, Option<StoredCard>>,
     pub(super) remembered: Vec<(NodeId, Wall)>,
 }
@@ -80,7 +80,7 @@ impl<'c> Batch<'c> {
     /// Locks the ledger row, which excludes other writers.
     pub(super) async fn begin(
         connection: &'c mut PgConnection,
-        verified: &'c Verified,
+        verified: &'c VerifiedCache,
     ) -> Outcome<Self> {
         let sql = "SELECT entities, versions, changes, known FROM ledger WHERE one FOR UPDATE";
         let row = statement(sql).fetch_one(&mut *connection).await?;
@@ -173,7 +173,7 @@ impl<'c> Batch<'c> {
             Work::Card(id, card, listing) => Answer::Kept(self.card(id, card, listing)),
             Work::Sweep(now) => {
                 let (swept, more) = self.sweep(*now).await?;
-                Answer::Swept(swept, more)
+                Answer::SweepCounts(swept, more)
             }
         })
     }
@@ -191,13 +191,15 @@ impl<'c> Batch<'c> {
         let record = &registration.record;
         let id = record.node_id();
         let known = match (self.states.get(&id), self.floors.get(&id)) {
-            (Some(state), _) => Known::Entity(state.head.clone()),
-            (None, Some((sequence, until))) => Known::Floor { sequence: *sequence, until: *until },
-            (None, None) => Known::Nothing,
+            (Some(state), _) => IdentityState::Entity(state.head.clone()),
+            (None, Some((sequence, until))) => {
+                IdentityState::Floor { sequence: *sequence, until: *until }
+            }
+            (None, None) => IdentityState::Nothing,
         };
         match decide::decide(now, &known, record) {
             Decision::Replace { .. }
-                if known == Known::Nothing && self.ledger.known >= int(ENTITIES_MAX) =>
+                if known == IdentityState::Nothing && self.ledger.known >= int(ENTITIES_MAX) =>
             {
                 Put::Full
             }
@@ -253,7 +255,7 @@ impl<'c> Batch<'c> {
         let id = record.node_id();
         let mut state = self.states.remove(&id).unwrap_or_else(|| self.newcomer(now, registration));
         if state.record != record {
-            self.replaced.push(Replaced {
+            self.replaced.push(ReplacedVersion {
                 entity: state.seq,
                 record: state.record.bytes().to_vec(),
                 received: state.updated,

@@ -28,10 +28,10 @@ pub use schema::SCHEMA_VERSION;
 use writer::{Answer, Work, Writer};
 
 use super::rows::{SUMMARY, int};
-use super::verified::{Verified, damaged};
+use super::verified::{VerifiedCache, damaged};
 use super::{
     Browse, Change, Count, Cursor, Filter, Hits, Page, Put, Query, Registration, Storage,
-    StorageError, Summary, Swept, Totals, Version,
+    StorageError, Summary, SweepCounts, Totals, Version,
 };
 use crate::entity::{Entity, StoredCard};
 use crate::limits::IMPORT_MAX;
@@ -47,7 +47,7 @@ const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct PostgresStorage {
     pool: PgPool,
     writer: Writer,
-    verified: Arc<Verified>,
+    verified: Arc<VerifiedCache>,
 }
 
 impl PostgresStorage {
@@ -67,7 +67,7 @@ impl PostgresStorage {
             .await
             .map_err(|e| failed(&e))?;
         schema::prepare(&pool).await?;
-        let verified = Arc::new(Verified::default());
+        let verified = Arc::new(VerifiedCache::default());
         let writer = Writer::start(pool.clone(), verified.clone());
         Ok(Self { pool, writer, verified })
     }
@@ -248,10 +248,11 @@ impl Storage for PostgresStorage {
         read::totals(self, now).await
     }
 
-    async fn sweep(&self, now: Now) -> Result<Swept, StorageError> {
-        let mut sum = Swept::default();
+    async fn sweep(&self, now: Now) -> Result<SweepCounts, StorageError> {
+        let mut sum = SweepCounts::default();
         loop {
-            let Answer::Swept(swept, more) = self.writer.write(Work::Sweep(now)).await? else {
+            let Answer::SweepCounts(swept, more) = self.writer.write(Work::Sweep(now)).await?
+            else {
                 return Err(unexpected());
             };
             sum.expired += swept.expired;

@@ -36,9 +36,9 @@ pub(super) fn entities_where<'q>(rest: &str) -> Statement<'q> {
 
 pub(super) fn column<'r, T: sqlx::Decode<'r, Postgres> + sqlx::Type<Postgres>>(
     row: &'r PgRow,
-    place: usize,
+    position: usize,
 ) -> Outcome<T> {
-    row.try_get(place).map_err(|e| failed(&e))
+    row.try_get(position).map_err(|e| failed(&e))
 }
 
 impl PostgresStorage {
@@ -112,7 +112,7 @@ pub(super) async fn history(
     limit: u32,
 ) -> Outcome<Page<Version>> {
     let list = List::versions(id);
-    let place = list.place(after)?;
+    let position = list.position(after)?;
     let wanted = limit.clamp(1, PAGE_MAX.min(HISTORY_MAX)) as usize;
     // Versions archived later get numbers beyond the cursor, so they are not repeated.
     let sql = "SELECT * FROM (
@@ -122,7 +122,7 @@ pub(super) async fn history(
           SELECT h.id, h.record, h.received, h.source
           FROM history h JOIN entities e ON e.seq = h.entity WHERE e.node_id = $1) v
         WHERE $2::bigint IS NULL OR id < $2 ORDER BY id DESC LIMIT $3";
-    let query = statement(sql).bind(id.0.to_vec()).bind(place).bind(wanted as i64 + 1);
+    let query = statement(sql).bind(id.0.to_vec()).bind(position).bind(wanted as i64 + 1);
     let mut rows = store.all(query).await?;
     let more = rows.len() > wanted;
     rows.truncate(wanted);
@@ -200,7 +200,7 @@ pub(super) async fn totals(store: &PostgresStorage, now: Now) -> Outcome<Totals>
         (SELECT count(*) FROM (SELECT 1 FROM evidence GROUP BY node_id, sequence) pairs)";
     let query = statement(sql).bind(int(now.wall.0));
     let row = store.one(query).await?;
-    let count = |place| column::<i64>(&row, place).map(i64::unsigned_abs);
+    let count = |position| column::<i64>(&row, position).map(i64::unsigned_abs);
     Ok(Totals {
         entities: count(0)?,
         withdrawn: count(1)?,

@@ -7,8 +7,8 @@ use super::batch::{Batch, Outcome};
 use super::statement;
 use crate::limits::{CHANGES_MAX, EVIDENCE_MAX, HISTORY_MAX};
 use crate::storage::rows::{self, int};
-use crate::storage::words::Indexed;
-use crate::storage::{ChangeKind, Swept};
+use crate::storage::words::IndexedText;
+use crate::storage::{ChangeKind, SweepCounts};
 
 /// Maximum expired entities, and maximum tombstones, swept per transaction.
 const SWEEP_MAX: i64 = 1_000;
@@ -231,7 +231,7 @@ impl Batch<'_> {
     }
 
     /// Replaces expired entities with floors and deletes obsolete tombstones.
-    pub(super) async fn sweep(&mut self, now: Now) -> Outcome<(Swept, bool)> {
+    pub(super) async fn sweep(&mut self, now: Now) -> Outcome<(SweepCounts, bool)> {
         // The statements below must see the earlier jobs of this batch.
         self.save().await?;
         let at = int(now.wall.0);
@@ -271,7 +271,8 @@ impl Batch<'_> {
         self.ledger.known += int(floors) - int(old) - seqs.len() as i64;
         let full = |n: usize| n as i64 == SWEEP_MAX;
         let more = full(expired.len()) || full(tombstones.len());
-        let swept = Swept { expired: expired.len() as u64, tombstones: tombstones.len() as u64 };
+        let swept =
+            SweepCounts { expired: expired.len() as u64, tombstones: tombstones.len() as u64 };
         Ok((swept, more))
     }
 
@@ -295,7 +296,7 @@ impl Batch<'_> {
 }
 
 /// Formats `[a-z0-9_]+` tokens with weight A (strong), D (weak) or none (facets).
-fn tsvector(indexed: &Indexed) -> String {
+fn tsvector(indexed: &IndexedText) -> String {
     let strong = indexed.strong.split(' ').filter(|t| !t.is_empty()).map(|t| format!("{t}:1A"));
     let weak = indexed.weak.split(' ').filter(|t| !t.is_empty()).map(|t| format!("{t}:1"));
     let facets = indexed.facets.split(' ').filter(|t| !t.is_empty()).map(str::to_owned);

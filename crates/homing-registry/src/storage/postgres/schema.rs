@@ -75,8 +75,8 @@ pub(super) async fn prepare(pool: &PgPool) -> Result<(), StorageError> {
         return Err(StorageError::Newer { found, known: SCHEMA_VERSION });
     }
     for version in found..SCHEMA_VERSION {
-        let place = usize::try_from(version).unwrap_or(0);
-        transaction.execute(MIGRATIONS[place]).await.map_err(|e| failed(&e))?;
+        let position = usize::try_from(version).unwrap_or(0);
+        transaction.execute(MIGRATIONS[position]).await.map_err(|e| failed(&e))?;
         let note = statement("INSERT INTO homing_schema (version) VALUES ($1)").bind(version + 1);
         note.execute(&mut *transaction).await.map_err(|e| failed(&e))?;
     }

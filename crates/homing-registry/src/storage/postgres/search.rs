@@ -153,7 +153,7 @@ impl Search<'_> {
     }
 
     /// Chooses AND, or OR if that matches nothing, and counts the matches.
-    async fn meaning(
+    async fn choose_operator(
         &self,
         words: &[Word],
         facets: &[Vec<words::Facet>],
@@ -249,7 +249,7 @@ pub(super) async fn search(store: &PostgresStorage, now: Now, query: &Query) -> 
     let search = Search { store, now, status: query.filter.status };
     let words = search.weighted(&query.text).await?;
     let facets = words::facet_groups(&query.filter);
-    let (expression, total) = search.meaning(&words, &facets).await?;
+    let (expression, total) = search.choose_operator(&words, &facets).await?;
     if total == 0 {
         return Ok(Hits { hits: Vec::new(), total });
     }
@@ -271,8 +271,8 @@ pub(super) async fn search(store: &PostgresStorage, now: Now, query: &Query) -> 
     let mut hits = Vec::with_capacity(shown.len());
     for (seq, score) in shown {
         // Skip an entity that was swept between statements.
-        let Some(place) = found.iter().position(|(s, ..)| *s == seq) else { continue };
-        let (_, entity, profile) = found.swap_remove(place);
+        let Some(position) = found.iter().position(|(s, ..)| *s == seq) else { continue };
+        let (_, entity, profile) = found.swap_remove(position);
         let mut score = score.unwrap_or_else(|| ranking.score_of(seq, &entity, &profile));
         ranking.explain(&profile, &entity, &mut score);
         hits.push(Hit { entity, score });
@@ -289,13 +289,13 @@ pub(super) async fn page(
     limit: u32,
 ) -> Outcome<Page<Entity>> {
     let list = List::entities(filter);
-    let place = list.place(after)?.unwrap_or(0);
+    let position = list.position(after)?.unwrap_or(0);
     let wanted = limit.clamp(1, PAGE_MAX) as usize;
     let search = Search { store, now, status: filter.status };
     let expression = Expression { facets: words::facet_groups(filter), ..Expression::default() };
     let from = from(&expression, filter.status);
     // Interpolating an integer is safe.
-    let sql = format!("SELECT e.seq {from} AND e.seq > {place} ORDER BY e.seq LIMIT $4");
+    let sql = format!("SELECT e.seq {from} AND e.seq > {position} ORDER BY e.seq LIMIT $4");
     let rows = search.rows(sql, &tsquery(&expression), wanted as i64 + 1).await?;
     let seqs: Result<Vec<i64>, _> = rows.iter().map(|row| row.try_get(0)).collect();
     let mut seqs = seqs.map_err(|e| failed(&e))?;

@@ -15,8 +15,8 @@ use super::batch::Batch;
 use super::{commit_failed, failed, is_conflict};
 use crate::entity::StoredCard;
 use crate::listing::Listing;
-use crate::storage::verified::Verified;
-use crate::storage::{Put, Registration, StorageError, Swept};
+use crate::storage::verified::VerifiedCache;
+use crate::storage::{Put, Registration, StorageError, SweepCounts};
 
 /// Queue capacity; callers block when it is full.
 const QUEUE_MAX: usize = 2_048;
@@ -40,7 +40,7 @@ pub(super) enum Answer {
     Put(Result<Put, StorageError>),
     Import(Vec<Result<Put, StorageError>>),
     Kept(bool),
-    Swept(Swept, bool),
+    SweepCounts(SweepCounts, bool),
 }
 
 struct Job {
@@ -53,7 +53,7 @@ struct Job {
 pub(super) struct Writer(mpsc::Sender<Job>);
 
 impl Writer {
-    pub(super) fn start(pool: PgPool, verified: Arc<Verified>) -> Self {
+    pub(super) fn start(pool: PgPool, verified: Arc<VerifiedCache>) -> Self {
         let (jobs, queue) = mpsc::channel(QUEUE_MAX);
         tokio::spawn(Worker { pool, verified }.run(queue));
         Self(jobs)
@@ -73,7 +73,7 @@ fn gone() -> StorageError {
 
 struct Worker {
     pool: PgPool,
-    verified: Arc<Verified>,
+    verified: Arc<VerifiedCache>,
 }
 
 impl Worker {

@@ -9,16 +9,16 @@ use homing_base::{NodeId, Now, Record, Wall};
 use rusqlite::{OptionalExtension, Transaction, params};
 
 use super::failed;
-use super::prepare::{self, Prepared};
+use super::prepare::{self, PreparedRow};
 use super::writer::{Answer, Work};
 use crate::entity::StoredCard;
 use crate::limits::{CARD_BYTES_MAX, ENTITIES_MAX, EVIDENCE_MAX, HISTORY_MAX};
 use crate::listing::Listing;
-use crate::storage::decide::{self, Decision, Head, Known};
+use crate::storage::decide::{self, Decision, Head, IdentityState};
 use crate::storage::index::{Change, IndexedEntity};
 use crate::storage::rows::{self, int};
 use crate::storage::terms::{Entry, Terms};
-use crate::storage::verified::Verified;
+use crate::storage::verified::VerifiedCache;
 use crate::storage::{ChangeKind, Put, Registration, StorageError};
 
 /// Row counts cached by the writer.
@@ -49,7 +49,7 @@ struct Row {
 
 pub(super) struct Batch<'t> {
     pub(super) transaction: &'t Transaction<'t>,
-    verified: &'t Verified,
+    verified: &'t VerifiedCache,
     pub(super) sizes: Sizes,
     /// Index updates to apply after the commit.
     pub(super) changes: Vec<Change>,
@@ -64,7 +64,7 @@ impl<'t> Batch<'t> {
     pub(super) fn new(
         transaction: &'t Transaction<'t>,
         sizes: Sizes,
-        verified: &'t Verified,
+        verified: &'t VerifiedCache,
     ) -> Self {
         let (changes, counts) = (Vec::new(), BTreeMap::new());
         Self { transaction, verified, sizes, changes, counts, noted: false }
@@ -88,7 +88,7 @@ impl<'t> Batch<'t> {
             }
             Work::Sweep(now) => {
                 let (swept, more) = self.sweep(*now)?;
-                Answer::Swept(swept, more)
+                Answer::SweepCounts(swept, more)
             }
         })
     }
@@ -99,29 +99,29 @@ impl<'t> Batch<'t> {
     }
 
     /// Stores a record. The inner error rejects the record without failing the transaction.
-    fn admit_and_put(&mut self, now: Now, prepared: &Prepared) -> Outcome<Outcome<Put>> {
+    fn admit_and_put(&mut self, now: Now, prepared: &PreparedRow) -> Outcome<Outcome<Put>> {
         match decide::admit(now, &prepared.registration.record) {
             Ok(()) => self.put(now, prepared).map(Ok),
             Err(refused) => Ok(Err(refused)),
         }
     }
 
-    fn put(&mut self, now: Now, prepared: &Prepared) -> Outcome<Put> {
+    fn put(&mut self, now: Now, prepared: &PreparedRow) -> Outcome<Put> {
         let record = &prepared.registration.record;
         let row = self.row(&record.node_id())?;
         let known = match &row {
-            Some(row) => Known::Entity(row.head.clone()),
+            Some(row) => IdentityState::Entity(row.head.clone()),
             None => self.floor(&record.node_id())?,
         };
         let decision = decide::decide(now, &known, record);
         match (decision, row) {
             (Decision::Replace { .. }, None)
-                if known == Known::Nothing && self.sizes.known >= ENTITIES_MAX =>
+                if known == IdentityState::Nothing && self.sizes.known >= ENTITIES_MAX =>
             {
                 Ok(Put::Full)
             }
             (Decision::Replace { put, kind, until }, None) => {
-                self.create(now, prepared, until, known != Known::Nothing)?;
+                self.create(now, prepared, until, known != IdentityState::Nothing)?;
                 self.change(now.wall, kind, record)?;
                 Ok(put)
             }
@@ -175,14 +175,17 @@ impl<'t> Batch<'t> {
         statement.query_row([&id.0], read).optional().map_err(|e| failed(&e))
     }
 
-    pub(super) fn floor(&self, id: &NodeId) -> Outcome<Known> {
+    pub(super) fn floor(&self, id: &NodeId) -> Outcome<IdentityState> {
         let sql = "SELECT sequence, until FROM floors WHERE node_id = ?1";
         let mut statement = self.transaction.prepare_cached(sql).map_err(|e| failed(&e))?;
         let read = |r: &rusqlite::Row<'_>| {
-            Ok(Known::Floor { sequence: rows::seq(r.get(0)?), until: rows::wall(r.get(1)?) })
+            Ok(IdentityState::Floor {
+                sequence: rows::seq(r.get(0)?),
+                until: rows::wall(r.get(1)?),
+            })
         };
         let floor = statement.query_row([&id.0], read).optional().map_err(|e| failed(&e))?;
-        Ok(floor.unwrap_or(Known::Nothing))
+        Ok(floor.unwrap_or(IdentityState::Nothing))
     }
 
     fn record_of(&self, seq: i64) -> Outcome<Record> {
@@ -202,11 +205,11 @@ impl<'t> Batch<'t> {
     fn create(
         &mut self,
         now: Now,
-        prepared: &Prepared,
+        prepared: &PreparedRow,
         until: Wall,
         had_floor: bool,
     ) -> Outcome<()> {
-        let Prepared { registration, digest, name, listing, entry } = prepared;
+        let PreparedRow { registration, digest, name, listing, entry } = prepared;
         let record = &registration.record;
         let terms = entry.as_ref().map(|e| &e.terms);
         self.execute(
@@ -238,7 +241,7 @@ impl<'t> Batch<'t> {
             self.execute("DELETE FROM floors WHERE node_id = ?1", [&record.node_id().0])?;
             self.sizes.known -= 1;
         }
-        self.changes.push(Change::Row(place_of(seq, record, None)));
+        self.changes.push(Change::Row(indexed_entity(seq, record, None)));
         if let Some(new) = terms.cloned() {
             self.count(&registration.listing, 1);
             self.changes.push(Change::Terms { seq, old: Terms::default(), new });
@@ -250,8 +253,8 @@ impl<'t> Batch<'t> {
         Ok(())
     }
 
-    fn replace(&mut self, now: Now, row: &Row, prepared: &Prepared, until: Wall) -> Outcome<()> {
-        let Prepared { registration, digest, name, .. } = prepared;
+    fn replace(&mut self, now: Now, row: &Row, prepared: &PreparedRow, until: Wall) -> Outcome<()> {
+        let PreparedRow { registration, digest, name, .. } = prepared;
         let record = &registration.record;
         let previous = self.record_of(row.seq)?;
         self.archive(row, &previous)?;
@@ -276,7 +279,7 @@ impl<'t> Batch<'t> {
                 heartbeat.map(|at| int(at.0)),
             ],
         )?;
-        self.changes.push(Change::Row(place_of(row.seq, record, heartbeat)));
+        self.changes.push(Change::Row(indexed_entity(row.seq, record, heartbeat)));
         match kept {
             true => self.describe(row, record, &self.listing_of(row.seq)?)?,
             false => self.described(row, prepared)?,
@@ -333,8 +336,8 @@ impl<'t> Batch<'t> {
         self.write_listing(row, listing, &rows::listing_text(listing), entry.as_ref())
     }
 
-    fn described(&mut self, row: &Row, prepared: &Prepared) -> Outcome<()> {
-        let Prepared { registration, listing, entry, .. } = prepared;
+    fn described(&mut self, row: &Row, prepared: &PreparedRow) -> Outcome<()> {
+        let PreparedRow { registration, listing, entry, .. } = prepared;
         self.write_listing(row, &registration.listing, listing, entry.as_ref())
     }
 
@@ -375,7 +378,7 @@ impl<'t> Batch<'t> {
     }
 
     /// Stores the missing card if a repeated registration includes it.
-    fn complete(&mut self, row: &Row, prepared: &Prepared) -> Outcome<()> {
+    fn complete(&mut self, row: &Row, prepared: &PreparedRow) -> Outcome<()> {
         let registration = &prepared.registration;
         let Some(card) = matching_card(&registration.record, registration.card.as_ref()) else {
             return Ok(());
@@ -469,7 +472,7 @@ impl<'t> Batch<'t> {
 }
 
 /// Extracts the fields that the index needs.
-fn place_of(seq: i64, record: &Record, heartbeat: Option<Wall>) -> IndexedEntity {
+fn indexed_entity(seq: i64, record: &Record, heartbeat: Option<Wall>) -> IndexedEntity {
     IndexedEntity {
         seq,
         tie: IndexedEntity::tie(&record.node_id()),

@@ -21,7 +21,7 @@ use crate::storage::StorageError;
 use crate::storage::index::{Change, Index, IndexedEntity};
 use crate::storage::rows;
 use crate::storage::terms::Terms;
-use crate::storage::verified::{Verified, damaged};
+use crate::storage::verified::{VerifiedCache, damaged};
 
 /// Changes applied per write lock, which blocks searches.
 const APPLY_MAX: usize = 2_048;
@@ -181,7 +181,7 @@ fn load(connection: &Connection, closed: &AtomicBool) -> Outcome<Index> {
             return Err(damaged("the registry was closed"));
         }
         let read = || -> rusqlite::Result<_> {
-            let place = IndexedEntity {
+            let position = IndexedEntity {
                 seq: row.get(0)?,
                 tie: IndexedEntity::tie(&NodeId(row.get(1)?)),
                 issued: rows::wall(row.get(2)?),
@@ -189,11 +189,11 @@ fn load(connection: &Connection, closed: &AtomicBool) -> Outcome<Index> {
                 heartbeat: row.get::<_, Option<i64>>(4)?.map(rows::wall),
                 withdrawn: row.get(5)?,
             };
-            Ok((place, Terms(row.get(6)?)))
+            Ok((position, Terms(row.get(6)?)))
         };
-        let (place, new) = read().map_err(|e| failed(&e))?;
-        let (seq, old) = (place.seq, Terms::default());
-        changes.extend([Change::Row(place), Change::Terms { seq, old, new }]);
+        let (position, new) = read().map_err(|e| failed(&e))?;
+        let (seq, old) = (position.seq, Terms::default());
+        changes.extend([Change::Row(position), Change::Terms { seq, old, new }]);
         if changes.len() >= 2 * LOAD_MAX {
             index.apply_all(changes.drain(..));
         }
@@ -204,7 +204,7 @@ fn load(connection: &Connection, closed: &AtomicBool) -> Outcome<Index> {
 
 /// Recomputes every row's terms for the migration to schema 3.
 pub(super) fn rebuild_terms(transaction: &Transaction<'_>) -> Outcome<()> {
-    let verified = Verified::default();
+    let verified = VerifiedCache::default();
     let sql = "SELECT seq, record, listing FROM entities JOIN contents USING (seq) ORDER BY seq";
     let mut statement = transaction.prepare(sql).map_err(|e| failed(&e))?;
     let mut found = statement.query([]).map_err(|e| failed(&e))?;

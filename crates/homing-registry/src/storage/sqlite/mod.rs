@@ -26,14 +26,14 @@ use rusqlite::{Connection, ErrorCode};
 use tokio::sync::Semaphore;
 
 use live::SharedIndex;
-use prepare::Prepared;
+use prepare::PreparedRow;
 pub use schema::SCHEMA_VERSION;
 use writer::{Answer, PendingWrite, Work, Writer};
 
-use super::verified::{Verified, damaged};
+use super::verified::{VerifiedCache, damaged};
 use super::{
     Browse, Change, Count, Cursor, Filter, Hits, Page, Put, Query, Registration, Storage,
-    StorageError, Summary, Swept, Totals, Version,
+    StorageError, Summary, SweepCounts, Totals, Version,
 };
 use crate::entity::{Entity, StoredCard};
 use crate::listing::Listing;
@@ -46,7 +46,7 @@ const READERS: usize = 4;
 pub struct SqliteStorage {
     writer: Writer,
     readers: Arc<Readers>,
-    verified: Arc<Verified>,
+    verified: Arc<VerifiedCache>,
     live: Arc<SharedIndex>,
 }
 
@@ -76,7 +76,7 @@ impl SqliteStorage {
     /// See [`SqliteStorage::open`].
     pub fn open_with_pages_max(path: impl AsRef<Path>, pages: u32) -> Result<Self, StorageError> {
         let path = path.as_ref();
-        let verified = Arc::new(Verified::default());
+        let verified = Arc::new(VerifiedCache::default());
         let readers = Arc::new(Readers {
             idle: Mutex::default(),
             free: Arc::new(Semaphore::new(READERS)),
@@ -103,7 +103,7 @@ impl SqliteStorage {
 
     async fn read<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&Connection, &Verified) -> Result<T, StorageError> + Send + 'static,
+        work: impl FnOnce(&Connection, &VerifiedCache) -> Result<T, StorageError> + Send + 'static,
     ) -> Result<T, StorageError> {
         let (readers, verified) = (self.readers.clone(), self.verified.clone());
         let permit = readers.free.clone().acquire_owned().await;
@@ -158,7 +158,7 @@ fn unexpected() -> StorageError {
 #[async_trait]
 impl Storage for SqliteStorage {
     async fn put(&self, now: Now, registration: Registration) -> Result<Put, StorageError> {
-        let prepared = Box::new(Prepared::of(registration));
+        let prepared = Box::new(PreparedRow::of(registration));
         match self.writer.write(Work::Put(now, prepared)).await? {
             Answer::Put(put) => put,
             _ => Err(unexpected()),
@@ -308,10 +308,11 @@ impl Storage for SqliteStorage {
         self.read(move |connection, _| read::totals(connection, now)).await
     }
 
-    async fn sweep(&self, now: Now) -> Result<Swept, StorageError> {
-        let mut sum = Swept::default();
+    async fn sweep(&self, now: Now) -> Result<SweepCounts, StorageError> {
+        let mut sum = SweepCounts::default();
         loop {
-            let Answer::Swept(swept, more) = self.writer.write(Work::Sweep(now)).await? else {
+            let Answer::SweepCounts(swept, more) = self.writer.write(Work::Sweep(now)).await?
+            else {
                 return Err(unexpected());
             };
             sum.expired += swept.expired;

@@ -15,7 +15,7 @@ use crate::storage::verified::damaged;
 const SHARE_MIN: usize = 256;
 
 /// A registration with its precomputed column values.
-pub(super) struct Prepared {
+pub(super) struct PreparedRow {
     pub(super) registration: Registration,
     pub(super) digest: [u8; 32],
     pub(super) name: Option<String>,
@@ -25,7 +25,7 @@ pub(super) struct Prepared {
     pub(super) entry: Option<Entry>,
 }
 
-impl Prepared {
+impl PreparedRow {
     pub(super) fn of(registration: Registration) -> Self {
         let record = &registration.record;
         Self {
@@ -47,13 +47,13 @@ pub(super) fn entry_of(record: &Record, listing: &Listing) -> Option<Entry> {
 /// Prepares the next batch of an import, which is empty at the end.
 pub(super) async fn next(
     rest: &mut (impl Iterator<Item = Registration> + Send),
-) -> Outcome<Vec<Prepared>> {
+) -> Outcome<Vec<PreparedRow>> {
     let part: Vec<_> = rest.take(IMPORT_MAX).collect();
     let prepared = tokio::task::spawn_blocking(|| all(part)).await;
     prepared.map_err(|_| damaged("a registration could not be prepared"))
 }
 
-fn all(mut registrations: Vec<Registration>) -> Vec<Prepared> {
+fn all(mut registrations: Vec<Registration>) -> Vec<PreparedRow> {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     let share = registrations.len().div_ceil(threads).max(SHARE_MIN);
     let mut shares = Vec::new();
@@ -61,9 +61,9 @@ fn all(mut registrations: Vec<Registration>) -> Vec<Prepared> {
         shares.push(registrations.split_off(registrations.len() - share));
     }
     std::thread::scope(|scope| {
-        let each = |share: Vec<Registration>| share.into_iter().map(Prepared::of).collect();
+        let each = |share: Vec<Registration>| share.into_iter().map(PreparedRow::of).collect();
         let others: Vec<_> = shares.into_iter().map(|s| scope.spawn(move || each(s))).collect();
-        let mut prepared: Vec<Prepared> = each(registrations);
+        let mut prepared: Vec<PreparedRow> = each(registrations);
         for other in others.into_iter().rev() {
             prepared.extend(other.join().expect("preparing does not panic"));
         }

@@ -10,7 +10,7 @@ use crate::entity::{Entity, StoredCard};
 use crate::limits::{HISTORY_MAX, PAGE_MAX};
 use crate::storage::cursor::List;
 use crate::storage::rows::{self, int};
-use crate::storage::verified::{Verified, damaged};
+use crate::storage::verified::{VerifiedCache, damaged};
 use crate::storage::{Change, Count, Cursor, Page, StorageError, Summary, Totals, Version};
 
 /// Maximum entities returned for a name.
@@ -19,7 +19,7 @@ const CHANGES_PAGE_MAX: u32 = 10_000;
 /// Maximum categories or tags per query.
 const COUNTS_MAX: u32 = 10_000;
 
-/// The columns that [`Raw::of`] reads, in order.
+/// The columns that [`RawRow::of`] reads, in order.
 pub(super) const COLUMNS: &str = "c.record, c.listing, e.source, e.registered, e.updated,
   e.heartbeat, k.sha256, k.fetched, k.bytes";
 pub(super) const TABLES: &str =
@@ -32,7 +32,7 @@ const BY_NAME: &str =
 type Outcome<T> = Result<T, StorageError>;
 
 /// An entity row that has not been parsed or verified yet.
-pub(super) struct Raw {
+pub(super) struct RawRow {
     record: Vec<u8>,
     listing: String,
     source: i16,
@@ -42,7 +42,7 @@ pub(super) struct Raw {
     card: Option<(Vec<u8>, i64, Vec<u8>)>,
 }
 
-impl Raw {
+impl RawRow {
     pub(super) fn of(row: &Row<'_>) -> rusqlite::Result<Self> {
         let card = match row.get::<_, Option<Vec<u8>>>(6)? {
             Some(sha256) => Some((sha256, row.get(7)?, row.get(8)?)),
@@ -59,7 +59,7 @@ impl Raw {
         })
     }
 
-    pub(super) fn entity(self, verified: &Verified) -> Outcome<Entity> {
+    pub(super) fn entity(self, verified: &VerifiedCache) -> Outcome<Entity> {
         let card = match self.card {
             Some((sha256, fetched, bytes)) => Some(StoredCard {
                 bytes,
@@ -94,18 +94,18 @@ pub(super) fn all<T>(
 
 fn entities(
     connection: &Connection,
-    verified: &Verified,
+    verified: &VerifiedCache,
     rest: &str,
     params: impl Params,
 ) -> Outcome<Vec<Entity>> {
     let sql = format!("SELECT {COLUMNS} FROM {TABLES} {rest}");
-    let raw = all(connection, &sql, params, Raw::of)?;
+    let raw = all(connection, &sql, params, RawRow::of)?;
     raw.into_iter().map(|raw| raw.entity(verified)).collect()
 }
 
 pub(super) fn entity(
     connection: &Connection,
-    verified: &Verified,
+    verified: &VerifiedCache,
     id: &NodeId,
 ) -> Outcome<Option<Entity>> {
     Ok(entities(connection, verified, "WHERE e.node_id = ?1", [&id.0])?.pop())
@@ -113,7 +113,7 @@ pub(super) fn entity(
 
 pub(super) fn by_prefix(
     connection: &Connection,
-    verified: &Verified,
+    verified: &VerifiedCache,
     prefix: [u8; 15],
 ) -> Outcome<Vec<Entity>> {
     let edge = |fill: u8| {
@@ -127,7 +127,7 @@ pub(super) fn by_prefix(
 
 pub(super) fn by_name(
     connection: &Connection,
-    verified: &Verified,
+    verified: &VerifiedCache,
     now: Now,
     name: &str,
 ) -> Outcome<Vec<Entity>> {
@@ -148,13 +148,13 @@ pub(super) fn summaries(
 
 pub(super) fn history(
     connection: &Connection,
-    verified: &Verified,
+    verified: &VerifiedCache,
     id: &NodeId,
     after: Option<&Cursor>,
     limit: u32,
 ) -> Outcome<Page<Version>> {
     let list = List::versions(id);
-    let place = list.place(after)?;
+    let position = list.position(after)?;
     let snapshot = connection.unchecked_transaction().map_err(|e| failed(&e))?;
     let wanted = limit.clamp(1, PAGE_MAX.min(HISTORY_MAX)) as usize;
     let mut found = Vec::new();
@@ -167,13 +167,13 @@ pub(super) fn history(
     let seq = present.0;
     let sql = "SELECT coalesce(max(id), 0) + 1 FROM history";
     let first_after: i64 = snapshot.query_row(sql, [], |r| r.get(0)).map_err(|e| failed(&e))?;
-    if place.is_none() {
+    if position.is_none() {
         // Versions archived later get numbers beyond the cursor, so they are not repeated.
         found.push((first_after, present.1, present.2, present.3));
     }
     let sql = "SELECT id, record, received, source FROM history WHERE entity = ?1 AND id < ?2
                ORDER BY id DESC LIMIT ?3";
-    let before = place.unwrap_or(first_after);
+    let before = position.unwrap_or(first_after);
     found.extend(all(&snapshot, sql, params![seq, before, wanted as i64 + 1], version)?);
     let more = found.len() > wanted;
     found.truncate(wanted);
@@ -305,7 +305,7 @@ fn check_terms(connection: &Connection) -> Outcome<()> {
                JOIN contents c ON c.seq = e.seq";
     let mut statement = connection.prepare(sql).map_err(|e| failed(&e))?;
     let mut found = statement.query([]).map_err(|e| failed(&e))?;
-    let verified = Verified::default();
+    let verified = VerifiedCache::default();
     while let Some(row) = found.next().map_err(|e| failed(&e))? {
         let read = || Ok((row.get(0)?, row.get(1)?, row.get(2)?, row.get(3)?));
         let (seq, terms, record, listing): (i64, Vec<u8>, Vec<u8>, String) =

@@ -5,20 +5,20 @@
 use homing_base::Now;
 use rusqlite::Connection;
 
-use super::read::{self, COLUMNS, Raw, TABLES};
+use super::read::{self, COLUMNS, RawRow, TABLES};
 use super::{SharedIndex, failed};
 use crate::entity::{Entity, Status};
 use crate::limits::PAGE_MAX;
 use crate::storage::browse::{Dialect, Plan};
 use crate::storage::cursor::List;
-use crate::storage::verified::Verified;
+use crate::storage::verified::VerifiedCache;
 use crate::storage::{Cursor, Filter, Hit, Hits, Page, Query, StorageError};
 
 type Outcome<T> = Result<T, StorageError>;
 
 pub(super) fn search(
     connection: &Connection,
-    verified: &Verified,
+    verified: &VerifiedCache,
     live: &SharedIndex,
     now: Now,
     query: &Query,
@@ -37,7 +37,7 @@ pub(super) fn search(
 /// Returns a page in registration order.
 pub(super) fn page(
     connection: &Connection,
-    verified: &Verified,
+    verified: &VerifiedCache,
     live: &SharedIndex,
     now: Now,
     filter: &Filter,
@@ -45,9 +45,9 @@ pub(super) fn page(
     limit: u32,
 ) -> Outcome<Page<Entity>> {
     let list = List::entities(filter);
-    let place = list.place(after)?.unwrap_or(0);
+    let position = list.position(after)?.unwrap_or(0);
     let wanted = limit.clamp(1, PAGE_MAX) as usize;
-    let mut seqs = live.read()?.page(now, filter, place, wanted + 1);
+    let mut seqs = live.read()?.page(now, filter, position, wanted + 1);
     let more = seqs.len() > wanted;
     seqs.truncate(wanted);
     let next = seqs.last().filter(|_| more).map(|seq| list.cursor(*seq));
@@ -69,7 +69,7 @@ pub(super) fn browse_sql(plan: &Plan) -> String {
 /// Returns a sorted page. SQLite supplies the order and the search index applies the filter.
 pub(super) fn browse(
     connection: &Connection,
-    verified: &Verified,
+    verified: &VerifiedCache,
     live: &SharedIndex,
     now: Now,
     filter: &Filter,
@@ -92,12 +92,12 @@ pub(super) fn browse(
 
 fn entity(
     connection: &Connection,
-    verified: &Verified,
+    verified: &VerifiedCache,
     status: Option<Status>,
     seq: i64,
 ) -> Outcome<Option<Entity>> {
     let sql = format!("SELECT {COLUMNS} FROM {TABLES} WHERE e.seq = ?1");
-    let Some(raw) = read::all(connection, &sql, [seq], Raw::of)?.pop() else { return Ok(None) };
+    let Some(raw) = read::all(connection, &sql, [seq], RawRow::of)?.pop() else { return Ok(None) };
     let entity = raw.entity(verified)?;
     let withdrawn = status == Some(Status::Withdrawn);
     Ok((entity.record.is_withdrawn() == withdrawn).then_some(entity))

@@ -7,16 +7,16 @@ use super::batch::{Batch, Outcome};
 use super::failed;
 use crate::storage::index::Change;
 use crate::storage::rows::int;
-use crate::storage::{ChangeKind, Swept};
+use crate::storage::{ChangeKind, SweepCounts};
 
 /// Maximum expired entities, and maximum tombstones, swept per transaction.
 const SWEEP_MAX: usize = 1_000;
 
 /// `seq`, node ID, sequence, until.
-type Due = (i64, [u8; 32], i64, i64);
+type ExpiredRow = (i64, [u8; 32], i64, i64);
 
 impl Batch<'_> {
-    pub(super) fn sweep(&mut self, now: Now) -> Outcome<(Swept, bool)> {
+    pub(super) fn sweep(&mut self, now: Now) -> Outcome<(SweepCounts, bool)> {
         let at = int(now.wall.0);
         let expired =
             self.due("SELECT seq, node_id, sequence, until FROM entities WHERE withdrawn = 0 AND expires <= ?1 ORDER BY expires, seq LIMIT ?2", at)?;
@@ -39,11 +39,12 @@ impl Batch<'_> {
         let floors = self.execute("DELETE FROM floors WHERE until <= ?1", [at])?;
         self.sizes.known = self.sizes.known.saturating_sub(floors as u64);
         let more = expired.len() == SWEEP_MAX || tombstones.len() == SWEEP_MAX;
-        let swept = Swept { expired: expired.len() as u64, tombstones: tombstones.len() as u64 };
+        let swept =
+            SweepCounts { expired: expired.len() as u64, tombstones: tombstones.len() as u64 };
         Ok((swept, more))
     }
 
-    fn due(&self, sql: &str, at: i64) -> Outcome<Vec<Due>> {
+    fn due(&self, sql: &str, at: i64) -> Outcome<Vec<ExpiredRow>> {
         let mut statement = self.transaction.prepare_cached(sql).map_err(|e| failed(&e))?;
         let rows = statement
             .query_map(params![at, SWEEP_MAX as i64], |r| {

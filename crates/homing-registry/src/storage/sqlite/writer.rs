@@ -14,13 +14,13 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::batch::{Batch, Sizes};
 use super::live::{Indexer, SharedIndex};
-use super::prepare::Prepared;
+use super::prepare::PreparedRow;
 use super::{Readers, failed, schema};
 use crate::entity::StoredCard;
 use crate::listing::Listing;
 use crate::storage::index::Change;
-use crate::storage::verified::Verified;
-use crate::storage::{Put, StorageError, Swept};
+use crate::storage::verified::VerifiedCache;
+use crate::storage::{Put, StorageError, SweepCounts};
 
 /// Queue capacity; callers block when it is full.
 const QUEUE_MAX: usize = 2_048;
@@ -29,8 +29,8 @@ const GROUP_MAX: usize = 512;
 
 /// A write request.
 pub(super) enum Work {
-    Put(Now, Box<Prepared>),
-    Import(Now, Vec<Prepared>),
+    Put(Now, Box<PreparedRow>),
+    Import(Now, Vec<PreparedRow>),
     Card(NodeId, StoredCard, Box<Listing>),
     Heartbeat(NodeId, Wall),
     Sweep(Now),
@@ -44,7 +44,7 @@ pub(super) enum Answer {
     Import(Vec<Result<Put, StorageError>>),
     Kept(bool),
     /// The flag is set if more rows are due.
-    Swept(Swept, bool),
+    SweepCounts(SweepCounts, bool),
 }
 
 type Reply = oneshot::Sender<Result<Answer, StorageError>>;
@@ -66,7 +66,7 @@ impl Writer {
     pub(super) fn open(
         readers: Arc<Readers>,
         pages: u32,
-        verified: Arc<Verified>,
+        verified: Arc<VerifiedCache>,
     ) -> Result<(Self, Arc<SharedIndex>), StorageError> {
         let connection = connect(&readers.path, pages)?;
         let sizes = Sizes::read(&connection)?;
@@ -151,7 +151,7 @@ struct Worker {
     outage: watch::Sender<Option<StorageError>>,
     connection: Option<Connection>,
     sizes: Sizes,
-    verified: Arc<Verified>,
+    verified: Arc<VerifiedCache>,
     indexer: Indexer,
 }
 

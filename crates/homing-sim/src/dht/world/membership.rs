@@ -14,7 +14,7 @@ use crate::dht::clusters::Regions;
 use crate::dht::machine::{Key, Machine};
 use crate::dht::sessions::Lifetimes;
 use crate::dht::topology::Nat;
-use crate::dht::value::{Mint, SimPlace};
+use crate::dht::value::{SimLocator, SimValue};
 use crate::random::unit;
 
 type SessionSampler = fn(&Lifetimes, &mut ChaCha8Rng) -> Duration;
@@ -30,7 +30,7 @@ impl<M: Machine> World<M> {
         self.alive.handles()[index]
     }
 
-    fn random_seeds(&mut self) -> Vec<Contact<SimPlace>> {
+    fn random_seeds(&mut self) -> Vec<Contact<SimLocator>> {
         let count = self.settings.seeds.min(self.servers.len());
         let seed = |_| {
             let index = self.below(self.servers.len());
@@ -56,11 +56,11 @@ impl<M: Machine> World<M> {
         key: Key<M>,
         group: u32,
         mut role: Role,
-        seeds: Vec<Contact<SimPlace>>,
+        seeds: Vec<Contact<SimLocator>>,
         previous: Option<u32>,
     ) -> u32 {
         let handle = u32::try_from(self.nodes.len()).expect("fewer than 2^32 nodes");
-        let contact = Contact { id: M::Value::id(&key), place: SimPlace { handle, group } };
+        let contact = Contact { id: M::Value::id(&key), place: SimLocator { handle, group } };
         let (now, mut seed) = (self.now(), [0; 32]);
         let (settings, rng) = (&mut self.settings, &mut self.rng);
         rng.fill_bytes(&mut seed);

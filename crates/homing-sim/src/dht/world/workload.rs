@@ -9,7 +9,7 @@ use super::{Event, World};
 use crate::dht::adversary::Role;
 use crate::dht::machine::{Key, Machine};
 use crate::dht::report::{Lookup, Miss};
-use crate::dht::value::{Mint, SimPlace};
+use crate::dht::value::{SimLocator, SimValue};
 use crate::random::unit;
 
 /// Number of failed lookups for which diagnostics are kept.
@@ -30,12 +30,12 @@ pub(crate) enum Op {
 pub(crate) struct Completion<V> {
     pub(crate) op: Op,
     pub(crate) by: u32,
-    pub(crate) outcome: Outcome<SimPlace, V>,
+    pub(crate) outcome: Outcome<SimLocator, V>,
     pub(crate) report: Report,
 }
 
 impl<M: Machine> World<M> {
-    pub(crate) fn command(&mut self, node: u32, op: Op, command: DhtCommand<SimPlace, M::Value>) {
+    pub(crate) fn command(&mut self, node: u32, op: Op, command: DhtCommand<SimLocator, M::Value>) {
         let id = CommandId(self.next_command);
         self.next_command += 1;
         self.pending.insert(id.0, op);
@@ -93,7 +93,7 @@ impl<M: Machine> World<M> {
         &mut self,
         by: u32,
         id: CommandId,
-        outcome: Outcome<SimPlace, M::Value>,
+        outcome: Outcome<SimLocator, M::Value>,
         report: Report,
     ) {
         let Some(op) = self.pending.remove(&id.0) else { return };

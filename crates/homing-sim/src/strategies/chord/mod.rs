@@ -30,7 +30,7 @@ use crate::dht::adversary::{Colluders, Role};
 use crate::dht::machine::{Machine, Output};
 use crate::dht::oracle::Oracle;
 use crate::dht::settings::Settings;
-use crate::dht::value::{SimPlace, Token};
+use crate::dht::value::{SimLocator, Token};
 use lookup::{Lookup, Purpose};
 pub(crate) use message::{Body, Message};
 use ring::{Peer, between};
@@ -200,7 +200,7 @@ impl Machine for Chord {
 
     fn start(
         settings: &Settings,
-        me: Contact<SimPlace>,
+        me: Contact<SimLocator>,
         _: bool,
         seed: [u8; 32],
         now: Now,
@@ -234,7 +234,7 @@ impl Machine for Chord {
         }
     }
 
-    fn command(&mut self, now: Now, id: CommandId, command: DhtCommand<SimPlace, Token>) {
+    fn command(&mut self, now: Now, id: CommandId, command: DhtCommand<SimLocator, Token>) {
         let done = |outcome| Output::Done { id, outcome, report: Report::default() };
         match command {
             DhtCommand::Join { seeds } => {
@@ -253,7 +253,7 @@ impl Machine for Chord {
         }
     }
 
-    fn receive(&mut self, now: Now, from: Contact<SimPlace>, message: Message) {
+    fn receive(&mut self, now: Now, from: Contact<SimLocator>, message: Message) {
         let from = Peer::of(&from);
         if message.body.is_answer() {
             self.on_answer(now, message.id, message.body);
@@ -290,7 +290,7 @@ impl Machine for Chord {
         self.holding(agent, now).is_some()
     }
 
-    fn true_neighbours(serving: &Oracle, me: &Contact<SimPlace>, k: usize) -> Vec<u32> {
+    fn true_neighbours(serving: &Oracle, me: &Contact<SimLocator>, k: usize) -> Vec<u32> {
         serving.after(&me.id, k)
     }
 

@@ -3,7 +3,7 @@
 use homing_core::dht::Contact;
 use homing_core::dht::contact::id_prefix;
 
-use crate::dht::value::SimPlace;
+use crate::dht::value::SimLocator;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Peer {
@@ -12,7 +12,7 @@ pub(crate) struct Peer {
 }
 
 impl Peer {
-    pub(super) fn of(contact: &Contact<SimPlace>) -> Self {
+    pub(super) fn of(contact: &Contact<SimLocator>) -> Self {
         Self { at: id_prefix(&contact.id), handle: contact.place.handle }
     }
 }

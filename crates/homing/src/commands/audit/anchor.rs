@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use homing_anchor::{AnchorError, Evidence, Finding, Journal, Point, Waiting};
+use homing_anchor::{AnchorError, Evidence, Journal, JournalStats, Point, VerifiedAnchor};
 use homing_api::{ApiError, Code, Stamp};
 use homing_audit::Reader;
 use homing_base::{Wall, with_causes};
@@ -201,7 +201,7 @@ impl StatusView {
         let path = journal_path(session.home.dir(), config.kind);
         let updates = config.updates && config.kind == AnchorKind::Evm;
         let waiting = match path.exists() {
-            false => Waiting::default(),
+            false => JournalStats::default(),
             true => Journal::open(&path, &origin)
                 .and_then(|journal| journal.waiting(!updates))
                 .map_err(|error| failed(&error.into()))?,
@@ -297,8 +297,8 @@ pub(super) async fn check(
                 _ => broken(text),
             }
         };
-        let finding = confirm(anchor, head, verified, &authorities).map_err(wrong)?;
-        views.push(view(args, anchor, head, finding).await?);
+        let verified_anchor = confirm(anchor, head, verified, &authorities).map_err(wrong)?;
+        views.push(view(args, anchor, head, verified_anchor).await?);
     }
     Ok(views)
 }
@@ -313,7 +313,7 @@ fn confirm(
     head: &Checkpoint,
     verified: &Verified,
     authorities: &[Vec<u8>],
-) -> Result<Finding, homing_anchor::EvidenceError> {
+) -> Result<VerifiedAnchor, homing_anchor::EvidenceError> {
     let evidence = Evidence::from_body(&anchor.kind, &anchor.body)?;
     let number = anchor.body.get("update").and_then(|number| number.parse().ok());
     match (number, &verified.entry.fact) {
@@ -331,10 +331,10 @@ async fn view(
     args: &AuditorArgs,
     anchor: &Anchor,
     head: &Checkpoint,
-    finding: Finding,
+    verified_anchor: VerifiedAnchor,
 ) -> Result<AnchorView, ApiError> {
-    let (time_ms, by, checked) = match &finding {
-        Finding::Chain { chain_id, contract, owner, block, block_hash, time_ms, .. } => {
+    let (time_ms, by, checked) = match &verified_anchor {
+        VerifiedAnchor::Chain { chain_id, contract, owner, block, block_hash, time_ms, .. } => {
             let hex = |bytes: &[u8]| data_encoding::HEXLOWER.encode(bytes);
             let by = format!(
                 "account 0x{} through contract 0x{} in block {block} (0x{}) of chain {chain_id}",
@@ -342,9 +342,9 @@ async fn view(
                 hex(contract),
                 hex(block_hash)
             );
-            (*time_ms, by, on_chain(args, &finding).await?)
+            (*time_ms, by, on_chain(args, &verified_anchor).await?)
         }
-        Finding::Authority { name, trusted, time_ms, .. } => {
+        VerifiedAnchor::Authority { name, trusted, time_ms, .. } => {
             let checked = match trusted {
                 true => "signed by an authority that you trust",
                 false => "signature valid; pass --tsa-ca to verify the authority too",
@@ -358,14 +358,18 @@ async fn view(
 }
 
 /// Describes the block's status, querying the chain if `--rpc` is given.
-async fn on_chain(args: &AuditorArgs, finding: &Finding) -> Result<String, ApiError> {
-    if let (Some(expected), Finding::Chain { contract, .. }) = (args.contract, finding)
+async fn on_chain(
+    args: &AuditorArgs,
+    verified_anchor: &VerifiedAnchor,
+) -> Result<String, ApiError> {
+    if let (Some(expected), VerifiedAnchor::Chain { contract, .. }) =
+        (args.contract, verified_anchor)
         && expected != *contract
     {
         return Err(broken("the anchor's contract does not match --contract".into()));
     }
     match (&args.rpc, args.contract) {
-        (Some(rpc), Some(contract)) => query_chain(rpc, contract, finding).await,
+        (Some(rpc), Some(contract)) => query_chain(rpc, contract, verified_anchor).await,
         _ => Ok(
             "receipt checked against the block; pass --rpc to check that the block is on the chain"
                 .into(),
@@ -374,20 +378,25 @@ async fn on_chain(args: &AuditorArgs, finding: &Finding) -> Result<String, ApiEr
 }
 
 #[cfg(feature = "evm")]
-async fn query_chain(rpc: &str, contract: [u8; 20], finding: &Finding) -> Result<String, ApiError> {
-    use homing_anchor::evm::standing;
-    let standing = standing(rpc, finding, contract).await.map_err(|error| match error {
-        AnchorError::Evidence(error) => broken(error.to_string()),
-        other => failed(&other.into()),
-    })?;
-    let depth = standing.depth;
-    Ok(match standing.is_final {
+async fn query_chain(
+    rpc: &str,
+    contract: [u8; 20],
+    verified_anchor: &VerifiedAnchor,
+) -> Result<String, ApiError> {
+    use homing_anchor::evm::block_status;
+    let block_status =
+        block_status(rpc, verified_anchor, contract).await.map_err(|error| match error {
+            AnchorError::Evidence(error) => broken(error.to_string()),
+            other => failed(&other.into()),
+        })?;
+    let depth = block_status.depth;
+    Ok(match block_status.is_final {
         true => format!("on its chain, final, {depth} blocks deep"),
         false => format!("on its chain, not final yet, {depth} blocks deep"),
     })
 }
 
 #[cfg(not(feature = "evm"))]
-async fn query_chain(_: &str, _: [u8; 20], _: &Finding) -> Result<String, ApiError> {
+async fn query_chain(_: &str, _: [u8; 20], _: &VerifiedAnchor) -> Result<String, ApiError> {
     Err(failed(&AnchorError::Evidence(homing_anchor::EvidenceError::NotBuilt).into()))
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use homing_api::Stamp;
-use homing_audit::{Exported, Reviewed};
+use homing_audit::{ExportSummary, ReviewSummary};
 use homing_base::{NodeId, Wall};
 use homing_core::audit::bundle::Verified;
 use homing_core::audit::{Cosignature, EntryError, Fact, Hash, NoteKey, ProofBundle};
@@ -134,7 +134,7 @@ pub(super) struct ReviewView {
 }
 
 impl ReviewView {
-    pub(super) fn new(reviewed: &Reviewed, dir: &Path, took: Duration) -> Self {
+    pub(super) fn new(reviewed: &ReviewSummary, dir: &Path, took: Duration) -> Self {
         Self {
             schema: "homing.audit_review/v1",
             dir: dir.display().to_string(),
@@ -166,7 +166,7 @@ pub(super) struct ExportView {
 }
 
 impl ExportView {
-    pub(super) fn new(exported: &Exported, dir: &Path, key: &NoteKey) -> Self {
+    pub(super) fn new(exported: &ExportSummary, dir: &Path, key: &NoteKey) -> Self {
         Self {
             schema: "homing.audit_export/v1",
             dir: dir.display().to_string(),

@@ -28,7 +28,7 @@ const FIRST_CARD_LAG_MAX: Duration = Duration::from_millis(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A fetched card, with the identity and URL needed to verify it.
-struct Found {
+struct FetchedCard {
     bytes: Vec<u8>,
     identity: Option<PublicKey>,
     url: Option<String>,
@@ -147,20 +147,24 @@ pub(crate) async fn of_trusted_peer(session: &Session, peer: &str) -> Result<Vec
     Ok(found.bytes)
 }
 
-async fn find(session: &Session, what: &str, fetcher: &Fetcher) -> Result<Found, ApiError> {
+async fn find(session: &Session, what: &str, fetcher: &Fetcher) -> Result<FetchedCard, ApiError> {
     if what.starts_with("https://") || what.starts_with("http://") {
         let got = fetcher.get(what).await.map_err(|e| fetch_error(what, &e))?;
         let url = Some(what.to_owned());
-        return Ok(Found { bytes: got.bytes.to_vec(), identity: None, url });
+        return Ok(FetchedCard { bytes: got.bytes.to_vec(), identity: None, url });
     }
     if what == "-" || what.contains('/') || what.ends_with(".json") {
-        return Ok(Found { bytes: read_card(Path::new(what))?, identity: None, url: None });
+        return Ok(FetchedCard { bytes: read_card(Path::new(what))?, identity: None, url: None });
     }
     of_peer(session, what, fetcher).await
 }
 
 /// Fetches an agent's card from the web or through its tunnel.
-async fn of_peer(session: &Session, peer: &str, fetcher: &Fetcher) -> Result<Found, ApiError> {
+async fn of_peer(
+    session: &Session,
+    peer: &str,
+    fetcher: &Fetcher,
+) -> Result<FetchedCard, ApiError> {
     let client = session.client()?;
     let mut record = client.resolve(peer, session.answer_timeout()).await?;
     let started = Instant::now();
@@ -188,7 +192,7 @@ async fn fetch_for_record(
     session: &Session,
     peer: &str,
     fetcher: &Fetcher,
-) -> Result<Found, ApiError> {
+) -> Result<FetchedCard, ApiError> {
     let client = session.client()?;
     let Some(named) = record.card.clone() else {
         return Err(ApiError::new(Code::NotFound, format!("{peer} has no card"))
@@ -210,7 +214,11 @@ async fn fetch_for_record(
         .why(format!("its SHA-256 is {got}, but the record has {}", named.sha256))
         .hint("the card changed after it was published; ask its owner to publish it again"));
     }
-    Ok(Found { bytes, identity: Some(record.public_key), url: (!is_path).then_some(named.url) })
+    Ok(FetchedCard {
+        bytes,
+        identity: Some(record.public_key),
+        url: (!is_path).then_some(named.url),
+    })
 }
 
 async fn through_tunnel(

@@ -91,7 +91,7 @@ pub(super) enum FleetCommand {
         #[arg(required = true, value_name = "AGENT")]
         agents: Vec<String>,
         #[command(flatten)]
-        _yes: Yes,
+        _yes: YesFlag,
     },
     /// Revoke an invitation or a delegate, and remove everyone it admitted
     #[command(
@@ -101,7 +101,7 @@ pub(super) enum FleetCommand {
         /// An invitation's ID, token or token file, or a delegate's name
         invitation: String,
         #[command(flatten)]
-        _yes: Yes,
+        _yes: YesFlag,
     },
     /// Create a revocable key that can invite, remove and set the policy
     #[command(
@@ -189,7 +189,7 @@ pub(super) struct Selection {
 
 // Scripts pass `--yes` by analogy with `trust revoke`.
 #[derive(Debug, Args)]
-pub(super) struct Yes {
+pub(super) struct YesFlag {
     #[arg(long = "yes", short = 'y', hide = true)]
     _yes: bool,
 }

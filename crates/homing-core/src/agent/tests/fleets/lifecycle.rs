@@ -81,7 +81,7 @@ fn a_moved_member_recovers_and_renews_until_the_invitation_ends() {
     assert_eq!(fleet.connect(WORKER, "worker-3.research", "ping"), Ok(id(3)));
     fleet.world.run_for(secs(30));
     assert!(fleet.has_severed(DB, 3));
-    assert!(matches!(fleet.standing(3), Err(FleetError::InvitationExpired { .. })));
+    assert!(matches!(fleet.validity(3), Err(FleetError::InvitationExpired { .. })));
 }
 
 #[test]
@@ -108,10 +108,10 @@ fn a_counter_enforces_the_use_limit_across_restarts_and_renewals() {
     fleet.open_stream(3);
     fleet.world.kill(DB);
     fleet.add(4, "worker-4", &once);
-    assert_eq!(fleet.standing(4), Err(FleetError::Uncounted));
+    assert_eq!(fleet.validity(4), Err(FleetError::Uncounted));
     fleet.start(DB, "postgres");
     fleet.world.run_for(secs(45));
-    assert_eq!(fleet.standing(4), Err(FleetError::UsedUp { count: 1 }));
+    assert_eq!(fleet.validity(4), Err(FleetError::UsedUp { count: 1 }));
     fleet.open_stream(3);
 }
 
@@ -132,7 +132,7 @@ fn members_survive_a_rotation_but_not_their_delegates_dismissal() {
 }
 
 #[test]
-fn a_membership_that_does_not_fit_the_record_travels_in_the_greeting() {
+fn a_membership_that_does_not_fit_the_record_travels_in_the_fleet_hello() {
     let (mut fleet, ..) = Fleet::new(member);
     fleet.signer = key(110);
     fleet.ledger = Ledger::new(FleetId(key(110).public()), "staging".parse().unwrap());

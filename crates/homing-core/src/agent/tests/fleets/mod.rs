@@ -96,8 +96,8 @@ impl Fleet {
         self.world.agent(n).fleets(self.world.clock(n)).remove(0)
     }
 
-    fn standing(&self, n: u8) -> Result<(), FleetError> {
-        self.view(n).standing.unwrap()
+    fn validity(&self, n: u8) -> Result<(), FleetError> {
+        self.view(n).validity.unwrap()
     }
 
     fn connect(&mut self, n: u8, to: &str, service: &str) -> Result<NodeId, Failure> {

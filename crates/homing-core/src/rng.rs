@@ -6,9 +6,9 @@ use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng, SeedableRng};
 
 /// The agent's generator. Not for keys.
-pub(crate) struct Chance(ChaCha8Rng);
+pub(crate) struct SeededRng(ChaCha8Rng);
 
-impl Chance {
+impl SeededRng {
     pub(crate) fn new(seed: [u8; 32]) -> Self {
         Self(ChaCha8Rng::from_seed(seed))
     }

@@ -12,7 +12,7 @@ pub(super) struct Outgoing {
     /// The bytes that the peer has not acknowledged.
     replay: VecDeque<u8>,
     /// The total number of bytes written.
-    said: u64,
+    written: u64,
     ended: bool,
     /// The position that the peer has acknowledged.
     confirmed: u64,
@@ -28,7 +28,7 @@ impl Outgoing {
     pub(super) fn write(&mut self, bytes: &[u8]) {
         assert!(bytes.len() <= self.room(), "the caller asks for room first");
         self.replay.extend(bytes);
-        self.said += bytes.len() as u64;
+        self.written += bytes.len() as u64;
     }
 
     pub(super) fn end(&mut self) {
@@ -62,27 +62,28 @@ impl Outgoing {
         if received < self.confirmed || received > self.next {
             return Err(Violation::Position);
         }
-        self.replay.drain(..(received.min(self.said) - self.confirmed.min(self.said)) as usize);
+        self.replay
+            .drain(..(received.min(self.written) - self.confirmed.min(self.written)) as usize);
         self.confirmed = received;
         Ok(())
     }
 
     /// Appends pending data frames, then the end marker.
     pub(super) fn write_frames(&mut self, into: &mut Vec<u8>) {
-        while self.next < self.said && into.len() < TRANSMIT_BYTES {
+        while self.next < self.written && into.len() < TRANSMIT_BYTES {
             let from = (self.next - self.confirmed) as usize;
             let length = (self.replay.len() - from).min(DATA_BYTES_MAX);
             write_data(self.next, pieces(&self.replay, from, length), into);
             self.next += length as u64;
         }
-        if self.ended && self.next == self.said {
-            Frame::End { offset: self.said }.write(into);
+        if self.ended && self.next == self.written {
+            Frame::End { offset: self.written }.write(into);
             self.next += 1;
         }
     }
 
     fn all(&self) -> u64 {
-        self.said + u64::from(self.ended)
+        self.written + u64::from(self.ended)
     }
 }
 
@@ -121,7 +122,7 @@ impl Incoming {
         self.end_heard = self.complete;
     }
 
-    pub(super) fn hear(&mut self, offset: u64, bytes: &[u8]) -> Result<(), Violation> {
+    pub(super) fn receive(&mut self, offset: u64, bytes: &[u8]) -> Result<(), Violation> {
         if self.end_heard || offset != self.delivered + self.waiting.len() as u64 {
             return Err(Violation::Position);
         }

@@ -7,12 +7,12 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
-use super::first::{DetectedProtocol, classify};
+use super::detect::{DetectedProtocol, classify};
 use super::limits::{FIRST_LINE_BYTES_MAX, HEADER_TIMEOUT};
 use crate::streams::Stream;
 
 /// The stream and its first bytes.
-pub(super) struct Opened {
+pub(super) struct ReplayStream {
     pub(super) stream: Stream,
     seen: Vec<u8>,
     /// How much of `seen` has been replayed.
@@ -21,7 +21,7 @@ pub(super) struct Opened {
     deadline: Option<Pin<Box<Sleep>>>,
 }
 
-impl Opened {
+impl ReplayStream {
     pub(super) fn new(stream: Stream) -> Self {
         Self { stream, seen: Vec::new(), again: 0, deadline: None }
     }
@@ -62,7 +62,7 @@ impl Opened {
     }
 }
 
-impl AsyncRead for Opened {
+impl AsyncRead for ReplayStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -80,7 +80,7 @@ impl AsyncRead for Opened {
     }
 }
 
-impl AsyncWrite for Opened {
+impl AsyncWrite for ReplayStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

@@ -64,15 +64,15 @@ fn is_simple(line: &[u8]) -> bool {
 
 /// Returns whether a target's first bytes are HTTP/2 settings (RFC 9113 §3.4) or an HTTP/1
 /// response. Returns `None` if more bytes are needed.
-pub(super) fn is_http_greeting(said: &[u8]) -> Option<bool> {
+pub(super) fn is_http_banner(received: &[u8]) -> Option<bool> {
     // The frame type, empty flags and stream 0, which follow the 3-byte length.
     const SETTINGS: [u8; 6] = [4, 0, 0, 0, 0, 0];
-    const COMPLAINT: &[u8] = b"HTTP/";
-    let frame = said.get(3..).unwrap_or_default();
-    if frame.starts_with(&SETTINGS) || said.starts_with(COMPLAINT) {
+    const STATUS_LINE: &[u8] = b"HTTP/";
+    let frame = received.get(3..).unwrap_or_default();
+    if frame.starts_with(&SETTINGS) || received.starts_with(STATUS_LINE) {
         return Some(true);
     }
-    let open = SETTINGS.starts_with(frame) || COMPLAINT.starts_with(said);
+    let open = SETTINGS.starts_with(frame) || STATUS_LINE.starts_with(received);
     if open { None } else { Some(false) }
 }
 
@@ -122,7 +122,7 @@ mod tests {
     #[test]
     fn a_web_server_is_known_by_its_greeting() {
         let settings = b"\0\0\x12\x04\0\0\0\0\0\0\x03";
-        for (web, said) in [
+        for (web, received) in [
             (true, settings.as_slice()),
             (true, b"\0\0\0\x04\0\0\0\0\0"),
             (true, b"HTTP/1.1 408 Request Timeout"),
@@ -131,9 +131,9 @@ mod tests {
             (false, b"220 mail ESMTP\r\n"),
             (false, b"HTTQ"),
         ] {
-            assert_eq!(is_http_greeting(said), Some(web), "{said:?}");
+            assert_eq!(is_http_banner(received), Some(web), "{received:?}");
         }
-        assert!((0..9).all(|cut| is_http_greeting(&settings[..cut]).is_none()));
+        assert!((0..9).all(|cut| is_http_banner(&settings[..cut]).is_none()));
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use homing_base::{NodeId, Now};
 
-use super::contact::{Contact, Place, id_prefix};
+use super::contact::{Contact, Locator, id_prefix};
 use super::limits::CONTACTS_PER_ANSWER_MAX;
 use super::lookup::State;
 use super::message::{Body, Message};
@@ -14,11 +14,11 @@ use super::value::Value;
 use super::{Dht, Recovery};
 
 /// The number of dead siblings reported to peers.
-const DOUBTED_MAX: usize = 16;
+const SUSPECTED_MAX: usize = 16;
 /// How long a dead sibling is reported: two exchanges at the slowest pace.
-const DOUBT_TIME: Duration = Duration::from_secs(120);
+const SUSPECT_TIME: Duration = Duration::from_secs(120);
 
-impl<P: Place, V: Value> Dht<P, V> {
+impl<P: Locator, V: Value> Dht<P, V> {
     pub(super) fn on_answer(&mut self, from: Contact<P>, message: Message<P, V::Wire>, now: Now) {
         let Some(request) = self.requests.complete(message.id, &from.id) else {
             self.stats.unsolicited += 1;
@@ -47,17 +47,17 @@ impl<P: Place, V: Value> Dht<P, V> {
                     self.on_referral(&contact);
                 }
             }
-            (Body::Nodes { contacts }, Purpose::Reunite) => {
+            (Body::Nodes { contacts }, Purpose::Heal) => {
                 self.on_found_again(&from, capped(contacts), now);
             }
             (Body::Stored { verdict }, Purpose::Copy { lookup, .. }) => {
                 self.on_copied(lookup, Some(verdict), now);
             }
             (_, Purpose::Copy { lookup, .. }) => self.on_copied(lookup, None, now),
-            (Body::Siblings { contacts, doubted, session_s, leaf }, Purpose::Exchange) => {
-                self.hear_leaf(&from, leaf, now);
-                self.estimates.hear(from.id, session_s);
-                self.on_siblings(capped(contacts), &doubted);
+            (Body::Siblings { contacts, suspected, session_s, leaf }, Purpose::Exchange) => {
+                self.on_leaf(&from, leaf, now);
+                self.estimates.on_report(from.id, session_s);
+                self.on_siblings(capped(contacts), &suspected);
             }
             (Body::Wanted { digests }, Purpose::Offer) => self.on_wanted(&from, &digests, now),
             (_, Purpose::Step { lookup, .. }) => {
@@ -76,7 +76,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         now: Now,
     ) {
         self.rtt.sample(rtt);
-        self.doubted.retain(|(p, _)| *p != id_prefix(&from.id));
+        self.suspected.retain(|(p, _)| *p != id_prefix(&from.id));
         let admission = self.table.admit(from, now.mono);
         if admission == Admission::Spare && request.purpose == Purpose::Sample {
             self.consider_faster(from, rtt, now);
@@ -92,11 +92,11 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
     }
 
-    fn on_siblings(&mut self, contacts: Vec<Contact<P>>, doubted: &[u64]) {
+    fn on_siblings(&mut self, contacts: Vec<Contact<P>>, suspected: &[u64]) {
         for contact in contacts {
             self.on_referral(&contact);
         }
-        self.check_doubted(doubted);
+        self.probe_suspected(suspected);
     }
 
     fn on_wanted(&mut self, from: &Contact<P>, digests: &[u64], now: Now) {
@@ -155,20 +155,20 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
     }
 
-    pub(super) fn doubt(&mut self, peer: &NodeId, now: Now) {
-        if self.doubted.len() == DOUBTED_MAX {
-            self.doubted.pop_front();
+    pub(super) fn suspect(&mut self, peer: &NodeId, now: Now) {
+        if self.suspected.len() == SUSPECTED_MAX {
+            self.suspected.pop_front();
         }
-        self.doubted.push_back((id_prefix(peer), now.mono));
+        self.suspected.push_back((id_prefix(peer), now.mono));
     }
 
     /// Expires suspicions, so that a node that returns can be admitted again.
     pub(super) fn forget_doubts(&mut self, now: Now) {
-        self.doubted.retain(|(_, at)| now.mono.since(*at) < DOUBT_TIME);
+        self.suspected.retain(|(_, at)| now.mono.since(*at) < SUSPECT_TIME);
     }
 
-    pub(super) fn is_doubted(&self, prefix: u64) -> bool {
-        self.doubted.iter().any(|(p, _)| *p == prefix)
+    pub(super) fn is_suspected(&self, prefix: u64) -> bool {
+        self.suspected.iter().any(|(p, _)| *p == prefix)
     }
 }
 

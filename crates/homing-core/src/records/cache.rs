@@ -8,7 +8,7 @@ use homing_base::{Name, NodeId, Now, Record, Seq};
 
 /// The newest known record of each identity.
 #[derive(Debug)]
-pub(crate) struct Known {
+pub(crate) struct RecordCache {
     entries: BTreeMap<NodeId, Entry>,
     by_name: BTreeMap<Name, BTreeSet<NodeId>>,
     records_max: usize,
@@ -36,7 +36,7 @@ pub(crate) enum Freshness {
     Older,
 }
 
-impl Known {
+impl RecordCache {
     pub(crate) fn new(records: Vec<Record>, records_max: usize) -> Self {
         let mut known = Self { entries: BTreeMap::new(), by_name: BTreeMap::new(), records_max };
         for record in records {
@@ -115,7 +115,7 @@ impl Known {
         let old = self.entries.remove(&id);
         let evidence = old.as_ref().and_then(|e| e.evidence);
         if let Some(name) = old.and_then(|e| e.record.name.clone()) {
-            self.unname(&name, id);
+            self.unindex_name(&name, id);
         }
         if let Some(name) = &record.name {
             self.by_name.entry(name.clone()).or_default().insert(id);
@@ -127,11 +127,11 @@ impl Known {
         if let Some(entry) = self.entries.remove(&peer)
             && let Some(name) = &entry.record.name
         {
-            self.unname(name, peer);
+            self.unindex_name(name, peer);
         }
     }
 
-    fn unname(&mut self, name: &Name, peer: NodeId) {
+    fn unindex_name(&mut self, name: &Name, peer: NodeId) {
         if let Some(ids) = self.by_name.get_mut(name) {
             ids.remove(&peer);
             if ids.is_empty() {

@@ -29,7 +29,7 @@ const PATH: &str = "/homing/dht/";
 /// The measured turnovers per hour at which cluster mode is chosen.
 const BUSY: f64 = 0.75;
 /// The measured turnovers per hour below which Kademlia mode is chosen.
-const CALM: f64 = 0.4;
+const LOW_TURNOVER: f64 = 0.4;
 /// The network size at which clusters grow to 64. They return to 16 below half of it.
 const MANY: f64 = 256.0;
 
@@ -38,7 +38,7 @@ const DEATHS_MIN: u64 = 3;
 
 /// Measurements from the node that owns the setting.
 #[derive(Clone, Copy, Debug)]
-pub struct Measured {
+pub struct Measurements {
     /// The estimated network size, if known.
     pub size: Option<f64>,
     /// The mean session length of a node.
@@ -50,39 +50,39 @@ pub struct Measured {
 /// Chooses a mode for the whole network.
 #[derive(Clone, Debug)]
 pub struct Advisor {
-    patience: Duration,
+    dwell: Duration,
     /// A pending recommendation and when it was first made.
-    leaning: Option<(Mode, Mono)>,
+    pending: Option<(Mode, Mono)>,
 }
 
 impl Advisor {
-    /// Creates an advisor that acts once a recommendation has held for `patience`.
+    /// Creates an advisor that acts once a recommendation has held for `dwell`.
     #[must_use]
-    pub fn new(patience: Duration) -> Self {
-        Self { patience, leaning: None }
+    pub fn new(dwell: Duration) -> Self {
+        Self { dwell, pending: None }
     }
 
     /// Records a measurement and returns the new mode if it is time to switch.
-    pub fn observe(&mut self, measured: &Measured, current: Mode, now: Mono) -> Option<Mode> {
+    pub fn observe(&mut self, measured: &Measurements, current: Mode, now: Mono) -> Option<Mode> {
         let wanted = wanted(measured, current);
         if wanted == current {
-            self.leaning = None;
+            self.pending = None;
             return None;
         }
-        let since = match self.leaning {
+        let since = match self.pending {
             Some((mode, since)) if mode == wanted => since,
             _ => now,
         };
-        self.leaning = Some((wanted, since));
-        if now.since(since) < self.patience {
+        self.pending = Some((wanted, since));
+        if now.since(since) < self.dwell {
             return None;
         }
-        self.leaning = None;
+        self.pending = None;
         Some(wanted)
     }
 }
 
-fn wanted(measured: &Measured, current: Mode) -> Mode {
+fn wanted(measured: &Measurements, current: Mode) -> Mode {
     let Some(size) = measured.size else { return current };
     let turnover = 3_600.0 / measured.session.as_secs_f64().max(1.0);
     let grown = matches!(current, Mode::Cluster(bounds) if bounds.split_above >= 64);
@@ -90,7 +90,7 @@ fn wanted(measured: &Measured, current: Mode) -> Mode {
     let split_above = if size >= many { 64 } else { 16 };
     match current {
         Mode::Kademlia if turnover < BUSY || measured.deaths < DEATHS_MIN => current,
-        Mode::Cluster(_) if turnover < CALM => Mode::Kademlia,
+        Mode::Cluster(_) if turnover < LOW_TURNOVER => Mode::Kademlia,
         _ => Mode::Cluster(Bounds { split_above }),
     }
 }
@@ -126,8 +126,8 @@ mod tests {
     const SMALL: Mode = Mode::Cluster(Bounds { split_above: 16 });
     const LARGE: Mode = Mode::Cluster(Bounds { split_above: 64 });
 
-    fn measured(size: f64, session_minutes: u32) -> Measured {
-        Measured { size: Some(size), session: session_minutes * MINUTE, deaths: 3 }
+    fn measured(size: f64, session_minutes: u32) -> Measurements {
+        Measurements { size: Some(size), session: session_minutes * MINUTE, deaths: 3 }
     }
 
     /// Returns the mode chosen within an hour of constant conditions, and the minute it was chosen.
@@ -165,7 +165,7 @@ mod tests {
         let mut advisor = Advisor::new(Duration::ZERO);
         let busy = measured(40.0, 10);
         let now = Mono::default();
-        for unseen in [Measured { deaths: 2, ..busy }, Measured { size: None, ..busy }] {
+        for unseen in [Measurements { deaths: 2, ..busy }, Measurements { size: None, ..busy }] {
             assert_eq!(advisor.observe(&unseen, Mode::Kademlia, now), None);
         }
         assert_eq!(advisor.observe(&busy, Mode::Kademlia, now), Some(SMALL));

@@ -13,13 +13,13 @@ use std::time::Duration;
 
 use homing_base::{Mono, NodeId, Now};
 
-use super::contact::{Contact, Distance, Place, flip_bit};
+use super::contact::{Contact, Distance, Locator, flip_bit};
 use super::io::{Class, CommandId, DhtOutput, Outcome, Report, Step};
 use super::limits::{
     LOOKUP_TIME_MAX, LOOKUPS_MAX, PATHS_MAX, REGION_LEVELS_MAX, REGION_NODES_MAX,
     VALUES_PER_ANSWER_MAX,
 };
-use super::lookup::{Candidates, Shape, State};
+use super::lookup::{Candidates, LookupParams, State};
 use super::message::{Body, Verdict};
 use super::request::Purpose;
 use super::value::{Kind, Slot, Value};
@@ -47,7 +47,7 @@ pub(super) enum Goal<V> {
     /// Discovers contacts.
     Fill,
     /// Finds this node's neighbours on the other side of a healed partition.
-    Reunite {
+    Heal {
         /// The table size when the lookup started.
         known: usize,
     },
@@ -84,7 +84,7 @@ pub(super) struct Lookup<P, V> {
     again: bool,
 }
 
-impl<P: Place, V: Value> Lookup<P, V> {
+impl<P: Locator, V: Value> Lookup<P, V> {
     fn question(&self) -> Body<P, V::Wire> {
         match &self.goal {
             Goal::Find(slot) => Body::FindValue { slot: *slot },
@@ -92,8 +92,8 @@ impl<P: Place, V: Value> Lookup<P, V> {
         }
     }
 
-    pub(super) fn is_reunion(&self) -> bool {
-        matches!(self.goal, Goal::Reunite { .. })
+    pub(super) fn is_healing(&self) -> bool {
+        matches!(self.goal, Goal::Heal { .. })
     }
 
     /// Keeps the newest value per signer and returns whether `value` was kept.
@@ -118,7 +118,7 @@ impl<P: Place, V: Value> Lookup<P, V> {
     }
 }
 
-impl<P: Place, V: Value> Dht<P, V> {
+impl<P: Locator, V: Value> Dht<P, V> {
     // ---- commands
 
     pub(super) fn find_node(&mut self, id: CommandId, target: NodeId, now: Now) {
@@ -135,7 +135,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         // References change, so the local copy counts as only one replica.
         let voice = if is_moving { here } else { Vec::new() };
         let goal = Goal::Find(slot);
-        self.start_knowing(Some(id), goal, slot.key, Vec::new(), Class::Command, voice, now);
+        self.start_with_values(Some(id), goal, slot.key, Vec::new(), Class::Command, voice, now);
     }
 
     pub(super) fn put(
@@ -158,12 +158,12 @@ impl<P: Place, V: Value> Dht<P, V> {
         class: Class,
         now: Now,
     ) {
-        self.start_knowing(command, goal, target, seeds, class, Vec::new(), now);
+        self.start_with_values(command, goal, target, seeds, class, Vec::new(), now);
     }
 
     /// Starts a lookup that already includes the locally stored values.
     #[expect(clippy::too_many_arguments, reason = "one lookup, spelled out")]
-    fn start_knowing(
+    fn start_with_values(
         &mut self,
         command: Option<CommandId>,
         goal: Goal<V>,
@@ -205,20 +205,20 @@ impl<P: Place, V: Value> Dht<P, V> {
         self.advance(id, now);
     }
 
-    fn shape(&self, goal: &Goal<V>) -> Shape {
-        let finding = matches!(goal, Goal::Find(_));
+    fn shape(&self, goal: &Goal<V>) -> LookupParams {
+        let finds_value = matches!(goal, Goal::Find(_));
         let paths = match goal {
             Goal::Find(_) => self.config.paths,
             Goal::Put(..) => self.config.put_paths,
             _ => 1,
         };
-        Shape {
+        LookupParams {
             k: self.config.k,
             alpha: self.config.alpha,
             alpha_last: self.config.alpha_last,
             paths,
             caps: self.config.ip_caps,
-            proximity: self.rtt.smoothed().filter(|_| finding && self.config.proximity),
+            proximity: self.rtt.smoothed().filter(|_| finds_value && self.config.proximity),
         }
     }
 
@@ -227,12 +227,12 @@ impl<P: Place, V: Value> Dht<P, V> {
         let mut start = Vec::new();
         let wanted = self.config.k * shape.paths.min(3);
         // Seeds may lead to an unknown network, and k closer table entries would crowd them out.
-        let elsewhere = matches!(goal, Goal::Reunite { .. } | Goal::Join) && !seeds.is_empty();
+        let elsewhere = matches!(goal, Goal::Heal { .. } | Goal::Join) && !seeds.is_empty();
         if !elsewhere {
             start = self.table.select(&target, wanted, |_| true);
         }
         let start = start.into_iter().map(|e| (e.contact.clone(), e.rtt.smoothed()));
-        if matches!(goal, Goal::Reunite { .. }) {
+        if matches!(goal, Goal::Heal { .. }) {
             let mut candidates = Candidates::new(self.me.id, target, shape, start);
             candidates.add_referrals(seeds);
             return candidates;
@@ -243,8 +243,8 @@ impl<P: Place, V: Value> Dht<P, V> {
 
     /// Builds the candidates for a retry on [`PATHS_MAX`] disjoint paths, or returns `None` if
     /// every contact has been asked.
-    fn elsewhere(&self, lookup: &Lookup<P, V>) -> Option<Candidates<P>> {
-        let shape = Shape { paths: PATHS_MAX, ..self.shape(&lookup.goal) };
+    fn retry_candidates(&self, lookup: &Lookup<P, V>) -> Option<Candidates<P>> {
+        let shape = LookupParams { paths: PATHS_MAX, ..self.shape(&lookup.goal) };
         let unasked = self.table.select(&lookup.target, self.config.k * 3, |e| {
             lookup.candidates.get(&e.contact.id).is_none_or(|c| c.state == State::Fresh)
         });
@@ -304,7 +304,7 @@ impl<P: Place, V: Value> Dht<P, V> {
     /// Records referrals: all of them when filling the table, otherwise a random sample.
     fn learn_from(&mut self, id: u64, contacts: &[Contact<P>]) {
         let Some(lookup) = self.lookups.get(&id) else { return };
-        let all = matches!(lookup.goal, Goal::Join | Goal::Fill | Goal::Reunite { .. });
+        let all = matches!(lookup.goal, Goal::Join | Goal::Fill | Goal::Heal { .. });
         let sample = 3.min(contacts.len());
         for i in 0..if all { contacts.len() } else { sample } {
             let at = if all { i } else { self.below(contacts.len()) };
@@ -366,7 +366,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         }
         let in_vain = matches!(lookup.goal, Goal::Find(_)) && lookup.best.is_empty();
         let may = in_vain && !lookup.again && self.config.second_search;
-        if may && let Some(candidates) = self.elsewhere(&lookup) {
+        if may && let Some(candidates) = self.retry_candidates(&lookup) {
             (lookup.again, lookup.candidates) = (true, candidates);
             self.lookups.insert(id, lookup);
             return self.advance(id, now);
@@ -393,7 +393,7 @@ impl<P: Place, V: Value> Dht<P, V> {
         let answered = lookup.candidates.answered().take(self.config.k);
         let outcome = match &lookup.goal {
             Goal::Join => return self.on_joined(lookup.command, report),
-            Goal::Reunite { known } => return self.on_reunited(*known, now),
+            Goal::Heal { known } => return self.on_healed(*known, now),
             Goal::Find(_) if lookup.best.is_empty() => NotFound,
             Goal::Find(_) => Outcome::Values(lookup.best.clone()),
             _ => Outcome::Nodes(answered.map(|c| c.contact.clone()).collect()),
@@ -573,7 +573,7 @@ impl<P: Place, V: Value> Dht<P, V> {
     /// Queries every node found in the region, then continues as usual.
     fn on_region(&mut self, id: u64, now: Now) {
         let Some(mut lookup) = self.lookups.remove(&id) else { return };
-        let shape = Shape {
+        let shape = LookupParams {
             k: lookup.gathered.len().max(1),
             alpha: self.config.alpha_last,
             alpha_last: self.config.alpha_last,
