@@ -8,7 +8,7 @@ use std::path::Path;
 
 use homing_core::audit::review::Chains;
 use homing_core::audit::tiles::{Edges, push_entry};
-use homing_core::audit::{Checkpoint, Hash, NoteSigner, SignedNote, UnverifiedEntry};
+use homing_core::audit::{Checkpoint, EntryError, Hash, NoteSigner, SignedNote, UnverifiedEntry};
 
 use crate::error::LogError;
 use crate::limits::PENDING_MAX;
@@ -138,7 +138,10 @@ impl<'k> Replay<'k> {
         let index = self.edges.size();
         let damaged = |what: String| LogError::Damaged { file: path.to_path_buf(), what };
         let entry = UnverifiedEntry::parse(&bytes);
-        let entry = entry.map_err(|e| damaged(format!("entry {index}: {e}")))?;
+        let entry = entry.map_err(|error| match error {
+            EntryError::UnknownKind(_) => LogError::Entry(error),
+            _ => damaged(format!("entry {index}: {error}")),
+        })?;
         let (claimed, leaf) = (entry.claimed(), Hash::leaf(&bytes));
         if index >= known {
             let taken = self.chains.take(index, claimed, leaf);

@@ -6,13 +6,14 @@ mod vectors_file;
 use data_encoding::{BASE64, HEXLOWER};
 use homing_base::derived::Delegation;
 use homing_base::sign1::{self, Domain};
-use homing_base::{IdentityKey, NodeId, Wall};
+use homing_base::{IdentityKey, NodeId, Wall, cbor};
 use homing_core::audit::bundle::BUNDLE_SCHEMA;
 use homing_core::audit::checkpoint::Cosignature;
 use homing_core::audit::entry::{
     EvidenceVerdict, KeyEvent, RecordChange, ReferenceUpdate, RoleChange, TrustChange,
 };
 use homing_core::audit::note::KeyType;
+use homing_core::audit::review::Review;
 use homing_core::audit::tree::inclusion_proof;
 use homing_core::audit::{
     Checkpoint, Entry, Fact, Frontier, Hash, Inclusion, NoteKey, NoteSigner, PURPOSE_COSIGNER,
@@ -222,4 +223,25 @@ fn entries_heads_and_proofs_are_pinned() {
             "schema": "homing.vectors/v1", "about": "spec/14-audit.md", "valid": valid(), "invalid": invalid(),
         }),
     );
+}
+
+#[test]
+fn an_entry_from_a_newer_version_is_told_apart_from_tampering() {
+    let fact = Fact::Role(RoleChange { role: "relay".into(), on: true });
+    let kind_from_end = cbor::encode(&fact).len() - 1;
+    let (log, author) = (Hash::digest(log_name().as_bytes()), owner().public());
+    let mut payload =
+        cbor::encode(&Entry { log, author, sequence: 0, previous: None, time: BEGUN, fact });
+    let kind = payload.len() - kind_from_end;
+    payload[kind] = 23;
+    let fault = |signer: IdentityKey| {
+        let entry = sign1::sign(&signer, Domain::AuditEntry, &payload);
+        Review::new(&log_name(), &[]).take(&entry, None).unwrap_err().to_string()
+    };
+    assert_eq!(
+        fault(owner()),
+        "entry 0 cannot be verified: this version of homing cannot read entries of kind 23; try a \
+         newer version"
+    );
+    assert!(fault(witness()).starts_with("entry 0 was changed"));
 }

@@ -40,7 +40,7 @@ fn flips_drops_and_reordering_are_named() {
     bad.remove(17);
     rewrite(&to, &bad);
     let words = fault(&to).unwrap();
-    assert!(words.contains("before entry 17 something was dropped"), "{words}");
+    assert!(words.contains("entries were dropped before entry 17"), "{words}");
     let mut bad = good.clone();
     bad.swap(17, 18);
     rewrite(&to, &bad);

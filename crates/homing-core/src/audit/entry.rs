@@ -331,6 +331,19 @@ impl Entry {
     }
 }
 
+/// Returns the kind of a correctly signed entry that only a newer version can read.
+fn unknown_kind(payload: &[u8], signature: &Signature) -> Option<usize> {
+    #[derive(Decode)]
+    struct Kind(#[n(0)] usize);
+    #[derive(Decode)]
+    #[cbor(map)]
+    struct Header(#[n(2)] PublicKey, #[n(6)] Kind);
+
+    let Header(author, Kind(kind)) = cbor::decode(payload, ENTRY_BYTES_MAX).ok()?;
+    (kind > Fact::KINDS.len() && sign1::verify(&author, Domain::AuditEntry, payload, signature))
+        .then_some(kind)
+}
+
 /// A parsed entry whose signature has not been checked.
 #[derive(Clone, Debug)]
 pub struct UnverifiedEntry {
@@ -343,10 +356,12 @@ impl UnverifiedEntry {
     /// Parses a signed entry.
     ///
     /// # Errors
-    /// [`EntryError::Encoding`] or [`EntryError::Text`].
+    /// [`EntryError::Encoding`], [`EntryError::Text`] or [`EntryError::UnknownKind`].
     pub fn parse(bytes: &[u8]) -> Result<Self, EntryError> {
         let (payload, signature) = sign1::parse(bytes, ENTRY_BYTES_MAX)?;
-        let content: Entry = cbor::decode(payload, ENTRY_BYTES_MAX)?;
+        let content: Entry = cbor::decode(payload, ENTRY_BYTES_MAX).map_err(|error| {
+            unknown_kind(payload, &signature).map_or(error.into(), EntryError::UnknownKind)
+        })?;
         content.fact.check()?;
         Ok(Self { content, bytes: bytes.to_vec(), signature })
     }
@@ -421,6 +436,9 @@ pub enum EntryError {
     /// A field is too long or contains control characters.
     #[error("a field is longer than {FIELD_BYTES_MAX} bytes or has control characters")]
     Text,
+    /// The entry is correctly signed, but its kind of fact is unknown.
+    #[error("this version of homing cannot read entries of kind {0}; try a newer version")]
+    UnknownKind(usize),
     /// The signing key is not the author's.
     #[error("the signing key is not the author's key")]
     Key,

@@ -168,12 +168,19 @@ impl Review {
     }
 }
 
+fn diagnosis(error: &EntryError) -> &'static str {
+    match error {
+        EntryError::UnknownKind(_) => "cannot be verified",
+        _ => "was changed",
+    }
+}
+
 /// A sign of tampering and its location.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Fault {
-    /// An entry is malformed or its signature is wrong: bytes were changed.
-    #[error("entry {index} was changed: {source}")]
+    /// An entry is malformed, has a wrong signature or is of an unknown kind.
+    #[error("entry {index} {}: {source}", diagnosis(source))]
     Entry {
         /// The entry's index.
         index: u64,
@@ -199,9 +206,7 @@ pub enum Fault {
         index: u64,
     },
     /// Some of the author's entries are missing.
-    #[error(
-        "before entry {index} something was dropped: expected sequence {expected}, found {got}"
-    )]
+    #[error("entries were dropped before entry {index}: expected sequence {expected}, found {got}")]
     Missing {
         /// The first entry after the gap.
         index: u64,

@@ -168,7 +168,7 @@ fn what_was_dropped_moved_repeated_or_cut_off_is_named() {
     swapped.swap(AT, AT + 1);
     let repeated = [&good[..AT], &good[AT - 1..]].concat();
     for (bad, words) in [
-        (&without, "before entry 17 something was dropped"),
+        (&without, "entries were dropped before entry 17"),
         (&swapped, "entry 17 is out of order"),
         (&repeated, "entry 17 is out of order"),
     ] {
@@ -179,7 +179,7 @@ fn what_was_dropped_moved_repeated_or_cut_off_is_named() {
     export.put(cut);
     export.found(&[], "truncated: entry 30 and later ones up to 40 are missing");
     for (bad, words) in [
-        (&without, "before entry 17 something was dropped"),
+        (&without, "entries were dropped before entry 17"),
         (&swapped, "entry 17 is out of order"),
         (&repeated, "entry 17 is out of order"),
     ] {
