@@ -27,7 +27,7 @@ usage: cargo xtask <command>
   ci                 Check formatting, lints, documentation, tidy and licences
   static             Build only the static binary and print its path
   sdk                Test and lint only the SDKs, with $HOMING_BIN if it is set
-  generate           Regenerate the local API's OpenAPI document and the SDKs' models
+  generate           Regenerate the OpenAPI documents and the SDKs' models
   tidy               Check the repository's conventions
   screenshots [DIR]  Save every screen of the web console in light and dark
   texts [--seed N]   Print 60 random texts for a wording review

@@ -16,10 +16,11 @@ const STATICCHECK_VERSION: &str = "v0.8.2";
 const NO_GO: &str = "Go is missing, or older than sdk/go/go.mod requires";
 const NO_PYTHON: &str = "the packages in sdk/python/requirements-dev.txt could not be installed";
 
-/// Rewrites the local API's OpenAPI document, then the SDKs' models.
+/// Rewrites the OpenAPI documents, then the SDKs' models.
 pub fn generate(root: &Path) -> Result<bool> {
-    let document = run::cargo(root, &["test", "--quiet", "-p", "homing-api", "--lib", "openapi"]);
-    Ok(document.env("HOMING_BLESS", "1").stream()?.success
+    let tests =
+        ["test", "--quiet", "-p", "homing-api", "-p", "homing-registry", "--lib", "openapi"];
+    Ok(run::cargo(root, &tests).env("HOMING_BLESS", "1").stream()?.success
         && run::program(root, "python3", &["sdk/generate"]).stream()?.success)
 }
 

@@ -11,7 +11,6 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use utoipa::ToSchema;
 
 use super::entities::{fill_page, uncached};
 use super::problem::{Outcome, Problem, Refusal};
@@ -35,7 +34,8 @@ const PAGE_DEFAULT: u32 = 20;
 const PAGE_MAX: u32 = 100;
 
 /// An AI Catalog manifest.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Catalog {
     /// Always `1.0`.
@@ -47,7 +47,8 @@ pub(super) struct Catalog {
 }
 
 /// The publisher of a catalogue.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
 pub(super) struct CatalogHost {
     /// The human-readable name.
@@ -57,11 +58,12 @@ pub(super) struct CatalogHost {
 }
 
 /// A resource, which has either `url` or `data`.
-#[derive(Clone, Serialize, ToSchema)]
+#[derive(Clone, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
 pub(super) struct CatalogEntry {
     /// The resource's URN.
-    #[schema(pattern = "^urn:air:[a-zA-Z0-9.-]+(:[a-zA-Z0-9._-]+)+$")]
+    #[cfg_attr(test, schema(pattern = "^urn:air:[a-zA-Z0-9.-]+(:[a-zA-Z0-9._-]+)+$"))]
     identifier: String,
     /// The human-readable name.
     display_name: String,
@@ -70,31 +72,31 @@ pub(super) struct CatalogEntry {
     kind: String,
     /// The resource's URL.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     url: Option<String>,
     /// The resource, inline.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Object, required = false)]
+    #[cfg_attr(test, schema(value_type = Object, required = false))]
     data: Option<serde_json::Value>,
     /// A short description.
     #[serde(skip_serializing_if = "String::is_empty")]
-    #[schema(required = false)]
+    #[cfg_attr(test, schema(required = false))]
     description: String,
     /// Keywords for search.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(required = false)]
+    #[cfg_attr(test, schema(required = false))]
     tags: Vec<String>,
     /// The agent's skill IDs.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(required = false)]
+    #[cfg_attr(test, schema(required = false))]
     capabilities: Vec<String>,
     /// Arrival time of the current record.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, format = DateTime)]
+    #[cfg_attr(test, schema(nullable = false, format = DateTime))]
     updated_at: Option<String>,
     /// The address, node ID and record needed to verify and dial the agent.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    #[schema(required = false)]
+    #[cfg_attr(test, schema(required = false))]
     metadata: BTreeMap<String, String>,
 }
 
@@ -162,40 +164,43 @@ pub(super) async fn catalog(
 }
 
 /// An ARD search request.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(super) struct ArdSearch {
     /// The search text and filters.
     query: ArdQuery,
     /// Whether to query other registries (`auto`), list them (`referrals`) or neither (`none`).
     #[serde(default)]
-    #[schema(required = false)]
+    #[cfg_attr(test, schema(required = false))]
     federation: ArdFederation,
     /// Maximum number of results.
     #[serde(default)]
-    #[schema(nullable = false, minimum = 1, maximum = 100)]
+    #[cfg_attr(test, schema(nullable = false, minimum = 1, maximum = 100))]
     page_size: Option<i64>,
     /// The token returned with the previous page.
     #[serde(default)]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     page_token: Option<String>,
 }
 
 /// The text and filters of a search.
-#[derive(Deserialize, ToSchema)]
+#[derive(Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub(super) struct ArdQuery {
     /// The search text.
-    #[schema(max_length = 512)]
+    #[cfg_attr(test, schema(max_length = 512))]
     text: String,
     /// Accepted values for `type`, `tags`, `capabilities`, `publisher`, `displayName` or `identifier`.
     #[serde(default)]
-    #[schema(required = false)]
+    #[cfg_attr(test, schema(required = false))]
     filter: BTreeMap<String, OneOrMany>,
 }
 
 /// One value or several.
-#[derive(Clone, Deserialize, ToSchema)]
+#[derive(Clone, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(untagged)]
 pub(super) enum OneOrMany {
     /// A single value.
@@ -214,7 +219,8 @@ impl OneOrMany {
 }
 
 /// The federation mode of a search.
-#[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
 pub(super) enum ArdFederation {
     /// Queries other registries.
@@ -227,35 +233,38 @@ pub(super) enum ArdFederation {
 }
 
 /// An ARD search response.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ArdResults {
     /// Results in order of relevance.
     results: Vec<ArdResult>,
     /// Other registries that the client can query.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(required = false)]
+    #[cfg_attr(test, schema(required = false))]
     referrals: Vec<ArdReferral>,
     /// The token of the next page.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     page_token: Option<String>,
 }
 
 /// A catalogue entry with its score.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct ArdResult {
     #[serde(flatten)]
     entry: CatalogEntry,
     /// Relevance from 0 to 100; not a measure of trust.
-    #[schema(minimum = 0, maximum = 100)]
+    #[cfg_attr(test, schema(minimum = 0, maximum = 100))]
     score: u8,
     /// The registry that returned the result.
     source: String,
 }
 
 /// A referral to another registry.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ArdReferral {
     /// The registry's URN.
@@ -393,14 +402,15 @@ pub(super) struct AgentsParams {
 }
 
 /// A page of the catalogue.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ArdPage {
     /// The entries in the requested order.
     items: Vec<CatalogEntry>,
     /// The token of the next page.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     page_token: Option<String>,
 }
 

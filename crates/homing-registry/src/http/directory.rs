@@ -4,7 +4,6 @@ use axum::extract::State;
 use axum::response::Response;
 use homing_base::Address;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::entities::uncached;
 use super::problem::{Candidate, Problem, Refusal};
@@ -25,8 +24,8 @@ pub(super) struct WordsParams {
 }
 
 /// Tags or categories with the number of active entities for each.
-#[derive(Serialize, ToSchema)]
-#[schema(title = "Words")]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "Words"))]
 pub(super) struct WordsView {
     /// Always `homing.words/v1`.
     schema: &'static str,
@@ -35,8 +34,8 @@ pub(super) struct WordsView {
 }
 
 /// A tag or category with its count.
-#[derive(Serialize, ToSchema)]
-#[schema(title = "Word")]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "Word"))]
 pub(super) struct WordView {
     /// The tag or category.
     name: String,
@@ -70,8 +69,8 @@ pub(super) async fn tags(
 }
 
 /// The claimants of a name.
-#[derive(Serialize, ToSchema)]
-#[schema(title = "Name")]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "Name"))]
 pub(super) struct NameView {
     /// Always `homing.name/v1`.
     schema: &'static str,
@@ -102,8 +101,8 @@ pub(super) async fn name(
 }
 
 /// The status of the registry's node.
-#[derive(Serialize, ToSchema)]
-#[schema(title = "NetworkStatus")]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "NetworkStatus"))]
 pub(super) struct NetworkStatusView {
     /// Always `homing.network/v1`.
     schema: &'static str,
@@ -138,8 +137,8 @@ pub(super) async fn network_status(
 }
 
 /// Connected peers.
-#[derive(Serialize, ToSchema)]
-#[schema(title = "NetworkPeers")]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "NetworkPeers"))]
 pub(super) struct NetworkPeersView {
     /// Always `homing.network_peers/v1`.
     schema: &'static str,
@@ -148,14 +147,14 @@ pub(super) struct NetworkPeersView {
 }
 
 /// A connected peer, without its network addresses.
-#[derive(Serialize, ToSchema)]
-#[schema(title = "NetworkPeer")]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "NetworkPeer"))]
 pub(super) struct NetworkPeerView {
     /// The peer's node ID.
     node_id: String,
     /// The name it claims.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     name: Option<String>,
     /// The peer's roles, such as `registry`.
     roles: Vec<String>,
@@ -181,8 +180,8 @@ pub(super) async fn network_peers(
 }
 
 /// Registry and network statistics.
-#[derive(Serialize, ToSchema)]
-#[schema(title = "NetworkStats")]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "NetworkStats"))]
 pub(super) struct NetworkStatsView {
     /// Always `homing.network_stats/v1`.
     schema: &'static str,
@@ -202,11 +201,11 @@ pub(super) struct NetworkStatsView {
     gossip_entries: u64,
     /// Contacts in the DHT routing table; absent if the DHT is off.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     dht_contacts: Option<u64>,
     /// DHT values stored on this node; absent if the DHT is off.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     dht_values: Option<u64>,
 }
 
@@ -232,8 +231,8 @@ pub(super) async fn network_stats(
 }
 
 /// General information about the registry.
-#[derive(Serialize, ToSchema)]
-#[schema(title = "Info")]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "Info"))]
 pub(super) struct InfoView {
     /// Always `homing.info/v1`.
     schema: &'static str,

@@ -11,7 +11,6 @@ use homing_api::Code;
 use homing_base::limits::RECORD_BYTES_MAX;
 use homing_base::{NodeId, Now, Record, UnverifiedRecord};
 use serde::Deserialize;
-use utoipa::ToSchema;
 
 use super::answers::RenderedEntity;
 use super::lookup::{self, Found};
@@ -33,16 +32,16 @@ const JSON_BYTES_MAX: usize = (RECORD_BYTES_MAX + CARD_BYTES_MAX) / 3 * 4 + 4_09
 const FRESH_SECONDS: u64 = 5;
 
 /// A signed record with an optional agent card.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Debug, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "Registration"))]
 #[serde(deny_unknown_fields)]
-#[schema(title = "Registration")]
 pub(super) struct RegistrationBody {
     /// The signed record, base64url of the COSE object.
-    #[schema(min_length = 1, max_length = 1400)]
+    #[cfg_attr(test, schema(min_length = 1, max_length = 1400))]
     record: String,
     /// The agent card, base64url of its bytes. Its SHA-256 must be the one in the record.
     #[serde(default)]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     card: Option<String>,
 }
 

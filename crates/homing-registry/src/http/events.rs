@@ -21,7 +21,6 @@ use axum::response::sse::{Event, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, OwnedSemaphorePermit, watch};
-use utoipa::ToSchema;
 
 use super::problem::{Problem, Refusal};
 use super::request::Params;
@@ -111,8 +110,8 @@ pub(super) struct EventParams {
 }
 
 /// The data of one event.
-#[derive(Serialize, ToSchema)]
-#[schema(title = "Change")]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "Change"))]
 pub(super) struct ChangeView {
     /// The increasing change number, also used as the event ID.
     number: u64,
@@ -123,7 +122,7 @@ pub(super) struct ChangeView {
     /// The record's sequence.
     sequence: u64,
     /// The time of the change.
-    #[schema(format = DateTime)]
+    #[cfg_attr(test, schema(format = DateTime))]
     at: String,
 }
 

@@ -17,7 +17,6 @@ use data_encoding::BASE64URL_NOPAD;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use homing_base::{NodeId, Now, Record, UnverifiedRecord};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::exchange::{self, Peer};
 use super::problem::{Outcome, Problem};
@@ -36,8 +35,8 @@ const TIMEOUT: Duration = Duration::from_millis(2_000);
 const TIMEOUT_MAX_MS: i64 = 10_000;
 
 /// The outcome of querying one registry.
-#[derive(Clone, Debug, Serialize, ToSchema)]
-#[schema(title = "PeerAnswer")]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "PeerAnswer"))]
 pub(super) struct PeerView {
     /// Its node ID or URL.
     pub(super) peer: String,
@@ -51,12 +50,13 @@ pub(super) struct PeerView {
     pub(super) elapsed_ms: u64,
     /// The reason for a failure.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     pub(super) why: Option<String>,
 }
 
 /// The result of a request to another registry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub(super) enum PeerState {
     /// The registry returned results.

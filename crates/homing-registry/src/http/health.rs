@@ -7,7 +7,6 @@ use axum::extract::State;
 use axum::response::Response;
 use homing_api::Code;
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use super::App;
 use super::entities::uncached;
@@ -15,8 +14,8 @@ use super::problem::{Problem, Refusal};
 use super::request::{NoParams, Params};
 
 /// A successful health check.
-#[derive(Serialize, ToSchema)]
-#[schema(title = "Health")]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "Health"))]
 pub(super) struct HealthView {
     /// Always `homing.health/v1`.
     schema: &'static str,

@@ -6,7 +6,6 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use homing_api::Code;
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use super::entities::{BINARY, COSE, uncached};
 use super::lookup;
@@ -19,15 +18,15 @@ use crate::limits::HEARTBEAT_BYTES_MAX;
 use crate::proof::Heartbeat;
 
 /// Confirmation of an accepted heartbeat.
-#[derive(Serialize, ToSchema)]
-#[schema(title = "HeartbeatTaken")]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "HeartbeatTaken"))]
 pub(super) struct HeartbeatView {
     /// Always `homing.heartbeat/v1`.
     schema: &'static str,
     /// The agent's node ID.
     node_id: String,
     /// The heartbeat's timestamp.
-    #[schema(format = DateTime)]
+    #[cfg_attr(test, schema(format = DateTime))]
     at: String,
     /// Send the next one well before this time has passed.
     life_ms: u64,

@@ -9,7 +9,6 @@ use axum::extract::State;
 use axum::response::Response;
 use homing_base::{Address, NodeId, Record};
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::entities::{self, uncached};
 use super::problem::{Outcome, Problem, Refusal};
@@ -23,7 +22,8 @@ use crate::listing::Listing;
 use crate::storage::{Browse, Filter, Version};
 
 /// A list of servers.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct ServerList {
     /// The servers on this page.
     servers: Vec<ServerResponse>,
@@ -32,19 +32,21 @@ pub(super) struct ServerList {
 }
 
 /// Pagination details of a server list.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ServerListMetadata {
     /// The cursor of the next page.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     next_cursor: Option<String>,
     /// The number of servers on this page.
     count: u64,
 }
 
 /// A server with its registry metadata.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct ServerResponse {
     /// The server description.
     server: ServerDetail,
@@ -54,7 +56,8 @@ pub(super) struct ServerResponse {
 }
 
 /// The description of an MCP server.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct ServerDetail {
     /// The URL of the JSON schema.
     #[serde(rename = "$schema")]
@@ -72,7 +75,8 @@ pub(super) struct ServerDetail {
 }
 
 /// An MCP endpoint.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct ServerRemote {
     /// Always `streamable-http`.
     #[serde(rename = "type")]
@@ -82,7 +86,8 @@ pub(super) struct ServerRemote {
 }
 
 /// Registry metadata of a server.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct ServerMeta {
     /// Metadata in the official registry's format.
     #[serde(rename = "io.modelcontextprotocol.registry/official")]
@@ -93,23 +98,25 @@ pub(super) struct ServerMeta {
 }
 
 /// Metadata in the official registry's format.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
 pub(super) struct OfficialMeta {
     /// `active` or `deleted`.
     status: &'static str,
     /// Time of first registration.
-    #[schema(format = DateTime)]
+    #[cfg_attr(test, schema(format = DateTime))]
     published_at: String,
     /// Arrival time of this record.
-    #[schema(format = DateTime)]
+    #[cfg_attr(test, schema(format = DateTime))]
     updated_at: String,
     /// Whether this is the latest version.
     is_latest: bool,
 }
 
 /// The data needed to verify and dial the agent.
-#[derive(Serialize, ToSchema)]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
 pub(super) struct EntityMeta {
     /// The agent's node ID.

@@ -1,29 +1,37 @@
 //! Generates the OpenAPI 3.1 document from the operation table and the type schemas.
+//!
+//! Only the unit tests derive schemas from the types, and they keep `spec/openapi/registry.json`
+//! current. Other builds take the schemas from that file, which keeps utoipa out of the binary.
 
 use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Map, Value, json};
-use utoipa::openapi::RefOr;
-use utoipa::openapi::schema::Schema;
-use utoipa::{PartialSchema, ToSchema};
 
 use super::App;
 use super::operations::{Answer, Operation, Param};
 use super::problem::{PROBLEM_JSON, Problem, Refusal};
 use super::request::{NoParams, Params};
 
-/// Collects named schemas.
-#[derive(Default)]
+const COMMITTED: &str = include_str!("../../../../spec/openapi/registry.json");
+
+/// Named schemas.
 pub(super) struct Components(Map<String, Value>);
 
 /// A function that returns the schema of a body.
 pub(super) type SchemaOf = fn(&mut Components) -> Value;
 
-/// Registers the schema of `T` with its dependencies and returns a reference to it.
-pub(super) fn of<T: ToSchema + PartialSchema>(components: &mut Components) -> Value {
-    let mut named: Vec<(String, RefOr<Schema>)> = vec![(T::name().into(), T::schema())];
+/// Returns a reference to the committed schema of `T`.
+#[cfg(not(test))]
+pub(super) fn of<T>(_: &mut Components) -> Value {
+    reference(std::any::type_name::<T>().rsplit("::").next().unwrap_or_default())
+}
+
+/// Derives the schema of `T` with its dependencies and returns a reference to it.
+#[cfg(test)]
+pub(super) fn of<T: utoipa::ToSchema>(components: &mut Components) -> Value {
+    let mut named = vec![(T::name().into(), T::schema())];
     T::schemas(&mut named);
     for (name, schema) in named {
         let mut value = serde_json::to_value(schema).expect("schemas serialise");
@@ -36,7 +44,11 @@ pub(super) fn of<T: ToSchema + PartialSchema>(components: &mut Components) -> Va
         }
         components.0.insert(name, value);
     }
-    json!({"$ref": format!("#/components/schemas/{}", T::name())})
+    reference(&T::name())
+}
+
+fn reference(name: &str) -> Value {
+    json!({"$ref": format!("#/components/schemas/{name}")})
 }
 
 /// Returns the schema for plain text.
@@ -57,7 +69,12 @@ pub(super) fn object(_: &mut Components) -> Value {
 const ABOUT: &str = "A directory of signed agent records. Changes are authorised only by a record's signature and sequence. Responses include the signed record so that clients can verify it. Unknown parameters and fields are rejected.";
 
 pub(super) fn document(operations: &[Operation], public_url: &str) -> Bytes {
-    let mut components = Components::default();
+    let mut committed: Value = serde_json::from_str(COMMITTED).expect("the file is JSON");
+    let schemas = committed["components"]["schemas"].as_object_mut().map(std::mem::take);
+    render(operations, public_url, Components(schemas.unwrap_or_default()))
+}
+
+fn render(operations: &[Operation], public_url: &str, mut components: Components) -> Bytes {
     let problem = of::<Problem>(&mut components);
     let mut paths: Map<String, Value> = Map::new();
     for operation in operations {
@@ -179,4 +196,20 @@ pub(super) async fn read(State(app): State<App>, _: Params<NoParams>) -> Result<
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-cache"));
     Ok(response)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::http::operations::operations;
+
+    #[test]
+    fn the_committed_document_matches_the_types() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../spec/openapi/registry.json");
+        let derived = render(&operations(), "/", Components(Map::new()));
+        if std::env::var_os("HOMING_BLESS").is_some() {
+            return std::fs::write(path, derived).unwrap();
+        }
+        assert!(derived == COMMITTED, "{path} is out of date; run: cargo xtask generate");
+    }
 }

@@ -10,7 +10,6 @@ use axum::response::Response;
 use homing_api::Code;
 use homing_base::{Name, NodeId, Now};
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use super::entities::uncached;
 use super::problem::{Outcome, Problem, Refusal};
@@ -21,8 +20,8 @@ use crate::entity::{Entity, EntityKey};
 use crate::proof::OwnerProof;
 
 /// An agent with its proof of ownership.
-#[derive(Serialize, ToSchema)]
-#[schema(title = "OwnedAgent")]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "OwnedAgent"))]
 pub(super) struct OwnedView {
     /// Always `homing.owned/v1`.
     schema: &'static str,
@@ -31,7 +30,7 @@ pub(super) struct OwnedView {
     /// The agent.
     entity: EntityView,
     /// The proof's expiry time.
-    #[schema(format = DateTime)]
+    #[cfg_attr(test, schema(format = DateTime))]
     vouched_until: String,
     /// The signed proof, base64url of the COSE object.
     proof: String,

@@ -7,7 +7,6 @@ use axum::response::{IntoResponse, Response};
 use homing_api::Code;
 use homing_base::{NodeId, RecordError};
 use serde::Serialize;
-use utoipa::ToSchema;
 
 use crate::proof::ProofError;
 use crate::storage::StorageError;
@@ -18,7 +17,8 @@ pub(super) const PROBLEM_JSON: &str = "application/problem+json";
 pub(super) const SAFE_TO_REPEAT: &str = "send the same request again; repeating it is safe";
 
 /// The body of every error response.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct Problem {
     /// The code, prefixed with `urn:homing:error:`.
     #[serde(rename = "type")]
@@ -26,7 +26,7 @@ pub(super) struct Problem {
     /// A general description of the code.
     title: &'static str,
     /// The HTTP status.
-    #[schema(minimum = 400, maximum = 599)]
+    #[cfg_attr(test, schema(minimum = 400, maximum = 599))]
     status: u16,
     /// A description of this particular error.
     detail: String,
@@ -34,34 +34,35 @@ pub(super) struct Problem {
     code: String,
     /// The cause, if known.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     why: Option<String>,
     /// A suggested next step.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     hint: Option<String>,
     /// Whether the same request may succeed later.
     retryable: bool,
     /// The suggested delay before retrying.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     retry_after_ms: Option<u64>,
     /// The claimants of the name, for `ambiguous_name`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(required = false)]
+    #[cfg_attr(test, schema(required = false))]
     candidates: Vec<Candidate>,
     /// The ARD error code; present on ARD routes only.
     #[serde(rename = "errorCode", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     ard_code: Option<&'static str>,
     /// A copy of `detail`; present on ARD routes only.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     message: Option<String>,
 }
 
 /// One claimant of a name.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct Candidate {
     /// The agent's node ID.
     pub(super) node_id: String,
@@ -70,7 +71,7 @@ pub(super) struct Candidate {
     /// The name it claims.
     pub(super) name: String,
     /// Time of first registration.
-    #[schema(format = DateTime)]
+    #[cfg_attr(test, schema(format = DateTime))]
     pub(super) registered: String,
 }
 

@@ -6,7 +6,6 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use data_encoding::BASE64URL_NOPAD;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
 
 use super::entities::{self, uncached};
 use super::problem::{Outcome, Problem, Refusal};
@@ -23,59 +22,59 @@ const OFFSET_MAX: u32 = 10_000;
 const CARDS_BYTES_MAX: usize = 2 * 1_024 * 1_024;
 
 /// A search request. All fields are optional; without a query, only the filters apply.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "SearchRequest"))]
 #[serde(deny_unknown_fields, default)]
-#[schema(title = "SearchRequest")]
 pub(super) struct SearchBody {
     /// Words to look for in titles, names, summaries, tags, skills.
-    #[schema(max_length = 512, nullable = false)]
+    #[cfg_attr(test, schema(max_length = 512, nullable = false))]
     pub(super) query: Option<String>,
     /// The required category.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, min_length = 1, max_length = 128)]
+    #[cfg_attr(test, schema(nullable = false, min_length = 1, max_length = 128))]
     pub(super) category: Option<String>,
     /// Tags that must all be present.
-    #[schema(max_items = 20, required = false)]
+    #[cfg_attr(test, schema(max_items = 20, required = false))]
     pub(super) tags: Vec<String>,
     /// Skills that must all be present, by ID or keyword.
-    #[schema(max_items = 20, required = false)]
+    #[cfg_attr(test, schema(max_items = 20, required = false))]
     pub(super) skills: Vec<String>,
     /// Protocols of which at least one must be supported.
-    #[schema(max_items = 20, required = false)]
+    #[cfg_attr(test, schema(max_items = 20, required = false))]
     pub(super) protocols: Vec<String>,
     /// The required entity type.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     pub(super) kind: Option<KindView>,
     /// The required status. Default: active or inactive.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     pub(super) status: Option<StatusView>,
     /// The node ID of the verified owner.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, pattern = "^[0-9a-f]{64}$")]
+    #[cfg_attr(test, schema(nullable = false, pattern = "^[0-9a-f]{64}$"))]
     pub(super) owner: Option<String>,
     /// The ID of a fleet that the agent must be a verified member of.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, pattern = "^[0-9a-f]{64}$")]
+    #[cfg_attr(test, schema(nullable = false, pattern = "^[0-9a-f]{64}$"))]
     pub(super) fleet: Option<String>,
     /// Maximum number of hits.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1, maximum = 100)]
+    #[cfg_attr(test, schema(nullable = false, minimum = 1, maximum = 100))]
     pub(super) max_results: Option<i64>,
     /// Hits to skip.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 0, maximum = 10000)]
+    #[cfg_attr(test, schema(nullable = false, minimum = 0, maximum = 10000))]
     pub(super) offset: Option<i64>,
     /// Whether to query other registries as well.
-    #[schema(required = false)]
+    #[cfg_attr(test, schema(required = false))]
     pub(super) federated: bool,
     /// Whether to include agent cards.
-    #[schema(required = false)]
+    #[cfg_attr(test, schema(required = false))]
     pub(super) enrich: bool,
     /// Timeout for other registries. Default: 2,000.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, minimum = 1, maximum = 10000)]
+    #[cfg_attr(test, schema(nullable = false, minimum = 1, maximum = 10000))]
     pub(super) timeout_ms: Option<i64>,
     /// Alternative tags of an ARD search.
     #[serde(skip)]
@@ -86,8 +85,8 @@ pub(super) struct SearchBody {
 }
 
 /// A search response.
-#[derive(Serialize, ToSchema)]
-#[schema(title = "SearchAnswer")]
+#[derive(Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "SearchAnswer"))]
 pub(super) struct HitsView {
     /// Always `homing.hits/v1`.
     pub(super) schema: &'static str,
@@ -102,8 +101,8 @@ pub(super) struct HitsView {
 }
 
 /// A search result.
-#[derive(Clone, Debug, Serialize, ToSchema)]
-#[schema(title = "Hit")]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "Hit"))]
 pub(super) struct HitView {
     /// The matching entity, with a verified record.
     pub(super) entity: EntityView,
@@ -113,13 +112,13 @@ pub(super) struct HitView {
     pub(super) origin: String,
     /// The agent card in base64url, if requested and available.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     pub(super) card: Option<String>,
 }
 
 /// The parts of a score, each 0–1.
-#[derive(Clone, Debug, Default, Serialize, ToSchema)]
-#[schema(title = "Score")]
+#[derive(Clone, Debug, Default, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "Score"))]
 pub(super) struct ScoreView {
     /// The weighted sum, 0–1.
     pub(super) total: f64,
@@ -136,8 +135,8 @@ pub(super) struct ScoreView {
 }
 
 /// A query word and the field that it matched.
-#[derive(Clone, Debug, Serialize, ToSchema)]
-#[schema(title = "Match")]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "Match"))]
 pub(super) struct MatchView {
     /// The word from the query.
     pub(super) word: String,

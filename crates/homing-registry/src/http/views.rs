@@ -5,48 +5,47 @@ use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use homing_base::{Address, Now, Record, Wall};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use utoipa::ToSchema;
 
 use crate::entity::{Entity, Source, Status};
 use crate::listing::{EntityKind, FLEET_TAG_PREFIX, Listing, Skill};
 use crate::storage::Version;
 
 /// A registered agent.
-#[derive(Clone, Debug, Serialize, ToSchema)]
-#[schema(title = "Entity")]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "Entity"))]
 pub(super) struct EntityView {
     /// Always `homing.entity/v1`.
     pub(super) schema: &'static str,
     /// SHA-256 of its public key, 64 hexadecimal digits.
-    #[schema(min_length = 64, max_length = 64)]
+    #[cfg_attr(test, schema(min_length = 64, max_length = 64))]
     pub(super) node_id: String,
     /// Its permanent address, an IPv6 address.
     pub(super) address: String,
     /// The name it claims.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     pub(super) name: Option<String>,
     /// The current status.
     pub(super) status: StatusView,
     /// The record's sequence: the highest wins.
     pub(super) sequence: u64,
     /// When the record was signed.
-    #[schema(format = DateTime)]
+    #[cfg_attr(test, schema(format = DateTime))]
     pub(super) issued: String,
     /// The record's expiry time.
-    #[schema(format = DateTime)]
+    #[cfg_attr(test, schema(format = DateTime))]
     pub(super) expires: String,
     /// Time of first registration.
-    #[schema(format = DateTime)]
+    #[cfg_attr(test, schema(format = DateTime))]
     pub(super) registered: String,
     /// Arrival time of the current record.
-    #[schema(format = DateTime)]
+    #[cfg_attr(test, schema(format = DateTime))]
     pub(super) updated: String,
     /// The origin of the record.
     pub(super) source: SourceView,
     /// The newest heartbeat.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false, format = DateTime)]
+    #[cfg_attr(test, schema(nullable = false, format = DateTime))]
     pub(super) heartbeat: Option<String>,
     /// Agent or service.
     #[serde(rename = "type")]
@@ -65,23 +64,23 @@ pub(super) struct EntityView {
     pub(super) protocols: Vec<String>,
     /// The endpoint for clients that do not run a node.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     pub(super) service_url: Option<String>,
     /// The URL of its OpenAPI document.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     pub(super) openapi_url: Option<String>,
     /// Pricing, copied from its card.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(value_type = Object, required = false)]
+    #[cfg_attr(test, schema(value_type = Object, required = false))]
     pub(super) pricing: Option<Value>,
     /// The node ID of its verified owner.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     pub(super) owner: Option<String>,
     /// The fleet memberships that this registry has verified.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(required = false)]
+    #[cfg_attr(test, schema(required = false))]
     pub(super) fleets: Vec<MembershipView>,
     /// Named services that it offers to peers it trusts.
     pub(super) services: Vec<String>,
@@ -89,18 +88,19 @@ pub(super) struct EntityView {
     pub(super) relays: Vec<String>,
     /// Its card, if the record names one.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     pub(super) card: Option<CardView>,
     /// SHA-256 of the attestation evidence that its record names. The registry has not verified it.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     pub(super) attestation: Option<String>,
     /// The signed record, base64url of the COSE object.
     pub(super) record: String,
 }
 
 /// A verified membership of a fleet.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct MembershipView {
     /// The fleet's ID, 64 hexadecimal digits.
     pub(super) id: String,
@@ -109,15 +109,16 @@ pub(super) struct MembershipView {
     /// The tags that the fleet gave the agent.
     pub(super) tags: Vec<String>,
     /// When the agent joined.
-    #[schema(format = DateTime)]
+    #[cfg_attr(test, schema(format = DateTime))]
     pub(super) since: String,
     /// When the membership expires unless it is renewed.
-    #[schema(format = DateTime)]
+    #[cfg_attr(test, schema(format = DateTime))]
     pub(super) expires: String,
 }
 
 /// A record's reference to an agent card.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct CardView {
     /// The card's URL.
     pub(super) url: String,
@@ -128,7 +129,8 @@ pub(super) struct CardView {
 }
 
 /// A skill from an agent card.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct SkillView {
     /// The skill's ID.
     pub(super) id: String,
@@ -141,7 +143,8 @@ pub(super) struct SkillView {
 }
 
 /// The current state of an entity.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub(super) enum StatusView {
     /// Its record is valid.
@@ -155,7 +158,8 @@ pub(super) enum StatusView {
 }
 
 /// The way a record reached this registry.
-#[derive(Clone, Copy, Debug, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub(super) enum SourceView {
     /// Registered here.
@@ -169,7 +173,8 @@ pub(super) enum SourceView {
 }
 
 /// Agent or service.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub(super) enum KindView {
     /// An agent.
@@ -306,7 +311,8 @@ pub(super) fn time(wall: Wall) -> String {
 }
 
 /// The source and timing of a lookup.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct FoundView {
     /// The layer that found the record.
     pub(super) layer: LayerView,
@@ -317,7 +323,8 @@ pub(super) struct FoundView {
 }
 
 /// Time spent in one layer.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct SpentView {
     /// The lookup layer.
     pub(super) layer: LayerView,
@@ -326,7 +333,8 @@ pub(super) struct SpentView {
 }
 
 /// The lookup layers, in the order in which they are tried.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub(super) enum LayerView {
     /// This registry's own tables.
@@ -363,7 +371,8 @@ impl LayerView {
 }
 
 /// An entity, and where it was found.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct FoundEntity {
     #[serde(flatten)]
     pub(super) entity: EntityView,
@@ -372,7 +381,8 @@ pub(super) struct FoundEntity {
 }
 
 /// One page of entities.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct EntityPage {
     /// Always `homing.entities/v1`.
     pub(super) schema: &'static str,
@@ -380,23 +390,24 @@ pub(super) struct EntityPage {
     pub(super) items: Vec<EntityView>,
     /// The cursor of the next page; absent on the last.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     pub(super) next: Option<String>,
 }
 
 /// One version of an entity.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct VersionView {
     /// Its sequence.
     pub(super) sequence: u64,
     /// When it was signed.
-    #[schema(format = DateTime)]
+    #[cfg_attr(test, schema(format = DateTime))]
     pub(super) issued: String,
     /// The record's expiry time.
-    #[schema(format = DateTime)]
+    #[cfg_attr(test, schema(format = DateTime))]
     pub(super) expires: String,
     /// The record's arrival time.
-    #[schema(format = DateTime)]
+    #[cfg_attr(test, schema(format = DateTime))]
     pub(super) received: String,
     /// The origin of the record.
     pub(super) source: SourceView,
@@ -422,7 +433,8 @@ impl From<&Version> for VersionView {
 }
 
 /// One page of versions.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct HistoryPage {
     /// Always `homing.history/v1`.
     pub(super) schema: &'static str,
@@ -432,6 +444,6 @@ pub(super) struct HistoryPage {
     pub(super) items: Vec<VersionView>,
     /// The cursor of the next page; absent on the last.
     #[serde(skip_serializing_if = "Option::is_none")]
-    #[schema(nullable = false)]
+    #[cfg_attr(test, schema(nullable = false))]
     pub(super) next: Option<String>,
 }

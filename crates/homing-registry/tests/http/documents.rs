@@ -14,12 +14,8 @@ async fn the_document_is_the_one_in_the_repository() {
     let mut portable = served.clone();
     portable["servers"] = serde_json::json!([{"url": "/"}]);
     let text = serde_json::to_string_pretty(&portable).unwrap() + "\n";
-    if std::env::var_os("HOMING_BLESS").is_some() {
-        std::fs::create_dir_all(Path::new(GOLDEN).parent().unwrap()).unwrap();
-        std::fs::write(GOLDEN, &text).unwrap();
-    }
     let golden = std::fs::read_to_string(GOLDEN).unwrap_or_default();
-    assert!(golden == text, "{GOLDEN} is out of date; regenerate it with HOMING_BLESS=1");
+    assert!(golden == text, "{GOLDEN} is out of date; run: cargo xtask generate");
 }
 
 #[tokio::test]
