@@ -18,6 +18,7 @@ use crate::replay::Target;
 pub const TARGETS: &[Target] = &[
     ("attestation", attestation),
     ("config_file", config_file),
+    ("contract_event", contract_event),
     ("fleet_update", fleet_update),
     ("fleet_policy_file", fleet_policy_file),
     ("json_scan", json_scan),
@@ -125,4 +126,14 @@ pub fn stream_header(data: &[u8]) {
 pub fn time_stamp(data: &[u8]) {
     let covers = |message: &[u8]| homing_anchor::tsa::verify(data, message, &[]).is_ok();
     assert!(!(covers(b"") && covers(b"other")));
+}
+
+/// Checks that the same bytes decode as a contract event with at most one number of topics.
+pub fn contract_event(data: &[u8]) {
+    let decode = |count: usize| {
+        let (topics, data) = data.split_at_checked(count * 32)?;
+        let topics: Vec<_> = topics.as_chunks::<32>().0.iter().map(Into::into).collect();
+        homing_anchor::evm::decode_event(&topics, data)
+    };
+    assert!((0..=5).filter_map(decode).count() <= 1);
 }

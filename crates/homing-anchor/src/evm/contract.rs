@@ -47,8 +47,9 @@ pub(crate) fn event_topics() -> [B256; 2] {
     ]
 }
 
+/// An event that the contract emitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ContractEvent {
+pub struct ContractEvent {
     pub(crate) owner: Address,
     pub(crate) origin: B256,
     pub(crate) subject: Subject,
@@ -57,7 +58,8 @@ pub(crate) struct ContractEvent {
 }
 
 /// Decodes a contract event, or returns `None` for an unknown or malformed one.
-pub(crate) fn decode_event(topics: &[B256], data: &[u8]) -> Option<ContractEvent> {
+#[must_use]
+pub fn decode_event(topics: &[B256], data: &[u8]) -> Option<ContractEvent> {
     let [checkpoint, updated] = event_topics();
     let (&[event, owner, origin], indexed) = topics.split_first_chunk()?;
     let (subject, update) = match (indexed, data.as_chunks()) {

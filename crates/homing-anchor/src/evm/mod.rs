@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use alloy_primitives::Address;
 
-pub use contract::{creation_code, deployed_code};
+pub use contract::{ContractEvent, creation_code, decode_event, deployed_code};
 pub use deploy::{Deployed, Terms, deploy};
 pub use online::{BlockStatus, block_status};
 pub(crate) use receipt::confirm;
