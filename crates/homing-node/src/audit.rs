@@ -22,6 +22,7 @@ use tracing::{debug, info, warn};
 
 use crate::config::AuditConfig;
 use crate::health::Health;
+use crate::task;
 
 /// Facts that may wait for the disk. Smaller than the log's queue, so submitting never blocks.
 const BACKLOG_MAX: usize = homing_audit::limits::JOBS_MAX - 96;
@@ -103,7 +104,7 @@ impl AuditLog {
         });
         if config.enabled {
             audit.flush();
-            tokio::spawn(maintain(Arc::downgrade(&audit), audit.backlog.clone()));
+            task::spawn(maintain(Arc::downgrade(&audit), audit.backlog.clone()));
         }
         audit
     }

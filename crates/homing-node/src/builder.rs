@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use futures_util::future::BoxFuture;
 use homing_api::ApiError;
 use homing_base::{Address, IdentityKey, Service};
 use homing_core::Agent;
@@ -45,6 +46,7 @@ use crate::relay_role::RelayRole;
 pub use crate::start_error::StartError;
 use crate::store::{Contents, DeferredWrite, Store};
 use crate::streams::Streams;
+use crate::task;
 use crate::transport::{Proxy, Transport, TransportConfig, TransportError, TransportEvent};
 use crate::tun::Interface;
 
@@ -158,6 +160,17 @@ impl Builder {
     /// # Errors
     /// See [`StartError`].
     pub async fn start(self) -> Result<Node, StartError> {
+        self.start_boxed().await
+    }
+
+    /// Keeps the node's tasks in this crate. An unboxed future is compiled in the crate that awaits
+    /// it, at that crate's optimisation level.
+    #[inline(never)]
+    fn start_boxed(self) -> BoxFuture<'static, Result<Node, StartError>> {
+        Box::pin(self.assemble())
+    }
+
+    async fn assemble(self) -> Result<Node, StartError> {
         let clock = Clock::start();
         let home = match &self.home {
             Some(home) => home.clone(),
@@ -384,9 +397,9 @@ impl Resources {
         let node = Node { shared: Arc::new(shared) };
         let Shared { agent, dialer, streams, health, events, heard, .. } = &*node.shared;
         start_services(&node.shared);
-        tokio::spawn(node.clone().keep_configured());
+        task::spawn(node.clone().keep_configured());
         let gossip_restored =
-            tokio::spawn(crate::gossip_restore::run(node.home().database(), agent.clone()));
+            task::spawn(crate::gossip_restore::run(node.home().database(), agent.clone()));
         if let (Some(role), Some(prepared)) = (&node.shared.registry, prepared) {
             let updates = Updates { heard: heard.subscribe(), events: events.subscribe() };
             drop(prepared.serve(dialer, streams, health.clone(), updates, role, gossip_restored));
@@ -401,7 +414,7 @@ impl Resources {
         let serving = api.map(|socket| api::serve(node.clone(), socket));
         let join_fleet = self.fleets.run(driver.agent.fleets(agent.now()), node.fleet_monitor());
         let run = supervise(driver, queue, wire, serving, (lock, down_sender), ended_sender);
-        let start_driver = async { drop(tokio::spawn(run)) };
+        let start_driver = async { drop(task::spawn(run)) };
         // The first poll of `join_fleet` queues its command. `biased` puts that poll before the
         // driver's start, so the agent's first record already carries the membership.
         let (joined, ()) = tokio::join!(biased; join_fleet, start_driver);
@@ -529,7 +542,7 @@ impl Resources {
 fn start_services(shared: &Shared) {
     let Shared { agent, dialer, streams, health, config, .. } = shared;
     shared.attester.start(streams);
-    tokio::spawn(shared.cards.clone().serve(streams.clone()));
+    task::spawn(shared.cards.clone().serve(streams.clone()));
     let files = Files {
         dialer: dialer.clone(),
         message_state: shared.message_state.clone(),
@@ -537,10 +550,10 @@ fn start_services(shared: &Shared) {
         home: shared.home.dir().to_owned(),
         config: config.messages,
     };
-    tokio::spawn(files.clone().serve(streams.clone()));
-    tokio::spawn(files.download());
+    task::spawn(files.clone().serve(streams.clone()));
+    task::spawn(files.download());
     if config.content.serve {
-        tokio::spawn(shared.content.clone().serve(streams.clone()));
+        task::spawn(shared.content.clone().serve(streams.clone()));
     }
     if let Some(interface) = &shared.tun {
         let ports = shared.transport.bound().iter().map(SocketAddr::port).collect();

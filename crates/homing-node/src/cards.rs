@@ -34,6 +34,7 @@ use tracing::{debug, warn};
 use crate::exposure::Exposures;
 use crate::handle::{AgentHandle, unexpected};
 use crate::streams::{Stream, Streams};
+use crate::task;
 
 /// The path of a card without a public URL (A2A 1.0 §8.2).
 const TUNNEL_PATH: &str = "/.well-known/agent-card.json";
@@ -95,7 +96,7 @@ impl Cards {
         while let Some(stream) = listener.accept().await {
             let slot = slots.clone().acquire_owned().await.expect("never closed");
             let cards = self.clone();
-            tokio::spawn(async move {
+            task::spawn(async move {
                 let _ = tokio::time::timeout(STREAM_TIMEOUT, serve(cards, stream)).await;
                 drop(slot);
             });

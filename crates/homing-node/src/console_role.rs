@@ -14,6 +14,7 @@ use crate::handle::AgentHandle;
 use crate::health::Health;
 use crate::shares::Shares;
 use crate::streams::{Stream, Streams};
+use crate::task;
 
 /// Concurrent requests through the tunnel; further ones wait.
 const STREAMS_MAX: usize = 256;
@@ -37,7 +38,7 @@ pub(crate) async fn start(
     }
     agent.spawn(serve_peers(console.clone(), streams.listen_console()));
     let (ended, stopping) = (agent.ended(), console.clone());
-    tokio::spawn(async move {
+    task::spawn(async move {
         ended.await;
         stopping.shut_down().await;
     });
@@ -55,7 +56,7 @@ async fn serve_peers(console: Arc<Console>, mut streams: mpsc::Receiver<Stream>)
         let is_admin = stream.service().as_str() == Service::CONSOLE_ADMIN;
         let role = if is_admin { Role::Admin } else { Role::Viewer };
         let (console, peer, severed) = (console.clone(), stream.peer(), stream.severed());
-        tokio::spawn(async move {
+        task::spawn(async move {
             tokio::select! {
                 () = console.serve_peer(Box::new(stream), peer, role) => {}
                 () = severed => {}

@@ -20,6 +20,7 @@ use crate::config::GatewayConfig;
 use crate::dialer::Dialer;
 use crate::health::Health;
 use crate::streams::Stream;
+use crate::task;
 
 /// The default listen address.
 const LISTEN: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 7_420);
@@ -66,7 +67,7 @@ impl GatewayRole {
         let mesh = Arc::new(dialer.clone());
         let settings = Settings { mesh_only: self.mesh_only };
         let until_end = dialer.agent.ended();
-        tokio::spawn(async move {
+        task::spawn(async move {
             if let Err(error) = homing_gateway::serve(listener, mesh, settings, until_end).await {
                 tracing::warn!(%error, "the gateway stopped");
             }

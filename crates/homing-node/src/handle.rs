@@ -10,6 +10,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::clock::Clock;
 use crate::problem;
+use crate::task;
 
 /// Requests queued for the driver before callers have to wait.
 const REQUESTS_MAX: usize = 256;
@@ -111,7 +112,7 @@ impl AgentHandle {
     /// Runs a background task until it completes or the agent stops.
     pub(crate) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let ended = self.ended();
-        tokio::spawn(async move {
+        task::spawn(async move {
             tokio::select! { () = task => {}, () = ended => {} }
         });
     }

@@ -59,6 +59,7 @@ mod start_error;
 pub mod store;
 pub mod streams;
 pub mod systemd;
+mod task;
 pub mod text_file;
 mod ticket_relays;
 pub mod transport;

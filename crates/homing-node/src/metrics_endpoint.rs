@@ -17,6 +17,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use crate::health::Health;
+use crate::task::SpawnBoxed;
 
 /// Maximum concurrent scrapes; further connections wait in the listen backlog.
 const CONNECTIONS_MAX: usize = 16;
@@ -54,7 +55,7 @@ pub(crate) async fn serve<F>(
         };
         let (io, service) = (TokioIo::new(stream), TowerToHyperService::new(routes.clone()));
         let connection = http1::Builder::new().keep_alive(false).serve_connection(io, service);
-        connections.spawn(timeout(CONNECTION_TIMEOUT, connection));
+        connections.spawn_boxed(timeout(CONNECTION_TIMEOUT, connection));
     }
 }
 

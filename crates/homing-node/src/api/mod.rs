@@ -35,6 +35,7 @@ use tokio::task::JoinHandle;
 
 use crate::node::Node;
 use crate::start_error::StartError;
+use crate::task;
 
 /// How long open requests may take to finish when the node stops.
 const DRAIN_MAX: Duration = Duration::from_millis(300);
@@ -81,7 +82,7 @@ pub(crate) struct ApiServer {
 pub(crate) fn serve(node: Node, socket: ApiSocket) -> ApiServer {
     let ApiSocket { listener, path } = socket;
     let router = router::router(node.clone());
-    let task = tokio::spawn(async move {
+    let task = task::spawn(async move {
         let until_end = node.shared.agent.ended();
         serve::serve(listener, router, until_end).await;
     });

@@ -23,6 +23,7 @@ use tokio::sync::{Semaphore, watch};
 use tower_service::Service;
 
 use super::caller::Caller;
+use crate::task;
 
 /// Concurrent connections, excluding upgraded ones; further ones wait in the kernel's backlog.
 const CONNECTIONS_MAX: usize = 8_192;
@@ -69,7 +70,7 @@ pub(super) async fn serve(
             .max_buf_size(HEAD_BYTES_MAX);
         let connection = protocol.serve_connection(TokioIo::new(stream), service).with_upgrades();
         let mut stopped = stop.subscribe();
-        tokio::spawn(async move {
+        task::spawn(async move {
             let mut connection = pin!(connection);
             // A caller that disconnects is not an error.
             let is_over = tokio::select! {

@@ -20,6 +20,7 @@ use super::answer::{ErrorResponse, body};
 use super::state::ApiState;
 use crate::events::lagged;
 use crate::streams::Listener;
+use crate::task;
 
 /// An incoming stream is refused if no caller accepts it within this time.
 const TAKE_MAX: Duration = Duration::from_secs(10);
@@ -84,7 +85,7 @@ async fn arrival(listener: &mut Listener, state: &ApiState) -> Result<SseEvent, 
     // Stored before the next await: if that is cancelled, dropping the stream would end it cleanly.
     state.waiting.lock().unwrap_or_else(std::sync::PoisonError::into_inner).insert(id, stream);
     let waiting = state.waiting.clone();
-    tokio::spawn(async move {
+    task::spawn(async move {
         tokio::time::sleep(TAKE_MAX).await;
         let unclaimed =
             waiting.lock().unwrap_or_else(std::sync::PoisonError::into_inner).remove(&id);

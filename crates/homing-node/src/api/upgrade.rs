@@ -33,6 +33,7 @@ use crate::local::Local;
 use crate::node::Node;
 use crate::reset::ResetCause;
 use crate::streams::Stream;
+use crate::task;
 
 /// The default connect timeout.
 const TIMEOUT_DEFAULT_MS: u64 = 10_000;
@@ -156,7 +157,7 @@ async fn carry(
         .header(HEADER_PEER_ADDRESS, Address::of(&peer).to_string())
         .header(HEADER_PROTOCOL, stream.protocol().as_str());
     let owner = node.clone();
-    tokio::spawn(async move {
+    task::spawn(async move {
         let ended = match switch.await {
             Ok(upgraded) if to == UPGRADE_SOCKET => over_socket(upgraded, stream, &owner).await,
             Ok(upgraded) => over(upgraded, stream).await,

@@ -32,6 +32,7 @@ use crate::health::Health;
 use crate::home::Home;
 use crate::shares::Shares;
 use crate::streams::{Stream, Streams};
+use crate::task;
 
 /// Concurrent exchanges per peer; further streams are dropped.
 const STREAMS_PER_PEER_MAX: usize = 8;
@@ -97,11 +98,11 @@ impl Attester {
             Err(error) => return warn!(%error, "cannot start the attestation service"),
         };
         let (attester, shares) = (self.clone(), Shares::of(STREAMS_PER_PEER_MAX));
-        tokio::spawn(async move {
+        task::spawn(async move {
             while let Some(stream) = listener.accept().await {
                 let Some(share) = shares.take(stream.peer()) else { continue };
                 let serving = attester.clone().serve(stream);
-                tokio::spawn(async move { drop((serving.await, share)) });
+                task::spawn(async move { drop((serving.await, share)) });
             }
         });
     }

@@ -16,6 +16,7 @@ use tokio::task::spawn_blocking;
 use super::AuditLog;
 use crate::config::Setting;
 use crate::health::Health;
+use crate::task;
 
 /// The minimum time between submissions. It doubles after each failure.
 const INTERVAL: Duration = Duration::from_secs(2);
@@ -29,7 +30,7 @@ pub(crate) fn spawn(audit: &AuditLog, settings: &[Setting]) {
     let witnesses: Vec<_> =
         crate::config::anchor::witnesses(settings).into_iter().filter_map(connect).collect();
     if !witnesses.is_empty() {
-        tokio::spawn(run(witnesses, audit.dir.clone(), audit.head(), audit.backlog.health.clone()));
+        task::spawn(run(witnesses, audit.dir.clone(), audit.head(), audit.backlog.health.clone()));
     }
 }
 

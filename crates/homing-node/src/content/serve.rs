@@ -20,6 +20,7 @@ use super::tree::{Tree, groups};
 use super::wire::{BUSY, NOT_HERE, Reply, Request, read_frame, write_frame};
 use crate::shares::Shares;
 use crate::streams::{Stream, Streams};
+use crate::task;
 
 impl Content {
     /// Serves content until the node stops.
@@ -34,7 +35,7 @@ impl Content {
         while let Some(mut stream) = listener.accept().await {
             let permit = shares.take(stream.peer()).zip(slots.clone().try_acquire_owned().ok());
             let role = self.clone();
-            tokio::spawn(async move {
+            task::spawn(async move {
                 let (peer, severed) = (stream.peer().fmt_short(), stream.severed());
                 let served = tokio::select! {
                     served = serve(&role, &mut stream, permit.is_some()) => served,

@@ -20,6 +20,7 @@ use tokio::time::timeout;
 use crate::config::{DnsConfig, DnsScope};
 use crate::handle::AgentHandle;
 use crate::health::Health;
+use crate::task::{self, SpawnBoxed};
 use answer::Responder;
 
 /// The daemon's DNS server.
@@ -105,7 +106,7 @@ impl Handler {
             let Ok(place) = self.places.clone().try_acquire_owned() else { continue };
             let (handler, socket) = (self.clone(), socket.clone());
             let question = buffer[..length].to_vec();
-            tokio::spawn(async move {
+            task::spawn(async move {
                 if let Some(answer) = handler.answer(&question, true).await {
                     socket.send_to(&answer, from).await.ok();
                 }
@@ -125,7 +126,7 @@ impl Handler {
                 continue;
             };
             let handler = self.clone();
-            open.spawn(async move {
+            open.spawn_boxed(async move {
                 handler.serve_connection(stream).await.ok();
                 drop(place);
             });

@@ -47,6 +47,7 @@ use crate::handle::AgentHandle;
 use crate::health::Health;
 use crate::home::Home;
 use crate::streams::Streams;
+use crate::task;
 use serve::RunningService;
 
 /// The table of exposed services.
@@ -280,7 +281,7 @@ impl Exposures {
         self.health.set("services_not_exposed", !failed.is_empty(), || failed.join("; "));
         if !entries.is_empty() {
             let exposures = self.clone();
-            tokio::spawn(async move { exposures.publish_services().await });
+            task::spawn(async move { exposures.publish_services().await });
         }
     }
 

@@ -23,6 +23,7 @@ use crate::fleet::startup::JOIN_VARIABLE;
 use crate::reset::ResetCause;
 use crate::shares::Shares;
 use crate::streams::{LocalKind, Stream};
+use crate::task;
 
 static PROCESSES: Semaphore = Semaphore::const_new(PROCESSES_MAX);
 static EXITING_PER_PEER: LazyLock<Arc<Shares>> =
@@ -60,7 +61,7 @@ pub(super) async fn serve(
         }
     };
     if let Some(stderr) = program.take_stderr() {
-        tokio::spawn(log_lines(stderr, service.clone()));
+        task::spawn(log_lines(stderr, service.clone()));
     }
     let (stdout, stdin) = tokio::io::split(&mut program);
     let carried = stream.carry_as(LocalKind::Process, stdout, stdin).await;

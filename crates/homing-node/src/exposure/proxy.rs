@@ -35,6 +35,7 @@ use super::limits::{
 };
 use super::problem::problem;
 use crate::shares::Shares;
+use crate::task;
 
 /// A request body with identity fields removed from its trailers.
 type RequestBody = MapFrame<Incoming, fn(Frame<Bytes>) -> Frame<Bytes>>;
@@ -256,7 +257,7 @@ impl Proxy {
         let switched = response.status() == StatusCode::SWITCHING_PROTOCOLS;
         let theirs = switched.then(|| hyper::upgrade::on(&mut response));
         match (theirs, switch) {
-            (Some(theirs), Some(ours)) => drop(tokio::spawn(tunnel(ours, theirs, context.clone()))),
+            (Some(theirs), Some(ours)) => drop(task::spawn(tunnel(ours, theirs, context.clone()))),
             (Some(_), None) => {
                 let why = "the target sent an unrequested protocol upgrade";
                 return error_response(StatusCode::BAD_GATEWAY, "target_broken", why);

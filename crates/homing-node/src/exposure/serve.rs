@@ -25,6 +25,7 @@ use crate::handle::AgentHandle;
 use crate::reset::ResetCause;
 use crate::shares::Shares;
 use crate::streams::{Listener, Stream, Streams};
+use crate::task;
 
 const DOWN: &str = "the exposed program is not responding";
 const IDLE: &str = "the stream was idle for a day";
@@ -67,7 +68,7 @@ impl RunningService {
             content,
             open: open.clone(),
         };
-        let accepting = tokio::spawn(accept(listener, Arc::new(host), stopped));
+        let accepting = task::spawn(accept(listener, Arc::new(host), stopped));
         Ok(Self { stop, accepting, open })
     }
 
@@ -103,7 +104,7 @@ async fn accept(mut listener: Listener, host: Arc<Host>, mut stopped: watch::Rec
         };
         let Some((permit, stream)) = next else { return };
         match shares.take(stream.peer()) {
-            Some(share) => drop(tokio::spawn(serve(host.clone(), stream, (permit, share)))),
+            Some(share) => drop(task::spawn(serve(host.clone(), stream, (permit, share)))),
             None => stream.refuse(ResetCause::Busy, "too many streams from this peer"),
         }
     }

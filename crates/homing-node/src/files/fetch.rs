@@ -24,6 +24,7 @@ use super::{ANSWER_BYTES, ANSWER_CHANGED, CHUNK_BYTES, FETCHED_MAX, Files, GIVE_
 use crate::health::Health;
 #[cfg(doc)]
 use crate::message_state::MessageState;
+use crate::task::SpawnBoxed;
 
 /// How often pending offers are checked.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -90,7 +91,8 @@ impl Files {
                 attempt.running = true;
                 let (files, key, offer) = (self.clone(), key_of(offer), offer.clone());
                 let was_blocked = attempt.blocked.is_some();
-                let task = running.spawn(async move { fetch(&files, &offer, was_blocked).await });
+                let task =
+                    running.spawn_boxed(async move { fetch(&files, &offer, was_blocked).await });
                 fetching.insert(task.id(), key);
             }
             let idle = offers.is_empty() && running.is_empty();

@@ -20,6 +20,7 @@ use super::{
 };
 use crate::shares::Shares;
 use crate::streams::{Stream, Streams};
+use crate::task;
 
 impl Files {
     /// Serves files until the node stops.
@@ -36,7 +37,7 @@ impl Files {
             let Some(share) = shares.take(stream.peer()) else { continue };
             let slot = slots.clone().acquire_owned().await.expect("never closed");
             let files = self.clone();
-            tokio::spawn(async move {
+            task::spawn(async move {
                 let (peer, severed) = (stream.peer().fmt_short(), stream.severed());
                 let served =
                     tokio::select! { r = serve(&files, stream) => r, () = severed => Ok(()) };

@@ -31,6 +31,7 @@ use crate::dialer::Dialer;
 use crate::health::Health;
 use crate::home::Home;
 use crate::streams::Streams;
+use crate::task;
 pub(crate) use feed::{Updates, known};
 pub(crate) use network::NodeNetwork;
 
@@ -122,15 +123,15 @@ impl BoundRegistry {
         let until_end = agent.ended();
         let recovered = Arc::new(tokio::sync::Notify::new());
         let mut side = vec![
-            tokio::spawn(announcing),
-            tokio::spawn(monitor::run(storage, health, recovered.clone())),
-            tokio::spawn(feed::run(agent, updates, registry.clone(), recovered)),
+            task::spawn(announcing),
+            task::spawn(monitor::run(storage, health, recovered.clone())),
+            task::spawn(feed::run(agent, updates, registry.clone(), recovered)),
         ];
         match streams.listen(service(), Protocol::Bytes) {
-            Ok(door) => side.push(tokio::spawn(tunnel::answer(door, registry.clone()))),
+            Ok(door) => side.push(task::spawn(tunnel::answer(door, registry.clone()))),
             Err(error) => tracing::warn!(%error, "cannot serve the registry to peers"),
         }
-        tokio::spawn(async move {
+        task::spawn(async move {
             http::serve(self.listener, registry, until_end).await;
             side.iter().for_each(JoinHandle::abort);
         })

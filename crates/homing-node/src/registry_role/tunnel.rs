@@ -5,6 +5,7 @@ use tokio::sync::Semaphore;
 
 use crate::shares::Shares;
 use crate::streams::Listener;
+use crate::task;
 
 /// Limits concurrent connections across all peers.
 static CONNECTIONS: Semaphore = Semaphore::const_new(64);
@@ -18,7 +19,7 @@ pub(super) async fn answer(mut listener: Listener, registry: Registry) {
         let Some(share) = shares.take(stream.peer()) else { continue };
         let Ok(permit) = CONNECTIONS.acquire().await else { return };
         let registry = registry.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             let peer = stream.peer();
             http::serve_peer(stream, peer, &registry).await;
             drop((permit, share));

@@ -23,6 +23,8 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
+use crate::task::SpawnBoxed;
+
 /// The maximum size of a request's headers.
 const HEADER_BYTES_MAX: usize = 16 * 1_024;
 
@@ -56,7 +58,7 @@ pub(super) async fn run(
             Ok((stream, _)) => {
                 let handshake =
                     handshake(stream, service.clone(), tls.clone(), limits.handshake_timeout);
-                handshakes.spawn(async move {
+                handshakes.spawn_boxed(async move {
                     if let Err(error) = handshake.await {
                         tracing::debug!(%error, "relay handshake failed");
                     }

@@ -44,6 +44,8 @@ use accept::Limits;
 use access::Gate;
 use certificate::Certificate;
 
+use crate::task;
+
 /// The size of the cache of decoded public keys.
 const KEY_CACHE: usize = 16_384;
 /// Attempts to find two adjacent free UDP ports when no port is specified.
@@ -163,7 +165,7 @@ impl RelayServer {
             quic_port: discovery.first().and_then(Server::quic_addr).map(|a| a.port()),
             pin: certificate.as_ref().and_then(|c| c.pin),
             secure: certificate.is_some(),
-            accepting: tokio::spawn(accept::run(listener, service.clone(), tls, limits)),
+            accepting: task::spawn(accept::run(listener, service.clone(), tls, limits)),
             service,
             metrics,
             gate,

@@ -8,6 +8,7 @@ use homing_core::Agent;
 
 use super::{Entry, Streams};
 use crate::reset::ResetCause;
+use crate::task;
 
 impl Streams {
     /// Checks every open stream.
@@ -20,7 +21,7 @@ impl Streams {
     /// Checks a new stream, because the verdict may have changed since it was authorised.
     pub(super) fn recheck_evidence(&self, entry: Arc<Entry>) {
         let (handle, now) = (self.agent.clone(), self.agent.now());
-        tokio::spawn(async move { handle.query(move |agent| enforce(now, agent, &entry)).await });
+        task::spawn(async move { handle.query(move |agent| enforce(now, agent, &entry)).await });
     }
 }
 

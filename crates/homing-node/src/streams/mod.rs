@@ -36,6 +36,7 @@ pub use listener::Listener;
 use crate::handle::AgentHandle;
 use crate::reset::ResetCause;
 use crate::shares::Shares;
+use crate::task;
 use crate::transport::{IncomingStream, OpenedStream};
 
 /// The number of closed streams whose outcome is kept.
@@ -248,7 +249,7 @@ impl Streams {
     /// Authorises an incoming stream and passes it to the service's listener.
     pub(crate) fn on_incoming(&self, incoming: IncomingStream) {
         let Some(streams) = self.me.upgrade() else { return };
-        tokio::spawn(async move { streams.admit(incoming).await });
+        task::spawn(async move { streams.admit(incoming).await });
     }
 
     async fn admit(&self, incoming: IncomingStream) {

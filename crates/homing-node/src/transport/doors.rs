@@ -25,6 +25,7 @@ use super::limits;
 use super::relay_book::{BookResolver, RelayBook};
 use super::types::{ALPN_MESH, ALPN_STREAM, TransportConfig};
 use crate::relay::pass::RelayPass;
+use crate::task;
 
 /// The endpoints of this instance. Closing drops them, which releases the UDP sockets.
 pub(super) struct Doors {
@@ -127,7 +128,7 @@ impl Doors {
         let Some(Pair { front, main }) = pair else { return };
         let bound = main.bound_sockets();
         // Spawned, because an endpoint leaks its sockets if closing is cancelled.
-        let both = tokio::spawn(async move {
+        let both = task::spawn(async move {
             tokio::join!(front.close(), main.close());
         });
         if tokio::time::timeout(limits::DOOR_CLOSE_TIMEOUT, both).await.is_err() {

@@ -21,6 +21,7 @@ use super::network_watch::own_v4;
 use super::shared::Shared;
 use super::tasks::Tasks;
 use super::types::{TransportConfig, TransportEvent};
+use crate::task;
 
 /// Returns the facts available before any measurement.
 pub(super) fn at_start(doors: &Doors, config: &TransportConfig) -> EndpointFacts {
@@ -184,7 +185,7 @@ impl MappingWatch {
         }
         self.asked_at = public;
         let book = shared.book.clone();
-        self.asking = Some(tokio::spawn(async move { mapping::varies(&book).await }));
+        self.asking = Some(task::spawn(async move { mapping::varies(&book).await }));
     }
 
     /// Waits for the running measurement. Never completes if there is none.

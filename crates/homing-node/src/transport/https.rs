@@ -16,6 +16,7 @@ use tokio_rustls::TlsConnector;
 
 use super::relay_book::{RelayBook, bare_host};
 use super::{limits, proxy};
+use crate::task;
 
 /// The path that a Homing relay answers with its node's record.
 pub(crate) const WELL_KNOWN_PATH: &str = "/.well-known/homing";
@@ -100,7 +101,7 @@ where
 {
     let (sender, connection) = http1::handshake(io).await.map_err(|e| e.to_string())?;
     // Exits when the sender is dropped.
-    tokio::spawn(async move {
+    task::spawn(async move {
         if let Err(error) = connection.await {
             tracing::trace!(%error, "connection with a relay ended");
         }

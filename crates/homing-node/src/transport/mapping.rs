@@ -14,6 +14,7 @@ use iroh_relay::quic::{QUIC_ADDR_DISC_CLOSE_CODE, QUIC_ADDR_DISC_CLOSE_REASON, Q
 
 use super::limits::{CLOSE_TIMEOUT, MAPPING_TIMEOUT};
 use super::relay_book::{RelayBook, bare_host};
+use crate::task;
 
 /// Returns whether the IPv4 mapping varies by destination, or `None` if unknown.
 pub(super) async fn varies(book: &Arc<RelayBook>) -> Option<bool> {
@@ -22,7 +23,7 @@ pub(super) async fn varies(book: &Arc<RelayBook>) -> Option<bool> {
     let servers = servers(book);
     let asked = servers.iter().map(|(relay, port)| observed(book, &client, relay, *port));
     let answers = futures_util::future::join_all(asked).await;
-    tokio::spawn(async move {
+    task::spawn(async move {
         tokio::time::timeout(CLOSE_TIMEOUT, socket.wait_idle()).await.ok();
     });
     let mut seen = answers.into_iter().flatten();

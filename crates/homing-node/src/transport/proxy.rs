@@ -30,6 +30,7 @@ use super::error::TransportError;
 use super::limits;
 use super::relay_book::{RelayBook, bare_host, lookup};
 use super::tasks::Tasks;
+use crate::task;
 
 /// Proxy variables in order of precedence; empty values are skipped.
 const VARIABLES: [&str; 4] = ["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"];
@@ -111,7 +112,7 @@ impl Proxy {
         let (mut sender, connection) = http1::handshake(TokioIo::new(io))
             .await
             .map_err(|e| format!("the proxy {self}: {e}"))?;
-        tokio::spawn(connection.with_upgrades());
+        task::spawn(connection.with_upgrades());
         let host = if host.contains(':') { format!("[{host}]") } else { host.to_owned() };
         let target = format!("{host}:{port}");
         let mut request =

@@ -18,6 +18,7 @@ use iroh::endpoint::{Connection, ReadError, ReadExactError, RecvStream, SendStre
 use minicbor::{Decode, Encode};
 
 use crate::reset::ResetCause;
+use crate::task;
 
 /// The maximum size of a header or reply, excluding the length prefix.
 pub const HEADER_BYTES_MAX: usize = 1_024;
@@ -170,7 +171,7 @@ impl IncomingStream {
     fn send_refusal(&mut self, why: Refusal) {
         let Some((mut send, mut recv)) = self.halves.take() else { return };
         recv.stop(RESET_REFUSED).ok();
-        tokio::spawn(async move {
+        task::spawn(async move {
             let reply = cbor::encode(&StreamReply::no(why));
             if write_frame(&mut send, &reply).await.is_ok() && send.finish().is_ok() {
                 // Keeps the half alive until the answer has arrived or the connection ended.

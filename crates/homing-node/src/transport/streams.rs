@@ -20,6 +20,7 @@ use super::stream::{
 };
 use super::types::{ALPN_STREAM, TransportEvent};
 use super::{dial, limits, path};
+use crate::task;
 
 impl Default for Streams {
     fn default() -> Self {
@@ -185,7 +186,7 @@ pub(super) async fn serve(shared: Arc<Shared>, connection: Connection) {
     }
     while let Ok(halves) = connection.accept_bi().await {
         let (shared, connection) = (shared.clone(), connection.clone());
-        tokio::spawn(async move { read_header(&shared, endpoint, connection, halves).await });
+        task::spawn(async move { read_header(&shared, endpoint, connection, halves).await });
     }
 }
 
@@ -211,7 +212,7 @@ async fn read_header(
 /// Tracks a connection and returns how many its endpoint has.
 fn register(shared: &Arc<Shared>, connection: &Connection) -> usize {
     connection.set_receive_window(limits::STREAMS_WINDOW_BYTES.into());
-    tokio::spawn(monitor(Arc::downgrade(shared), connection.stable_id()));
+    task::spawn(monitor(Arc::downgrade(shared), connection.stable_id()));
     let mut live = shared.streams.live();
     live.retain(|_, c| alive(c));
     live.insert(connection.stable_id(), connection.clone());

@@ -4,6 +4,8 @@ use std::sync::{Mutex, PoisonError};
 
 use tokio::task::JoinSet;
 
+use crate::task::SpawnBoxed;
+
 /// A set of tasks that is aborted as a whole.
 #[derive(Default)]
 pub(super) struct Tasks(Mutex<JoinSet<()>>);
@@ -13,7 +15,7 @@ impl Tasks {
     pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let mut set = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         while set.try_join_next().is_some() {}
-        set.spawn(task);
+        set.spawn_boxed(task);
     }
 
     /// Aborts all tasks and waits until they have been dropped.

@@ -24,6 +24,7 @@ use rustls::{DigitallySignedStruct, SignatureScheme};
 
 use super::limits;
 use super::types::ALPN_MESH;
+use crate::task;
 
 /// DER of a SubjectPublicKeyInfo for Ed25519 up to the key itself (RFC 8410 §4).
 const SPKI_PREFIX: [u8; 12] = [0x30, 0x2a, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 3, 0x21, 0];
@@ -69,7 +70,7 @@ async fn ask_one(addr: SocketAddr) -> Result<(InstanceId, SocketAddr), String> {
     let connection = connecting.await.map_err(|e| e.to_string())?;
     connection.close(noq::VarInt::from_u32(0), b"whois");
     socket.close(noq::VarInt::from_u32(0), b"whois");
-    tokio::spawn(async move {
+    task::spawn(async move {
         // Flush the close frame, with a timeout in case the peer is gone.
         tokio::time::timeout(limits::CLOSE_TIMEOUT, socket.wait_idle()).await.ok();
     });

@@ -16,6 +16,7 @@ use super::counts::Drop;
 use super::frame::{Fragments, Reassembly};
 use super::{Interface, limits, packet};
 use crate::streams::{Listener, Stream};
+use crate::task::SpawnBoxed;
 
 /// Serves peers until the node stops.
 pub(super) async fn run(interface: Arc<Interface>, mut listener: Listener, ports: Arc<[u16]>) {
@@ -26,7 +27,7 @@ pub(super) async fn run(interface: Arc<Interface>, mut listener: Listener, ports
         ways.retain(|_, way: &mut tokio::task::AbortHandle| !way.is_finished());
         let peer = stream.peer();
         let way = Ingress::new(interface.clone(), peer, ports.clone());
-        if let Some(older) = ways.insert(peer, tasks.spawn(way.run(stream))) {
+        if let Some(older) = ways.insert(peer, tasks.spawn_boxed(way.run(stream))) {
             older.abort();
         }
     }

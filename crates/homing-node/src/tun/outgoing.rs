@@ -25,6 +25,7 @@ use super::{Interface, frame, limits};
 use crate::clock::Clock;
 use crate::dialer::Dialer;
 use crate::streams::Stream;
+use crate::task::SpawnBoxed;
 
 /// The largest read: one packet that the kernel has not segmented.
 const READ_BYTES_MAX: usize = VIRTIO_NET_HDR_LEN + 65_535;
@@ -213,7 +214,7 @@ impl Outgoing {
             queue: queue.clone(),
         };
         let (clock, began) = (self.clock, self.clock.mono());
-        self.flow_tasks.spawn(async move {
+        self.flow_tasks.spawn_boxed(async move {
             let because = flow_task.run().await;
             // Back off after a flow that ends immediately, to avoid a busy loop.
             let brief = clock.mono().since(began) < limits::FAILURE_LASTS;

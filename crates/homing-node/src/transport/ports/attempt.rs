@@ -17,6 +17,7 @@ use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
 
 use super::probe::{Kind, PROBE_BYTES, Probes};
 use super::punch::{self, HopLimit};
+use crate::task::SpawnBoxed;
 use crate::transport::limits::{
     CLOSE_TIMEOUT, PORT_FREE_POLL, PROBE_TICK, SETTLE_TICK, UDP_OPEN_AGAIN,
 };
@@ -162,7 +163,7 @@ pub(super) async fn wait(
     let (heard, mut hear) = mpsc::channel(64);
     let mut readers = JoinSet::new();
     for (index, socket) in sockets.iter().cloned().enumerate() {
-        readers.spawn(read(index, socket, probes.clone(), at, heard.clone()));
+        readers.spawn_boxed(read(index, socket, probes.clone(), at, heard.clone()));
     }
     let work = async {
         let mut openings = 1;
