@@ -6,10 +6,13 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 
+#[cfg(feature = "scenarios")]
 use homing_core::dht::contact::id_prefix;
 use serde::Serialize;
 
+#[cfg(feature = "scenarios")]
 use super::run::Runner;
+#[cfg(feature = "scenarios")]
 use super::value::SimValue;
 
 /// Maximum depth tracked, enough for 2^20 clusters.
@@ -131,6 +134,7 @@ fn split_states(depths: &[(u64, u8)]) -> BTreeMap<(u8, u64), bool> {
     votes.into_iter().filter_map(clear).collect()
 }
 
+#[cfg(feature = "scenarios")]
 impl<V: SimValue> Runner<'_, V> {
     pub(super) fn clusters(&self) -> Option<Clusters> {
         let regions = self.world.regions.as_ref()?;

@@ -135,12 +135,12 @@ impl Default for Scenario {
 }
 
 const BUILT_IN: [(&str, &str); 6] = [
-    ("swarm", include_str!("../../../scenarios/swarm.toml")),
-    ("calm", include_str!("../../../scenarios/calm.toml")),
-    ("spot-fleet", include_str!("../../../scenarios/spot-fleet.toml")),
-    ("hostile", include_str!("../../../scenarios/hostile.toml")),
-    ("dht-fleet", include_str!("../../../scenarios/dht-fleet.toml")),
-    ("gossip-fleet", include_str!("../../../scenarios/gossip-fleet.toml")),
+    ("swarm", include_str!("../../../../scenarios/swarm.toml")),
+    ("calm", include_str!("../../../../scenarios/calm.toml")),
+    ("spot-fleet", include_str!("../../../../scenarios/spot-fleet.toml")),
+    ("hostile", include_str!("../../../../scenarios/hostile.toml")),
+    ("dht-fleet", include_str!("../../../../scenarios/dht-fleet.toml")),
+    ("gossip-fleet", include_str!("../../../../scenarios/gossip-fleet.toml")),
 ];
 
 impl Scenario {
