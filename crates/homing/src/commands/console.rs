@@ -15,7 +15,7 @@ use crate::session::Session;
 /// Open the web console in a browser
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Examples:\n  homing console\n  homing console --no-open --read-only\n  homing console agent-b                  # needs the scope console there\n  homing console --stop"
+    after_help = "Examples:\n  homing console\n  homing console --no-open --read-only\n  homing console agent-b                  # if it grants the scope console\n  homing console --stop"
 )]
 pub(crate) struct ConsoleArgs {
     /// Name, address or node ID of the peer to show [default: this agent]

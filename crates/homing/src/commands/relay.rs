@@ -60,7 +60,7 @@ pub(super) struct ServeArgs {
     /// Allow only this agent; may be repeated [default: allow all]
     #[arg(long, value_name = "NODEID")]
     allow: Vec<NodeId>,
-    /// Allow only the members of this fleet, besides --allow; may be repeated
+    /// Allow only the members of this fleet and those given with --allow; may be repeated
     #[arg(long, value_name = "FLEET_ID", value_parser = fleet_id)]
     fleet: Vec<FleetId>,
     /// Bytes per second that one client may send [default: no limit]

@@ -34,7 +34,7 @@ pub(crate) struct HandshakeArgs {
     /// A reason to show to the peer's owner
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
-    /// Services or ports to request, or `all`; may be repeated. A first handshake offers the peer the same ones [default: as before, initially all]
+    /// Services or ports to request, or `all`; may be repeated. A first handshake offers the peer the same ones [default: the previous scope, or all]
     #[arg(long, value_name = "SERVICE", value_delimiter = ',')]
     allow: Vec<Service>,
     /// Let the trust expire after this long: 12h, 30d [default: until revoked]

@@ -49,7 +49,7 @@ pub(crate) struct EvidenceArgs {
     /// Accept a workload in debug mode, which its host can inspect
     #[arg(long)]
     allow_debug: bool,
-    /// Fail on advisories and skipped checks, as a peer's policy does
+    /// Fail on advisories and skipped checks, as the daemon does for peers
     #[arg(long, conflicts_with = "allow_debug")]
     strict: bool,
 }

@@ -15,7 +15,7 @@ use crate::session::{Session, api_error};
 
 const FILE_BYTES_MAX: u64 = 4_096;
 
-/// Sign a software statement: a claim about a build that no hardware backs
+/// Sign a software statement: a claim about a build, without hardware evidence
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  homing attest sign --to software.txt\n  homing attest sign --identity release.json --binary ./homing --to software.txt"

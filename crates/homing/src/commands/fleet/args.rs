@@ -119,7 +119,7 @@ pub(super) enum FleetCommand {
         after_help = "Examples:\n  homing fleet rotate\n  homing fleet rotate research --keys /media/usb"
     )]
     Rotate(Selection),
-    /// Print the fleet's signed changes, to carry them to another machine
+    /// Print the fleet's signed changes, for import on another machine
     #[command(
         after_help = "The output contains no secrets.\n\nExamples:\n  homing fleet export > research.update\n  homing fleet export research | ssh worker-3 homing fleet import -"
     )]
@@ -198,7 +198,7 @@ pub(super) struct YesFlag {
 pub(super) struct CreateArgs {
     /// The fleet's name: up to 63 lowercase letters, digits and hyphens
     pub(super) name: Name,
-    /// The first policy [default: all members can reach each other]
+    /// The initial policy [default: all members can reach each other]
     #[arg(long, value_name = "FILE")]
     pub(super) policy: Option<PathBuf>,
     /// Keep this agent out of the fleet
@@ -234,7 +234,7 @@ pub(super) struct InviteArgs {
     /// Let members offer only these services, whatever the policy allows
     #[arg(long, value_name = "SERVICES", value_delimiter = ',')]
     pub(super) may_offer: Option<Vec<Service>>,
-    /// How long a membership lasts between renewals [default: 24h; with --uses, as --expires]
+    /// How long a membership lasts between renewals [default: 24h, or --expires with --uses]
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     pub(super) lifetime: Option<Duration>,
     /// A relay for new members; may be repeated [default: this agent's]
