@@ -169,7 +169,7 @@ impl Ours {
         }
     }
 
-    fn send(&mut self, node: usize, to: &Contact<Reach>, message: &wire::RealMessage) {
+    fn send(&mut self, node: usize, to: &Contact<Reach>, message: &wire::WireMessage) {
         let Some(addr) = to.place.direct else { return };
         let me = self.nodes[node].me();
         self.out.clear();

@@ -6,7 +6,7 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::path::Path;
 
-use homing_core::audit::review::Chains;
+use homing_core::audit::review::{Chains, Fault};
 use homing_core::audit::tiles::{Edges, push_entry};
 use homing_core::audit::{Checkpoint, EntryError, Hash, NoteSigner, SignedNote, UnverifiedEntry};
 
@@ -139,7 +139,7 @@ impl<'k> Replay<'k> {
         let damaged = |what: String| LogError::Damaged { file: path.to_path_buf(), what };
         let entry = UnverifiedEntry::parse(&bytes);
         let entry = entry.map_err(|error| match error {
-            EntryError::UnknownKind(_) => LogError::Entry(error),
+            EntryError::UnknownKind(_) => Fault::Entry { index, source: error }.into(),
             _ => damaged(format!("entry {index}: {error}")),
         })?;
         let (claimed, leaf) = (entry.claimed(), Hash::leaf(&bytes));

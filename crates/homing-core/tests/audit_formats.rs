@@ -234,14 +234,15 @@ fn an_entry_from_a_newer_version_is_told_apart_from_tampering() {
         cbor::encode(&Entry { log, author, sequence: 0, previous: None, time: BEGUN, fact });
     let kind = payload.len() - kind_from_end;
     payload[kind] = 23;
-    let fault = |signer: IdentityKey| {
+    let fault = |signer: IdentityKey, tile| {
         let entry = sign1::sign(&signer, Domain::AuditEntry, &payload);
-        Review::new(&log_name(), &[]).take(&entry, None).unwrap_err().to_string()
+        Review::new(&log_name(), &[]).take(&entry, tile).unwrap_err().to_string()
     };
     assert_eq!(
-        fault(owner()),
+        fault(owner(), None),
         "entry 0 cannot be verified: this version of homing cannot read entries of kind 23; try a \
          newer version"
     );
-    assert!(fault(witness()).starts_with("entry 0 was changed"));
+    assert!(fault(owner(), Some(log)).starts_with("entry 0 is not the one in the tree"));
+    assert!(fault(witness(), None).starts_with("entry 0 was changed"));
 }

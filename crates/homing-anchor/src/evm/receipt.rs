@@ -135,7 +135,7 @@ pub(crate) fn prove(
     }
 }
 
-/// Returns the root of the receipts trie and the nodes from the root to index `index`.
+/// Returns the root of the receipts trie and the nodes from the root to the receipt at `index`.
 fn trie(receipts: &[Vec<u8>], index: usize) -> (B256, Vec<Bytes>) {
     let key = |index: usize| Nibbles::unpack(alloy_rlp::encode(index));
     let mut leaves: Vec<_> =

@@ -100,9 +100,14 @@ impl Review {
     /// [`Fault`].
     pub fn take(&mut self, bytes: &[u8], tile: Option<Hash>) -> Result<UnverifiedEntry, Fault> {
         let index = self.frontier.size();
-        let entry = UnverifiedEntry::parse(bytes);
-        let entry = entry.map_err(|source| Fault::Entry { index, source })?;
         let leaf = Hash::leaf(bytes);
+        let entry = UnverifiedEntry::parse(bytes).map_err(|source| match (source, tile) {
+            // Anyone can sign an entry of an unknown kind, so that does not excuse a wrong leaf.
+            (EntryError::UnknownKind(_), Some(expected)) if expected != leaf => {
+                Fault::Leaf { index, got: leaf, expected }
+            }
+            (source, _) => Fault::Entry { index, source },
+        })?;
         if let Err(fault) = self.place(index, entry.claimed(), leaf, tile) {
             // A bad signature explains any other fault, so report it instead.
             return Err(match entry.verify() {

@@ -1,4 +1,4 @@
-//! Agent records: [`known`] stores those of other identities, and [`own`] decides when to sign this
+//! Agent records: [`cache`] stores those of other identities, and [`own`] decides when to sign this
 //! agent's next one.
 
 pub(crate) mod cache;

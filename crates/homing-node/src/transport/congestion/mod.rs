@@ -1,7 +1,7 @@
 //! Selects the congestion controller for QUIC connections.
 //!
 //! The choice only affects the sender. `docs/decisions/009-bbr3.md` explains the default, and
-//! [`steered`] adapts BBR to interactive traffic and low-latency paths.
+//! [`controller`] adapts BBR to interactive traffic and low-latency paths.
 
 mod controller;
 
