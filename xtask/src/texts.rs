@@ -61,7 +61,10 @@ pub fn sample(tree: &Tree, seed: u64) -> Vec<Text<'_>> {
 /// Returns all prose in a file, excluding code blocks.
 pub fn extract(file: &File) -> Vec<Text<'_>> {
     if file.path.starts_with(HELP_DIR) {
-        let texts = paragraphs(file, Kind::Help, |line| (!line.ends_with(':')).then_some(line));
+        let texts = paragraphs(file, Kind::Help, |line| {
+            let is_heading = line.ends_with(':') && !line.contains('[');
+            (!is_heading).then_some(line)
+        });
         let is_syntax =
             |text: &Text| ["Usage:", "homing "].iter().any(|s| text.content.starts_with(s));
         texts.into_iter().filter(|text| !is_syntax(text)).collect()

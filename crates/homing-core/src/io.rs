@@ -533,3 +533,11 @@ pub type Parcel = Envelope;
 /// The former name of [`StoredReceipt`], which `homing-node` exposes.
 #[deprecated(note = "use `StoredReceipt`")]
 pub type Seen = StoredReceipt;
+
+/// The former name of [`PortEvent`], which `homing-node` exposes.
+#[deprecated(note = "use `PortEvent`")]
+pub type PortNews = PortEvent;
+
+/// The former name of [`LogEvent`], which `homing-node` exposes.
+#[deprecated(note = "use `LogEvent`")]
+pub type LogNews = LogEvent;

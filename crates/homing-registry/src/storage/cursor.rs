@@ -1,7 +1,7 @@
 //! Pagination cursors: a position and a fingerprint of the list.
 //!
 //! ```text
-//! list u8 ('e' entities, 'v' versions) | place u64 | mark u32 = SHA-256 of the list's filter, truncated
+//! list u8 ('e' entities, 'v' versions) | position u64 | mark u32 = SHA-256 of the list's filter, truncated
 //! ```
 //! Positions are never reused, so concurrent inserts cause no duplicates or gaps. The fingerprint
 //! is not secret; a forged cursor only changes the starting position.

@@ -1,7 +1,7 @@
 //! Matches a query against the index, from the newest entity to the oldest.
 //!
 //! ```text
-//! shortest list ─► each place: status? ─► in every other list? ─► score ─► the best `limit` from `offset` on
+//! shortest list ─► each position: status? ─► in every other list? ─► score ─► the best `limit` from `offset` on
 //! ```
 //! Up to [`SCORED_MAX`] matches are scored, so an old entity with a matching name outranks newer
 //! ones that only mention the word. Ties are ordered by node ID.
@@ -69,7 +69,7 @@ impl Index {
         let hits = best.into_iter().map(|(_, at)| {
             let marks = wanted.marks(at);
             let score = ranking.score_read(marks.iter().copied(), &self.read(at, now));
-            (self.slots[at as usize].position.seq, score, marks)
+            (self.slots[at as usize].entity.seq, score, marks)
         });
         QueryResult { hits: hits.collect(), total, ranking }
     }
@@ -84,8 +84,8 @@ impl Index {
             };
             fits(slot, filter.status, now) && facets.iter().all(there)
         };
-        let first = self.slots.partition_point(|slot| slot.position.seq <= after) as u32;
-        let seq = |at: u32| self.slots[at as usize].position.seq;
+        let first = self.slots.partition_point(|slot| slot.entity.seq <= after) as u32;
+        let seq = |at: u32| self.slots[at as usize].entity.seq;
         match facets.iter().min_by_key(|list| list.len()) {
             None => (first..self.slots.len() as u32)
                 .filter(|at| fits(*at))
@@ -186,7 +186,7 @@ impl Index {
 
     /// Selects ranks `first..end`.
     fn best(&self, mut matched: Vec<(f64, u32)>, first: usize, end: usize) -> Vec<(f64, u32)> {
-        let tie = |at: u32| self.slots[at as usize].position.tie;
+        let tie = |at: u32| self.slots[at as usize].entity.tie;
         let order = |a: &(f64, u32), b: &(f64, u32)| {
             b.0.total_cmp(&a.0).then_with(|| tie(a.1).cmp(&tie(b.1))).then(a.1.cmp(&b.1))
         };
@@ -208,15 +208,15 @@ impl Slot {
     fn read(&self, now: Now) -> ScoreInputs {
         ScoreInputs {
             length: self.length,
-            issued: self.position.issued,
-            heartbeat: self.position.heartbeat,
-            live: !self.position.withdrawn && self.position.expires > now.wall,
+            issued: self.entity.issued,
+            heartbeat: self.entity.heartbeat,
+            live: !self.entity.withdrawn && self.entity.expires > now.wall,
         }
     }
 }
 
 fn fits(slot: &Slot, status: Option<Status>, now: Now) -> bool {
-    let position = &slot.position;
+    let position = &slot.entity;
     let oldest = now.wall.0.saturating_sub(HEARTBEAT_LIFE_MS);
     let heard = position.heartbeat.is_none_or(|at| at.0 >= oldest);
     let fits = match status {

@@ -1,7 +1,7 @@
 //! Posting lists: for each term, the entities that contain it, in slot order.
 //!
 //! ```text
-//! posting u32 = place (21 bits) | times (3) | fields (8)         lists are sorted by place
+//! posting u32 = position (21 bits) | times (3) | fields (8)   lists are sorted by position
 //! term u64 ─► posting itself, if it is the only one              most terms occur in one entity
 //!        └──► number of a list
 //! ```
@@ -17,8 +17,8 @@ use super::super::terms::Mark;
 use super::super::words::field;
 
 /// Width of a slot number.
-pub(super) const PLACE_BITS: u32 = 21;
-const SHIFT: u32 = 32 - PLACE_BITS;
+pub(super) const POSITION_BITS: u32 = 21;
+const SHIFT: u32 = 32 - POSITION_BITS;
 /// Flags a value as an inline posting rather than a list number.
 const ALONE: u64 = 1 << 63;
 
@@ -211,8 +211,8 @@ mod tests {
     }
 
     #[test]
-    fn a_posting_holds_the_last_place_and_every_field() {
-        let last = (1 << PLACE_BITS) - 1;
+    fn a_posting_holds_the_last_position_and_every_field() {
+        let last = (1 << POSITION_BITS) - 1;
         let held = posting(last, Mark { fields: 0xff, times: 5 });
         assert_eq!((position(held), mark(held)), (last, Mark { fields: 0xff, times: 5 }));
         assert_eq!(mark(posting(0, Mark { fields: 1, times: 200 })).times, 7);

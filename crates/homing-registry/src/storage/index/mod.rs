@@ -12,11 +12,11 @@ use std::collections::BTreeSet;
 
 use homing_base::{NodeId, Wall};
 
-use self::lists::{Lists, PLACE_BITS, PLAIN};
+use self::lists::{Lists, PLAIN, POSITION_BITS};
 use super::terms::{Term, Terms};
 use crate::limits::ENTITIES_MAX;
 
-const _: () = assert!(ENTITIES_MAX < 1 << PLACE_BITS);
+const _: () = assert!(ENTITIES_MAX < 1 << POSITION_BITS);
 
 /// Minimum deleted slots before compaction.
 const GONE_MIN: usize = 1_024;
@@ -56,7 +56,7 @@ pub(crate) enum Change {
 /// An entity's entry in the index.
 #[derive(Clone, Copy)]
 struct Slot {
-    position: IndexedEntity,
+    entity: IndexedEntity,
     /// The word count of its listing.
     length: u16,
     gone: bool,
@@ -95,7 +95,7 @@ impl Index {
                 Change::Terms { seq, old, new } if old.0.is_empty() => {
                     self.gather(seq, &new, &mut gathered);
                 }
-                Change::Row(position) if self.slots.len() < 1 << PLACE_BITS => self.row(position),
+                Change::Row(entity) if self.slots.len() < 1 << POSITION_BITS => self.row(entity),
                 other => {
                     self.flush(&mut gathered);
                     self.apply(other);
@@ -139,7 +139,7 @@ impl Index {
 
     pub(crate) fn apply(&mut self, change: Change) {
         match change {
-            Change::Row(position) => self.row(position),
+            Change::Row(entity) => self.row(entity),
             Change::Terms { seq, old, new } => {
                 let Some(at) = self.at(seq) else { return };
                 self.forget(at, &old);
@@ -147,7 +147,7 @@ impl Index {
             }
             Change::Heartbeat { seq, at } => {
                 if let Some(slot) = self.at(seq) {
-                    self.slots[slot].position.heartbeat = Some(at);
+                    self.slots[slot].entity.heartbeat = Some(at);
                 }
             }
             Change::Gone { seq } => {
@@ -160,21 +160,21 @@ impl Index {
         }
     }
 
-    fn row(&mut self, position: IndexedEntity) {
-        if let Some(at) = self.at(position.seq) {
-            self.slots[at].position = position;
+    fn row(&mut self, entity: IndexedEntity) {
+        if let Some(at) = self.at(entity.seq) {
+            self.slots[at].entity = entity;
             return;
         }
-        if self.slots.len() >= 1 << PLACE_BITS {
+        if self.slots.len() >= 1 << POSITION_BITS {
             self.renumber();
         }
-        self.slots.push(Slot { position, length: 0, gone: false });
+        self.slots.push(Slot { entity, length: 0, gone: false });
     }
 
     fn at(&self, seq: i64) -> Option<usize> {
         match self.slots.last() {
-            Some(last) if last.position.seq == seq => Some(self.slots.len() - 1),
-            _ => self.slots.binary_search_by_key(&seq, |slot| slot.position.seq).ok(),
+            Some(last) if last.entity.seq == seq => Some(self.slots.len() - 1),
+            _ => self.slots.binary_search_by_key(&seq, |slot| slot.entity.seq).ok(),
         }
     }
 
@@ -205,7 +205,7 @@ impl Index {
     pub(crate) fn difference(&self, other: &Self) -> Option<String> {
         let there = |index: &Self| {
             let slots = index.slots.iter().filter(|slot| !slot.gone);
-            slots.map(|slot| (slot.position, slot.length)).collect::<Vec<_>>()
+            slots.map(|slot| (slot.entity, slot.length)).collect::<Vec<_>>()
         };
         if there(self) != there(other) {
             return Some("entities".into());
@@ -214,7 +214,7 @@ impl Index {
             let list = index.lists.find(index.lists.word(word));
             let at = |p: &lists::Posting| &index.slots[lists::position(*p) as usize];
             let there = list.iter().filter(|p| !at(p).gone);
-            there.map(|p| (at(p).position.seq, lists::mark(*p))).collect::<Vec<_>>()
+            there.map(|p| (at(p).entity.seq, lists::mark(*p))).collect::<Vec<_>>()
         };
         let mut words = self.words.iter().chain(&other.words);
         words

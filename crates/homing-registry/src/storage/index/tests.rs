@@ -20,27 +20,27 @@ fn now() -> Now {
 
 #[derive(Clone, Debug, PartialEq)]
 struct Model {
-    position: IndexedEntity,
+    entity: IndexedEntity,
     words: Vec<&'static str>,
 }
 
 impl Model {
     fn terms(&self) -> Terms {
         let tags: Vec<String> = self.words.iter().map(|w| (*w).to_owned()).collect();
-        match self.position.withdrawn {
+        match self.entity.withdrawn {
             true => Terms::default(),
             false => Terms::of(&Listing { tags, ..Listing::default() }, None),
         }
     }
 
     fn fits(&self, words: &[&str], status: Option<Status>) -> bool {
-        let live = !self.position.withdrawn && self.position.expires > now().wall;
+        let live = !self.entity.withdrawn && self.entity.expires > now().wall;
         let fits = match status {
-            Some(Status::Withdrawn) => self.position.withdrawn,
-            Some(Status::Expired) => !live && !self.position.withdrawn,
+            Some(Status::Withdrawn) => self.entity.withdrawn,
+            Some(Status::Expired) => !live && !self.entity.withdrawn,
             _ => live,
         };
-        let there = |word: &&str| self.words.contains(word) && !self.position.withdrawn;
+        let there = |word: &&str| self.words.contains(word) && !self.entity.withdrawn;
         fits && words.iter().all(there)
     }
 }
@@ -73,7 +73,7 @@ impl World {
 
     fn put(&mut self, seq: i64) {
         let expires = Wall(if self.below(6) == 0 { 900_000 } else { 2_000_000 });
-        let position = IndexedEntity {
+        let entity = IndexedEntity {
             seq,
             tie: u64::from(self.below(50)),
             issued: Wall(u64::from(self.below(900_000))),
@@ -81,9 +81,9 @@ impl World {
             heartbeat: None,
             withdrawn: self.below(8) == 0,
         };
-        let new = Model { position, words: self.words() };
+        let new = Model { entity, words: self.words() };
         let old = self.model.insert(seq, new.clone()).map(|old| old.terms()).unwrap_or_default();
-        self.changes.push(Change::Row(position));
+        self.changes.push(Change::Row(entity));
         if old != new.terms() {
             self.changes.push(Change::Terms { seq, old, new: new.terms() });
         }
@@ -182,7 +182,7 @@ fn it_finds_what_a_plain_list_finds_whatever_was_changed() {
     world.take_over();
     let mut rebuilt = Index::default();
     for (seq, model) in &world.model {
-        rebuilt.apply(Change::Row(model.position));
+        rebuilt.apply(Change::Row(model.entity));
         rebuilt.apply(Change::Terms { seq: *seq, old: Terms::default(), new: model.terms() });
     }
     assert_eq!(world.index.difference(&rebuilt), None);

@@ -181,7 +181,7 @@ fn load(connection: &Connection, closed: &AtomicBool) -> Outcome<Index> {
             return Err(damaged("the registry was closed"));
         }
         let read = || -> rusqlite::Result<_> {
-            let position = IndexedEntity {
+            let entity = IndexedEntity {
                 seq: row.get(0)?,
                 tie: IndexedEntity::tie(&NodeId(row.get(1)?)),
                 issued: rows::wall(row.get(2)?),
@@ -189,11 +189,11 @@ fn load(connection: &Connection, closed: &AtomicBool) -> Outcome<Index> {
                 heartbeat: row.get::<_, Option<i64>>(4)?.map(rows::wall),
                 withdrawn: row.get(5)?,
             };
-            Ok((position, Terms(row.get(6)?)))
+            Ok((entity, Terms(row.get(6)?)))
         };
-        let (position, new) = read().map_err(|e| failed(&e))?;
-        let (seq, old) = (position.seq, Terms::default());
-        changes.extend([Change::Row(position), Change::Terms { seq, old, new }]);
+        let (entity, new) = read().map_err(|e| failed(&e))?;
+        let (seq, old) = (entity.seq, Terms::default());
+        changes.extend([Change::Row(entity), Change::Terms { seq, old, new }]);
         if changes.len() >= 2 * LOAD_MAX {
             index.apply_all(changes.drain(..));
         }
