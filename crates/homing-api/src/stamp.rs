@@ -45,7 +45,7 @@ impl<'de> serde::Deserialize<'de> for Stamp {
 
 /// The error for an invalid timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a time is written 2026-11-21T03:00:00.000Z (RFC 3339, UTC)")]
+#[error("expected a time such as 2026-11-21T03:00:00.000Z (RFC 3339, UTC)")]
 pub struct StampError;
 
 #[cfg(test)]

@@ -58,7 +58,7 @@ impl MeshStream for TokioIo<Upgraded> {
 pub(crate) async fn carry(mut near: impl MeshStream, mut far: impl MeshStream) {
     let size = CHUNK_BYTES_MAX;
     if let Err(error) = copy_bidirectional_with_sizes(&mut near, &mut far, size, size).await {
-        tracing::debug!(%error, "a tunnel broke");
+        tracing::debug!(%error, "a tunnel failed");
         near.abort();
         far.abort();
     }

@@ -467,7 +467,7 @@ impl Resources {
         if let Some(port) = port.filter(|port| Some(*port) != self.contents.last_port)
             && let Err(error) = self.store.remember_port(port).await
         {
-            warn!(%error, "the UDP port could not be remembered");
+            warn!(%error, "the UDP port could not be saved");
         }
     }
 

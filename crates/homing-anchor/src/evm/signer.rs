@@ -89,5 +89,5 @@ fn decrypt(path: &Path, keystore: &Secret, passphrase: &Secret) -> Result<Signin
     let path = copy.as_ref().map_or(path, |copy| copy.path());
     let bytes = eth_keystore::decrypt_key(path, passphrase.text())
         .map_err(|error| error.to_string().replace("Mac Mismatch", "wrong passphrase"))?;
-    SigningKey::from_slice(&Zeroizing::new(bytes)).map_err(|_| "it holds no secp256k1 key".into())
+    SigningKey::from_slice(&Zeroizing::new(bytes)).map_err(|_| "invalid secp256k1 key".into())
 }

@@ -63,7 +63,7 @@ pub fn authorities_from_pem(pem: &[u8]) -> Result<Vec<Vec<u8>>, EvidenceError> {
     match certificates {
         Ok(certificates) if !certificates.is_empty() => Ok(certificates),
         Ok(_) => Err(EvidenceError::Format("no certificate in the PEM file".into())),
-        Err(error) => Err(EvidenceError::Format(format!("the PEM file: {error}"))),
+        Err(error) => Err(EvidenceError::Format(format!("cannot parse the PEM file: {error}"))),
     }
 }
 

@@ -152,7 +152,7 @@ impl Agent {
                 }
                 Err(failure) => Err(failure),
             },
-            _ => Err(Failure::Invalid("this command names no peer".into())),
+            _ => Err(Failure::Invalid("this command does not specify a peer".into())),
         };
         self.reply(request, outcome);
     }

@@ -211,7 +211,7 @@ impl Agent {
             match self.read_record(now, bytes) {
                 Ok(None) => found |= !self.resolver.requires_newer(&key),
                 Ok(Some(record)) if !key.is_about(&record) => {
-                    debug!(link = id.0, "an answer that does not match the lookup");
+                    debug!(link = id.0, "ignoring an answer that does not match the lookup");
                 }
                 Ok(Some(record)) if record.node_id() == self.me => {
                     found = true;

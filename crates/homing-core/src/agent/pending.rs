@@ -337,7 +337,7 @@ impl Agent {
         let record = match self.known.record(peer) {
             None => "no record of the peer is known",
             Some(r) if r.relays.is_empty() && r.direct.is_empty() => {
-                "the peer's record names neither relay nor address"
+                "the peer's record has no relay or address"
             }
             Some(r) if r.is_withdrawn() => "the peer's record is withdrawn",
             Some(_) => "the peer's last record has expired",
@@ -349,7 +349,7 @@ impl Agent {
         };
         let asked = match neighbours {
             0 => "no other peer is connected to ask".to_owned(),
-            n => format!("{n} connected peers know nothing newer"),
+            n => format!("{n} connected peers have no newer record"),
         };
         format!("{record}, no last address works, {relay}, {asked}")
     }

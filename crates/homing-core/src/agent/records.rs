@@ -273,7 +273,7 @@ impl Agent {
         match self.own.on_seen(now, seen, &self.settings) {
             OwnRecordOutcome::Known | OwnRecordOutcome::Old => {}
             OwnRecordOutcome::Outbid => {
-                info!(seq = seen.sequence.0, "an older run's sequence is higher: outbidding it");
+                info!(seq = seen.sequence.0, "superseding an older run's higher sequence");
                 self.publish_if_due(now);
             }
             OwnRecordOutcome::Superseded => {

@@ -48,7 +48,7 @@ impl Checkpoint {
     /// [`CheckpointError::Shape`].
     pub fn parse(text: &str) -> Result<Self, CheckpointError> {
         let shape = CheckpointError::Shape;
-        let mut lines = text.strip_suffix('\n').ok_or(shape("no final newline"))?.split('\n');
+        let mut lines = text.strip_suffix('\n').ok_or(shape("missing final newline"))?.split('\n');
         let origin = lines.next().filter(|line| !line.is_empty()).ok_or(shape("no origin"))?;
         let size =
             lines.next().and_then(decimal).ok_or(shape("the size is not a decimal number"))?;
@@ -56,7 +56,7 @@ impl Checkpoint {
         let root = root.ok_or(shape("the root is not 32 bytes in base64"))?;
         let extensions: Vec<String> = lines.map(str::to_owned).collect();
         if extensions.iter().any(String::is_empty) {
-            return Err(shape("an empty extension line"));
+            return Err(shape("an extension line is empty"));
         }
         Ok(Self { origin: origin.into(), size, root, extensions })
     }

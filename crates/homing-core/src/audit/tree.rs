@@ -148,7 +148,7 @@ impl HashSource for &[Hash] {
 
 /// The requested leaf or subtree is outside the tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the tree is not that large")]
+#[error("the index or size is outside the tree")]
 pub struct OutOfRange;
 
 /// Returns the root of the leaves `start..end`, where `start` is a multiple of the smallest power

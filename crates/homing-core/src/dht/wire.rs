@@ -230,13 +230,13 @@ fn decode_contact(d: &mut Decoder<'_>) -> Result<Contact<Reach>, DecodeError> {
         [] => None,
         bytes => {
             let addr = socket_addr_from_bytes(bytes);
-            Some(addr.ok_or_else(|| DecodeError::message("an address has 6 or 18 bytes"))?)
+            Some(addr.ok_or_else(|| DecodeError::message("an address must have 6 or 18 bytes"))?)
         }
     };
     let relay = match fields {
         3 => None,
         4 => Some(Arc::new(d.decode::<RelayRef>()?)),
-        _ => return Err(DecodeError::message("a contact has 3 or 4 fields")),
+        _ => return Err(DecodeError::message("a contact must have 3 or 4 fields")),
     };
     if relay.as_ref().is_some_and(|r| !r.is_well_formed()) {
         return Err(DecodeError::message("invalid relay URL"));

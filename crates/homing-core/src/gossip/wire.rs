@@ -128,7 +128,7 @@ fn decode_carried(d: &mut Decoder<'_>) -> Result<Vec<RecordInTransit<Arc<[u8]>>>
             let (hops, bytes) = (d.u8()?, d.bytes()?);
             match bytes.len() {
                 1..=RECORD_BYTES_MAX => Ok(RecordInTransit { hops, wire: bytes.into() }),
-                _ => Err(DecodeError::message("a record has 1 to 1000 bytes")),
+                _ => Err(DecodeError::message("a record must have 1 to 1000 bytes")),
             }
         })
         .collect()
@@ -181,7 +181,7 @@ fn decode_range(d: &mut Decoder<'_>, items_left: &mut usize) -> Result<Range, De
             *items_left -= items.len();
             RangeBody::List(items)
         }
-        _ => return Err(DecodeError::message("a range has 3 or 4 fields")),
+        _ => return Err(DecodeError::message("a range must have 3 or 4 fields")),
     };
     Ok(Range { from, to, body })
 }

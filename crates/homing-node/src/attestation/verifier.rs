@@ -192,7 +192,7 @@ impl Verifier {
         let (appraisal, bundle) = blocking(move || {
             let remembered =
                 statement.vendor_evidence().try_for_each(|(p, e)| cache.remember(p, &e));
-            remembered.unwrap_or_else(|error| warn!(%error, "cannot note the collateral to fetch"));
+            remembered.unwrap_or_else(|error| warn!(%error, "cannot save the collateral list"));
             let load = || cache.load().inspect_err(|error| warn!(%error, "cannot read collateral"));
             let collateral = from_vendor.then(load).and_then(Result::ok).unwrap_or_default();
             let appraisal = statement.appraise(now, &Roots::vendors(), &collateral);

@@ -537,7 +537,7 @@ fn classify(error: &DecodeError) -> FetchError {
             FetchError::Interrupted(format!("the stream ended before byte {}", chunk.to_bytes()))
         }
         other => {
-            debug!(%other, "an encoding ended early");
+            debug!(%other, "the encoded content ended early");
             FetchError::Interrupted("the stream ended early".into())
         }
     }

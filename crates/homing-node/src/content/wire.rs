@@ -106,7 +106,7 @@ pub(super) async fn read_frame(
     };
     let length = u32::from_be_bytes(length) as usize;
     if length > FRAME_BYTES_MAX {
-        return Err(std::io::Error::other(format!("a message of {length} bytes")));
+        return Err(std::io::Error::other(format!("the message is too large ({length} bytes)")));
     }
     let mut bytes = vec![0; length];
     from.read_exact(&mut bytes).await?;

@@ -205,7 +205,7 @@ fn look(
     if scope == DnsScope::Trusted && view.trust.state != TrustState::Mutual && !is_member {
         return Err(Reply::nothing(zone).why(
             PROHIBITED,
-            "that agent is not trusted here: homing handshake, or dns.scope = \"all\"",
+            "that agent is not trusted; run homing handshake or set dns.scope = \"all\"",
         ));
     }
     let expires = view.record.as_ref().map(|record| record.expires);

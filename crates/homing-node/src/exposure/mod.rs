@@ -266,7 +266,7 @@ impl Exposures {
         for entry in &entries {
             let running = RunningService::start(&self.agent, &self.streams, entry);
             if let Err(error) = &running {
-                warn!(service = %entry.name, %error, "a service is not exposed");
+                warn!(service = %entry.name, %error, "cannot expose a service");
                 failed.push(format!("{}: {error}", entry.name));
             }
             if let Some(exposure) = self.table().get_mut(&entry.name) {

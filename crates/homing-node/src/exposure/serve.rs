@@ -204,7 +204,7 @@ async fn serve_bytes(
         }
     };
     if let Err(error) = carried {
-        debug!(peer = %context.peer.fmt_short(), %error, "a stream to a service broke");
+        debug!(peer = %context.peer.fmt_short(), %error, "a stream to a service failed");
     }
 }
 

@@ -79,7 +79,7 @@ impl InboxDir {
             File::open(&self.0)?.sync_all()?;
             return Ok(path);
         }
-        Err(io::Error::other("there are too many files of this name"))
+        Err(io::Error::other("there are too many files with this name"))
     }
 
     /// Checks that the rest of a file of `size` bytes fits on the disk.

@@ -75,7 +75,7 @@ pub fn environment_token() -> Result<Option<Token>, ApiError> {
     let path = crate::systemd::credential("join");
     match path.map(|path| read_secret(&path)).transpose()? {
         Some(text) if !text.trim().is_empty() => {
-            parse_token(&text).map(Some).map_err(|e| from("the credential join", e))
+            parse_token(&text).map(Some).map_err(|e| from("the `join` credential", e))
         }
         _ => Ok(None),
     }

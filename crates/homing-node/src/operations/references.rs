@@ -421,7 +421,7 @@ impl Node {
                         tracing::warn!(%reference, %error, "invalid entry in references.keep");
                     }
                     Err(error) => {
-                        tracing::debug!(%reference, %error, "not kept yet");
+                        tracing::debug!(%reference, %error, "cannot keep the reference yet");
                         left.push(reference);
                     }
                 }

@@ -91,7 +91,7 @@ pub enum RelayError {
         reason: String,
     },
     /// The certificate or its key cannot be used.
-    #[error("the certificate {}: {reason}", path.display())]
+    #[error("cannot use the certificate {}: {reason}", path.display())]
     Certificate {
         /// The offending file.
         path: PathBuf,

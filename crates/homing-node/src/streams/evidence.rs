@@ -29,7 +29,7 @@ fn enforce(now: Now, agent: &Agent, entry: &Entry) {
     let Entry { peer, endpoint, service, incoming, .. } = entry;
     if let Some(reason) = agent.stream_objection(now, (*peer, *endpoint), service, *incoming) {
         // This is not a final refusal: a session resumes if the peer has moved and passes there.
-        let why = ApiError::new(Code::StreamBroken, "the peer's attestation no longer holds")
+        let why = ApiError::new(Code::StreamBroken, "the peer's attestation is no longer valid")
             .why(reason)
             .hint("connect again, which repeats the check");
         entry.reset(ResetCause::Unattested, why);

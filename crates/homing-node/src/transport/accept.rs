@@ -89,7 +89,7 @@ async fn may_enter(shared: &Shared, door: Door, incoming: &Incoming) -> bool {
     let endpoint = InstanceId(*endpoint_id.as_bytes());
     let admitted = shared.admission.wait_for(endpoint, limits::ADMIT_GRACE).await;
     if !admitted {
-        tracing::debug!("the main door refused a relayed stranger");
+        tracing::debug!("the main door refused an unknown relayed peer");
     }
     admitted
 }

@@ -243,7 +243,7 @@ async fn serve(
     let bad = |reason: &str| ("400 Bad Request", reason.to_owned());
     let head = tokio::time::timeout(limits::PROXY_TIMEOUT, head(client));
     let head = head.await.ok().flatten().ok_or_else(|| bad("no request"))?;
-    let (host, port) = asked(&head, expected).ok_or_else(|| bad("not from iroh"))?;
+    let (host, port) = asked(&head, expected).ok_or_else(|| bad("the request is not from iroh"))?;
     if !book.knows(&host, port) {
         return Err(("403 Forbidden", format!("{host}:{port} is not a known relay")));
     }

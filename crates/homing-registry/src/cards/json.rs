@@ -30,7 +30,7 @@ struct Strict<'c> {
 impl<'c> Strict<'c> {
     fn deeper<E: Error>(self) -> Result<Strict<'c>, E> {
         if self.depth >= CARD_DEPTH_MAX {
-            return Err(E::custom(format!("nested deeper than {CARD_DEPTH_MAX}")));
+            return Err(E::custom(format!("nested deeper than {CARD_DEPTH_MAX} levels")));
         }
         Ok(Strict { depth: self.depth + 1, left: self.left })
     }

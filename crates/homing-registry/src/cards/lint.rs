@@ -297,7 +297,7 @@ impl Lint {
         }
         let pricing = params.get("pricing").map_or(0, |p| p.to_string().len());
         if pricing > PRICING_BYTES_MAX {
-            let message = format!("{pricing} bytes, at most {PRICING_BYTES_MAX} are kept");
+            let message = format!("too large ({pricing} bytes); the limit is {PRICING_BYTES_MAX}");
             self.error(&format!("{at}/pricing"), &message);
         }
     }

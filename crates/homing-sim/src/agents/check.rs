@@ -246,13 +246,13 @@ impl World {
             Message::Dht(_) => {
                 self.checks.dht_messages += 1;
                 if self.options.dht.is_none() {
-                    self.found(run, "a DHT message while the DHT is off".into());
+                    self.found(run, "a DHT message was sent while the DHT is off".into());
                 }
             }
             Message::Gossip(_) => {
                 self.checks.gossip_messages += 1;
                 if self.options.gossip.is_none() {
-                    self.found(run, "a gossip message although gossip is off".into());
+                    self.found(run, "a gossip message was sent although gossip is off".into());
                 }
             }
             Message::Candidates(_) => {

@@ -278,9 +278,9 @@ fn blank(key: &IdentityKey, sequence: Seq, wall: Wall) -> AgentRecord {
 }
 
 fn unsigned(error: &homing_base::RecordError) -> ApiError {
-    ApiError::new(Code::Usage, "cannot sign this record")
-        .why(error.to_string())
-        .hint(format!("a record has at most {RECORD_BYTES_MAX} bytes, 20 tags and 16 services"))
+    ApiError::new(Code::Usage, "cannot sign this record").why(error.to_string()).hint(format!(
+        "a record can have at most {RECORD_BYTES_MAX} bytes, 20 tags and 16 services"
+    ))
 }
 
 impl RecordView {

@@ -33,7 +33,7 @@ impl Agent {
         dht.bootstrap.unsuitable_since = None;
         dht.serving = fits;
         dht.machine.set_server(fits);
-        debug!(serving = fits, "role in the DHT");
+        debug!(serving = fits, "role in the DHT changed");
         self.audit_role(now, "dht_server", fits);
         let greeted = self.links.iter().filter(|l| l.last_sent.record.is_some());
         let greeted: Vec<LinkId> = greeted.map(|l| l.id).collect();

@@ -132,7 +132,7 @@ pub(super) async fn open() -> Option<Vec<Arc<UdpSocket>>> {
         match UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).await {
             Ok(socket) => sockets.push(Arc::new(socket)),
             Err(error) => {
-                tracing::debug!(%error, sockets = sockets.len(), "no more sockets");
+                tracing::debug!(%error, sockets = sockets.len(), "cannot open more sockets");
                 break;
             }
         }
