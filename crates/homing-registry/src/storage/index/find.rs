@@ -216,17 +216,17 @@ impl Slot {
 }
 
 fn fits(slot: &Slot, status: Option<Status>, now: Now) -> bool {
-    let position = &slot.entity;
+    let entity = &slot.entity;
     let oldest = now.wall.0.saturating_sub(HEARTBEAT_LIFE_MS);
-    let heard = position.heartbeat.is_none_or(|at| at.0 >= oldest);
+    let heard = entity.heartbeat.is_none_or(|at| at.0 >= oldest);
     let fits = match status {
-        Some(Status::Withdrawn) => return position.withdrawn && !slot.gone,
-        Some(Status::Expired) => position.expires <= now.wall,
-        Some(Status::Active) => position.expires > now.wall && heard,
-        Some(Status::Inactive) => position.expires > now.wall && !heard,
-        None => position.expires > now.wall,
+        Some(Status::Withdrawn) => return entity.withdrawn && !slot.gone,
+        Some(Status::Expired) => entity.expires <= now.wall,
+        Some(Status::Active) => entity.expires > now.wall && heard,
+        Some(Status::Inactive) => entity.expires > now.wall && !heard,
+        None => entity.expires > now.wall,
     };
-    fits && !position.withdrawn && !slot.gone
+    fits && !entity.withdrawn && !slot.gone
 }
 
 impl Criteria<'_> {
