@@ -38,8 +38,12 @@ pub fn build(root: &Path) -> Result<PathBuf> {
         flags.push(format!("-Clink-arg=-B{}", lld.display()));
         flags.push("-Clink-args=-fuse-ld=lld -Wl,--icf=all".into());
     }
-    let args = ["build", "--locked", "--profile=dist", "--package=homing", "--target", TARGET];
+    let args = ["rustc", "--locked", "--profile=dist", "--package=homing", "--target", TARGET];
     let mut cargo = run::cargo(root, &args);
+    if lld.is_dir() {
+        // The prebuilt standard library brings the unwind tables back during link-time optimisation.
+        cargo = cargo.arg("--").arg("-Clink-arg=-Wl,-T,packaging/static.ld");
+    }
     if !has_prebuilt_std(root, &sysroot) {
         let sources = std_sources(root, &sysroot, &target_dir)?;
         let unwinder = build_unwinder(&sources, &target_dir)?;
