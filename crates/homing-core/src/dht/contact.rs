@@ -45,16 +45,19 @@ pub struct Distance(pub [u8; 32]);
 impl Distance {
     /// Returns the distance between two IDs.
     #[must_use]
+    #[inline]
     pub fn between(a: &NodeId, b: &NodeId) -> Self {
-        let mut d = [0; 32];
-        for ((d, a), b) in d.iter_mut().zip(a.0).zip(b.0) {
-            *d = a ^ b;
+        // Works on whole words, because a build optimised for size does not vectorise a byte loop.
+        let mut distance = a.0;
+        for (word, other) in distance.as_chunks_mut().0.iter_mut().zip(b.0.as_chunks().0) {
+            *word = (u128::from_ne_bytes(*word) ^ u128::from_ne_bytes(*other)).to_ne_bytes();
         }
-        Self(d)
+        Self(distance)
     }
 
     /// Returns the common prefix length, which is the bucket index: 0–255, or 256 for equal IDs.
     #[must_use]
+    #[inline]
     pub fn common_bits(&self) -> usize {
         match self.0.iter().position(|b| *b != 0) {
             Some(byte) => byte * 8 + self.0[byte].leading_zeros() as usize,
@@ -64,6 +67,7 @@ impl Distance {
 
     /// Returns the first 64 bits, which is enough to order IDs in practice.
     #[must_use]
+    #[inline]
     pub fn prefix(&self) -> u64 {
         prefix(&self.0)
     }
@@ -77,14 +81,14 @@ impl Distance {
 
 /// Returns the first 64 bits of an ID.
 #[must_use]
+#[inline]
 pub fn id_prefix(id: &NodeId) -> u64 {
     prefix(&id.0)
 }
 
+#[inline]
 fn prefix(bytes: &[u8; 32]) -> u64 {
-    let mut head = [0; 8];
-    head.copy_from_slice(&bytes[..8]);
-    u64::from_be_bytes(head)
+    u64::from_be_bytes(bytes.as_chunks().0[0])
 }
 
 /// Returns `id` with one bit inverted; bit 0 is the most significant.
