@@ -251,7 +251,7 @@ pub(crate) fn schema(session: &Session, args: &SchemaArgs) -> Outcome {
         all["errors"] = Code::ALL.iter().map(|c| c.catalogue_entry()).collect();
     }
     if wanted(Part::Commands) {
-        all["commands"] = command_facts(&help::command());
+        all["commands"] = command_facts(&help::command(), None);
         all["aliases"] = aliases()
             .into_iter()
             .map(|(alias, command)| json!({"alias": alias, "command": command}))
@@ -283,9 +283,14 @@ fn aliases() -> Vec<(String, String)> {
 }
 
 /// Returns the visible command tree with its arguments.
-fn command_facts(command: &clap::Command) -> Value {
+///
+/// Global options appear at the root. `--identity` is repeated below it, because version 0.1.0
+/// listed it per command.
+fn command_facts(command: &clap::Command, identity: Option<&clap::Arg>) -> Value {
     let visible = command.get_subcommands().filter(|c| !c.is_hide_set());
-    let arguments = command.get_arguments().filter(|a| !a.is_hide_set() && !a.is_global_set());
+    let own = command.get_arguments().find(|a| a.get_long() == Some("identity"));
+    let inherited = identity.filter(|_| own.is_none());
+    let arguments = command.get_arguments().filter(|a| !a.is_hide_set()).chain(inherited);
     let argument = |a: &clap::Arg| {
         json!({
             "name": a.get_long().map_or_else(|| a.get_id().to_string(), |l| format!("--{l}")),
@@ -298,7 +303,7 @@ fn command_facts(command: &clap::Command) -> Value {
         "aliases": command.get_all_aliases().collect::<Vec<_>>(),
         "about": command.get_about().map(ToString::to_string),
         "arguments": arguments.map(argument).collect::<Vec<_>>(),
-        "commands": visible.map(command_facts).collect::<Vec<_>>(),
+        "commands": visible.map(|sub| command_facts(sub, own.or(identity))).collect::<Vec<_>>(),
     })
 }
 
