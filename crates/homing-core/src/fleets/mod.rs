@@ -88,6 +88,8 @@ struct Peer {
     /// Whether it has sent a hello. Older versions do not, and tolerate few unknown messages.
     hello_received: bool,
     hello_sent: bool,
+    /// Whether a hello has been answered on the current link.
+    hello_answered: bool,
     /// The fleets that it follows, with the digests of its ledgers.
     follows: BTreeMap<FleetId, NoticeId>,
     /// Its memberships whose signer may be authorised by a notice that is still on its way.

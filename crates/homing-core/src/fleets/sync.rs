@@ -26,10 +26,11 @@ enum HelloKind {
 }
 
 impl Fleets {
-    /// Registers a peer, or its new link, and sends a hello unless it would be empty.
+    /// Registers a peer, or its new link, and exchanges hellos again, because messages in flight
+    /// on the old link are lost.
     pub fn handle_peer_up(&mut self, node: NodeId, info: PeerInfo) {
         let peer = self.peers.entry(node).or_default();
-        (peer.info, peer.hello_sent) = (info, false);
+        (peer.info, peer.hello_sent, peer.hello_answered) = (info, false, false);
         self.unwatch(node);
         self.send_hello(node, HelloKind::Open);
     }
@@ -99,7 +100,8 @@ impl Fleets {
             own.extend(fleet.directory.member(self.me));
             lost.extend(theirs.filter(|_| kind == HelloKind::Reply && (!followed || self.public)));
         }
-        if fleets.is_empty() && kind != HelloKind::Reply {
+        // A node without fleets only writes to peers that may have a membership to return.
+        if fleets.is_empty() && (kind == HelloKind::Refresh || !peer.hello_received) {
             return;
         }
         peer.hello_sent = true;
@@ -112,7 +114,8 @@ impl Fleets {
 
     pub(super) fn on_hello(&mut self, now: Now, from: NodeId, hello: FleetHello) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
-        let is_first = !std::mem::replace(&mut peer.hello_received, true);
+        peer.hello_received = true;
+        let is_first = !std::mem::replace(&mut peer.hello_answered, true);
         peer.follows = hello.fleets.iter().map(|summary| (summary.fleet, summary.digest)).collect();
         let allowance = if peer.info.seed { CARRIED_MAX } else { FLEETS_MAX };
         for summary in hello.fleets.iter().take(allowance) {

@@ -2,6 +2,7 @@
 
 mod access;
 mod lifecycle;
+mod link_changes;
 mod names;
 
 use homing_base::fleet::{Body, FleetError, FleetId, Invitation, Ledger, Token};
