@@ -9,16 +9,17 @@
 //! avoid TCP's one-second SYN retry. After a suspend, which iroh does not notice, the connection is
 //! replaced ([`network_watch`](super::network_watch)).
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
 use homing_base::RelayRef;
 use iroh::Watcher;
 use iroh::endpoint::RelayStatus;
 use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Sleep, sleep, timeout};
 use tracing::debug;
 
 use super::https::{Http, PING_PATH};
@@ -35,9 +36,9 @@ use super::types::TransportEvent;
 
 /// Failed probes in a row that make a relay *down*.
 const FAILURES_MAX: u32 = 2;
-/// Probes answered while iroh is not connected, before the connection is renewed.
-const PROBES_BEFORE_RECONNECT: u32 = 2;
-/// How long a relay that has denied access may take to answer the next attempt.
+/// How long iroh may stay disconnected from a relay that answers probes.
+const RECONNECT_AFTER: Duration = Duration::from_secs(2);
+/// How long a renewed connection may take to be accepted or denied.
 const VERDICT_TIMEOUT: Duration = Duration::from_secs(10);
 const VERDICT_POLL: Duration = Duration::from_millis(50);
 /// The size limit for a probe response, which normally has a few bytes.
@@ -57,7 +58,7 @@ pub(super) fn spawn(
             http: None,
             kept: Duration::ZERO,
             failures: 0,
-            waiting: 0,
+            reconnect: None,
             denied: false,
             looked: false,
             eager: 0,
@@ -75,7 +76,9 @@ struct RelayMonitor {
     /// An upper bound on the age of `http`.
     kept: Duration,
     failures: u32,
-    waiting: u32,
+    /// The timer for renewing the connection. Checks cannot be counted instead, because every
+    /// failed attempt triggers one.
+    reconnect: Option<Pin<Box<Sleep>>>,
     denied: bool,
     /// Whether the first check is over, so iroh has had time to choose a home relay.
     looked: bool,
@@ -135,6 +138,9 @@ impl RelayMonitor {
 
     /// Runs one check and returns the delay until the next.
     async fn look(&mut self, home_status: HomeStatus) -> Duration {
+        if home_status != HomeStatus::Waiting {
+            self.reconnect = None;
+        }
         if self.denied || matches!(home_status, HomeStatus::Denied(_)) {
             return self.on_denial(home_status).await;
         }
@@ -216,11 +222,16 @@ impl RelayMonitor {
     async fn on_answer(&mut self, home_status: &HomeStatus, down: bool) {
         self.failures = 0;
         if down {
+            self.reconnect = None;
             return self.on_reachable().await;
         }
-        self.waiting = if *home_status == HomeStatus::Waiting { self.waiting + 1 } else { 0 };
-        if self.waiting > PROBES_BEFORE_RECONNECT {
-            self.waiting = 0;
+        if *home_status != HomeStatus::Waiting {
+            return;
+        }
+        let timer = self.reconnect.get_or_insert_with(|| Box::pin(sleep(RECONNECT_AFTER)));
+        if timer.now_or_never().is_some() {
+            // Another renewal before the verdict would hide a denial.
+            self.reconnect = Some(Box::pin(sleep(VERDICT_TIMEOUT)));
             self.renew().await;
         }
     }
