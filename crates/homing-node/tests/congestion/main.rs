@@ -66,8 +66,8 @@ impl Talk {
     }
 
     fn sends(&self) -> Sends {
-        let controller = || self.near.congestion_state(PathId::ZERO).unwrap().into_any();
-        match (controller().is::<Bbr3>(), controller().is::<Cubic>()) {
+        let controller = self.near.congestion_state(PathId::ZERO).unwrap().into_any();
+        match (controller.is::<Bbr3>(), controller.is::<Cubic>()) {
             (true, false) => Sends::Bbr3,
             (false, true) => Sends::Cubic,
             other => panic!("neither: {other:?}"),
