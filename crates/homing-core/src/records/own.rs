@@ -251,7 +251,7 @@ impl OwnRecord {
     }
 }
 
-/// A record that is to be persisted before it is [kept](Own::keep).
+/// A record that is to be persisted before it is [kept](OwnRecord::keep).
 #[derive(Clone, Debug)]
 pub(crate) struct PendingRecord {
     pub record: Record,

@@ -167,7 +167,7 @@ impl Attester {
         blocking(move || attester.collect(subject, &kinds)).await
     }
 
-    /// Collects the requested kinds, and notes where it looked for the missing ones. Blocks.
+    /// Collects the requested evidence with blocking I/O, and records why any is unavailable.
     fn collect(&self, subject: Subject, kinds: &[EvidenceKind]) -> Statement {
         let found = homing_attest::producer::detect();
         let software = match self.file.state().ok().and_then(|state| state.software) {
