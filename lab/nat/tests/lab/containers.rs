@@ -27,7 +27,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
 
 /// Long enough for one attempt.
 const DIRECT_LIMIT: Duration = Duration::from_secs(20);
-/// Long enough for a retry, since port prediction against such a host misses 1.7 % of the time.
+/// Long enough for a retry, since port prediction against such a host misses up to 0.4 % of the time.
 const RETRY_LIMIT: Duration = Duration::from_secs(50);
 
 fn two_hosts(notes: &mut Notes) -> Result<()> {

@@ -140,15 +140,26 @@ pub(super) async fn open() -> Option<Vec<Arc<UdpSocket>>> {
     (sockets.len() >= SOCKETS_MIN).then_some(sockets)
 }
 
-/// Sends one paced probe from each socket. Before the last round, every other socket opens only the
-/// nearest NAT, in case a probe that arrives early blocks its port pair (see [`punch`]).
+/// Returns how far a socket's probe may travel in a round, counted from 1.
+///
+/// A probe that reaches a container host blocks its port pair (see [`punch`]). Once the peer guesses
+/// such a port, Linux gives all its later guesses another source port, and the attempt fails. The
+/// first rounds therefore open only the nearest NAT; the last two are for nested NATs.
+fn hop_limit(round: u32, socket: usize) -> HopLimit {
+    match OPENINGS_MAX - round {
+        0 => HopLimit::Unlimited,
+        1 if socket.is_multiple_of(2) => HopLimit::Unlimited,
+        _ => HopLimit::FirstRouter,
+    }
+}
+
+/// Sends one paced probe from each socket.
 pub(super) async fn fan(sockets: &[Arc<UdpSocket>], probes: &Probes, at: SocketAddrV4, round: u32) {
     let mut tick = ticking(PROBE_TICK);
     for batch in sockets.chunks(BATCH as usize) {
         tick.tick().await;
         for (index, socket) in batch.iter().enumerate() {
-            let limited = index % 2 == 1 && round < OPENINGS_MAX;
-            let limit = if limited { HopLimit::FirstRouter } else { HopLimit::Unlimited };
+            let limit = hop_limit(round, index);
             punch::send(socket, probes.write(Kind::Open), at.into(), limit).await.ok();
         }
     }
@@ -219,4 +230,26 @@ pub(super) fn ticking(period: Duration) -> tokio::time::Interval {
     let mut tick = interval(period);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     tick
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn unlimited_probes(round: u32) -> usize {
+        (0..SOCKETS).filter(|socket| hop_limit(round, *socket) == HopLimit::Unlimited).count()
+    }
+
+    #[test]
+    fn the_peer_has_almost_certainly_guessed_a_port_before_a_probe_can_reach_its_nat() {
+        let first = (1..=OPENINGS_MAX).find(|round| unlimited_probes(*round) > 0).unwrap();
+        let guesses = (UDP_OPEN_AGAIN * (first - 1)).as_secs_f64() * f64::from(PROBES_PER_SECOND);
+        let one_miss = 1.0 - SOCKETS as f64 / f64::from(u16::MAX - PORT_MIN);
+        assert!(one_miss.powf(guesses) < 0.005, "{guesses} guesses are too few");
+    }
+
+    #[test]
+    fn the_last_round_opens_nested_nats_for_every_socket() {
+        assert_eq!(unlimited_probes(OPENINGS_MAX), SOCKETS);
+    }
 }
