@@ -6,7 +6,7 @@ use homing_core::fleets::wire::FleetMessage;
 use homing_core::gossip;
 use homing_core::message::EndpointProof;
 use homing_core::messages::wire as mail;
-use homing_core::ports::wire::{PortMessage, WORD_BYTES_MAX};
+use homing_core::ports::wire::{MESSAGE_BYTES_MAX, PortMessage};
 use homing_core::references::wire as note;
 use homing_core::session::frame::{self, Frames};
 use homing_core::session::limits::{DETACHED_MAX, REPLAY_BYTES_MAX};
@@ -82,7 +82,7 @@ pub fn reference_note(data: &[u8]) {
 pub fn port_word(data: &[u8]) {
     if let Ok(word) = PortMessage::decode(data) {
         let bytes = word.encode();
-        assert!(bytes.len() <= data.len().min(WORD_BYTES_MAX));
+        assert!(bytes.len() <= data.len().min(MESSAGE_BYTES_MAX));
         assert_eq!(PortMessage::decode(&bytes).as_ref(), Ok(&word));
     }
 }

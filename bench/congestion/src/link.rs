@@ -157,14 +157,14 @@ impl LinkDirection {
     }
 }
 
-fn release(to: &UdpSocket, parcels: &Receiver<DelayedPacket>) {
-    while let Ok(parcel) = parcels.recv() {
-        let left = parcel.due.saturating_duration_since(Instant::now());
+fn release(to: &UdpSocket, packets: &Receiver<DelayedPacket>) {
+    while let Ok(packet) = packets.recv() {
+        let left = packet.due.saturating_duration_since(Instant::now());
         if !left.is_zero() {
             thread::sleep(left);
         }
         // Treat a full socket buffer as packet loss.
-        let _ = to.send_to(&parcel.bytes, parcel.to);
+        let _ = to.send_to(&packet.bytes, packet.to);
     }
 }
 

@@ -62,7 +62,7 @@ pub struct EventStream {
 }
 
 /// How long to wait for a response before checking that the daemon is alive.
-const ANSWER_LOOK: Duration = Duration::from_secs(5);
+const LIVENESS_CHECK_DELAY: Duration = Duration::from_secs(5);
 /// The timeout of that check; generous, so that a loaded machine is not mistaken for a hung daemon.
 const ALIVE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -158,7 +158,7 @@ impl Client {
         let mut sender = self.connect_daemon().await?;
         let mut answer = std::pin::pin!(sender.send_request(request));
         let response = loop {
-            match timeout(ANSWER_LOOK, &mut answer).await {
+            match timeout(LIVENESS_CHECK_DELAY, &mut answer).await {
                 Ok(response) => break response.map_err(|e| hung_up(&e))?,
                 // Some operations are slow, so keep waiting as long as the daemon is alive.
                 Err(_) if self.is_alive().await => {}

@@ -40,12 +40,12 @@ pub async fn invite(program: &mut UnixStream) -> io::Result<()> {
 /// # Errors
 /// Fails if the daemon has disconnected or sent something else.
 pub async fn invited(daemon: &mut UnixStream, read: &[u8]) -> io::Result<()> {
-    let said = match read {
+    let received = match read {
         [] => daemon.read_u8().await?,
-        [said] => *said,
+        [received] => *received,
         _ => !BYTE,
     };
-    if said == BYTE { Ok(()) } else { Err(io::ErrorKind::InvalidData.into()) }
+    if received == BYTE { Ok(()) } else { Err(io::ErrorKind::InvalidData.into()) }
 }
 
 /// Sends the socket, leaving the caller's descriptor open.
@@ -106,7 +106,7 @@ pub async fn end(program: &mut UnixStream) -> io::Result<()> {
 
 /// Waits until the other side closes or writes, and returns whether it signalled a clean end.
 pub async fn ended(other: &mut UnixStream) -> bool {
-    other.read_u8().await.is_ok_and(|said| said == BYTE)
+    other.read_u8().await.is_ok_and(|received| received == BYTE)
 }
 
 #[cfg(test)]

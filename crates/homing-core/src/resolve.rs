@@ -81,14 +81,14 @@ impl Resolver {
         now: Mono,
         key: &LookupKey,
         layer: Layer,
-        patience: Duration,
+        timeout: Duration,
         requires_newer: bool,
     ) -> bool {
         if self.flights.len() >= LOOKUPS_MAX {
             return false;
         }
         self.flights.entry(key.clone()).or_insert_with(|| RunningLookup {
-            deadline: now.after(patience),
+            deadline: now.after(timeout),
             layer,
             entered: now,
             exhausted: false,
@@ -114,12 +114,12 @@ impl Resolver {
     }
 
     /// Moves a lookup on to `layer`.
-    pub(crate) fn enter(&mut self, now: Mono, key: &LookupKey, layer: Layer, patience: Duration) {
+    pub(crate) fn enter(&mut self, now: Mono, key: &LookupKey, layer: Layer, timeout: Duration) {
         let Some(flight) = self.flights.get_mut(key) else { return };
         flight.close_layer(now);
         flight.layer = layer;
         flight.entered = now;
-        flight.deadline = now.after(patience);
+        flight.deadline = now.after(timeout);
         flight.open.clear();
     }
 
@@ -208,12 +208,12 @@ impl Resolver {
     pub(crate) fn over(&self, now: Mono, joining: bool) -> Vec<LookupKey> {
         let is_over = |key: &LookupKey, f: &RunningLookup| {
             let first_counts = !matches!(key, LookupKey::Name(_));
-            let all_spoke = match f.layer {
+            let all_answered = match f.layer {
                 Layer::Neighbours => f.open.is_empty() && !(joining && f.asked.is_empty()),
                 _ => f.exhausted && f.open.is_empty(),
             };
             let found = first_counts && f.found_in.is_some();
-            f.known || f.deadline <= now || all_spoke || found
+            f.known || f.deadline <= now || all_answered || found
         };
         let over = self.flights.iter().filter(|(key, f)| is_over(key, f));
         over.map(|(key, _)| key.clone()).collect()

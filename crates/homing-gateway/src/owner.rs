@@ -18,8 +18,8 @@ use homing_api::{ApiError, Code};
 /// Refuses connections from other users.
 #[cfg(target_os = "linux")]
 pub(crate) async fn check(client: SocketAddr, server: SocketAddr) -> Result<(), ApiError> {
-    let looked = tokio::task::spawn_blocking(move || linux::owner(client, server)).await;
-    match looked.ok().flatten() {
+    let result = tokio::task::spawn_blocking(move || linux::owner(client, server)).await;
+    match result.ok().flatten() {
         Some(uid) if uid == 0 || uid == nix::unistd::geteuid().as_raw() => Ok(()),
         Some(uid) => Err(refused().why(format!("the connection comes from user {uid}"))),
         None => Err(refused().why("the connection's owner was not found in /proc/net/tcp")),
@@ -120,12 +120,12 @@ mod tests {
                 key(remote)
             )
         };
-        let look = |table: &str| row(table, &key(local), &key(remote));
-        assert_eq!(look(&line(0, 0)), None);
-        assert_eq!(look(&line(0, 7)), Some(0));
-        assert_eq!(look(&line(1000, 7)), Some(1000));
+        let find = |table: &str| row(table, &key(local), &key(remote));
+        assert_eq!(find(&line(0, 0)), None);
+        assert_eq!(find(&line(0, 7)), Some(0));
+        assert_eq!(find(&line(1000, 7)), Some(1000));
         assert_eq!(row(&line(1000, 7), &key(remote), &key(local)), None, "the server's own end");
-        assert_eq!(look("  sl  local_address rem_address\n\ntorn"), None);
+        assert_eq!(find("  sl  local_address rem_address\n\ntorn"), None);
         assert_ne!(key(local), mapped(local));
     }
 }

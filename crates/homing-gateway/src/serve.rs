@@ -151,10 +151,10 @@ async fn http2(gateway: Gateway, stream: TcpStream) {
 
 /// Sends a refusal, then drains the connection so that a reset does not discard it.
 async fn reject(mut stream: TcpStream, error: &ApiError) {
-    let farewell = async {
+    let linger = async {
         stream.write_all(&problem::raw(error)).await?;
         stream.shutdown().await?;
         tokio::io::copy(&mut stream.take(DRAIN_BYTES_MAX), &mut tokio::io::sink()).await
     };
-    let _ = timeout(DRAIN_MAX, farewell).await;
+    let _ = timeout(DRAIN_MAX, linger).await;
 }

@@ -12,7 +12,7 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::Request;
 use hyper::body::Frame;
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use support::{PATIENCE, World, app, head};
+use support::{WAIT_LIMIT, World, app, head};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -116,7 +116,7 @@ async fn a_reset_is_passed_through_a_tunnel() {
             stays.read_exact(&mut [0; 10]).await.unwrap();
             left.set_zero_linger().unwrap();
             drop(left);
-            let ended = tokio::time::timeout(PATIENCE, stays.read(&mut [0])).await.unwrap();
+            let ended = tokio::time::timeout(WAIT_LIMIT, stays.read(&mut [0])).await.unwrap();
             assert!(ended.is_err(), "SOCKS {by_socks}, near {near_breaks}: {ended:?}");
         }
     }
@@ -199,7 +199,7 @@ async fn events_pass_as_they_come_both_ways_with_trailers() {
     // Each frame must come back before the next is sent, which rules out buffering.
     for text in ["first", "second"] {
         send.send(Frame::data(Bytes::from(text))).await.unwrap();
-        let frame = tokio::time::timeout(PATIENCE, answer.frame()).await.unwrap();
+        let frame = tokio::time::timeout(WAIT_LIMIT, answer.frame()).await.unwrap();
         assert_eq!(frame.unwrap().unwrap().into_data().unwrap(), text);
     }
     drop(send);

@@ -28,7 +28,7 @@ use crate::content::Content;
 use crate::dht_watch::DhtWatch;
 use crate::dialer::Dialer;
 use crate::dns::DnsRole;
-use crate::driver::{Driver, HEARD_MAX};
+use crate::driver::{Driver, GOSSIPED_MAX};
 use crate::events::Events;
 use crate::exposure::Exposures;
 use crate::files::Files;
@@ -323,7 +323,7 @@ impl Resources {
         let (registry, prepared) = self.registry.take().unzip();
         let services = self.services();
         let (down_sender, down) = watch::channel(false);
-        let heard = tokio::sync::broadcast::Sender::new(HEARD_MAX);
+        let gossiped = tokio::sync::broadcast::Sender::new(GOSSIPED_MAX);
         let attester = self.attester(&dialer, &transport, &health);
         let mut driver = Driver {
             agent: self.agent(&transport, relay.as_deref()),
@@ -343,7 +343,7 @@ impl Resources {
             outage: None,
             dht: DhtWatch::default(),
             references: ReferenceWatch::default(),
-            heard: heard.clone(),
+            gossiped: gossiped.clone(),
             store_counts: self.store.counts(),
             store: self.store,
         };
@@ -376,7 +376,7 @@ impl Resources {
             transport,
             streams,
             events,
-            heard,
+            gossiped,
             health,
             message_state,
             anchored,
@@ -395,13 +395,13 @@ impl Resources {
             down,
         };
         let node = Node { shared: Arc::new(shared) };
-        let Shared { agent, dialer, streams, health, events, heard, .. } = &*node.shared;
+        let Shared { agent, dialer, streams, health, events, gossiped, .. } = &*node.shared;
         start_services(&node.shared);
         task::spawn(node.clone().keep_configured());
         let gossip_restored =
             task::spawn(crate::gossip_restore::run(node.home().database(), agent.clone()));
         if let (Some(role), Some(prepared)) = (&node.shared.registry, prepared) {
-            let updates = Updates { heard: heard.subscribe(), events: events.subscribe() };
+            let updates = Updates { gossiped: gossiped.subscribe(), events: events.subscribe() };
             drop(prepared.serve(dialer, streams, health.clone(), updates, role, gossip_restored));
         }
         if let (Some(role), Some(port)) = (node.shared.gateway, port) {

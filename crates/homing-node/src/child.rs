@@ -249,10 +249,10 @@ mod tests {
     async fn children_exit_with_their_parent() {
         let mut child = parent();
         let group = Group::of(&child).unwrap();
-        let mut said = String::new();
+        let mut printed = String::new();
         let mut stdout = child.stdout.take().unwrap();
-        tokio::io::AsyncReadExt::read_to_string(&mut stdout, &mut said).await.unwrap();
-        let grandchild = Pid::from_raw(said.trim().parse().unwrap());
+        tokio::io::AsyncReadExt::read_to_string(&mut stdout, &mut printed).await.unwrap();
+        let grandchild = Pid::from_raw(printed.trim().parse().unwrap());
         assert!(group.wait(&mut child).await.unwrap().success());
         let deadline = std::time::Instant::now() + Duration::from_secs(60);
         while is_running(grandchild) {
@@ -275,10 +275,10 @@ mod tests {
             command.args(["-c", script]).process_group(0).kill_on_drop(true);
             let mut child = command.stdout(std::process::Stdio::piped()).spawn().unwrap();
             let mut output = Output::of(&mut child).unwrap();
-            let mut said = String::new();
-            let read = tokio::io::AsyncReadExt::read_to_string(&mut output, &mut said).await;
+            let mut printed = String::new();
+            let read = tokio::io::AsyncReadExt::read_to_string(&mut output, &mut printed).await;
             match expected {
-                Ok(all) => assert_eq!((read.map_err(|e| e.to_string()), &*said), (Ok(4), all)),
+                Ok(all) => assert_eq!((read.map_err(|e| e.to_string()), &*printed), (Ok(4), all)),
                 Err(why) => {
                     let error = read.unwrap_err().to_string();
                     assert!(error.contains(why), "{script}: {error}");

@@ -12,13 +12,13 @@ use homing_core::io::ReferenceCommand;
 use crate::handle::AgentHandle;
 
 /// The sampling interval, shortened if the configured hold time is short.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
+const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Runs the mode selection until shutdown, if it is enabled.
-pub(crate) async fn run(agent: AgentHandle, patience: Duration) {
-    let mut advisor = Advisor::new(patience);
+pub(crate) async fn run(agent: AgentHandle, hold_time: Duration) {
+    let mut advisor = Advisor::new(hold_time);
     loop {
-        tokio::time::sleep(LOOK_EVERY.min(patience / 2)).await;
+        tokio::time::sleep(CHECK_INTERVAL.min(hold_time / 2)).await;
         look_at_churn(&agent, &mut advisor).await;
     }
 }

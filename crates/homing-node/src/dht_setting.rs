@@ -20,13 +20,13 @@ use homing_core::{Answer, Command};
 use crate::handle::AgentHandle;
 
 /// The polling interval. It grows in large networks to keep the load on the replicas constant.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
 /// The polling interval after startup, until a mode is found.
-const LOOK_EVERY_AT_FIRST: Duration = Duration::from_secs(5);
+const POLL_INTERVAL_INITIAL: Duration = Duration::from_secs(5);
 /// The number of polls at the shorter interval.
-const FIRST_LOOKS: u32 = 12;
+const INITIAL_POLLS: u32 = 12;
 /// The timeout for one poll.
-const LOOK_MAX: Duration = Duration::from_secs(10);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The network size above which polling slows down.
 const FEW: f64 = 10_000.0;
 
@@ -34,9 +34,9 @@ const FEW: f64 = 10_000.0;
 pub(crate) async fn run(agent: AgentHandle, owner: NodeId) {
     let name = SETTING_NAME.parse().expect("a name of a reference");
     let key = ReferenceKey::Bound { owner, name };
-    let (mut adopted, mut kept, mut looks) = (None, owner == agent.node_id, 0);
-    while let Ok(pause) = setting_pause(&agent, looks, adopted.is_some()).await {
-        let known = match looks {
+    let (mut adopted, mut kept, mut polls) = (None, owner == agent.node_id, 0);
+    while let Ok(pause) = setting_pause(&agent, polls, adopted.is_some()).await {
+        let known = match polls {
             // Start with the stored copy, which needs no network.
             0 => known_setting(&agent, &key).await,
             _ => newest_setting(&agent, &key).await,
@@ -46,24 +46,24 @@ pub(crate) async fn run(agent: AgentHandle, owner: NodeId) {
             let keep = ReferenceCommand::Keep { key: key.clone(), keep: true };
             kept = kept || agent.command(SETTING_NAME, Command::Reference(keep)).await.is_ok();
         }
-        looks += 1;
-        tokio::time::sleep(if looks == 1 { Duration::ZERO } else { pause }).await;
+        polls += 1;
+        tokio::time::sleep(if polls == 1 { Duration::ZERO } else { pause }).await;
     }
 }
 
 async fn setting_pause(
     agent: &AgentHandle,
-    looks: u32,
+    polls: u32,
     adopted: bool,
 ) -> Result<Duration, ApiError> {
-    if !adopted && looks < FIRST_LOOKS {
-        return Ok(LOOK_EVERY_AT_FIRST);
+    if !adopted && polls < INITIAL_POLLS {
+        return Ok(POLL_INTERVAL_INITIAL);
     }
     let now = agent.now();
     let nodes = agent.query(move |agent| agent.dht_view(now)?.network_size).await?.unwrap_or(0.0);
     // Spread the polls by up to a quarter of the interval, based on the node ID.
     let phase = f64::from(agent.node_id.0[0]) / 1_024.0;
-    Ok(LOOK_EVERY.mul_f64((nodes / FEW).clamp(1.0, 60.0) + phase))
+    Ok(POLL_INTERVAL.mul_f64((nodes / FEW).clamp(1.0, 60.0) + phase))
 }
 
 async fn known_setting(
@@ -78,7 +78,7 @@ async fn newest_setting(
     agent: &AgentHandle,
     key: &ReferenceKey,
 ) -> Result<Option<Reference>, ApiError> {
-    let command = Command::ResolveReference { key: key.clone(), timeout: LOOK_MAX };
+    let command = Command::ResolveReference { key: key.clone(), timeout: LOOKUP_TIMEOUT };
     Ok(match agent.raw_command(command).await? {
         Ok(Answer::ReferenceResolved(found)) => Some(found.reference),
         _ => None,

@@ -12,9 +12,9 @@ use homing_core::view::DhtView;
 use crate::events::Events;
 
 /// The sampling interval while joining, when a user is likely to be waiting.
-const LOOK_EVERY_JOINING: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL_JOINING: Duration = Duration::from_secs(1);
 /// The normal sampling interval.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The state at the previous sample.
 #[derive(Debug, Default)]
@@ -26,11 +26,11 @@ pub(crate) struct DhtWatch {
 
 impl DhtWatch {
     /// Returns the DHT state if a sample is due.
-    pub(crate) fn look(&mut self, agent: &Agent, now: Now) -> Option<DhtView> {
+    pub(crate) fn check(&mut self, agent: &Agent, now: Now) -> Option<DhtView> {
         if now.mono < self.next {
             return None;
         }
-        let every = if self.joined { LOOK_EVERY } else { LOOK_EVERY_JOINING };
+        let every = if self.joined { CHECK_INTERVAL } else { CHECK_INTERVAL_JOINING };
         self.next = now.mono.after(every);
         agent.dht_view(now)
     }

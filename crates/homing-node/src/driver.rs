@@ -62,11 +62,11 @@ pub(crate) struct Driver {
     pub(crate) dht: DhtWatch,
     pub(crate) references: ReferenceWatch,
     /// Broadcasts the records received through gossip.
-    pub(crate) heard: broadcast::Sender<Record>,
+    pub(crate) gossiped: broadcast::Sender<Record>,
 }
 
 /// How many records a subscriber may lag before it must reread the table.
-pub(crate) const HEARD_MAX: usize = 4_096;
+pub(crate) const GOSSIPED_MAX: usize = 4_096;
 
 impl Driver {
     /// Runs until the agent stops, all handles are dropped, or the database is damaged.
@@ -121,8 +121,8 @@ impl Driver {
                         self.agent.handle(self.clock.now(), Input::Audit(Box::new(opened)));
                     }
                     if let Some(note) = head.borrow_and_update().clone() {
-                        let news = Box::new(LogEvent::Head(note));
-                        self.agent.handle(self.clock.now(), Input::Audit(news));
+                        let event = Box::new(LogEvent::Head(note));
+                        self.agent.handle(self.clock.now(), Input::Audit(event));
                     }
                 }
                 Some(event) = wire.recv() => self.on_event(event),
@@ -130,7 +130,7 @@ impl Driver {
             }
             self.wake();
             self.watch_dht();
-            self.references.look(&self.agent, &self.health, self.clock.now());
+            self.references.check(&self.agent, &self.health, self.clock.now());
         }
     }
 
@@ -143,7 +143,7 @@ impl Driver {
     /// Updates the DHT's health conditions and events. The DHT's timers keep this running.
     fn watch_dht(&mut self) {
         let now = self.clock.now();
-        let Some(view) = self.dht.look(&self.agent, now) else { return };
+        let Some(view) = self.dht.check(&self.agent, now) else { return };
         self.health.on_dht(&view);
         self.dht.report_changes(&view, &self.events);
     }
@@ -227,8 +227,8 @@ impl Driver {
     fn report_path(&mut self, link: LinkId) {
         let Some(path) = self.transport.path(link) else { return };
         let relayed = matches!(path.via, Via::Relay(_));
-        let news = Input::Ports(PortEvent::Relayed { link, relayed });
-        self.agent.handle(self.clock.now(), news);
+        let event = Input::Ports(PortEvent::Relayed { link, relayed });
+        self.agent.handle(self.clock.now(), event);
     }
 
     fn on_path(&mut self, link: LinkId) {
@@ -277,17 +277,17 @@ impl Driver {
             Output::Reply { request, answer } => self.reply(request, answer),
             Output::Notify(event) => self.on_notice(event),
             // Most nodes have no subscriber.
-            Output::Heard { record, .. } => drop(self.heard.send(*record)),
-            Output::Ports(order) => self.transport.ports(order),
+            Output::Heard { record, .. } => drop(self.gossiped.send(*record)),
+            Output::Ports(request) => self.transport.ports(request),
             Output::Attestation(AttestationRequest::Challenge(challenge)) => {
                 self.verifier.spawn_challenge(challenge)
             }
             Output::Attestation(AttestationRequest::Enforce) => {
                 self.streams.enforce_evidence(self.clock.now(), &self.agent)
             }
-            Output::AuditLog(order) => {
-                if let Some(news) = self.audit.perform(order) {
-                    self.agent.handle(self.clock.now(), Input::Audit(Box::new(news)));
+            Output::AuditLog(request) => {
+                if let Some(event) = self.audit.perform(request) {
+                    self.agent.handle(self.clock.now(), Input::Audit(Box::new(event)));
                 }
             }
             Output::Audit { time, fact } => self.audit.record(time, *fact).await,

@@ -115,9 +115,9 @@ pub(crate) fn lagged(missed: u64) -> ApiEvent {
 type EventParts = (&'static str, Option<PeerSummary>, String, Value);
 
 fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
-    let about = |kind, peer: &NodeId, say: &dyn Fn(&str) -> String, detail| {
+    let about = |kind, peer: &NodeId, text: &dyn Fn(&str) -> String, detail| {
         let peer = who(peer);
-        let message = say(&peer.label());
+        let message = text(&peer.label());
         (kind, Some(peer), message, detail)
     };
     match event {
@@ -138,13 +138,13 @@ fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
         ),
         Event::TrustChanged { peer, from, to } => {
             let (from, to) = (json!(state_of(*from)), json!(state_of(*to)));
-            let say =
+            let text =
                 |p: &str| format!("trust with {p} is now {}", to.as_str().unwrap_or("unknown"));
-            about("trust_changed", peer, &say, json!({"from": from, "to": to}))
+            about("trust_changed", peer, &text, json!({"from": from, "to": to}))
         }
         Event::TrustRestored { peer } => {
-            let say = |p: &str| format!("restored the trust statements from {p}");
-            about("trust_restored", peer, &say, json!({}))
+            let text = |p: &str| format!("restored the trust statements from {p}");
+            about("trust_restored", peer, &text, json!({}))
         }
         Event::Equivocation { peer, sequence } => about(
             "equivocation",
@@ -153,16 +153,17 @@ fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
             json!({"sequence": sequence.0}),
         ),
         Event::Attestation { peer, state, reason } => {
-            let say = |p: &str| format!("attestation of {p} is {state}: {reason}");
-            about("attestation", peer, &say, json!({"state": state, "reason": reason}))
+            let text = |p: &str| format!("attestation of {p} is {state}: {reason}");
+            about("attestation", peer, &text, json!({"state": state, "reason": reason}))
         }
         Event::LogForked { owner } => {
-            let say = |p: &str| format!("the audit log of {p} shows two histories");
-            about("audit_fork", owner, &say, json!({}))
+            let text = |p: &str| format!("the audit log of {p} shows two histories");
+            about("audit_fork", owner, &text, json!({}))
         }
         Event::NameMoved { name, pinned, claimant } => {
-            let say = |p: &str| format!("{name} is pinned to {p}, but another agent now claims it");
-            about("name_moved", pinned, &say, json!({"name": name, "claimant": claimant}))
+            let text =
+                |p: &str| format!("{name} is pinned to {p}, but another agent now claims it");
+            about("name_moved", pinned, &text, json!({"name": name, "claimant": claimant}))
         }
         Event::Message(event) => describe_message(event, who),
         Event::Fleet(event) => describe_fleet(event, who),
@@ -173,9 +174,9 @@ fn describe(event: &Event, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
 
 /// Describes a message event without the message body.
 fn describe_message(event: &MessageEvent, who: &dyn Fn(&NodeId) -> PeerSummary) -> EventParts {
-    let about = |kind, peer: &NodeId, say: &str, detail| {
+    let about = |kind, peer: &NodeId, text: &str, detail| {
         let peer = who(peer);
-        let message = format!("{say} {}", peer.label());
+        let message = format!("{text} {}", peer.label());
         (kind, Some(peer), message, detail)
     };
     match event {

@@ -280,11 +280,11 @@ impl Health {
     pub(crate) fn on_relays(&self, relays: &[RelayHealth]) {
         let down: Vec<_> = relays.iter().filter(|relay| relay.error.is_some()).collect();
         let list = || {
-            let say = |relay: &&RelayHealth| {
+            let describe = |relay: &&RelayHealth| {
                 let why = relay.error.as_deref().unwrap_or("no answer yet");
                 format!("{}: {why}", relay.relay.authority())
             };
-            down.iter().map(say).collect::<Vec<_>>().join("; ")
+            down.iter().map(describe).collect::<Vec<_>>().join("; ")
         };
         self.set("relay_unreachable", !relays.is_empty() && down.len() == relays.len(), list);
         self.set("relay_degraded", !down.is_empty() && down.len() < relays.len(), list);

@@ -224,8 +224,8 @@ impl Follower {
         let filter = self.filter.clone();
         let unread = self.message_state.agent.query(move |agent| filter.unread(agent)).await?;
         let numbers: BTreeSet<u64> = unread.iter().map(|message| message.number).collect();
-        let news = unread.into_iter().filter(|message| !self.shown.contains(&message.number));
-        self.ready.extend(news);
+        let fresh = unread.into_iter().filter(|message| !self.shown.contains(&message.number));
+        self.ready.extend(fresh);
         self.shown = numbers;
         Ok(())
     }

@@ -55,7 +55,7 @@ pub(crate) struct Shared {
     pub(crate) streams: Arc<Streams>,
     pub(crate) events: Arc<Events>,
     /// Records received by gossip.
-    pub(crate) heard: tokio::sync::broadcast::Sender<homing_base::Record>,
+    pub(crate) gossiped: tokio::sync::broadcast::Sender<homing_base::Record>,
     pub(crate) health: Arc<Health>,
     /// Incoming messages and the outcomes of sent ones.
     pub(crate) message_state: Arc<MessageState>,
@@ -165,7 +165,7 @@ impl Node {
     /// [`Node::gossip_records`].
     #[must_use]
     pub fn records_heard(&self) -> tokio::sync::broadcast::Receiver<homing_base::Record> {
-        self.shared.heard.subscribe()
+        self.shared.gossiped.subscribe()
     }
 
     /// Lists up to `max` gossiped records after `after`, ordered by node ID.

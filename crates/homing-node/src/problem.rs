@@ -135,11 +135,11 @@ pub(crate) fn with_dead_relays(
     if !is_unreachable(failure) || relays.is_empty() {
         return error;
     }
-    let say = |relay: &RelayHealth| {
+    let describe = |relay: &RelayHealth| {
         let why = relay.error.as_deref().unwrap_or("no answer yet");
         format!("{} ({why})", relay.relay.authority())
     };
-    let dead: Vec<_> = relays.iter().map(say).collect();
+    let dead: Vec<_> = relays.iter().map(describe).collect();
     let before = error.why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
     error
         .why(format!("{before}no relay answers: {}", dead.join(", ")))

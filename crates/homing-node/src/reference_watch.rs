@@ -21,7 +21,7 @@ pub(crate) struct ReferenceWatch {
 
 impl ReferenceWatch {
     /// Updates the health conditions for references if a check is due.
-    pub(crate) fn look(&mut self, agent: &Agent, health: &Health, now: Now) {
+    pub(crate) fn check(&mut self, agent: &Agent, health: &Health, now: Now) {
         if now.mono < self.next {
             return;
         }
@@ -43,12 +43,12 @@ impl ReferenceWatch {
 }
 
 fn list(views: &[&ReferenceView], now: Now) -> String {
-    let say = |view: &&ReferenceView| match view.remaining(now.wall).as_secs() {
+    let describe = |view: &&ReferenceView| match view.remaining(now.wall).as_secs() {
         0 => view.key.to_string(),
         seconds if seconds < 7_200 => format!("{} for another {} min", view.key, seconds / 60),
         seconds => format!("{} for another {} h", view.key, seconds / 3_600),
     };
-    let mut text: Vec<_> = views.iter().take(NAMED_MAX).map(say).collect();
+    let mut text: Vec<_> = views.iter().take(NAMED_MAX).map(describe).collect();
     if views.len() > NAMED_MAX {
         text.push(format!("and {} more", views.len() - NAMED_MAX));
     }

@@ -28,7 +28,7 @@ impl Random {
     }
 
     /// Returns `true` with a probability given in thousandths.
-    pub fn happens(&mut self, per_mille: u32) -> bool {
+    pub fn chance(&mut self, per_mille: u32) -> bool {
         per_mille > 0 && self.below(1_000) < u64::from(per_mille)
     }
 

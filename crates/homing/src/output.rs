@@ -132,21 +132,21 @@ pub(crate) fn print_bytes(bytes: &[u8]) {
         Ok(()) => {}
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => std::process::exit(0),
         Err(error) => {
-            say(&format!("error: the result could not be written\n  why: {error}"));
+            inform(&format!("error: the result could not be written\n  why: {error}"));
             std::process::exit(Code::Internal.exit().into());
         }
     }
 }
 
 /// Prints a message to stderr, wrapped to the terminal.
-pub(crate) fn say(text: &str) {
+pub(crate) fn inform(text: &str) {
     let is_advice = ["note: ", "warning: "].iter().any(|label| text.starts_with(label));
     let text = if is_advice { &hints::with_home(text) } else { text };
     let _ = writeln!(io::stderr().lock(), "{}", wrap(text, width_of(io::stderr())));
 }
 
 /// Prints a progress line to stderr, overwriting the previous one.
-pub(crate) fn say_over(text: &str) {
+pub(crate) fn show_progress(text: &str) {
     // Only the last row of a wrapped line could be replaced.
     let text: String =
         text.chars().take(width_of(io::stderr()).unwrap_or(usize::MAX) - 1).collect();
@@ -161,9 +161,9 @@ pub(crate) fn fail(error: &ApiError, format: Format) -> ExitCode {
         None => error.clone(),
     };
     if format.is_json() {
-        say(&serde_json::to_string(error).expect("errors serialise"));
+        inform(&serde_json::to_string(error).expect("errors serialise"));
     } else {
-        say(&lines(error));
+        inform(&lines(error));
     }
     ExitCode::from(if error.exit == 0 { Code::Internal.exit() } else { error.exit })
 }

@@ -127,7 +127,7 @@ impl Session {
         let here = env!("CARGO_PKG_VERSION");
         let Some(there) = self.client.get().and_then(Client::daemon_version) else { return };
         if there != here {
-            output::say(&format!(
+            output::inform(&format!(
                 "note: the daemon is version {there}, but this program is {here}; to update it: homing restart"
             ));
         }

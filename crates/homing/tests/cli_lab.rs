@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use support::{Finished, Home, PATIENCE, finished};
+use support::{Finished, Home, WAIT_LIMIT, finished};
 
 const SMALL: [&str; 10] = [
     "lab",
@@ -110,7 +110,7 @@ fn invalid_arguments_are_rejected_with_a_hint() {
 
 /// Signals a run once it has saved two trials and waits for it to exit.
 fn stopped(child: Child, signal: Signal, trials: impl Fn() -> usize) -> Finished {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_LIMIT;
     while trials() < 2 && Instant::now() < deadline {
         std::thread::sleep(Duration::from_millis(20));
     }

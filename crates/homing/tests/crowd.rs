@@ -11,7 +11,7 @@ use std::thread;
 use std::time::Duration;
 
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
-use support::{Home, PATIENCE, Running, establish_trust, listening, relay};
+use support::{Home, Running, WAIT_LIMIT, establish_trust, listening, relay};
 
 const STREAMS: usize = 1_000;
 /// The soft limit that most systems start programs with.
@@ -70,7 +70,7 @@ fn converse(to: SocketAddr) {
     for turn in 0..2 {
         let said = |n: usize| format!("turn {turn} of stream {n}");
         for (n, stream) in open.iter_mut().enumerate() {
-            stream.set_read_timeout(Some(4 * PATIENCE)).unwrap();
+            stream.set_read_timeout(Some(4 * WAIT_LIMIT)).unwrap();
             stream.write_all(said(n).as_bytes()).unwrap();
         }
         for (n, stream) in open.iter_mut().enumerate() {
@@ -104,7 +104,7 @@ fn a_thousand_streams_are_open_at_once() {
         println!("{service}: {STREAMS} streams answered");
     }
     // The daemons must release their descriptors afterwards.
-    let deadline = std::time::Instant::now() + 2 * PATIENCE;
+    let deadline = std::time::Instant::now() + 2 * WAIT_LIMIT;
     loop {
         let streams = b.json(&["status"])["peers"][0]["streams"].as_u64().unwrap();
         if streams == 0 {

@@ -22,7 +22,7 @@ use crate::nat::{Filtering, Mapping};
 pub const PORTS: [u16; 2] = [3478, 3479];
 
 /// The reply timeout. Lab latencies are a few milliseconds at most.
-const PATIENCE: Duration = Duration::from_millis(150);
+const WAIT_LIMIT: Duration = Duration::from_millis(150);
 
 /// Attempts before giving up; the first packet may be delayed by ARP.
 const TRIES: usize = 3;
@@ -119,7 +119,7 @@ fn filtering([first, _]: [Ipv4Addr; 2]) -> io::Result<Filtering> {
 
 /// Sends a request, with retries.
 fn ask(socket: &UdpSocket, target: SocketAddrV4, question: u8) -> io::Result<Option<String>> {
-    socket.set_read_timeout(Some(PATIENCE))?;
+    socket.set_read_timeout(Some(WAIT_LIMIT))?;
     for _ in 0..TRIES {
         socket.send_to(&[question], target)?;
         let mut answer = [0; 64];

@@ -26,14 +26,14 @@ pub async fn block_status(
     verified_anchor: &VerifiedAnchor,
     contract: [u8; 20],
 ) -> Result<BlockStatus, AnchorError> {
-    let VerifiedAnchor::Chain { chain_id, contract: said_by, owner, block, block_hash, .. } =
+    let VerifiedAnchor::Chain { chain_id, contract: emitter, owner, block, block_hash, .. } =
         verified_anchor
     else {
         return Err(AnchorError::Setting("only EVM anchors can be looked up on a chain".into()));
     };
     let other = |text: String| Err(AnchorError::Evidence(EvidenceError::Subject(text)));
-    if *said_by != contract {
-        return other(format!("it refers to contract {}", Address::from(*said_by)));
+    if *emitter != contract {
+        return other(format!("it refers to contract {}", Address::from(*emitter)));
     }
     let chain = Chain {
         rpc: Rpc::new(rpc_url)?,

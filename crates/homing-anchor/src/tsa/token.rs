@@ -203,10 +203,10 @@ fn check_signature(
 ) -> Result<(), EvidenceError> {
     let attributes =
         signer.signed_attrs.as_ref().ok_or_else(|| proof("the token has no signed attributes"))?;
-    let said = attribute(signer, ID_MESSAGE_DIGEST)
+    let claimed = attribute(signer, ID_MESSAGE_DIGEST)
         .ok_or_else(|| proof("the message-digest attribute is missing"))?;
-    let said: OctetString = said.decode_as().map_err(format)?;
-    if said.as_bytes() != digest(signer.digest_alg.oid, content)? {
+    let claimed: OctetString = claimed.decode_as().map_err(format)?;
+    if claimed.as_bytes() != digest(signer.digest_alg.oid, content)? {
         return Err(EvidenceError::Signature(
             "the content does not match the signed digest".into(),
         ));

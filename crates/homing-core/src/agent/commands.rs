@@ -80,8 +80,8 @@ impl Agent {
             let failure = Failure::Limit { what: "commands in progress", max: COMMANDS_MAX };
             return self.reply(request, Err(failure));
         }
-        let patience = command.timeout().unwrap_or(2 * LOOKUP_TIMEOUT_JOINING);
-        self.begin_with_fleets(now, request, command, now.mono.after(patience));
+        let timeout = command.timeout().unwrap_or(2 * LOOKUP_TIMEOUT_JOINING);
+        self.begin_with_fleets(now, request, command, now.mono.after(timeout));
     }
 
     /// Runs a command as soon as the ordinary layers have resolved its peer.

@@ -124,10 +124,10 @@ impl Agent {
             return BTreeSet::new();
         }
         let trusted: Vec<NodeId> = self.mutual_peers(now).collect();
-        let lasting = trusted.iter().copied().take(TRUSTED_CONNECTED_MAX);
+        let persistent = trusted.iter().copied().take(TRUSTED_CONNECTED_MAX);
         let waited =
             self.pending_commands.values().filter_map(super::pending::PendingCommand::needs_link);
-        let peers = lasting
+        let peers = persistent
             .chain(self.trust.undelivered(now))
             .chain(waited)
             .chain(self.wanted_members(now));
@@ -163,13 +163,13 @@ impl Agent {
         let wanted = self.wanted(now);
         self.goals.retain(|goal, _| wanted.contains(goal));
         for goal in wanted {
-            let patience = match goal {
+            let delay = match goal {
                 Goal::Main(peer) if self.me > peer => MAIN_DIAL_DELAY,
                 _ => Duration::ZERO,
             };
             let reached = self.is_reached(goal);
             let redial =
-                self.goals.entry(goal).or_insert_with(|| Redial::due_at(now.mono.after(patience)));
+                self.goals.entry(goal).or_insert_with(|| Redial::due_at(now.mono.after(delay)));
             if reached {
                 redial.on_reached();
             } else if redial.deadline().is_none() {

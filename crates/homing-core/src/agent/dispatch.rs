@@ -169,8 +169,8 @@ impl Agent {
         }
         found.extend(own.filter(|r| key.is_about(r)));
         let gossiped = self.gossiped_about(key);
-        let is_news = |r: &&homing_base::Record| found.iter().all(|f| f.node_id() != r.node_id());
-        let gossiped: Vec<_> = gossiped.iter().filter(is_news).collect();
+        let is_new = |r: &&homing_base::Record| found.iter().all(|f| f.node_id() != r.node_id());
+        let gossiped: Vec<_> = gossiped.iter().filter(is_new).collect();
         found.extend(gossiped);
         found.truncate(ANSWER_RECORDS_MAX);
         found.into_iter().map(|r| r.bytes().to_vec().into()).collect()

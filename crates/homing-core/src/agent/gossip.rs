@@ -220,10 +220,10 @@ impl Agent {
         self.outputs.push_back(Output::Heard { record: Box::new(record.clone()), from, hops });
         let by_name = record.name.clone().filter(|_| !record.is_withdrawn()).map(LookupKey::Name);
         let by_id = [LookupKey::NodeId(peer), LookupKey::Address(Address::of(&peer).prefix())];
-        let mut sought: Vec<LookupKey> = by_id.into_iter().chain(by_name).collect();
-        sought.retain(|key| self.resolver.is_in_flight(key) && self.is_answer(key, &record));
-        if self.is_related(peer) || !sought.is_empty() {
-            sought.iter().for_each(|key| self.resolver.on_gossip(key));
+        let mut keys: Vec<LookupKey> = by_id.into_iter().chain(by_name).collect();
+        keys.retain(|key| self.resolver.is_in_flight(key) && self.is_answer(key, &record));
+        if self.is_related(peer) || !keys.is_empty() {
+            keys.iter().for_each(|key| self.resolver.on_gossip(key));
             self.accept_record(now, record, None);
         }
     }

@@ -85,7 +85,7 @@ impl Agent {
         let known = self.known.record(record.node_id());
         if let Some(known) = known
             && known.instance != record.instance
-            && self.known.novelty(&record) == Freshness::Older
+            && self.known.freshness(&record) == Freshness::Older
         {
             let newer = known.bytes().to_vec();
             self.accept_record(now, record, Some(id));
@@ -187,8 +187,8 @@ impl Agent {
         if self.settings.public || self.is_brief(id) || self.is_related(peer) {
             return Ok(());
         }
-        let lasting = self.links.peers().filter(|p| self.links.has_persistent(*p));
-        let strangers = lasting.filter(|p| !self.is_related(*p)).count();
+        let persistent = self.links.peers().filter(|p| self.links.has_persistent(*p));
+        let strangers = persistent.filter(|p| !self.is_related(*p)).count();
         if strangers >= LINKS_STRANGERS_MAX { Err(ByeReason::Overload) } else { Ok(()) }
     }
 

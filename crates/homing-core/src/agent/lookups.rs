@@ -127,12 +127,12 @@ impl Agent {
         if missed || (alone && !deeper) || !self.active() {
             return false;
         }
-        let patience = if joining { LOOKUP_TIMEOUT_JOINING } else { LOOKUP_TIMEOUT };
-        let patience = if alone { Duration::ZERO } else { patience };
+        let timeout = if joining { LOOKUP_TIMEOUT_JOINING } else { LOOKUP_TIMEOUT };
+        let timeout = if alone { Duration::ZERO } else { timeout };
         let is_known = matches!(key, LookupKey::NodeId(id) if self.known.valid(now, *id).is_some());
         let gossips = self.gossip.is_some();
         let first = if gossips { Layer::Gossip } else { Layer::Neighbours };
-        if !self.resolver.begin(now.mono, key, first, patience, is_known) {
+        if !self.resolver.begin(now.mono, key, first, timeout, is_known) {
             return false;
         }
         // A name can have several claimants, so neighbours are asked even after a hit.
@@ -140,7 +140,7 @@ impl Agent {
             return true;
         }
         if gossips {
-            self.resolver.enter(now.mono, key, Layer::Neighbours, patience);
+            self.resolver.enter(now.mono, key, Layer::Neighbours, timeout);
         }
         for (link, peer) in neighbours {
             self.ask(link, peer, key);
@@ -190,8 +190,8 @@ impl Agent {
 
     /// Sends the running lookups to a newly connected neighbour.
     pub(super) fn ask_new_neighbour(&mut self, now: Now, link: LinkId, peer: NodeId) {
-        let lasting = self.links.link(link).is_some_and(|l| !l.brief);
-        if lasting && self.neighbour_rank(now, peer).is_some() {
+        let persistent = self.links.link(link).is_some_and(|l| !l.brief);
+        if persistent && self.neighbour_rank(now, peer).is_some() {
             for key in self.resolver.keys() {
                 self.ask(link, peer, &key);
             }
@@ -241,8 +241,8 @@ impl Agent {
         if own || asked_so_far.is_none_or(|layer| layer == Layer::Dht) {
             return false;
         }
-        let Some(patience) = self.ask_dht(now, key) else { return false };
-        self.resolver.enter(now.mono, key, Layer::Dht, patience);
+        let Some(timeout) = self.ask_dht(now, key) else { return false };
+        self.resolver.enter(now.mono, key, Layer::Dht, timeout);
         self.delegate_lookup(key);
         self.pump_dht(now);
         true

@@ -240,8 +240,8 @@ impl Agent {
             Input::DialFailed { dial, error } => self.on_dial_failed(now, dial, &error),
             Input::Endpoint(facts) => self.on_facts(now, *facts),
             Input::Command { request, command } => self.on_command(now, request, command),
-            Input::Audit(news) => self.on_log_event(now, *news),
-            Input::Ports(news) => self.on_port_event(now, news),
+            Input::Audit(event) => self.on_log_event(now, *event),
+            Input::Ports(event) => self.on_port_event(now, event),
             Input::Wakeup => {}
         }
         if self.dirty || self.wakeup.is_some_and(|at| at <= now.mono) {

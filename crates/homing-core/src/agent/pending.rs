@@ -176,8 +176,9 @@ impl Agent {
                 self.reply(request, Err(Failure::Superseded { by }));
                 continue;
             }
-            let recalls = |wait: &&PendingCommand| matches!(wait.stage, Stage::Statement { .. });
-            let wait = self.pending_commands.get(&request).filter(|wait| !recalls(wait));
+            let awaits_statement =
+                |wait: &&PendingCommand| matches!(wait.stage, Stage::Statement { .. });
+            let wait = self.pending_commands.get(&request).filter(|wait| !awaits_statement(wait));
             let Some(wait) = wait.cloned() else { continue };
             let is_over = wait.ends <= now.mono;
             match wait.stage {

@@ -21,23 +21,23 @@ pub(super) const PROTOCOL: Protocol = Protocol {
 };
 
 impl Agent {
-    pub(super) fn on_port_event(&mut self, now: Now, news: PortEvent) {
+    pub(super) fn on_port_event(&mut self, now: Now, event: PortEvent) {
         self.dirty = true;
-        if let PortEvent::Relayed { link, relayed } = news {
+        if let PortEvent::Relayed { link, relayed } = event {
             if let Some(link) = self.links.link_mut(link) {
                 link.relayed = relayed;
             }
             return;
         }
-        self.ports.on_news(now.mono, news);
+        self.ports.on_event(now.mono, event);
         self.pump_ports(now);
     }
 
     fn on_port_message(&mut self, now: Now, id: LinkId, peer: NodeId, bytes: &[u8]) {
-        let Ok(word) = PortMessage::decode(bytes) else { return self.on_garbage(now, id) };
+        let Ok(message) = PortMessage::decode(bytes) else { return self.on_garbage(now, id) };
         self.tick_ports(now);
         if self.active() && self.is_admitted(now, peer) {
-            self.ports.on_message(now.mono, peer, word);
+            self.ports.on_message(now.mono, peer, message);
         }
         self.pump_ports(now);
     }
@@ -78,11 +78,11 @@ impl Agent {
     pub(super) fn pump_ports(&mut self, now: Now) {
         while let Some(output) = self.ports.poll_output() {
             match output {
-                PortsOutput::Order(order) => self.outputs.push_back(Output::Ports(order)),
-                PortsOutput::Send(peer, word) => {
+                PortsOutput::Request(request) => self.outputs.push_back(Output::Ports(request)),
+                PortsOutput::Send(peer, message) => {
                     let link = self.main_link(peer).map(|link| link.id);
                     if let Some(link) = link.filter(|_| self.is_admitted(now, peer)) {
-                        self.send(link, Message::Port(word.encode()));
+                        self.send(link, Message::Port(message.encode()));
                     }
                 }
             }

@@ -176,7 +176,7 @@ impl Agent {
             self.audit_equivocation(now, &first, &second);
             self.persist(vec![Write::Evidence { first, second }]);
         }
-        let old = match self.known.novelty(&record) {
+        let old = match self.known.freshness(&record) {
             Freshness::Same | Freshness::Older => return,
             Freshness::First => None,
             Freshness::Newer { old } => Some(*old),
@@ -232,8 +232,8 @@ impl Agent {
         self.candidates.remove(&peer);
         self.on_member_moved(now, peer);
         self.on_peer_event(now, PeerEvent::Changed);
-        let stands = |endpoint| self.links.iter().any(|link| link.remote == endpoint);
-        self.admission.drain(now.mono, peer, new.instance, stands);
+        let is_linked = |endpoint| self.links.iter().any(|link| link.remote == endpoint);
+        self.admission.drain(now.mono, peer, new.instance, is_linked);
         if let Some(pair) = self.trust.pair_mut(peer) {
             // The new run may have lost its store, so our statement is sent again.
             pair.confirmed = false;

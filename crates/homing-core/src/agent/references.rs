@@ -81,8 +81,8 @@ impl Agent {
     fn peer_role(&self, now: Now, peer: NodeId) -> Option<(PeerRole, LinkId)> {
         let trusted = self.is_admitted(now, peer);
         let role = PeerRole { trusted, public: self.is_neighbour(peer) };
-        let matters = self.settings.public || role != PeerRole::default();
-        let link = self.reference_link(peer).filter(|_| matters)?;
+        let is_relevant = self.settings.public || role != PeerRole::default();
+        let link = self.reference_link(peer).filter(|_| is_relevant)?;
         Some((role, link))
     }
 
@@ -262,7 +262,7 @@ impl Agent {
     /// Returns whether a peer is trusted, pairwise or as a fellow member.
     #[must_use]
     pub fn is_trusted(&self, now: Now, peer: NodeId) -> bool {
-        self.trust.is_mutual(now, peer) || self.is_fellow_member(now, peer)
+        self.trust.is_mutual(now, peer) || self.shares_fleet(now, peer)
     }
 
     /// Returns the IPNS name of a local reference, published or not.

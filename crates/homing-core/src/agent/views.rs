@@ -26,7 +26,7 @@ impl Agent {
         PeerView {
             node_id: peer,
             alias: self.names.alias_of(peer).cloned(),
-            name: if self.is_fellow_member(now, peer) && !self.trust.is_mutual(now, peer) {
+            name: if self.shares_fleet(now, peer) && !self.trust.is_mutual(now, peer) {
                 self.fleets.machine.name_of(now, peer).cloned()
             } else {
                 self.claimed_name(peer)

@@ -29,8 +29,8 @@ impl Agent {
         }
     }
 
-    pub(super) fn on_log_event(&mut self, now: Now, news: LogEvent) {
-        match news {
+    pub(super) fn on_log_event(&mut self, now: Now, event: LogEvent) {
+        match event {
             LogEvent::Opened { delegation, head } => self.witness.open(now, &delegation, head),
             LogEvent::Head(head) => self.witness.commit(now, head),
             LogEvent::Proof { witness, head, proof } => {
@@ -53,10 +53,10 @@ impl Agent {
         if !self.active() || !self.trust.is_mutual(now, peer) {
             return;
         }
-        let Ok(word) = WitnessMessage::decode(bytes) else { return self.on_garbage(now, id) };
+        let Ok(message) = WitnessMessage::decode(bytes) else { return self.on_garbage(now, id) };
         self.tick_witness(now);
         let wakeup = self.witness.next_wakeup();
-        self.witness.on_message(now, peer, word);
+        self.witness.on_message(now, peer, message);
         self.dirty |= self.witness.next_wakeup() != wakeup;
         self.pump_witness(now);
     }
@@ -83,14 +83,14 @@ impl Agent {
 
     fn pump_witness(&mut self, now: Now) {
         while let Some(output) = self.witness.poll_output() {
-            let order = match output {
+            let request = match output {
                 WitnessOutput::Persist(write) => {
                     self.persist(vec![Write::Witness(write)]);
                     continue;
                 }
-                WitnessOutput::Send(peer, word) => {
+                WitnessOutput::Send(peer, message) => {
                     if let Some((link, _)) = self.mail_link(now, peer) {
-                        self.send(link, Message::Audit(word.encode()));
+                        self.send(link, Message::Audit(message.encode()));
                     }
                     continue;
                 }
@@ -101,9 +101,9 @@ impl Agent {
                 WitnessOutput::Prove { witness, old } => LogRequest::Prove { witness, old },
                 WitnessOutput::Release => LogRequest::Release,
                 WitnessOutput::Refuse(why) => LogRequest::Refuse(why),
-                WitnessOutput::Cosigned(note, said) => LogRequest::Cosigned(note, said),
+                WitnessOutput::Cosigned(note, delegation) => LogRequest::Cosigned(note, delegation),
             };
-            self.outputs.push_back(Output::AuditLog(order));
+            self.outputs.push_back(Output::AuditLog(request));
         }
     }
 

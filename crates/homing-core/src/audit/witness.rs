@@ -413,11 +413,12 @@ impl Witness {
         let Some(own) = &mut self.own else { return };
         let Ok(head) = Checkpoint::parse(&cosigned.text) else { return };
         let Ok(line) = NoteSignature::parse(cosigned.line.trim_end()) else { return };
-        let Ok(said) = Delegation::verify(&cosigned.delegation) else { return };
-        let fits = said.purpose == PURPOSE_COSIGNER
-            && said.identity.node_id() == from
-            && said.name == cosigner_name(&from);
-        let key = NoteKey::new(&said.name, KeyType::CosignatureV1, said.key).filter(|_| fits);
+        let Ok(verified) = Delegation::verify(&cosigned.delegation) else { return };
+        let fits = verified.purpose == PURPOSE_COSIGNER
+            && verified.identity.node_id() == from
+            && verified.name == cosigner_name(&from);
+        let key =
+            NoteKey::new(&verified.name, KeyType::CosignatureV1, verified.key).filter(|_| fits);
         let Some(key) = key.filter(|_| head.origin == own.key.name) else { return };
         if Cosignature::verify(&cosigned.text, &line, &key).is_err() {
             return;
@@ -440,10 +441,10 @@ impl Witness {
         if own.collected.2.len() >= COSIGNATURES_MAX {
             return;
         }
-        own.collected.2.insert(from, (line, said));
+        own.collected.2.insert(from, (line, verified));
         let mut note = note;
         note.signatures.extend(own.collected.2.values().map(|(line, _)| line.clone()));
-        let delegations = own.collected.2.values().map(|(_, said)| said.clone()).collect();
+        let delegations = own.collected.2.values().map(|(_, verified)| verified.clone()).collect();
         self.outputs.push_back(WitnessOutput::Cosigned(note, delegations));
     }
 
@@ -468,12 +469,12 @@ impl Witness {
 
 /// Verifies a delegation and returns the log's owner and key.
 fn read_log(delegation: &[u8]) -> Option<(NodeId, NoteKey)> {
-    let said = Delegation::verify(delegation).ok().filter(|d| d.purpose == PURPOSE_LOG)?;
-    if !is_log_of(&said.name, &said.identity.node_id()) {
+    let verified = Delegation::verify(delegation).ok().filter(|d| d.purpose == PURPOSE_LOG)?;
+    if !is_log_of(&verified.name, &verified.identity.node_id()) {
         return None;
     }
-    let key = NoteKey::new(&said.name, KeyType::Ed25519, said.key)?;
-    Some((said.identity.node_id(), key))
+    let key = NoteKey::new(&verified.name, KeyType::Ed25519, verified.key)?;
+    Some((verified.identity.node_id(), key))
 }
 
 /// Verifies a checkpoint and drops all signatures except the log's, so that it fits a message.

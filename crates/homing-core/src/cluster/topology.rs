@@ -8,9 +8,9 @@ use homing_base::Mono;
 use crate::io::{Bounds, Changes, Leaf};
 
 /// The number of peer reports kept.
-const HEARD_MAX: usize = 15;
+const REPORTS_MAX: usize = 15;
 /// How long a peer report is kept.
-const HEARD_FOR: Duration = Duration::from_secs(600);
+const REPORT_LIFETIME: Duration = Duration::from_secs(600);
 /// Reports required before a node adopts its peers' depth.
 const QUORUM: usize = 3;
 /// The maximum depth, enough for 2^40 clusters.
@@ -61,7 +61,7 @@ pub struct Topology {
     bounds: Bounds,
     depth: Option<u8>,
     due: Option<(Change, u8, Mono)>,
-    heard: VecDeque<LeafReport>,
+    reports: VecDeque<LeafReport>,
     began: Mono,
     changes: Changes,
 }
@@ -71,7 +71,7 @@ impl Topology {
     #[must_use]
     pub fn new(bounds: Bounds, now: Mono) -> Self {
         let changes = Changes::default();
-        Self { bounds, depth: None, due: None, heard: VecDeque::new(), began: now, changes }
+        Self { bounds, depth: None, due: None, reports: VecDeque::new(), began: now, changes }
     }
 
     /// Returns the depth, once it has been chosen.
@@ -95,11 +95,11 @@ impl Topology {
     /// Records a verified peer's report. `peer` is the first 64 bits of its ID, and `common_bits`
     /// the length of the prefix it shares with this node.
     pub fn on_report(&mut self, peer: u64, common_bits: usize, leaf: Leaf, now: Mono) {
-        self.heard.retain(|h| h.peer != peer && now.since(h.at) < HEARD_FOR);
-        if self.heard.len() == 2 * HEARD_MAX {
-            self.heard.pop_front();
+        self.reports.retain(|h| h.peer != peer && now.since(h.at) < REPORT_LIFETIME);
+        if self.reports.len() == 2 * REPORTS_MAX {
+            self.reports.pop_front();
         }
-        self.heard.push_back(LeafReport { peer, common_bits, leaf, at: now });
+        self.reports.push_back(LeafReport { peer, common_bits, leaf, at: now });
     }
 
     /// Returns recent reports from one side, newest first. Without a local depth, each peer's own
@@ -112,8 +112,8 @@ impl Topology {
             Side::Ours => h.common_bits >= usize::from(h.leaf.depth),
             Side::Sibling => depth > 0 && h.common_bits == depth - 1,
         };
-        let fresh = move |h: &&LeafReport| now.since(h.at) < HEARD_FOR;
-        self.heard.iter().rev().filter(of_side).filter(fresh).take(HEARD_MAX).map(|h| h.leaf)
+        let fresh = move |h: &&LeafReport| now.since(h.at) < REPORT_LIFETIME;
+        self.reports.iter().rev().filter(of_side).filter(fresh).take(REPORTS_MAX).map(|h| h.leaf)
     }
 
     /// Updates the depth from the current counts. A change must be due for `dwell` before it
@@ -128,7 +128,7 @@ impl Topology {
             return None;
         };
         let since = match self.due {
-            Some((same, there, since)) if (same, there) == (change, to) => since,
+            Some((same, other, since)) if (same, other) == (change, to) => since,
             _ => now,
         };
         self.due = Some((change, to, since));
@@ -192,9 +192,9 @@ impl Topology {
     fn majority_depth(&self, depth: u8, now: Mono) -> Option<u8> {
         let mut reported: Vec<_> = self.reported(Side::Ours, now).map(|l| l.depth).collect();
         reported.sort_unstable();
-        let there = *reported.get(reported.len() / 2).filter(|d| **d != depth)?;
-        let with = reported.iter().filter(|d| **d == there).count();
-        (reported.len() >= QUORUM && 2 * with > reported.len()).then_some(there.min(DEPTH_MAX))
+        let other = *reported.get(reported.len() / 2).filter(|d| **d != depth)?;
+        let with = reported.iter().filter(|d| **d == other).count();
+        (reported.len() >= QUORUM && 2 * with > reported.len()).then_some(other.min(DEPTH_MAX))
     }
 
     /// Returns the local count and the peers' median, smaller first. Both must cross a threshold,

@@ -216,7 +216,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
 
     fn exchange(&mut self, now: Now) {
         self.estimates.observe(self.table.len(), now.mono);
-        self.forget_doubts(now);
+        self.expire_suspicions(now);
         self.sample_own_size();
         self.follow_growth(now);
         self.maintain_cluster(now);

@@ -163,7 +163,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
     }
 
     /// Expires suspicions, so that a node that returns can be admitted again.
-    pub(super) fn forget_doubts(&mut self, now: Now) {
+    pub(super) fn expire_suspicions(&mut self, now: Now) {
         self.suspected.retain(|(_, at)| now.mono.since(*at) < SUSPECT_TIME);
     }
 

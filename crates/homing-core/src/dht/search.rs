@@ -323,8 +323,8 @@ impl<P: Locator, V: Value> Dht<P, V> {
         let mut shown = Vec::new();
         for wire in wires.iter().take(VALUES_PER_ANSWER_MAX) {
             let Ok(value) = self.verify_value(wire, slot, now) else { continue };
-            let news = lookup.learn(&value);
-            if let (true, Phase::Draining, Some(id)) = (news, lookup.phase, lookup.command) {
+            let is_new = lookup.learn(&value);
+            if let (true, Phase::Draining, Some(id)) = (is_new, lookup.phase, lookup.command) {
                 self.outputs.push_back(DhtOutput::Newer { id, value: value.clone() });
             }
             shown.push(value);

@@ -200,7 +200,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
         if trusted {
             contacts.iter().for_each(|c| self.recheck_omitted(c, now));
         }
-        let suspected = known.iter().filter(|p| self.doubts(**p)).copied().collect();
+        let suspected = known.iter().filter(|p| self.is_doubtful(**p)).copied().collect();
         Body::Siblings { contacts, suspected, session_s: self.session_s(), leaf: self.leaf() }
     }
 
@@ -235,7 +235,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
         }
     }
 
-    fn doubts(&self, prefix: u64) -> bool {
+    fn is_doubtful(&self, prefix: u64) -> bool {
         self.is_suspected(prefix)
             || self
                 .table

@@ -173,9 +173,9 @@ impl Fleets {
         let (id, Some(name)) = (claim.fleet(), &claim.name) else { return };
         let (directory, selector) = (&self.fleets[&id].directory, Selector::Name(name.clone()));
         let mut rules = directory.ledger.policy().into_iter().flat_map(|(_, policy)| &policy.rules);
-        let matters = rules.any(|rule| rule.from == selector)
+        let is_relevant = rules.any(|rule| rule.from == selector)
             || directory.claimants(name).any(|other| !other.membership.has_tags(&claim.tags));
-        if matters && self.has_seed(id) && !self.public {
+        if is_relevant && self.has_seed(id) && !self.public {
             for (_, seed) in self.sources(now, id) {
                 self.send(seed, id, Exchange::Find(u64::MAX, LookupKey::Name(name.clone())));
             }

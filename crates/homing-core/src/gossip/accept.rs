@@ -49,8 +49,8 @@ impl<V: Value> Gossip<V> {
         let place = prefix(&claim.id);
         let asked = self.wanted.get(&place).filter(|w| w.asked == Some(from));
         let (solicited, sync) = (asked.is_some(), asked.is_some_and(|w| w.sync));
-        let novelty = self.novelty(&claim, now);
-        match novelty {
+        let freshness = self.freshness(&claim, now);
+        match freshness {
             Freshness::Same => {
                 self.stats.duplicates += 1;
                 if let Some(peer) = self.peers.get_mut(&from) {
@@ -67,7 +67,7 @@ impl<V: Value> Gossip<V> {
             }
             Freshness::Fresh { .. } | Freshness::Disputed => {}
         }
-        let newcomer = novelty == Freshness::Fresh { newcomer: true };
+        let newcomer = freshness == Freshness::Fresh { newcomer: true };
         if !self.has_budget(now, &from, solicited, newcomer) {
             self.stats.shed += 1;
             return Reception::Refused;
@@ -93,11 +93,11 @@ impl<V: Value> Gossip<V> {
     }
 
     /// Compares a claim with the stored and recently forwarded records.
-    fn novelty(&self, claim: &Claim, now: Now) -> Freshness {
+    fn freshness(&self, claim: &Claim, now: Now) -> Freshness {
         match self.passing.get(&claim.id) {
             Some(p) if p.mark == claim.mark => Freshness::Same,
             Some(p) if p.value.sequence() >= claim.sequence => Freshness::Stale,
-            _ => self.table.novelty(claim, now),
+            _ => self.table.freshness(claim, now),
         }
     }
 
@@ -127,8 +127,8 @@ impl<V: Value> Gossip<V> {
                 }
                 self.table.entry(&id).is_some()
             }
-            Put::Lost { winner, news } => {
-                if news {
+            Put::Lost { winner, is_new } => {
+                if is_new {
                     self.outputs
                         .push_back(GossipOutput::Equivocation { kept: winner, other: value });
                 }

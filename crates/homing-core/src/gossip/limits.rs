@@ -88,7 +88,7 @@ pub const BEGINS_MAX: u8 = 4;
 pub const SETTLED: Duration = Duration::from_secs(10);
 /// Records received this recently, after the link came up, are assumed to be in transit and do not
 /// count as differences.
-pub const UNDER_WAY: Duration = Duration::from_secs(5);
+pub const IN_TRANSIT: Duration = Duration::from_secs(5);
 /// How long to wait for a push before requesting an announced record (Plumtree §3.4).
 pub const GRAFT_DELAY: Duration = Duration::from_millis(500);
 /// The timeout after which a record is requested from another peer.

@@ -209,8 +209,8 @@ impl<V: Value> Gossip<V> {
         if self.peers.is_empty() {
             self.round_at = now.mono.after(self.config.round);
         }
-        let patience = if self.me < peer { Duration::ZERO } else { FIRST_ROUND_TIMEOUT };
-        self.peers.insert(peer, Peer::new(now.mono, now.mono.after(patience)));
+        let delay = if self.me < peer { Duration::ZERO } else { FIRST_ROUND_TIMEOUT };
+        self.peers.insert(peer, Peer::new(now.mono, now.mono.after(delay)));
         self.speed_up_rounds(now);
         self.announce_outside_horizon(now, &peer);
     }

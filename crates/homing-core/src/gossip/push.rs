@@ -98,10 +98,10 @@ impl<V: Value> Gossip<V> {
 
     /// Announces local values outside the horizon, which reconciliation does not cover.
     pub(super) fn announce_outside_horizon(&mut self, now: Now, peer: &NodeId) {
-        let strays = self.table.local().filter(|(id, _)| !self.table.covers(prefix(id)));
-        let strays: Vec<u64> = strays.map(|(id, _)| prefix(id)).take(ITEMS_MAX).collect();
+        let uncovered = self.table.local().filter(|(id, _)| !self.table.covers(prefix(id)));
+        let uncovered: Vec<u64> = uncovered.map(|(id, _)| prefix(id)).take(ITEMS_MAX).collect();
         let Some(peer) = self.peers.get_mut(peer) else { return };
-        peer.offer(now.mono.after(HAVE_DELAY), strays);
+        peer.offer(now.mono.after(HAVE_DELAY), uncovered);
     }
 
     pub(super) fn on_push(&mut self, now: Now, from: NodeId, list: Vec<RecordInTransit<V::Wire>>) {

@@ -17,8 +17,8 @@ use rand_core::Rng;
 
 use super::Gossip;
 use super::limits::{
-    BEGINS_MAX, BRANCHES, BULK_MIN, DEPTH_MAX, ITEMS_MAX, LEAF, OFFERS_MAX, RANGES_MAX, SETTLED,
-    UNDER_WAY, WIDEN_DIVISOR,
+    BEGINS_MAX, BRANCHES, BULK_MIN, DEPTH_MAX, IN_TRANSIT, ITEMS_MAX, LEAF, OFFERS_MAX, RANGES_MAX,
+    SETTLED, WIDEN_DIVISOR,
 };
 use super::message::{Item, Message, Range, RangeBody, Ranges};
 use super::table::{Scope, horizon};
@@ -61,12 +61,12 @@ impl<V: Value> Gossip<V> {
         let restless = self.fast_until > now.mono;
         let round = if restless { self.config.round_fast } else { self.config.round };
         self.round_at = now.mono.after(self.jitter(round));
-        let willing: Vec<NodeId> =
+        let eligible: Vec<NodeId> =
             self.peers.keys().filter(|id| !self.is_muted(now, id)).copied().collect();
-        if !willing.is_empty() {
+        if !eligible.is_empty() {
             self.stats.timed_rounds += 1;
-            let chosen = self.rng.next_u64() % willing.len() as u64;
-            self.begin(now, willing[usize::try_from(chosen).expect("below a length")]);
+            let chosen = self.rng.next_u64() % eligible.len() as u64;
+            self.begin(now, eligible[usize::try_from(chosen).expect("below a length")]);
         }
     }
 
@@ -157,7 +157,7 @@ impl<V: Value> Gossip<V> {
     /// Announces the records that the peer lacks, except those in transit.
     fn offer(&mut self, now: Now, with: &NodeId, items: &[Item]) {
         let Some(peer) = self.peers.get_mut(with) else { return };
-        let old = now.mono.0.saturating_sub(UNDER_WAY.as_micros() as u64).max(peer.since.0);
+        let old = now.mono.0.saturating_sub(IN_TRANSIT.as_micros() as u64).max(peer.since.0);
         let table = &self.table;
         let is_old = |place: &u64| table.at(*place).any(|(_, entry)| entry.heard.0 <= old);
         let lacking: Vec<u64> = items.iter().map(|item| item.prefix).filter(is_old).collect();
@@ -169,7 +169,7 @@ impl<V: Value> Gossip<V> {
 
     /// Compares one of the peer's ranges with ours, ignoring its sums if they cover a different
     /// scope.
-    fn compare(&self, range: &Range, common: Scope, anew: bool, salt: u64, step: &mut Step) {
+    fn compare(&self, range: &Range, common: Scope, rescoped: bool, salt: u64, step: &mut Step) {
         let scope = Scope {
             from: range.from.max(common.from),
             to: range.to.min(common.to),
@@ -180,7 +180,7 @@ impl<V: Value> Gossip<V> {
         }
         let clipped = (scope.from, scope.to) != (range.from, range.to);
         match &range.body {
-            RangeBody::Summary { .. } if anew || clipped => {
+            RangeBody::Summary { .. } if rescoped || clipped => {
                 step.answer(scope, self.summarised(scope, salt).body);
             }
             RangeBody::Summary { count, fingerprint } => {

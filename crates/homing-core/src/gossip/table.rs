@@ -60,8 +60,8 @@ pub(super) enum Freshness {
 pub(super) enum Put<V> {
     /// The value was stored, possibly replacing a conflicting one with the same sequence.
     Kept { contradicts: Option<V> },
-    /// A conflicting stored value has precedence. `news` is set the first time.
-    Lost { winner: V, news: bool },
+    /// A conflicting stored value has precedence. `is_new` is set the first time.
+    Lost { winner: V, is_new: bool },
     /// Beyond the horizon, or stale.
     Outside,
 }
@@ -224,7 +224,7 @@ impl<V: Value> Table<V> {
         kept || floors.any(|(_, (floor, _))| *floor >= sequence)
     }
 
-    pub(super) fn novelty(&self, claim: &Claim, now: Now) -> Freshness {
+    pub(super) fn freshness(&self, claim: &Claim, now: Now) -> Freshness {
         let known = self.entries.get(&claim.id).map(|e| (e.value.sequence(), Some(e.mark)));
         let floor = self.floors.get(&claim.id).filter(|(_, until)| *until > now.wall);
         let Some((sequence, mark)) = known.or(floor.map(|(sequence, _)| (*sequence, None))) else {
@@ -296,7 +296,7 @@ impl<V: Value> Table<V> {
             return Put::Outside;
         }
         let claim = Claim { id, sequence: value.sequence(), mark };
-        match self.novelty(&claim, now) {
+        match self.freshness(&claim, now) {
             Freshness::Fresh { .. } => {
                 self.insert(now, value, (hops, local), None);
                 Put::Kept { contradicts: None }
@@ -316,14 +316,14 @@ impl<V: Value> Table<V> {
     fn settle(&mut self, now: Now, value: V, how: (u8, bool)) -> Put<V> {
         let (id, mark) = (value.signer(), value.mark());
         let entry = self.entries.get_mut(&id).expect("only a known entry is disputed");
-        let news = entry.disputed.is_none();
+        let is_new = entry.disputed.is_none();
         entry.disputed = Some(mark);
         if value.precedence(&entry.value).is_gt() {
             let (old, old_mark) = (entry.value.clone(), entry.mark);
             self.insert(now, value, how, Some(old_mark));
-            return Put::Kept { contradicts: news.then_some(old) };
+            return Put::Kept { contradicts: is_new.then_some(old) };
         }
-        Put::Lost { winner: entry.value.clone(), news }
+        Put::Lost { winner: entry.value.clone(), is_new }
     }
 
     fn insert(&mut self, now: Now, value: V, (hops, local): (u8, bool), disputed: Option<u64>) {

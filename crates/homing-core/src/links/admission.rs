@@ -74,11 +74,11 @@ impl Admission {
         now: Mono,
         peer: NodeId,
         kept: InstanceId,
-        stands: impl Fn(InstanceId) -> bool,
+        is_linked: impl Fn(InstanceId) -> bool,
     ) {
         for (endpoint, entry) in &mut self.endpoints {
             if entry.peer == peer && *endpoint != kept && entry.leaves.is_none() {
-                entry.leaves = Some(if stands(*endpoint) { now.after(DRAIN) } else { now });
+                entry.leaves = Some(if is_linked(*endpoint) { now.after(DRAIN) } else { now });
             }
         }
     }

@@ -152,8 +152,8 @@ impl Messages {
     fn broadcast_topics(&mut self, before: &[Subscription]) -> bool {
         let changed = self.topics.list() != before;
         if changed {
-            let there = self.topics.peers().into_iter().filter(|p| self.outbox.is_up(*p));
-            there.collect::<Vec<_>>().into_iter().for_each(|peer| self.send_topics(peer));
+            let connected = self.topics.peers().into_iter().filter(|p| self.outbox.is_up(*p));
+            connected.collect::<Vec<_>>().into_iter().for_each(|peer| self.send_topics(peer));
         }
         changed
     }

@@ -91,8 +91,8 @@ impl Pair {
 pub(crate) enum PortsOutput {
     /// Sends a message to the peer.
     Send(NodeId, PortMessage),
-    /// Passes an order to the transport.
-    Order(PortRequest),
+    /// Passes a request to the transport.
+    Request(PortRequest),
 }
 
 #[derive(Debug)]
@@ -215,12 +215,12 @@ impl Ports {
         self.give_up(now, false);
         self.open.clear();
         self.retries.clear();
-        self.out.push_back(PortsOutput::Order(PortRequest::EndAll));
+        self.out.push_back(PortsOutput::Request(PortRequest::EndAll));
     }
 
     /// Handles a message from a peer.
-    pub(crate) fn on_message(&mut self, now: Mono, peer: NodeId, word: PortMessage) {
-        match word {
+    pub(crate) fn on_message(&mut self, now: Mono, peer: NodeId, message: PortMessage) {
+        match message {
             PortMessage::Offer(offer) => self.on_offer(now, peer, offer),
             PortMessage::Ready(ready) => self.on_ready(now, peer, ready),
             PortMessage::Accept(accept) => self.on_accept(now, peer, accept),
@@ -230,8 +230,8 @@ impl Ports {
     }
 
     /// Handles a report from the transport.
-    pub(crate) fn on_news(&mut self, now: Mono, news: PortEvent) {
-        match news {
+    pub(crate) fn on_event(&mut self, now: Mono, event: PortEvent) {
+        match event {
             PortEvent::Relayed { .. } => {}
             PortEvent::Measured { attempt, found } => self.on_measured(now, attempt, found),
             PortEvent::Fanned { attempt, ip } => self.on_fanned(now, attempt, ip),
@@ -254,7 +254,7 @@ impl Ports {
     fn begin(&mut self, now: Mono, peer: NodeId) {
         let id = self.rng.next_u64();
         if self.count(now, id, peer, PREPARE_MAX) {
-            self.out.push_back(PortsOutput::Order(PortRequest::Measure { attempt: id }));
+            self.out.push_back(PortsOutput::Request(PortRequest::Measure { attempt: id }));
         }
     }
 
@@ -266,7 +266,7 @@ impl Ports {
         };
         let Some(attempt) = self.current.as_mut().filter(|a| a.id == id).filter(measuring) else {
             // The attempt is over, so release its socket.
-            return self.out.push_back(PortsOutput::Order(PortRequest::Drop { attempt: id }));
+            return self.out.push_back(PortsOutput::Request(PortRequest::Drop { attempt: id }));
         };
         let Some((at, secret)) = found.filter(|(at, _)| attempt.pair.role.may_probe(*at.ip()))
         else {
@@ -299,7 +299,12 @@ impl Ports {
         let Some(current) = &mut self.current else { return };
         (current.stage, current.ends) = (Stage::Working, now.after(WORK_MAX));
         let (attempt, endpoint) = (current.id, current.pair.endpoint);
-        self.out.push_back(PortsOutput::Order(PortRequest::Fan { attempt, endpoint, secret, at }));
+        self.out.push_back(PortsOutput::Request(PortRequest::Fan {
+            attempt,
+            endpoint,
+            secret,
+            at,
+        }));
     }
 
     fn on_declined(&mut self, now: Mono, peer: NodeId, id: u64) {
@@ -330,8 +335,8 @@ impl Ports {
         attempt.stage = Stage::Working;
         attempt.ends = now.after(WORK_MAX);
         let endpoint = attempt.pair.endpoint;
-        let order = PortRequest::Knock { attempt: ready.attempt, endpoint, secret, ip };
-        self.out.push_back(PortsOutput::Order(order));
+        let request = PortRequest::Knock { attempt: ready.attempt, endpoint, secret, ip };
+        self.out.push_back(PortsOutput::Request(request));
     }
 
     /// Accepts or declines an offer.
@@ -345,12 +350,17 @@ impl Ports {
         }
         if let Some(current) = self.stage(offer.attempt, &Stage::Preparing, Role::Responder) {
             current.stage = Stage::Accepting(offer);
-            let order = PortRequest::Measure { attempt: offer.attempt };
-            return self.out.push_back(PortsOutput::Order(order));
+            let request = PortRequest::Measure { attempt: offer.attempt };
+            return self.out.push_back(PortsOutput::Request(request));
         }
         let endpoint = self.pairs[&peer].endpoint;
         let Offer { attempt, secret, .. } = offer;
-        self.out.push_back(PortsOutput::Order(PortRequest::Fan { attempt, endpoint, secret, at }));
+        self.out.push_back(PortsOutput::Request(PortRequest::Fan {
+            attempt,
+            endpoint,
+            secret,
+            at,
+        }));
     }
 
     fn on_fanned(&mut self, now: Mono, id: u64, ip: Option<Ipv4Addr>) {
@@ -400,7 +410,7 @@ impl Ports {
     }
 
     fn show(&mut self, entry: SocketAddrV4) {
-        self.out.push_back(PortsOutput::Order(PortRequest::Show { entry }));
+        self.out.push_back(PortsOutput::Request(PortRequest::Show { entry }));
     }
 
     /// Starts an attempt if the hourly limits allow it.
@@ -419,7 +429,7 @@ impl Ports {
 
     fn give_up(&mut self, now: Mono, failed: bool) {
         let Some(attempt) = self.current.take() else { return };
-        self.out.push_back(PortsOutput::Order(PortRequest::Drop { attempt: attempt.id }));
+        self.out.push_back(PortsOutput::Request(PortRequest::Drop { attempt: attempt.id }));
         if failed {
             self.settle(now, attempt.peer, false);
         }

@@ -36,7 +36,7 @@ fn outputs(ports: &mut Ports) -> Vec<PortsOutput> {
 /// Returns the attempt that the shell was asked to measure for.
 fn measured(ports: &mut Ports) -> Option<u64> {
     outputs(ports).iter().find_map(|output| match output {
-        PortsOutput::Order(PortRequest::Measure { attempt }) => Some(*attempt),
+        PortsOutput::Request(PortRequest::Measure { attempt }) => Some(*attempt),
         _ => None,
     })
 }
@@ -67,7 +67,7 @@ fn the_symmetric_side_waits_to_be_asked() {
     ports.on_message(secs(60), id(1), offer(7, at(5_000)));
     let endpoint = InstanceId([9; 32]);
     let order = PortRequest::Fan { attempt: 7, endpoint, secret: [5; 32], at: at(5_000) };
-    assert_eq!(outputs(&mut ports), [PortsOutput::Order(order)]);
+    assert_eq!(outputs(&mut ports), [PortsOutput::Request(order)]);
 }
 
 #[test]
@@ -90,10 +90,10 @@ fn an_answer_from_an_address_that_was_not_named_ends_the_attempt() {
     let mut ports = machine();
     ports.maintain(secs(2), pairs(Role::Easy));
     let attempt = measured(&mut ports).unwrap();
-    ports.on_news(secs(2), PortEvent::Measured { attempt, found: Some((at(5_000), [5; 32])) });
+    ports.on_event(secs(2), PortEvent::Measured { attempt, found: Some((at(5_000), [5; 32])) });
     outputs(&mut ports);
     ports.on_message(secs(2), id(1), PortMessage::Ready(Ready { attempt, ip: [198, 51, 100, 1] }));
-    assert_eq!(outputs(&mut ports), [PortsOutput::Order(PortRequest::Drop { attempt })]);
+    assert_eq!(outputs(&mut ports), [PortsOutput::Request(PortRequest::Drop { attempt })]);
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn one_attempt_at_a_time() {
     outputs(&mut ports);
     ports.on_message(secs(60), id(1), offer(7, at(5_000)));
     assert!(declines(&mut ports, 7));
-    ports.on_news(secs(61), PortEvent::Failed { attempt: 6 });
+    ports.on_event(secs(61), PortEvent::Failed { attempt: 6 });
     outputs(&mut ports);
     ports.on_message(secs(61), id(1), offer(8, at(5_000)));
     assert!(!declines(&mut ports, 8));
@@ -119,7 +119,7 @@ fn attempts_are_limited_per_peer_and_hour() {
     for n in 0..100 {
         ports.on_message(secs(60 + n), id(1), offer(n, at(5_000)));
         taken += usize::from(!declines(&mut ports, n));
-        ports.on_news(secs(60 + n), PortEvent::Failed { attempt: n });
+        ports.on_event(secs(60 + n), PortEvent::Failed { attempt: n });
         outputs(&mut ports);
     }
     assert_eq!(taken, ATTEMPTS_PER_PEER_AND_HOUR);
@@ -136,7 +136,7 @@ fn the_easy_side_tries_less_and_less_often() {
         ports.maintain(now, pairs(Role::Easy));
         if let Some(attempt) = measured(&mut ports) {
             began.push(now.since(secs(0)).as_secs());
-            ports.on_news(now, PortEvent::Measured { attempt, found: None });
+            ports.on_event(now, PortEvent::Measured { attempt, found: None });
             outputs(&mut ports);
         }
         let next = ports.deadline().expect("it never gives up for good");
@@ -153,7 +153,7 @@ fn trust_that_ends_drops_the_attempt() {
     ports.maintain(secs(2), pairs(Role::Easy));
     let attempt = measured(&mut ports).unwrap();
     ports.maintain(secs(3), BTreeMap::new());
-    assert_eq!(outputs(&mut ports), [PortsOutput::Order(PortRequest::Drop { attempt })]);
+    assert_eq!(outputs(&mut ports), [PortsOutput::Request(PortRequest::Drop { attempt })]);
     ports.on_message(secs(3), id(1), PortMessage::Ready(Ready { attempt, ip: IP.octets() }));
     assert!(outputs(&mut ports).is_empty());
 }
@@ -173,20 +173,20 @@ fn an_entry_is_shown_when_both_are_through() {
         hard.get_mut(&id(1)).unwrap().dialled = false;
         ports.maintain(secs(60), hard);
         ports.on_message(secs(60), id(1), offer(7, at(5_000)));
-        ports.on_news(secs(60), PortEvent::Fanned { attempt: 7, ip: Some(IP) });
+        ports.on_event(secs(60), PortEvent::Fanned { attempt: 7, ip: Some(IP) });
         outputs(&mut ports);
         ports.on_message(secs(61), id(1), through(elsewhere));
         if early {
             ports.on_message(secs(61), id(1), through(entry));
         }
         assert!(outputs(&mut ports).is_empty());
-        ports.on_news(secs(61), PortEvent::Through { attempt: 7, entry });
+        ports.on_event(secs(61), PortEvent::Through { attempt: 7, entry });
         if !early {
             ports.on_message(secs(61), id(2), through(entry));
             assert!(outputs(&mut ports).is_empty(), "of somebody else");
             ports.on_message(secs(61), id(1), through(entry));
         }
-        assert_eq!(outputs(&mut ports), [PortsOutput::Order(PortRequest::Show { entry })]);
+        assert_eq!(outputs(&mut ports), [PortsOutput::Request(PortRequest::Show { entry })]);
         for port in 2_000..2_100 {
             let another = SocketAddrV4::new(Ipv4Addr::LOCALHOST, port);
             ports.on_message(secs(61), id(1), through(another));
@@ -202,13 +202,13 @@ fn a_path_that_ends_soon_counts_as_a_failure() {
         ports.maintain(secs(2), pairs(Role::Easy));
         let attempt = measured(&mut ports).unwrap();
         let found = Some((at(5_000), [5; 32]));
-        ports.on_news(secs(2), PortEvent::Measured { attempt, found });
+        ports.on_event(secs(2), PortEvent::Measured { attempt, found });
         ports.on_message(secs(2), id(1), PortMessage::Ready(Ready { attempt, ip: IP.octets() }));
         let entry = SocketAddrV4::new(Ipv4Addr::LOCALHOST, 40_000);
-        ports.on_news(secs(2), PortEvent::Through { attempt, entry });
+        ports.on_event(secs(2), PortEvent::Through { attempt, entry });
         ports.maintain(secs(3), BTreeMap::new());
         outputs(&mut ports);
-        ports.on_news(secs(2 + lasted), PortEvent::Ended { attempt });
+        ports.on_event(secs(2 + lasted), PortEvent::Ended { attempt });
         ports.pairs = pairs(Role::Easy);
         assert_eq!(ports.deadline(), Some(again));
     }
@@ -219,10 +219,10 @@ fn another_network_is_tried_at_once() {
     let mut ports = machine();
     ports.maintain(secs(2), pairs(Role::Easy));
     let attempt = measured(&mut ports).unwrap();
-    ports.on_news(secs(2), PortEvent::Measured { attempt, found: None });
+    ports.on_event(secs(2), PortEvent::Measured { attempt, found: None });
     outputs(&mut ports);
     ports.on_network_changed(secs(3));
-    assert_eq!(outputs(&mut ports), [PortsOutput::Order(PortRequest::EndAll)]);
+    assert_eq!(outputs(&mut ports), [PortsOutput::Request(PortRequest::EndAll)]);
     ports.maintain(secs(3), pairs(Role::Easy));
     assert!(measured(&mut ports).is_some());
 }
@@ -245,7 +245,7 @@ fn messages_round_trip_and_are_bounded() {
             assert!(PortMessage::decode(&bytes[..i]).is_err(), "cut short");
         }
     }
-    assert!(PortMessage::decode(&[0; wire::WORD_BYTES_MAX + 1]).is_err());
+    assert!(PortMessage::decode(&[0; wire::MESSAGE_BYTES_MAX + 1]).is_err());
 }
 
 #[test]
@@ -253,7 +253,7 @@ fn a_peer_that_moved_is_retried() {
     let mut ports = machine();
     ports.maintain(secs(2), pairs(Role::Easy));
     let attempt = measured(&mut ports).unwrap();
-    ports.on_news(secs(2), PortEvent::Measured { attempt, found: None });
+    ports.on_event(secs(2), PortEvent::Measured { attempt, found: None });
     outputs(&mut ports);
     ports.maintain(secs(3), pairs(Role::Easy));
     assert_eq!(measured(&mut ports), None);
@@ -268,7 +268,7 @@ fn accept(attempt: u64, at: SocketAddrV4) -> PortMessage {
 }
 
 fn fan(attempt: u64, at: SocketAddrV4) -> PortsOutput {
-    PortsOutput::Order(PortRequest::Fan {
+    PortsOutput::Request(PortRequest::Fan {
         attempt,
         endpoint: InstanceId([9; 32]),
         secret: [5; 32],
@@ -283,7 +283,7 @@ fn initiator() -> (Ports, u64) {
     assert_eq!(ports.deadline(), Some(secs(62)), "hole punching gets a head start");
     ports.maintain(secs(62), pairs(Role::Initiator));
     let attempt = measured(&mut ports).unwrap();
-    ports.on_news(secs(62), PortEvent::Measured { attempt, found: Some((at(5_000), [5; 32])) });
+    ports.on_event(secs(62), PortEvent::Measured { attempt, found: Some((at(5_000), [5; 32])) });
     assert_eq!(outputs(&mut ports), [PortsOutput::Send(id(1), offer(attempt, at(5_000)))]);
     (ports, attempt)
 }
@@ -294,7 +294,7 @@ fn two_cone_nats_exchange_measured_addresses_and_punch() {
     second.maintain(secs(62), pairs(Role::Responder));
     second.on_message(secs(62), id(1), offer(attempt, at(5_000)));
     assert_eq!(measured(&mut second), Some(attempt));
-    second.on_news(secs(62), PortEvent::Measured { attempt, found: Some((at(6_000), [6; 32])) });
+    second.on_event(secs(62), PortEvent::Measured { attempt, found: Some((at(6_000), [6; 32])) });
     let reply = PortsOutput::Send(id(1), accept(attempt, at(6_000)));
     assert_eq!(outputs(&mut second), [fan(attempt, at(5_000)), reply]);
     first.on_message(secs(62), id(1), accept(attempt, at(6_000)));
@@ -309,7 +309,7 @@ fn a_punch_cannot_be_redirected_or_turned_into_a_scan() {
     for reply in [accept(attempt, unlisted), accept(attempt, at(53)), scan] {
         let mut ports = initiator().0;
         ports.on_message(secs(62), id(1), reply);
-        assert_eq!(outputs(&mut ports), [PortsOutput::Order(PortRequest::Drop { attempt })]);
+        assert_eq!(outputs(&mut ports), [PortsOutput::Request(PortRequest::Drop { attempt })]);
     }
 }
 

@@ -6,7 +6,7 @@ use homing_base::cbor::{self, CborError};
 use minicbor::{Decode, Encode};
 
 /// The maximum size of an encoded message.
-pub const WORD_BYTES_MAX: usize = 128;
+pub const MESSAGE_BYTES_MAX: usize = 128;
 
 /// A negotiation message, carried in `Message::Port`.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -121,6 +121,6 @@ impl PortMessage {
     /// # Errors
     /// Fails if the input is too long, is not deterministic CBOR or has an unknown type.
     pub fn decode(bytes: &[u8]) -> Result<Self, CborError> {
-        cbor::decode(bytes, WORD_BYTES_MAX)
+        cbor::decode(bytes, MESSAGE_BYTES_MAX)
     }
 }

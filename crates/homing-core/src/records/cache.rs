@@ -40,7 +40,7 @@ impl RecordCache {
     pub(crate) fn new(records: Vec<Record>, records_max: usize) -> Self {
         let mut known = Self { entries: BTreeMap::new(), by_name: BTreeMap::new(), records_max };
         for record in records {
-            if matches!(known.novelty(&record), Freshness::First | Freshness::Newer { .. }) {
+            if matches!(known.freshness(&record), Freshness::First | Freshness::Newer { .. }) {
                 known.keep(record, true);
             }
         }
@@ -88,7 +88,7 @@ impl RecordCache {
         ids.filter(|id| self.valid(now, *id).is_some()).collect()
     }
 
-    pub(crate) fn novelty(&self, record: &Record) -> Freshness {
+    pub(crate) fn freshness(&self, record: &Record) -> Freshness {
         match self.record(record.node_id()) {
             None => Freshness::First,
             Some(old) if old.bytes() == record.bytes() => Freshness::Same,

@@ -49,12 +49,12 @@ fn settings() -> Settings {
 fn only_a_newer_record_is_news() {
     let (old, new) = (record(1, 1, Wall(WALL), None), record(1, 2, Wall(WALL), None));
     let mut known = RecordCache::new(vec![], 10);
-    assert_eq!(known.novelty(&old), Freshness::First);
+    assert_eq!(known.freshness(&old), Freshness::First);
     known.keep(old.clone(), true);
-    assert_eq!(known.novelty(&old), Freshness::Same);
-    assert!(matches!(known.novelty(&new), Freshness::Newer { .. }));
+    assert_eq!(known.freshness(&old), Freshness::Same);
+    assert!(matches!(known.freshness(&new), Freshness::Newer { .. }));
     known.keep(new, true);
-    assert_eq!(known.novelty(&old), Freshness::Older);
+    assert_eq!(known.freshness(&old), Freshness::Older);
 }
 
 #[test]

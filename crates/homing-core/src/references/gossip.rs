@@ -143,11 +143,11 @@ impl References {
 
 /// Returns up to [`PULL_MAX`] prefixes that are missing or outdated in `others`.
 fn newer(these: &[Item], others: &[Item], now: Now) -> Vec<u64> {
-    let is_news = |item: &&Item| {
+    let is_new = |item: &&Item| {
         let other = others.iter().find(|other| other.prefix == item.prefix);
         item.ends > now.wall && other.is_none_or(|other| item.order() > other.order())
     };
-    these.iter().filter(is_news).map(|item| item.prefix).take(PULL_MAX).collect()
+    these.iter().filter(is_new).map(|item| item.prefix).take(PULL_MAX).collect()
 }
 
 pub(super) fn update(reference: &Reference) -> ReferenceMessage {

@@ -215,8 +215,8 @@ impl References {
             // At the limit, the reply reports that the reference was not stored.
             let _ = self.keep_slot(now, slot, Keep { key, asked: true });
         }
-        let news = self.remember(now, slot, &reference, Some(from));
-        let passes = news && self.gossips(role);
+        let is_new = self.remember(now, slot, &reference, Some(from));
+        let passes = is_new && self.gossips(role);
         let Some(known) = self.known.get_mut(&slot) else { return };
         if passes {
             known.schedule_forward(now, Some(from));
@@ -226,7 +226,7 @@ impl References {
         let held = Receipt { kind: slot.kind as u8, key: slot.key, ends, keeps };
         self.send(from, ReferenceMessage::Receipt(held));
         self.tick_gossip(now);
-        if (news || stale) && self.public && !keeps {
+        if (is_new || stale) && self.public && !keeps {
             self.outputs.push_back(ReferencesOutput::Put(Box::new(reference)));
         }
     }
@@ -322,9 +322,9 @@ impl References {
 
     /// Persists a resolved version so that older ones are rejected later.
     pub(super) fn note_resolved(&mut self, now: Now, slot: Slot, reference: &Reference) {
-        let news = self.remember(now, slot, reference, None);
+        let is_new = self.remember(now, slot, reference, None);
         let first = self.note_use(now, slot);
-        if (news || first)
+        if (is_new || first)
             && let Some(known) = self.known.get(&slot).filter(|k| k.known.kept.is_none())
         {
             let write = ReferenceWrite::Known(Box::new(known.known.clone()));

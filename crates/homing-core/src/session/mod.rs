@@ -83,7 +83,7 @@ struct StreamState {
     open: bool,
     ack_due: bool,
     probe_due: bool,
-    heard: Mono,
+    received: Mono,
     probed: Option<Mono>,
     /// No data has arrived since the last probe was answered.
     idle: bool,
@@ -242,7 +242,7 @@ impl Session {
             open: false,
             ack_due: false,
             probe_due: false,
-            heard: now,
+            received: now,
             probed: None,
             idle: false,
         });
@@ -262,17 +262,17 @@ impl Session {
     /// Processes bytes from the stream. A protocol violation ends the session.
     pub fn receive(&mut self, now: Mono, bytes: &[u8]) {
         let Some(wire) = &mut self.wire else { return };
-        wire.heard = now;
+        wire.received = now;
         wire.idle |= wire.probed.take().is_some();
         wire.frames.push(bytes);
         while self.ending.is_none() {
             let Some(wire) = &mut self.wire else { return };
-            let heard = match wire.frames.poll_frame() {
+            let received = match wire.frames.poll_frame() {
                 Ok(Some(frame)) => self.on_frame(frame),
                 Ok(None) => return,
                 Err(error) => Err(error.into()),
             };
-            if let Err(violation) = heard {
+            if let Err(violation) = received {
                 self.fail(SessionFailure::Violation(violation), Some(Reason::Protocol));
             }
         }
@@ -357,7 +357,7 @@ impl Session {
             Some(wire) => {
                 let busy = !(wire.open && wire.idle) || self.outgoing.is_unconfirmed();
                 let silence = if busy { limits::SILENCE_BUSY } else { limits::SILENCE_IDLE };
-                wire.heard.after(silence)
+                wire.received.after(silence)
             }
             None if self.is_complete() => {
                 self.detached_since.after(limits::LINGER.min(self.detached_max))

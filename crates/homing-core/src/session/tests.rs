@@ -9,7 +9,7 @@ use rand_core::{Rng, SeedableRng};
 
 use super::*;
 
-const PATIENCE: Duration = limits::DETACHED_MAX;
+const WAIT_LIMIT: Duration = limits::DETACHED_MAX;
 
 /// A side and the program behind it.
 struct End {
@@ -25,7 +25,7 @@ impl End {
         Self { session, says, said: 0, heard: Vec::new(), heard_end: false }
     }
 
-    fn say(&mut self, most: usize) {
+    fn produce(&mut self, most: usize) {
         let count = most.min(self.session.room()).min(self.says.len() - self.said);
         self.session.write(&self.says[self.said..self.said + count]);
         self.said += count;
@@ -71,7 +71,7 @@ impl World {
         };
         let (opener_says, host_says) = (program(3_000_000), program(200_000));
         let id = SessionId([seed as u8; 16]);
-        let opener = End::new(Session::opener(Mono(0), id, PATIENCE), opener_says);
+        let opener = End::new(Session::opener(Mono(0), id, WAIT_LIMIT), opener_says);
         Self {
             rng,
             now: Mono(0),
@@ -96,8 +96,8 @@ impl World {
         match self.below(64) {
             0 if self.up => self.cut(),
             0..=3 if !self.up => self.connect(),
-            4..=13 => self.opener.say(amount),
-            14..=23 => self.host.iter_mut().for_each(|host| host.say(amount)),
+            4..=13 => self.opener.produce(amount),
+            14..=23 => self.host.iter_mut().for_each(|host| host.produce(amount)),
             24..=31 => self.opener.hear(),
             32..=39 => self.host.iter_mut().for_each(End::hear),
             40..=47 => self.transmit(),
@@ -140,7 +140,7 @@ impl World {
             let open = frame::read_open(&first.try_into().unwrap()).unwrap();
             let (now, says) = (self.now, &self.host_says);
             let host = self.host.get_or_insert_with(|| {
-                End::new(Session::host(now, &open, PATIENCE).unwrap(), says.clone())
+                End::new(Session::host(now, &open, WAIT_LIMIT).unwrap(), says.clone())
             });
             assert!(host.session.accept(now, &open));
             self.greeted = true;
@@ -209,11 +209,11 @@ fn exchange(opener: &mut Session, host: &mut Session) {
 }
 
 fn connected() -> (Session, Session) {
-    let mut opener = Session::opener(Mono(0), SessionId([7; 16]), PATIENCE);
+    let mut opener = Session::opener(Mono(0), SessionId([7; 16]), WAIT_LIMIT);
     opener.attach(Mono(0));
     let first = opener.poll_transmit().unwrap();
     let open = frame::read_open(&first.try_into().unwrap()).unwrap();
-    let mut host = Session::host(Mono(0), &open, PATIENCE).unwrap();
+    let mut host = Session::host(Mono(0), &open, WAIT_LIMIT).unwrap();
     assert!(host.accept(Mono(0), &open));
     exchange(&mut opener, &mut host);
     (opener, host)
@@ -282,7 +282,7 @@ fn without_a_stream_a_side_gives_up_in_the_end() {
     opener.write(b"x");
     opener.detach(Mono(5));
     let due = opener.next_wakeup();
-    assert_eq!(due, Mono(5).after(PATIENCE));
+    assert_eq!(due, Mono(5).after(WAIT_LIMIT));
     opener.on_wakeup(due);
     assert_eq!((opener.ending(), opener.is_closed()), (Some(SessionFailure::Away), true));
 }
@@ -291,7 +291,7 @@ fn without_a_stream_a_side_gives_up_in_the_end() {
 fn a_host_does_not_resume_what_it_does_not_know() {
     let session = SessionId([7; 16]);
     let open = Open { session, attempt: 3, received: 0, resumes: true };
-    assert_eq!(Session::host(Mono(0), &open, PATIENCE).unwrap_err(), Reason::Unknown);
+    assert_eq!(Session::host(Mono(0), &open, WAIT_LIMIT).unwrap_err(), Reason::Unknown);
 }
 
 #[test]

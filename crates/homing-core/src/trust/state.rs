@@ -22,9 +22,11 @@ fn asks_again(now: Now, statement: &Statement, answer: &Statement) -> bool {
 pub(crate) fn derive(now: Now, ours: Option<&Statement>, theirs: Option<&Statement>) -> TrustState {
     let (ours, theirs) = match (ours, theirs) {
         (None, None) => return TrustState::None,
-        (Some(ours), None) => return alone(now, ours, TrustState::Requested, refused_by_us(ours)),
+        (Some(ours), None) => {
+            return one_sided(now, ours, TrustState::Requested, refused_by_us(ours));
+        }
         (None, Some(theirs)) => {
-            return alone(now, theirs, TrustState::Pending, refused_by_peer(theirs));
+            return one_sided(now, theirs, TrustState::Pending, refused_by_peer(theirs));
         }
         (Some(ours), Some(theirs)) => (ours, theirs),
     };
@@ -37,9 +39,9 @@ pub(crate) fn derive(now: Now, ours: Option<&Statement>, theirs: Option<&Stateme
     }
 }
 
-fn alone(now: Now, said: &Statement, open: TrustState, refused: TrustState) -> TrustState {
-    match is_consent(said) {
-        true if said.consents(now) => open,
+fn one_sided(now: Now, statement: &Statement, open: TrustState, refused: TrustState) -> TrustState {
+    match is_consent(statement) {
+        true if statement.consents(now) => open,
         true => TrustState::None,
         false => refused,
     }

@@ -24,7 +24,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 /// A timeout long enough for a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(30);
 
 /// Maps `SERVICE.PEER` to a local address or a fixed error.
 #[derive(Default)]
@@ -87,7 +87,7 @@ impl World {
         let mut stream = TcpStream::connect(self.gateway).await.unwrap();
         stream.write_all(bytes.as_bytes()).await.unwrap();
         let mut answer = Vec::new();
-        let read = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut answer)).await;
+        let read = tokio::time::timeout(WAIT_LIMIT, stream.read_to_end(&mut answer)).await;
         let _ = read.expect("the gateway closes the connection");
         String::from_utf8_lossy(&answer).into_owned()
     }
@@ -104,7 +104,8 @@ impl World {
 pub(crate) async fn head(stream: &mut TcpStream) -> String {
     let mut text = Vec::new();
     while !text.ends_with(b"\r\n\r\n") {
-        let byte = tokio::time::timeout(PATIENCE, stream.read_u8()).await.expect("a head in time");
+        let byte =
+            tokio::time::timeout(WAIT_LIMIT, stream.read_u8()).await.expect("a head in time");
         text.push(byte.unwrap_or_else(|e| panic!("{e}: {}", String::from_utf8_lossy(&text))));
     }
     String::from_utf8(text).unwrap()

@@ -154,10 +154,10 @@ impl Content {
         peers.sort_by_key(|peer| (peer.links.is_empty(), std::cmp::Reverse(peer.last_seen)));
         let mut holders = Vec::new();
         for text in named {
-            let is_meant = |label: &Option<homing_base::Name>| {
+            let is_requested = |label: &Option<homing_base::Name>| {
                 label.as_ref().is_some_and(|label| label.as_str() == text)
             };
-            let known = peers.iter().find(|p| is_meant(&p.alias) || is_meant(&p.name));
+            let known = peers.iter().find(|p| is_requested(&p.alias) || is_requested(&p.name));
             holders.push(known.map_or(text.clone(), |peer| peer.node_id.to_string()));
         }
         holders.extend(peers.iter().map(|peer| peer.node_id.to_string()));
@@ -173,11 +173,11 @@ impl Fetch<'_> {
     /// download.
     async fn here(&self) -> Result<Option<u64>, ApiError> {
         let (content, cid) = (self.role.clone(), self.wanted.cid);
-        let looked = blocking(move || match content.store.whole(cid)? {
+        let stored = blocking(move || match content.store.whole(cid)? {
             Some(tree) => Ok(Some((tree.pairs.tree.size(), tree.missing()?.is_empty()))),
             None => Ok(None),
         });
-        match looked.await.map_err(|e| failed("the content cannot be read", &e))? {
+        match stored.await.map_err(|e| failed("the content cannot be read", &e))? {
             Some((size, true)) => Ok(Some(size)),
             Some((_, false)) => {
                 super::on_damaged(self.role, cid).await;
@@ -354,11 +354,11 @@ impl Fetch<'_> {
             true => FetchError::Interrupted(error.message),
             false => FetchError::Unavailable(error.code, error.message),
         })?;
-        let said = async {
+        let response = async {
             write_frame(&mut stream, request).await?;
             stream.shutdown().await
         };
-        timeout(STALL_MAX, said).await.map_err(io::Error::from)??;
+        timeout(STALL_MAX, response).await.map_err(io::Error::from)??;
         let frame =
             timeout(STALL_MAX, read_frame(&mut stream)).await.map_err(io::Error::from)??;
         let reply = Reply::decode(&frame.unwrap_or_default()).ok().and_then(Reply::outcome);
@@ -386,7 +386,7 @@ impl Fetch<'_> {
 
     /// Combines the holders' errors under the most significant error code.
     async fn final_error(&self, notes: &BTreeMap<String, FetchError>) -> ApiError {
-        let mut said = Vec::new();
+        let mut response = Vec::new();
         let mut code = Code::NotFound;
         let weight = |code: Code| match code {
             Code::NotFound | Code::NoSuchService => 0,
@@ -404,7 +404,7 @@ impl Fetch<'_> {
             if weight(this) > weight(code) {
                 code = this;
             }
-            said.push(format!("{}: {text}", self.label(holder).await));
+            response.push(format!("{}: {text}", self.label(holder).await));
         }
         let cid = self.wanted.cid;
         let message = match (code, self.done.fetched) {
@@ -412,10 +412,10 @@ impl Fetch<'_> {
             (Code::NotFound, _) => format!("none of the peers asked has {cid}"),
             _ => format!("{cid} could not be fetched"),
         };
-        let why = if said.is_empty() {
+        let why = if response.is_empty() {
             "there is no trusted peer to ask".into()
         } else {
-            said.join("; ")
+            response.join("; ")
         };
         let hint = match (&self.partial, code) {
             (Some(_), _) => "run the same command again to resume, or try another peer with --from",

@@ -176,8 +176,8 @@ impl Responder {
         }
         let now = self.agent.now();
         let scope = self.scope;
-        let look = move |agent: &Agent| look(agent, now, &peer, scope, zone);
-        match self.agent.query(look).await {
+        let find_address = move |agent: &Agent| find_address(agent, now, &peer, scope, zone);
+        match self.agent.query(find_address).await {
             Ok(found) => found,
             Err(error) => {
                 Err(Reply::of(ResponseCode::ServFail, None).why(OTHER, error.to_string()))
@@ -187,7 +187,7 @@ impl Responder {
 }
 
 /// Looks up a peer in local state only.
-fn look(
+fn find_address(
     agent: &Agent,
     now: Now,
     peer: &PeerRef,

@@ -127,13 +127,15 @@ fn is_claim(name: &HeaderName) -> bool {
 
 /// Rewrites a redirect to one of the target's own `origins` as a path within the service.
 pub(super) fn relocate(headers: &mut HeaderMap, origins: &[String], base: &str) {
-    let Some(there) = headers.get(LOCATION).and_then(|value| value.to_str().ok()) else { return };
+    let Some(location) = headers.get(LOCATION).and_then(|value| value.to_str().ok()) else {
+        return;
+    };
     let absolute = origins.iter().find_map(|origin| {
-        let rest = there.get(..origin.len()).filter(|begin| begin.eq_ignore_ascii_case(origin));
-        rest.map(|_| &there[origin.len()..]).filter(|rest| ends_segment(rest))
+        let rest = location.get(..origin.len()).filter(|begin| begin.eq_ignore_ascii_case(origin));
+        rest.map(|_| &location[origin.len()..]).filter(|rest| ends_segment(rest))
     });
-    let local = there.starts_with('/') && !there.starts_with("//");
-    let Some(path) = absolute.or(local.then_some(there)) else { return };
+    let local = location.starts_with('/') && !location.starts_with("//");
+    let Some(path) = absolute.or(local.then_some(location)) else { return };
     let below = path.strip_prefix(base).filter(|rest| ends_segment(rest));
     let path = below.unwrap_or(path);
     let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };

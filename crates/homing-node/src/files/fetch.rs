@@ -213,8 +213,8 @@ async fn attempt(
     progress: &mut bool,
 ) -> io::Result<Outcome> {
     let (from, id) = key_of(message);
-    let (there, size) = (inbox_dir.clone(), offer.size);
-    let (file, mut sha256, start) = blocking(move || there.partial(from, id, size)).await?;
+    let (dir, size) = (inbox_dir.clone(), offer.size);
+    let (file, mut sha256, start) = blocking(move || dir.partial(from, id, size)).await?;
     let mut at = start;
     if at < size {
         let service = Service::FILES.parse().expect("a service name");
@@ -258,10 +258,10 @@ async fn attempt(
             _ => interrupted(&"the partial download was corrupt", false),
         });
     }
-    let (there, offer) = (inbox_dir.clone(), offer.clone());
+    let (dir, offer) = (inbox_dir.clone(), offer.clone());
     let path = blocking(move || {
         file.sync_all()?;
-        there.commit(from, id, &offer)
+        dir.commit(from, id, &offer)
     });
     Ok(Outcome::Complete(path.await?.to_string_lossy().into_owned()))
 }

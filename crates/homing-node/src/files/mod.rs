@@ -77,9 +77,9 @@ pub(crate) async fn offer(path: &str) -> Result<(Vec<u8>, FileSource), ApiError>
     let path = path.to_owned();
     let wanted = Arc::new(());
     let still = Arc::downgrade(&wanted);
-    let looked = tokio::task::spawn_blocking(move || inspect(&path, &still)).await;
+    let inspected = tokio::task::spawn_blocking(move || inspect(&path, &still)).await;
     drop(wanted);
-    looked.map_err(|e| {
+    inspected.map_err(|e| {
         ApiError::new(Code::Internal, "the file could not be read").why(e.to_string())
     })?
 }
@@ -94,7 +94,7 @@ fn inspect(text: &str, wanted: &Weak<()>) -> Result<(Vec<u8>, FileSource), ApiEr
     if !path.is_absolute() || name.len() > FILE_NAME_BYTES_MAX {
         return refuse("the path must be absolute and the name at most 255 bytes".into());
     }
-    let looked = (|| {
+    let inspected = (|| {
         // Do not block on a FIFO that has no writer.
         let mut options = OpenOptions::new();
         let file = options.read(true).custom_flags(OFlag::O_NONBLOCK.bits()).open(path)?;
@@ -109,8 +109,8 @@ fn inspect(text: &str, wanted: &Weak<()>) -> Result<(Vec<u8>, FileSource), ApiEr
             hash(&mut CancellableReader { file: &file, wanted }, before.len())?.finalize().into();
         Ok::<_, io::Error>((before, sha256, file.metadata()?))
     })();
-    let (before, sha256, after) = match looked {
-        Ok(looked) => looked,
+    let (before, sha256, after) = match inspected {
+        Ok(inspected) => inspected,
         Err(error) => return refuse(error.to_string()),
     };
     let modified_ns = modified_ns(&after);

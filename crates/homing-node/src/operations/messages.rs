@@ -158,8 +158,8 @@ impl Node {
     /// If `from` is not a known peer.
     pub async fn inbox(&self, from: Option<&str>) -> Result<InboxList, ApiError> {
         let filter = InboxFilter { from: self.sender(from).await?, topic: None };
-        let look = move |agent: &Agent| (filter.unread(agent), filter.offered(agent));
-        let (unread, offered) = self.query(look).await?;
+        let select = move |agent: &Agent| (filter.unread(agent), filter.offered(agent));
+        let (unread, offered) = self.query(select).await?;
         let fetching = offered.len() as u64;
         self.shared.message_state.ask_for(offered);
         let mut messages = Vec::new();
@@ -221,8 +221,8 @@ impl Node {
     /// # Errors
     /// If the agent has stopped.
     pub async fn topics(&self) -> Result<TopicList, ApiError> {
-        let look = |agent: &Agent| (agent.subscriptions(), agent.subscribers());
-        let (own, others) = self.query(look).await?;
+        let select = |agent: &Agent| (agent.subscriptions(), agent.subscribers());
+        let (own, others) = self.query(select).await?;
         let of = |Subscription { topic, keep }, peer| TopicSubscription { topic, keep, peer };
         let mut subscribers = Vec::new();
         for (peer, subscription) in others {

@@ -140,8 +140,8 @@ impl Node {
     /// Fails only if the node has stopped.
     pub async fn trust_list(&self) -> Result<TrustList, ApiError> {
         let views = self.views().await?;
-        let said = |v: &&PeerView| v.trust.ours.is_some() || v.trust.theirs.is_some();
-        let entries = views.iter().filter(said).map(entry_of).collect();
+        let has_statement = |v: &&PeerView| v.trust.ours.is_some() || v.trust.theirs.is_some();
+        let entries = views.iter().filter(has_statement).map(entry_of).collect();
         Ok(TrustList { schema: Schema::new(), entries })
     }
 

@@ -24,7 +24,7 @@ const ACCESS_EVENTS: [&str; 3] = ["trust_changed", "trust_restored", "peer_conne
 
 /// The agent's notifications that keep the registry current.
 pub(crate) struct Updates {
-    pub(crate) heard: Receiver<Record>,
+    pub(crate) gossiped: Receiver<Record>,
     pub(crate) events: Receiver<Event>,
 }
 
@@ -35,22 +35,22 @@ pub(super) async fn run(
     registry: Registry,
     recovered: Arc<Notify>,
 ) {
-    let Updates { mut heard, mut events } = updates;
-    let mut look = tokio::time::interval(RESYNC_INTERVAL);
+    let Updates { mut gossiped, mut events } = updates;
+    let mut resync_tick = tokio::time::interval(RESYNC_INTERVAL);
     loop {
         tokio::select! {
-            record = heard.recv() => match record {
+            record = gossiped.recv() => match record {
                 Ok(first) => {
                     let mut batch = vec![first];
-                    for _ in 0..heard.len().min(PAGE) {
-                        match heard.try_recv() {
+                    for _ in 0..gossiped.len().min(PAGE) {
+                        match gossiped.try_recv() {
                             Ok(record) => batch.push(record),
-                            Err(_) => look.reset_immediately(),
+                            Err(_) => resync_tick.reset_immediately(),
                         }
                     }
                     registry.ingest_all(batch).await;
                 }
-                Err(RecvError::Lagged(_)) => look.reset_immediately(),
+                Err(RecvError::Lagged(_)) => resync_tick.reset_immediately(),
                 Err(RecvError::Closed) => return,
             },
             event = events.recv() => match event {
@@ -59,11 +59,11 @@ pub(super) async fn run(
                 Ok(event) if ACCESS_EVENTS.contains(&event.kind.as_str()) => {
                     event.peer.iter().for_each(|peer| registry.retry_card(peer.node_id));
                 }
-                Err(RecvError::Lagged(_)) => look.reset_immediately(),
+                Err(RecvError::Lagged(_)) => resync_tick.reset_immediately(),
                 Ok(_) => {}
             },
-            () = recovered.notified() => look.reset_immediately(),
-            _ = look.tick() => everything(&agent, &registry).await,
+            () = recovered.notified() => resync_tick.reset_immediately(),
+            _ = resync_tick.tick() => everything(&agent, &registry).await,
         }
     }
 }

@@ -68,7 +68,7 @@ async fn watch(shared: Arc<Shared>, publish_direct: bool, own: Option<IpAddr>) {
         let shown = shared.ports.shown();
         direct.retain(|addr| !shown.contains(addr));
         let measured = report.get();
-        mapping.look(&shared, measured.as_ref().and_then(|r| r.global_v4.map(SocketAddr::V4)));
+        mapping.check(&shared, measured.as_ref().and_then(|r| r.global_v4.map(SocketAddr::V4)));
         let at_home = homes.get().iter().any(RelayStatus::is_connected);
         if at_home && *reached.borrow() {
             shared.reached.send_replace(false);
@@ -178,7 +178,7 @@ struct MappingWatch {
 }
 
 impl MappingWatch {
-    fn look(&mut self, shared: &Shared, public: Option<SocketAddr>) {
+    fn check(&mut self, shared: &Shared, public: Option<SocketAddr>) {
         let ip = |a: Option<SocketAddr>| a.map(|a| a.ip());
         if public.is_none() || ip(public) == ip(self.asked_at) || self.asking.is_some() {
             return;

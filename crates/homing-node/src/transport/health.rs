@@ -60,7 +60,7 @@ pub(super) fn spawn(
             failures: 0,
             reconnect: None,
             denied: false,
-            looked: false,
+            checked: false,
             eager: 0,
         };
         tasks.spawn(monitor.watch());
@@ -81,7 +81,7 @@ struct RelayMonitor {
     reconnect: Option<Pin<Box<Sleep>>>,
     denied: bool,
     /// Whether the first check is over, so iroh has had time to choose a home relay.
-    looked: bool,
+    checked: bool,
     /// The number of eager probes remaining.
     eager: u32,
 }
@@ -104,7 +104,7 @@ impl RelayMonitor {
         drop(doors);
         loop {
             let home_status = self.home_status(front.get().into_iter().chain(main.get()));
-            let pause = self.look(home_status).await;
+            let pause = self.check(home_status).await;
             self.kept += pause;
             if self.kept >= PROBE_CONNECTION_LIFE {
                 self.http = None;
@@ -137,7 +137,7 @@ impl RelayMonitor {
     }
 
     /// Runs one check and returns the delay until the next.
-    async fn look(&mut self, home_status: HomeStatus) -> Duration {
+    async fn check(&mut self, home_status: HomeStatus) -> Duration {
         if home_status != HomeStatus::Waiting {
             self.reconnect = None;
         }
@@ -147,7 +147,7 @@ impl RelayMonitor {
         let alone = self.shared.book.configured().len() == 1;
         let down = self.shared.health.is_down(&self.relay);
         // A sole relay only needs probing while iroh is not connected to it.
-        let young = !std::mem::replace(&mut self.looked, true);
+        let young = !std::mem::replace(&mut self.checked, true);
         if alone && !down && (home_status == HomeStatus::Connected || young) {
             self.http = None;
             return if young { PROBE_PERIOD } else { PROBE_PERIOD_IDLE };

@@ -29,11 +29,11 @@ pub const WELL_KNOWN_BYTES_MAX: usize = 4_096;
 /// The total timeout for connecting to a relay through a proxy.
 pub const PROXY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum request header size at the local proxy adapter.
-pub const PORCH_HEAD_BYTES_MAX: usize = 4_096;
+pub const PROXY_HEAD_BYTES_MAX: usize = 4_096;
 /// Concurrent connections through the local proxy adapter. Further ones wait.
-pub const PORCH_CONNECTIONS_MAX: usize = 64;
+pub const PROXY_CONNECTIONS_MAX: usize = 64;
 /// The delay after the local proxy adapter fails to accept a connection.
-pub const PORCH_BREATHER: Duration = Duration::from_millis(100);
+pub const PROXY_ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// The timeout for establishing a stream connection.
 pub const STREAM_CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for the reply to a stream header.
@@ -59,7 +59,7 @@ pub const STREAM_CHECK_PERIOD: Duration = Duration::from_millis(500);
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a superseded instance has to acknowledge the close of its link before its streams are
 /// reset. At least four round trips are allowed.
-pub const FAREWELL_GRACE: Duration = Duration::from_millis(500);
+pub const SUPERSEDED_GRACE: Duration = Duration::from_millis(500);
 /// The timeout for closing the endpoints, which cuts QUIC's draining period short.
 pub const DOOR_CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often to check whether the UDP ports have been released.
@@ -83,17 +83,17 @@ pub const PROBES_EAGER_MOVED: u32 = 8;
 /// The delay before a failed probe is retried and the relay is considered down.
 pub const PROBE_AGAIN: Duration = Duration::from_millis(250);
 /// The delay between a network change notification and reading the new state.
-pub const NETWORK_SETTLES: Duration = Duration::from_millis(20);
+pub const NETWORK_DEBOUNCE: Duration = Duration::from_millis(20);
 /// The retry delay after failing to read kernel notifications.
-pub const NEWS_LOST_PAUSE: Duration = Duration::from_millis(250);
+pub const NETLINK_RETRY_DELAY: Duration = Duration::from_millis(250);
 /// The delay before links are probed after a network change. iroh rebinds after 250 ms, and earlier
 /// packets are lost.
-pub const STACK_MOVES: Duration = Duration::from_millis(300);
+pub const REBIND_DELAY: Duration = Duration::from_millis(300);
 /// The initial round-trip estimate, the same as Chromium's. With the 333 ms of RFC 9002 §6.2.2, a
 /// lost first packet would cost a second. On slower paths the first packet is sent twice.
 pub const RTT_FIRST_GUESS: Duration = Duration::from_millis(100);
 /// How often to check whether the machine was suspended.
-pub const SLEEP_LOOK: Duration = Duration::from_secs(1);
+pub const SUSPEND_CHECK_PERIOD: Duration = Duration::from_secs(1);
 /// The shortest pause that counts as a suspend. NAT mappings survive anything shorter.
 pub const SLEEP_MIN: Duration = Duration::from_secs(1);
 /// The retry delay after the only relay denies access.
@@ -116,7 +116,7 @@ pub const PROBE_TICK: Duration = Duration::from_millis(10);
 /// The retransmission interval for the choice of a port pair.
 pub const SETTLE_TICK: Duration = Duration::from_millis(50);
 /// The interval between probe rounds from behind a symmetric NAT.
-pub const UDP_OPEN_AGAIN: Duration = Duration::from_millis(700);
+pub const OPENING_PERIOD: Duration = Duration::from_millis(700);
 /// The idle timeout of a predicted port pair. iroh pings a path every 5 s and drops it after 15 s.
 pub const FORWARDER_IDLE: Duration = Duration::from_secs(20);
 /// The socket buffer size requested for a forwarder.
@@ -127,3 +127,23 @@ pub const SHOWN_FOR: Duration = Duration::from_secs(4);
 const _: () = assert!(DIAL_TIMEOUT.as_millis() < 10_000);
 const _: () = assert!(WHOIS_TIMEOUT.as_millis() + 5_000 < DIAL_TIMEOUT.as_millis());
 const _: () = assert!(WELL_KNOWN_TIMEOUT.as_millis() + 5_000 < DIAL_TIMEOUT.as_millis());
+
+macro_rules! former_names {
+    ($($old:ident: $type:ty = $new:ident;)*) => {$(
+        #[doc = concat!("The former name of [`", stringify!($new), "`].")]
+        #[deprecated(note = "renamed; see its documentation")]
+        pub const $old: $type = $new;
+    )*};
+}
+
+former_names! {
+    FAREWELL_GRACE: Duration = SUPERSEDED_GRACE;
+    NETWORK_SETTLES: Duration = NETWORK_DEBOUNCE;
+    NEWS_LOST_PAUSE: Duration = NETLINK_RETRY_DELAY;
+    PORCH_BREATHER: Duration = PROXY_ACCEPT_BACKOFF;
+    PORCH_CONNECTIONS_MAX: usize = PROXY_CONNECTIONS_MAX;
+    PORCH_HEAD_BYTES_MAX: usize = PROXY_HEAD_BYTES_MAX;
+    SLEEP_LOOK: Duration = SUSPEND_CHECK_PERIOD;
+    STACK_MOVES: Duration = REBIND_DELAY;
+    UDP_OPEN_AGAIN: Duration = OPENING_PERIOD;
+}

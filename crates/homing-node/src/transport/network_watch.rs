@@ -23,7 +23,9 @@ use tokio::net::UdpSocket;
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use super::limits::{NETWORK_SETTLES, NEWS_LOST_PAUSE, SLEEP_LOOK, SLEEP_MIN, STACK_MOVES};
+use super::limits::{
+    NETLINK_RETRY_DELAY, NETWORK_DEBOUNCE, REBIND_DELAY, SLEEP_MIN, SUSPEND_CHECK_PERIOD,
+};
 use super::shared::Shared;
 use super::types::TransportEvent;
 use crate::clock;
@@ -31,7 +33,7 @@ use crate::clock;
 /// Multicast groups of rtnetlink(7): links, addresses and routes of both families.
 const GROUPS: u32 = 0x1 | 0x10 | 0x40 | 0x100 | 0x400;
 /// The netlink buffer size. Truncation is harmless because the content is ignored.
-const NEWS_BYTES: usize = 4_096;
+const NOTIFICATION_BYTES: usize = 4_096;
 /// Documentation addresses (RFC 5737, RFC 3849) stand for "somewhere on the internet".
 const ROUTE_PROBES: [SocketAddr; 2] = [
     SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 9),
@@ -49,33 +51,33 @@ pub(super) enum Change {
 
 /// Watches for changes and publishes the latest one.
 pub(super) async fn run(shared: Arc<Shared>, notifier: watch::Sender<Option<Change>>) {
-    let news = match listen() {
-        Ok(news) => Some(news),
+    let notifications = match listen() {
+        Ok(notifications) => Some(notifications),
         Err(error) => {
             tracing::debug!(%error, "cannot subscribe to network changes");
             None
         }
     };
-    let mut before = NetworkState::look();
+    let mut before = NetworkState::read();
     let mut clocks = Clocks::read();
-    let mut tick = interval(SLEEP_LOOK);
+    let mut tick = interval(SUSPEND_CHECK_PERIOD);
     tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut moving = false;
-    let mut moved = std::pin::pin!(sleep(STACK_MOVES));
+    let mut moved = std::pin::pin!(sleep(REBIND_DELAY));
     loop {
         tokio::select! {
-            heard = next_notification(news.as_ref()) => {
-                if let Err(error) = heard {
+            received = next_notification(notifications.as_ref()) => {
+                if let Err(error) = received {
                     // The state is read again below, so lost notifications do not matter.
                     tracing::debug!(%error, "missed network change notifications");
-                    sleep(NEWS_LOST_PAUSE).await;
+                    sleep(NETLINK_RETRY_DELAY).await;
                 }
                 // Treat an address and the route that follows it as one change.
-                sleep(NETWORK_SETTLES).await;
-                let now = NetworkState::look();
+                sleep(NETWORK_DEBOUNCE).await;
+                let now = NetworkState::read();
                 if now.differ_from(&before) {
                     notifier.send_replace(Some(Change::Network));
-                    moved.set(sleep(STACK_MOVES));
+                    moved.set(sleep(REBIND_DELAY));
                     moving = true;
                 }
                 before = now;
@@ -104,7 +106,7 @@ struct NetworkState {
 }
 
 impl NetworkState {
-    fn look() -> Self {
+    fn read() -> Self {
         let up = InterfaceFlags::IFF_UP | InterfaceFlags::IFF_RUNNING;
         let interfaces = nix::ifaddrs::getifaddrs().into_iter().flatten();
         let running = interfaces
@@ -138,11 +140,14 @@ pub(crate) fn own_v4() -> Option<IpAddr> {
 }
 
 /// Returns the source address for packets to `there`, or `None` if there is no route.
-fn source(there: SocketAddr) -> Option<IpAddr> {
-    let any: IpAddr =
-        if there.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+fn source(destination: SocketAddr) -> Option<IpAddr> {
+    let any: IpAddr = if destination.is_ipv4() {
+        Ipv4Addr::UNSPECIFIED.into()
+    } else {
+        Ipv6Addr::UNSPECIFIED.into()
+    };
     let socket = std::net::UdpSocket::bind((any, 0)).ok()?;
-    socket.connect(there).ok()?;
+    socket.connect(destination).ok()?;
     socket.local_addr().ok().map(|local| local.ip())
 }
 
@@ -173,12 +178,12 @@ fn listen() -> io::Result<UdpSocket> {
 }
 
 /// Waits for a notification and drains the socket.
-async fn next_notification(news: Option<&UdpSocket>) -> io::Result<()> {
-    let Some(news) = news else { return std::future::pending().await };
-    news.readable().await?;
-    let mut buffer = [0; NEWS_BYTES];
+async fn next_notification(notifications: Option<&UdpSocket>) -> io::Result<()> {
+    let Some(notifications) = notifications else { return std::future::pending().await };
+    notifications.readable().await?;
+    let mut buffer = [0; NOTIFICATION_BYTES];
     loop {
-        match news.try_recv(&mut buffer) {
+        match notifications.try_recv(&mut buffer) {
             Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(()),
             // An overflow also indicates a change.

@@ -214,13 +214,13 @@ pub(super) async fn local_proxy(
 }
 
 async fn accept_clients(listener: TcpListener, book: Arc<RelayBook>, expected: String) {
-    let room = Arc::new(Semaphore::new(limits::PORCH_CONNECTIONS_MAX));
+    let room = Arc::new(Semaphore::new(limits::PROXY_CONNECTIONS_MAX));
     let handlers = Tasks::default();
     loop {
         let Ok(permit) = room.clone().acquire_owned().await else { return };
         let Ok((mut client, _)) = listener.accept().await else {
             // The process is temporarily out of file descriptors.
-            tokio::time::sleep(limits::PORCH_BREATHER).await;
+            tokio::time::sleep(limits::PROXY_ACCEPT_BACKOFF).await;
             continue;
         };
         let (book, expected) = (book.clone(), expected.clone());
@@ -259,7 +259,7 @@ async fn serve(
 async fn head(client: &mut TcpStream) -> Option<String> {
     let mut bytes = Vec::new();
     while !bytes.ends_with(b"\r\n\r\n") {
-        if bytes.len() >= limits::PORCH_HEAD_BYTES_MAX
+        if bytes.len() >= limits::PROXY_HEAD_BYTES_MAX
             || client.read_buf(&mut bytes).await.ok()? == 0
         {
             return None;

@@ -36,7 +36,7 @@ pub(super) async fn drain_superseded(shared: Arc<Shared>, old: Connection) {
         shared.streams.draining().insert(remote_of(&old));
     }
     let rtt = path::view(&old, &shared).map(|view| view.rtt).unwrap_or_default();
-    let grace = limits::FAREWELL_GRACE.max(4 * rtt);
+    let grace = limits::SUPERSEDED_GRACE.max(4 * rtt);
     // The link closes as soon as the peer acknowledges.
     if timeout(grace, old.closed()).await.is_err() {
         shared.streams.sever(&[remote_of(&old)]);

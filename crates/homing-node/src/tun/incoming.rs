@@ -21,13 +21,13 @@ use crate::task::SpawnBoxed;
 /// Serves peers until the node stops.
 pub(super) async fn run(interface: Arc<Interface>, mut listener: Listener, ports: Arc<[u16]>) {
     let mut tasks = JoinSet::new();
-    let mut ways = BTreeMap::new();
+    let mut ingresses = BTreeMap::new();
     while let Some(stream) = listener.accept().await {
         while tasks.try_join_next().is_some() {}
-        ways.retain(|_, way: &mut tokio::task::AbortHandle| !way.is_finished());
+        ingresses.retain(|_, ingress: &mut tokio::task::AbortHandle| !ingress.is_finished());
         let peer = stream.peer();
-        let way = Ingress::new(interface.clone(), peer, ports.clone());
-        if let Some(older) = ways.insert(peer, tasks.spawn_boxed(way.run(stream))) {
+        let ingress = Ingress::new(interface.clone(), peer, ports.clone());
+        if let Some(older) = ingresses.insert(peer, tasks.spawn_boxed(ingress.run(stream))) {
             older.abort();
         }
     }

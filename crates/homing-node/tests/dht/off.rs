@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use homing_api::Code;
 use homing_api::dht::DhtLookupRequest;
 
-use crate::swarm::{Member, PATIENCE, code};
+use crate::swarm::{Member, WAIT_LIMIT, code};
 
 /// Values of the metrics that begin with `prefix`, labels left as they are.
 async fn metrics(member: &Member, prefix: &str) -> Vec<(String, f64)> {
@@ -34,7 +34,7 @@ async fn an_agent_without_the_dht_neither_speaks_nor_hears_of_it() {
     // Once connected, agents with the DHT enabled would start exchanging messages.
     let begun = Instant::now();
     while !without.resolve(with.id).await.is_ok_and(|r| r.peer.node_id == with.id) {
-        assert!(begun.elapsed() < PATIENCE, "the two do not meet");
+        assert!(begun.elapsed() < WAIT_LIMIT, "the two do not meet");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     tokio::time::sleep(Duration::from_secs(3)).await;
@@ -54,7 +54,7 @@ async fn an_agent_without_the_dht_neither_speaks_nor_hears_of_it() {
     // A third node with the DHT enabled proves that the counters work.
     let ticket = with.node().ticket().await.unwrap();
     let third = Member::start(homes[2].path(), &[ticket], &[]).await;
-    assert!(third.finds(with.id, PATIENCE).await.is_some());
+    assert!(third.finds(with.id, WAIT_LIMIT).await.is_some());
     assert!(dht_messages(&with).await > 0.0 && dht_messages(&third).await > 0.0);
     let own = metrics(&without, "homing_dht_").await;
     assert!(own.iter().all(|(_, value)| *value == 0.0), "{own:?}");

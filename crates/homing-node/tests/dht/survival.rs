@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 
-use crate::swarm::{Member, PATIENCE, Settings, Swarm, slowest};
+use crate::swarm::{Member, Settings, Swarm, WAIT_LIMIT, slowest};
 
 /// The most that a debug build can run on a small machine.
 const AGENTS: usize = 24;
@@ -48,10 +48,10 @@ async fn a_restarted_agent_finds_its_network_with_all_bootstrap_nodes_gone() {
     let begun = Instant::now();
     let others: Vec<_> = swarm.members.iter().map(|member| member.id).collect();
     for id in &others {
-        assert!(returning.finds(*id, PATIENCE).await.is_some(), "{} not found", id.fmt_short());
+        assert!(returning.finds(*id, WAIT_LIMIT).await.is_some(), "{} not found", id.fmt_short());
     }
     println!("rejoined, all {} others found after {:?}", others.len(), begun.elapsed());
-    let back = join_all(swarm.members.iter().map(|m| m.finds(returning.id, PATIENCE))).await;
+    let back = join_all(swarm.members.iter().map(|m| m.finds(returning.id, WAIT_LIMIT))).await;
     assert!(back.iter().all(Option::is_some), "the others do not find it: {back:?}");
 }
 

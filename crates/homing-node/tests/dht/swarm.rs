@@ -12,7 +12,7 @@ use homing_node::Node;
 use tokio::runtime::{Builder, Runtime};
 
 /// A generous timeout for steps whose duration is not under test.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(60);
 
 /// One agent. Its home stays until the swarm is dropped.
 pub(crate) struct Member {
@@ -60,7 +60,7 @@ impl Member {
             if lock.is_none() {
                 break;
             }
-            assert!(begun.elapsed() < PATIENCE, "the dead one holds its home");
+            assert!(begun.elapsed() < WAIT_LIMIT, "the dead one holds its home");
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         *self = Self::start(&self.home, &[], &[]).await;
@@ -146,7 +146,7 @@ impl Swarm {
             }
         }))
         .await;
-        let times = self.everybody_finds_the_next(PATIENCE).await;
+        let times = self.everybody_finds_the_next(WAIT_LIMIT).await;
         assert!(times.iter().all(Option::is_some), "not everybody was found: {times:?}");
     }
 

@@ -14,7 +14,7 @@ async fn raw(socket: &std::path::Path, request: &str) -> String {
     let mut stream = UnixStream::connect(socket).await.unwrap();
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut answer = vec![0; 4_096];
-    let read = tokio::time::timeout(common::PATIENCE, stream.read(&mut answer));
+    let read = tokio::time::timeout(common::WAIT_LIMIT, stream.read(&mut answer));
     let read = read.await.expect("an answer").unwrap();
     String::from_utf8_lossy(&answer[..read]).into_owned()
 }

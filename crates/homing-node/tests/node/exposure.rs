@@ -20,7 +20,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 
-use crate::common::{self, PATIENCE, establish_trust, pair};
+use crate::common::{self, WAIT_LIMIT, establish_trust, pair};
 
 /// Echoes the body and the caller's name, then sends trailers.
 async fn echo(
@@ -75,7 +75,7 @@ async fn expose(node: &Node, port: u16, name: &str, mode: Mode) {
 
 async fn open(from: &Node, to: &Node, service: &str) -> Stream {
     let peer = to.node_id().to_string();
-    from.connect(&peer, &service.parse().unwrap(), PATIENCE).await.unwrap()
+    from.connect(&peer, &service.parse().unwrap(), WAIT_LIMIT).await.unwrap()
 }
 
 /// Builds a body that streams frames from the channel.
@@ -105,11 +105,11 @@ async fn grpc_flows_frame_by_frame_and_ends_with_its_trailers() {
             .header("homing-peer-name", "admin");
         let response = client.send_request(request.body(Box::pin(body(receiver))).unwrap());
         frames.send(Bytes::from_static(b"first")).await.unwrap();
-        let mut response = tokio::time::timeout(PATIENCE, response).await.unwrap().unwrap();
+        let mut response = tokio::time::timeout(WAIT_LIMIT, response).await.unwrap().unwrap();
         assert_eq!(response.headers()["peer"], "agent-b");
         // The second is sent only when the first has come back.
         for frame in [&b"first"[..], b"second"] {
-            let came = tokio::time::timeout(PATIENCE, response.frame()).await.unwrap();
+            let came = tokio::time::timeout(WAIT_LIMIT, response.frame()).await.unwrap();
             assert_eq!(came.unwrap().unwrap().into_data().unwrap(), frame);
             if frame == b"first" {
                 frames.send(Bytes::from_static(b"second")).await.unwrap();
@@ -141,7 +141,7 @@ async fn silence_does_not_get_forged_headers_past_a_web_server_that_greets() {
     tokio::spawn(connection);
     let request = Request::get("http://x/").header("homing-peer-name", "admin");
     let response = client.send_request(request.body(Empty::<Bytes>::new()).unwrap());
-    let response = tokio::time::timeout(PATIENCE, response).await.unwrap().unwrap();
+    let response = tokio::time::timeout(WAIT_LIMIT, response).await.unwrap().unwrap();
     assert_eq!(response.headers()["peer"], "agent-b");
 }
 
@@ -201,7 +201,7 @@ async fn a_peers_reset_reaches_the_program() {
 
 /// Asserts that the next read fails.
 async fn breaks(reader: &mut (impl AsyncRead + Unpin)) {
-    let ended = tokio::time::timeout(PATIENCE, reader.read(&mut [0])).await.unwrap();
+    let ended = tokio::time::timeout(WAIT_LIMIT, reader.read(&mut [0])).await.unwrap();
     assert!(ended.is_err(), "an end would say that this was all: {ended:?}");
 }
 
@@ -267,7 +267,7 @@ async fn http_2_reaches_a_target_that_knows_only_http_1() {
     let response = client.send_request(request);
     frames.send(Bytes::from_static(b"hello")).await.unwrap();
     drop(frames);
-    let response = tokio::time::timeout(PATIENCE, response).await.unwrap().unwrap();
+    let response = tokio::time::timeout(WAIT_LIMIT, response).await.unwrap().unwrap();
     assert_eq!(
         (response.status(), &response.headers()["peer"]),
         (StatusCode::OK, &"agent-b".parse().unwrap())
@@ -453,7 +453,7 @@ async fn http_2_cookies_are_joined_and_an_abandoned_request_is_cancelled() {
     stream.write_all(b"GET / HTTP/1.1\r\nHost: x\r\n\r\n").await.unwrap();
     let (mut socket, _) = next_request().await;
     drop(stream);
-    assert!(tokio::time::timeout(PATIENCE, socket.read_u8()).await.unwrap().is_err());
+    assert!(tokio::time::timeout(WAIT_LIMIT, socket.read_u8()).await.unwrap().is_err());
 }
 
 #[tokio::test]
@@ -468,7 +468,7 @@ async fn stalled_streams_share_one_receive_window() {
         streams.push(open(&b, &a, "stalled").await);
     }
     for stream in &mut streams {
-        let wait = if sent + chunk.len() < window { PATIENCE } else { Duration::from_secs(2) };
+        let wait = if sent + chunk.len() < window { WAIT_LIMIT } else { Duration::from_secs(2) };
         let Ok(written) = tokio::time::timeout(wait, stream.write_all(&chunk)).await else { break };
         written.unwrap();
         sent += chunk.len();

@@ -95,7 +95,7 @@ fn tls_stream(
     let name = listen.ip().to_string().try_into().unwrap();
     let tls = rustls::ClientConnection::new(std::sync::Arc::new(config), name).unwrap();
     let tcp = std::net::TcpStream::connect(listen).ok()?;
-    tcp.set_read_timeout(Some(common::PATIENCE)).unwrap();
+    tcp.set_read_timeout(Some(common::WAIT_LIMIT)).unwrap();
     Some(rustls::StreamOwned::new(tls, tcp))
 }
 

@@ -53,7 +53,7 @@ async fn a_damaged_database_stops_the_node_with_the_cause() {
     let database = rusqlite::Connection::open(a.home().database()).unwrap();
     database.execute_batch("BEGIN IMMEDIATE; DROP TABLE aliases; COMMIT").unwrap();
     a.set_alias(alias("boss")).await.unwrap_err();
-    let end = tokio::time::timeout(common::PATIENCE, a.stopped()).await.unwrap().unwrap_err();
+    let end = tokio::time::timeout(common::WAIT_LIMIT, a.stopped()).await.unwrap().unwrap_err();
     assert!(end.why.as_ref().unwrap().contains("damaged"), "{end:?}");
     assert_eq!(a.info().await.unwrap_err(), end, "later requests report the same cause");
     b.stop().await.unwrap();

@@ -10,7 +10,7 @@ use homing_base::Service;
 use homing_node::Node;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::common::{self, PATIENCE, client, establish_trust, pair, ping, start, until};
+use crate::common::{self, WAIT_LIMIT, client, establish_trust, pair, ping, start, until};
 
 struct Homes(tempfile::TempDir, tempfile::TempDir);
 
@@ -46,7 +46,7 @@ async fn handshake_and_approval_make_mutual_trust() {
     let change = a.approve(ApproveRequest::of(b.node_id().to_string())).await.unwrap();
     assert!(change.changed);
     assert_eq!(change.state, TrustState::Mutual);
-    b.trusted("agent-a", PATIENCE).await.unwrap();
+    b.trusted("agent-a", WAIT_LIMIT).await.unwrap();
     let again = a.approve(ApproveRequest::of(b.node_id().to_string())).await.unwrap();
     assert!(!again.changed, "approving twice changes nothing");
     ping(&b, &a).await.unwrap();
@@ -67,7 +67,7 @@ async fn bytes_go_both_ways_and_each_end_ends_by_itself() {
         stream.send.finish().unwrap();
         stream.send.stopped().await.unwrap();
     });
-    let mut stream = b.connect("agent-a", &service("echo"), PATIENCE).await.unwrap();
+    let mut stream = b.connect("agent-a", &service("echo"), WAIT_LIMIT).await.unwrap();
     assert_eq!(stream.peer(), a.node_id());
     let sent: Vec<u8> = (0..500_000u32).map(|i| i as u8).collect();
     stream.send.write_all(&sent).await.unwrap();
@@ -85,7 +85,7 @@ async fn raw_streams_travel_through_the_local_api() {
         .await
         .unwrap();
     assert_eq!(arrivals.recv().await.unwrap().unwrap().event, "ready");
-    let mut outgoing = client(&b).connect("agent-a", "8080", PATIENCE).await.unwrap();
+    let mut outgoing = client(&b).connect("agent-a", "8080", WAIT_LIMIT).await.unwrap();
     let event = arrivals.recv().await.unwrap().unwrap();
     let incoming: IncomingStream = serde_json::from_str(&event.data).unwrap();
     assert_eq!(incoming.peer.node_id, b.node_id());
@@ -117,15 +117,15 @@ async fn strangers_reach_no_application_and_services_must_exist() {
     let (a, b) = pair(homes.0.path(), homes.1.path()).await;
     let mut listener = a.listen(service("mcp")).unwrap();
     until("b knows a", || async { b.resolve(resolve("agent-a")).await.is_ok() }).await;
-    let refused = b.connect("agent-a", &service("mcp"), PATIENCE).await.unwrap_err();
+    let refused = b.connect("agent-a", &service("mcp"), WAIT_LIMIT).await.unwrap_err();
     assert_eq!((refused.code, refused.exit), (Code::PeerNotTrusted, 5));
     let nothing = tokio::time::timeout(Duration::from_millis(100), listener.accept()).await;
     assert!(nothing.is_err(), "the application saw a stranger");
 
     establish_trust(&a, &b).await;
-    let missing = b.connect("agent-a", &service("ssh"), PATIENCE).await.unwrap_err();
+    let missing = b.connect("agent-a", &service("ssh"), WAIT_LIMIT).await.unwrap_err();
     assert_eq!(missing.code, Code::NoSuchService);
-    b.connect("agent-a", &service("mcp"), PATIENCE).await.unwrap();
+    b.connect("agent-a", &service("mcp"), WAIT_LIMIT).await.unwrap();
     assert!(listener.accept().await.is_some());
     stop(a, b).await;
 }
@@ -144,11 +144,11 @@ async fn a_grant_for_one_service_is_for_that_service() {
     let mut yes = ApproveRequest::of(b.node_id().to_string());
     yes.services = Some(vec![service("mcp")]);
     a.approve(yes).await.unwrap();
-    b.trusted("agent-a", PATIENCE).await.unwrap();
+    b.trusted("agent-a", WAIT_LIMIT).await.unwrap();
     let _mcp = a.listen(service("mcp")).unwrap();
     let _ssh = a.listen(service("ssh")).unwrap();
-    b.connect("agent-a", &service("mcp"), PATIENCE).await.unwrap();
-    let denied = b.connect("agent-a", &service("ssh"), PATIENCE).await.unwrap_err();
+    b.connect("agent-a", &service("mcp"), WAIT_LIMIT).await.unwrap();
+    let denied = b.connect("agent-a", &service("ssh"), WAIT_LIMIT).await.unwrap_err();
     assert_eq!(denied.code, Code::ScopeDenied);
     stop(a, b).await;
 }
@@ -161,7 +161,7 @@ async fn revoking_severs_live_streams_at_once() {
         .await
         .unwrap();
     let mut listener = a.listen(service("raw")).unwrap();
-    let mut stream = b.connect("agent-a", &service("raw"), PATIENCE).await.unwrap();
+    let mut stream = b.connect("agent-a", &service("raw"), WAIT_LIMIT).await.unwrap();
     stream.send.write_all(b"hello").await.unwrap();
     let mut accepted = listener.accept().await.unwrap();
     let mut five = [0; 5];
@@ -169,11 +169,13 @@ async fn revoking_severs_live_streams_at_once() {
 
     let begun = std::time::Instant::now();
     assert_eq!(a.revoke("agent-b").await.unwrap().state, TrustState::RevokedByUs);
-    let ended = tokio::time::timeout(PATIENCE, stream.recv.read(&mut five)).await.unwrap();
+    let ended = tokio::time::timeout(WAIT_LIMIT, stream.recv.read(&mut five)).await.unwrap();
     assert!(ended.is_err(), "the stream broke rather than ended: {ended:?}");
     assert!(begun.elapsed() < Duration::from_secs(1), "{:?}", begun.elapsed());
-    assert!(tokio::time::timeout(PATIENCE, accepted.recv.read(&mut five)).await.unwrap().is_err());
-    let refused = b.connect("agent-a", &service("raw"), PATIENCE).await.unwrap_err();
+    assert!(
+        tokio::time::timeout(WAIT_LIMIT, accepted.recv.read(&mut five)).await.unwrap().is_err()
+    );
+    let refused = b.connect("agent-a", &service("raw"), WAIT_LIMIT).await.unwrap_err();
     assert_eq!(refused.code, Code::PeerNotTrusted);
     until("b is told", || async {
         b.trust_show("agent-a").await.unwrap().entry.trust.state == TrustState::RevokedByPeer
@@ -190,7 +192,7 @@ async fn a_severed_stream_says_so_through_the_local_api() {
         .await
         .unwrap();
     arrivals.recv().await.unwrap().unwrap();
-    let mut outgoing = client(&b).connect("agent-a", "mcp", PATIENCE).await.unwrap();
+    let mut outgoing = client(&b).connect("agent-a", "mcp", WAIT_LIMIT).await.unwrap();
     let event = arrivals.recv().await.unwrap().unwrap();
     let incoming: IncomingStream = serde_json::from_str(&event.data).unwrap();
     let mut taken = client(&a).take_stream(incoming.id).await.unwrap();
@@ -215,7 +217,7 @@ async fn a_narrower_grant_ends_what_it_no_longer_covers_and_nothing_else() {
         let request = ListenRequest { service: service(name), protocol: Default::default() };
         let mut arrivals = client(&a).listen(&request).await.unwrap();
         arrivals.recv().await.unwrap().unwrap();
-        let mut outgoing = client(&b).connect("agent-a", name, PATIENCE).await.unwrap();
+        let mut outgoing = client(&b).connect("agent-a", name, WAIT_LIMIT).await.unwrap();
         let event = arrivals.recv().await.unwrap().unwrap();
         let incoming: IncomingStream = serde_json::from_str(&event.data).unwrap();
         let mut taken = client(&a).take_stream(incoming.id).await.unwrap();
@@ -227,7 +229,7 @@ async fn a_narrower_grant_ends_what_it_no_longer_covers_and_nothing_else() {
     let (_ssh, ended, ends) = open("ssh").await;
     // Outgoing streams depend on the peer's grant, not ours.
     let _back = b.listen(service("ssh")).unwrap();
-    let ours = a.connect("agent-b", &service("ssh"), PATIENCE).await.unwrap();
+    let ours = a.connect("agent-b", &service("ssh"), WAIT_LIMIT).await.unwrap();
 
     let mut narrower = ApproveRequest::of("agent-b".to_owned());
     narrower.services = Some(vec![service("mcp")]);
@@ -242,7 +244,7 @@ async fn a_narrower_grant_ends_what_it_no_longer_covers_and_nothing_else() {
     keeps.io.write_all(b"y").await.unwrap();
     kept.io.read_exact(&mut [0]).await.unwrap();
     assert_eq!(client(&a).stream_outcome(ours.id()).await.unwrap().state, StreamState::Open);
-    let refused = b.connect("agent-a", &service("ssh"), PATIENCE).await.unwrap_err();
+    let refused = b.connect("agent-a", &service("ssh"), WAIT_LIMIT).await.unwrap_err();
     assert_eq!(refused.code, Code::ScopeDenied);
     stop(a, b).await;
 }
@@ -324,8 +326,8 @@ async fn nobody_is_refused_while_an_agent_without_its_store_hears_whom_it_truste
         let begun = std::time::Instant::now();
         while begun.elapsed() < Duration::from_millis(500) {
             let raw = service("raw");
-            let to = b.connect(&id_a, &raw, PATIENCE);
-            let from = a.connect(&id_b, &raw, PATIENCE);
+            let to = b.connect(&id_a, &raw, WAIT_LIMIT);
+            let from = a.connect(&id_b, &raw, WAIT_LIMIT);
             let (to, from) = tokio::join!(to, from);
             let after = begun.elapsed();
             for error in [to.err(), from.err()].into_iter().flatten() {
@@ -336,8 +338,8 @@ async fn nobody_is_refused_while_an_agent_without_its_store_hears_whom_it_truste
         }
         until("streams open both ways", || async {
             let raw = service("raw");
-            let to = b.connect(&id_a, &raw, PATIENCE).await;
-            to.is_ok() && a.connect(&id_b, &raw, PATIENCE).await.is_ok()
+            let to = b.connect(&id_a, &raw, WAIT_LIMIT).await;
+            to.is_ok() && a.connect(&id_b, &raw, WAIT_LIMIT).await.is_ok()
         })
         .await;
         a.stop().await.unwrap();
@@ -357,17 +359,17 @@ async fn a_grant_that_runs_out_ends_streams_and_pings() {
     let mut yes = ApproveRequest::of(b.node_id().to_string());
     yes.lifetime_s = Some(3);
     a.approve(yes).await.unwrap();
-    b.trusted("agent-a", PATIENCE).await.unwrap();
+    b.trusted("agent-a", WAIT_LIMIT).await.unwrap();
     let mut listener = a.listen(service("raw")).unwrap();
-    let mut stream = b.connect("agent-a", &service("raw"), PATIENCE).await.unwrap();
+    let mut stream = b.connect("agent-a", &service("raw"), WAIT_LIMIT).await.unwrap();
     stream.send.write_all(b"x").await.unwrap();
     let mut accepted = listener.accept().await.unwrap();
     let mut one = [0];
     accepted.recv.read_exact(&mut one).await.unwrap();
-    let ended = tokio::time::timeout(PATIENCE, stream.recv.read(&mut one)).await.unwrap();
+    let ended = tokio::time::timeout(WAIT_LIMIT, stream.recv.read(&mut one)).await.unwrap();
     assert!(ended.is_err(), "{ended:?}");
     assert_eq!(ping(&b, &a).await.unwrap_err().code, Code::TrustExpired);
-    let refused = b.connect("agent-a", &service("raw"), PATIENCE).await.unwrap_err();
+    let refused = b.connect("agent-a", &service("raw"), WAIT_LIMIT).await.unwrap_err();
     assert_eq!(refused.code, Code::TrustExpired);
     stop(a, b).await;
 }
@@ -394,7 +396,7 @@ async fn events_tell_what_a_user_would_notice() {
     let (a, b) = pair(homes.0.path(), homes.1.path()).await;
     let mut events = client(&a).events().await.unwrap();
     establish_trust(&a, &b).await;
-    let to_mutual = tokio::time::timeout(PATIENCE, async {
+    let to_mutual = tokio::time::timeout(WAIT_LIMIT, async {
         loop {
             let event = events.recv_event().await.unwrap().unwrap();
             if event.kind == "trust_changed" && event.detail["to"] == "mutual" {

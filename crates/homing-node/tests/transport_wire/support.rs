@@ -11,7 +11,7 @@ use homing_node::transport::{Transport, TransportConfig, TransportEvent};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(60);
 
 /// A relay on loopback with a self-signed certificate.
 pub(crate) struct Relay {
@@ -89,7 +89,7 @@ impl Peer {
         what: &str,
         mut pick: impl FnMut(TransportEvent) -> Option<T>,
     ) -> T {
-        let found = timeout(PATIENCE, async {
+        let found = timeout(WAIT_LIMIT, async {
             loop {
                 let event = self.events.recv().await.expect("the transport runs");
                 if let Some(found) = pick(event) {

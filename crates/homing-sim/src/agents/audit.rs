@@ -82,8 +82,8 @@ impl World {
         let (host, key, now) = (identity.host, identity.key.clone(), self.now_of(run).wall);
         let log = self.audits.entry((agent, host)).or_insert_with(|| AuditLog::begin(&key, now));
         let head = log.head(&log.leaves);
-        let news = LogEvent::Opened { delegation: log.delegation.clone(), head };
-        self.later(WRITE, Event::Log(run, Box::new(news)));
+        let event = LogEvent::Opened { delegation: log.delegation.clone(), head };
+        self.later(WRITE, Event::Log(run, Box::new(event)));
     }
 
     fn log_of(&mut self, run: RunIx) -> Option<&mut AuditLog> {
@@ -94,21 +94,21 @@ impl World {
     pub(crate) fn log_fact(&mut self, run: RunIx, time: Wall, fact: &Fact) {
         let Some(log) = self.log_of(run) else { return };
         log.push(&[&time.0.to_be_bytes()[..], &cbor::encode(fact)].concat());
-        let news = LogEvent::Head(log.head(&log.leaves));
-        self.later(WRITE, Event::Log(run, Box::new(news)));
+        let event = LogEvent::Head(log.head(&log.leaves));
+        self.later(WRITE, Event::Log(run, Box::new(event)));
     }
 
     pub(crate) fn order_log(&mut self, run: RunIx, order: LogRequest) {
         let LogRequest::Prove { witness, old } = order else { return };
-        let news = self.log_of(run).and_then(|log| log.prove(witness, old));
-        if let Some(news) = news {
-            self.later(WRITE, Event::Log(run, Box::new(news)));
+        let event = self.log_of(run).and_then(|log| log.prove(witness, old));
+        if let Some(event) = event {
+            self.later(WRITE, Event::Log(run, Box::new(event)));
         }
     }
 
-    pub(crate) fn on_log(&mut self, run: RunIx, news: Box<LogEvent>) {
+    pub(crate) fn on_log(&mut self, run: RunIx, event: Box<LogEvent>) {
         if self.runs[run.0].alive() {
-            self.feed(run, Input::Audit(news));
+            self.feed(run, Input::Audit(event));
         }
     }
 

@@ -47,7 +47,7 @@ impl World {
             self.feed(run, Input::DialFailed { dial, error: DialError::NoAddress });
             return;
         }
-        let lost = self.rng.happens(self.options.loss.bad / 8);
+        let lost = self.rng.chance(self.options.loss.bad / 8);
         match self.route(run, &attempt.target).filter(|_| !lost) {
             Some(route) => self.establish(run, dial, route),
             None => self.attempt_later(run, dial, number, limit(&attempt.target)),
@@ -177,7 +177,7 @@ impl World {
         let lanes = [Lane::opened(acceptor_up), Lane::opened(dialler_up)];
         self.links.push(Link { ends, paths, broken_since: None, lanes });
         self.schedule(acceptor_up, Event::LinkUp(ix, 1));
-        if self.rng.happens(self.options.ghosts) {
+        if self.rng.chance(self.options.ghosts) {
             // Simulate a half-open connection while the dialler keeps trying.
             self.attempt_later(run, dial, 0, DIAL_TIMEOUT);
             return;
@@ -201,8 +201,8 @@ impl World {
     /// Attempts hole punching on a relayed link.
     pub(crate) fn punch(&mut self, ix: LinkIx) {
         let [a, b] = [0, 1].map(|side| self.links[ix.0].ends[side].run);
-        let stands = self.links[ix.0].ends.iter().all(|end| end.open);
-        if !stands || !self.may_punch(ix) {
+        let is_linked = self.links[ix.0].ends.iter().all(|end| end.open);
+        if !is_linked || !self.may_punch(ix) {
             return;
         }
         let (now, sockets) = (self.now(), [a, b].map(|run| self.runs[run.0].socket));

@@ -118,7 +118,7 @@ impl World {
         let mut rng = crate::random::Random::new(seed);
         let share = 100 + u32::try_from(rng.below(400)).expect("small");
         for host in self.network.hosts() {
-            self.network.host_mut(host).island = u8::from(rng.happens(share));
+            self.network.host_mut(host).island = u8::from(rng.chance(share));
         }
         self.block(0, 1);
         if !one_way {

@@ -88,7 +88,7 @@ impl Hostile {
             }
             _ => self.record(now.wall),
         };
-        let public = Some(rng.happens(500));
+        let public = Some(rng.chance(500));
         let hello = Hello {
             version: MESH_VERSION,
             record,

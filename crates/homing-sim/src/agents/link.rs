@@ -131,11 +131,11 @@ impl Lane {
             return Duration::ZERO;
         }
         let flips = if self.losing { loss.recovers } else { loss.worsens };
-        self.losing ^= rng.happens(flips);
+        self.losing ^= rng.chance(flips);
         let lost = if self.losing { loss.bad } else { loss.good };
         let mut timeout = one_way * 3 + Duration::from_millis(25);
         let mut delay = Duration::ZERO;
-        while rng.happens(lost) && delay < Duration::from_secs(2) {
+        while rng.chance(lost) && delay < Duration::from_secs(2) {
             delay += timeout;
             timeout *= 2;
         }

@@ -27,9 +27,9 @@ impl Mailbox {
                 self.outgoing.remove(&number);
             }
             MessageWrite::Incoming(message) => {
-                let news = (message.from, message.parcel.id);
+                let arrival = (message.from, message.parcel.id);
                 if self.incoming.insert(message.number, message).is_none() {
-                    self.arrived.push(news);
+                    self.arrived.push(arrival);
                 }
             }
             MessageWrite::ForgetIncoming(number) => {

@@ -89,7 +89,7 @@ impl World {
     fn persist(&mut self, run: RunIx, batch: Batch) {
         let home = (self.runs[run.0].agent, self.runs[run.0].socket.host);
         let touches_trust = batch.iter().any(|write| matches!(write, Write::Statement(_)));
-        if self.options.canary == Some(Canary::ForgetPersist) && self.rng.happens(300) {
+        if self.options.canary == Some(Canary::ForgetPersist) && self.rng.chance(300) {
             return;
         }
         let disk = self.homes.get_mut(&home).expect("every run has a home");

@@ -166,7 +166,7 @@ impl<'s> Swarm<'s> {
         let wireless = match self.scenario.weather {
             LossProfile::Calm => false,
             LossProfile::Wireless => true,
-            LossProfile::Either => self.rng.happens(500),
+            LossProfile::Either => self.rng.chance(500),
         };
         if wireless {
             world.options.loss = Loss::WIRELESS;
@@ -174,7 +174,7 @@ impl<'s> Swarm<'s> {
         }
         world.options.dht = self.scenario.dht.then(DhtSettings::default);
         world.options.gossip = self.scenario.gossip.then(GossipSettings::default);
-        world.options.echo_close = self.rng.happens(500);
+        world.options.echo_close = self.rng.chance(500);
         self.relays = (0..self.scenario.relays).map(|_| world.add_relay()).collect();
         for _ in 0..self.scenario.agents {
             let kind = self.rng.pick(&self.networks);
@@ -196,10 +196,10 @@ impl<'s> Swarm<'s> {
                 let a = self.agents[i];
                 let b = self.another(a);
                 let when = self.rng.between(STARTED, ASKED);
-                let short = self.faults.contains(&Fault::Expire) && self.rng.happens(50);
+                let short = self.faults.contains(&Fault::Expire) && self.rng.chance(50);
                 let lifetime = short.then(|| Duration::from_secs(6 + self.rng.below(20)));
                 world.plan(when, move |world| ask(world, a, b, lifetime, 3));
-                if self.rng.happens(250) {
+                if self.rng.chance(250) {
                     let open = when + Duration::from_secs(2 + self.rng.below(6));
                     world.plan(open, move |world| open_stream(world, a, b));
                 }
@@ -316,7 +316,7 @@ impl<'s> Swarm<'s> {
 
 /// Picks a random, non-empty subset of about half the items.
 fn subset<T: Copy>(all: &[T], rng: &mut Random) -> Vec<T> {
-    let mut some: Vec<T> = all.iter().copied().filter(|_| rng.happens(500)).collect();
+    let mut some: Vec<T> = all.iter().copied().filter(|_| rng.chance(500)).collect();
     if some.is_empty() {
         some.extend(all.get(rng.index(all.len().max(1))));
     }

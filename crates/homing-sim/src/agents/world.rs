@@ -290,7 +290,7 @@ impl World {
             Event::Punch(link) => self.punch(link),
             Event::Attempt(run, dial, number) => self.attempt(run, dial, number),
             Event::Facts(run) => self.report_facts(run),
-            Event::Log(run, news) => self.on_log(run, news),
+            Event::Log(run, log_event) => self.on_log(run, log_event),
             Event::Inspect(run) => self.inspect_run(run),
             Event::StreamKnock(stream) => self.authorize_stream(stream),
             Event::StreamEnd(stream, side) => self.stream_end(stream, side),

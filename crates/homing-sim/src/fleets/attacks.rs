@@ -81,7 +81,7 @@ impl World {
                 terms =
                     terms.renewed(Wall(now.0 - token.invitation().lifetime_ms), token.invitation())
             }
-            Attack::Widened if self.random.happens(500) => terms.tags.push(name("db")),
+            Attack::Widened if self.random.chance(500) => terms.tags.push(name("db")),
             Attack::Widened => terms.until = token.invitation().expires,
             Attack::Replayed => return (self.slots[database].membership.bytes().to_vec(), notices),
             Attack::Issued => {

@@ -381,8 +381,8 @@ impl World {
     }
 
     /// Runs until `done` holds or the time limit passes.
-    pub fn run_until(&mut self, patience: Duration, done: impl Fn(&Self) -> bool) -> Duration {
-        let (begin, until) = (self.now, self.now.after(patience));
+    pub fn run_until(&mut self, timeout: Duration, done: impl Fn(&Self) -> bool) -> Duration {
+        let (begin, until) = (self.now, self.now.after(timeout));
         while !done(self) {
             let Some((at, event)) = self.queue.pop_until(until) else {
                 self.now = until;

@@ -75,7 +75,7 @@ impl Weights {
     /// # Errors
     /// Fails if a criterion is unknown or repeated, or a weight is outside 0 to 100.
     pub fn changed(mut self, text: &str) -> Result<Self, String> {
-        let mut said = [false; CRITERIA.len()];
+        let mut reported = [false; CRITERIA.len()];
         for part in text.split(',').filter(|p| !p.trim().is_empty()) {
             let (name, weight) = part
                 .split_once('=')
@@ -85,7 +85,7 @@ impl Weights {
                 "unknown criterion {name:?}; expected one of {}",
                 CRITERIA.join(", ")
             ))?;
-            if std::mem::replace(&mut said[at], true) {
+            if std::mem::replace(&mut reported[at], true) {
                 return Err(format!("{name} is listed twice"));
             }
             let value: f64 =

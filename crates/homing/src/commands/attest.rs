@@ -165,7 +165,7 @@ async fn check(session: &Session, peer: &str, args: &AttestArgs) -> Outcome {
 fn export(args: &AttestArgs, bundle: Option<String>) -> Result<(), ApiError> {
     if let Some((file, bundle)) = args.to.as_ref().zip(bundle) {
         save(file, bundle.as_bytes())?;
-        output::say(&format!("saved; to check it anywhere: homing verify {}", file.display()));
+        output::inform(&format!("saved; to check it anywhere: homing verify {}", file.display()));
     }
     Ok(())
 }

@@ -238,7 +238,7 @@ fn verify_log(session: &Session, dir: Option<&Path>, seen: &[PathBuf]) -> Outcom
     let reviewed = review(&mut source, &seen, |progress| {
         if shows && shown.elapsed() > Duration::from_secs(1) {
             shown = std::time::Instant::now();
-            output::say(&format!("{} of {} entries", progress.entries, progress.of));
+            output::inform(&format!("{} of {} entries", progress.entries, progress.of));
         }
     });
     let reviewed = reviewed.map_err(|error| match error {
@@ -266,7 +266,7 @@ fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
             })?;
             let view = view::ProvenView::new(id, path, &bundle);
             session.out.result(&view, || vec![view.file.clone()], || view.text());
-            output::say(&format!("check it: homing verify {}", path.display()));
+            output::inform(&format!("check it: homing verify {}", path.display()));
         }
     }
     Ok(OK)

@@ -114,7 +114,7 @@ pub(crate) fn layers(session: &Session) -> Result<Layers, ApiError> {
 
 /// Warns about saved flags that override `config.toml` or are skipped.
 pub(super) fn warn_about_saved_flags(session: &Session) -> Result<(), ApiError> {
-    read_layers(session)?.1.iter().for_each(|text| output::say(&format!("warning: {text}")));
+    read_layers(session)?.1.iter().for_each(|text| output::inform(&format!("warning: {text}")));
     Ok(())
 }
 
@@ -122,7 +122,7 @@ pub(super) fn warn_about_saved_flags(session: &Session) -> Result<(), ApiError> 
 pub(crate) fn warn_about_typos() {
     for name in variable_names() {
         if let Some(intended) = variables::suggestion(&name) {
-            output::say(&format!("warning: ignoring {name}; did you mean {intended}?"));
+            output::inform(&format!("warning: ignoring {name}; did you mean {intended}?"));
         }
     }
 }
@@ -252,7 +252,7 @@ fn set(session: &Session, key: &str, value: Option<&str>) -> Outcome {
     if let Some(variable) = Key::find(key).map(Key::variable)
         && std::env::var_os(&variable).is_some_and(|value| !value.is_empty())
     {
-        output::say(&format!("warning: {variable} is set and takes precedence"));
+        output::inform(&format!("warning: {variable} is set and takes precedence"));
     }
     let facts = facts(session, None, Some(changed));
     let text = match (changed, value) {
@@ -262,7 +262,7 @@ fn set(session: &Session, key: &str, value: Option<&str>) -> Outcome {
     };
     session.out.result(&facts, || vec![key.to_owned()], || text);
     if changed && session.home.holder().is_some() {
-        output::say(&crate::hints::with_home(
+        output::inform(&crate::hints::with_home(
             "to apply this to the running daemon: homing restart",
         ));
     }
@@ -283,7 +283,7 @@ fn validate(session: &Session) -> Outcome {
     for name in variable_names()
         .filter(|name| variables::is_unknown(name) && variables::suggestion(name).is_none())
     {
-        output::say(&format!("warning: ignoring {name}, which is not a setting"));
+        output::inform(&format!("warning: ignoring {name}, which is not a setting"));
     }
     let facts = facts(session, Some(true), None);
     let text = match facts.exists {

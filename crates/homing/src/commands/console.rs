@@ -46,11 +46,13 @@ pub(crate) async fn run(session: &Session, args: ConsoleArgs) -> Outcome {
     }
     let access = if link.read_only { "read-only console" } else { "console" };
     let (agent, left) = (link.agent.label(), time::left(link.expires));
-    output::say(&format!("this link opens the {access} of {agent} once ({left})"));
+    output::inform(&format!("this link opens the {access} of {agent} once ({left})"));
     if !args.no_open && !start_browser(&link.url) {
         let address = link.url.split('/').nth(2).unwrap_or_default();
-        output::say("no browser was found; to use one on another machine, run this there first:");
-        output::say(&format!("  ssh -N -L {address}:{address} USER@THIS-HOST"));
+        output::inform(
+            "no browser was found; to use one on another machine, run this there first:",
+        );
+        output::inform(&format!("  ssh -N -L {address}:{address} USER@THIS-HOST"));
     }
     Ok(OK)
 }

@@ -60,8 +60,8 @@ pub(crate) async fn run(session: &Session, args: &RunArgs) -> Outcome {
         notes
             .extend(identity_file::mount_warning(&key_file).map(|text| format!("warning: {text}")));
         let ready = |client| {
-            notes.iter().for_each(|note| output::say(note));
-            tokio::spawn(say_ready(client));
+            notes.iter().for_each(|note| output::inform(note));
+            tokio::spawn(report_ready(client));
         };
         return serve(session, serving()?, ready).await;
     }
@@ -104,7 +104,7 @@ fn settings(session: &Session, args: &RunArgs) -> Result<Settings, ApiError> {
 fn notify_parent(message: &impl serde::Serialize) {
     let line = serde_json::to_string(message).expect("our types serialise");
     if writeln!(std::io::stdout(), "{line}").is_err() {
-        output::say(&line);
+        output::inform(&line);
     }
 }
 
@@ -127,10 +127,10 @@ fn left_behind(session: &Session) -> Option<String> {
     ))
 }
 
-async fn say_ready(client: Client) {
+async fn report_ready(client: Client) {
     if let Ok(Info { address, name, pid, .. }) = client.info().await {
         let name = name.map(|n| format!("{n} ")).unwrap_or_default();
-        output::say(&format!("ready: {name}{address} (pid {pid})"));
+        output::inform(&format!("ready: {name}{address} (pid {pid})"));
     }
 }
 

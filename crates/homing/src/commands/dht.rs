@@ -99,7 +99,7 @@ async fn lookup(session: &Session, key: &str) -> Outcome {
     let names = || found.values.iter().map(|v| v.peer.node_id.to_string()).collect();
     session.out.result(&found, names, || lookup_text(&found));
     if found.values.is_empty() {
-        output::say(&format!("the DHT has no record for {key}"));
+        output::inform(&format!("the DHT has no record for {key}"));
         return Ok(Code::NotFound.exit());
     }
     Ok(OK)

@@ -94,7 +94,7 @@ async fn listen(session: &Session) -> Result<SocketAddr, ApiError> {
     let configured = config::resolved(session, &Vec::new())?.dns.listen;
     let configured = configured.filter(|listen| listen.port() != 0);
     if let Some(listen) = configured {
-        output::say(&format!("note: nothing is listening on {listen} yet: homing restart"));
+        output::inform(&format!("note: nothing is listening on {listen} yet: homing restart"));
     }
     configured.ok_or_else(|| {
         ApiError::new(Code::NotFound, "this daemon is not serving DNS")

@@ -141,7 +141,7 @@ async fn hold(session: &Session, request: &ExposeRequest, require: &RequireArgs)
                 ApiError::new(Code::Internal, format!("invalid event from the daemon: {e}"))
             })?;
             show(session, &exposed).await;
-            output::say("exposed until this command exits");
+            output::inform("exposed until this command exits");
         }
     }
 }

@@ -71,7 +71,7 @@ pub(crate) async fn run(session: &Session, args: &FetchArgs) -> Outcome {
     let fetching = session.client()?.fetch_content(&request).await?;
     let mut fetched = wait_for_download(session, fetching).await?;
     for peer in &fetched.blamed {
-        output::say(&format!("warning: {} sent invalid data and was skipped", peer.label()));
+        output::inform(&format!("warning: {} sent invalid data and was skipped", peer.label()));
     }
     if let Some(target) = target {
         let from = PathBuf::from(&fetched.path);

@@ -67,7 +67,7 @@ impl Context<'_> {
     /// Prints advice to stderr, except in JSON mode.
     fn advise(&self, text: &str) {
         if !self.session.out.format.is_json() {
-            output::say(text);
+            output::inform(text);
         }
     }
 }

@@ -144,7 +144,7 @@ async fn accept(
         let (socket, from) = match listener.accept().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                output::say(&format!("cannot accept a connection: {error}"));
+                output::inform(&format!("cannot accept a connection: {error}"));
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
                 continue;
             }
@@ -170,7 +170,7 @@ impl Forwarder {
         if json {
             self.out.line(&ConnectionEnd { schema: "homing.forward_end/v1", id, carried, error });
         } else if let Some(error) = error {
-            output::say(&format!("connection from {from}: {error}"));
+            output::inform(&format!("connection from {from}: {error}"));
         }
     }
 

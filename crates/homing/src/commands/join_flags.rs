@@ -63,7 +63,7 @@ impl JoinFlags {
         let request = JoinFleet { token: token.to_string(), ephemeral: self.ephemeral };
         let fleet = session.client()?.join_fleet(&request).await?;
         if !fleet.connected && !fleet.can_sign {
-            output::say(&format!(
+            output::inform(&format!(
                 "warning: no relay or member of fleet {} has answered yet; the agent keeps trying",
                 fleet.name
             ));

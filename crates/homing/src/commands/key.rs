@@ -151,7 +151,7 @@ fn create(session: &Session, path: &Path, imported: Option<IdentityKey>) -> Outc
 fn show(session: &Session, path: &Path, head: &str) -> Outcome {
     let facts = KeyFacts::of(&load(path)?, path, None);
     if let Some(warning) = identity_file::mount_warning(path) {
-        output::say(&format!("warning: {warning}"));
+        output::inform(&format!("warning: {warning}"));
     }
     let text = || format!("{head}{}", facts.text());
     session.out.result(&facts, || vec![facts.node_id.to_string()], text);

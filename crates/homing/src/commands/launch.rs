@@ -68,7 +68,9 @@ pub(super) async fn wait_for_start<T>(
         Ok(result) => result,
         Err(_) => {
             if !session.out.format.is_json() {
-                output::say("waiting for the daemon; after Ctrl-C it continues in the background");
+                output::inform(
+                    "waiting for the daemon; after Ctrl-C it continues in the background",
+                );
             }
             ready.await
         }
@@ -104,7 +106,7 @@ pub(super) async fn spawn(
         }
     };
     if let Ok(Ready { notes, .. }) = serde_json::from_str(&line) {
-        notes.iter().for_each(|note| output::say(note));
+        notes.iter().for_each(|note| output::inform(note));
         return Ok(());
     }
     Err(match serde_json::from_str(&line) {

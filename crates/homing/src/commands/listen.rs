@@ -182,7 +182,7 @@ impl Server {
     }
 
     fn announce(&self) {
-        output::say(&format!("listening on {}", self.service));
+        output::inform(&format!("listening on {}", self.service));
         // In stdio mode, stdout is reserved for the peer's data.
         if self.out.format.is_json() && !matches!(self.target, Target::Stdio(_)) {
             self.out.line(&Ready { schema: "homing.listen_ready/v1", service: &self.service });
@@ -231,7 +231,7 @@ impl Server {
             let schema = "homing.listen_end/v1";
             self.out.line(&StreamEnd { schema, id: stream.id, peer, exit_code, carried, error });
         } else if let Some(error) = error {
-            output::say(&format!("stream from {}: {error}", stream.peer.label()));
+            output::inform(&format!("stream from {}: {error}", stream.peer.label()));
         }
     }
 
@@ -273,7 +273,7 @@ impl Server {
         let accepted = match sessions.accept(&self.client, stream).await {
             Ok(accepted) => accepted?,
             Err(error) => {
-                output::say(&format!("stream from {}: {error}", stream.peer.label()));
+                output::inform(&format!("stream from {}: {error}", stream.peer.label()));
                 return None;
             }
         };
@@ -301,7 +301,7 @@ impl Server {
             Target::To(place) => Some(place.connect().await.map(End::Socket)),
             Target::Stdio(free) => {
                 free.try_acquire().ok()?.forget();
-                output::say(&format!("stream from {}", stream.peer.label()));
+                output::inform(&format!("stream from {}", stream.peer.label()));
                 Some(Ok(End::stdio()))
             }
         }

@@ -135,6 +135,6 @@ pub(crate) async fn warn_if_unknown(session: &Session, peer: &str) {
     let Err(error) = client.status(Some(peer)).await else { return };
     if error.code == Code::NotFound {
         let hint = error.hint.map(|hint| format!("; {hint}")).unwrap_or_default();
-        output::say(&format!("warning: {peer} is not known here{hint}"));
+        output::inform(&format!("warning: {peer} is not known here{hint}"));
     }
 }

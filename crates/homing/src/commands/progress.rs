@@ -31,10 +31,10 @@ impl Progress {
             return;
         }
         if self.terminal {
-            output::say_over(&text);
+            output::show_progress(&text);
         } else if self.logged.elapsed() >= LOG_INTERVAL {
             self.logged = Instant::now();
-            output::say(&text);
+            output::inform(&text);
         }
         self.text = Some(text);
     }
@@ -43,7 +43,7 @@ impl Progress {
 impl Drop for Progress {
     fn drop(&mut self) {
         if self.terminal && self.text.is_some() {
-            output::say_over("");
+            output::show_progress("");
         }
     }
 }

@@ -38,7 +38,7 @@ pub(crate) async fn run(session: &Session, args: &RecvArgs) -> Outcome {
     }
     let InboxList { messages: unread, fetching, .. } = client.inbox(args.from.as_deref()).await?;
     if fetching > 0 {
-        output::say(&format!(
+        output::inform(&format!(
             "files not downloaded yet: {fetching}; to wait for them: homing recv -f"
         ));
         super::send::mention_condition(session, "file_waiting").await;
@@ -75,7 +75,7 @@ pub(crate) async fn follow(
             );
         };
         if event.event != "message" {
-            output::say("waiting for messages");
+            output::inform("waiting for messages");
             continue;
         }
         let message: InboxMessage = serde_json::from_str(&event.data).map_err(|e| {

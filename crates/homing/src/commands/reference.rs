@@ -126,7 +126,9 @@ pub(crate) async fn publish(session: &Session, args: PublishArgs) -> Outcome {
     if value.starts_with('/')
         && !["/ipfs/", "/ipns/", "/ipld/"].iter().any(|p| value.starts_with(p))
     {
-        crate::output::say("warning: IPFS tools only resolve paths under /ipfs, /ipns and /ipld");
+        crate::output::inform(
+            "warning: IPFS tools only resolve paths under /ipfs, /ipns and /ipld",
+        );
     }
     if let Some(file) = &args.delegation {
         let times = (args.lifetime, args.ttl);

@@ -115,7 +115,7 @@ fn print(out: Output, info: &Info, _: &homing_api::agent::ConfigView) -> Result<
         return Ok(());
     }
     output::show(&format!("✓ registry running (pid {})\n{}", ready.pid, block(&ready)));
-    output::say(&format!("\ntry it:\n  curl {}/v1/entities\n", ready.url));
+    output::inform(&format!("\ntry it:\n  curl {}/v1/entities\n", ready.url));
     Ok(())
 }
 

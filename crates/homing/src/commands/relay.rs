@@ -130,7 +130,7 @@ fn print(out: Output, info: &Info, config: &ConfigView) -> Result<(), ApiError> 
         return Ok(());
     }
     output::show(&format!("✓ relay running (pid {})\n{}", ready.pid, block(&ready)));
-    output::say(&format!("\nagents use it with:\n  {}\n", ready.command));
+    output::inform(&format!("\nagents use it with:\n  {}\n", ready.command));
     Ok(())
 }
 

@@ -31,9 +31,9 @@ pub(super) async fn serve(
     let out = session.out;
     let ready = move |client: homing_api::Client| {
         drop(tokio::spawn(async move {
-            let said =
+            let result =
                 async { announcement(out, &client.info().await?, &client.config().await?) }.await;
-            if let Err(error) = said {
+            if let Err(error) = result {
                 output::fail(&error, out.format);
             }
         }));

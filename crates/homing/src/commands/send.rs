@@ -215,7 +215,7 @@ pub(super) async fn mention_condition(session: &Session, code: &str) {
         && let Ok(info) = client.info().await
         && let Some(item) = info.health.iter().find(|item| item.code == code)
     {
-        output::say(&format!("note: {}\n  {}", item.title, item.text));
+        output::inform(&format!("note: {}\n  {}", item.title, item.text));
     }
 }
 

@@ -94,7 +94,7 @@ pub(crate) async fn run(session: &Session, args: ServiceArgs) -> Outcome {
             if !report.enabled && !session.out.format.is_json() {
                 let hint =
                     format!("to start it at every boot: homing service install {}", role.word());
-                output::say(&hints::with_home(hint.trim_end()));
+                output::inform(&hints::with_home(hint.trim_end()));
             }
             Ok(if report.running { OK } else { Code::DaemonNotRunning.exit() })
         }

@@ -237,7 +237,7 @@ pub(super) async fn report(session: &Session, args: &StartArgs, changed: bool) -
         let notable = item.severity != Severity::Info
             || ["no_relay", "key_group_readable"].contains(&item.code.as_str());
         if (changed || fleet.is_some()) && notable && !session.out.format.is_json() {
-            output::say(&format!("warning: {}: {}", item.title, item.text));
+            output::inform(&format!("warning: {}: {}", item.title, item.text));
         }
     }
     Ok(OK)
@@ -247,7 +247,7 @@ pub(super) async fn report(session: &Session, args: &StartArgs, changed: bool) -
 async fn note_unapplied(session: &Session) -> Result<(), ApiError> {
     let waiting = config::unapplied(session, &session.client()?.config().await?)?;
     if !waiting.is_empty() {
-        output::say(&format!(
+        output::inform(&format!(
             "note: {} changed since this daemon started; to apply: homing restart",
             waiting.join(", ")
         ));
@@ -279,7 +279,7 @@ async fn update(session: &Session, args: &StartArgs, info: &Info) -> Result<bool
     }
     args.save(session).map_err(api_error)?;
     if args.reset {
-        output::say("note: the daemon keeps its current settings until you run: homing restart");
+        output::inform("note: the daemon keeps its current settings until you run: homing restart");
     }
     Ok(changed)
 }

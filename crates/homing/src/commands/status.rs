@@ -47,7 +47,7 @@ pub(crate) async fn run(session: &Session, args: &StatusArgs) -> Outcome {
     if is_overview
         && session.client()?.export_fleets().await.is_ok_and(|all| !all.updates.is_empty())
     {
-        output::say(
+        output::inform(
             "note: fleet members connect on demand; to list them all: homing status --fleet",
         );
     }

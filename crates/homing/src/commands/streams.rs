@@ -101,7 +101,7 @@ async fn plain(session: &Session, client: &Client, args: &ConnectArgs) -> Outcom
             return Err(error);
         }
         if last_message != error.message {
-            output::say(&format!("{error}; trying again"));
+            output::inform(&format!("{error}; trying again"));
             last_message = error.message;
         }
         tokio::time::sleep(RETRY_EVERY).await;
@@ -111,9 +111,9 @@ async fn plain(session: &Session, client: &Client, args: &ConnectArgs) -> Outcom
 async fn resumable(session: &Session, client: &Client, args: &ConnectArgs) -> Outcome {
     let to = PeerService { peer: args.peer.clone(), service: args.service.clone() };
     let dialler = Dialer { client: client.clone(), to, preamble: Some(SESSIONS) };
-    let patience = session.timeout.unwrap_or(limits::DETACHED_MAX);
+    let timeout = session.timeout.unwrap_or(limits::DETACHED_MAX);
     let first = dialler.until(Instant::now() + session.answer_timeout(), is_transient).await?;
-    resume::open(dialler, first, End::stdio(), patience).await.1?;
+    resume::open(dialler, first, End::stdio(), timeout).await.1?;
     Ok(OK)
 }
 

@@ -131,7 +131,7 @@ pub(crate) async fn run(session: &Session, args: TrustArgs) -> Outcome {
 pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcome {
     let known = session.client()?.trust_show(&args.peer).await;
     if known.is_ok_and(|shown| shown.entry.trust.is_by_fleet()) {
-        output::say(
+        output::inform(
             "warning: this peer is a member of your fleet; once approved, the handshake replaces the fleet's policy for this pair and outlasts a removal",
         );
     }
@@ -146,7 +146,7 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
     let mut needs_more = change.state == TrustState::Mutual
         && !grants(&session.client()?.trust_show(&id).await?.entry, &args.allow);
     if args.wait && (needs_more || change.state != TrustState::Mutual) {
-        output::say(&format!("waiting for {name} to approve the request"));
+        output::inform(&format!("waiting for {name} to approve the request"));
         wait_for_approval(session, &id, if needs_more { &args.allow } else { &[] }).await?;
         (change.state, needs_more) = (TrustState::Mutual, false);
     }
@@ -158,7 +158,7 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
     });
     let has_terms = !args.allow.is_empty() || args.expires.is_some();
     if change.state == TrustState::Mutual && !change.changed && !needs_more && has_terms {
-        output::say(&format!(
+        output::inform(&format!(
             "note: to change what {name} may use here, or for how long: homing approve {name} --allow SERVICE --expires DURATION"
         ));
     }
@@ -252,7 +252,7 @@ pub(crate) async fn pending(session: &Session) -> Outcome {
     session.out.result(&pending, names, || pending_text(&pending));
     if !pending.requests.is_empty() && !session.out.format.is_json() {
         let first = unique_label(session, &pending).await?;
-        output::say(&crate::hints::with_home(&format!(
+        output::inform(&crate::hints::with_home(&format!(
             "approve with: homing approve {first} (add --allow SERVICE to limit access)"
         )));
     }
@@ -337,7 +337,7 @@ fn confirm(question: &str) -> Result<(), ApiError> {
         return Err(ApiError::new(Code::Usage, "--yes is required in non-interactive use")
             .why("standard input or standard error is not a terminal"));
     }
-    output::say(&format!("{question} [y/N]"));
+    output::inform(&format!("{question} [y/N]"));
     let mut answer = String::new();
     let _ = std::io::stdin().read_line(&mut answer);
     match answer.trim() {

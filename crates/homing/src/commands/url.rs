@@ -52,8 +52,8 @@ pub(crate) async fn run(session: &Session, args: &UrlArgs) -> Outcome {
         && !services.contains(&args.service)
     {
         let UrlArgs { peer, service } = args;
-        output::say(&format!("note: {peer} offers no service named {service} to this agent"));
-        output::say(&format!("  {}", service_list::describe(&services)));
+        output::inform(&format!("note: {peer} offers no service named {service} to this agent"));
+        output::inform(&format!("  {}", service_list::describe(&services)));
     }
     let urls = Urls {
         schema: "homing.url/v1",

@@ -136,9 +136,9 @@ pub(crate) fn expect_bytes(protocol: Protocol) -> Result<(), ApiError> {
 
 impl Preamble {
     async fn expect(&self, stream: &mut RawStream) -> Result<(), ApiError> {
-        let mut said = [0; 5];
-        match timeout(PREAMBLE_TIMEOUT, stream.io.read_exact(&mut said)).await {
-            Ok(Ok(_)) if said == self.bytes => Ok(()),
+        let mut output = [0; 5];
+        match timeout(PREAMBLE_TIMEOUT, stream.io.read_exact(&mut output)).await {
+            Ok(Ok(_)) if output == self.bytes => Ok(()),
             // A broken stream does not imply a protocol mismatch.
             Ok(Err(error)) => {
                 Err(ApiError::new(Code::StreamBroken, "the stream broke right after opening")

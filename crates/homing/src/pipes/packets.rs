@@ -73,7 +73,7 @@ fn lock(flows: &Flows) -> MutexGuard<'_, BTreeMap<SocketAddr, Arc<Queue>>> {
 }
 
 /// Forwards datagrams from `socket` forever, with one stream per client address.
-pub(crate) async fn forward(socket: UdpSocket, dialler: Dialer, patience: Duration) -> ! {
+pub(crate) async fn forward(socket: UdpSocket, dialler: Dialer, timeout: Duration) -> ! {
     let socket = Arc::new(socket);
     let flows = Flows::default();
     let mut buffer = vec![0; DATAGRAM_BYTES_MAX];
@@ -89,12 +89,12 @@ pub(crate) async fn forward(socket: UdpSocket, dialler: Dialer, patience: Durati
             table.insert(from, queue.clone());
             let (dialler, socket, flows) = (dialler.clone(), socket.clone(), flows.clone());
             tokio::spawn(async move {
-                let opened = dialler.until(Instant::now() + patience, is_transient).await;
+                let opened = dialler.until(Instant::now() + timeout, is_transient).await;
                 match opened {
                     Ok(stream) => {
                         pump(stream, &queue, Program { socket: &socket, at: Some(from) }).await;
                     }
-                    Err(error) => output::say(&format!("datagrams from {from}: {error}")),
+                    Err(error) => output::inform(&format!("datagrams from {from}: {error}")),
                 }
                 lock(&flows).remove(&from);
             });

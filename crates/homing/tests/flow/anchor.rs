@@ -8,7 +8,7 @@ use crate::audit::{eventually, reports};
 use crate::chain::{Chain, KEY, KEYSTORE, PASSPHRASE, file};
 use crate::support::{Home, relay};
 
-const PATIENCE: Duration = Duration::from_secs(120);
+const WAIT_LIMIT: Duration = Duration::from_secs(120);
 /// The gas needed to deploy `contracts/HomingAnchor.json`; see docs/figures.md.
 const DEPLOY_GAS: u64 = 304_779;
 
@@ -60,7 +60,7 @@ fn until_anchored(home: &Home, chain: &Chain, least: u64) -> Value {
         if status["waiting"] == 0 && status["anchored"].as_u64() >= Some(least) {
             return status;
         }
-        assert!(began.elapsed() < PATIENCE, "{status}: {}", home.run(&["status"]).stdout);
+        assert!(began.elapsed() < WAIT_LIMIT, "{status}: {}", home.run(&["status"]).stdout);
         std::thread::sleep(Duration::from_millis(200));
     }
 }

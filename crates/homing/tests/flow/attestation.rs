@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::support::{self, Home, PATIENCE, Running, agent, establish_trust, relay};
+use crate::support::{self, Home, Running, WAIT_LIMIT, agent, establish_trust, relay};
 use crate::swtpm::{Swtpm, program};
 
 /// Starts the agent `b` on a host with this TPM. Programs in the home replace the system's.
@@ -39,7 +39,7 @@ fn ok(home: &Home, line: &str) -> Value {
 }
 
 fn eventually(what: &str, mut attempt: impl FnMut() -> Result<(), String>) {
-    let deadline = Instant::now() + 2 * PATIENCE;
+    let deadline = Instant::now() + 2 * WAIT_LIMIT;
     while let Err(last) = attempt() {
         assert!(Instant::now() < deadline, "{what}: {last}");
         std::thread::sleep(Duration::from_millis(100));

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::support::{Home, PATIENCE, agent, establish_trust, relay};
+use crate::support::{Home, WAIT_LIMIT, agent, establish_trust, relay};
 
 #[test]
 fn what_an_agent_does_is_logged_cosigned_and_provable_without_a_daemon() {
@@ -23,7 +23,7 @@ fn what_an_agent_does_is_logged_cosigned_and_provable_without_a_daemon() {
         if !verified["cosigned"].as_array().unwrap().is_empty() {
             break (file, verified);
         }
-        assert!(began.elapsed() < PATIENCE, "nobody cosigns: {verified}");
+        assert!(began.elapsed() < WAIT_LIMIT, "nobody cosigns: {verified}");
         std::thread::sleep(Duration::from_millis(200));
     };
     assert_eq!(verified["cosigned"][0]["witness"], b.node_id());
@@ -56,7 +56,7 @@ fn what_an_agent_does_is_logged_cosigned_and_provable_without_a_daemon() {
 pub(crate) fn eventually(what: &str, condition: impl Fn() -> bool) {
     let began = Instant::now();
     while !condition() {
-        assert!(began.elapsed() < PATIENCE, "timed out waiting for {what}");
+        assert!(began.elapsed() < WAIT_LIMIT, "timed out waiting for {what}");
         std::thread::sleep(Duration::from_millis(200));
     }
 }

@@ -8,7 +8,7 @@ use std::time::Instant;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::support::{Home, PATIENCE, agent, establish_trust, finished, relay};
+use crate::support::{Home, WAIT_LIMIT, agent, establish_trust, finished, relay};
 
 /// Returns incompressible test data.
 fn bytes(count: usize) -> Vec<u8> {
@@ -62,7 +62,7 @@ fn a_file_published_under_a_reference_is_fetched_by_its_name_and_follows_it() {
     // The same commands publish and fetch the next version.
     std::fs::write(&first, bytes(200_001)).unwrap();
     a.json(&["publish", "planner/checkpoint", "--file", &first]);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_LIMIT;
     while std::fs::read(&out).unwrap() != bytes(200_001) {
         assert!(Instant::now() < deadline, "the newer version is not found");
         b.json(&["fetch", reference, "-o", target]);
@@ -144,7 +144,7 @@ fn partial_bytes(home: &Home) -> u64 {
 fn fetching(home: &Home, cid: &str, enough: u64) -> Child {
     let mut command = home.command(&["fetch", cid, "--json"]);
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_LIMIT;
     while partial_bytes(home) < enough && !home.path("content").join(cid).exists() {
         assert!(Instant::now() < deadline, "nothing arrives");
         std::thread::sleep(std::time::Duration::from_millis(1));

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use crate::support::{Home, PATIENCE};
+use crate::support::{Home, WAIT_LIMIT};
 
 fn ticket(home: &Home) -> String {
     home.until_ok(&["info"])["ticket"].as_str().expect("a record by now").to_owned()
@@ -86,7 +86,7 @@ fn a_lookup_shows_its_steps_and_what_it_found() {
             assert!(list.iter().any(|p| p["node_id"] == *last_id && p["state"] == "good"));
             break;
         }
-        assert!(began.elapsed() < PATIENCE, "a knows only {list:?}");
+        assert!(began.elapsed() < WAIT_LIMIT, "a knows only {list:?}");
         std::thread::sleep(std::time::Duration::from_millis(50));
     }
     let table = first.run(&["dht", "peers"]).stdout;

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::support::{Home, PATIENCE, converse_with, establish_trust, finished, listening};
+use crate::support::{Home, WAIT_LIMIT, converse_with, establish_trust, finished, listening};
 
 const CAN_MOUNT: &[&str] = &["--map-root-user", "--mount"];
 const UNPRIVILEGED: &[&str] = &["--map-user=1000", "--map-group=1000"];
@@ -80,7 +80,7 @@ fn condition(home: &Home, code: &str) -> Option<String> {
 
 #[track_caller]
 fn wait_until(mut done: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_LIMIT;
     while !done() {
         assert!(Instant::now() < deadline, "timed out");
         std::thread::sleep(Duration::from_millis(50));

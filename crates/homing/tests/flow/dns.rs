@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::support::{Home, PATIENCE, agent, establish_trust, relay};
+use crate::support::{Home, WAIT_LIMIT, agent, establish_trust, relay};
 
 /// Starts an agent that serves DNS on a free loopback port.
 fn answering(name: &str, relay: &str) -> (Home, SocketAddr) {
@@ -165,7 +165,7 @@ fn malformed_queries_do_not_affect_later_ones() {
     assert_eq!(&answer[answer.len() - 16..][..1], [0xfd]);
     // An oversized length closes the connection.
     let mut stream = TcpStream::connect(dns).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     stream.write_all(&u16::MAX.to_be_bytes()).unwrap();
     assert_eq!(stream.read(&mut [0; 1]).unwrap(), 0);
     let mut framed = question(9);
@@ -195,7 +195,7 @@ fn question(id: u16) -> Vec<u8> {
 
 fn ask(socket: &UdpSocket, id: u16) -> Vec<u8> {
     let mut buffer = [0; 1_500];
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_LIMIT;
     socket.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
     socket.send(&question(id)).unwrap();
     while Instant::now() < deadline {

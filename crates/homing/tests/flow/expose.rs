@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use serde_json::Value;
 
-use crate::support::{Home, PATIENCE, agent, establish_trust, relay};
+use crate::support::{Home, WAIT_LIMIT, agent, establish_trust, relay};
 
 /// `tests/python/web_server.py`, killed on drop.
 pub(crate) struct Web {
@@ -322,7 +322,7 @@ fn services_are_kept_and_named_in_the_record_until_they_are_withdrawn() {
     b.start(&["--hostname", "agent-b", "--listen", "127.0.0.1:0", "--relay", &url]);
     assert_eq!(b.run(&["expose", "list", "-o", "name"]).stdout, "9\nwords\n");
     a.json(&["wait", "online", "agent-b", "--timeout", "30s"]);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_LIMIT;
     while Line::open(&a, "words").finish() != ("to whom it may concern".to_owned(), 0) {
         assert!(Instant::now() < deadline, "the service does not come back");
     }
@@ -371,7 +371,7 @@ fn strangers_and_those_trusted_for_something_else_get_nothing() {
     b.json(&["trust", "revoke", "my-agent", "--yes"]);
     assert_ne!(line.finish().1, 0, "a revoked stream must not end as if in order");
     let process = format!("/proc/{}", process.trim());
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_LIMIT;
     while Path::new(&process).exists() {
         assert!(Instant::now() < deadline, "the process outlives the trust");
         std::thread::sleep(std::time::Duration::from_millis(20));

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use sha2::{Digest, Sha256};
 
 use crate::postgres_cluster;
-use crate::support::{self, Home, PATIENCE, Running, agent, establish_trust, listening, relay};
+use crate::support::{self, Home, Running, WAIT_LIMIT, agent, establish_trust, listening, relay};
 
 /// Starts two mutually trusted agents and their relay.
 pub(crate) fn pair() -> (Home, Home, Home, String) {
@@ -80,7 +80,7 @@ fn ask(mut stream: TcpStream, request: &[u8]) -> String {
 }
 
 pub(crate) fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + 4 * PATIENCE;
+    let deadline = Instant::now() + 4 * WAIT_LIMIT;
     while !is_so() {
         assert!(Instant::now() < deadline, "{what}");
         thread::sleep(Duration::from_millis(5));
@@ -154,7 +154,7 @@ fn datagrams_make_a_round_trip() {
     for _client in 0..2 {
         let client = UdpSocket::bind("127.0.0.1:0").unwrap();
         client.connect(place).unwrap();
-        client.set_read_timeout(Some(PATIENCE)).unwrap();
+        client.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
         for count in [1, 0, 1_200, 9_000, 40_000] {
             let packet = noise(count);
             client.send(&packet).unwrap();
@@ -329,7 +329,7 @@ fn a_killed_process_breaks_its_stream() {
 
 /// Asserts that the next read reports a reset.
 fn breaks(mut stream: TcpStream) {
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     let ended = stream.read(&mut [0]);
     let is_reset = |e: &std::io::Error| e.kind() == std::io::ErrorKind::ConnectionReset;
     assert!(ended.as_ref().is_err_and(is_reset), "{ended:?}");

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::support::{
-    self, Finished, Home, PATIENCE, Running, agent, establish_trust, listening, relay,
+    self, Finished, Home, Running, WAIT_LIMIT, agent, establish_trust, listening, relay,
 };
 
 /// An HTTP/1.1 server on stdio that echoes each request.
@@ -76,7 +76,7 @@ impl World {
         let mut world =
             Self { listeners: Vec::new(), me, other, children: Vec::new(), _relay: relay };
         world.listen("app", SERVICE, "");
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_LIMIT;
         while !world.get().starts_with("HTTP/1.1 200 ") {
             assert!(Instant::now() < deadline, "{}", world.get());
             std::thread::sleep(Duration::from_millis(20));
@@ -113,7 +113,7 @@ impl World {
         let url = self.url("url");
         let (host, path) = url["http://".len()..].split_at(url[7..].find('/').unwrap());
         let mut stream = std::net::TcpStream::connect(host).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
         write!(stream, "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").unwrap();
         let mut answer = String::new();
         stream.read_to_string(&mut answer).unwrap();
@@ -221,7 +221,7 @@ fn python_aiohttp() {
 
 /// Retries a client until the service is ready.
 fn until_ok(client: impl Fn() -> Finished) -> Finished {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_LIMIT;
     loop {
         let done = client();
         if done.code == 0 || Instant::now() > deadline {
@@ -335,7 +335,7 @@ fn run_is_the_program_and_mesh_only_keeps_it_among_agents() {
     let target = elsewhere.local_addr().unwrap();
     let connect = |credentials: &str| {
         let mut stream = std::net::TcpStream::connect(host).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
         write!(stream, "CONNECT {target} HTTP/1.1\r\nHost: {target}\r\n{credentials}\r\n").unwrap();
         let mut status = [0; 12];
         stream.read_exact(&mut status).unwrap();
@@ -373,7 +373,7 @@ fn a_revoked_peer_is_cut_off_at_once() {
     let Some(world) = World::new("revocation") else { return };
     assert!(world.get().starts_with("HTTP/1.1 200 "), "over a stream that is kept");
     world.other.json(&["trust", "revoke", "my-agent", "--yes"]);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_LIMIT;
     loop {
         let answer = world.get();
         assert!(!answer.starts_with("HTTP/1.1 200 "), "revoked: {answer}");

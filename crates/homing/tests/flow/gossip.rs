@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::support::{Home, PATIENCE, agent, establish_trust, relay};
+use crate::support::{Home, WAIT_LIMIT, agent, establish_trust, relay};
 
 #[test]
 fn friends_hear_of_each_other_and_the_numbers_say_so() {
@@ -15,7 +15,7 @@ fn friends_hear_of_each_other_and_the_numbers_say_so() {
         if stats["records"]["heard"].as_u64() > Some(0) {
             break stats;
         }
-        assert!(began.elapsed() < PATIENCE, "nothing is heard: {stats}");
+        assert!(began.elapsed() < WAIT_LIMIT, "nothing is heard: {stats}");
         std::thread::sleep(Duration::from_millis(50));
     };
     assert_eq!(

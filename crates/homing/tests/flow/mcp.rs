@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::python::{self, Program, python, script};
 use crate::support::{
-    Finished, Home, PATIENCE, agent, converse_with, establish_trust, finished, relay,
+    Finished, Home, WAIT_LIMIT, agent, converse_with, establish_trust, finished, relay,
 };
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/mcp.md");
@@ -149,7 +149,7 @@ fn send_until_exit(mut command: Command, line: &[u8]) -> Finished {
     let mut child = converse_with(&mut command);
     let mut input = child.stdin.take().unwrap();
     input.write_all(&[line, b"\n"].concat()).unwrap();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_LIMIT;
     while child.try_wait().unwrap().is_none() && Instant::now() < deadline {
         std::thread::sleep(std::time::Duration::from_millis(20));
     }
@@ -265,7 +265,7 @@ fn serve_offers_tools_and_read_only_mode_cannot_approve_peers() {
     let (a, b) = (agent("my-agent", &url), agent("agent-b", &url));
     let id = a.node_id();
     a.until_ok(&["handshake", "agent-b"]);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_LIMIT;
     while b.json(&["pending"])["requests"].as_array().unwrap().is_empty() {
         assert!(Instant::now() < deadline, "the request did not arrive");
     }
@@ -403,7 +403,7 @@ fn the_quick_start_in_the_docs_produces_a_working_client() {
     let path = programs.map(|p| p.display().to_string()).join(":");
     for (host, command) in commands {
         let home = &homes.iter().find(|(name, _)| *name == host.trim()).unwrap().1;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_LIMIT;
         loop {
             let mut shell = Command::new("sh");
             shell

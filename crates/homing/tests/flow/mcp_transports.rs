@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::mcp::pair;
 use crate::python::{self, Program};
-use crate::support::{Home, PATIENCE, Running};
+use crate::support::{Home, Running, WAIT_LIMIT};
 
 /// The body with which the Python SDK 1.12 rejects an unknown session.
 const PYTHON_SESSION_LOST: &str = "Bad Request: No valid session ID provided";
@@ -48,7 +48,7 @@ impl Client {
     }
 
     fn line(&self) -> String {
-        self.lines.recv_timeout(PATIENCE).unwrap()
+        self.lines.recv_timeout(WAIT_LIMIT).unwrap()
     }
 
     fn receive(&self) -> Value {
@@ -123,7 +123,7 @@ impl Server {
 impl Exchange {
     fn read(stream: TcpStream) -> Option<Self> {
         stream.set_nonblocking(false).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        stream.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
         let (mut reader, mut text) = (BufReader::new(&stream), String::new());
         while !text.ends_with("\r\n\r\n") {
             reader.read_line(&mut text).ok().filter(|count| *count > 0)?;
@@ -164,7 +164,7 @@ fn event(message: &Value) -> String {
 
 #[track_caller]
 fn eventually<T>(mut poll: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_LIMIT;
     loop {
         if let Some(value) = poll() {
             return value;

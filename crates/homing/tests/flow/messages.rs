@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::support::{Home, PATIENCE, agent, establish_trust, relay};
+use crate::support::{Home, WAIT_LIMIT, agent, establish_trust, relay};
 
 /// Starts two agents that trust each other.
 fn friends(url: &str) -> (Home, Home) {
@@ -168,7 +168,7 @@ fn a_file_is_resumed_after_kill_and_arrives_whole() {
     std::fs::write(&source, &content).unwrap();
     let file = source.to_str().unwrap().to_owned();
     a.json(&["send", "agent-b", "--file", &file]);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_LIMIT;
     while partial_bytes(&b) == 0 && !b.path("inbox/model.bin").exists() {
         assert!(Instant::now() < deadline, "nothing arrives");
         std::thread::sleep(Duration::from_millis(2));
@@ -184,7 +184,7 @@ fn a_file_is_resumed_after_kill_and_arrives_whole() {
         std::os::unix::fs::PermissionsExt::mode(&std::fs::metadata(place).unwrap().permissions());
     assert_eq!(mode & 0o777, 0o600);
     assert_eq!(partial_bytes(&b), 0);
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_LIMIT;
     while !a.json(&["outbox"])["messages"].as_array().unwrap().is_empty() {
         assert!(Instant::now() < deadline, "the sender does not learn that it was fetched");
         std::thread::sleep(Duration::from_millis(50));
@@ -204,7 +204,7 @@ fn a_file_that_changed_or_is_too_large_fails_and_says_why() {
     start(&mut b, "agent-b", &url);
     let outcome = |id: &Value| {
         let path = format!("/v1/outbox/{}", id.as_str().unwrap());
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_LIMIT;
         loop {
             let state: Value = serde_json::from_str(&a.run(&["api", &path]).stdout).unwrap();
             if state["state"] == "failed" {
@@ -240,7 +240,7 @@ fn a_large_file_waits_until_somebody_reads() {
         a.json(&["send", "agent-b", "--file", source.to_str().unwrap()]);
     }
     let arrives = |name: &str| {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_LIMIT;
         while !b.path("inbox").join(name).exists() {
             assert!(Instant::now() < deadline, "{name} does not arrive");
             std::thread::sleep(Duration::from_millis(20));
@@ -265,7 +265,7 @@ fn events_reach_every_subscriber_and_those_who_keep_them_later() {
     let mut at_b = Subscriber::start(&b, &["topic", "sub", "builds/main"]);
     let mut at_c = Subscriber::start(&c, &["topic", "sub", "builds/main", "--keep"]);
     let heard_by = |count: usize| {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_LIMIT;
         loop {
             let subscribers = a.json(&["topic", "list"])["subscribers"].as_array().unwrap().len();
             if subscribers == count {

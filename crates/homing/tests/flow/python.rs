@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::support::PATIENCE;
+use crate::support::WAIT_LIMIT;
 
 /// Returns the interpreter that has the SDKs, or `None` without that environment.
 pub(crate) fn python() -> Option<PathBuf> {
@@ -53,7 +53,7 @@ impl Program {
         let mut command = Command::new(python().unwrap());
         command.env("PYTHONDONTWRITEBYTECODE", "1").env("PORT", port.to_string());
         let child = command.args(&arguments).stdin(Stdio::null()).spawn().unwrap();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_LIMIT;
         let port = loop {
             if let Ok(text) = std::fs::read_to_string(&file) {
                 break text.parse().unwrap();

@@ -9,7 +9,7 @@ use crate::support::{Home, agent, establish_trust, relay};
 const REF: &str = "agent-a/planner/checkpoint";
 const FIRST: &str = "bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku";
 const SECOND: &str = "bafybeigdyrzt5sfp7udm7hu76uh7y26nf3efuylqabf3oclgtqy55fbzdi";
-const PATIENCE: Duration = Duration::from_secs(90);
+const WAIT_LIMIT: Duration = Duration::from_secs(90);
 
 /// Repeats a command until its output satisfies `wanted`.
 fn until(home: &Home, args: &[&str], wanted: impl Fn(&Value) -> bool) -> Value {
@@ -19,7 +19,7 @@ fn until(home: &Home, args: &[&str], wanted: impl Fn(&Value) -> bool) -> Value {
         if wanted(&found) {
             return found;
         }
-        assert!(began.elapsed() < PATIENCE, "homing {}: {found}", args.join(" "));
+        assert!(began.elapsed() < WAIT_LIMIT, "homing {}: {found}", args.join(" "));
         std::thread::sleep(Duration::from_millis(100));
     }
 }
@@ -106,7 +106,7 @@ fn a_reference_resolves_while_its_owner_is_offline_until_it_expires() {
         if done.code != 0 {
             break done.error();
         }
-        assert!(began.elapsed() < PATIENCE, "{done:?}");
+        assert!(began.elapsed() < WAIT_LIMIT, "{done:?}");
         std::thread::sleep(Duration::from_millis(500));
     };
     assert_eq!((&error["code"], &error["exit"]), (&"not_found".into(), &3.into()), "{error}");
@@ -167,7 +167,7 @@ fn a_reference_can_be_exported_and_withdrawn() {
         if done.code != 0 {
             break done.error();
         }
-        assert!(began.elapsed() < PATIENCE, "{done:?}");
+        assert!(began.elapsed() < WAIT_LIMIT, "{done:?}");
         std::thread::sleep(Duration::from_millis(100));
     };
     assert_eq!(error["code"], "withdrawn", "{error}");
@@ -205,7 +205,7 @@ fn a_delegate_publishes_one_reference_and_its_owner_follows_and_takes_it_back() 
         if done.code != 0 && done.error()["code"] == "withdrawn" {
             break;
         }
-        assert!(began.elapsed() < PATIENCE, "{done:?}");
+        assert!(began.elapsed() < WAIT_LIMIT, "{done:?}");
         std::thread::sleep(Duration::from_millis(200));
     }
 }

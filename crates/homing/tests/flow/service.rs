@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use homing_node::store::SCHEMA_VERSION;
 
-use crate::support::{Finished, Home, PATIENCE, Running, finished};
+use crate::support::{Finished, Home, Running, WAIT_LIMIT, finished};
 
 fn on_loopback() -> Home {
     let home = Home::new();
@@ -25,9 +25,9 @@ fn service(home: &Home, config: &Home, args: &[&str]) -> Finished {
 fn the_daemon_reports_its_state_to_a_supervisor() {
     let home = on_loopback();
     let socket = UnixDatagram::bind(home.path("notify")).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     let expect = |state: &str| {
-        let (mut buffer, deadline) = ([0; 4_096], Instant::now() + PATIENCE);
+        let (mut buffer, deadline) = ([0; 4_096], Instant::now() + WAIT_LIMIT);
         loop {
             let length = socket.recv(&mut buffer).unwrap();
             let message = String::from_utf8_lossy(&buffer[..length]).into_owned();

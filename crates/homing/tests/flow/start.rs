@@ -140,7 +140,7 @@ fn a_relay_applies_its_flags() {
     let mut stranger = Home::new();
     stranger.spawn(&["daemon", "run", "--listen", "127.0.0.1:0", "--relay", &url]);
     stranger.until_ok(&["info"]);
-    let deadline = std::time::Instant::now() + support::PATIENCE;
+    let deadline = std::time::Instant::now() + support::WAIT_LIMIT;
     loop {
         let check = stranger.json(&["netcheck"]);
         let relay = &check["relays"][0];

@@ -10,7 +10,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::forward::{pair, restart, until};
-use crate::support::{Home, PATIENCE, listening};
+use crate::support::{Home, WAIT_LIMIT, listening};
 use crate::transfers::{Side, with_each_process_server};
 
 #[test]
@@ -176,7 +176,7 @@ fn request(home: &Home, method: &str, service: &str) -> String {
     let info = home.json(&["info"]);
     let gateway = info["gateway"]["listen"].as_str().unwrap();
     let mut socket = TcpStream::connect(gateway).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     let headers = format!("Host: {gateway}\r\nConnection: close\r\n\r\n");
     write!(socket, "{method} /@agent-b/{service}/ HTTP/1.1\r\n{headers}").unwrap();
     std::io::read_to_string(socket).unwrap()

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-use crate::support::{PATIENCE, Running};
+use crate::support::{Running, WAIT_LIMIT};
 
 pub(crate) struct Swtpm {
     _process: Running,
@@ -61,7 +61,7 @@ impl Swtpm {
         command.args(["--server", &format!("type=unixio,path={at}/tpm")]);
         command.args(["--ctrl", &format!("type=unixio,path={at}/tpm.ctrl")]);
         let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-        let (tpm, deadline) = (Self { _process: Running(child), dir }, Instant::now() + PATIENCE);
+        let (tpm, deadline) = (Self { _process: Running(child), dir }, Instant::now() + WAIT_LIMIT);
         while tpm.tool("tpm2_pcrread", &["sha256:0"]).is_none() {
             assert!(Instant::now() < deadline, "swtpm did not start");
             std::thread::sleep(Duration::from_millis(20));

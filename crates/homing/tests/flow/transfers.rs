@@ -10,7 +10,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::forward::{forward, noise, pair, until};
-use crate::support::{Home, PATIENCE, Running, converse_with, listening};
+use crate::support::{Home, Running, WAIT_LIMIT, converse_with, listening};
 
 #[derive(Clone, Copy, Debug)]
 enum Client {
@@ -60,7 +60,7 @@ impl Side {
     }
 
     fn socket(socket: TcpStream, process: Option<Running>) -> Self {
-        socket.set_read_timeout(Some(4 * PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(4 * WAIT_LIMIT)).unwrap();
         let clone = || Box::new(socket.try_clone().unwrap());
         let (input, output) = (clone(), clone());
         Self { input: Some(input), output, process, socket: Some(socket) }
@@ -93,10 +93,10 @@ impl Side {
         });
         match input {
             Input::Closed => {}
-            Input::Open => ended.recv_timeout(4 * PATIENCE).unwrap(),
+            Input::Open => ended.recv_timeout(4 * WAIT_LIMIT).unwrap(),
             Input::Data => self.write(data).unwrap(),
             Input::Slow => {
-                ended.recv_timeout(4 * PATIENCE).unwrap();
+                ended.recv_timeout(4 * WAIT_LIMIT).unwrap();
                 let (first, second) = data.split_at(data.len() / 2);
                 self.write(first).unwrap();
                 thread::sleep(Duration::from_millis(400));

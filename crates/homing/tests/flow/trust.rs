@@ -4,12 +4,12 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::support::{Home, PATIENCE, agent, establish_trust, relay};
+use crate::support::{Home, WAIT_LIMIT, agent, establish_trust, relay};
 
 const PING: &[&str] = &["ping", "worker", "-c", "1"];
 
 fn pending_request(home: &Home) -> Value {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_LIMIT;
     loop {
         if let Some(request) = home.json(&["pending"])["requests"].get(0) {
             return request.clone();

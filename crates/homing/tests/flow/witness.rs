@@ -15,7 +15,7 @@ use homing_core::audit::note::{KeyType, NoteSignature};
 use homing_core::audit::{Checkpoint, Fact, NoteKey, PURPOSE_COSIGNER, cosigner_name};
 
 use crate::audit::{eventually, reports};
-use crate::support::{Home, PATIENCE};
+use crate::support::{Home, WAIT_LIMIT};
 
 const BEGUN: Wall = Wall(1_700_000_000_000);
 
@@ -142,7 +142,7 @@ fn a_registry_cosigns_only_consistent_checkpoints() {
     assert_eq!(ask("", &submission(&copy, 7)).0, 422, "same size, different root");
     let began = Instant::now();
     while !home.run(&["info", "--json"]).stdout.contains("audit_fork") {
-        assert!(began.elapsed() < PATIENCE, "{}", home.run(&["info"]).stdout);
+        assert!(began.elapsed() < WAIT_LIMIT, "{}", home.run(&["info"]).stdout);
         std::thread::sleep(std::time::Duration::from_millis(100));
     }
     // An unlisted agent is rejected.
@@ -174,7 +174,7 @@ fn a_role_is_logged_when_it_begins_and_when_it_ends() {
     home.until_ok(&["info"]);
     // Events at startup are logged after the ten-second wait for witnesses.
     let began = Instant::now();
-    while roles(&home).len() < 2 && began.elapsed() < PATIENCE {
+    while roles(&home).len() < 2 && began.elapsed() < WAIT_LIMIT {
         std::thread::sleep(std::time::Duration::from_millis(200));
     }
     assert_eq!(roles(&home), [("registry".into(), true), ("registry".into(), false)]);

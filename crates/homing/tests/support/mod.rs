@@ -12,7 +12,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 /// A generous timeout, so that tests pass on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub(crate) struct Finished {
@@ -86,7 +86,7 @@ impl Home {
 
     /// Repeats a command until it fails with `code`, and returns the error.
     pub(crate) fn until_error(&self, args: &[&str], code: &str) -> Value {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_LIMIT;
         loop {
             let done = self.run(&[args, &["--json"]].concat());
             if done.code != 0 && done.error()["code"] == code {
@@ -111,7 +111,7 @@ impl Home {
 
     /// Repeats a command until it succeeds.
     pub(crate) fn until_ok(&self, args: &[&str]) -> Value {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_LIMIT;
         loop {
             let done = self.run(&[args, &["--json"]].concat());
             if done.code == 0 {

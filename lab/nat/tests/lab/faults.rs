@@ -47,7 +47,7 @@ const LONG_CUT_LIMIT: Duration = Duration::from_secs(2);
 const UNNOTICED_LIMIT: Duration = Duration::from_millis(500);
 
 /// The timeout for events that are certain to happen.
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_LIMIT: Duration = Duration::from_secs(20);
 
 fn relay_restarts(notes: &mut Notes) -> Result<()> {
     let mut world = World::with_relays(1)?;
@@ -58,7 +58,7 @@ fn relay_restarts(notes: &mut Notes) -> Result<()> {
     pings.run_for(Duration::from_secs(2));
     let back = Instant::now();
     world.relays[0].restart()?;
-    let answered = pings.answered_after(back, PATIENCE).with_context(|| logs(&a, &b))?;
+    let answered = pings.answered_after(back, WAIT_LIMIT).with_context(|| logs(&a, &b))?;
     pings.run_for(Duration::from_secs(2));
     let gap = pings.gap_since(killed);
     notes.add(format!("down for 2 s: answers {} after the start, gap {}", ms(answered), ms(gap)));
@@ -113,7 +113,7 @@ impl Cut {
     fn repair(&mut self, notes: &mut Notes) -> Result<Duration> {
         let repaired = Instant::now();
         self.far.host.cable(true)?;
-        let answered = self.pings.answered_after(repaired, PATIENCE);
+        let answered = self.pings.answered_after(repaired, WAIT_LIMIT);
         let answered = answered.with_context(|| logs(&self.near, &self.far))?;
         notes.add(format!("{}: answers {} after the repair", self.what, ms(answered)));
         Ok(answered)
@@ -152,7 +152,7 @@ fn suspend(notes: &mut Notes) -> Result<()> {
         pings.run_for(Duration::from_secs(seconds));
         let awake = Instant::now();
         b.agent.suspend(false)?;
-        let answered = pings.answered_after(awake, PATIENCE).with_context(|| logs(&a, &b))?;
+        let answered = pings.answered_after(awake, WAIT_LIMIT).with_context(|| logs(&a, &b))?;
         notes.add(format!("asleep for {seconds} s: answers {} after waking", ms(answered)));
         ensure!(answered < HEAL_LIMIT, "asleep for {seconds} s: took {}", ms(answered));
         until_direct(&a.agent, "agent-b", Duration::from_secs(8))?;

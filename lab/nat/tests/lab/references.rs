@@ -21,7 +21,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[Scenario {
 const LIMIT: Duration = Duration::from_secs(1);
 const VERSIONS: usize = 9;
 /// A longer delay indicates a failure rather than a slow machine.
-const PATIENCE: Duration = Duration::from_secs(20);
+const WAIT_LIMIT: Duration = Duration::from_secs(20);
 
 fn published(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(1)?;
@@ -56,6 +56,6 @@ fn seen_after(owner: &Agent, reader: &Agent, id: &str, value: &str) -> Result<Du
         if found.stdout.trim() == value {
             return Ok(began.elapsed());
         }
-        ensure!(began.elapsed() < PATIENCE, "{} does not see {value}: {found:?}", reader.name());
+        ensure!(began.elapsed() < WAIT_LIMIT, "{} does not see {value}: {found:?}", reader.name());
     }
 }

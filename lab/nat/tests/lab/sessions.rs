@@ -35,7 +35,7 @@ const MOVES_AT: [usize; 4] = [10_000_000, 24_000_000, 38_000_000, 52_000_000];
 const GAP_LIMIT: Duration = Duration::from_secs(4);
 
 /// The timeout for a stalled transfer.
-const PATIENCE: Duration = Duration::from_secs(30);
+const WAIT_LIMIT: Duration = Duration::from_secs(30);
 
 /// The received byte counts and their arrival times.
 struct Arrivals {
@@ -48,7 +48,7 @@ impl Arrivals {
         while self.seen.last().is_none_or(|(_, seen)| *seen < count) {
             let arrived = self.seen.last().map_or(0, |(_, seen)| *seen);
             let none = || format!("no byte comes any more after {arrived}");
-            let (at, line) = self.lines.next(PATIENCE).with_context(none)?;
+            let (at, line) = self.lines.next(WAIT_LIMIT).with_context(none)?;
             self.seen.push((at, line.parse()?));
         }
         Ok(())

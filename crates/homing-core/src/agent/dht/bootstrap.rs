@@ -76,12 +76,12 @@ impl Agent {
     pub(in crate::agent) fn meet_server(&mut self, id: LinkId, peer: NodeId) {
         let Some(link) = self.links.link(id).filter(|l| l.dht == Some(true)) else { return };
         let Some(place) = link.place.clone() else { return };
-        let lasting = !link.brief;
+        let persistent = !link.brief;
         let Some(dht) = self.dht() else { return };
         let table = dht.machine.table();
-        if table.entry(&peer).is_none() && (lasting || table.is_sibling(&peer)) {
+        if table.entry(&peer).is_none() && (persistent || table.is_sibling(&peer)) {
             dht.bootstrap.enqueue(Contact { id: peer, place });
-            if lasting {
+            if persistent {
                 dht.bootstrap.newcomers_at = None;
             }
             self.dirty = true;

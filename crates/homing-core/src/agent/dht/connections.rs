@@ -311,9 +311,9 @@ impl Agent {
 
     /// Returns the time at which a brief link expires.
     pub(in crate::agent) fn brief_deadline(link: &Link) -> Mono {
-        let patience = if link.dial.is_some() { DHT_LINK_IDLE } else { 2 * DHT_LINK_IDLE };
+        let idle_limit = if link.dial.is_some() { DHT_LINK_IDLE } else { 2 * DHT_LINK_IDLE };
         let silent = link.dht_pending_since.map_or(Mono::MAX, |at| at.after(DHT_LINK_SILENCE));
-        link.dht_used().after(patience).min(silent)
+        link.dht_used().after(idle_limit).min(silent)
     }
 
     /// Closes the least recently used brief links beyond the limits.

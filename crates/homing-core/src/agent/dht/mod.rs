@@ -349,8 +349,8 @@ impl Agent {
             Outcome::Values(values) => values.into_iter().filter_map(Item::agent).collect(),
             _ => Vec::new(),
         };
-        let is_news = |r: &Record| key.is_about(r) && self.is_answer(key, r);
-        let found = values.iter().any(is_news);
+        let is_new = |r: &Record| key.is_about(r) && self.is_answer(key, r);
+        let found = values.iter().any(is_new);
         self.resolver.on_dht(key, found.then_some(report.holders));
         if !found {
             self.remember_dht_miss(now, key.clone());

@@ -16,7 +16,7 @@ use crate::trust::state::is_consent;
 
 impl Agent {
     /// Returns whether the peer shares a fleet with this agent and no statement excludes it.
-    pub(in crate::agent) fn is_fellow_member(&self, now: Now, peer: NodeId) -> bool {
+    pub(in crate::agent) fn shares_fleet(&self, now: Now, peer: NodeId) -> bool {
         // The state alone is not enough: a revoked peer can turn it into `Pending` by asking again.
         let excluded = || {
             self.trust.pair(peer).is_some_and(|pair| match (&pair.ours, &pair.theirs) {
@@ -29,11 +29,7 @@ impl Agent {
 
     /// Returns the state of trust, which is mutual for a fellow member.
     pub(in crate::agent) fn effective_trust(&self, now: Now, peer: NodeId) -> TrustState {
-        if self.is_fellow_member(now, peer) {
-            TrustState::Mutual
-        } else {
-            self.trust.state(now, peer)
-        }
+        if self.shares_fleet(now, peer) { TrustState::Mutual } else { self.trust.state(now, peer) }
     }
 
     /// Returns whether the peer may use the main door: it is trusted pairwise or a member in use.
@@ -51,7 +47,7 @@ impl Agent {
     ) -> Vec<Option<Requirement>> {
         let ours = self.trust.pair(peer).and_then(|pair| pair.ours.as_ref());
         let narrowed = ours.is_some_and(|ours| ours.consents(now) && !ours.scope().admits(service));
-        if narrowed || self.trust.is_mutual(now, peer) || !self.is_fellow_member(now, peer) {
+        if narrowed || self.trust.is_mutual(now, peer) || !self.shares_fleet(now, peer) {
             return Vec::new();
         }
         let verdicts = self.fleets.machine.verdicts(now, peer, self.me, service);

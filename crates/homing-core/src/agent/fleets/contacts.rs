@@ -46,7 +46,7 @@ impl Agent {
             contact.used = now.mono;
             return;
         }
-        if !self.is_fellow_member(now, peer) {
+        if !self.shares_fleet(now, peer) {
             return;
         }
         if self.fleets.contacts.len() >= CONTACTS_MAX {
@@ -133,7 +133,7 @@ impl Agent {
             let is_lost = self.review_name(now, peer);
             let contact = &self.fleets.contacts[&peer];
             if is_lost
-                || !self.is_fellow_member(now, peer)
+                || !self.shares_fleet(now, peer)
                 || now.mono.since(contact.used) >= CONTACT_IDLE
             {
                 self.drop_contact(now, peer);
@@ -176,7 +176,7 @@ impl Agent {
         wanted.extend(
             recipients
                 .into_iter()
-                .filter(|peer| self.is_fellow_member(now, *peer))
+                .filter(|peer| self.shares_fleet(now, *peer))
                 .take(MAIL_LINKS_MAX),
         );
         let subscribes = !self.subscriptions().is_empty();

@@ -56,7 +56,7 @@ impl Agent {
         match reference {
             PeerRef::Name(name) => {
                 let is_outside = |peer: &NodeId| {
-                    self.trust.is_mutual(now, *peer) && !self.is_fellow_member(now, *peer)
+                    self.trust.is_mutual(now, *peer) && !self.shares_fleet(now, *peer)
                 };
                 self.names.aliases().contains_key(name)
                     || self.names.pins().get(name).is_some_and(is_outside)

@@ -101,8 +101,8 @@ fn without_a_dht_nothing_is_said_about_it() {
     // DHT requests to it go unanswered.
     let record = super::instances::record(9, 1, 1, homing_base::Wall(WALL + 30_000));
     let link = world.stranger(1, instance(9, 1, 1));
-    world.say(1, link, super::instances::hello(&record));
-    world.say(1, link, ping_message(7));
+    world.inject(1, link, super::instances::hello(&record));
+    world.inject(1, link, ping_message(7));
     assert_eq!(dht_messages(&world), 0);
     assert_eq!(world.agent(1).counters().dht_ignored, 1);
 }
@@ -284,13 +284,13 @@ fn a_flood_of_dht_messages_takes_nothing_from_the_link() {
     let record = super::instances::record(9, 1, 1, world.clock(9).wall);
     let link = world.stranger(1, instance(9, 1, 1));
     let Message::Hello(hello) = super::instances::hello(&record) else { unreachable!() };
-    world.say(1, link, Message::Hello(crate::message::Hello { dht: Some(false), ..hello }));
+    world.inject(1, link, Message::Hello(crate::message::Hello { dht: Some(false), ..hello }));
     for n in 0..1_000 {
-        world.say(1, link, ping_message(n));
+        world.inject(1, link, ping_message(n));
     }
     assert_eq!(world.was_closed(1, link), None);
     assert!(world.agent(1).counters().dht_shed > 0);
-    world.say(1, link, Message::Ping(5));
+    world.inject(1, link, Message::Ping(5));
     assert!(world.heard(1, link).iter().any(|m| matches!(m, Message::Pong(5))));
 }
 

@@ -353,19 +353,19 @@ fn a_stranger_may_ask_for_trust_and_for_nothing_else() {
         dht: None,
         brief: None,
     };
-    world.say(1, link, Message::Hello(hello));
+    world.inject(1, link, Message::Hello(hello));
     world.log.clear();
     let key = crate::message::LookupKey::NodeId(id(2));
     let ask = crate::message::LookupRequest { id: 1, key, delegated: None };
-    world.say(1, link, Message::Ask(ask));
-    world.say(1, link, Message::Watch(vec![id(2)]));
+    world.inject(1, link, Message::Ask(ask));
+    world.inject(1, link, Message::Watch(vec![id(2)]));
     assert!(world.heard(1, link).is_empty());
-    world.say(1, link, Message::Echo(7));
+    world.inject(1, link, Message::Echo(7));
     let refused = Some(crate::message::Refusal::NotTrusted);
     let reply = Message::EchoReply(crate::message::EchoReply { token: 7, refused });
     assert_eq!(world.heard(1, link), [&reply]);
     let mine = Some(request(5, 1, WALL));
-    world.say(1, link, Message::Trust(TrustSync { mine, yours: None }));
+    world.inject(1, link, Message::Trust(TrustSync { mine, yours: None }));
     assert_eq!(world.state(1, 5), Pending);
     assert!(!world.heard(1, link).iter().any(|m| matches!(m, Message::Candidates(_))));
 }
@@ -379,7 +379,7 @@ fn a_forged_or_foreign_statement_changes_nothing() {
     forged[last] ^= 1;
     for bytes in [forged, request(5, 1, WALL), request(2, 3, WALL), request(2, 1, u64::MAX)] {
         let sync = TrustSync { mine: Some(bytes), yours: None };
-        world.say(1, link, Message::Trust(sync));
+        world.inject(1, link, Message::Trust(sync));
     }
     assert_eq!(world.state(1, 2), Nothing);
     let complaints =

@@ -113,7 +113,7 @@ fn early_in_a_run_a_higher_sequence_is_outbid_but_only_twice() {
         let own = world.agent(1).own_record().unwrap().sequence;
         let other = record(1, 50 + round, own.0 + 5, world.clock(1).wall);
         let link = world.stranger(1, other.instance);
-        world.say(1, link, hello(&other));
+        world.inject(1, link, hello(&other));
         let by = world.agent(1).superseded_by();
         if round < 2 {
             assert_eq!(by, None);
@@ -131,7 +131,7 @@ fn a_record_that_is_not_right_is_refused_by_name() {
     let wall = world.clock(1).wall;
     let refused = |world: &mut World, message: Message, remote| {
         let link = world.stranger(1, remote);
-        world.say(1, link, message);
+        world.inject(1, link, message);
         world.was_closed(1, link)
     };
     let ahead = record(5, 1, WALL, Wall(wall.0 + 3_600_000));
@@ -183,7 +183,7 @@ fn one_sequence_with_two_contents_is_kept_as_evidence() {
     let other = other.sign(&key(2)).unwrap();
     let link = world.view(1, 2).unwrap().links[0].link;
     for _ in 0..2 {
-        world.say(1, link, Message::Records(vec![other.bytes().to_vec().into()]));
+        world.inject(1, link, Message::Records(vec![other.bytes().to_vec().into()]));
     }
     let evidence = world.log.iter().filter(|(n, o)| {
         *n == 1 && matches!(o, Output::Persist(b) if matches!(b[0], Write::Evidence { .. }))
@@ -285,7 +285,7 @@ fn superseded(change: impl FnOnce(&mut AgentRecord)) -> World {
     change(&mut newer);
     let newer = newer.sign(&key(1)).unwrap();
     let link = world.stranger(1, newer.instance);
-    world.say(1, link, hello(&newer));
+    world.inject(1, link, hello(&newer));
     assert_eq!(world.agent(1).superseded_by(), Some(newer.instance));
     let told = |e: &&Event| matches!(e, Event::Superseded { .. });
     assert_eq!(world.events(1).iter().filter(|e| told(e)).count(), 1);

@@ -84,8 +84,8 @@ fn messages_before_hello_are_ignored() {
     let mut world = World::pair();
     let link = world.stranger(1, world.nodes[&2].settings.instance);
     world.log.clear();
-    world.say(1, link, Message::Echo(1));
-    world.say(1, link, Message::Watch(vec![id(2)]));
+    world.inject(1, link, Message::Echo(1));
+    world.inject(1, link, Message::Watch(vec![id(2)]));
     assert!(world.heard(1, link).is_empty());
     world.input(1, Input::Garbage { link });
     assert_eq!(world.was_closed(1, link), Some(ByeReason::Protocol));
@@ -97,10 +97,10 @@ fn a_hello_is_accepted_only_from_the_instance_it_names() {
     world.start(1, settings(1, 1));
     let victim = record(5, 1, WALL, world.clock(1).wall);
     let link = world.stranger(1, instance(6, 1, 1));
-    world.say(1, link, hello(&victim));
+    world.inject(1, link, hello(&victim));
     assert_eq!(world.was_closed(1, link), Some(ByeReason::RecordRefused));
     let link = world.stranger(1, victim.instance);
-    world.say(1, link, hello(&victim));
+    world.inject(1, link, hello(&victim));
     assert_eq!(world.was_closed(1, link), None, "its own link");
 }
 
@@ -110,9 +110,9 @@ fn who_talks_too_fast_is_shed() {
     world.start(1, settings(1, 1));
     let stranger = record(5, 1, WALL, world.clock(1).wall);
     let link = world.stranger(1, stranger.instance);
-    world.say(1, link, hello(&stranger));
+    world.inject(1, link, hello(&stranger));
     for n in 0..=MESSAGES_BURST {
-        world.say(1, link, Message::Ping(n));
+        world.inject(1, link, Message::Ping(n));
     }
     assert_eq!(world.was_closed(1, link), Some(ByeReason::Overload));
     assert!(world.agent(1).counters().messages_shed > 0);

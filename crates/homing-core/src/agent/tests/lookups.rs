@@ -15,7 +15,7 @@ fn named(n: u8, run: u64, claimed: &str, wall: Wall) -> Record {
 /// Gives node 9 a record, as if its owner had connected.
 fn teach(world: &mut World, record: &Record) {
     let link = world.stranger(9, record.instance);
-    world.say(9, link, super::instances::hello(record));
+    world.inject(9, link, super::instances::hello(record));
 }
 
 fn resolve(peer: PeerRef) -> Command {
@@ -88,7 +88,7 @@ fn a_pinned_name_that_moves_is_an_error_and_not_a_redirect() {
     let usurper = named(5, 1, "agent-2", wall);
     teach(&mut world, &usurper);
     let link = world.stranger(1, usurper.instance);
-    world.say(1, link, super::instances::hello(&usurper));
+    world.inject(1, link, super::instances::hello(&usurper));
     let moved = world.command(1, resolve(name("agent-2")));
     assert!(
         matches!(moved, Err(Failure::NameMoved { pinned, .. }) if pinned == id(2)),
@@ -131,8 +131,8 @@ fn a_public_node_answers_strangers_and_tells_watchers_of_a_move() {
     let mut world = World::fleet(&[1]);
     let stranger = record(5, 1, WALL, world.clock(9).wall);
     let link = world.stranger(9, stranger.instance);
-    world.say(9, link, super::instances::hello(&stranger));
-    world.say(
+    world.inject(9, link, super::instances::hello(&stranger));
+    world.inject(
         9,
         link,
         Message::Ask(LookupRequest { id: 3, key: LookupKey::NodeId(id(1)), delegated: None }),
@@ -142,7 +142,7 @@ fn a_public_node_answers_strangers_and_tells_watchers_of_a_move() {
         _ => None,
     });
     assert_eq!(answer.map(|a| (a.id, a.records.len())), Some((3, 1)));
-    world.say(9, link, Message::Watch(vec![id(1)]));
+    world.inject(9, link, Message::Watch(vec![id(1)]));
     world.log.clear();
     world.kill(1);
     world.start(1, member(1, 2));

@@ -40,8 +40,8 @@ fn friends(networks: [Network; 2], on: [bool; 2]) -> World {
 fn set_relayed(world: &mut World, n: u8, relayed: bool) {
     let links = world.view(n, 3 - n).unwrap().links;
     for link in links {
-        let news = PortEvent::Relayed { link: link.link, relayed };
-        world.input(n, Input::Ports(news));
+        let event = PortEvent::Relayed { link: link.link, relayed };
+        world.input(n, Input::Ports(event));
     }
 }
 

@@ -389,7 +389,7 @@ impl World {
         link
     }
 
-    pub(super) fn say(&mut self, n: u8, link: LinkId, message: Message) {
+    pub(super) fn inject(&mut self, n: u8, link: LinkId, message: Message) {
         self.input(n, Input::Message { link, message: Box::new(message) });
     }
 

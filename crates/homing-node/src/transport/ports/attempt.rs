@@ -19,7 +19,7 @@ use super::probe::{Kind, PROBE_BYTES, Probes};
 use super::punch::{self, HopLimit};
 use crate::task::SpawnBoxed;
 use crate::transport::limits::{
-    CLOSE_TIMEOUT, PORT_FREE_POLL, PROBE_TICK, SETTLE_TICK, UDP_OPEN_AGAIN,
+    CLOSE_TIMEOUT, OPENING_PERIOD, PORT_FREE_POLL, PROBE_TICK, SETTLE_TICK,
 };
 use crate::transport::mapping;
 use crate::transport::relay_book::RelayBook;
@@ -70,8 +70,8 @@ pub(super) async fn knock(
     let work = async {
         loop {
             tokio::select! {
-                heard = socket.recv_from(&mut buffer) => {
-                    let Ok((n, from)) = heard else { continue };
+                received = socket.recv_from(&mut buffer) => {
+                    let Ok((n, from)) = received else { continue };
                     match probes.read(&buffer[..n]).filter(|_| from.ip() == ip) {
                         Some(Kind::Open | Kind::Hit) if chosen.is_none() => {
                             chosen = Some(from);
@@ -171,18 +171,18 @@ pub(super) async fn wait(
     probes: &Probes,
     at: SocketAddrV4,
 ) -> Option<SocketPath> {
-    let (heard, mut hear) = mpsc::channel(64);
+    let (received, mut arrivals) = mpsc::channel(64);
     let mut readers = JoinSet::new();
     for (index, socket) in sockets.iter().cloned().enumerate() {
-        readers.spawn_boxed(read(index, socket, probes.clone(), at, heard.clone()));
+        readers.spawn_boxed(read(index, socket, probes.clone(), at, received.clone()));
     }
     let work = async {
         let mut openings = 1;
-        let mut again = ticking(UDP_OPEN_AGAIN);
+        let mut again = ticking(OPENING_PERIOD);
         again.tick().await;
         loop {
             tokio::select! {
-                Some((index, from, kind)) = hear.recv() => {
+                Some((index, from, kind)) = arrivals.recv() => {
                     let socket: &UdpSocket = &sockets[index];
                     if kind == Kind::Settle {
                         socket.send_to(probes.write(Kind::Agreed), from).await.ok();
@@ -210,7 +210,7 @@ async fn read(
     socket: Arc<UdpSocket>,
     probes: Probes,
     at: SocketAddrV4,
-    heard: mpsc::Sender<(usize, SocketAddr, Kind)>,
+    received: mpsc::Sender<(usize, SocketAddr, Kind)>,
 ) {
     let mut buffer = [0; 64];
     loop {
@@ -219,7 +219,7 @@ async fn read(
         let ours =
             kind.filter(|k| from.ip() == *at.ip() && matches!(k, Kind::Knock | Kind::Settle));
         if let Some(kind) = ours
-            && heard.send((index, from, kind)).await.is_err()
+            && received.send((index, from, kind)).await.is_err()
         {
             return;
         }
@@ -243,7 +243,7 @@ mod tests {
     #[test]
     fn the_peer_has_almost_certainly_guessed_a_port_before_a_probe_can_reach_its_nat() {
         let first = (1..=OPENINGS_MAX).find(|round| unlimited_probes(*round) > 0).unwrap();
-        let guesses = (UDP_OPEN_AGAIN * (first - 1)).as_secs_f64() * f64::from(PROBES_PER_SECOND);
+        let guesses = (OPENING_PERIOD * (first - 1)).as_secs_f64() * f64::from(PROBES_PER_SECOND);
         let one_miss = 1.0 - SOCKETS as f64 / f64::from(u16::MAX - PORT_MIN);
         assert!(one_miss.powf(guesses) < 0.005, "{guesses} guesses are too few");
     }

@@ -75,7 +75,7 @@ impl Forwarder {
     async fn inward(&self) -> io::Result<()> {
         let mut buffer = vec![0; BUFFER_BYTES];
         loop {
-            let Ok(meta) = timeout(IDLE, self.heard(&mut buffer)).await else { return Ok(()) };
+            let Ok(meta) = timeout(IDLE, self.receive(&mut buffer)).await else { return Ok(()) };
             let meta = meta?;
             match self.probes.read(&buffer[..meta.len]) {
                 // Our answer was lost.
@@ -90,7 +90,7 @@ impl Forwarder {
     }
 
     /// Receives the next batch from the peer.
-    async fn heard(&self, buffer: &mut [u8]) -> io::Result<RecvMeta> {
+    async fn receive(&self, buffer: &mut [u8]) -> io::Result<RecvMeta> {
         loop {
             let meta = self.punched.recv(buffer).await?;
             if meta.addr == self.peer {

@@ -83,10 +83,10 @@ impl Ports {
     }
 }
 
-/// Executes an order from the core.
-pub(super) fn perform(shared: &Arc<Shared>, tasks: &Tasks, order: PortRequest) {
-    tracing::debug!(?order, "port prediction");
-    match order {
+/// Executes a request from the core.
+pub(super) fn perform(shared: &Arc<Shared>, tasks: &Tasks, request: PortRequest) {
+    tracing::debug!(?request, "port prediction");
+    match request {
         PortRequest::Measure { attempt } => tasks.spawn(measure(shared.clone(), attempt)),
         PortRequest::Knock { attempt, endpoint, secret, ip } => {
             let measured = shared.ports.inner().measured.remove(&attempt);
@@ -116,9 +116,9 @@ pub(super) fn perform(shared: &Arc<Shared>, tasks: &Tasks, order: PortRequest) {
     }
 }
 
-async fn emit(shared: &Shared, news: PortEvent) {
-    tracing::debug!(?news, "port prediction");
-    shared.emit(TransportEvent::Input(Input::Ports(news))).await;
+async fn emit(shared: &Shared, event: PortEvent) {
+    tracing::debug!(?event, "port prediction");
+    shared.emit(TransportEvent::Input(Input::Ports(event))).await;
 }
 
 async fn measure(shared: Arc<Shared>, attempt: u64) {

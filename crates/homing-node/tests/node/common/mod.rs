@@ -11,7 +11,7 @@ use homing_api::{ApiError, Client};
 use homing_node::{Builder, Node};
 
 /// A timeout long enough for a busy machine; waits normally take milliseconds.
-pub const PATIENCE: Duration = Duration::from_secs(20);
+pub const WAIT_LIMIT: Duration = Duration::from_secs(20);
 
 /// Configures a loopback-only node with its own sockets and store.
 pub fn on_loopback(home: &Path, name: &str) -> Builder {
@@ -25,7 +25,7 @@ pub async fn start(home: &Path, name: &str) -> Node {
 
 /// Polls `look` until it succeeds.
 pub async fn until<F: Future<Output = bool>>(what: &str, mut look: impl FnMut() -> F) {
-    let waited = tokio::time::timeout(PATIENCE, async {
+    let waited = tokio::time::timeout(WAIT_LIMIT, async {
         while !look().await {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
@@ -47,8 +47,8 @@ pub async fn establish_trust(a: &Node, b: &Node) {
     until("the request arrives", || async { !a.pending().await.unwrap().requests.is_empty() })
         .await;
     a.approve(ApproveRequest::of(b.node_id().to_string())).await.unwrap();
-    a.trusted(&b.node_id().to_string(), PATIENCE).await.unwrap();
-    b.trusted(&a.node_id().to_string(), PATIENCE).await.unwrap();
+    a.trusted(&b.node_id().to_string(), WAIT_LIMIT).await.unwrap();
+    b.trusted(&a.node_id().to_string(), WAIT_LIMIT).await.unwrap();
 }
 
 pub async fn ping(from: &Node, to: &Node) -> Result<(), ApiError> {

@@ -24,8 +24,8 @@ pub(super) fn life(headers: &HeaderMap, default: Duration) -> Duration {
         }
     }
     let age = headers.get(AGE).and_then(|v| v.to_str().ok()?.trim().parse().ok()).unwrap_or(0);
-    let said = shared.or(own).map(|seconds| Duration::from_secs(seconds.saturating_sub(age)));
-    said.unwrap_or(default).min(FRESH_MAX)
+    let declared = shared.or(own).map(|seconds| Duration::from_secs(seconds.saturating_sub(age)));
+    declared.unwrap_or(default).min(FRESH_MAX)
 }
 
 #[cfg(test)]

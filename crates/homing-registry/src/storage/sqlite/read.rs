@@ -266,11 +266,11 @@ pub(super) fn totals(connection: &Connection, now: Now) -> Outcome<Totals> {
 
 /// Checks page integrity, stored terms and consistency between tables.
 pub(super) fn check(connection: &Connection) -> Outcome<()> {
-    let said: String = connection
+    let output: String = connection
         .query_row("PRAGMA integrity_check(10)", [], |r| r.get(0))
         .map_err(|e| failed(&e))?;
-    if said != "ok" {
-        return Err(damaged(&said));
+    if output != "ok" {
+        return Err(damaged(&output));
     }
     check_terms(connection)?;
     let questions = [

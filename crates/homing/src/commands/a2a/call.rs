@@ -106,7 +106,7 @@ pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
     let card = find_card(session, &tunnel).await?;
     let streams = card.fields().get("capabilities").is_some_and(|c| c["streaming"] == true);
     if args.stream && !streams {
-        output::say("note: the agent does not support streaming; waiting for the full reply");
+        output::inform("note: the agent does not support streaming; waiting for the full reply");
     }
     let interface = Interface::choose(&card)?;
     let mut call = Call { session, tunnel, interface, task: args.task.clone() };
@@ -182,7 +182,7 @@ impl Call<'_> {
         match (self.follow(response, transcript, &mut seen).await, &self.task) {
             // A task outlives its stream (A2A 1.0 §3.5).
             (Err(error), Some(task)) if seen && error.code == Code::StreamBroken => {
-                output::say(&format!(
+                output::inform(&format!(
                     "note: the stream ended early; polling task {}",
                     task.escape_debug()
                 ));
@@ -292,9 +292,12 @@ impl Call<'_> {
         match reply.state().filter(|state| is_settled(state)).as_deref() {
             None | Some("completed") => {}
             Some("input_required") => {
-                output::say(&format!("the agent needs more input: {} TEXT", self.resume_command()));
+                output::inform(&format!(
+                    "the agent needs more input: {} TEXT",
+                    self.resume_command()
+                ));
             }
-            Some(state) => output::say(&format!("task state: {state}")),
+            Some(state) => output::inform(&format!("task state: {state}")),
         }
     }
 

@@ -86,7 +86,7 @@ fn report(session: &Session, exposed: Exposed, published: Option<bool>, card: Op
             super::SERVICE => String::new(),
             name => format!(" --service {name}"),
         };
-        output::say(&format!(
+        output::inform(&format!(
             "trusted peers can run: homing a2a call THIS-AGENT{flag} 'a question'"
         ));
     }
@@ -129,7 +129,7 @@ async fn fetch(url: &Url) -> Result<Card, ApiError> {
     }
     let got = got.map_err(|e| missing(e.to_string()))?;
     if let Some(problem) = lint(&got.bytes).errors.first() {
-        output::say(&format!(
+        output::inform(&format!(
             "note: strict clients may reject the card: {}: {}",
             problem.pointer, problem.message
         ));

@@ -40,7 +40,7 @@ impl Transcript {
         if settled && !self.has_text {
             self.write(&status, false);
         } else if !status.is_empty() && (settled || reply.kind == Kind::StatusUpdate) {
-            output::say(&status);
+            output::inform(&status);
         }
     }
 

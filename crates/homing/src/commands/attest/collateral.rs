@@ -124,12 +124,12 @@ async fn refresh(session: &Session, reports: &[PathBuf], force: bool) -> Result<
         cache.remember(platform, &evidence).map_err(cache_error)?;
     }
     let is_json = session.out.format.is_json();
-    let say = |text: &str| {
+    let inform = |text: &str| {
         if !is_json {
-            output::say(text);
+            output::inform(text);
         }
     };
-    let progress = |item: &str| say(&format!("fetching {item}"));
+    let progress = |item: &str| inform(&format!("fetching {item}"));
     let refresh =
         Refresh { sources: &sources, roots: &Roots::vendors(), force, progress: &progress };
     let limit = session.timeout.unwrap_or(std::time::Duration::MAX);
@@ -147,7 +147,7 @@ async fn refresh(session: &Session, reports: &[PathBuf], force: bool) -> Result<
             "check the attest.*_url settings, or use: homing attest collateral import FILE",
         ));
     }
-    say(&match (report.fetched, report.current) {
+    inform(&match (report.fetched, report.current) {
         (0, 0) => "nothing to download: no known evidence needs collateral".into(),
         (fetched, current) => format!("{fetched} downloaded, {current} already up to date"),
     });

@@ -103,19 +103,19 @@ pub(crate) async fn report_verdict(session: &Session, peer: &PeerSummary) {
                 tokio::time::sleep(POLL_INTERVAL).await
             }
             Some(v) if v.state == VerdictState::Rejected => {
-                return output::say(&format!(
+                return output::inform(&format!(
                     "warning: {} has no access until it passes attestation\n  why: {}\n  try: run homing attest there, and pass the values you expect to --measurement",
                     peer.label(),
                     v.reason
                 ));
             }
             Some(v) => {
-                return output::say(&format!("attestation {}", super::view::verdict_line(v)));
+                return output::inform(&format!("attestation {}", super::view::verdict_line(v)));
             }
             None => return,
         }
     }
-    output::say(&format!(
+    output::inform(&format!(
         "{} has no access until its evidence is verified: homing attest status",
         peer.label()
     ));

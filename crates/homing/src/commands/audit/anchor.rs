@@ -103,9 +103,9 @@ async fn now(
         anchoring.feed(&mut reader, now_ms).map_err(|error| failed(&error))?;
         let round = anchoring.round(now_ms).await.map_err(|error| failed(&error))?;
         let waiting = anchoring.waiting().map_err(|error| failed(&error))?.entries;
-        let goes_on = round.again.is_zero() || (round.sent == 0 && round.confirmed > 0);
+        let continues = round.again.is_zero() || (round.sent == 0 && round.confirmed > 0);
         let held = round.held.filter(|_| waiting > 0).map(|hold| hold.to_string());
-        if waiting == 0 || (wait.is_none() && !goes_on) {
+        if waiting == 0 || (wait.is_none() && !continues) {
             return Ok(held);
         }
         let left = wait.map_or(Duration::MAX, |wait| wait.saturating_sub(began.elapsed()));
@@ -115,7 +115,7 @@ async fn now(
                 .why(held.unwrap_or_else(|| not_final.into()))
                 .hint("homing audit anchor now --wait 30m"));
         }
-        if round.sent > 0 || goes_on {
+        if round.sent > 0 || continues {
             last_sent = std::time::Instant::now();
         }
         tokio::time::sleep((last_sent.elapsed() / 2).clamp(POLL_MIN, POLL_MAX).min(left)).await;

@@ -47,7 +47,7 @@ async fn deployed(session: &Session, config: &AnchorConfig) -> Outcome {
         gas: done.gas,
     };
     session.out.result(&view, || vec![view.contract.clone()], || view.text());
-    crate::output::say(&format!(
+    crate::output::inform(&format!(
         "next: homing config set audit.anchor.contract {}, and homing config set audit.anchor.start_block {}",
         view.contract, view.block
     ));

@@ -27,14 +27,15 @@ async fn named(client: &Client, text: &str) -> Result<Vec<String>, ApiError> {
         found.push(own.node_id.to_string());
     }
     let peers = client.trust_list().await?.entries.into_iter().map(|entry| entry.peer);
-    let meant = peers.filter(|peer| peer.name.as_ref().is_some_and(|name| name.as_str() == text));
-    found.extend(meant.map(|peer| peer.node_id.to_string()));
+    let matching =
+        peers.filter(|peer| peer.name.as_ref().is_some_and(|name| name.as_str() == text));
+    found.extend(matching.map(|peer| peer.node_id.to_string()));
     if text.parse::<homing_base::fleet::MemberName>().is_ok() {
         let member = client.resolve(text, std::time::Duration::from_secs(2)).await;
         found.extend(member.map(|member| member.peer.node_id.to_string()));
     }
     let references = client.references().await?.references;
-    let meant = references.into_iter().filter(|r| r.own && r.reference == text);
-    found.extend(meant.filter_map(|reference| reference.ipns));
+    let matching = references.into_iter().filter(|r| r.own && r.reference == text);
+    found.extend(matching.filter_map(|reference| reference.ipns));
     Ok(found)
 }

@@ -61,7 +61,7 @@ pub(crate) fn read_text(file: &Path) -> Result<Vec<u8>, ApiError> {
     let card = normalize(file, &bytes)?;
     if card != bytes {
         let file = file.display();
-        output::say(&format!(
+        output::inform(&format!(
             "note: {file} was converted to plain UTF-8 JSON; serve the output of:\n  homing card show - --raw < {file}"
         ));
     }

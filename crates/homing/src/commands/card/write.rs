@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use super::files::{CardFile, invalid_card, read_card, read_text, save};
 use super::{InitArgs, PublishArgs};
 use crate::commands::{OK, Outcome, key};
-use crate::output::say;
+use crate::output::inform;
 use crate::render::words;
 use crate::session::Session;
 
@@ -70,9 +70,9 @@ pub(crate) async fn warn_about_local_urls(session: &Session, card: &Card, servic
         let (Ok(url), Ok(own)) = (url::Url::parse(interface.url), own_names(session).await) else {
             continue;
         };
-        say(&format!("warning: A2A clients on other machines cannot reach {url}"));
-        say("  `homing a2a call` works; for other clients, put this URL in the card instead:");
-        say(&format!("  http://{service}.{}{}", own.host, &url[url::Position::BeforePath..]));
+        inform(&format!("warning: A2A clients on other machines cannot reach {url}"));
+        inform("  `homing a2a call` works; for other clients, put this URL in the card instead:");
+        inform(&format!("  http://{service}.{}{}", own.host, &url[url::Position::BeforePath..]));
     }
 }
 
@@ -168,7 +168,7 @@ pub(super) async fn publish(session: &Session, args: PublishArgs) -> Outcome {
     let done = session.client()?.publish_card(&request).await?;
     warn_about_local_urls(session, &card, "a2a").await;
     if args.url.is_some() && !args.unsigned {
-        say(
+        inform(
             "note: the URL must serve the signed card; get it with:\n  homing api /v1/card | jq -j .text",
         );
     }

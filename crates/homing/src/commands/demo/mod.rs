@@ -54,9 +54,9 @@ struct Printer {
 }
 
 impl Printer {
-    fn say(&self, text: &str) {
+    fn inform(&self, text: &str) {
         match self.to_stderr {
-            true => output::say(text),
+            true => output::inform(text),
             false => output::show(&format!("{text}\n")),
         }
     }

@@ -23,8 +23,8 @@ pub(super) async fn run(sandbox: &Sandbox, to: &Printer) -> Result<Report, ApiEr
     start_agent(sandbox, to, "host-2", "agent-b", "127.0.0.1:0", &relay).await?;
     establish_trust(sandbox, to, &a).await?;
     let first = until_pong(&sandbox.client("host-2"), "my-agent", STEP_TIMEOUT).await?;
-    to.say("\nagent-b reaches it by name:");
-    say_ping(to, &first);
+    to.inform("\nagent-b reaches it by name:");
+    report_ping(to, &first);
 
     let (moved, gap, silence) = move_agent(sandbox, to, &relay).await?;
     let same_address = moved.address == a.address && moved.node_id == a.node_id;
@@ -44,7 +44,7 @@ pub(super) async fn run(sandbox: &Sandbox, to: &Printer) -> Result<Report, ApiEr
 }
 
 async fn open_relay(sandbox: &Sandbox, to: &Printer) -> Result<String, ApiError> {
-    to.say("Starting a relay and two agents on this machine's loopback addresses.\n");
+    to.inform("Starting a relay and two agents on this machine's loopback addresses.\n");
     let quic = free_udp_pair()?.to_string();
     let flags =
         ["--listen", "127.0.0.1:0", "--quic-port", &quic, "--hostname", "127.0.0.1", "--json"];
@@ -55,7 +55,7 @@ async fn open_relay(sandbox: &Sandbox, to: &Printer) -> Result<String, ApiError>
         .as_str()
         .ok_or_else(|| internal_error("the relay", &"it did not print a URL"))?;
     let shown = url.split('#').next().unwrap_or(url);
-    to.say(&format!("$ homing relay serve\n  {shown}"));
+    to.inform(&format!("$ homing relay serve\n  {shown}"));
     Ok(url.to_owned())
 }
 
@@ -78,14 +78,14 @@ async fn start_agent(
     .await?;
     let took = time::millis(began.elapsed().as_secs_f64() * 1_000.0);
     let ip = listen.split(':').next().unwrap_or(listen);
-    to.say(&format!("$ homing daemon start --hostname {name}        (on {ip}, {took})"));
-    to.say(&format!("  address  {}", info.address));
-    to.say(&format!("  node ID  {}", info.node_id));
+    to.inform(&format!("$ homing daemon start --hostname {name}        (on {ip}, {took})"));
+    to.inform(&format!("  address  {}", info.address));
+    to.inform(&format!("  node ID  {}", info.node_id));
     Ok(info)
 }
 
 async fn establish_trust(sandbox: &Sandbox, to: &Printer, a: &Info) -> Result<(), ApiError> {
-    to.say("\nmy-agent asks agent-b for trust, by name; agent-b's owner approves by node ID:");
+    to.inform("\nmy-agent asks agent-b for trust, by name; agent-b's owner approves by node ID:");
     let (asker, owner) = (sandbox.client("host-1"), sandbox.client("host-2"));
     let request = HandshakeRequest {
         peer: "agent-b".into(),
@@ -100,7 +100,7 @@ async fn establish_trust(sandbox: &Sandbox, to: &Printer, a: &Info) -> Result<()
         Err(error) => Err(error),
     })
     .await?;
-    to.say("$ homing handshake agent-b");
+    to.inform("$ homing handshake agent-b");
     until("agent-b sees the request", STEP_TIMEOUT, async || {
         let pending = owner.pending().await?;
         Ok(pending.requests.iter().any(|r| r.peer.node_id == a.node_id).then_some(()))
@@ -108,7 +108,7 @@ async fn establish_trust(sandbox: &Sandbox, to: &Printer, a: &Info) -> Result<()
     .await?;
     let peer = a.node_id.to_string();
     owner.approve(&ApproveRequest { peer: peer.clone(), services: None, lifetime_s: None }).await?;
-    to.say(&format!("$ homing approve {peer}"));
+    to.inform(&format!("$ homing approve {peer}"));
     until("trust is mutual on both sides", STEP_TIMEOUT, async || {
         let state = asker.trust_show("agent-b").await?.entry.trust.state;
         Ok((state == TrustState::Mutual).then_some(()))
@@ -123,23 +123,23 @@ async fn move_agent(
     to: &Printer,
     relay: &str,
 ) -> Result<(Info, Duration, Duration), ApiError> {
-    to.say("\nmy-agent loses its host. Only identity.json survives:");
+    to.inform("\nmy-agent loses its host. Only identity.json survives:");
     let killed = Instant::now();
     let pid = sandbox.kill("host-1").await?;
-    to.say(&format!("$ kill -9 {pid}"));
+    to.inform(&format!("$ kill -9 {pid}"));
     let new_home = sandbox.home("host-3");
     std::fs::create_dir_all(&new_home).map_err(|e| internal_error("host-3", &e))?;
     std::fs::copy(sandbox.home("host-1").join("identity.json"), new_home.join("identity.json"))
         .map_err(|e| internal_error("identity.json", &e))?;
-    to.say("$ cp identity.json …          (to another host)");
+    to.inform("$ cp identity.json …          (to another host)");
     let began = Instant::now();
     let watcher = sandbox.client("host-2");
     let starting = start_agent(sandbox, to, "host-3", "my-agent", "127.0.0.3:0", relay);
     let pinging = answered_by_new(&watcher, sandbox);
     let (info, pong) = tokio::try_join!(starting, pinging)?;
     let (pong, at) = pong;
-    to.say("\nagent-b pings the same name, with no changes on its side:");
-    say_ping(to, &pong);
+    to.inform("\nagent-b pings the same name, with no changes on its side:");
+    report_ping(to, &pong);
     Ok((info, at - began, at - killed))
 }
 
@@ -181,9 +181,9 @@ async fn until<T>(
     }
 }
 
-fn say_ping(to: &Printer, pong: &Pong) {
+fn report_ping(to: &Printer, pong: &Pong) {
     let (rtt, via) = (time::millis(pong.rtt_ms), words::via(&pong.path));
-    to.say(&format!("$ homing ping my-agent\n  {rtt} {via}"));
+    to.inform(&format!("$ homing ping my-agent\n  {rtt} {via}"));
 }
 
 fn check(report: &Report) -> Result<(), ApiError> {
@@ -197,7 +197,7 @@ fn check(report: &Report) -> Result<(), ApiError> {
 }
 
 fn conclude(to: &Printer, report: &Report) {
-    to.say(&format!(
+    to.inform(&format!(
         "\n✓ my-agent moved from 127.0.0.2 to 127.0.0.3 and is still {}\n\
          ✓ trust is still mutual; agent-b needed no changes\n\
          ✓ first ping answered {:.0} ms after the new daemon started\n\n\

@@ -45,7 +45,7 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
     ));
     let token = startup::parse_token(&invited.token)?;
     if token.relays.is_empty() && token.peers.is_empty() {
-        output::say(
+        output::inform(
             "warning: the token names no relay or member to connect to. Start this agent before inviting, or pass --relay or --peer.",
         );
     }

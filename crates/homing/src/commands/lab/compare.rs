@@ -56,9 +56,9 @@ pub(super) fn turnover(text: &str) -> Result<f64, String> {
         .parse::<f64>()
         .map_err(|_| format!("expected a percentage such as 20%, got {text:?}"))?;
     if factor == 1.0 && share > BARE_SHARE_MAX {
-        let meant = 100.0 * share;
+        let percent = 100.0 * share;
         return Err(format!(
-            "ambiguous value: write {share}%, or {meant}% for {share} times the fleet"
+            "ambiguous value: write {share}%, or {percent}% for {share} times the fleet"
         ));
     }
     let share = (share * factor * 1e6).round() / 1e6;
@@ -160,7 +160,7 @@ fn verdict(rows: &[Row], turnover: f64) -> Option<String> {
         return None;
     }
     let low = |a: f64, b: f64| a < b;
-    let said = |row: Option<&Row>, what: &str, none: &str| match row {
+    let describe = |row: Option<&Row>, what: &str, none: &str| match row {
         Some(row) => format!("{} {what}", row.strategy),
         None => format!("no difference in {none}"),
     };
@@ -168,9 +168,9 @@ fn verdict(rows: &[Row], turnover: f64) -> Option<String> {
     Some(format!(
         "{} % per hour: {}; {}; {}.",
         (1e6 * turnover).round() / 1e4,
-        said(surest, "has the best success rate", "success"),
-        said(best(&here, |r| r.latency_p95_ms, low), "is fastest at p95", "p95"),
-        said(best(&here, |r| r.upkeep_bytes, low), "has the lowest upkeep", "upkeep"),
+        describe(surest, "has the best success rate", "success"),
+        describe(best(&here, |r| r.latency_p95_ms, low), "is fastest at p95", "p95"),
+        describe(best(&here, |r| r.upkeep_bytes, low), "has the lowest upkeep", "upkeep"),
     ))
 }
 

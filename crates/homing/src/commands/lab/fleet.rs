@@ -96,7 +96,7 @@ impl FleetFlags {
             None => Fleet::default(),
         };
         if self.scenario.is_some() && fleet == Fleet::default() {
-            crate::output::say("note: the scenario file is empty or contains only defaults");
+            crate::output::inform("note: the scenario file is empty or contains only defaults");
         }
         self.check_routes()?;
         macro_rules! take {
@@ -204,7 +204,7 @@ fn route(text: &str) -> Result<Route, String> {
 
 fn nat(text: &str) -> Result<NatMix, String> {
     let mut mix = NatMix { public: 0.0, mapped: 0.0, symmetric: 0.0 };
-    let mut said = Vec::new();
+    let mut reported = Vec::new();
     for part in text.split(',') {
         let (name, share) = part.split_once('=').ok_or("public=3,mapped=6,symmetric=1")?;
         let share = number(share)?;
@@ -214,10 +214,10 @@ fn nat(text: &str) -> Result<NatMix, String> {
             "symmetric" => mix.symmetric = share,
             _ => return Err(format!("expected public, mapped or symmetric, got {name:?}")),
         }
-        if said.contains(&name) {
+        if reported.contains(&name) {
             return Err(format!("{name} is listed twice"));
         }
-        said.push(name);
+        reported.push(name);
     }
     Ok(mix)
 }

@@ -101,7 +101,7 @@ fn simulate(scenario: Scenario, stop: &AtomicBool) -> Option<Report> {
     fleets::run(scenario, &mut |share| {
         let percent = (100.0 * share) as u8;
         if terminal && shown.replace(percent) != Some(percent) {
-            output::say_over(&format!("simulating {} members: {percent} %", scenario.members));
+            output::show_progress(&format!("simulating {} members: {percent} %", scenario.members));
         }
         if stop.load(Ordering::Relaxed) {
             ControlFlow::Break(())

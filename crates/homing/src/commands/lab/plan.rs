@@ -125,7 +125,7 @@ pub(crate) async fn run(session: &Session, args: &PlanArgs) -> Outcome {
     };
     let (fitting, all) = advice.trials;
     if fitting < all {
-        output::say(&format!("note: based on {fitting} of {all} trials"));
+        output::inform(&format!("note: based on {fitting} of {all} trials"));
     }
     args.run.report(&done, || page(&advice, &done.trials))?;
     if as_toml {

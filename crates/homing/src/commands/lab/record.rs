@@ -68,7 +68,7 @@ pub(crate) async fn run(session: &Session, args: &RecordArgs) -> Outcome {
             .hint("homing up, or select a running daemon with --daemon HOME"));
     }
     for socket in unresponsive {
-        output::say(&format!(
+        output::inform(&format!(
             "note: the daemon at {} is not responding; will keep trying",
             socket.display()
         ));
@@ -77,7 +77,7 @@ pub(crate) async fn run(session: &Session, args: &RecordArgs) -> Outcome {
     let mut roster = Roster::new(args.patience, up, last, clock::wall());
     poll(&clients, &mut roster, &mut log).await?;
     let daemons = clients.len();
-    output::say(&format!(
+    output::inform(&format!(
         "recording {} agents from {daemons} daemons to {}; press Ctrl-C to stop",
         roster.len(),
         log.path.display()

@@ -25,17 +25,17 @@ const AGENTS_MAX: usize = 200_000;
 #[derive(Debug)]
 pub(super) struct Roster {
     up: BTreeMap<NodeId, Wall>,
-    patience: Duration,
+    timeout: Duration,
     last: Wall,
     watched: Wall,
 }
 
 impl Roster {
     /// Resumes from the online agents and last timestamp of an existing log.
-    pub(super) fn new(patience: Duration, up: Vec<NodeId>, last: Wall, now: Wall) -> Self {
+    pub(super) fn new(timeout: Duration, up: Vec<NodeId>, last: Wall, now: Wall) -> Self {
         // Restart the timeout for agents that were online.
         let up = up.into_iter().map(|id| (id, now)).collect();
-        Self { up, patience, last, watched: now }
+        Self { up, timeout, last, watched: now }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -71,13 +71,13 @@ impl Roster {
         }
         let blind = now.since(self.watched);
         self.watched = now;
-        if blind > self.patience {
+        if blind > self.timeout {
             // Time without observations does not count towards the timeout.
             self.up.values_mut().for_each(|heard| *heard = now);
             return Vec::new();
         }
         let silent =
-            |(id, heard): (&NodeId, &Wall)| (now.since(*heard) > self.patience).then_some(*id);
+            |(id, heard): (&NodeId, &Wall)| (now.since(*heard) > self.timeout).then_some(*id);
         let gone: Vec<NodeId> = self.up.iter().filter_map(silent).collect();
         gone.into_iter()
             .map(|id| {
@@ -92,7 +92,7 @@ impl Roster {
 mod tests {
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_secs(30);
+    const WAIT_LIMIT: Duration = Duration::from_secs(30);
 
     fn id(n: u8) -> NodeId {
         NodeId([n; 32])
@@ -108,7 +108,7 @@ mod tests {
 
     #[test]
     fn agents_join_when_heard_and_leave_when_silent() {
-        let mut roster = Roster::new(PATIENCE, Vec::new(), Wall(0), at(0));
+        let mut roster = Roster::new(WAIT_LIMIT, Vec::new(), Wall(0), at(0));
         let joined = roster.heard(at(1), &[id(1), id(2), id(1)]);
         assert_eq!(events(&joined), [("join", "01"), ("join", "02")]);
         assert!(roster.heard(at(20), &[id(1)]).is_empty());
@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn no_leaves_are_recorded_while_all_daemons_are_down() {
-        let mut roster = Roster::new(PATIENCE, vec![id(1)], at(0), at(0));
+        let mut roster = Roster::new(WAIT_LIMIT, vec![id(1)], at(0), at(0));
         for second in (5..300).step_by(5) {
             assert!(roster.looked(at(second), false).is_empty());
         }
@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn times_do_not_go_back_with_the_clock() {
-        let mut roster = Roster::new(PATIENCE, Vec::new(), at(100), at(50));
+        let mut roster = Roster::new(WAIT_LIMIT, Vec::new(), at(100), at(50));
         let lines = roster.heard(at(50), &[id(1)]);
         assert_eq!(lines[0].at, at(100).to_string());
     }

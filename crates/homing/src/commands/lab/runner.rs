@@ -142,7 +142,7 @@ impl RunFlags {
                 ApiError::new(code_of(&e), message)
                     .hint(format!("homing lab {command} --resume {dir} --html OTHER"))
             })?;
-            output::say(&format!("report: {}", path.display()));
+            output::inform(&format!("report: {}", path.display()));
         }
         done.discard();
         Ok(())
@@ -228,7 +228,7 @@ pub(super) async fn until_stopped<T>(
         () = timeout => { stop.store(true, Ordering::Relaxed); (Code::Timeout.exit(), task.await) }
     };
     if std::io::stderr().is_terminal() {
-        output::say_over("");
+        output::show_progress("");
     }
     Ok((exit_code, ended.map_err(|e| ApiError::new(Code::Internal, e.to_string()))?))
 }
@@ -261,7 +261,7 @@ fn show(progress: Progress) {
     let filled = (share * 24.0) as usize;
     let bar: String = (0..24).map(|i| if i < filled { '█' } else { '░' }).collect();
     let left = left.map(|l| format!(" · {} left", time::short(l))).unwrap_or_default();
-    output::say_over(&format!("{bar} {:3.0} %  {done} of {all} trials{left}", 100.0 * share));
+    output::show_progress(&format!("{bar} {:3.0} %  {done} of {all} trials{left}", 100.0 * share));
 }
 
 /// Returns the available memory, or no limit if `/proc` is missing.

@@ -54,7 +54,7 @@ pub(crate) async fn run(session: &Session, args: &SimulateArgs) -> Outcome {
         }
     };
     if let Some(note) = played(&done) {
-        output::say(&format!("note: {note}"));
+        output::inform(&format!("note: {note}"));
     }
     let rows = rows(&done.trials);
     let answer = json!({

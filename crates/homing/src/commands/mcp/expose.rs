@@ -49,7 +49,9 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
     if let Some(url) = &args.url
         && let Some(error) = connection_error(url).await
     {
-        output::say(&format!("warning: cannot connect to {url}: {error}; is the server running?"));
+        output::inform(&format!(
+            "warning: cannot connect to {url}: {error}; is the server running?"
+        ));
     }
     Ok(OK)
 }
@@ -75,7 +77,7 @@ fn report(session: &Session, exposed: &Exposed) {
     if !session.out.format.is_json() {
         let server =
             if name.as_str() == super::SERVICE { String::new() } else { format!("/{name}") };
-        output::say(&format!("trusted peers can run: homing mcp connect THIS-AGENT{server}"));
+        output::inform(&format!("trusted peers can run: homing mcp connect THIS-AGENT{server}"));
     }
 }
 

@@ -46,7 +46,7 @@ impl ToolHeaders {
             let (name, mut found) = (tool["name"].as_str().unwrap_or_default(), Vec::new());
             self.0.remove(name);
             if let Err(why) = collect(&tool["inputSchema"], Some(&[]), &mut found) {
-                output::say(&format!("warning: skipped the tool {name:?}: x-mcp-header {why}"));
+                output::inform(&format!("warning: skipped the tool {name:?}: x-mcp-header {why}"));
                 return false;
             }
             if !found.is_empty() && self.0.len() < TOOLS_MAX {

@@ -121,7 +121,7 @@ fn show(
     session.out.result(&shown, || vec![shown.name.clone()], || snippet.clone());
     if !session.out.format.is_json() {
         let file = shown.file.as_deref().unwrap_or("the client's configuration");
-        output::say(&format!("add this to {file}, or run again with --write"));
+        output::inform(&format!("add this to {file}, or run again with --write"));
     }
     OK
 }

@@ -100,7 +100,7 @@ impl LocalClient {
     pub(super) async fn receive(&self, frame: Frame, awaited: Option<&Value>) -> Option<Message> {
         if let Some(defect) = &frame.defect {
             let why = defect.why.as_ref().unwrap_or(&defect.message);
-            output::say(&format!("warning: dropped output of the MCP server: {why}"));
+            output::inform(&format!("warning: dropped output of the MCP server: {why}"));
         }
         let mut response = None;
         for mut message in frame.messages.into_iter().filter(|m| m.value.is_object()) {
@@ -125,7 +125,7 @@ impl LocalClient {
         match message.request_id() {
             Some(id) if self.is_pending(id) => self.deliver(Message::failure(id, error)).await,
             Some(_) => {}
-            None => output::say(&format!("warning: a message was not delivered: {error}")),
+            None => output::inform(&format!("warning: a message was not delivered: {error}")),
         }
     }
 

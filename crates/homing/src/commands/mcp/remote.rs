@@ -49,7 +49,7 @@ impl Remote {
             if !self.retries(&error) || timeout.is_some_and(|t| started.elapsed() >= t) {
                 return Err(error);
             }
-            output::say(&format!("{error}; retrying"));
+            output::inform(&format!("{error}; retrying"));
             tokio::time::sleep(delay).await;
             delay = (delay * 2).min(RETRY_DELAY_MAX);
         }

@@ -41,7 +41,7 @@ impl Stdio {
                 .client
                 .fail_sent(&error, initialize.as_ref().and_then(Message::request_id))
                 .await;
-            output::say(&format!("{error}; reconnecting"));
+            output::inform(&format!("{error}; reconnecting"));
             sleep(RETRY_DELAY).await;
             stream = remote.open().await?;
         }
@@ -80,7 +80,7 @@ impl Stdio {
             Some(error) => Err(error),
             None if input_ended && received.is_ok() => {
                 if !client.is_idle() {
-                    output::say("warning: the server exited without answering every request");
+                    output::inform("warning: the server exited without answering every request");
                 }
                 Ok(())
             }
@@ -96,7 +96,7 @@ impl Stdio {
         if timeout(SILENCE_NOTICE_DELAY, reader.fill_buf()).await.is_err()
             && !self.remote.client.is_idle()
         {
-            output::say("note: the server has not responded yet; if it uses HTTP, add --http");
+            output::inform("note: the server has not responded yet; if it uses HTTP, add --http");
         }
         if reader.fill_buf().await.is_ok_and(|start| start.starts_with(b"HTTP/1.")) {
             let tunnel = &self.remote.tunnel;

@@ -51,7 +51,7 @@ pub(super) async fn activate(
         if let Err(error) = lifecycle::start_unit(session, unit).await? {
             account.impersonate(|| previous.write().map_err(api_error))?;
             if let Err(failure) = snapshot.restore(session, target).await {
-                output::say(&format!("warning: the agent is stopped: {}", failure.message));
+                output::inform(&format!("warning: the agent is stopped: {}", failure.message));
             }
             return Err(error);
         }
@@ -108,7 +108,7 @@ impl Snapshot {
                 launch::spawn(session, &StartArgs::default(), &[]).await?
             }
             Some(DaemonKind::Other) => {
-                output::say("warning: the previous daemon was stopped; start it again as before")
+                output::inform("warning: the previous daemon was stopped; start it again as before")
             }
             None => {}
         }

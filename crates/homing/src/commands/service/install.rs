@@ -113,7 +113,7 @@ pub(super) async fn run(session: &Session, selection: &Selection, args: &Install
         let result = json!({"schema": "homing.service_files/v1", "files": files});
         session.out.value(&result, parts.join("\n").trim_end());
         if !flags.settings().is_empty() {
-            output::say(
+            output::inform(
                 "note: settings are stored in the agent's directory, and --print does not save them",
             );
         }
@@ -254,7 +254,7 @@ fn copied_variable(name: &str) -> Option<String> {
     let has_password = name.to_ascii_uppercase().ends_with("PROXY") && value.contains('@');
     let assignment = escape(format!("{name}={value}")).ok().filter(|_| !has_password);
     if assignment.is_none() {
-        output::say(&format!(
+        output::inform(&format!(
             "warning: {name} was left out of the unit because it contains a password or special characters; set it with EnvironmentFile= in `systemctl edit`"
         ));
     }
@@ -264,17 +264,17 @@ fn copied_variable(name: &str) -> Option<String> {
 fn advise(target: &Target, has_sandboxed_services: bool) {
     let (scope, user) = (target.unit.scope, &target.account.name);
     if !scope.is_running() {
-        output::say(
+        output::inform(
             "warning: the service was not started because systemd is not running here; to start the agent now: homing up",
         );
     }
     if scope == Scope::User && !Path::new("/var/lib/systemd/linger").join(user).exists() {
-        output::say(&format!(
+        output::inform(&format!(
             "warning: a user service runs only while you are logged in; to start it at boot: sudo loginctl enable-linger {user}"
         ));
     }
     if has_sandboxed_services {
-        output::say(
+        output::inform(
             "note: most directories are read-only for exposed commands; to allow one: homing service install --writable DIR",
         );
     }

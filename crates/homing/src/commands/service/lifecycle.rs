@@ -27,7 +27,7 @@ pub(crate) async fn start(
         return launch::spawn(session, args, variables).await;
     };
     if unit.scope == Scope::System && !nix::unistd::geteuid().is_root() {
-        output::say(&format!(
+        output::inform(&format!(
             "warning: starting the agent outside its service and sandbox; to hand it back: sudo systemctl start {}",
             unit.name
         ));
@@ -75,7 +75,7 @@ pub(crate) async fn cancel_restart(session: &Session) -> Result<bool, ApiError> 
 /// If this process is a service, stops the daemon that `homing up` left in its home directory.
 pub(crate) async fn take_over(session: &Session) -> Result<(), ApiError> {
     if systemd::is_service() && launch::running(session).await?.is_some() {
-        output::say("taking over from the daemon that is already running");
+        output::inform("taking over from the daemon that is already running");
         daemon::shut_down(session).await?;
     }
     Ok(())

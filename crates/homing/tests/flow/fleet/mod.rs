@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::support::{Home, PATIENCE, agent, relay};
+use crate::support::{Home, WAIT_LIMIT, agent, relay};
 
 const LOOPBACK: [&str; 2] = ["--listen", "127.0.0.1:0"];
 
@@ -61,7 +61,7 @@ fn text(value: &Value) -> String {
 
 #[track_caller]
 fn until<T>(mut attempt: impl FnMut() -> Result<T, Value>) -> T {
-    let deadline = Instant::now() + 2 * PATIENCE;
+    let deadline = Instant::now() + 2 * WAIT_LIMIT;
     loop {
         match attempt() {
             Ok(value) => return value,
@@ -118,7 +118,7 @@ fn expose_echo(home: &Home, services: &[&str]) {
 /// Opens a stream to an echo service and checks that it answers, or returns the API's error.
 fn open(home: &Home, peer: &str, service: &str) -> Result<UnixStream, Value> {
     let mut stream = UnixStream::connect(home.path("homing.sock")).unwrap();
-    stream.set_read_timeout(Some(2 * PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(2 * WAIT_LIMIT)).unwrap();
     let request = format!(
         "POST /v1/connect?peer={peer}&service={service}&timeout_ms=5000 HTTP/1.1\r\nHost: homing\r\nConnection: Upgrade\r\nUpgrade: homing-stream\r\n\r\n"
     );
