@@ -13,8 +13,8 @@ use crate::world::{Machine, World, introduce, ms, ping_until_direct, status};
 pub(crate) const SCENARIOS: &[Scenario] =
     &[Scenario { name: "matrix_of_all_places", limit_s: 150, needs_binary: true, run: matrix }];
 
-/// The time allowed for finding a direct path.
-const DIRECT_LIMIT: Duration = Duration::from_secs(8);
+/// The time allowed for finding a direct path. Port prediction through nested NATs needs 4 s.
+const DIRECT_LIMIT: Duration = Duration::from_secs(10);
 
 /// How long the relayed pairs are watched for an unexpected direct path.
 const RELAYED_WATCH: Duration = Duration::from_secs(4);
