@@ -116,7 +116,7 @@ pub struct Hello {
 #[derive(Clone, Copy, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]
 pub struct EndpointProof {
-    /// The instance that the record names.
+    /// The instance listed in the record.
     #[n(1)]
     pub instance: InstanceId,
     /// The other endpoint key of the same run.

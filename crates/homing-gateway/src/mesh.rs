@@ -9,7 +9,7 @@ use crate::target::Target;
 
 /// A bidirectional stream to a peer's service. Reads fail once trust ends.
 pub trait MeshStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {
-    /// Makes dropping the stream reset it instead of closing it cleanly.
+    /// Marks the stream to be reset on drop instead of closed cleanly.
     fn abort(&mut self);
 }
 

@@ -72,7 +72,8 @@ impl EvmAnchor {
             Finality::Depth(depth) => Ok(head.number.to::<u64>().saturating_sub(depth)),
             Finality::Finalized => self.chain.finalized().await.map_err(|error| match error {
                 AnchorError::Refused { service, reason } => {
-                    let hint = "if it has no `finalized` block, set `audit.anchor.confirmations`";
+                    let hint =
+                        "if the chain has no `finalized` block, set `audit.anchor.confirmations`";
                     AnchorError::Refused { service, reason: format!("{reason}; {hint}") }
                 }
                 other => other,

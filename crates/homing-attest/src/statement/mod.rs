@@ -75,7 +75,7 @@ struct Payload {
 }
 
 impl Statement {
-    /// Signs the statement with the instance key that its record names.
+    /// Signs the statement with the instance key listed in its record.
     #[must_use]
     pub fn sign(&self, instance_key: &IdentityKey) -> Vec<u8> {
         let Self { subject: Subject { record, freshness, issued }, parts, unavailable } =

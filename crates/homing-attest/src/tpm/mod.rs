@@ -124,7 +124,8 @@ fn integer_pair(what: &'static str, bytes: &[u8], header: &[u8]) -> Result<Vec<u
     for half in pair.chunks_mut(32) {
         let digits = sized(&mut reader)?;
         let start = half.len().checked_sub(digits.len());
-        let start = start.ok_or_else(|| VerifyError::malformed(what, "an integer is too long"))?;
+        let start =
+            start.ok_or_else(|| VerifyError::malformed(what, "a P-256 value exceeds 32 bytes"))?;
         half[start..].copy_from_slice(digits);
     }
     reader.finish()?;

@@ -204,7 +204,7 @@ impl Attester {
         self.published.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Describes the evidence that the record names.
+    /// Describes the evidence referenced by the record.
     pub(crate) fn own(&self) -> Option<OwnEvidence> {
         self.published().front().map(|(_, own)| own.clone())
     }

@@ -122,7 +122,7 @@ impl Verifier {
         Ok(findings)
     }
 
-    /// Fetches and verifies the evidence that a record names.
+    /// Fetches and verifies the evidence referenced by a record.
     pub(crate) async fn published(
         &self,
         mut stream: Stream,

@@ -235,7 +235,7 @@ impl<'a> Admin<'a> {
     }
 }
 
-/// Picks the fleet that `wanted` names, or the only one.
+/// Picks the fleet specified by `wanted`, or the only one.
 pub(crate) fn select<T>(
     fleets: Vec<T>,
     ledger_of: fn(&T) -> &Ledger,

@@ -29,7 +29,7 @@ pub enum TransportError {
         /// A description of the problem.
         reason: String,
     },
-    /// The proxy that the environment names cannot be used.
+    /// The proxy set in the environment cannot be used.
     #[error("the proxy in {variable} cannot be used: {reason}")]
     Proxy {
         /// The variable, such as `HTTPS_PROXY`; its value may hold a password and is not shown.

@@ -22,7 +22,7 @@ impl FleetPasses {
         self.available.send_if_modified(|old| std::mem::replace(old, passes) != *old);
     }
 
-    /// Chooses the proof for a fleet that `denial` names, and returns whether the choice changed.
+    /// Chooses the proof for a fleet listed in `denial`, and returns whether the choice changed.
     pub(super) fn choose(&self, relay: &RelayRef, denial: &str) -> bool {
         let available = self.available.borrow();
         let wanted = available.iter().find(|(fleet, _)| denial.contains(&fleet.to_string()));

@@ -126,7 +126,7 @@ impl Transport {
         Ok((Self { shared, tasks }, receiver))
     }
 
-    /// Returns the front door's key: the instance that the agent record names.
+    /// Returns the front door's key: the instance listed in the agent record.
     #[must_use]
     pub fn instance(&self) -> InstanceId {
         doors::instance_of(self.shared.doors.front_id)

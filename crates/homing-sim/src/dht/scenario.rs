@@ -257,18 +257,27 @@ impl Scenario {
         ensure!(self.world == WORLD, "world is {:?}, not {WORLD:?}", self.world);
         self.config().check()?;
         ensure!((1..=32).contains(&self.seeds_per_join), "seeds_per_join must be between 1 and 32");
-        ensure!(self.poisoned_seeds <= self.seeds_per_join, "more poisoned seeds than seeds");
-        ensure!(self.poisoned_seeds == 0 || self.liars > 0.0, "poisoned_seeds need liars");
-        ensure!(self.newcomers == 0 || self.publishers > 0, "newcomers need publishers");
+        ensure!(
+            self.poisoned_seeds <= self.seeds_per_join,
+            "poisoned_seeds must not exceed seeds_per_join"
+        );
+        ensure!(self.poisoned_seeds == 0 || self.liars > 0.0, "poisoned_seeds requires liars > 0");
+        ensure!(self.newcomers == 0 || self.publishers > 0, "newcomers requires publishers > 0");
         ensure!(self.sample_seconds >= 1.0, "sample_seconds must be at least 1");
         ensure!(self.join_per_second > 0.0, "join_per_second must be positive");
         ensure!(self.rtt_ms >= 2.0, "rtt_ms must be at least 2");
-        ensure!(self.churn_seconds == 0.0 || self.churn.is_some(), "churn_seconds needs churn");
-        ensure!(self.publishers <= self.nodes, "more publishers than nodes");
+        ensure!(
+            self.churn_seconds == 0.0 || self.churn.is_some(),
+            "churn_seconds requires churn to be set"
+        );
+        ensure!(self.publishers <= self.nodes, "publishers must not exceed nodes");
         let names = self.claimants + self.claim_flood > 0;
-        ensure!(self.finds == 0 || self.publishers > 0 || names, "finds need publishers");
-        ensure!(2 * self.claimants <= self.nodes, "more than half of the nodes are claimants");
-        ensure!(self.kill_cluster == 0.0 || self.cluster > 0, "kill_cluster needs clusters");
+        ensure!(
+            self.finds == 0 || self.publishers > 0 || names,
+            "finds requires publishers, claimants or claim_flood to be greater than 0"
+        );
+        ensure!(2 * self.claimants <= self.nodes, "claimants must not exceed half of the nodes");
+        ensure!(self.kill_cluster == 0.0 || self.cluster > 0, "kill_cluster requires cluster > 0");
         ensure!(
             !self.auto || self.migrations == 0 && self.cluster == 0,
             "auto cannot be combined with cluster or migrations"
