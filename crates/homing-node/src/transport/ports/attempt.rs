@@ -27,6 +27,13 @@ use crate::transport::relay_book::RelayBook;
 /// The number of probes per tick.
 const BATCH: u32 = PROBES_PER_SECOND * PROBE_TICK.as_millis() as u32 / 1_000;
 
+/// The rounds whose probes open only the nearest NAT; later rounds are for nested NATs.
+///
+/// A probe that reaches a container host blocks its port pair (see [`punch`]). Once the peer
+/// guesses such a port, Linux gives all its later guesses another source port, so they all fail.
+const LIMITED_ROUNDS: u32 = 2;
+const _: () = assert!(LIMITED_ROUNDS < OPENINGS_MAX);
+
 /// A socket and the peer address it can reach.
 pub(super) type SocketPath = (UdpSocket, SocketAddr);
 
@@ -140,26 +147,13 @@ pub(super) async fn open() -> Option<Vec<Arc<UdpSocket>>> {
     (sockets.len() >= SOCKETS_MIN).then_some(sockets)
 }
 
-/// Returns how far a socket's probe may travel in a round, counted from 1.
-///
-/// A probe that reaches a container host blocks its port pair (see [`punch`]). Once the peer guesses
-/// such a port, Linux gives all its later guesses another source port, and the attempt fails. The
-/// first rounds therefore open only the nearest NAT; the last two are for nested NATs.
-fn hop_limit(round: u32, socket: usize) -> HopLimit {
-    match OPENINGS_MAX - round {
-        0 => HopLimit::Unlimited,
-        1 if socket.is_multiple_of(2) => HopLimit::Unlimited,
-        _ => HopLimit::FirstRouter,
-    }
-}
-
-/// Sends one paced probe from each socket.
+/// Sends one paced probe from each socket. Rounds are counted from 1.
 pub(super) async fn fan(sockets: &[Arc<UdpSocket>], probes: &Probes, at: SocketAddrV4, round: u32) {
+    let limit = if round <= LIMITED_ROUNDS { HopLimit::FirstRouter } else { HopLimit::Unlimited };
     let mut tick = ticking(PROBE_TICK);
     for batch in sockets.chunks(BATCH as usize) {
         tick.tick().await;
-        for (index, socket) in batch.iter().enumerate() {
-            let limit = hop_limit(round, index);
+        for socket in batch {
             punch::send(socket, probes.write(Kind::Open), at.into(), limit).await.ok();
         }
     }
@@ -236,20 +230,12 @@ pub(super) fn ticking(period: Duration) -> tokio::time::Interval {
 mod tests {
     use super::*;
 
-    fn unlimited_probes(round: u32) -> usize {
-        (0..SOCKETS).filter(|socket| hop_limit(round, *socket) == HopLimit::Unlimited).count()
-    }
-
     #[test]
-    fn the_peer_has_almost_certainly_guessed_a_port_before_a_probe_can_reach_its_nat() {
-        let first = (1..=OPENINGS_MAX).find(|round| unlimited_probes(*round) > 0).unwrap();
-        let guesses = (OPENING_PERIOD * (first - 1)).as_secs_f64() * f64::from(PROBES_PER_SECOND);
-        let one_miss = 1.0 - SOCKETS as f64 / f64::from(u16::MAX - PORT_MIN);
-        assert!(one_miss.powf(guesses) < 0.005, "{guesses} guesses are too few");
-    }
-
-    #[test]
-    fn the_last_round_opens_nested_nats_for_every_socket() {
-        assert_eq!(unlimited_probes(OPENINGS_MAX), SOCKETS);
+    fn guesses_suffice_both_before_and_after_probes_can_reach_the_peers_nat() {
+        let miss = |guesses| (1.0 - SOCKETS as f64 / f64::from(u16::MAX - PORT_MIN)).powf(guesses);
+        let early = (OPENING_PERIOD * LIMITED_ROUNDS).as_secs_f64() * f64::from(PROBES_PER_SECOND);
+        assert!(miss(early) < 0.004, "a container depends on the early guesses");
+        let late = f64::from(PROBES_MAX) - early;
+        assert!(miss(late) < 0.1, "a nested NAT without a firewall depends on the late ones");
     }
 }
