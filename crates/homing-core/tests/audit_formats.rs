@@ -240,8 +240,8 @@ fn an_entry_from_a_newer_version_is_told_apart_from_tampering() {
     };
     assert_eq!(
         fault(owner(), None),
-        "entry 0 cannot be verified: this version of homing cannot read entries of kind 23; try a \
-         newer version"
+        "entry 0 cannot be verified: kind 23 is unknown, so the entry is either forged or too new; \
+         try a newer version"
     );
     assert!(fault(owner(), Some(log)).starts_with("entry 0 is not the one in the tree"));
     assert!(fault(witness(), None).starts_with("entry 0 was changed"));

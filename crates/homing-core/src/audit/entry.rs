@@ -437,7 +437,7 @@ pub enum EntryError {
     #[error("a field is longer than {FIELD_BYTES_MAX} bytes or has control characters")]
     Text,
     /// The entry is correctly signed, but its kind of fact is unknown.
-    #[error("this version of homing cannot read entries of kind {0}; try a newer version")]
+    #[error("kind {0} is unknown, so the entry is either forged or too new; try a newer version")]
     UnknownKind(usize),
     /// The signing key is not the author's.
     #[error("the signing key is not the author's key")]
