@@ -39,9 +39,9 @@ pub struct Info {
     pub online: bool,
     /// Whether a newer instance of this identity has taken over publishing.
     pub superseded: bool,
-    /// Relays configured, home relay first.
+    /// The configured relays, home relay first.
     pub relays: Vec<RelayLink>,
-    /// UDP addresses of this node: local, reflexive, mapped.
+    /// This node's local, reflexive and mapped UDP addresses.
     pub direct: Vec<SocketAddr>,
     /// Whether the public record includes the `direct` addresses.
     pub publishes_addresses: bool,
@@ -116,7 +116,7 @@ pub struct RecordFacts {
     pub expires: Stamp,
 }
 
-/// The relay that this node serves.
+/// The relay that this node runs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ServedRelay {
@@ -134,7 +134,7 @@ pub struct ServedRelay {
     pub allowed: Vec<NodeId>,
 }
 
-/// The registry that this node serves.
+/// The registry that this node runs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ServedRegistry {
@@ -235,7 +235,7 @@ pub struct Done {
 pub struct ConfigView {
     /// The schema tag, `homing.config/v1`.
     pub schema: Schema<ConfigView>,
-    /// The file that was or would be read.
+    /// The path of the configuration file, which may not exist.
     pub file: String,
     /// The value of every configuration key.
     pub values: Vec<ConfigValue>,
@@ -253,7 +253,7 @@ pub struct ConfigValue {
     pub origin: Origin,
 }
 
-/// Where a configuration value came from; later ones win.
+/// The source of a configuration value, in increasing order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]

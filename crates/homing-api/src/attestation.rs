@@ -55,7 +55,7 @@ pub struct OwnEvidence {
     pub issued: Stamp,
     /// When it expires unless it is renewed.
     pub expires: Stamp,
-    /// The number of witnesses that cosigned the checkpoint it is bound to.
+    /// The number of witnesses that cosigned the checkpoint to which the evidence is bound.
     pub witnesses: usize,
     /// The measurements, for the kinds that this agent can verify itself.
     #[cfg_attr(test, schemars(with = "Vec<crate::openapi::Claims>"))]
@@ -164,7 +164,7 @@ pub struct AttestPeerRequest {
     #[serde(default)]
     #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub require: Option<Requirement>,
-    /// Fetches the evidence that the peer's record names instead of sending a challenge.
+    /// Fetches the evidence referenced by the peer's record instead of sending a challenge.
     #[serde(default)]
     pub published: bool,
 }

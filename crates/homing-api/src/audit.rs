@@ -99,7 +99,7 @@ pub struct AuditAnchor {
     pub body: BTreeMap<String, String>,
 }
 
-/// The contents of a valid proof. It says nothing about anchors, which `homing verify` checks.
+/// The contents of a valid proof. Anchors are not checked; use `homing verify` for that.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct VerifiedProof {

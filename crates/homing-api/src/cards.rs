@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::schema::{Schema, described};
 
-/// The largest card, equal to the registry's limit.
+/// The maximum size of a card, equal to the registry's limit.
 pub const CARD_BYTES_MAX: usize = 256 * 1_024;
 
 /// The request body of `POST /v1/card`.

@@ -240,7 +240,7 @@ impl Client {
 }
 
 impl EventStream {
-    /// The next event; `None` when the daemon ended the stream.
+    /// Returns the next event, or `None` if the daemon has ended the stream.
     ///
     /// # Errors
     /// `internal` when the connection breaks or an event is too long.
@@ -257,10 +257,10 @@ impl EventStream {
         }
     }
 
-    /// The next event of `GET /v1/events`.
+    /// Returns the next event of `GET /v1/events`.
     ///
     /// # Errors
-    /// As [`EventStream::recv`], and when the event is not of this schema.
+    /// Fails like [`EventStream::recv`], and if the event does not match the schema.
     pub async fn recv_event(&mut self) -> Result<Option<Event>, ApiError> {
         let Some(event) = self.recv().await? else { return Ok(None) };
         serde_json::from_str(&event.data).map(Some).map_err(|e| internal("an event", &e))

@@ -1,4 +1,4 @@
-//! Signing in to the web console.
+//! Types for signing in to the web console.
 
 use serde::{Deserialize, Serialize};
 

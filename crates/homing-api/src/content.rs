@@ -76,7 +76,7 @@ pub struct RemoveContentRequest {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct FetchRequest {
-    /// A CID of content, or a reference that points to one.
+    /// A CID, or a reference that points to one.
     pub what: String,
     /// The peers to try first, by name, address or node ID; at most 32 peers are tried in total.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

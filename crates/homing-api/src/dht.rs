@@ -30,11 +30,11 @@ pub struct DhtPeer {
     pub place: Option<String>,
     /// Whether `place` is a relay.
     pub relayed: bool,
-    /// Leading bits that its node ID shares with ours.
+    /// The number of leading bits that its node ID shares with ours.
     pub bucket: u16,
     /// Whether the contact is among the k nodes closest to this one.
     pub leafset: bool,
-    /// Measured round trip; `None`: not measured yet.
+    /// The round-trip time; `None` until it has been measured.
     pub rtt_ms: Option<f64>,
     /// When it last answered.
     pub heard: Stamp,
@@ -77,7 +77,7 @@ pub enum DhtKeyKind {
     NodeId,
     /// An address: the first 15 bytes of a node ID.
     Address,
-    /// A name: the claims are kept under its hash.
+    /// A name, whose claims are stored under its hash.
     Name,
 }
 
@@ -96,8 +96,7 @@ pub struct DhtLookup {
     pub target: NodeId,
     /// The verified records that were found.
     pub values: Vec<DhtValue>,
-    /// The number of nodes that had returned a value when the lookup ended; it does not wait for
-    /// all of them.
+    /// The number of nodes that returned a value before the lookup ended; others may hold it too.
     pub replicas: u32,
     /// Nodes that answered, closest to the target first.
     pub nodes: Vec<PeerSummary>,
@@ -159,11 +158,11 @@ pub struct DhtStats {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schemars(with = "Option<String>"))]
     pub chosen_by: Option<NodeId>,
-    /// This node's cluster, if it has a known one.
+    /// This node's cluster, if known.
     pub cluster: Option<DhtCluster>,
     /// When this node is configured to serve others: `auto`, `always` or `never`.
     pub server: String,
-    /// Replicas and bucket size.
+    /// The replication factor and bucket size.
     pub k: u32,
     /// Requests in flight per lookup.
     pub alpha: u32,
@@ -191,15 +190,15 @@ pub struct DhtStats {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct DhtCluster {
-    /// Leading bits of the node ID that its members share.
+    /// The length in bits of the ID prefix that its members share.
     pub depth: u32,
-    /// Members known here, this node included.
+    /// The number of known members, including this node.
     pub members: u32,
     /// The member count above which the cluster splits.
     pub split_above: u32,
-    /// Splits since the start, decided by this node's own count.
+    /// Splits triggered by this node's own member count since the daemon started.
     pub splits: u64,
-    /// Merges since the start, decided by this node's own count.
+    /// Merges triggered by this node's own member count since the daemon started.
     pub merges: u64,
     /// Splits and merges adopted from other members since the daemon started.
     pub follows: u64,
@@ -255,7 +254,7 @@ pub struct DhtIntervals {
     pub sync_s: f64,
     /// The interval at which this node republishes its record.
     pub republish_s: f64,
-    /// The longest that a record is kept.
+    /// The maximum time for which a record is kept.
     pub expiry_s: f64,
 }
 
@@ -293,9 +292,9 @@ pub struct DhtConvergence {
     pub last_rounds: Option<f64>,
     /// The duration of the last convergence.
     pub last_s: Option<f64>,
-    /// Rounds so far, while it is settling.
+    /// The number of rounds so far, while the leafset is converging.
     pub ongoing_rounds: Option<f64>,
-    /// The most rounds that still count as O(log N).
+    /// The maximum number of rounds expected for O(log N) convergence.
     pub rounds_max: f64,
     /// Whether the current or last convergence exceeded `rounds_max`.
     pub slow: bool,

@@ -23,7 +23,7 @@ pub struct FleetList {
     pub fleets: Vec<Fleet>,
 }
 
-/// A fleet and this agent's place in it.
+/// A fleet and this agent's status in it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Fleet {
@@ -40,7 +40,7 @@ pub struct Fleet {
     pub membership: Option<Membership>,
     /// Whether this home directory holds a key that can sign for the fleet.
     pub can_sign: bool,
-    /// The number of known members. Only `GET /v1/fleets` counts others than this agent.
+    /// The number of known members. Only `GET /v1/fleets` includes the other members.
     pub members: u64,
     /// The version of the policy; `null` if none is known.
     pub policy_version: Option<u64>,
@@ -128,7 +128,7 @@ pub struct CreateFleet {
     /// The fleet's name.
     #[cfg_attr(test, schemars(with = "String"))]
     pub name: Name,
-    /// The first policy, as TOML; by default all members can reach each other.
+    /// The initial policy, as TOML; by default all members can reach each other.
     #[serde(default)]
     pub policy: Option<String>,
 }
@@ -315,7 +315,7 @@ pub struct FleetChange {
     /// The known members that lost their membership.
     #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub removed: Vec<NodeId>,
-    /// The invitation that a removed member joined with, which still admits new keys.
+    /// The invitation used by a removed member; it can still admit new keys.
     pub invitation: Option<String>,
     /// Whether a running member has the change and is passing it on.
     pub published: bool,
@@ -359,7 +359,7 @@ pub struct FleetDetails {
     pub removals: Vec<FleetRemoval>,
 }
 
-/// A key that can invite, remove and set the policy.
+/// A key that can invite and remove members and set the policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct FleetDelegate {

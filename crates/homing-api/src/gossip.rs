@@ -15,7 +15,7 @@ pub struct GossipStats {
     pub schema: Schema<GossipStats>,
     /// Whether gossip is enabled.
     pub enabled: bool,
-    /// Peers that gossip with this node now.
+    /// The number of current gossip peers.
     pub peers: u64,
     /// Peers to which new records are pushed; the others only get announcements.
     pub peers_eager: u64,
@@ -27,11 +27,11 @@ pub struct GossipStats {
     pub depth_bits: u32,
     /// When a record was last received or published since the daemon started.
     pub changed: Option<Stamp>,
-    /// Records since the start of this run.
+    /// Record counters since the daemon started.
     pub records: GossipRecords,
-    /// Comparisons with peers since the start of this run.
+    /// Reconciliation counters since the daemon started.
     pub reconciliations: GossipReconciliations,
-    /// Messages and bytes since the start of this run.
+    /// Message and byte counters since the daemon started.
     pub traffic: GossipTraffic,
 }
 
@@ -53,7 +53,7 @@ pub struct GossipRecords {
     pub forged: u64,
     /// Records that were expired or dated in the future.
     pub untimely: u64,
-    /// Dropped because the table was full.
+    /// Records dropped because the table was full.
     pub dropped: u64,
 }
 

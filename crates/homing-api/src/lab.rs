@@ -1,4 +1,4 @@
-//! Running `homing lab plan` in the background.
+//! Types for running `homing lab plan` in the background.
 
 use serde::{Deserialize, Serialize};
 
@@ -27,7 +27,7 @@ pub struct PlanRequest {
     /// Whether to avoid external services.
     #[serde(default)]
     pub self_contained: bool,
-    /// The time after which no trial starts, from 1 to 600; `null` means 90.
+    /// The time after which no new trial starts, from 1 to 600 seconds; `null` means 90.
     #[serde(default)]
     pub budget_s: Option<u64>,
 }

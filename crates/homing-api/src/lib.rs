@@ -56,7 +56,7 @@ pub const HEADER_API: &str = "homing-api";
 pub const HEADER_VERSION: &str = "homing-version";
 /// The protocol named in `Upgrade:` for raw byte streams.
 pub const UPGRADE_PROTOCOL: &str = "homing-stream";
-/// The `Upgrade:` protocol for streams that use a socket of the caller; see [`handover`].
+/// The `Upgrade:` protocol for streams that use the caller's socket; see [`handover`].
 pub const UPGRADE_SOCKET: &str = "homing-socket";
 /// Response header with an upgraded stream's ID, for [`operations::STREAM`].
 pub const HEADER_STREAM: &str = "homing-stream-id";

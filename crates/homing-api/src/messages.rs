@@ -24,7 +24,7 @@ use crate::stamp::Stamp;
 pub struct SendRequest {
     /// The recipient's name, address or node ID.
     pub peer: String,
-    /// A text, at most 32 KiB.
+    /// A text body, at most 32 KiB.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
     /// A JSON value, at most 32 KiB as text.
@@ -62,7 +62,7 @@ pub enum BodyKind {
     Json,
     /// A file.
     File,
-    /// An event of a topic.
+    /// An event published to a topic.
     Event,
 }
 
@@ -149,7 +149,7 @@ pub struct OutboxMessage {
     /// When delivery attempts stop.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<Stamp>,
-    /// Bytes of the body, or of the file.
+    /// The size of the body or file.
     pub size_bytes: u64,
     /// Bytes of the file that the receiver has fetched in this run.
     pub fetched_bytes: u64,
@@ -219,7 +219,7 @@ pub struct InboxList {
     pub schema: Schema<InboxList>,
     /// The messages.
     pub messages: Vec<InboxMessage>,
-    /// The number of offered files still to arrive; reading the inbox starts fetching them
+    /// The number of offered files not yet received. Reading the inbox starts their download,
     /// regardless of size.
     #[serde(default)]
     pub fetching: u64,

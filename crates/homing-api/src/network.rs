@@ -59,7 +59,7 @@ pub struct PeerDiagnosis {
     pub hint: Option<String>,
     /// The network properties that the peer reported.
     pub their_network: Option<NetworkFacts>,
-    /// The direct addresses that the peer reported; only trusted peers do so.
+    /// The peer's direct addresses, which only trusted peers report.
     pub candidates: Vec<SocketAddr>,
 }
 

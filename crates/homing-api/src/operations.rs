@@ -14,7 +14,7 @@ pub struct Operation {
     pub query: &'static [&'static str],
     /// A one-line description.
     pub summary: &'static str,
-    /// The type of the request body; `None`: no body.
+    /// The type of the request body, if there is one.
     pub request: Option<&'static str>,
     /// The schema or media type of the response.
     pub response: &'static str,

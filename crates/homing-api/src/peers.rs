@@ -222,7 +222,7 @@ pub struct Resolution {
     pub answered_by: Option<PeerSummary>,
     /// How long ago the record was issued.
     pub age_ms: u64,
-    /// Time spent in each layer that was asked, in order.
+    /// The time spent in each lookup layer, in the order queried.
     pub spent: Vec<LayerTime>,
     /// Its agent card.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -157,7 +157,7 @@ pub struct Keeper {
     pub peer: PeerSummary,
     /// When the keeper's copy expires; `None` until the keeper confirms.
     pub holds_until: Option<Stamp>,
-    /// Whether trust is mutual, which keeping a reference requires.
+    /// Whether trust is mutual, as required for a keeper.
     pub trusted: bool,
 }
 
@@ -179,7 +179,7 @@ pub struct ReferenceHistory {
     pub schema: Schema<ReferenceHistory>,
     /// The name that the owner gave the reference.
     pub name: String,
-    /// Oldest first, at most 256; the audit log keeps all.
+    /// Up to 256 versions, oldest first; the audit log has the full history.
     pub versions: Vec<ReferenceVersion>,
 }
 
@@ -233,9 +233,9 @@ pub struct ReferenceResolution {
     pub peers: Vec<PeerSummary>,
     /// The duration of the lookup.
     pub elapsed_ms: f64,
-    /// The signed IPNS record, base64: any IPNS library verifies it against `ipns`.
+    /// The signed IPNS record, in base64. Any IPNS library can verify it against `ipns`.
     pub record: String,
-    /// The owner's statement that `ipns` is its reference `name`, a COSE_Sign1 in base64.
+    /// The owner's statement that binds `name` to `ipns`, as a COSE_Sign1 in base64.
     pub binding: Option<String>,
 }
 

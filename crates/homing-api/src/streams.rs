@@ -9,7 +9,7 @@
 //! outcome   GET /v1/streams/{id} distinguishes a clean end from a failure, which a socket cannot
 //! abort     POST /v1/streams/{id}/abort signals a failure to the peer
 //! ```
-//! With `Upgrade: homing-socket` the daemon uses a socket of the caller ([`crate::handover`]). The
+//! With `Upgrade: homing-socket` the daemon uses the caller's socket ([`crate::handover`]). The
 //! last 8,192 outcomes are remembered, and IDs are not reused after a restart.
 
 use homing_base::Service;
@@ -63,7 +63,7 @@ impl Protocol {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct ListenRequest {
-    /// The service or port under which peers reach it.
+    /// The service name or port that peers connect to.
     #[cfg_attr(test, schemars(with = "String"))]
     pub service: Service,
     /// The protocol to announce to connecting peers; defaults to raw bytes.

@@ -128,7 +128,7 @@ pub struct TrustChange {
     pub state: TrustState,
     /// Whether this request changed anything.
     pub changed: bool,
-    /// Whether the peer has the statement already; if not it is delivered when both are online.
+    /// Whether the peer has received the statement. If not, it is sent when both are online.
     pub delivered: bool,
 }
 
@@ -158,7 +158,7 @@ pub struct PendingRequest {
     pub reason: Option<String>,
     /// When the request was made, by the peer's clock.
     pub asked: Stamp,
-    /// Whether there was trust or a request before.
+    /// Whether there was an earlier request or trust relationship.
     pub seen_before: bool,
 }
 

@@ -37,7 +37,7 @@ pub(crate) struct Global {
     /// Short for --output json
     #[arg(long, global = true)]
     pub(crate) json: bool,
-    /// The agent's directory; use another for a second agent [default: $HOMING_HOME or ~/.homing]
+    /// The agent's directory; each agent needs its own [default: $HOMING_HOME or ~/.homing]
     #[arg(long, global = true, value_name = "DIR")]
     pub(crate) home: Option<PathBuf>,
     /// The agent's key file [default: the last one used, or identity.json in its directory]

@@ -147,7 +147,7 @@ pub(crate) fn inform(text: &str) {
 
 /// Prints a progress line to stderr, overwriting the previous one.
 pub(crate) fn show_progress(text: &str) {
-    // Only the last row of a wrapped line could be replaced.
+    // Truncate the text, because only the last row of a wrapped line can be overwritten.
     let text: String =
         text.chars().take(width_of(io::stderr()).unwrap_or(usize::MAX) - 1).collect();
     let mut stderr = io::stderr().lock();

@@ -95,7 +95,7 @@ impl Session {
         Ok(configured.map_or_else(|| self.home.identity(), |file| self.home.dir().join(file)))
     }
 
-    /// Fails if `--identity` names a different key from the one the running daemon uses.
+    /// Fails if `--identity` differs from the running daemon's key.
     pub(crate) async fn check_identity(&self) -> Result<(), ApiError> {
         if !self.identity_given || self.home.holder().is_none() {
             return Ok(());

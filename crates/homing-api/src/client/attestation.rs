@@ -27,7 +27,7 @@ impl Client {
         self.post(op::ATTESTATION_PUBLISH, request).await
     }
 
-    /// Fetches a trusted peer's evidence and judges it. A rejection is a verdict, not an error.
+    /// Fetches and checks a trusted peer's evidence. A rejection is a verdict, not an error.
     pub async fn attest_peer(&self, request: &AttestPeerRequest) -> Result<AttestedPeer, ApiError> {
         self.post(op::ATTESTATION_CHECK, request).await
     }
@@ -39,7 +39,7 @@ impl Client {
 
     /// Approves a peer on the condition that it presents evidence.
     pub async fn approve_if(&self, request: &ConditionalApproval) -> Result<TrustChange, ApiError> {
-        // A daemon without attestation would ignore the condition, so it has to fail first.
+        // An older daemon would ignore the condition, so check for attestation support first.
         if request.require.is_some() {
             self.attestation().await?;
         }

@@ -113,7 +113,7 @@ impl Client {
         self.upgrade(&connect_path(peer, service, timeout)).await
     }
 
-    /// Opens a stream that the daemon will connect to a socket of the caller.
+    /// Opens a stream that the daemon will connect to the caller's socket.
     pub async fn connect_socket(
         &self,
         peer: &str,
@@ -134,7 +134,7 @@ impl Client {
         self.upgrade(&op::STREAM_TAKE.replace("{id}", &id.to_string())).await
     }
 
-    /// Accepts an incoming stream that the daemon will connect to a socket of the caller.
+    /// Accepts an incoming stream that the daemon will connect to the caller's socket.
     ///
     /// # Errors
     /// `not_found` if the stream is no longer waiting.

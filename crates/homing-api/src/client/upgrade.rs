@@ -77,7 +77,7 @@ impl Client {
         self.switch(path, UPGRADE_PROTOCOL).await
     }
 
-    /// Upgrades a request to a stream that will use a socket of the caller.
+    /// Upgrades a request to a stream that will use the caller's socket.
     pub async fn upgrade_socket(&self, path: &str) -> Result<SocketStream, ApiError> {
         let RawStream { io, id, protocol, .. } = self.switch(path, UPGRADE_SOCKET).await?;
         let parts = io.into_inner().downcast::<TokioIo<UnixStream>>();

@@ -176,7 +176,7 @@ pub(super) struct Signature {
     pub(super) method: &'static str,
     pub(super) path: &'static str,
     pub(super) body: Option<SchemaOf>,
-    /// The events by name, where `*` means any; or the one unnamed JSON response.
+    /// The event types by name (`*` matches any), or a single unnamed JSON response.
     pub(super) results: Vec<(&'static str, SchemaOf)>,
 }
 

@@ -33,7 +33,7 @@ pub(crate) struct AttestArgs {
     /// Save the evidence as a bundle for `homing verify`
     #[arg(long, value_name = "FILE")]
     to: Option<PathBuf>,
-    /// Check the evidence that the peer's record names, without a challenge
+    /// Check the evidence referenced by the peer's record, without sending a challenge
     #[arg(long, requires = "peer")]
     published: bool,
     /// Add a software statement from `homing attest sign` [default: self-signed]

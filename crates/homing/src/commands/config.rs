@@ -118,7 +118,7 @@ pub(super) fn warn_about_saved_flags(session: &Session) -> Result<(), ApiError> 
     Ok(())
 }
 
-/// Warns about environment variables that look like misspellings of ours.
+/// Warns about environment variables that look like misspelt Homing variables.
 pub(crate) fn warn_about_typos() {
     for name in variable_names() {
         if let Some(intended) = variables::suggestion(&name) {
@@ -311,7 +311,7 @@ fn entry(setting: &Setting) -> Entry {
     };
     let about = KEYS.iter().find(|k| k.name == setting.key).map_or("", |k| k.about);
     let origin = match &setting.origin {
-        // These commands take no settings as flags, so this is a saved one.
+        // These commands take no settings as flags, so the flag was saved by `homing up`.
         Origin::Flag => "up".to_owned(),
         other => other.to_string(),
     };

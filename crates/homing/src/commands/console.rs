@@ -15,7 +15,7 @@ use crate::session::Session;
 /// Open the web console in a browser
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Examples:\n  homing console\n  homing console --no-open --read-only\n  homing console agent-b                  # if it grants the scope console\n  homing console --stop"
+    after_help = "Examples:\n  homing console\n  homing console --no-open --read-only\n  homing console agent-b                  # if it grants the console scope\n  homing console --stop"
 )]
 pub(crate) struct ConsoleArgs {
     /// Name, address or node ID of the peer to show [default: this agent]
@@ -50,7 +50,7 @@ pub(crate) async fn run(session: &Session, args: ConsoleArgs) -> Outcome {
     if !args.no_open && !start_browser(&link.url) {
         let address = link.url.split('/').nth(2).unwrap_or_default();
         output::inform(
-            "no browser was found; to use one on another machine, run this there first:",
+            "no browser was found; to use one on another machine, run this on that machine first:",
         );
         output::inform(&format!("  ssh -N -L {address}:{address} USER@THIS-HOST"));
     }

@@ -1,8 +1,7 @@
 //! `homing ref delegate` and `homing publish --delegation`: publishing on an owner's behalf.
 //!
-//! A delegation file holds one reference's secret key and binding. Its holder can update that
-//! reference until the owner withdraws it, and nothing else. It is written with mode 0600 and never
-//! printed.
+//! A delegation file holds one reference's secret key and binding. Its holder can update only that
+//! reference, until the owner withdraws it. The file is written with mode 0600 and never printed.
 
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;

@@ -39,7 +39,7 @@ enum DnsCommand {
 
 #[derive(Debug, Args)]
 struct SetupArgs {
-    /// Print the configuration; nothing is ever changed
+    /// Print the configuration without applying it
     #[arg(long, required = true)]
     print: bool,
     /// The resolver to configure

@@ -129,7 +129,7 @@ fn disk(home: &Home) -> Check {
         fail(format!("the disk is full ({free} free)")).hint("free some disk space")
     } else if disk.free_bytes < disk.reserve_bytes {
         fail(format!("the disk is almost full ({free} free)"))
-            .hint(format!("free some space: files are only stored if {reserve} stay free"))
+            .hint(format!("free some space: storing files requires {reserve} to remain free"))
     } else {
         Check::new("disk", Verdict::Ok, format!("{free} free"))
     }

@@ -21,7 +21,7 @@ use crate::session::Session;
 #[command(
     args_conflicts_with_subcommands = true,
     arg_required_else_help = true,
-    after_help = "Trusted peers reach the service by name; `homing approve --allow NAME` limits\na peer to it. The daemon serves it across restarts, until `homing expose rm`.\n`homing listen --to` also forwards to a local program, but only while it runs;\nuse that for UDP or --resume.\n\nExamples:\n  homing expose 8080                               # a port, HTTP or not\n  homing expose http://127.0.0.1:3000/app --name app\n  homing expose unix:/run/postgresql/.s.PGSQL.5432 --name db\n  homing expose ./site --name site                 # files, read-only\n  homing expose --name notes -- cat notes.txt      # a process per stream\n  homing expose list\n  homing expose rm app"
+    after_help = "Trusted peers reach the service by name; `homing approve --allow NAME` limits\na peer to that service. It persists across restarts until `homing expose rm`.\n`homing listen --to` also forwards to a local program, but only while it runs;\nuse it when you need UDP or --resume.\n\nExamples:\n  homing expose 8080                               # a port, HTTP or not\n  homing expose http://127.0.0.1:3000/app --name app\n  homing expose unix:/run/postgresql/.s.PGSQL.5432 --name db\n  homing expose ./site --name site                 # files, read-only\n  homing expose --name notes -- cat notes.txt      # a process per stream\n  homing expose list\n  homing expose rm app"
 )]
 pub(crate) struct ExposeArgs {
     #[command(subcommand)]
@@ -112,7 +112,7 @@ fn request(args: &ExposeArgs) -> Result<ExposeRequest, ApiError> {
     Ok(ExposeRequest { target: tidy(target), name: args.name.clone(), mode, keep_host, unlisted })
 }
 
-/// Canonicalises a directory, so that exposing another spelling of it changes nothing.
+/// Canonicalises a directory, so that equivalent paths count as the same target.
 fn tidy(target: Target) -> Target {
     match target {
         Target::Directory { path } => {

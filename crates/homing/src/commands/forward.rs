@@ -29,7 +29,7 @@ use crate::pipes::socket::Socket;
 use crate::pipes::{ByteCounts, packets, resume};
 use crate::session::Session;
 
-/// Concurrent connections. Further ones wait in the listen queue.
+/// The maximum number of concurrent connections. The rest wait in the listen queue.
 const CONNECTIONS_MAX: usize = 2_048;
 /// How long a new connection waits for its stream by default.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -19,7 +19,7 @@ pub(crate) struct JoinFlags {
     /// Join a fleet: a token from `homing fleet invite`, a file that contains it, or - for standard input [default: $HOMING_JOIN]
     #[arg(long, value_name = "TOKEN", alias = "join-file")]
     join: Option<String>,
-    /// Disappear from the fleet's member lists soon after stopping
+    /// Drop this agent from the fleet's member lists soon after it stops
     #[arg(long)]
     pub(super) ephemeral: bool,
     // A pipe can be read only once.
@@ -50,7 +50,7 @@ impl JoinFlags {
         token.map_or(Ok(()), |token| startup::stage(&session.home, token))
     }
 
-    /// Has the running daemon join, if there is a token, and waits for the fleet's answer.
+    /// If there is a token, asks the running daemon to join and waits for the result.
     pub(super) async fn complete(&self, session: &Session) -> Result<Option<Fleet>, ApiError> {
         let Some(token) = self.token()? else { return Ok(None) };
         startup::unstage(&session.home);

@@ -95,7 +95,7 @@ pub(super) async fn spawn(
     let line = match wait_for_start(session, lines.next_line()).await {
         Ok(line) => line.ok().flatten().unwrap_or_default(),
         Err(timed_out) => {
-            // The next command can only see that a daemon is starting once it holds the lock.
+            // Other commands cannot detect a starting daemon until it holds the lock.
             let locked = async {
                 while session.home.holder().is_none() && matches!(child.try_wait(), Ok(None)) {
                     sleep(POLL_INTERVAL).await;

@@ -28,11 +28,11 @@ use crate::pipes::host::{NewSession, Sessions};
 use crate::pipes::{ByteCounts, packets, resume};
 use crate::session::Session;
 
-/// Streams served at once; further ones wait, then the daemon refuses them.
+/// The maximum number of concurrent streams. Excess streams wait until the daemon refuses them.
 const STREAMS_MAX: usize = 2_048;
-/// One peer's share of those streams. Further ones are reset.
+/// The maximum number of concurrent streams per peer. Excess streams are reset.
 const STREAMS_PER_PEER_MAX: usize = STREAMS_MAX / 2;
-/// One peer's share with `--exec`.
+/// The per-peer limit with `--exec`.
 const PROCESSES_PER_PEER_MAX: usize = STREAMS_MAX / 8;
 /// How often to try reconnecting to a stopped daemon.
 const RECONNECT_PERIOD: Duration = Duration::from_millis(200);

@@ -76,7 +76,7 @@ enum RecordCommand {
     Vouch {
         /// The agent's node ID
         agent: NodeId,
-        /// The name that the agent must claim, if it claims one
+        /// The only name that the agent may claim
         #[arg(long)]
         name: Option<Name>,
         /// How long the proof is valid

@@ -19,7 +19,7 @@ pub(crate) struct RecvArgs {
     /// Keep waiting for new messages
     #[arg(long, short)]
     follow: bool,
-    /// Only from this peer: name, address or node ID
+    /// Read only from this peer: name, address or node ID
     #[arg(long, value_name = "PEER")]
     from: Option<String>,
     /// Leave the messages in the inbox (implied by -o name)

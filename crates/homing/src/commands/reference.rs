@@ -36,7 +36,7 @@ pub(crate) struct PublishArgs {
     /// Publish on the owner's behalf, using a file from homing ref delegate
     #[arg(long, value_name = "FILE", conflicts_with = "keepers")]
     delegation: Option<PathBuf>,
-    /// Ask these trusted peers to republish it while this agent is offline
+    /// Ask these trusted peers to republish the reference while this agent is offline
     #[arg(long, value_name = "PEER", value_delimiter = ',')]
     keepers: Option<Vec<String>>,
 }
@@ -91,7 +91,7 @@ enum RefCommand {
         #[arg(long, value_name = "FILE")]
         to: Option<PathBuf>,
     },
-    /// Write a reference's key to a file so that another agent can publish it
+    /// Export a reference's key so that another agent can publish updates
     #[command(
         after_help = "Examples:\n  homing ref delegate planner/checkpoint --to planner.delegation\n  homing send agent-b --file planner.delegation\n  homing publish planner/checkpoint bafkqaaa --delegation planner.delegation     # on agent-b\n  homing ref withdraw planner/checkpoint     # ends the delegation"
     )]
@@ -220,7 +220,7 @@ fn show(session: &Session, reference: &Reference) {
         None => format!("{} (not confirmed yet)", k.peer.label()),
     };
     let keepers: Vec<_> = reference.keepers.iter().map(keeper).collect();
-    let away = "nobody; use --keepers PEER to keep it available while offline";
+    let away = "nobody; use --keepers PEER to keep it available while you are offline";
     let text = || {
         fields(&[
             ("reference", reference.reference.clone()),

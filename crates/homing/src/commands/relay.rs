@@ -48,7 +48,7 @@ pub(super) struct ServeArgs {
     /// UDP port for QUIC address discovery; the next port is also used [default: 7842]
     #[arg(long, value_name = "PORT")]
     quic_port: Option<u16>,
-    /// The host name or IP that agents reach it by [default: the first public address found]
+    /// The host name or IP that agents connect to [default: the first public address found]
     #[arg(long, value_name = "HOST", alias = "host")]
     hostname: Option<String>,
     /// PEM certificate chain, reloaded when renewed [default: self-signed, pinned in the URL]

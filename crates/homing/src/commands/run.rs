@@ -72,7 +72,7 @@ fn environment(
         .flat_map(|(name, value)| [(name.to_uppercase(), value.clone()), (name, value)])
         .collect();
     variables.push(("HOMING_GATEWAY".to_owned(), gateway.url.clone()));
-    // Node.js reads the others only when this is set (22.21, 24.5).
+    // Node.js reads the proxy variables only when this is set (22.21, 24.5).
     variables.push(("NODE_USE_ENV_PROXY".to_owned(), "1".to_owned()));
     variables
 }

@@ -140,7 +140,7 @@ async fn wait_for_delivery(
     Ok(message)
 }
 
-/// Fails if a refusal is due to attestation, which a refused stream reports but a receipt does not.
+/// Fails if the peer rejected our attestation. A receipt omits that cause, so this opens a stream.
 async fn check_evidence(session: &Session, message: &OutboxMessage) -> Result<(), ApiError> {
     let (peer, id) = (message.to.node_id.to_string(), message.id);
     match session
@@ -162,7 +162,7 @@ fn explanation(message: &OutboxMessage) -> String {
         "waiting" => "the peer is offline or no longer trusted",
         "sending" => "the peer has not sent a receipt",
         "fetching" if message.fetched_bytes == 0 => {
-            "not started; large files wait for homing recv on the peer"
+            "not started; large files wait until the peer runs homing recv"
         }
         "fetching" => &format!("{} of {} bytes sent", message.fetched_bytes, message.size_bytes),
         "disk_full" => "the peer has too little disk space, or cannot write to it",
@@ -233,7 +233,7 @@ fn body(text: &str) -> Result<String, ApiError> {
         return Ok(text.to_owned());
     }
     let mut input = Vec::new();
-    // UTF-16 takes up to twice the bytes; anything cut off here is still over the limit.
+    // UTF-16 takes up to twice the space, so input truncated here still exceeds the limit.
     let read = std::io::stdin().take(2 * BODY_BYTES_MAX as u64 + 4).read_to_end(&mut input);
     read.map_err(|e| ApiError::new(Code::Usage, "cannot read standard input").why(e.to_string()))?;
     String::from_utf8(input)

@@ -91,7 +91,7 @@ pub(crate) struct DaemonState {
     pub(crate) info: Option<Info>,
 }
 
-/// The result of a start, with the fleet that `--join` named.
+/// The result of a start, including the fleet joined with `--join`.
 #[derive(Serialize)]
 struct Started<'a> {
     #[serde(flatten)]

@@ -36,7 +36,7 @@ enum TopicCommand {
     Sub {
         /// The topic name: a-z, 0-9 and . _ - /
         topic: Topic,
-        /// Only from this peer: name, address or node ID
+        /// Read only from this peer: name, address or node ID
         #[arg(long, value_name = "PEER")]
         from: Option<String>,
         /// Stay subscribed after this command exits, until homing topic drop

@@ -34,7 +34,8 @@ pub(crate) struct HandshakeArgs {
     /// A reason to show to the peer's owner
     #[arg(long, value_name = "TEXT")]
     reason: Option<String>,
-    /// Services or ports to request, or `all`; may be repeated. A first handshake offers the peer the same ones [default: the previous scope, or all]
+    /// Services or ports to request, or `all`; may be repeated. The first handshake also offers
+    /// them to the peer [default: the previous scope, or all]
     #[arg(long, value_name = "SERVICE", value_delimiter = ',')]
     allow: Vec<Service>,
     /// Let the trust expire after this long: 12h, 30d [default: until revoked]
@@ -154,7 +155,7 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
         _ if needs_more => format!("asked {name} for more access; its owner has to approve"),
         (TrustState::Mutual, _) => format!("trust with {name} is mutual"),
         (_, true) => format!("asked {name}; its owner has to approve"),
-        (_, false) => format!("asked {name}; the request is delivered as soon as it is reachable"),
+        (_, false) => format!("asked {name}; the request is queued until the peer is reachable"),
     });
     let has_terms = !args.allow.is_empty() || args.expires.is_some();
     if change.state == TrustState::Mutual && !change.changed && !needs_more && has_terms {

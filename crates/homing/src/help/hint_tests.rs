@@ -43,7 +43,7 @@ fn the_check_rejects_broken_hints() {
     }
 }
 
-/// Parses one command. Other messages than hints may mention a command without its arguments.
+/// Parses one command. Outside hints, a command may appear without its arguments.
 fn check(parser: &mut clap::Command, line: &str, is_hint: bool) -> Result<(), String> {
     let words = words(line);
     let is_placeholder = |word: &str| word.contains(|c: char| c.is_ascii_uppercase() || c == '…');

@@ -1,4 +1,4 @@
-//! Reads JSON as other programs and people write it.
+//! Parses JSON leniently, accepting other encodings, comments and trailing commas.
 
 mod scan;
 

@@ -18,9 +18,9 @@ use tokio::time::timeout;
 
 use super::resume::Arrival;
 
-/// Concurrent sessions, each buffering up to 2 MiB.
+/// The maximum number of concurrent sessions, each of which buffers up to 2 MiB.
 const SESSIONS_MAX: usize = 256;
-/// One peer's share of those sessions.
+/// The maximum number of sessions per peer.
 const SESSIONS_PER_PEER_MAX: usize = SESSIONS_MAX / 4;
 /// How long to wait for a client's first frame.
 const OPEN_MAX: Duration = Duration::from_secs(5);

@@ -29,7 +29,7 @@ pub(crate) const PREAMBLE: Preamble = Preamble {
 };
 /// The queue length per stream. Overflow drops the oldest datagram.
 const QUEUE_MAX: usize = 256;
-/// Concurrent UDP clients. Datagrams from further ones are dropped.
+/// The maximum number of concurrent UDP clients. Datagrams from any others are dropped.
 const FLOWS_MAX: usize = 1_024;
 /// A stream that is idle for this long is closed.
 const IDLE_MAX: Duration = Duration::from_secs(60);
@@ -127,7 +127,7 @@ pub(crate) async fn serve(mut stream: RawStream, to: &Host) -> Result<(), ApiErr
     }
 }
 
-/// The local program; without `at`, the socket is connected to it.
+/// The local UDP program. If `at` is `None`, the socket is already connected to it.
 #[derive(Clone, Copy)]
 struct Program<'a> {
     socket: &'a UdpSocket,
@@ -167,7 +167,7 @@ async fn pump(stream: RawStream, queue: &Queue, program: Program<'_>) {
             let length = usize::from(reader.read_u16().await?);
             reader.read_exact(&mut buffer[..length]).await?;
             note();
-            // A datagram may be lost.
+            // Ignore errors, because UDP allows loss.
             let _ = program.send(&buffer[..length]).await;
         }
         #[expect(unreachable_code, reason = "names the type of the error")]

@@ -21,7 +21,7 @@ impl Socket {
         // Nagle's algorithm delays interactive traffic, and bulk writes are large anyway.
         let _ = stream.set_nodelay(true);
         let socket = Socket::Tcp(stream);
-        // Cleared after a clean end, so the program sees an error even if this process is killed.
+        // Set until a clean end, so the program sees an error even if this process is killed.
         socket.reset_on_close(true);
         socket
     }

@@ -83,7 +83,7 @@ impl AsyncWrite for Stdio {
 }
 
 fn close_stdout() -> io::Result<()> {
-    // inetd and socat pass one socket as both, so stdin would keep it open.
+    // inetd and socat pass one socket as stdin and stdout, so stdin would keep it open.
     if fstat(io::stdin())?.st_ino == fstat(io::stdout())?.st_ino {
         shutdown(io::stdout(), Shutdown::Write).ok();
     }

@@ -9,7 +9,7 @@ const GAP: &str = "  ";
 /// Wrapping cells narrower than this would make them hard to read.
 const WRAPPED_COLUMNS_MIN: usize = 14;
 
-/// Rows under headings, two spaces apart, no trailing spaces. Notes follow their row.
+/// A table with headings, columns two spaces apart and notes below their rows.
 #[derive(Debug)]
 pub(crate) struct Table {
     headings: Vec<&'static str>,

@@ -1,4 +1,4 @@
-//! Durations and relative times as people write and read them.
+//! Parses and formats human-readable durations and relative times.
 
 use std::time::Duration;
 

@@ -125,7 +125,7 @@ pub(super) async fn run(session: &Session, args: &CallArgs) -> Outcome {
 
 /// Returns the card in the peer's record or, failing that, the one that the service itself serves.
 ///
-/// A record holds only one card, so for a service other than the default its own card comes first.
+/// A record holds only one card, so the order is reversed for a non-default service.
 async fn find_card(session: &Session, tunnel: &Tunnel) -> Result<Card, ApiError> {
     if tunnel.service != super::SERVICE
         && let Some(Ok(card)) = served_card(tunnel).await?.as_deref().map(Card::parse)

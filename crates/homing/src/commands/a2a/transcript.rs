@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::reply::{Kind, Reply, is_settled, part_texts};
 use crate::output;
 
-/// Artifacts that are tracked; the text of further ones may be printed twice.
+/// The maximum number of artifacts tracked; text from any others may be printed twice.
 const ARTIFACTS_MAX: usize = 4_096;
 
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ impl Transcript {
             }
             Kind::Task | Kind::StatusUpdate => {}
         }
-        // The final status is the answer, unless there already was one.
+        // Use the final status as the answer if no text has been printed.
         let status = reply.status_text();
         if settled && !self.has_text {
             self.write(&status, false);

@@ -82,7 +82,7 @@ fn text(verified: &VerifiedBundle) -> String {
         Some(w) => {
             format!("not older than {}, according to witness {}", w.time, w.node_id.fmt_short())
         }
-        None => "not proven: only the agent's own clock dates it".to_owned(),
+        None => "not proven: dated only by the agent's own clock".to_owned(),
     };
     fields(&[
         ("address", verified.address.to_string()),

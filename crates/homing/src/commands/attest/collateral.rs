@@ -38,7 +38,7 @@ enum CollateralCommand {
     List,
     /// Download collateral from Intel, AMD and NVIDIA
     #[command(
-        after_help = "Covers the evidence that the daemon has seen and the reports given here, now\nor earlier. The attest.*_url settings select other services.\n\nExamples:\n  homing attest collateral refresh\n  homing attest collateral refresh quote.bin --force"
+        after_help = "Covers all evidence seen by the daemon and all reports ever passed to this\ncommand. To use other servers, change the attest.*_url settings.\n\nExamples:\n  homing attest collateral refresh\n  homing attest collateral refresh quote.bin --force"
     )]
     Refresh {
         /// Raw reports to download collateral for

@@ -28,22 +28,22 @@ pub(crate) struct EvidenceArgs {
     /// Accept only tdx, sgx, snp, nitro or nvidia [default: detect]
     #[arg(long = "type", value_name = "TYPE", value_parser = parse_platform)]
     platform: Option<Platform>,
-    /// Use these certificates or other collateral in addition to the cache (repeatable)
+    /// Use these certificates or other collateral in addition to the cache; may be repeated
     #[arg(long, value_name = "FILE")]
     collateral: Vec<PathBuf>,
     /// Verify as of this date or Unix time [default: now]
     #[arg(long, value_name = "TIME")]
     at: Option<Timestamp>,
-    /// Require this nonce; for TDX, SGX and SEV-SNP the same as --report-data
+    /// Require this nonce (same as --report-data for TDX, SGX and SEV-SNP)
     #[arg(long, value_name = "HEX", value_parser = parse_hex)]
     nonce: Option<Box<[u8]>>,
     /// Require this report data or Nitro user data, followed only by zeros
     #[arg(long, value_name = "HEX", value_parser = parse_hex)]
     report_data: Option<Box<[u8]>>,
-    /// Require this measurement (repeatable)
+    /// Require this measurement; may be repeated
     #[arg(long, value_name = "[NAME=]HEX")]
     measurement: Vec<String>,
-    /// Trust these root certificates instead of the vendor's (repeatable)
+    /// Trust these root certificates instead of the vendor's; may be repeated
     #[arg(long, value_name = "FILE")]
     root: Vec<PathBuf>,
     /// Accept a workload in debug mode, which its host can inspect
@@ -151,7 +151,7 @@ impl EvidenceArgs {
                     "the {name} does not match: the evidence has \"{}\"",
                     HEXLOWER.encode(found)
                 );
-                return Err(refusal(reason).hint("request new evidence for your value"));
+                return Err(refusal(reason).hint("request new evidence with the expected value"));
             }
         }
         Ok(())

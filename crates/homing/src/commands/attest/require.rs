@@ -25,7 +25,7 @@ pub(crate) struct RequireArgs {
     /// Require evidence: tdx, sgx, snp, nitro, tpm, nvidia, software or none; may be repeated
     #[arg(long, value_name = "KIND")]
     require: Vec<String>,
-    /// Expect a value that `homing attest` shows; repeat a name to accept alternatives
+    /// Require a measurement shown by `homing attest`; repeat a name to accept alternatives
     #[arg(long, value_name = "[NAME=]HEX", requires = "require")]
     measurement: Vec<String>,
     /// Reject evidence older than this, from 5s to 1h [default: 10m]

@@ -84,7 +84,7 @@ fn configured(session: &Session) -> Result<AnchorConfig, ApiError> {
     })
 }
 
-/// Sends what is pending and, with `wait`, waits for finality. Returns why sending is on hold, if it is.
+/// Sends pending entries and, with `wait`, waits for finality. Returns the reason for any hold.
 async fn now(
     session: &Session,
     config: &AnchorConfig,

@@ -8,7 +8,7 @@ use homing_core::audit::SignedNote;
 use homing_core::audit::limits::BUNDLE_BYTES_MAX;
 use homing_node::text_file;
 
-/// The largest proof, in UTF-16 with a byte-order mark.
+/// The maximum size of a proof encoded as UTF-16 with a byte-order mark.
 const FILE_BYTES_MAX: u64 = 2 * BUNDLE_BYTES_MAX as u64 + 2;
 
 /// Reads a file, or standard input for `-`, and normalises line endings and trailing white space.

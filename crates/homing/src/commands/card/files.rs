@@ -55,7 +55,7 @@ pub(super) fn read_card(file: &Path) -> Result<Vec<u8>, ApiError> {
     normalize(file, &read(file)?)
 }
 
-/// Like [`read_card`], but warns if the result differs from the file, whose digest then will not match.
+/// Like [`read_card`], but warns if the card was converted, because that changes its digest.
 pub(crate) fn read_text(file: &Path) -> Result<Vec<u8>, ApiError> {
     let bytes = read(file)?;
     let card = normalize(file, &bytes)?;
@@ -70,7 +70,7 @@ pub(crate) fn read_text(file: &Path) -> Result<Vec<u8>, ApiError> {
 
 fn normalize(file: &Path, bytes: &[u8]) -> Result<Vec<u8>, ApiError> {
     if bytes.len() > CARD_BYTES_MAX {
-        // The card parser reports the size; decoding a truncated file would report something else.
+        // Let the card parser reject the size; decoding a cut-off file gives a misleading error.
         return Ok(bytes.to_vec());
     }
     let text = json::decode(&file.display().to_string(), bytes)?;

@@ -44,7 +44,7 @@ struct CardView<'c> {
     protocol: &'static str,
     sha256: String,
     signature: &'c Verdict,
-    /// The digest of the evidence in the record that names this card.
+    /// The evidence digest from the record that references this card.
     #[serde(skip_serializing_if = "Option::is_none")]
     attestation: Option<String>,
     interfaces: Vec<Value>,

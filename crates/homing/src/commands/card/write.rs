@@ -64,7 +64,7 @@ async fn own_names(session: &Session) -> Result<OwnNames, ApiError> {
     Ok(OwnNames { title: name.unwrap_or(address), host: format!("{label}.agent.internal") })
 }
 
-/// Warns about interface URLs that only work on this machine, and proposes those of `service`.
+/// Warns about interface URLs that only work on this machine, and suggests mesh URLs instead.
 pub(crate) async fn warn_about_local_urls(session: &Session, card: &Card, service: &str) {
     for interface in card.interfaces().iter().filter(|interface| interface.is_local()) {
         let (Ok(url), Ok(own)) = (url::Url::parse(interface.url), own_names(session).await) else {

@@ -95,7 +95,7 @@ async fn establish_trust(sandbox: &Sandbox, to: &Printer, a: &Info) -> Result<()
     };
     until("my-agent finds agent-b", STEP_TIMEOUT, async || match asker.handshake(&request).await {
         Ok(change) => Ok(Some(change)),
-        // The relay may not have heard of agent-b yet.
+        // The relay may not have agent-b's record yet.
         Err(error) if error.code == Code::NotFound => Ok(None),
         Err(error) => Err(error),
     })

@@ -27,7 +27,7 @@ pub(crate) struct FleetArgs {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum FleetCommand {
-    /// Create a fleet and its key, and join it with the tag admin
+    /// Create a fleet and its key, and join it with the admin tag
     #[command(
         after_help = "Examples:\n  homing fleet create research\n  homing fleet create research --policy policy.toml\n  homing fleet create research --keys /media/usb --no-join"
     )]
@@ -44,7 +44,7 @@ pub(super) enum FleetCommand {
     Join {
         /// The token, a file that contains it, or - for standard input
         token: String,
-        /// Disappear from member lists soon after stopping
+        /// Drop this agent from member lists soon after it stops
         #[arg(long)]
         ephemeral: bool,
     },
@@ -103,7 +103,7 @@ pub(super) enum FleetCommand {
         #[command(flatten)]
         _yes: YesFlag,
     },
-    /// Create a revocable key that can invite, remove and set the policy
+    /// Create a revocable key that can manage members and set the policy
     #[command(
         after_help = "Examples:\n  homing fleet delegate ci --to ci.key\n  homing fleet import ci.key   # on the other machine"
     )]
@@ -219,7 +219,7 @@ pub(super) struct InviteArgs {
     /// Reserve this name, or a pattern such as 'db-*', and allow no other
     #[arg(long, value_name = "NAME")]
     pub(super) name: Option<String>,
-    /// Make new members disappear from lists soon after they stop
+    /// Drop new members from member lists soon after they stop
     #[arg(long)]
     pub(super) ephemeral: bool,
     /// Admit at most this many agents [default: no limit]

@@ -1,4 +1,4 @@
-//! Commands that create a fleet, or sign or carry a change to one.
+//! Commands that create a fleet, or sign, export or import changes to it.
 
 use std::path::{Path, PathBuf};
 
@@ -45,7 +45,7 @@ pub(super) async fn remove(context: &Context<'_>, agents: Vec<String>) -> Outcom
     for (_, invitation) in ledger.invitations() {
         if invitation.limit.is_some_and(|limit| change.removed.contains(&limit.counter.node_id())) {
             let id = short_key(&invitation.key);
-            context.advise(&format!("warning: it counted the uses of invitation {id}, so everyone who joined with that is removed too"));
+            context.advise(&format!("warning: a removed member counted the uses of invitation {id}, so everyone who joined with that invitation is removed too"));
         }
     }
     context.advise("note: any trust from a pairwise handshake stays in force");
@@ -60,7 +60,7 @@ pub(super) async fn remove(context: &Context<'_>, agents: Vec<String>) -> Outcom
 
 pub(super) async fn revoke(context: &Context<'_>, mut invitation: String) -> Outcome {
     if invitation == "-" || Path::new(&invitation).is_file() {
-        // A file that holds no token may just share its name with a delegate.
+        // If the file holds no token, the argument may be a delegate of the same name.
         invitation = startup::read_token(&invitation).map_or(invitation, |token| token.to_string());
     }
     let request = RevokeInvitation { fleet: context.fleet.clone(), invitation };
@@ -95,7 +95,7 @@ pub(super) async fn rotate(context: &Context<'_>) -> Outcome {
     report(context, &change, "replaced the fleet key");
     let path = context.admin.keyring().key_file(&change.fleet);
     context.advise(&format!(
-        "Earlier copies can no longer sign. Back up the directory of {}",
+        "Copies of the old key can no longer sign. Back up the directory of {}",
         path.display()
     ));
     Ok(OK)
@@ -115,7 +115,7 @@ pub(super) async fn import(context: &Context<'_>, file: &Path) -> Outcome {
     Ok(OK)
 }
 
-/// Prints a change, and says so if the fleet has not received it.
+/// Prints a change, with a note if the fleet has not received it.
 pub(super) fn report(context: &Context<'_>, change: &FleetChange, what: &str) {
     let (out, fleet) = (context.session.out, &change.fleet);
     let mark = if change.changed { out.good("✓") } else { "unchanged:".to_owned() };

@@ -46,7 +46,7 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
     let token = startup::parse_token(&invited.token)?;
     if token.relays.is_empty() && token.peers.is_empty() {
         output::inform(
-            "warning: the token names no relay or member to connect to. Start this agent before inviting, or pass --relay or --peer.",
+            "warning: the token contains no relay or member to connect to. Start this agent before inviting, or pass --relay or --peer.",
         );
     }
     Ok(OK)

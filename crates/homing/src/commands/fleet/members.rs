@@ -9,7 +9,7 @@ use crate::commands::{OK, Outcome};
 use crate::render::{Table, time, words};
 use crate::session::Session;
 
-/// Each refresh queries other nodes, so it is slower than that of `status`.
+/// Each refresh queries other nodes, so the interval is longer than for `status`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(crate) async fn run(

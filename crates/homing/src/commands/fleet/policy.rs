@@ -94,7 +94,7 @@ fn cannot_edit(why: String) -> ApiError {
 }
 
 async fn check(context: &Context<'_>, mut file: Option<PathBuf>) -> Outcome {
-    // Like its siblings, this command also takes a fleet as its argument.
+    // Like the other subcommands, this one also accepts a fleet as its argument.
     let is_fleet = |path: &mut PathBuf| {
         !path.is_file() && path.to_string_lossy().parse::<homing_base::Name>().is_ok()
     };

@@ -50,7 +50,7 @@ pub(super) struct FleetFlags {
     /// Lookups per agent per minute [default: 1]
     #[arg(long, value_name = "RATE")]
     lookups: Option<f64>,
-    /// Add a region with its share of agents and round-trip time, such as eu=2:15ms; repeatable
+    /// Add a region with its share of agents and its RTT, such as eu=2:15ms; may be repeated
     #[arg(long, value_name = "NAME=SHARE:RTT", value_parser = region)]
     region: Vec<Region>,
     /// Round-trip time between two regions, such as eu,us=90ms

@@ -39,7 +39,7 @@ const FRESH: Duration = Duration::from_secs(90);
 pub(crate) struct RecordArgs {
     /// Event log to create or append to
     file: PathBuf,
-    /// Home directory of a daemon to watch; repeatable [default: this agent]
+    /// Home directory of a daemon to watch; may be repeated [default: this agent]
     #[arg(long, value_name = "HOME")]
     daemon: Vec<PathBuf>,
     /// Stop after this long [default: until Ctrl-C]
@@ -48,7 +48,7 @@ pub(crate) struct RecordArgs {
     /// Interval between polls of the routing tables
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = crate::render::time::parse_duration)]
     every: Duration,
-    /// Record a leave after this long without contact
+    /// Count an agent as gone after this long without contact
     #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = crate::render::time::parse_duration)]
     patience: Duration,
 }

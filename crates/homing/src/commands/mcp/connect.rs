@@ -35,7 +35,7 @@ pub(super) struct ConnectArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct TransportArgs {
-    /// Use HTTP even if the peer does not announce it, as for a server exposed by port number
+    /// Use HTTP even if the peer does not announce it (for a server exposed by port number)
     #[arg(long)]
     pub(super) http: bool,
     /// Path of the MCP endpoint within the service; implies --http [default: try /, /mcp, /sse]

@@ -18,7 +18,7 @@ use super::wire::Message;
 use crate::output;
 
 const VERSION_KEY: &str = "io.modelcontextprotocol/protocolVersion";
-/// Tools whose annotated parameters are remembered.
+/// The maximum number of tools whose annotations are cached.
 const TOOLS_MAX: usize = 4_096;
 /// JSON Schema keywords that hold a schema or a list of schemas.
 const SUBSCHEMAS: &str = "items prefixItems additionalItems unevaluatedItems contains \
@@ -28,7 +28,7 @@ const SUBSCHEMAS: &str = "items prefixItems additionalItems unevaluatedItems con
 const SCHEMA_MAPS: [&str; 5] =
     ["properties", "patternProperties", "dependentSchemas", "$defs", "definitions"];
 
-/// A header and the path of the argument that it repeats.
+/// A header and the path of the argument that it mirrors.
 type Annotation = (HeaderName, Vec<String>);
 
 /// The arguments that each tool mirrors into headers, learned from `tools/list`.
@@ -130,7 +130,7 @@ pub(super) fn of_stateless(
     headers
 }
 
-/// Returns the parameter that `Mcp-Name` repeats.
+/// Returns the parameter that `Mcp-Name` mirrors.
 fn name_key(method: &str) -> Option<&'static str> {
     match method {
         "tools/call" | "prompts/get" => Some("name"),

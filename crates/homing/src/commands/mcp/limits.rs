@@ -4,17 +4,17 @@ use std::time::Duration;
 
 /// The largest message, equal to the body limit of the local API. A larger one fails its request.
 pub(super) const MESSAGE_BYTES_MAX: usize = 16 * 1_024 * 1_024;
-/// Requests awaiting a response; further ones get an error.
+/// The maximum number of pending requests; excess requests get an error.
 pub(super) const IN_FLIGHT_MAX: usize = 256;
-/// Messages queued in each direction; a full queue blocks its sender.
+/// The queue length in each direction; a full queue blocks its sender.
 pub(super) const QUEUE_MAX: usize = 16;
-/// Redirects followed for one request.
+/// The maximum number of redirects per request.
 pub(super) const REDIRECTS_MAX: usize = 3;
-/// Pages of `tools/list` searched for the header annotations of one tool.
+/// The maximum number of `tools/list` pages to search for a tool's header annotations.
 pub(super) const TOOL_PAGES_MAX: usize = 100;
-/// Consecutive failed attempts to resume a response stream before its request fails.
+/// How many times in a row resuming a response stream may fail before the request fails.
 pub(super) const RESUME_FAILURES_MAX: u32 = 10;
-/// Consecutive server processes that exit without output before `--retry` gives up.
+/// How many times in a row the server may exit without output before `--retry` gives up.
 pub(super) const SILENT_EXITS_MAX: u32 = 5;
 
 /// The first delay of `--retry`; it doubles with each attempt.
@@ -29,7 +29,7 @@ pub(super) const RESUME_DELAY_MIN: Duration = Duration::from_millis(20);
 pub(super) const RESUME_DELAY_MAX: Duration = Duration::from_secs(60);
 /// How long to wait for a step of a handshake.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long each step of shutting down may take; MCP's SDKs give a local server as long.
+/// The timeout of each shutdown step; the MCP SDKs use the same value for a local server.
 pub(super) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long `mcp expose` waits to learn whether the server is listening.
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(1);

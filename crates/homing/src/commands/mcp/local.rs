@@ -120,7 +120,7 @@ impl LocalClient {
         response
     }
 
-    /// Reports that `message` failed: with an error response to a request, otherwise on standard error.
+    /// Reports a failed `message`, as an error response if it is a request or else on stderr.
     pub(super) async fn fail(&self, message: &Message, error: &ApiError) {
         match message.request_id() {
             Some(id) if self.is_pending(id) => self.deliver(Message::failure(id, error)).await,

@@ -1,6 +1,6 @@
 //! Adds a server to the text of an MCP client's settings, preserving comments, order and layout.
 //!
-//! An existing stdio entry keeps the keys that its user added, such as `env`. Errors are the reason why
+//! An existing stdio entry keeps the keys that its user added, such as `env`. An error explains why
 //! the text cannot be edited.
 
 use jsonc_parser::cst::{CstInputValue, CstObject, CstRootNode};
@@ -32,7 +32,7 @@ pub(super) fn edit_json(
         None => set(&servers, name, entry),
     }
     let edited = root.to_string();
-    // The edit changes the first of two equal keys, but clients read the last.
+    // With duplicate keys, the edit would change the first, but clients read the last.
     let after = read(&edited);
     if members(entry).any(|(key, value)| after[key] != *value) {
         return Err(format!("{section:?} or a key inside it appears more than once"));

@@ -109,7 +109,7 @@ impl Streamable {
                 }
             }
             tasks.spawn(self.clone().serve_initialize(message, reply));
-            // Messages that a script sends without waiting need the session, too.
+            // A script may send more messages without waiting, and they need the session too.
             timeout(HANDSHAKE_TIMEOUT, client.settled(&id)).await.ok();
         }
     }

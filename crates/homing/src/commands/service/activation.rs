@@ -108,7 +108,7 @@ impl Snapshot {
                 launch::spawn(session, &StartArgs::default(), &[]).await?
             }
             Some(DaemonKind::Other) => {
-                output::inform("warning: the previous daemon was stopped; start it again as before")
+                output::inform("warning: the previous daemon was stopped; restart it the way you started it")
             }
             None => {}
         }

@@ -76,7 +76,7 @@ impl Account {
         User::from_uid(uid).ok().flatten().map_or_else(unlisted, Self::from)
     }
 
-    /// Runs `work` with this account's permissions, so that it owns the files that `work` creates.
+    /// Runs `work` as this account, so that the account owns any files created.
     pub(super) fn impersonate<T>(
         &self,
         work: impl FnOnce() -> Result<T, ApiError>,

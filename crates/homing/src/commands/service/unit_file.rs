@@ -89,7 +89,7 @@ WantedBy={target}
         for variable in own.iter().chain(&self.environment) {
             text += &format!("Environment={}\n", quote(variable));
         }
-        // `+` lifts the sandbox but also `User=`, so it would give other accounts root's directory.
+        // `+` bypasses `User=` as well as the sandbox, so root would own the new directory.
         if self.scope == Scope::User || self.account == "root" {
             text += &format!("ExecStartPre=+/bin/mkdir -p -m 700 {}\n", quote(&self.home));
         }
@@ -101,7 +101,7 @@ WantedBy={target}
             return String::new();
         }
         let privileges = match self.scope {
-            // A user's service manager cannot always apply the first two.
+            // A user's service manager cannot always apply the two `Protect` settings.
             Scope::System => {
                 "ProtectKernelLogs=yes\nProtectProc=invisible\nCapabilityBoundingSet=CAP_NET_BIND_SERVICE"
             }
