@@ -77,7 +77,7 @@ pub struct Round {
     pub again: Duration,
 }
 
-/// A reason for not sending although the service is reachable.
+/// The reason why sending is deferred even though the service is reachable.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DeferralReason {
@@ -193,7 +193,8 @@ pub enum AnchorError {
     },
     /// A longer history is anchored, so this log was restored or copied.
     #[error(
-        "{anchored} entries are anchored but this log has {own}: it was restored, or a copy is running"
+        "{anchored} entries are anchored but this log has {own}: it was restored from a backup, \
+         or a copy is running"
     )]
     Behind {
         /// The anchored size.

@@ -2,22 +2,23 @@
 
 use std::time::Duration;
 
-/// Updates in one transaction: 1,000 cost about 7.7 million gas, and EIP-7825 allows 16,777,216 per transaction.
+/// Maximum updates per transaction: 1,000 cost about 7.7 million gas, and EIP-7825 allows
+/// 16,777,216 per transaction.
 pub const UPDATES_PER_TRANSACTION_MAX: usize = 1_000;
 
-/// Pending updates in the journal, enough for a year at 1.9 per minute. Further ones are rejected.
+/// Maximum pending updates, enough for a year at 1.9 per minute. Further ones are rejected.
 pub const UPDATES_WAITING_MAX: u64 = 1_000_000;
 
-/// The size of one anchor's evidence. A receipt with 1,000 updates takes 400 kB, a token 1 to 8 kB.
+/// Maximum evidence size. A receipt with 1,000 updates takes 400 kB, and a token 1 to 8 kB.
 pub const EVIDENCE_BYTES_MAX: usize = 2 << 20;
 
-/// Nodes in a receipt proof. Eight nodes and a leaf cover 16^8 receipts.
+/// Maximum nodes in a receipt proof. Eight nodes and a leaf cover 16^8 receipts.
 pub const PROOF_NODES_MAX: usize = 16;
 
-/// The size of a JSON-RPC response. The receipts of a full block take a few MB.
+/// Maximum size of a JSON-RPC response. The receipts of a full block take a few MB.
 pub const RPC_ANSWER_BYTES_MAX: usize = 32 << 20;
 
-/// The size of a time-stamp response, including certificates.
+/// Maximum size of a time-stamp response, including certificates.
 pub const TSA_ANSWER_BYTES_MAX: usize = 64 << 10;
 
 /// The timeout of one request to a chain node or an authority.
@@ -26,19 +27,19 @@ pub const REQUEST_TIME_MAX: Duration = Duration::from_secs(30);
 /// The first `eth_getLogs` range tried, in blocks. It is halved until the provider accepts it.
 pub const LOG_BLOCKS_MAX: u64 = 10_000;
 
-/// `eth_getLogs` calls in one round; the rest waits for the next.
+/// Maximum `eth_getLogs` calls per round; the scan resumes in the next round.
 pub const LOG_CALLS_PER_ROUND_MAX: usize = 100;
 
-/// Unknown transactions of the account that are located by nonce. Beyond that, logs are scanned.
+/// Maximum unknown transactions to locate by nonce. Beyond that, logs are scanned.
 pub const BISECTED_TRANSACTIONS_MAX: u64 = 16;
 
-/// Receipts fetched one by one for a block, from providers without `eth_getBlockReceipts`.
+/// Maximum receipts per block to fetch one by one from providers without `eth_getBlockReceipts`.
 pub const SINGLE_RECEIPTS_MAX: usize = 4_096;
 
 /// The interval between chain checks while there is nothing to anchor.
 pub const IDLE_INTERVAL: Duration = Duration::from_secs(3_600);
 
-/// The size of a witness's response, which may hold several ML-DSA signatures.
+/// Maximum size of a witness's response, which may hold several ML-DSA signatures.
 pub const WITNESS_ANSWER_BYTES_MAX: usize = 128 << 10;
 
 /// Unconfirmed marks processed per round.
@@ -47,7 +48,7 @@ pub const OPEN_MARKS_PER_ROUND_MAX: usize = 500;
 /// Replacement transactions remembered per nonce; older ones are forgotten.
 pub const REPLACEMENTS_KEPT_MAX: usize = 32;
 
-/// The size of a key, keystore or passphrase file.
+/// Maximum size of a key, keystore or passphrase file.
 pub const SECRET_BYTES_MAX: u64 = 16 << 10;
 
 /// The length to which a service's error message is truncated.

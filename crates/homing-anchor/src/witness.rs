@@ -56,7 +56,7 @@ impl WitnessClient {
             (200, _) => return Ok(WitnessReply::Cosigned(body)),
             (409, Ok(size)) => return Ok(WitnessReply::Conflict(size)),
             (403 | 404, _) => return Ok(WitnessReply::UnknownLog),
-            // Older witnesses report a different root at the same size as 409.
+            // Older witnesses return 409 for a different root at the same size.
             (409 | 422, _) => "it has cosigned a different history of this log".to_owned(),
             _ => http::brief(&format!("HTTP {status} {body}")),
         };

@@ -21,7 +21,7 @@ const PREFIX: &[u8] = b"homing/attest-binding/v1\n";
 pub const EXPORTER_LABEL: &[u8] = b"EXPORTER-Channel-Binding";
 pub(crate) const MISMATCH: &str = "it was produced for another agent, host or challenge";
 
-/// The value that makes evidence recent.
+/// The value that proves the freshness of evidence.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub enum Freshness {
     /// An answer to one verifier over one connection.
@@ -34,7 +34,7 @@ pub enum Freshness {
         #[cbor(n(1), with = "minicbor::bytes")]
         channel: [u8; 32],
     },
-    /// Evidence for anyone, made after the witnesses cosigned a checkpoint.
+    /// Evidence for any verifier, produced after the witnesses cosigned a checkpoint.
     #[n(2)]
     Beacon {
         /// The signed note with its cosignatures; empty if the agent has no witness yet.
@@ -60,7 +60,7 @@ impl Freshness {
 /// The context that all evidence in a statement shares.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subject {
-    /// The agent's record at the time, which names its identity and instance.
+    /// The agent's record at the time, which contains its identity and instance keys.
     pub record: Record,
     /// The challenge or checkpoint.
     pub freshness: Freshness,
@@ -114,7 +114,7 @@ impl Binding<'_> {
         }
     }
 
-    /// Returns the digest for devices with 32 bytes of room: TPMs and GPUs.
+    /// Returns the digest for TPMs and GPUs, which accept only 32 bytes.
     pub(crate) fn sha256(&self) -> [u8; 32] {
         Sha256::digest(self.bytes()).into()
     }

@@ -1,4 +1,4 @@
-//! What verified evidence says about a machine.
+//! The claims that verified evidence makes about a machine.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -77,7 +77,7 @@ pub enum Check {
     Revocation,
     /// The measurements match the values that the vendor published.
     ReferenceMeasurements,
-    /// A GPU's report and certificate name the same firmware.
+    /// A GPU's report and certificate have the same firmware ID.
     FirmwareId,
 }
 

@@ -4,25 +4,25 @@ use std::time::Duration;
 
 /// Largest report. Real ones are below 6 KB, and some drivers pad them to 8 KB.
 pub const REPORT_BYTES_MAX: usize = 32 * 1024;
-/// Most endorsements in one piece of evidence. A GPU with all its collateral needs 16.
+/// Maximum endorsements in one piece of evidence. A GPU with all its collateral needs 16.
 pub const ENDORSEMENTS_MAX: usize = 24;
-/// Most certificates in a chain, including the root. Vendors use up to five.
+/// Maximum certificates in a chain, including the root. Vendors use up to five.
 pub const CHAIN_CERTIFICATES_MAX: usize = 8;
 /// Largest collateral item, vendor response or device output. Real ones are below 100 KB.
 pub const ITEM_BYTES_MAX: usize = 256 * 1024;
 /// Largest evidence or collateral file.
 pub const FILE_BYTES_MAX: usize = 32 * 1024 * 1024;
-/// Most items in the cache. Beyond that, those that expire first are removed.
+/// Maximum items in the cache. Beyond that, those that expire first are removed.
 pub const CACHE_ITEMS_MAX: usize = 1_024;
-/// Most versions of one item in the cache. Older ones are removed.
+/// Maximum versions of one item in the cache. Older ones are removed.
 pub const ITEM_VERSIONS_MAX: usize = 3;
-/// Most queries that the cache remembers. The least recently needed is forgotten first.
+/// Maximum saved queries. The least recently used one is evicted first.
 pub const QUERIES_MAX: usize = 512;
-/// Most nodes in a RIM. Real ones have about 160.
+/// Maximum nodes in a RIM. Real ones have about 160.
 pub const XML_NODES_MAX: u32 = 2_048;
-/// Deepest nesting in a RIM, and most namespaces in scope. Real ones need six.
+/// Maximum nesting depth and namespaces in scope in a RIM. Real ones need six.
 pub const XML_DEPTH_MAX: usize = 16;
-/// Longest text from evidence or a service that a message repeats.
+/// Maximum length of text that a message quotes from evidence or a service.
 pub const TEXT_CHARS_MAX: usize = 400;
 /// How far the clock of a Nitro host or an OCSP responder may be ahead of ours.
 pub const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);

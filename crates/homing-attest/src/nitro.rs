@@ -4,7 +4,7 @@
 //! COSE_Sign1 [ protected {alg: ES384}, {}, payload, signature ]
 //! payload { module_id, digest, timestamp, pcrs, certificate, cabundle, public_key, user_data, nonce }
 //! ```
-//! After "Verifying the root of trust" in the Nitro Enclaves User Guide.
+//! Based on "Verifying the root of trust" in the Nitro Enclaves User Guide.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,7 +42,7 @@ pub(crate) fn verify(bytes: &[u8], context: &Context<'_>) -> Result<Claims, Veri
     let roots = context.roots.select(Platform::Nitro, Pins::AWS, &document.authorities);
     let chain =
         x509::verify_chain(document.certificate, &document.authorities, &roots, now.max(issued))?;
-    // AWS relies on short lifetimes instead of CRLs, so a missing one is not a skipped check.
+    // AWS relies on short lifetimes instead of CRLs, so a missing CRL is not a skipped check.
     for (certificate, issuer) in chain.links() {
         revocation::check(certificate, issuer, context)?;
     }

@@ -25,7 +25,7 @@ pub(crate) const REPORT_BYTES: usize = 0x4a0;
 const SIGNED_BYTES: usize = 0x2a0;
 const CHIP_ID: std::ops::Range<usize> = 0x1a0..0x1e0;
 const REPORTED_TCB: std::ops::Range<usize> = 0x180..0x188;
-/// Turin identifies a chip by the start of the field and leaves the rest zero.
+/// Turin uses only the start of the chip ID field; the rest is zero.
 const TURIN_CHIP_ID_BYTES: usize = 8;
 const ECDSA_P384_SHA384: u32 = 1;
 /// The least privileged level of a guest. Reports that the host requests have a higher value.
@@ -87,8 +87,8 @@ fn parse(bytes: &[u8]) -> Result<AttestationReport, VerifyError> {
     if bytes.len() != REPORT_BYTES {
         return Err(invalid(format!("expected {REPORT_BYTES} bytes, found {}", bytes.len())));
     }
-    // `sev` infers the layout of version 2 from the chip ID and refuses a masked one, which is
-    // what providers with a VLEK send. A placeholder selects the layout of Milan and Genoa.
+    // `sev` infers the version 2 layout from the chip ID and rejects the masked ID that providers
+    // with a VLEK send. A placeholder selects the layout of Milan and Genoa.
     let mut copy = bytes.to_vec();
     if bytes[CHIP_ID] == [0; 64] {
         copy[CHIP_ID].fill(0xff);
@@ -144,7 +144,7 @@ fn matching_keys<'a>(
 /// Checks that the chain fits the key type and the processor, and returns the product's name.
 fn check_chain(report: &AttestationReport, chain: &Chain<'_>) -> Result<String, VerifyError> {
     let product = product_of(chain.leaf())
-        .ok_or_else(|| VerifyError::rejected("the processor is not a Milan, Genoa or Turin"))?;
+        .ok_or_else(|| VerifyError::rejected("the processor must be Milan, Genoa or Turin"))?;
     if !possible_products(report).contains(&product) {
         let reason =
             format!("the certificate is for \"{product}\", which is not the report's processor");
@@ -190,7 +190,7 @@ fn add_guest(claims: &mut Claims, report: &AttestationReport) {
     claims.add_detail("firmware", report.current);
 }
 
-/// Lists what AMD's service can supply for a report.
+/// Lists the queries to AMD's service for a report.
 pub(crate) fn queries(bytes: &[u8], certificates: &[Vec<u8>]) -> Result<Vec<Query>, VerifyError> {
     let report = parse(bytes)?;
     let id = KeyId::of_report(&report);
@@ -207,7 +207,7 @@ pub(crate) fn queries(bytes: &[u8], certificates: &[Vec<u8>]) -> Result<Vec<Quer
     Ok(queries)
 }
 
-/// Lists the queries for the chain and the CRL behind a VCEK or VLEK.
+/// Lists the queries for the chain and CRL of a VCEK or VLEK.
 pub(crate) fn key_queries(key: &X509Certificate<'_>) -> Vec<Query> {
     let Some(product) = product_of(key) else { return Vec::new() };
     let vlek = x509::extension(key, OID_PROVIDER).is_some();

@@ -83,7 +83,7 @@ pub struct Entity {
     pub record: Record,
     /// The searchable description derived from the record and card.
     pub listing: Listing,
-    /// The card whose digest the record names, if it was received.
+    /// The card referenced by the record, if it has been received.
     pub card: Option<StoredCard>,
     /// The origin of the record.
     pub source: Source,

@@ -48,7 +48,7 @@ pub const IMPORT_MAX: usize = 8_192;
 pub const EVIDENCE_MAX: u32 = 8;
 /// Timeout for looking up an IPNS record.
 pub const REFERENCE_LOOKUP_TIME: Duration = Duration::from_secs(5);
-/// A submission to the witness: a note of 16 KiB, 63 hashes, and the first line.
+/// Maximum size of a witness submission: the first line, 63 hashes and a 16 KiB note.
 pub const CHECKPOINT_BYTES_MAX: usize = 132 * 1_024;
 /// Maximum hashes in a consistency proof (C2SP tlog-witness).
 pub const CHECKPOINT_PROOF_MAX: usize = 63;

@@ -8,10 +8,10 @@ mod derive;
 use homing_base::fleet::FleetId;
 use serde::{Deserialize, Serialize};
 
-/// The beginning of every [`fleet_tag`].
+/// The prefix of every [`fleet_tag`].
 pub(crate) const FLEET_TAG_PREFIX: &str = "fleet-id:";
 
-/// Returns the hidden tag that indexes the records which claim to belong to a fleet.
+/// Returns the hidden tag used to index records that claim membership of a fleet.
 #[must_use]
 pub fn fleet_tag(fleet: FleetId) -> String {
     format!("{FLEET_TAG_PREFIX}{:.20}", fleet.to_string())

@@ -31,7 +31,7 @@ pub struct Found {
     pub records: Vec<Record>,
     /// The layer that found the records.
     pub layer: Layer,
-    /// Time spent in each layer that was asked.
+    /// Time spent in each layer queried.
     pub spent: Vec<(Layer, Duration)>,
 }
 
@@ -44,7 +44,7 @@ pub struct NetworkPeer {
     pub name: Option<String>,
     /// Roles: `relay`, `registry`, `dht`.
     pub roles: Vec<String>,
-    /// How its messages travel: `direct`, `relay`, or `none`.
+    /// The path to the peer: `direct`, `relay`, or `none`.
     pub path: String,
 }
 
@@ -70,11 +70,11 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Tunnel for T {}
 #[derive(Debug, thiserror::Error)]
 pub enum NetworkError {
     /// No layer found the record.
-    #[error("not found in {asked} layers")]
+    #[error("not found in any of {asked} lookup layers")]
     NotFound {
         /// The number of layers queried.
         asked: usize,
-        /// Time spent in each.
+        /// Time spent in each layer.
         spent: Vec<(Layer, Duration)>,
     },
     /// The peer is not trusted, or does not offer the service.
@@ -110,11 +110,11 @@ pub enum Cosigning {
     Line(String),
     /// The log is not known.
     Unknown,
-    /// The log's key did not sign it.
+    /// The checkpoint is not signed by the log's key.
     Signature,
-    /// The old size is larger than the head's.
+    /// The old size exceeds the checkpoint's size.
     Malformed,
-    /// The witness holds another head, of this size.
+    /// The witness holds a different checkpoint, whose size is given.
     Conflict(u64),
     /// The consistency proof is invalid.
     Proof,
@@ -166,7 +166,7 @@ pub trait Network: Send + Sync + 'static {
         None
     }
 
-    /// Returns those memberships that their fleet's latest notices confirm.
+    /// Returns the memberships that are valid under each fleet's latest notices.
     async fn valid_memberships(&self, _claimed: Vec<Membership>) -> Vec<Membership> {
         Vec::new()
     }

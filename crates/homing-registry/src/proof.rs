@@ -97,7 +97,7 @@ pub struct Heartbeat {
 }
 
 impl Heartbeat {
-    /// Signs a heartbeat of `key` at `issued`.
+    /// Signs a heartbeat with `key`, dated `issued`.
     #[must_use]
     pub fn sign(key: &IdentityKey, issued: Wall) -> Vec<u8> {
         let heartbeat = Self { agent: key.public(), issued };
@@ -136,7 +136,7 @@ pub enum ProofError {
         key: PublicKey,
     },
     /// The signing key is not the owner's key.
-    #[error("the proof names a different owner key")]
+    #[error("the proof contains a different owner key")]
     Key,
     /// The proof was issued for a different agent.
     #[error("the proof is for {named} but was presented by {shown_by}")]

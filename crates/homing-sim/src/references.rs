@@ -35,7 +35,7 @@ const HOUR: u64 = 3_600 * SECOND;
 const EPOCH_MS: u64 = 1_767_225_600_000;
 const OWNER: usize = 0;
 const READER: usize = 1;
-/// How long a keeper stays away.
+/// How long a keeper stays offline.
 const ABSENCE: u64 = 600 * SECOND;
 /// Interval between lookups.
 const SAMPLE: u64 = HOUR / 2;

@@ -190,7 +190,7 @@ impl Chain {
         }
     }
 
-    /// Makes a call that fails if the account cannot pay, which every node words differently.
+    /// Makes a call that fails if the account cannot pay. The error text varies between nodes.
     pub(crate) async fn paid_call<T: serde::de::DeserializeOwned>(
         &self,
         method: &str,

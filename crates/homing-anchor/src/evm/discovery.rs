@@ -1,9 +1,9 @@
 //! Finds this log's anchors on the chain, using `eth_getLogs` only as a last resort.
 //!
 //! Providers limit log queries to as few as five blocks, and a lagging node omits events without an
-//! error. Every anchor uses one nonce of the account, so nothing is missing once each nonce is
-//! accounted for: by the receipt of a journaled transaction, else by bisecting the account's nonce
-//! over the blocks, else by a log scan that is repeated when its blocks are final.
+//! error. Every anchor uses one nonce of the account, so the search ends once every nonce is
+//! accounted for. It tries the receipts of journaled transactions, then a binary search of the
+//! blocks by nonce, and finally a log scan, which is repeated when its blocks are final.
 
 use alloy_primitives::B256;
 
@@ -54,7 +54,7 @@ impl EvmAnchor {
                         });
                     }
                 }
-                // Another transaction used the nonce, if there is still no receipt a block later.
+                // If there is still no receipt a block later, another transaction used the nonce.
                 None if *self.unexplained.get_or_insert(head) >= head => return Ok(false),
                 None => journal.settle(sent.nonce)?,
             }
@@ -174,7 +174,7 @@ impl EvmAnchor {
             }
             let to = end.min(done + range);
             match self.chain.events(done + 1, to).await {
-                // Providers share neither an error code nor a wording for "range too large".
+                // There is no standard error code or message for "range too large".
                 Err(AnchorError::Refused { .. }) if to - done > 1 => range = (to - done) / 2,
                 events => {
                     record(journal, &events?)?;

@@ -1,4 +1,4 @@
-//! One anchoring round: syncs the journal with the chain, confirms anchors, and sends the next.
+//! One anchoring round: syncs the journal with the chain, confirms anchors and sends the next one.
 
 use alloy_primitives::B256;
 use async_trait::async_trait;
@@ -60,7 +60,7 @@ impl EvmAnchor {
                 format!("the node is on chain {found}, but `audit.anchor.chain_id` is {wanted}");
             return Err(AnchorError::Setting(text));
         }
-        // Fails without a contract; a transaction to that address would be paid for and do nothing.
+        // Fails if there is no contract, since a transaction would cost gas and do nothing.
         self.chain.tip(self.chain.head().await?.number.to()).await?;
         journal.bind(found, self.config.contract, self.owner())?;
         self.is_checked = true;

@@ -70,7 +70,7 @@ impl EvmAnchor {
         self.chain.send(&sent.raw).await
     }
 
-    /// Returns what is not anchored at `head`. `before` is the earlier transaction with this nonce.
+    /// Returns the data not yet anchored at `head`. `before` is this nonce's earlier transaction.
     async fn wanted(
         &self,
         journal: &mut Journal,
@@ -207,7 +207,7 @@ impl EvmAnchor {
 }
 
 impl SentTransaction {
-    /// Returns whether this transaction serves `wanted`. A newer checkpoint waits for it to be
+    /// Returns whether this transaction covers `wanted`. A newer checkpoint waits for it to be
     /// mined.
     fn covers(&self, wanted: Subject) -> bool {
         match (self.subject, wanted) {

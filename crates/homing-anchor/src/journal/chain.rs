@@ -46,7 +46,7 @@ impl Journal {
         let has_moved = match self.one(stored, [], |row| row.get::<_, String>(0))? {
             Some(stored) if stored == target => return Ok(()),
             Some(_) => true,
-            // Older journals name their chain only in the evidence.
+            // Older journals record their chain only in the evidence.
             None => {
                 let sql = "SELECT evidence FROM marks WHERE final = 1 ORDER BY id DESC LIMIT 1";
                 let bytes: Option<Vec<u8>> = self.one(sql, [], |row| row.get(0))?;

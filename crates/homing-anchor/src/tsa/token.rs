@@ -48,7 +48,7 @@ static SIGNATURES: &[&dyn SignatureVerificationAlgorithm] = &[
 /// Parses a PEM file in any common text encoding, or a single DER certificate.
 ///
 /// # Errors
-/// [`EvidenceError::Format`] when there is none, or one that cannot be read.
+/// [`EvidenceError::Format`] if there is no certificate or one is malformed.
 pub fn authorities_from_pem(pem: &[u8]) -> Result<Vec<Vec<u8>>, EvidenceError> {
     if Certificate::from_der(pem).is_ok() {
         return Ok(vec![pem.to_vec()]);
@@ -120,7 +120,7 @@ pub(super) fn check_nonce(token: &[u8], nonce: &[u8]) -> Result<(), EvidenceErro
     }
 }
 
-/// Tells an algorithm that cannot be verified apart from an invalid signature.
+/// Distinguishes an unsupported algorithm from an invalid signature.
 fn check_algorithm(signer: &SignerInfo, certificate: &Certificate) -> Result<(), EvidenceError> {
     let key = &certificate.tbs_certificate.subject_public_key_info;
     let curve =
@@ -141,7 +141,7 @@ fn check_usage(certificate: &Certificate, time: std::time::Duration) -> Result<(
     let certificate = &certificate.tbs_certificate;
     let usage = certificate.get::<ExtendedKeyUsage>().map_err(format)?;
     if !usage.is_some_and(|(_, usage)| usage.0.iter().any(|id| id.as_bytes() == TIME_STAMPING)) {
-        return Err(EvidenceError::Signature("its certificate is not for time stamping".into()));
+        return Err(EvidenceError::Signature("its certificate does not allow time stamping".into()));
     }
     let (from, to) = (certificate.validity.not_before, certificate.validity.not_after);
     if !(from.to_unix_duration()..=to.to_unix_duration()).contains(&time) {
@@ -270,7 +270,8 @@ fn refused(error: webpki::Error) -> EvidenceError {
     EvidenceError::Signature(match error {
         Error::UnsupportedSignatureAlgorithmContext(_)
         | Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => {
-            let what = "a CA in the chain uses one such as P-521; add the authority's own certificate to the CA file";
+            let what = "a CA in the chain uses another algorithm, such as P-521; \
+                        add the authority's own certificate to the CA file";
             return EvidenceError::Unsupported(what.into());
         }
         Error::UnknownIssuer => {

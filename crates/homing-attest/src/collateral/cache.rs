@@ -32,7 +32,7 @@ pub enum CacheError {
         /// The operating system's error.
         source: io::Error,
     },
-    /// The evidence does not say which collateral it needs.
+    /// The required collateral cannot be determined from the evidence.
     #[error(transparent)]
     Evidence(#[from] VerifyError),
 }
@@ -45,7 +45,7 @@ pub struct Cache {
 }
 
 impl Cache {
-    /// Refers to the cache of a home without touching the disk.
+    /// Creates a handle to a home's cache without accessing the disk.
     #[must_use]
     pub fn in_home(home: &Path) -> Self {
         let directory = |name| Directory(home.join("collateral").join(name));
@@ -77,7 +77,7 @@ impl Cache {
             .try_for_each(|item| self.items.remove(item.bytes()))
     }
 
-    /// Removes all items and forgets what to refresh.
+    /// Removes all items and saved refresh queries.
     pub fn clear(&self) -> Result<(), CacheError> {
         for directory in [&self.items, &self.queries] {
             directory.read()?.iter().try_for_each(|bytes| directory.remove(bytes))?;

@@ -110,7 +110,7 @@ impl Item {
         })
     }
 
-    /// Detects damage in the kinds that contain their signer's certificate.
+    /// Detects corruption in items that contain their signer's certificate.
     pub(super) fn check_integrity(&self) -> Result<(), VerifyError> {
         match self.kind {
             Kind::Intel => intel::check_collateral_integrity(&self.bytes),

@@ -83,7 +83,7 @@ impl Collateral {
         self.items.values()
     }
 
-    /// Returns the items that verifying `evidence` can use.
+    /// Returns the items relevant to verifying `evidence`.
     #[must_use]
     pub fn relevant_to(&self, platform: Platform, evidence: &Evidence) -> Self {
         let mut queries = Query::for_evidence(platform, evidence, self).unwrap_or_default();

@@ -9,12 +9,12 @@ use super::{Collateral, Item, Kind};
 use crate::limits::REFRESH_AGE;
 use crate::{Evidence, Platform, VerifyError, intel, nvidia, snp, x509};
 
-/// A request for one item. It never names a host, so evidence cannot choose whom we contact.
+/// A request for one item. It contains no host, so evidence cannot redirect the request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Query {
     Intel(intel::Family),
-    /// A chip's certificate, which one of `products` has under `path`.
+    /// A chip's certificate, found at `path` under one of `products`.
     Vcek {
         products: Vec<String>,
         path: String,
@@ -80,7 +80,7 @@ impl Query {
         collateral.of_kind(kind).filter(move |item| item.subject == subject)
     }
 
-    /// Returns the queries that the answers lead to: a VCEK's chain, or a RIM signer's status.
+    /// Returns the follow-up queries for a VCEK's chain or a RIM signer's status.
     pub(super) fn follow_ups(&self, collateral: &Collateral) -> Vec<Self> {
         let follow = |item: &Item| match item.kind {
             Kind::Rim => nvidia::rim_queries(item.bytes()),

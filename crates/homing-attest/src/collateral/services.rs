@@ -17,7 +17,7 @@ use crate::intel::Family;
 use crate::limits::{ITEM_BYTES_MAX, VENDOR_TIME_MAX};
 use crate::{VerifyError, reader, x509};
 
-/// Intel's service has no route for this list, unlike a PCCS.
+/// Unlike a PCCS, Intel's service has no endpoint for this CRL.
 const INTEL_ROOT_CRL: &str = "https://certificates.trustedservices.intel.com/IntelSGXRootCA.der";
 
 /// The base URLs of the services that publish collateral.

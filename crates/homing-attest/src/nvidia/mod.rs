@@ -164,7 +164,7 @@ fn rim_subject(version: &str) -> String {
     format!("{CHIP} {}", version.to_uppercase())
 }
 
-/// Lists what NVIDIA's services can supply for a report.
+/// Lists the queries to NVIDIA's services for a report.
 pub(crate) fn queries(bytes: &[u8], certificates: &[Vec<u8>]) -> Result<Vec<Query>, VerifyError> {
     let report = Report::parse(bytes)?;
     let Report { driver, vbios, board, .. } = &report;
@@ -181,7 +181,7 @@ pub(crate) fn queries(bytes: &[u8], certificates: &[Vec<u8>]) -> Result<Vec<Quer
     Ok(queries)
 }
 
-/// Lists the OCSP queries for the certificates behind a RIM.
+/// Lists the OCSP queries for a RIM's certificate chain.
 pub(crate) fn rim_queries(bytes: &[u8]) -> Result<Vec<Query>, VerifyError> {
     let rim = Rim::parse(bytes)?;
     Ok(status_queries(&x509::parse(&rim.certificates[0])?, &rim.certificates))

@@ -1,8 +1,8 @@
 //! Reference integrity manifests (RIMs): the measurements that NVIDIA publishes for each driver
 //! and VBIOS, as SWID tags with an enveloped XML signature.
 //!
-//! Only NVIDIA's profile verifies: Canonical XML 1.1, SHA-384 and ECDSA P-384 over the whole
-//! document. The algorithms and references that a file declares never select anything else.
+//! Only NVIDIA's profile is accepted: Canonical XML 1.1, SHA-384 and ECDSA P-384 over the whole
+//! document. The algorithms and references declared in a file cannot override it.
 
 use std::collections::BTreeMap;
 

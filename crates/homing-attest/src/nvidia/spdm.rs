@@ -108,7 +108,7 @@ fn parse_fields(bytes: &[u8]) -> Result<BTreeMap<u16, &[u8]>, VerifyError> {
     Ok(fields)
 }
 
-/// Reads a padded version or part number. These end up in URLs, so few characters are allowed.
+/// Reads a padded version or part number. These end up in URLs, so the character set is restricted.
 fn parse_name(bytes: &[u8]) -> Option<&str> {
     let name = str::from_utf8(bytes).ok()?.trim_matches(['\0', ' ']);
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));

@@ -25,7 +25,7 @@ pub(super) fn open(search_path: &OsStr) -> OpenResult {
     let program = programs.find(|program| program.is_absolute() && program.is_file());
     let tool =
         Nvattest(program.ok_or_else(|| io::Error::other("install NVIDIA's `nvattest` tool"))?);
-    // Most GPUs cannot attest, and only a request tells them apart.
+    // Most GPUs do not support attestation, and only a request reveals which do.
     tool.collect(&[0; 32])?;
     Ok(Box::new(tool))
 }

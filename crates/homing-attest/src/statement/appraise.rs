@@ -43,7 +43,7 @@ impl Statement {
 }
 
 impl Part {
-    /// Returns the claims and the expiry of the collateral behind them.
+    /// Returns the claims and the expiry of the collateral used.
     fn verify(
         &self,
         now: Wall,

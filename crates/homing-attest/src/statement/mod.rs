@@ -4,7 +4,7 @@
 //! COSE_Sign1, external AAD "homing attestation statement v1", payload = map {
 //!   1 record bstr | 2 freshness | 3 issued ms | 4 parts [{1 kind, 2 evidence}] | 5 {kind: reason} }
 //! ```
-//! The identity signs the record, the record names the instance key, and the hardware signs the
+//! The identity signs the record, the record contains the instance key, and the hardware signs the
 //! [`crate::binding`] of both. A published statement holds one record, and the following records
 //! hold the statement's digest.
 
@@ -138,7 +138,7 @@ impl Statement {
         self.subject.issued.after(LIFETIME).min(self.subject.record.expires)
     }
 
-    /// Checks the lifetime of a statement that does not answer a challenge of ours.
+    /// Checks the lifetime of a statement that is not a response to our challenge.
     ///
     /// # Errors
     /// Fails if it has expired or is dated in the future.

@@ -48,7 +48,7 @@ impl Source<'_> {
 }
 
 impl Statement {
-    /// Asks every source for evidence, and lists those that fail as unavailable. Blocks.
+    /// Blocks while collecting evidence from every source. Failed ones are listed as unavailable.
     #[must_use]
     pub fn produce(subject: Subject, sources: &[Source<'_>]) -> Self {
         let mut sources = sources.to_vec();

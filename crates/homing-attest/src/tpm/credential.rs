@@ -1,4 +1,4 @@
-//! Credential activation, the verifier's half (TPM 2.0 Library, Part 1, "Credential Protection").
+//! The verifier's side of credential activation (TPM 2.0 Library, Part 1, "Credential Protection").
 //!
 //! A secret is encrypted to the certified EK and to the name of the AK. Only a TPM that holds both
 //! keys releases it. The exchange convinces only the verifier that chose the secret.
@@ -12,7 +12,7 @@ use super::Quote;
 use super::tools::{Tools, TpmError};
 use crate::x509;
 
-/// A challenge that only the TPM behind a quote can answer.
+/// A challenge that only the TPM that produced a quote can answer.
 pub struct Credential {
     challenge: Vec<u8>,
     secret_digest: [u8; 32],
@@ -36,7 +36,7 @@ impl Credential {
             .map_err(|e| unusable(&e.to_string()))?;
         let key = chain.leaf().public_key();
         let algorithm = match key.parsed() {
-            _ if chain.leaf().is_ca() => return Err(unusable("it belongs to an authority")),
+            _ if chain.leaf().is_ca() => return Err(unusable("it is a CA certificate")),
             Ok(PublicKey::RSA(_)) => "rsa",
             Ok(PublicKey::EC(_)) => "ecc",
             _ => return Err(unusable("its key is neither RSA nor ECC")),

@@ -15,7 +15,7 @@ const KEY_OPTIONS: &str = "-C e -g sha256 -G ecc256:ecdsa-sha256:null \
 /// The NV indices of the RSA 2048 and P-256 certificates (TCG EK Credential Profile, low range).
 const CERTIFICATE_INDICES: [(&str, &str); 2] = [("rsa", "0x01c00002"), ("ecc", "0x01c0000a")];
 
-/// A TPM, which is not touched until its first use. All methods block.
+/// A TPM that is opened on first use. All methods block.
 #[derive(Debug)]
 pub struct Tpm {
     tcti: String,

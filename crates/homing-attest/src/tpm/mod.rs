@@ -27,7 +27,7 @@ const PCR_COUNT: usize = 24;
 const BOOT_PCR_COUNT: usize = 8;
 /// `TPMT_PUBLIC` up to the point: ECC, SHA-256, fixedTPM, fixedParent, sensitiveDataOrigin,
 /// userWithAuth, restricted, sign, no policy, no cipher, ECDSA with SHA-256, P-256, no KDF.
-/// A key that is not restricted would also sign quotes that the host made up.
+/// A key that is not restricted would also sign quotes forged by the host.
 const KEY_TEMPLATE: &[u8] = b"\0\x23\0\x0b\0\x05\0\x72\0\0\0\x10\0\x18\0\x0b\0\x03\0\x10";
 /// `TPM_GENERATED_VALUE` and `TPM_ST_ATTEST_QUOTE`.
 const QUOTE_HEADER: &[u8] = b"\xffTCG\x80\x18";

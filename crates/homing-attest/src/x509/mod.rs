@@ -91,7 +91,7 @@ fn is_issued_by(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>)
         && certificate.verify_signature(Some(issuer.public_key())).is_ok()
 }
 
-/// Checks that `issuer` may sign certificates with `below` other authorities under it.
+/// Checks that `issuer` may sign certificates with `below` intermediate CAs under it.
 fn check_authority(issuer: &X509Certificate<'_>, below: usize) -> Result<(), VerifyError> {
     let constraints = issuer.basic_constraints().ok().flatten().map(|found| found.value);
     let is_authority = constraints.is_some_and(|found| {

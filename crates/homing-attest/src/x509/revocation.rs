@@ -9,7 +9,7 @@ use crate::evidence::Context;
 use crate::limits::{CLOCK_SKEW_MAX, STATUS_LIFETIME_DEFAULT};
 use crate::{Check, Claims, VerifyError};
 
-/// What an issuer has signed about one certificate.
+/// A certificate's status, as signed by its issuer.
 pub(crate) struct Status {
     pub(super) revoked: bool,
     pub(super) from: Wall,
@@ -67,7 +67,7 @@ fn crl_status(
     crl.verify_signature(issuer.public_key()).ok()?;
     let revoked =
         crl.iter_revoked_certificates().any(|entry| *entry.serial() == certificate.serial);
-    // A critical extension marks a delta or partial list, whose silence proves nothing.
+    // A critical extension marks a delta or partial list, which may omit revocations.
     let complete = crl.extensions().iter().all(|extension| !extension.critical);
     let (from, until) = crl_validity(&crl);
     (revoked || complete).then_some(Status { revoked, from, until })

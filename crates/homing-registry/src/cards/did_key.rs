@@ -1,4 +1,4 @@
-//! `did:key` of an identity: the public key as a name that every DID library reads.
+//! Encodes an identity's public key as a `did:key`, which any DID library can parse.
 //!
 //! ```text
 //! did:key:z ‖ base58btc( 0xed 0x01 ‖ public key [32] )        always "did:key:z6Mk…", 56 characters
@@ -11,7 +11,7 @@ use homing_base::PublicKey;
 const PREFIX: &str = "did:key:z";
 const ALPHABET: &[u8; 58] = b"123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz";
 const MULTICODEC: [u8; 2] = [0xed, 0x01];
-/// Base58 digits of 34 bytes that begin with 0xed.
+/// The Base58 length of a 34-byte value that begins with 0xed.
 const DIGITS: usize = 47;
 
 /// Encodes a public key as a `did:key`.

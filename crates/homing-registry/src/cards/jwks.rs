@@ -28,7 +28,7 @@ pub struct Jwk {
     pub key: VerifyingKey,
 }
 
-/// Reads a set; keys that cannot verify are left out.
+/// Parses a set, skipping keys that cannot verify signatures.
 #[must_use]
 pub fn parse(bytes: &[u8]) -> Vec<Jwk> {
     if bytes.len() > CARD_BYTES_MAX {

@@ -6,7 +6,7 @@ pub use crate::limits::CARD_BYTES_MAX;
 
 /// The maximum nesting depth of a card. OAuth flows are 6 levels deep, pricing a few more.
 pub const CARD_DEPTH_MAX: usize = 24;
-/// JSON values in one card, counted at every depth. A full card has a few hundred.
+/// The maximum number of JSON values in a card, at any depth. A full card has a few hundred.
 pub const CARD_VALUES_MAX: usize = 20_000;
 /// The number of signatures checked per card; key rotation needs at least two.
 pub const SIGNATURES_MAX: usize = 8;

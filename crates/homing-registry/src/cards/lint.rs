@@ -250,14 +250,14 @@ impl Lint {
             if skill.get("tags").and_then(Value::as_array).is_some_and(Vec::is_empty) {
                 self.warn(
                     &format!("/skills/{i}/tags"),
-                    "no tags: searches will not find it by tag",
+                    "no tags: tag searches will not find this skill",
                 );
             }
         }
         match seen.len() {
             0 => self.warn("/skills", "no skills: searches can find the agent only by name"),
             n if n > SKILLS_MAX => {
-                self.warn("/skills", &format!("a registry indexes the first {SKILLS_MAX} only"));
+                self.warn("/skills", &format!("registries index only the first {SKILLS_MAX}"));
             }
             _ => {}
         }
@@ -292,7 +292,7 @@ impl Lint {
             self.error(&format!("{at}/kind"), "expected agent or service");
         }
         if super::text_of(params, "category").chars().count() > CATEGORY_CHARS_MAX {
-            let message = format!("at most {CATEGORY_CHARS_MAX} characters");
+            let message = format!("must be at most {CATEGORY_CHARS_MAX} characters");
             self.error(&format!("{at}/category"), &message);
         }
         let pricing = params.get("pricing").map_or(0, |p| p.to_string().len());

@@ -32,7 +32,7 @@ use self::limits::{CARD_BYTES_MAX, INTERFACES_MAX};
 pub const WELL_KNOWN_PATH: &str = "/.well-known/agent-card.json";
 /// The well-known path before A2A 0.3.
 pub const WELL_KNOWN_PATH_OLD: &str = "/.well-known/agent.json";
-/// The service that answers `GET` of an agent's card through its tunnel.
+/// The service that serves an agent's card through its tunnel.
 pub const CARD_SERVICE: &str = "card";
 /// The card extension whose `params` control the registry listing; see `docs/cards.md`.
 pub const LISTING_URI: &str = "urn:homing:listing:1";
@@ -195,7 +195,7 @@ impl Card {
         list.iter().find(ours)?.get("params")?.as_object()
     }
 
-    /// Returns the proof by which an owner vouches for this agent: base64url, not verified here.
+    /// Returns the unverified owner proof in base64url.
     #[must_use]
     pub fn owner_proof(&self) -> Option<&str> {
         self.listing_params()?.get("owner_proof")?.as_str()

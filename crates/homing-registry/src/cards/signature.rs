@@ -39,7 +39,7 @@ impl Keys {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Signer {
-    /// An identity: the record's, if there is a record.
+    /// An identity, which must match the record if there is one.
     Identity(NodeId),
     /// The web origin that serves the card.
     Origin(String),

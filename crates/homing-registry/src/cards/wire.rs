@@ -145,8 +145,8 @@ impl Wire {
         }
     }
 
-    /// Resolves a target and checks every address. One forbidden address rejects the host, because
-    /// its owner controls which is tried.
+    /// Resolves a target and checks every address. The host is rejected if any is forbidden,
+    /// because its owner controls which one is tried.
     async fn checked(&self, target: &Target) -> Result<Vec<SocketAddr>, FetchError> {
         let host = target.host();
         let ips = match target.ip() {

@@ -20,7 +20,7 @@ use crate::listing::FLEET_TAG_PREFIX;
 
 /// Maximum cached responses, about 2 kB each.
 const ANSWERS_MAX: usize = 32_768;
-/// How long the response about a fleet member is cached.
+/// How long the response for a fleet member is cached.
 const MEMBER_CACHE_MS: u64 = 1_000;
 
 /// A serialised entity.

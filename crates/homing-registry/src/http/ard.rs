@@ -307,7 +307,7 @@ impl ArdSearch {
                 ("tags", _) => body.any_tag = values,
                 ("capabilities", 1) => body.skills = values,
                 ("capabilities", _) => body.any_skill = values,
-                // These have no index, so a full page is read and filtered afterwards.
+                // These fields have no index, so a full page is read and filtered afterwards.
                 ("type" | "publisher" | "displayName" | "identifier", _) => {
                     body.max_results = Some(HITS_MAX.into());
                 }
@@ -436,7 +436,7 @@ pub(super) async fn agents(
 /// Parses `orderBy`. The specification spells fields both as `updatedAt` and as `created_at`.
 fn order(text: &str) -> Outcome<Browse> {
     let invalid =
-        || unsupported(text, "one of createdAt, updatedAt and displayName, then ASC or DESC");
+        || unsupported(text, "createdAt, updatedAt or displayName, followed by ASC or DESC");
     let normalised = text.trim().to_lowercase().replace('_', "");
     let (field, direction) = normalised.split_once(' ').unwrap_or((&normalised, "asc"));
     let sort = match field {

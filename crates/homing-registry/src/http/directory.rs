@@ -78,7 +78,7 @@ pub(super) struct NameView {
     name: String,
     /// Whether the name is unclaimed in this registry. Names cannot be reserved.
     available: bool,
-    /// Agents whose valid records claim it, oldest registration first, at most 32.
+    /// Up to 32 agents whose valid records claim the name, oldest registration first.
     claimants: Vec<Candidate>,
 }
 

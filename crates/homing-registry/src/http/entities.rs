@@ -26,7 +26,7 @@ use crate::storage::{Browse, Cursor, Filter, Page, Put, Registration};
 pub(super) const COSE: &str = "application/cose";
 /// Accepted in place of [`COSE`], because client generators support no other binary media type.
 pub(super) const BINARY: &str = "application/octet-stream";
-/// Fits a record and a card in base64url, plus JSON overhead.
+/// Large enough for a record and a card in base64url, plus JSON overhead.
 const JSON_BYTES_MAX: usize = (RECORD_BYTES_MAX + CARD_BYTES_MAX) / 3 * 4 + 4_096;
 /// How long clients may cache a response.
 const FRESH_SECONDS: u64 = 5;

@@ -21,7 +21,7 @@ use crate::network::{Network, Tunnel};
 
 /// The name of the registry's tunnel service.
 pub const REGISTRY_SERVICE: &str = "registry";
-/// Fits 100 hits with 2 MiB of cards in base64url.
+/// Large enough for 100 hits with 2 MiB of cards in base64url.
 const ANSWER_BYTES_MAX: usize = 4 * 1_024 * 1_024;
 
 /// Another registry.

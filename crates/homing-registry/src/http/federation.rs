@@ -44,7 +44,7 @@ pub(super) struct PeerView {
     pub(super) state: PeerState,
     /// Hits that were verified.
     pub(super) hits: u64,
-    /// Hits that were dropped: not verifiable, expired, or no match.
+    /// Hits that were dropped as unverifiable, expired or irrelevant.
     pub(super) dropped: u64,
     /// The duration of the request.
     pub(super) elapsed_ms: u64,
@@ -63,7 +63,7 @@ pub(super) enum PeerState {
     Answered,
     /// The request timed out.
     Timeout,
-    /// It cannot be reached.
+    /// The registry is unreachable.
     Unreachable,
     /// The registry returned an error or an invalid response.
     Refused,

@@ -30,7 +30,7 @@ pub(super) async fn live(_: Params<NoParams>) -> Result<Response, Refusal> {
     Ok(uncached(&OK))
 }
 
-/// `GET /healthz/ready` and `GET /health`.
+/// Handles `GET /healthz/ready` and `GET /health`.
 pub(super) async fn ready(
     State(app): State<App>,
     _: Params<NoParams>,

@@ -28,7 +28,7 @@ pub(super) struct HeartbeatView {
     /// The heartbeat's timestamp.
     #[cfg_attr(test, schema(format = DateTime))]
     at: String,
-    /// Send the next one well before this time has passed.
+    /// The next heartbeat should be sent well within this period.
     life_ms: u64,
 }
 

@@ -1,7 +1,7 @@
 //! The IPNS routes of the IPFS Delegated Routing V1 HTTP API.
 //!
 //! Records are verified in both directions; stale, expired and wrongly signed ones are rejected.
-//! The node's references and the DHT store them.
+//! Valid ones are stored in the node's references and the DHT.
 
 use std::time::{Duration, UNIX_EPOCH};
 

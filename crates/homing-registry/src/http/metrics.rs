@@ -114,7 +114,7 @@ impl Metrics {
         }
         for (name, counter, help) in [
             ("answer_hits_total", &self.answer_hits, "Lookups served from the response cache."),
-            ("answer_misses_total", &self.answer_misses, "Lookups that went to the storage."),
+            ("answer_misses_total", &self.answer_misses, "Lookups that queried the database."),
             ("limited_total", &self.limited, "Requests rejected by the rate limiter."),
         ] {
             head(&mut out, name, "counter", help);

@@ -182,7 +182,7 @@ const FILTERS: [Param; 8] = [
     query(
         "fleet",
         r#"{"type":"string","pattern":"^[0-9a-f]{64}$"}"#,
-        "ID of a fleet that the agent is a verified member of",
+        "Fleet ID; matches only verified members",
     ),
 ];
 const DELETED: Param = query(
@@ -233,7 +233,7 @@ fn entity_operations() -> Vec<Operation> {
                 ETAG,
                 ("Cache-Control", "At most 5 s, and never past the record's expiry"),
                 ("Homing-Layer", "The lookup layer that found the record"),
-                ("Server-Timing", "Time spent in each layer that was asked"),
+                ("Server-Timing", "Time spent in each layer queried"),
             ])
             .unchanged()
             .refuses(&[404, 406, 409, 410]),
@@ -253,7 +253,7 @@ fn entity_operations() -> Vec<Operation> {
             .takes(COSE, openapi::bytes)
             .takes(entities::BINARY, openapi::bytes)
             .takes(JSON, body)
-            .answers(201, "The agent was not known; its tombstone is kept", JSON, entity)
+            .answers(201, "The agent was unknown; a tombstone was stored", JSON, entity)
             .answers(200, "Withdrawn", JSON, entity)
             .refuses(&change),
         Operation::get("/v1/entities/{id}/card", "card", get(card::read))
@@ -270,7 +270,7 @@ fn entity_operations() -> Vec<Operation> {
             .refuses(&[404, 409]),
         Operation::new(Method::POST, "/v1/entities/{id}/heartbeat", "heartbeat", post(heartbeat::beat))
             .about("entities", "Records a heartbeat")
-            .detail("The body is a heartbeat signed by the agent, issued within 60 s of this registry's clock and later than the last one.")
+            .detail("The body is a heartbeat signed by the agent, with a timestamp later than the previous one and within 60 s of this registry's clock.")
             .params(&[OWN_ID])
             .takes(COSE, openapi::bytes)
             .takes(entities::BINARY, openapi::bytes)
@@ -309,7 +309,7 @@ fn search_operations() -> Vec<Operation> {
             .refuses(&[404, 409]),
         Operation::get("/v1/events", "events", get(events::stream))
             .about("finding", "Streams changes as server-sent events")
-            .detail("Resumes after `Last-Event-ID` or `after`. Events are registered, updated, withdrawn and expired; `gap` says that changes in between are no longer kept.")
+            .detail("Resumes after `Last-Event-ID` or `after`. The event types are `registered`, `updated`, `withdrawn`, `expired` and `gap`, which means that some changes are no longer available.")
             .params(&[query("after", r#"{"type":"integer","minimum":0}"#, "Continue after this number")])
             .answers(200, "The event stream", "text/event-stream", openapi::text),
     ]
@@ -363,11 +363,11 @@ fn registry_operations() -> Vec<Operation> {
 }
 
 fn other_formats() -> Vec<Operation> {
-    let server = segment("name", "homing.<node ID>/<name>, the slash as %2F");
+    let server = segment("name", "homing.<node ID>/<name>, with the slash encoded as %2F");
     let text = r#"{"type":"string","maxLength":512}"#;
     vec![
         Operation::get("/.well-known/ai-catalog.json", "aiCatalog", get(ard::catalog))
-            .about("ARD", "The registry as an AI Catalog: itself, and its first 100 agents")
+            .about("ARD", "Lists the registry and its first 100 agents as an AI Catalog")
             .answers(200, "The catalogue", JSON, of::<ard::Catalog>),
         Operation::get("/.well-known/ard.json", "ardManifest", get(ard::catalog))
             .about("ARD", "Returns the same catalogue at the path that newer drafts use")
@@ -382,7 +382,7 @@ fn other_formats() -> Vec<Operation> {
                 query(
                     "filter",
                     text,
-                    "Terms field = 'value' joined by AND; commas separate alternatives. Fields: type, tags, capabilities, displayName, publisherId, createdAfter, updatedAfter",
+                    "Terms of the form field = 'value', joined by AND; commas separate alternatives. Fields: type, tags, capabilities, displayName, publisherId, createdAfter, updatedAfter",
                 ),
                 query("orderBy", text, "createdAt (default), updatedAt or displayName, optionally followed by DESC"),
                 query(
@@ -422,11 +422,11 @@ fn other_formats() -> Vec<Operation> {
             get(mcp::one_version),
         )
         .about("MCP registry", "One version of a server")
-        .params(&[server, segment("version", "`latest`, or a version of the list"), DELETED])
+        .params(&[server, segment("version", "`latest`, or one of the listed versions"), DELETED])
         .answers(200, "The server", JSON, of::<mcp::ServerResponse>)
         .refuses(&[404]),
         Operation::get("/routing/v1/ipns/{name}", "ipnsRecord", get(ipns::read))
-            .about("IPFS delegated routing", "The newest record of an IPNS name")
+            .about("IPFS delegated routing", "Returns the newest record of an IPNS name")
             .detail("Checks the node's references and the DHT. The registry verifies the record, but clients should also verify it against the name.")
             .params(&[IPNS_NAME])
             .answers(200, "The record, or plain text if none was found", ipns::IPNS_RECORD, openapi::bytes)
@@ -447,11 +447,11 @@ fn other_formats() -> Vec<Operation> {
             .refuses(&[406, 409]),
         Operation::new(Method::POST, "/add-checkpoint", "addCheckpoint", post(witness::add_checkpoint))
             .about("Audit logs", "Cosigns a checkpoint of a listed agent's audit log (C2SP tlog-witness)")
-            .detail("The body is `old SIZE`, a consistency proof from there, an empty line, and the signed checkpoint. It is cosigned when it continues the one that was cosigned here before.")
+            .detail("The body is `old SIZE`, a consistency proof from that size, an empty line and the signed checkpoint. The checkpoint must be consistent with the last one cosigned here.")
             .params(&[DELEGATION])
             .takes("text/plain", openapi::text)
             .answers(200, "The signature line (cosignature/v1)", "text/plain", openapi::text)
-            .answers(409, "Another size is held here: this one", witness::TREE_SIZE, openapi::text)
+            .answers(409, "The size differs; the body has the stored size", witness::TREE_SIZE, openapi::text)
             .refuses(&[403, 404, 422]),
     ]
 }

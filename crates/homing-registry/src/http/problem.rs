@@ -151,7 +151,8 @@ impl Problem {
 
     pub(super) fn not_found(asked: &str) -> Self {
         Self::new(Code::NotFound, format!("no agent found for {asked}"))
-            .hint("keys are node IDs (64 hexadecimal digits), addresses (fd…) and names; search with POST /v1/search")
+            .hint("use a node ID (64 hexadecimal digits), an address (fd…) or a name, or \
+                   search with POST /v1/search")
     }
 
     pub(super) fn withdrawn(id: &NodeId) -> Self {
@@ -192,7 +193,7 @@ impl IntoResponse for Problem {
         if let Some(after) = self.retry_after_ms {
             headers.insert(header::RETRY_AFTER, HeaderValue::from(after.div_ceil(1_000)));
         }
-        // Lets the middleware render it again for ARD routes.
+        // Lets the middleware render the problem again for ARD routes.
         response.extensions_mut().insert(self);
         response
     }

@@ -180,7 +180,7 @@ pub(super) fn check_words(words: &[String]) -> Outcome<()> {
     }
 }
 
-/// Parses a timestamp from a query string. A missing time or zone means midnight or UTC.
+/// Parses a timestamp from a query string. The time defaults to midnight and the zone to UTC.
 pub(super) fn timestamp(what: &str, text: &str) -> Outcome<Wall> {
     let parsed = text.parse::<homing_base::time::Timestamp>().or_else(|error| {
         // An unescaped `+` in a query string arrives as a space.
@@ -245,7 +245,7 @@ fn range(text: &str) -> (String, f32) {
     (media, q.map_or(1.0, |q| q.parse().unwrap_or(0.0)))
 }
 
-/// Returns whether `If-None-Match` names `etag` (weak comparison, RFC 9110 §8.8.3.2).
+/// Returns whether `If-None-Match` matches `etag` (weak comparison, RFC 9110 §8.8.3.2).
 pub(super) fn none_match(headers: &HeaderMap, etag: &str) -> bool {
     let strong = |tag: &str| tag.trim().trim_start_matches("W/").to_owned();
     let lines = headers.get_all(header::IF_NONE_MATCH).iter().filter_map(|v| v.to_str().ok());

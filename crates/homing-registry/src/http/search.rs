@@ -26,7 +26,7 @@ const CARDS_BYTES_MAX: usize = 2 * 1_024 * 1_024;
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "SearchRequest"))]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct SearchBody {
-    /// Words to look for in titles, names, summaries, tags, skills.
+    /// Words to look for in titles, names, summaries, tags and skills.
     #[cfg_attr(test, schema(max_length = 512, nullable = false))]
     pub(super) query: Option<String>,
     /// The required category.
@@ -116,7 +116,7 @@ pub(super) struct HitView {
     pub(super) card: Option<String>,
 }
 
-/// The parts of a score, each 0–1.
+/// The components of a score, each from 0 to 1.
 #[derive(Clone, Debug, Default, Serialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema), schema(title = "Score"))]
 pub(super) struct ScoreView {

@@ -168,7 +168,7 @@ impl Acceptor {
                 let places = Permits { _one_of_all: place, by_address, address };
                 return Ok((stream, from, places));
             }
-            // Close without responding, which would use the resources that the limit protects.
+            // Close silently: a response would use the resources that the limit protects.
         }
     }
 

@@ -74,7 +74,7 @@ impl Default for Settings {
     }
 }
 
-/// A token bucket: fills at `per_second`, holds `burst`.
+/// A token bucket that refills at `per_second` and holds up to `burst` tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rate {
     /// Tokens per second.

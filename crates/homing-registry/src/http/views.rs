@@ -19,7 +19,7 @@ pub(super) struct EntityView {
     /// SHA-256 of its public key, 64 hexadecimal digits.
     #[cfg_attr(test, schema(min_length = 64, max_length = 64))]
     pub(super) node_id: String,
-    /// Its permanent address, an IPv6 address.
+    /// The agent's permanent IPv6 address.
     pub(super) address: String,
     /// The name it claims.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -60,7 +60,7 @@ pub(super) struct EntityView {
     pub(super) tags: Vec<String>,
     /// The skills from its card.
     pub(super) skills: Vec<SkillView>,
-    /// Protocols it speaks, lower case.
+    /// The supported protocols, in lower case.
     pub(super) protocols: Vec<String>,
     /// The endpoint for clients that do not run a node.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -86,11 +86,11 @@ pub(super) struct EntityView {
     pub(super) services: Vec<String>,
     /// Relays at which it can be reached, home relay first.
     pub(super) relays: Vec<String>,
-    /// Its card, if the record names one.
+    /// The agent card referenced by the record, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(super) card: Option<CardView>,
-    /// SHA-256 of the attestation evidence that its record names. The registry has not verified it.
+    /// SHA-256 of the attestation evidence referenced by its record; not verified by the registry.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[cfg_attr(test, schema(nullable = false))]
     pub(super) attestation: Option<String>,
@@ -104,7 +104,7 @@ pub(super) struct EntityView {
 pub(super) struct MembershipView {
     /// The fleet's ID, 64 hexadecimal digits.
     pub(super) id: String,
-    /// The fleet's name, which other fleets may also have.
+    /// The fleet's name, which is not necessarily unique.
     pub(super) name: String,
     /// The tags that the fleet gave the agent.
     pub(super) tags: Vec<String>,
@@ -124,7 +124,7 @@ pub(super) struct CardView {
     pub(super) url: String,
     /// The card's SHA-256 as 64 hexadecimal digits.
     pub(super) sha256: String,
-    /// Whether this registry has it.
+    /// Whether this registry has a copy of the card.
     pub(super) stored: bool,
 }
 
@@ -318,7 +318,7 @@ pub(super) struct FoundView {
     pub(super) layer: LayerView,
     /// Time since the record was signed.
     pub(super) age_ms: u64,
-    /// Time spent in each layer that was asked, in order.
+    /// Time spent in each layer queried, in order.
     pub(super) spent: Vec<SpentView>,
 }
 
@@ -370,7 +370,7 @@ impl LayerView {
     }
 }
 
-/// An entity, and where it was found.
+/// An entity with details of its lookup.
 #[derive(Clone, Debug, Serialize)]
 #[cfg_attr(test, derive(utoipa::ToSchema))]
 pub(super) struct FoundEntity {

@@ -68,7 +68,7 @@ fn answer(cosigning: Cosigning) -> Outcome {
         Cosigning::Malformed => Err(malformed().into()),
         Cosigning::Proof => refused(
             StatusCode::UNPROCESSABLE_ENTITY,
-            "the checkpoint is not consistent with the one cosigned last",
+            "the checkpoint is not consistent with the last cosigned one",
         ),
         Cosigning::Busy => Err(Problem::busy("it cannot witness any more logs").into()),
     }
@@ -76,7 +76,7 @@ fn answer(cosigning: Cosigning) -> Outcome {
 
 fn malformed() -> Problem {
     Problem::usage("malformed add-checkpoint request")
-        .hint("c2sp.org/tlog-witness: `old SIZE`, the proof, an empty line, the signed checkpoint")
+        .hint("send `old SIZE`, the proof, an empty line and the checkpoint (C2SP tlog-witness)")
 }
 
 fn unknown() -> Problem {

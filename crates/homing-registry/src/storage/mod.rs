@@ -59,7 +59,7 @@ pub enum Put {
         /// The stored sequence.
         current: Seq,
     },
-    /// Another record with the same sequence: both are kept as evidence, the smaller digest is served.
+    /// Another record has this sequence. Both are kept as evidence; the smaller digest wins.
     Equivocation,
     /// The registry is full ([`crate::limits::ENTITIES_MAX`]).
     Full,
@@ -442,7 +442,7 @@ pub enum StorageError {
         /// The registry's clock.
         now: Wall,
     },
-    /// Written by a newer version of this program.
+    /// The database was written by a newer version of this program.
     #[error(
         "the registry's database has schema {found}, but this version only supports up to {known}"
     )]
@@ -455,7 +455,7 @@ pub enum StorageError {
 }
 
 impl StorageError {
-    /// Returns whether the cause is the state of the database or disk, which can clear by itself.
+    /// Returns whether the cause is a database or disk condition that may be temporary.
     #[must_use]
     pub fn is_temporary(&self) -> bool {
         matches!(

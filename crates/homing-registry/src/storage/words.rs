@@ -117,7 +117,7 @@ pub(crate) fn hash(word: &str) -> u32 {
 /// The indexed form of an entity.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct IndexedText {
-    /// Tokens of the fields that name the entity, separated by spaces.
+    /// Tokens of the fields that identify the entity, separated by spaces.
     pub(crate) strong: String,
     /// Tokens of its descriptions that are not in `strong`.
     pub(crate) weak: String,

@@ -56,7 +56,7 @@ pub struct Checks {
     notices: BTreeMap<&'static str, u64>,
     /// Whether the current input caused a statement to be written.
     pub(crate) trust_touched: bool,
-    /// Streams without trust, by index and side, and for how many seconds.
+    /// Seconds that each stream has been open without trust, keyed by index and side.
     untrusted: BTreeMap<(usize, usize), u32>,
     /// The largest number of outputs from one input.
     pub burst_max: u64,
@@ -323,7 +323,7 @@ impl World {
         }
     }
 
-    /// Returns whether a run has ever trusted a peer, which may then already know its addresses.
+    /// Returns whether a run has ever trusted a peer and so may have revealed its addresses.
     fn ever_trusted(&self, run: RunIx, peer: NodeId) -> bool {
         let state = &self.runs[run.0];
         let disk = &self.homes[&(state.agent, state.socket.host)];

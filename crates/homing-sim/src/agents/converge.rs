@@ -1,7 +1,7 @@
 //! Checks that a world converges once the faults stop.
 //!
 //! * Only the latest run of each identity is active; the others know they are superseded.
-//! * Peers, and their stores, agree on trust. It persists unless revoked or expired.
+//! * Peers and their stores agree on trust, which persists unless revoked or expired.
 //! * Trusted peers are connected, directly if their NATs allow it.
 //! * No agent trusts an attacker.
 
@@ -23,7 +23,7 @@ pub struct Pair {
     pub a: AgentIx,
     /// The responding agent.
     pub b: AgentIx,
-    /// Both stores have held mutual trust at the same time.
+    /// Whether both stores have ever held mutual trust at the same time.
     pub established: bool,
     /// Whether the trust was revoked or has expired.
     pub ended: bool,
@@ -193,7 +193,7 @@ impl World {
         };
         let newest = live.iter().copied().max_by_key(|run| sequence(*run));
         if sequence(one).is_none() || newest.map(sequence) != Some(sequence(one)) {
-            return Err(format!("run {} of agent {} has no newest record", one.0, agent.0));
+            return Err(format!("run {} of agent {} lacks the latest record", one.0, agent.0));
         }
         Ok(one)
     }
@@ -250,7 +250,7 @@ impl World {
         for ((run, peer), view) in &views.peers {
             if hostile.contains(peer) && view.trust.state != TrustState::None {
                 let state = view.trust.state;
-                return Err(format!("run {} and the adversary: {state:?}", run.0));
+                return Err(format!("run {} has trust state {state:?} with the attacker", run.0));
             }
         }
         Ok(())

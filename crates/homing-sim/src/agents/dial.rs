@@ -153,7 +153,7 @@ impl World {
         self.identities[self.relays[relay.0].agent.0].host
     }
 
-    /// Returns whether a run can talk to a relay that is up, by TCP.
+    /// Returns whether a relay is up and a run can reach it over TCP.
     pub(crate) fn reaches_relay(&self, run: RunIx, relay: RelayIx) -> bool {
         let (here, there) = (self.runs[run.0].socket.host, self.relay_host(relay));
         self.relay_run(relay).is_some()

@@ -87,7 +87,7 @@ impl World {
         });
     }
 
-    /// Moves an agent without its store, unless one of its peers was already wiped.
+    /// Moves an agent without its store, unless a peer's store was already wiped.
     pub fn wipe_and_move(&mut self, agent: AgentIx, kind: NatKind) {
         let peers = self.pairs.iter().filter_map(|pair| match pair {
             pair if pair.a == agent => Some(pair.b),

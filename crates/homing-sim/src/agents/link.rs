@@ -29,9 +29,9 @@ pub struct End {
     pub id: LinkId,
     /// The local endpoint in use.
     pub door: Door,
-    /// The endpoint key of that door.
+    /// The key of that endpoint.
     pub endpoint: InstanceId,
-    /// The attempt that led to it.
+    /// The connection attempt that created the link.
     pub dial: Option<DialId>,
     /// Whether the run considers the link open.
     pub open: bool,
@@ -42,7 +42,7 @@ pub struct End {
 pub struct Paths {
     /// The relay that both ends use.
     pub relay: Option<RelayIx>,
-    /// UDP packets pass between the two ends.
+    /// Whether UDP packets pass directly between the two ends.
     pub direct: bool,
 }
 
@@ -144,7 +144,7 @@ impl Lane {
 }
 
 impl Link {
-    /// Returns the index of the end that `run` knows as `id`.
+    /// Returns the index of the end with link ID `id` in `run`.
     #[must_use]
     pub fn side_of(&self, run: RunIx, id: LinkId) -> Option<usize> {
         self.ends.iter().position(|end| end.run == run && end.id == id)

@@ -61,7 +61,7 @@ pub enum NatKind {
     Symmetric,
     /// A home router behind a carrier-grade NAT, both port-restricted.
     Cgnat,
-    /// A home router behind a symmetric carrier.
+    /// A home router behind a symmetric carrier-grade NAT.
     CgnatSymmetric,
     /// TCP only.
     UdpBlocked,

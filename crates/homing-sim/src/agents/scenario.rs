@@ -25,15 +25,15 @@ pub enum Fault {
     Twin,
     /// Starts a second instance that takes over without a gap.
     Takeover,
-    /// A relay dies and comes back.
+    /// Kills a relay and restarts it.
     RelayRestart,
-    /// A relay stays down until the faults end.
+    /// Keeps a relay down until the faults end.
     RelayDeath,
     /// Temporarily splits the network in two.
     Partition,
     /// As [`Fault::Partition`], in one direction only.
     OneWay,
-    /// A live host gets another address.
+    /// Changes the address of a running host.
     Address,
     /// Temporarily disconnects a host.
     Unplug,
@@ -41,7 +41,7 @@ pub enum Fault {
     ClockMinutes,
     /// Temporarily skews a clock by an hour.
     ClockHour,
-    /// An adversary joins.
+    /// Adds an adversary.
     Hostile,
     /// Revokes a grant.
     Revoke,
@@ -93,9 +93,9 @@ pub struct Scenario {
     pub name: String,
     /// Number of agents, excluding relays.
     pub agents: usize,
-    /// Relays; every agent is configured with two of them.
+    /// Number of relays; each agent is configured with two.
     pub relays: usize,
-    /// Take a random subset of `faults` and `networks` for each seed.
+    /// Whether to use a random subset of `faults` and `networks` for each seed.
     pub swarm: bool,
     /// The faults to inject; empty means all.
     pub faults: Vec<Fault>,
@@ -105,9 +105,9 @@ pub struct Scenario {
     pub networks: Vec<NatKind>,
     /// How links lose packets.
     pub weather: LossProfile,
-    /// Agents take part in the DHT.
+    /// Whether agents take part in the DHT.
     pub dht: bool,
-    /// Agents take part in gossip.
+    /// Whether agents take part in gossip.
     pub gossip: bool,
     /// Length of the fault period in simulated seconds.
     pub misfortune_s: u64,

@@ -21,7 +21,7 @@ pub struct Stream {
     pub peers: [NodeId; 2],
     /// Which ends still have it open.
     pub open: [bool; 2],
-    /// The service that it asked for.
+    /// The requested service.
     pub service: Service,
     /// When the stream was accepted.
     pub since: Option<WorldTime>,

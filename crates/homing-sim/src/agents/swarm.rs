@@ -49,7 +49,7 @@ pub struct Outcome {
     pub messages: u64,
     /// Total simulated time.
     pub virtual_ms: u64,
-    /// How long the world took to heal.
+    /// Time to converge after the faults stopped.
     pub healed_ms: Option<u64>,
     /// Number of pairs that requested trust, and number that established it.
     pub pairs: (usize, usize),
@@ -188,7 +188,7 @@ impl<'s> Swarm<'s> {
         }
     }
 
-    /// Sends one trust request per agent and two from every fourth, giving 2.5 peers on average.
+    /// Sends one trust request per agent (two for every fourth), giving 2.5 peers on average.
     fn establish_trust(&mut self, world: &mut World) {
         for i in 0..self.agents.len() {
             let asks = 1 + usize::from(i % 4 == 0);

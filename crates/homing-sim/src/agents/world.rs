@@ -46,7 +46,7 @@ pub enum Canary {
 pub struct Options {
     /// How links lose packets.
     pub loss: Loss,
-    /// Tell the core about a link's end even when the core itself closed it.
+    /// Whether to report a closed link to the core even if the core closed it.
     pub echo_close: bool,
     /// Half-open connections per thousand, which only the acceptor sees.
     pub ghosts: u32,
@@ -102,7 +102,7 @@ pub enum Event {
     Inspect(RunIx),
     /// A stream's first bytes reach the acceptor.
     StreamKnock(usize),
-    /// The end of a stream reaches a side.
+    /// One side learns that a stream has closed.
     StreamEnd(usize, usize),
     /// Approves all pending trust requests.
     Review(RunIx),
@@ -132,7 +132,7 @@ pub struct Identity {
     pub run: Option<RunIx>,
     /// The host of that run.
     pub host: HostIx,
-    /// The UDP port of that run; a moved home keeps it.
+    /// The UDP port of that run, which is kept when the agent moves with its store.
     pub port: u16,
 }
 

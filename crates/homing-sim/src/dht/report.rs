@@ -33,13 +33,13 @@ pub struct Measurements {
     /// Statistics for value lookups.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub find_value: Option<FindValue>,
-    /// Maintenance without commands.
+    /// Maintenance traffic while idle.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub idle: Option<Upkeep>,
     /// Convergence after a mass event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub converge: Option<Convergence>,
-    /// FindValue under churn.
+    /// Value lookups under churn.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub churn: Option<FindValue>,
     /// Maintenance under churn.
@@ -48,12 +48,12 @@ pub struct Measurements {
     /// The time series during churn.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub samples: Vec<Sample>,
-    /// The churn run needed more events than allowed.
+    /// Whether the churn phase exceeded the event limit.
     pub diverged: bool,
     /// Forged and excessive stores.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attack: Option<Attack>,
-    /// FindValue by nodes that joined through poisoned seeds.
+    /// Value lookups by nodes that joined through poisoned seeds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub newcomers: Option<FindValue>,
     /// Claims of one name.
@@ -65,13 +65,13 @@ pub struct Measurements {
     /// Network-wide maintenance during targeted churn.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub churned_upkeep: Option<Upkeep>,
-    /// FindValue of the record at the churned prefix.
+    /// Lookups of the record at the churned prefix.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub churned: Option<FindValue>,
     /// Placement of live agents' records after churn.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub churn_placement: Option<Placement>,
-    /// FindValue of a cluster's records right after most of it died.
+    /// Lookups of a cluster's records just after most of its nodes fail.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster_loss: Option<FindValue>,
     /// Lookups of a record just after most of its replicas fail.
@@ -83,7 +83,7 @@ pub struct Measurements {
     /// Lookups during the join burst and the following minute.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub crowd: Option<FindValue>,
-    /// Modes that the network chose itself.
+    /// Modes that were selected automatically.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub choices: Vec<Choice>,
     /// Cluster statistics under churn.
@@ -92,7 +92,7 @@ pub struct Measurements {
     /// Placement one repair period after a mass event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub repaired: Option<Placement>,
-    /// FindValue one repair period after a mass event.
+    /// Value lookups one repair period after a mass event.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub found_repaired: Option<FindValue>,
     /// Diagnostics for the first 100 failed lookups.
@@ -131,7 +131,7 @@ pub struct Claims {
     pub flood: usize,
     /// Lookups of the name.
     pub lookups: usize,
-    /// Lookups that showed all honest claims.
+    /// Lookups that returned all honest claims.
     pub complete: usize,
     /// Claims in the fullest slot of any node.
     pub held_max: usize,
@@ -144,7 +144,7 @@ pub struct Miss {
     pub asker_age: f64,
     /// Seconds since the record was last stored.
     pub record_age: f64,
-    /// Holders among the true k closest.
+    /// Number of the k closest live nodes that hold the record.
     pub holders: usize,
     /// Requests sent.
     pub requests: u32,
@@ -190,7 +190,7 @@ impl Latencies {
 pub struct FindNode {
     /// The number of operations.
     pub count: usize,
-    /// Share of the true k closest living nodes in the answer.
+    /// Fraction of the k closest live nodes that the lookup returned.
     pub recall: f64,
     /// Share of operations that found the closest node.
     pub closest: f64,
@@ -324,7 +324,7 @@ pub struct Sample {
 /// The effects of the attack.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Attack {
-    /// Forged values sent for storing.
+    /// Forged values sent in store requests.
     pub forged_sent: usize,
     /// Forged values that a node keeps.
     pub forged_kept: usize,
@@ -369,7 +369,7 @@ impl Display for Measurements {
         section(f, "upkeep", &self.churn_upkeep)?;
         section(f, "clusters", self.clusters)?;
         if self.diverged {
-            writeln!(f, "diverged: ended at the limit of events")?;
+            writeln!(f, "diverged: stopped at the event limit")?;
         }
         Ok(())
     }
@@ -473,7 +473,7 @@ impl Display for Upkeep {
 
 impl Display for Convergence {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "right {:.3} at once, {:.4} at the end", self.right_at_once, self.right_at_end)?;
+        write!(f, "{:.3} correct at first, {:.4} at end", self.right_at_once, self.right_at_end)?;
         match (self.seconds, self.rounds) {
             (Some(s), Some(r)) => write!(f, ", 99 % after {s:.0} s = {r:.1} exchange rounds"),
             _ => write!(f, ", 99 % never"),

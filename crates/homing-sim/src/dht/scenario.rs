@@ -31,11 +31,11 @@ pub struct Scenario {
     pub about: String,
     /// Nodes at the start.
     pub nodes: usize,
-    /// Real signed records and keys instead of tokens.
+    /// Whether to use real keys and signed records instead of tokens.
     pub signed: bool,
     /// The latency model.
     pub latency: Latency,
-    /// Median round trip.
+    /// The median round-trip time.
     pub rtt_ms: f64,
     /// Each node's uplink capacity, or `None` for unlimited.
     pub uplink_bytes_per_second: Option<f64>,
@@ -51,9 +51,9 @@ pub struct Scenario {
     pub alpha: usize,
     /// Requests in flight once a lookup gets no closer.
     pub alpha_last: usize,
-    /// Disjoint paths of value lookups.
+    /// Number of disjoint paths per value lookup.
     pub paths: usize,
-    /// Disjoint paths of the lookups before storing.
+    /// Number of disjoint paths in the lookup before a store.
     pub put_paths: usize,
     /// Whether failed lookups are retried on disjoint paths.
     pub second_search: bool,
@@ -73,9 +73,9 @@ pub struct Scenario {
     pub churn: Option<Lifetimes>,
     /// The median session length.
     pub median_session_seconds: f64,
-    /// Churn before measuring.
+    /// The duration of churn before measurement.
     pub churn_warmup_seconds: f64,
-    /// Churn while measuring.
+    /// The duration of churn during measurement.
     pub churn_seconds: f64,
     /// The lookup rate during churn.
     pub lookups_per_node_second: f64,
@@ -83,13 +83,13 @@ pub struct Scenario {
     pub events_max: u64,
     /// Nodes that store their record.
     pub publishers: usize,
-    /// FindNode operations.
+    /// Number of node lookups.
     pub find_nodes: usize,
     /// The period over which idle traffic is measured.
     pub idle_seconds: f64,
     /// Share of nodes that die at once.
     pub kill: f64,
-    /// Nodes that join at once, as a share of all.
+    /// Nodes that join at once, as a fraction of the network size.
     pub join: f64,
     /// Fraction of one cluster to kill before looking up its records.
     pub kill_cluster: f64,
@@ -105,7 +105,7 @@ pub struct Scenario {
     pub migrations: usize,
     /// The period over which a mode switch reaches all nodes.
     pub migrate_seconds: f64,
-    /// FindValue operations.
+    /// Number of value lookups.
     pub finds: usize,
     /// The period over which the lookups start.
     pub find_window_seconds: f64,
@@ -115,7 +115,7 @@ pub struct Scenario {
     pub repair_seconds: f64,
     /// Length of one sample under churn.
     pub sample_seconds: f64,
-    /// Seeds that a joining node is given.
+    /// Number of seeds given to a joining node.
     pub seeds_per_join: usize,
     /// Nodes that join late, through poisoned seeds.
     pub newcomers: usize,

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::random::{unit, weighted_index};
 use crate::span::Span;
 
-/// Bounds on a session as multiples of the median, so that heavy tails cannot overflow the clock.
+/// Session length limits as multiples of the median, so that heavy tails cannot overflow the clock.
 const FACTORS: (f64, f64) = (1e-3, 1e4);
 /// Number of samples used to approximate a length-biased draw.
 const CANDIDATES: usize = 8;

@@ -27,7 +27,7 @@ pub enum Study {
     Pace,
 }
 
-/// Runs a family of scenarios, prints a table, draws a plot.
+/// Runs a family of scenarios and produces a table and a plot.
 #[derive(Clone, Debug, clap::Args)]
 pub struct StudyArgs {
     /// The study to run
@@ -144,7 +144,7 @@ fn convergence(runs: &mut Runs<'_>) -> Result<(String, Vec<Chart>)> {
     Ok((table, charts))
 }
 
-/// Fits rounds against the logarithm of x, notes the line below the table and draws both.
+/// Fits rounds against log x, prints the fit below the table and plots it with the data.
 fn fitted(
     table: &mut String,
     what: &str,

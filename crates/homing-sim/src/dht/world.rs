@@ -55,7 +55,7 @@ pub(crate) struct Node<M: Machine> {
     pub(crate) dht: Option<Box<M>>,
     pub(crate) contact: Contact<SimLocator>,
     pub(crate) role: Role,
-    /// The ID of its record. This differs from the node ID so that it is not its own replica.
+    /// The record's ID, which differs from the node's so that a node is not its own replica.
     pub(crate) agent: NodeId,
     /// Whether at least one replica has accepted its record.
     pub(crate) published: bool,

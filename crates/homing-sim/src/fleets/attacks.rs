@@ -23,7 +23,7 @@ pub enum Attack {
     Issued,
     /// Returns with a fresh membership after being removed.
     Removed,
-    /// Joins by a revoked invitation.
+    /// Joins with a revoked invitation.
     Revoked,
     /// Claims a database's name with a backdated worker membership.
     Squatted,
@@ -103,7 +103,7 @@ impl World {
         (Membership::sign_unchecked(key, &notices[0], signer, terms), notices)
     }
 
-    /// Greets a member and its relay, and returns whether either admits the sender or a new notice.
+    /// Contacts a member and its relay; returns whether either accepts the sender or a new notice.
     pub(super) fn present(
         &mut self,
         victim: usize,

@@ -55,9 +55,9 @@ pub struct Report {
     pub traffic_bytes_per_member_hour: u64,
     /// The encoded size of a member's notices and memberships, which it keeps in memory and on disk.
     pub state_bytes_per_member: usize,
-    /// The same for the member with the most.
+    /// The largest such size for any member.
     pub state_bytes_max: usize,
-    /// The same for a relay, which knows every member.
+    /// The corresponding size for a relay, which stores every membership.
     pub state_bytes_per_relay: usize,
     /// A member's memory for the fleet, as estimated by [`homing_core::fleets::Fleets::memory_bytes`].
     pub memory_bytes_per_member: usize,
@@ -66,13 +66,13 @@ pub struct Report {
 /// The counts for one kind of attack.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize)]
 pub struct Attempts {
-    /// How often it was tried.
+    /// The number of attempts.
     pub tried: u64,
-    /// How often a member or relay fell for it.
+    /// The number of attempts that a member or relay accepted.
     pub accepted: u64,
 }
 
-/// Runs a scenario, reporting the completed share to `progress`, which can stop it.
+/// Runs a scenario and reports the fraction completed to `progress`, which can cancel the run.
 pub fn run(scenario: Scenario, progress: &mut dyn FnMut(f64) -> ControlFlow<()>) -> Option<Report> {
     let mut world = world::World::new(scenario);
     for slot in 0..scenario.members {

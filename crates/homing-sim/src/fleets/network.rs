@@ -48,7 +48,7 @@ impl Network {
         result
     }
 
-    /// Links two identities; one without a node is played by the caller.
+    /// Links two identities. The caller acts for any identity that has no node.
     pub(super) fn connect(&mut self, a: NodeId, b: NodeId) {
         for (here, there) in [(a, b), (b, a)] {
             let is_relay = self.nodes.get(&there).is_some_and(|node| node.is_relay);
@@ -70,7 +70,7 @@ impl Network {
         }
     }
 
-    /// Delivers a message that the caller has made up.
+    /// Delivers a message constructed by the caller.
     pub(super) fn inject(&mut self, from: NodeId, to: NodeId, message: FleetMessage) {
         self.deliver(from, to, message);
         self.settle([to].into());

@@ -24,7 +24,7 @@ pub struct Spread {
     pub record_max: f64,
     /// Bytes per node-second, overhead included.
     pub bytes_per_node_second: f64,
-    /// Bytes sent, per record and node.
+    /// Bytes sent per record per node.
     pub bytes_per_delivery: f64,
     /// Bytes per delivery for pushes, pulls, announcements and reconciliation.
     pub bytes_by_kind: [f64; 4],
@@ -151,8 +151,8 @@ impl fmt::Display for Measurements {
         if let Some(AttackStats { sent, accepted, mutes, equivocations }) = self.harm {
             writeln!(
                 f,
-                "harm      {sent} hostile records sent, {accepted} times accepted, {mutes} mutes, {equivocations} \
-                 equivocations"
+                "harm      {sent} hostile records sent, accepted {accepted} times, {mutes} mutes, \
+                 {equivocations} equivocations"
             )?;
         }
         if let Some(idle) = self.idle {

@@ -27,7 +27,7 @@ pub struct Scenario {
     pub latency_ms_max: u64,
     /// Fraction of messages lost.
     pub loss: f64,
-    /// Records published, by random nodes.
+    /// Number of records that random nodes publish.
     pub records: usize,
     /// The period over which records are published.
     pub publish_seconds: f64,
@@ -55,7 +55,7 @@ pub struct Scenario {
     pub flooders: usize,
     /// Nodes that forward nothing and always claim to be in sync.
     pub withholders: usize,
-    /// Messages of 32 records that each attacker sends per second over each link.
+    /// Messages per second from each attacker on each link, with 32 records each.
     pub attack_per_second: f64,
     /// The duration of the attack. Half the records are updated before the replay.
     pub attack_seconds: f64,
@@ -116,7 +116,7 @@ impl Scenario {
         ensure!(self.links > 0 && self.join_links > 0, "links must be at least 1");
         ensure!(
             self.latency_ms_min <= self.latency_ms_max,
-            "latency_ms_min is above latency_ms_max"
+            "latency_ms_min must not exceed latency_ms_max"
         );
         ensure!(self.capacity_entries > 0, "capacity_entries must be at least 1");
         ensure!(self.attack_per_second > 0.0, "attack_per_second must be positive");

@@ -135,7 +135,7 @@ impl Reader {
             );
         }
         if text.contains("}\r") {
-            return Err("lines end with a carriage return; save the log with LF or CRLF".into());
+            return Err("lines end with a bare carriage return; use LF or CRLF".into());
         }
         if text.len() > LOG_LINE_BYTES_MAX {
             return Err(format!("longer than {LOG_LINE_BYTES_MAX} bytes"));

@@ -136,7 +136,7 @@ pub enum FleetError {
         /// A description of the problem.
         what: String,
     },
-    /// A field is out of bounds, or contradicts another.
+    /// A field is out of range or conflicts with another.
     #[error("{field}: {what}")]
     Field {
         /// The field's name.
@@ -154,7 +154,7 @@ pub enum FleetError {
         /// The available memory.
         free_mb: u64,
     },
-    /// The event log is broken.
+    /// The event log is invalid.
     #[error(transparent)]
     Log(#[from] LogError),
 }

@@ -51,7 +51,7 @@ pub struct Requirements {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Weights(pub [f64; 6]);
 
-/// The six criteria, as `--weights` names them.
+/// The names of the six criteria in `--weights`.
 pub const CRITERIA: [&str; 6] = ["churn", "update", "audit", "crypto", "overhead", "versions"];
 const CRITERION_LABELS: [&str; 6] = [
     "churn resistance",

@@ -123,8 +123,7 @@ fn row(strategy: Strategy, turnover: Option<f64>, trials: &[&Trial]) -> Row {
         let of: Vec<f64> = trials.iter().filter(|t| holds(t)).map(|t| f(t)).collect();
         (!of.is_empty()).then(|| Mean::of(&of))
     };
-    // Leave trials without lookups out of the success rate, and those without results out of the
-    // latency.
+    // The success rate excludes trials without lookups; latency excludes those without results.
     let looked = |t: &Trial| t.figures.lookups > 0;
     let found_some =
         |f: &dyn Fn(&Trial) -> f64| among(&|t| t.figures.found > 0, f).unwrap_or_default();

@@ -16,8 +16,8 @@ pub enum FetchError {
     /// The record has no card.
     #[error("the record has no card")]
     NoCard,
-    /// The record's card is in the agent's tunnel, and there is no node to open it.
-    #[error("{peer} serves its card through its tunnel only")]
+    /// The card is served through the agent's tunnel, and there is no node to open one.
+    #[error("{peer} serves its card only through its tunnel")]
     NoTunnel {
         /// The agent that serves the card.
         peer: NodeId,

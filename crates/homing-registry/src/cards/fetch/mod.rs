@@ -7,8 +7,8 @@
 //!             otherwise ───────────────► one conditional fetch per URL; each redirect is checked
 //! card_of(record) ─► the bytes that match the record's SHA-256, or an error
 //! ```
-//! A record identifies its card by digest, so a matching copy is valid at any age and no other copy
-//! is. Freshness follows RFC 9111 within our own limits, as A2A 1.0 §8.6.2 recommends.
+//! A record identifies its card by digest, so only a matching copy is valid, regardless of its age.
+//! Freshness follows RFC 9111 within our own limits, as A2A 1.0 §8.6.2 recommends.
 
 mod cache;
 mod error;

@@ -155,7 +155,7 @@ pub(super) async fn counts(
         let counted = rows::counted(&rows::listing_of(column(&row, 0)?)?).into_iter();
         counted.filter(|(k, _)| *k == kind).for_each(|(_, n)| *less.entry(n).or_default() += 1);
     }
-    // The top `limit` after subtracting are within the top `limit + less` before.
+    // Fetch one extra row per name in `less`, since each may drop out of the top `limit`.
     let sql = "SELECT name, count FROM counts WHERE kind = $1 ORDER BY count DESC, name LIMIT $2";
     let wanted = (limit + less.len()) as i64;
     let mut alive = Vec::new();

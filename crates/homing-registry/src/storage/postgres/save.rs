@@ -14,7 +14,7 @@ use crate::storage::{ChangeKind, SweepCounts};
 const SWEEP_MAX: i64 = 1_000;
 
 impl Batch<'_> {
-    /// Writes everything so far; the caller commits.
+    /// Writes all pending changes; the caller commits.
     pub(super) async fn save(&mut self) -> Outcome<()> {
         self.save_entities().await?;
         self.save_words().await?;

@@ -24,7 +24,7 @@ use crate::storage::words;
 use crate::storage::{Cursor, Filter, Hit, Hits, Page, Query, Score, StorageError};
 
 const MATCH_INDEXED: &str = "w.search @@ $1::tsquery";
-/// The same condition as a function call, which the planner never evaluates with the index.
+/// The same condition written as a function call, so that the planner cannot use the index.
 const MATCH_UNINDEXED: &str = "ts_match_vq(w.search, $1::tsquery)";
 
 const DIALECT: Dialect = Dialect {

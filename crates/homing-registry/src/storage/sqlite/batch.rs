@@ -81,7 +81,7 @@ impl<'t> Batch<'t> {
             Work::Card(id, card, listing) => Answer::Kept(self.card(id, card, listing)?),
             Work::Heartbeat(id, at) => Answer::Kept(self.heartbeat(id, *at)?),
             Work::Probe => {
-                // As large as the largest registration: a smaller write can fit on a full disk.
+                // Write as much as the largest registration; less might fit on a full disk.
                 let sql = "INSERT INTO cards VALUES (0, x'', 0, zeroblob(?1))";
                 self.execute(sql, [2 * CARD_BYTES_MAX as i64])?;
                 Answer::Kept(self.execute("DELETE FROM cards WHERE seq = 0", [])? > 0)
@@ -292,7 +292,7 @@ impl<'t> Batch<'t> {
         Ok(())
     }
 
-    /// Puts the version that is being replaced into the history.
+    /// Moves the replaced version to the history.
     fn archive(&mut self, row: &Row, previous: &Record) -> Outcome<()> {
         self.execute(
             "INSERT INTO history (entity, record, received, source) VALUES (?1, ?2, ?3, ?4)",

@@ -23,7 +23,7 @@ use crate::storage::rows;
 use crate::storage::terms::Terms;
 use crate::storage::verified::{VerifiedCache, damaged};
 
-/// Changes applied per write lock, which blocks searches.
+/// Maximum changes applied at once, because the write lock blocks searches.
 const APPLY_MAX: usize = 2_048;
 /// Rows whose terms are sorted together.
 const LOAD_MAX: usize = 4_096;

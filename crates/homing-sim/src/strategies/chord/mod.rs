@@ -41,7 +41,7 @@ const FINGERS: usize = 64;
 const INTERVAL: (f64, f64) = (4.0, 30.0);
 /// Target number of stabilisations per mean session.
 const PER_SESSION: f64 = 60.0;
-/// A new node's interval is its age divided by this factor.
+/// A new node's stabilisation interval is its age divided by this factor.
 const AGE_PER_INTERVAL: u32 = 8;
 /// Maximum interval between republishes.
 const REPUBLISH: Duration = Duration::from_secs(3_600);
