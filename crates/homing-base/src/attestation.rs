@@ -1,4 +1,4 @@
-//! Kinds of attestation evidence, and what a grant, fleet rule or service requires of it.
+//! Kinds of attestation evidence and the requirements that grants, fleet rules and services set.
 //!
 //! ```text
 //! text   tdx,nvidia,mrtd=91eb…,rtmr1=0f3c…,max-age=300s,allow-advisories
@@ -57,7 +57,7 @@ pub enum EvidenceKind {
     /// An NVIDIA GPU attestation report.
     #[n(6)]
     Nvidia,
-    /// A signed statement about the software, which no hardware backs.
+    /// A signed statement about the software, without hardware backing.
     #[n(7)]
     Software,
 }
@@ -81,7 +81,7 @@ impl EvidenceKind {
         }
     }
 
-    /// Returns the measurement that a value without a name refers to.
+    /// Returns the name of the default measurement, used for unnamed values.
     #[must_use]
     pub fn main_measurement(self) -> &'static str {
         match self {

@@ -50,8 +50,8 @@ pub enum CborError {
     /// Valid CBOR that is not the deterministic encoding.
     #[error("not deterministic CBOR: {0}")]
     NotDeterministic(&'static str),
-    /// Nested too deep or too many items.
-    #[error("too deeply nested or too many items")]
+    /// The value is nested too deeply or has too many items.
+    #[error("the value is nested too deeply or has too many items")]
     OutOfBounds,
     /// The CBOR is valid but does not match the expected type.
     #[error("unexpected structure: {0}")]

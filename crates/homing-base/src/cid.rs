@@ -44,7 +44,7 @@ impl Cid {
     /// Fails if the digest is longer than [`DIGEST_BYTES_MAX`].
     pub fn v1(codec: u64, function: u64, digest: &[u8]) -> Result<Self, CidError> {
         if digest.len() > DIGEST_BYTES_MAX {
-            return Err(CidError("the digest is too long"));
+            return Err(CidError("the digest is longer than 128 bytes"));
         }
         Ok(Self { version: 1, codec, function, digest: digest.to_vec() })
     }

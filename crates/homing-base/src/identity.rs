@@ -109,10 +109,10 @@ fn read_head(text: &str) -> Result<Head, IdentityError> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum IdentityError {
-    /// An empty file: usually a full disk or an interrupted copy.
+    /// The file is empty, usually because of a full disk or an interrupted copy.
     #[error("the file is empty")]
     Empty,
-    /// Not JSON: usually truncated.
+    /// The file is not valid JSON, usually because it is truncated.
     #[error("not valid JSON at line {line}, column {column}: the file is truncated or damaged")]
     Syntax {
         /// The line number, starting at 1.

@@ -50,7 +50,7 @@ pub fn from_multibase(text: &str) -> Option<Vec<u8>> {
 
 /// Encodes leading zero bytes as zero digits and the rest as one big number.
 fn encode(digits: &[u8], bytes: &[u8]) -> String {
-    let base = u32::try_from(digits.len()).expect("a small alphabet");
+    let base = u32::try_from(digits.len()).expect("an alphabet has at most 58 digits");
     let zeros = bytes.iter().take_while(|b| **b == 0).count();
     let mut number: Vec<u8> = Vec::new();
     for byte in &bytes[zeros..] {
@@ -73,12 +73,12 @@ fn decode(digits: &[u8], text: &str) -> Option<Vec<u8>> {
     if text.len() > TEXT_CHARS_MAX {
         return None;
     }
-    let base = u32::try_from(digits.len()).expect("a small alphabet");
+    let base = u32::try_from(digits.len()).expect("an alphabet has at most 58 digits");
     let zeros = text.bytes().take_while(|c| *c == digits[0]).count();
     let mut number: Vec<u8> = Vec::new();
     for c in text.bytes().skip(zeros) {
         let digit = digits.iter().position(|d| *d == c)?;
-        let mut carry = u32::try_from(digit).expect("a small alphabet");
+        let mut carry = u32::try_from(digit).expect("an alphabet has at most 58 digits");
         for byte in &mut number {
             carry += u32::from(*byte) * base;
             *byte = (carry & 0xff) as u8;

@@ -90,7 +90,7 @@ macro_rules! label {
 
 label!(
     /// 1–63 characters, a lowercase DNS label (RFC 1035 §2.3.1, RFC 1123 §2.1): letters, digits and
-    /// inner hyphens. Claimed by signed record, never proof of identity.
+    /// inner hyphens. An agent claims it in its signed record; it does not prove identity.
     Name,
     "name",
     NAME_BYTES_MAX

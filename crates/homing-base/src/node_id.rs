@@ -40,7 +40,7 @@ impl NodeId {
 impl Ord for NodeId {
     fn cmp(&self, other: &Self) -> Ordering {
         let word = |id: &Self, at: usize| {
-            u64::from_be_bytes(id.0[at..at + 8].try_into().expect("eight of 32 bytes"))
+            u64::from_be_bytes(id.0[at..at + 8].try_into().expect("the slice is 8 bytes long"))
         };
         let mut words = [0, 8, 16, 24].into_iter().map(|at| word(self, at).cmp(&word(other, at)));
         words.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)

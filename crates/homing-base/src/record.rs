@@ -89,7 +89,7 @@ pub struct AgentRecord {
     /// Public direct addresses; empty unless the node serves the public or has no relay.
     #[cbor(n(8), encode_with = "encode_direct", decode_with = "decode_direct")]
     pub direct: Vec<SocketAddr>,
-    /// Named services it offers, as a hint.
+    /// The named services that the agent offers, as a hint.
     #[n(9)]
     pub services: Vec<Service>,
     /// The location and hash of the agent card.

@@ -26,7 +26,7 @@ pub struct RelayRef {
     /// SHA-256 of the DER certificate, or `None` to verify against public CAs.
     #[cbor(n(2), with = "minicbor::bytes")]
     pub pin: Option<[u8; 32]>,
-    /// UDP port of QUIC address discovery; `None`: [`QUIC_PORT_DEFAULT`].
+    /// UDP port for QUIC address discovery; `None` means [`QUIC_PORT_DEFAULT`].
     #[n(3)]
     pub quic_port: Option<u16>,
 }

@@ -1,12 +1,12 @@
 //! COSE_Sign1 (RFC 9052 §4.2) with Ed25519, tagged 18, and a domain-separation string as external
-//! AAD, so that any language verifies our objects with a stock COSE library.
+//! AAD, so that a stock COSE library in any language can verify our objects.
 //!
 //! ```text
 //! 18([ << {1: -8} >>, {}, payload bstr, signature bstr .size 64 ])
 //! signed: ["Signature1", << {1: -8} >>, aad bstr, payload bstr]
 //! ```
 //! The protected header is exactly `{1: -8}` (alg: EdDSA, RFC 9053 §2.2); the unprotected one is
-//! empty. Anything else is refused: one object, one encoding.
+//! empty. Anything else is refused, so each object has exactly one encoding.
 
 use minicbor::data::Tag;
 use minicbor::{Decoder, Encoder};
@@ -78,7 +78,7 @@ pub fn sign_with_aad(key: &IdentityKey, aad: &[u8], payload: &[u8]) -> Vec<u8> {
 /// Splits an object into payload and signature, without verifying anything.
 ///
 /// # Errors
-/// When the bytes are too long or not one deterministic COSE_Sign1 of our shape.
+/// Fails if the input is too long or is not a single deterministic COSE_Sign1 in this format.
 pub fn parse(bytes: &[u8], bytes_max: usize) -> Result<(&[u8], Signature), CborError> {
     if bytes.len() > bytes_max {
         return Err(CborError::TooLong { len: bytes.len(), max: bytes_max });

@@ -208,7 +208,7 @@ impl Statement {
     }
 }
 
-/// Field 10 of a statement. It is kept apart because callers build [`Statement`] by literal.
+/// Field 10 of a statement, kept separate because callers build [`Statement`] as a struct literal.
 #[derive(Encode, Decode)]
 #[cbor(map)]
 struct AccessRequest {

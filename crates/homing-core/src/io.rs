@@ -109,7 +109,7 @@ pub enum Input {
 pub struct LinkUp {
     /// The ID of the new link.
     pub link: LinkId,
-    /// The attempt that led to it; `None`: the peer dialled us.
+    /// The originating attempt, or `None` if the peer dialled us.
     pub dial: Option<DialId>,
     /// The endpoint key that the transport authenticated.
     pub remote: InstanceId,
@@ -122,7 +122,7 @@ pub struct LinkUp {
 pub enum Door {
     /// The published instance. Relay-only when the node keeps its addresses private.
     Front,
-    /// The endpoint that takes and makes direct connections with trusted peers.
+    /// The endpoint for direct connections to and from trusted peers.
     Main,
 }
 
@@ -266,7 +266,7 @@ pub type Batch = Vec<Write>;
 
 /// One durable change.
 #[derive(Clone, Debug, PartialEq)]
-#[expect(clippy::large_enum_variant, reason = "evidence is rare, and a batch is short")]
+#[expect(clippy::large_enum_variant, reason = "the large variant is rare and batches are short")]
 pub enum Write {
     /// This identity's own newest record (its sequence must never be reused).
     OwnRecord(Record),
@@ -387,8 +387,8 @@ pub struct Settings {
     pub software: String,
     /// The lifetime of this agent's record; at most 24 h.
     pub record_lifetime: Duration,
-    /// Make before break: publish only once [`EndpointFacts::online`], so that peers leave an older
-    /// instance for one that already answers.
+    /// Make before break: publish only once [`EndpointFacts::online`], so that peers only switch to
+    /// an instance that is already reachable.
     pub takeover: bool,
     /// The DHT settings; `None` disables the DHT.
     pub dht: Option<DhtSettings>,
@@ -403,7 +403,7 @@ pub struct Settings {
 /// A peer to join through.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PeerHint {
-    /// From a ticket: a record (may be stale) and addresses.
+    /// The addresses and possibly stale record from a ticket.
     Ticket {
         /// The peer's record at the time, signature verified.
         record: Box<Record>,

@@ -19,15 +19,15 @@ pub const SOFTWARE_CHARS_MAX: usize = 64;
 pub const SILENCE_PROBE: Duration = Duration::from_millis(800);
 /// Time from the probe until the link is declared dead, for 2 s of silence in total.
 pub const SILENCE_GRACE: Duration = Duration::from_millis(1_200);
-/// Time to answer a probe after a local network change before a second link is dialled, so that a
-/// change costs under a second; three round trips if that is longer.
+/// The probe timeout after a local network change, or three round trips if that is longer. A second
+/// link is then dialled, so that the outage lasts under a second.
 pub const TRIAL: Duration = Duration::from_millis(250);
 /// Upper bound for those three round trips; an extra link is cheaper than an outage.
 pub const TRIAL_MAX: Duration = Duration::from_secs(1);
 /// Links established within this time count as dialled simultaneously from both sides.
 pub const CROSSING: Duration = Duration::from_secs(2);
-/// Silence on either of two duplicate links that keeps both open; shorter than [`TRIAL`], the
-/// silence after which a second link is dialled.
+/// Two duplicate links both stay open if either has been silent this long. This is shorter than
+/// [`TRIAL`], after which a second link is dialled.
 pub const SILENCE_SUSPECT: Duration = Duration::from_millis(200);
 /// Liveness probes per second, across all links.
 pub const PROBES_PER_SECOND_MAX: u64 = 64;
@@ -51,7 +51,7 @@ pub const STATEMENTS_BURST: u64 = 8;
 
 /// Dials in flight.
 pub const DIALS_MAX: usize = 64;
-/// First wait after a failed attempt; doubles.
+/// Initial delay after a failed attempt; doubles each time.
 pub const REDIAL_FIRST: Duration = Duration::from_millis(200);
 /// Longest wait between attempts.
 pub const REDIAL_MAX: Duration = Duration::from_secs(30);
@@ -65,13 +65,13 @@ pub const TRUSTED_CONNECTED_MAX: usize = 256;
 pub const SEEDS_MAX: usize = 64;
 /// How long a peer is dialled to deliver a statement.
 pub const DELIVERY_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
-/// First wait before an unconfirmed statement is repeated on a live link; doubles.
+/// Initial delay before an unconfirmed statement is resent on a live link; doubles each time.
 pub const TRUST_REPEAT_FIRST: Duration = Duration::from_secs(2);
 /// Time that a replaced instance is given to finish its streams.
 pub const DRAIN: Duration = Duration::from_secs(60);
 /// Interval at which a superseded instance probes its successor.
 pub const STANDBY_ROUND: Duration = Duration::from_secs(2);
-/// Unanswered rounds in a row after which it resumes; a restart of the successor takes less.
+/// Consecutive unanswered rounds before it resumes; long enough for the successor to restart.
 pub const STANDBY_MISSES: u32 = 3;
 /// Upper bound for that number (one hour) when the same successor keeps returning.
 pub const STANDBY_MISSES_MAX: u32 = 1_800;
@@ -105,8 +105,8 @@ pub const CLOCK_EVENT_INTERVAL: Duration = Duration::from_secs(60);
 pub const PENDING_MAX: usize = 256;
 /// The largest plausible sequence (the year 287,396 in milliseconds).
 pub const SEQUENCE_MAX: u64 = 1 << 53;
-/// How long an agent without a store looks for its own latest record before it accepts its grants
-/// back from peers.
+/// How long an agent without a store looks for its own latest record before it restores its grants
+/// from peers.
 pub const RECOVERY_LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long commands wait after such a start for a trusted peer to reconnect and resend both
 /// statements.
@@ -147,7 +147,7 @@ pub const DHT_CONTACTS_MAX: usize = 64;
 pub const DHT_NEWCOMERS_MAX: usize = 8;
 /// First delay before bootstrapping is retried; doubles each time.
 pub const DHT_REJOIN_FIRST: Duration = Duration::from_secs(2);
-/// Longest such wait.
+/// Maximum delay between bootstrap retries.
 pub const DHT_REJOIN_MAX: Duration = Duration::from_secs(60);
 /// Minimum interval between checks of new servers; two networks must merge within a minute, hop by
 /// hop.

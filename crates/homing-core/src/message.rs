@@ -9,7 +9,7 @@
 //!   Records · Ask/Answer · Watch · Ping/Pong · Echo/EchoReply · Dht · Gossip · Mail · Reference · Audit · Port · Fleet · Bye
 //! ```
 //! Enum encoding: `[index, [fields…]]`; structs are integer-keyed maps. Unknown keys are skipped,
-//! an unknown index is a message to ignore. Normative: `spec/04-mesh.md`.
+//! and a message with an unknown index is ignored. See `spec/04-mesh.md`.
 
 use std::net::SocketAddr;
 
@@ -40,7 +40,7 @@ pub enum Message {
     /// Subscribes to record changes of these nodes, replacing the previous list.
     #[n(5)]
     Watch(#[n(0)] Vec<NodeId>),
-    /// The newest trust statements that the sender holds, both directions.
+    /// The newest trust statements that the sender holds for both directions.
     #[n(6)]
     Trust(#[n(0)] TrustSync),
     /// Where a trusted peer may reach the sender directly.
@@ -91,7 +91,7 @@ pub struct Hello {
     /// The sender's [`MESH_VERSION`].
     #[n(1)]
     pub version: u32,
-    /// The sender's signed agent record; names the endpoint of this link, or `proof` does.
+    /// The sender's signed agent record. Either it or `proof` identifies this link's endpoint.
     #[cbor(n(2), with = "minicbor::bytes")]
     pub record: Vec<u8>,
     /// COSE_Sign1 by the identity that binds the endpoint of this link to the record's instance;
@@ -278,7 +278,7 @@ pub enum ByeReason {
     /// A newer record has replaced the receiver's instance.
     #[n(3)]
     Superseded,
-    /// The receiver's record was refused: bad signature, foreign key, expired.
+    /// The receiver's record has a bad signature, has the wrong key or has expired.
     #[n(4)]
     RecordRefused,
     /// The receiver's record is dated in the future, so one of the clocks is wrong.

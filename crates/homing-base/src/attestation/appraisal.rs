@@ -1,4 +1,4 @@
-//! The result of verifying everything that one agent presented, and the verdict that follows.
+//! Appraises the evidence that one agent presented and derives a verdict.
 
 use std::collections::BTreeMap;
 
@@ -32,7 +32,7 @@ impl Appraisal {
         Self { invalid, ..Self::default() }
     }
 
-    /// Compares the evidence with a requirement. Without one, all of it must be valid.
+    /// Compares the evidence with a requirement. If none is given, all evidence must be valid.
     ///
     /// # Errors
     /// Returns the reason as one printable line.
@@ -60,7 +60,7 @@ impl Appraisal {
         }
     }
 
-    /// Describes evidence that met the given requirements, including what it leaves open.
+    /// Describes evidence that met the given requirements, including any caveats.
     #[must_use]
     pub fn summary(&self, met: &[Requirement]) -> String {
         let describe = |claims: &Claims| {

@@ -52,7 +52,7 @@ pub struct Measurement {
 }
 
 impl Requirement {
-    /// The age limit without `max-age`.
+    /// The default for `max-age`.
     pub const AGE_DEFAULT: Duration = Duration::from_secs(600);
 
     /// Returns the kinds of evidence, all of which must be presented.
@@ -67,7 +67,7 @@ impl Requirement {
         &self.0.measurements
     }
 
-    /// Returns how long evidence counts after it was requested.
+    /// Returns how long evidence stays valid after it was requested.
     #[must_use]
     pub fn age_max(&self) -> Duration {
         self.explicit_age_max().unwrap_or(Self::AGE_DEFAULT)

@@ -33,7 +33,7 @@ pub struct Invitation {
     /// The services that its members may offer; `None` leaves it to the policy.
     #[n(6)]
     pub offers: Option<Vec<Service>>,
-    /// The names that its members may have, which invitations without a pattern then cannot claim.
+    /// The names that its members may have. Invitations without a pattern cannot claim them.
     #[n(7)]
     pub names: Option<NamePattern>,
     /// Whether all its members are ephemeral.

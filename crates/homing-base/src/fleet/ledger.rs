@@ -66,7 +66,7 @@ impl Ledger {
         Ok(ledger)
     }
 
-    /// Builds a ledger from stored notices, so that a clock that was set back loses none of them.
+    /// Builds a ledger from stored notices, keeping them even if the clock has been set back.
     ///
     /// # Errors
     /// Fails if no notice is valid.
@@ -136,7 +136,7 @@ impl Ledger {
             || self.bytes >= LEDGER_BYTES_MAX / 8 * eighths
     }
 
-    /// Returns a test for expired invitations and for removals that predate all usable ones.
+    /// Returns a predicate for expired invitations and removals older than every usable invitation.
     fn obsolete(&self, now: Wall) -> impl Fn(&Notice) -> bool + use<> {
         let usable = self.invitations().filter(|(_, invitation)| self.is_usable(now, invitation));
         let oldest = usable.map(|(notice, _)| notice.issued()).min().unwrap_or_default();

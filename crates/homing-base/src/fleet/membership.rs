@@ -44,7 +44,7 @@ pub struct Terms {
     /// When it joined, which renewals do not change.
     #[n(6)]
     pub since: Wall,
-    /// The start of this period; the latest replaces the others.
+    /// The start of this period; the membership with the latest start wins.
     #[n(7)]
     pub from: Wall,
     /// The end of this period.
@@ -160,7 +160,7 @@ impl Payload for Acceptance {
     const BYTES_MAX: usize = MEMBERSHIP_BYTES_MAX;
 }
 
-/// Field 15 of an agent record. It is kept apart because callers build [`AgentRecord`] by literal.
+/// Field 15 of a record, kept separate because callers build [`AgentRecord`] as a struct literal.
 #[derive(Encode, Decode)]
 #[cbor(map)]
 struct RecordField {
@@ -260,7 +260,7 @@ impl Membership {
         Certificate { invitation, terms, counted: Some(true) }.signed_by(counter)
     }
 
-    /// Countersigns the certificate with which the counter answered this application.
+    /// Countersigns the certificate that the counter issued for this application.
     ///
     /// # Errors
     /// Fails unless the counter has signed exactly these terms.

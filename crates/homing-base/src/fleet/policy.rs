@@ -221,7 +221,7 @@ fn has_wildcard(services: &[Service]) -> bool {
     services.iter().any(|service| service.as_str() == ALL)
 }
 
-/// Returns whether the service exposes the whole host or agent, which would bypass other rules.
+/// Returns whether the service exposes the whole host or agent and so could bypass other rules.
 fn is_sensitive(service: &Service) -> bool {
     let name = service.as_str();
     name == Service::TUN || name == "console" || name.starts_with("console-")

@@ -75,7 +75,7 @@ impl Token {
     /// Returns the invitation's limits.
     #[must_use]
     pub fn invitation(&self) -> &Invitation {
-        self.notice.invitation().expect("the notice was found among the invitations")
+        self.notice.invitation().expect("a token's notice is always an invitation")
     }
 
     /// Returns the key that signs memberships.

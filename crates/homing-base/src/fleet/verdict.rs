@@ -11,7 +11,7 @@ use crate::attestation::Requirement;
 pub struct Verdict {
     /// Whether access is allowed, provided that `requirement` is met.
     pub allowed: bool,
-    /// What decided it.
+    /// The cause of the verdict.
     pub reason: Reason,
     /// The attestation that the caller must present.
     pub requirement: Option<Requirement>,

@@ -68,7 +68,7 @@ impl IpnsContent {
         }
         let ttl = self.ttl_ns();
         if self.sequence > i64::MAX as u64 {
-            return Err(IpnsError::Malformed("the sequence is too high"));
+            return Err(IpnsError::Malformed("the sequence exceeds 2^63 - 1"));
         }
         let data = encode_data(&self, ttl);
         let v2 = key.sign(&[SIGNED_HEAD, &data].concat());

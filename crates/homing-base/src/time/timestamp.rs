@@ -27,7 +27,7 @@ const WEEKDAYS: &str = "monday tuesday wednesday thursday friday saturday sunday
 pub struct Timestamp {
     /// The parsed time, assuming UTC if the text has no time zone.
     pub wall: Wall,
-    /// Whether the text determines the time zone.
+    /// Whether the text specifies the time zone.
     pub has_zone: bool,
 }
 

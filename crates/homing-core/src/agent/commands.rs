@@ -84,7 +84,7 @@ impl Agent {
         self.begin_with_fleets(now, request, command, now.mono.after(timeout));
     }
 
-    /// Runs a command as soon as the ordinary layers have resolved its peer.
+    /// Runs a command as soon as the ordinary lookup has resolved its peer.
     pub(super) fn locate_and_run(
         &mut self,
         now: Now,
@@ -433,7 +433,7 @@ impl Agent {
         Ok(Answer::Done { changed })
     }
 
-    /// Returns the card for the next record, which is the previous run's until it is changed.
+    /// Returns the card for the next record. The previous run's card applies until it is changed.
     #[must_use]
     pub fn own_card(&self) -> Option<&CardRef> {
         self.own.card.as_ref()
@@ -516,7 +516,7 @@ fn end_of(now: Now, lifetime: Option<Duration>) -> Result<Option<Wall>, Failure>
 fn checked_scope(services: Option<Vec<Service>>) -> Result<Option<Scope>, Failure> {
     let Some(list) = services else { return Ok(None) };
     if list.is_empty() {
-        return Err(Failure::Invalid("an empty list of services allows nothing".into()));
+        return Err(Failure::Invalid("the list of services cannot be empty".into()));
     }
     Ok(Some(scope_of(list)))
 }

@@ -373,7 +373,7 @@ impl Agent {
         self.dirty = true;
     }
 
-    /// Returns whether any seed has yet to finish its first attempt, so neighbours may appear.
+    /// Returns whether the first dial of any seed is pending, in which case neighbours may appear.
     pub(super) fn is_joining(&self) -> bool {
         self.active()
             && (0..self.seeds.len()).any(|index| {

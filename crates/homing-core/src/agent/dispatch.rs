@@ -114,14 +114,14 @@ impl Agent {
             || candidates.relays.len() > RELAYS_MAX
             || !candidates.relays.iter().all(homing_base::RelayRef::is_well_formed)
         {
-            return self.close_for_violation(now, id, "candidates out of bounds");
+            return self.close_for_violation(now, id, "invalid or too many candidates");
         }
         let over = self.links.link(id).and_then(|l| l.proven).map(|p| p.instance);
         if over != Some(instance) {
             return;
         }
         if !hello::binds(&key, instance, candidates.endpoint, candidates.proof.as_deref()) {
-            return self.close_for_violation(now, id, "candidates of a foreign endpoint");
+            return self.close_for_violation(now, id, "candidates lack a valid endpoint proof");
         }
         if !candidates.direct.is_empty()
             && self.last_addresses.get(&peer) != Some(&candidates.direct)

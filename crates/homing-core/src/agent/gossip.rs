@@ -1,8 +1,8 @@
 //! Connects [`crate::gossip`] to the agent.
 //!
-//! Two agents gossip when they trust each other or one of them is public. A record of a related
-//! peer, or one being looked up, also goes to [`super::records`]; the others stay in the gossip
-//! table until they are requested.
+//! Two agents gossip when they trust each other or one of them is public. Records of related peers
+//! and of peers being looked up also go to [`super::records`]; the others stay in the gossip table
+//! until they are requested.
 
 use std::collections::BTreeSet;
 

@@ -264,7 +264,7 @@ impl Agent {
     pub(super) fn on_garbage(&mut self, now: Now, id: LinkId) {
         let Some(link) = self.links.link_mut(id) else { return };
         link.garbage += 1;
-        // A newer version's messages are undecodable too, so authenticated links get some slack.
+        // Messages from a newer version may not decode, so authenticated links tolerate a few.
         if link.proven.is_none() || link.garbage > GARBAGE_MAX {
             let what = "unreadable messages".to_owned();
             self.notify(Event::Misbehaviour { link: id, what });

@@ -261,7 +261,7 @@ fn failure(error: SendError) -> Failure {
     match error {
         SendError::Full(LimitReached { what, max }) => Failure::Limit { what, max },
         SendError::Long(bytes) => Failure::Invalid(format!(
-            "the limit for a message is {} bytes and this one has {bytes}; send it as a file",
+            "the message has {bytes} bytes but the limit is {}; send it as a file",
             crate::messages::limits::BODY_BYTES_MAX
         )),
         SendError::Malformed => Failure::Invalid("the message body does not match its type".into()),

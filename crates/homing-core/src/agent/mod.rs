@@ -78,7 +78,7 @@ pub struct Agent {
     key: IdentityKey,
     me: NodeId,
     facts: Option<EndpointFacts>,
-    /// Binds the main door's endpoint to this run; `None`: one door.
+    /// Binds the main door's endpoint to this run; `None` if there is only one door.
     main_proof: Option<Vec<u8>>,
     own: OwnRecord,
     known: RecordCache,
@@ -112,7 +112,7 @@ pub struct Agent {
     wakeup: Option<Mono>,
     /// The time of the last input, used to detect system sleep.
     last: Now,
-    /// Something changed that [`Agent::settle`] must look at.
+    /// Whether [`Agent::settle`] has changes to process.
     dirty: bool,
     stopped: bool,
     drained: bool,
@@ -254,7 +254,7 @@ impl Agent {
         self.outputs.pop_front()
     }
 
-    /// When to call [`Agent::handle`] with [`Input::Wakeup`] at the latest.
+    /// Returns the deadline for calling [`Agent::handle`] with [`Input::Wakeup`].
     #[must_use]
     pub fn next_wakeup(&self) -> Option<Mono> {
         self.wakeup
@@ -286,7 +286,7 @@ impl Agent {
         self.decide(now, reference, 0).map(|meaning| meaning.peer)
     }
 
-    /// Aliases, by name.
+    /// Returns the aliases, by name.
     #[must_use]
     pub fn aliases(&self) -> Vec<(Name, NodeId)> {
         self.names.aliases().iter().map(|(name, peer)| (name.clone(), *peer)).collect()

@@ -1,4 +1,4 @@
-//! The interface between the agent and the protocols that share its links, and their list.
+//! The protocols that share the agent's links, and the interface that they implement.
 //!
 //! A new protocol adds an adapter module with a [`Protocol`] constant and a row in [`PROTOCOLS`].
 //! Dispatch, rate limiting, ticks and wakeups follow from the list.
@@ -14,7 +14,7 @@ use crate::view::Counters;
 /// Every protocol with its rate budget per link, in tick order.
 ///
 /// Separate budgets keep one protocol from starving another; excess messages are dropped and
-/// counted. A protocol without a budget shares the control budget, whose excess closes the link.
+/// counted. A protocol without a budget shares the control budget; exceeding that closes the link.
 pub(super) const PROTOCOLS: [(Protocol, Option<Budget>); 7] = [
     // Fleets come first, because the other protocols depend on who is a member.
     (

@@ -127,8 +127,8 @@ impl Agent {
         }
     }
 
-    /// Verifies a record, returning `None` for a known one; our own may be expired, because its
-    /// sequence and floor still apply.
+    /// Verifies a record, returning `None` if it is already known. Our own record is accepted even
+    /// if it has expired, because its sequence and floor still apply.
     pub(super) fn read_record(
         &self,
         now: Now,
@@ -292,7 +292,7 @@ impl Agent {
         }
     }
 
-    /// Stops publishing and dialling; links with trusted peers may carry streams and stay for a while.
+    /// Stops publishing and dialling. Links to trusted peers stay open briefly to drain streams.
     fn yield_to(&mut self, now: Now, newer: &Record) {
         self.dirty = true;
         self.goals.clear();

@@ -33,7 +33,7 @@ pub(super) struct Standby {
 impl Agent {
     /// Starts watching `successor`.
     pub(super) fn enter_standby(&mut self, now: Now, successor: InstanceId) {
-        // Two live instances that cannot reach each other take turns ever more slowly.
+        // Back off, so that two live instances that cannot reach each other alternate less often.
         let repeated = self.standby.as_ref().filter(|last| last.successor == successor);
         let misses_needed = repeated.map_or(STANDBY_MISSES, |last| 2 * last.misses_needed);
         self.standby = Some(Standby {

@@ -77,7 +77,7 @@ impl Agent {
         }
     }
 
-    /// Answers a grant of ours that predates the trust floor with a revocation.
+    /// Signs a revocation for a grant of ours that predates the trust floor.
     fn answer_void(
         &self,
         now: Now,
@@ -256,7 +256,7 @@ impl Agent {
         Ok(())
     }
 
-    /// Revokes or narrows a grant and raises the trust floor, so that the old one cannot return.
+    /// Revokes or narrows a grant and raises the trust floor, so the old grant cannot be restored.
     /// The statement, the reissued other grants and the new record are persisted in one batch.
     pub(super) fn issue_restriction(
         &mut self,
@@ -312,8 +312,8 @@ impl Agent {
         self.trust.sign(now, &self.key, peer, terms).ok()
     }
 
-    /// Reissues statements signed while the clock was ahead, which peers would reject, keeping
-    /// their lifetimes.
+    /// Reissues statements that were signed while the clock was ahead, because peers would reject
+    /// them. Their lifetimes are preserved.
     pub(super) fn reissue_future_statements(&mut self, now: Now) {
         if !self.active() {
             return;

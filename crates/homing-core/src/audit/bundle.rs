@@ -47,7 +47,7 @@ pub struct ProofBundle {
     pub anchors: Vec<Anchor>,
 }
 
-/// Proof by a third party that a checkpoint existed: a transaction receipt, a time-stamp.
+/// Third-party proof that a checkpoint existed, such as a transaction receipt or a timestamp.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Anchor {
@@ -75,8 +75,8 @@ pub struct Verified {
     pub owner: NodeId,
     /// The witnesses and their verified cosignatures.
     pub cosignatures: Vec<(NodeId, Cosignature)>,
-    /// Checkpoints that were anchored, consistent with this one, in the order of
-    /// [`ProofBundle::anchors`].
+    /// The anchored checkpoints, in the order of [`ProofBundle::anchors`]. Each is consistent with
+    /// the proven checkpoint.
     pub anchored: Vec<Checkpoint>,
 }
 
@@ -135,7 +135,7 @@ impl ProofBundle {
     }
 }
 
-/// Verifies the cosignatures on a checkpoint by the witnesses with these base64 delegations.
+/// Verifies a checkpoint's cosignatures against the witnesses' base64 delegations.
 ///
 /// # Errors
 /// Fails if the checkpoint is malformed, or a delegation or cosignature is invalid.
@@ -238,7 +238,7 @@ pub enum BundleError {
     /// The entry was written for another log.
     #[error("the entry was signed for another log and replayed into {origin}")]
     OtherLog {
-        /// The log it was put into.
+        /// The log that contains it.
         origin: String,
     },
     /// The inclusion proof or its checkpoint is invalid.

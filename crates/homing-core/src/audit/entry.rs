@@ -315,8 +315,8 @@ impl Entry {
     /// Signs the entry.
     ///
     /// # Errors
-    /// [`EntryError::Key`] with another identity's key; [`EntryError::Text`] or
-    /// [`EntryError::Encoding`] when it is out of bounds.
+    /// [`EntryError::Key`] if the key is not the author's; [`EntryError::Text`] or
+    /// [`EntryError::Encoding`] if the entry exceeds a limit.
     pub fn sign(self, key: &IdentityKey) -> Result<SignedEntry, EntryError> {
         if key.public() != self.author {
             return Err(EntryError::Key);

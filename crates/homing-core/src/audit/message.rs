@@ -9,7 +9,7 @@ use super::tree::Hash;
 /// The payload of `Message::Audit`.
 #[derive(Clone, Debug, PartialEq, Encode, Decode)]
 pub enum WitnessMessage {
-    /// Requests the latest checkpoint of this origin that the receiver cosigned.
+    /// Requests the latest checkpoint that the receiver cosigned for this origin.
     #[n(1)]
     Query(#[n(0)] String),
     /// Replies with the origin and that checkpoint, which is empty if there is none.
@@ -42,7 +42,7 @@ pub struct Submission {
     /// Size of the checkpoint that the witness holds.
     #[n(3)]
     pub old: u64,
-    /// The consistency proof from there, at most 63 hashes.
+    /// The consistency proof from that size, at most 63 hashes.
     #[n(4)]
     pub proof: Vec<Hash>,
 }
@@ -72,8 +72,8 @@ pub struct Observation {
     /// The signed checkpoint.
     #[n(2)]
     pub note: String,
-    /// Set in a hub's announcement, which has no checkpoint: the first four bytes of the node ID of
-    /// each owner whose log the sender witnesses.
+    /// The 4-byte node ID prefixes of the owners whose logs the sender witnesses. Set in a hub's
+    /// announcement, which has no checkpoint.
     #[cbor(n(3), with = "minicbor::bytes")]
     pub owners: Option<Vec<u8>>,
 }

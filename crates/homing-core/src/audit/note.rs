@@ -174,7 +174,7 @@ impl SignedNote {
     /// If `text` does not end in a newline.
     #[must_use]
     pub fn sign(text: String, signer: &NoteSigner) -> Self {
-        assert!(text.ends_with('\n'), "a note's text ends in a newline");
+        assert!(text.ends_with('\n'), "a note's text must end in a newline");
         let signature = signer.line(&[], text.as_bytes());
         Self { text, signatures: vec![signature] }
     }
@@ -203,7 +203,7 @@ impl SignedNote {
     /// Checks that `key` (of type [`KeyType::Ed25519`]) signed the text.
     ///
     /// # Errors
-    /// [`NoteError::Unsigned`] without a line by this key, [`NoteError::Signature`] with a wrong one.
+    /// [`NoteError::Unsigned`] if the signature is missing, [`NoteError::Signature`] if invalid.
     pub fn verify(&self, key: &NoteKey) -> Result<(), NoteError> {
         let mut lines = self.signatures.iter().filter(|line| line.is_by(key)).peekable();
         if lines.peek().is_none() {

@@ -76,7 +76,7 @@ impl TlogProof {
         if text.len() > BUNDLE_BYTES_MAX {
             return Err(shape("too long"));
         }
-        let (head, note) = text.split_once("\n\n").ok_or(shape("no empty line"))?;
+        let (head, note) = text.split_once("\n\n").ok_or(shape("missing empty line"))?;
         let mut lines = head.split('\n').peekable();
         if lines.next() != Some(FIRST_LINE) {
             return Err(shape("the first line is not c2sp.org/tlog-proof@v1"));
@@ -135,7 +135,8 @@ impl ConsistencyProof {
     /// # Errors
     /// [`ProofError::Shape`], [`ProofError::Note`].
     pub fn parse(text: &str) -> Result<Self, ProofError> {
-        let (head, note) = text.split_once("\n\n").ok_or(ProofError::Shape("no empty line"))?;
+        let (head, note) =
+            text.split_once("\n\n").ok_or(ProofError::Shape("missing empty line"))?;
         let mut lines = head.split('\n');
         let old = lines.next().and_then(|line| line.strip_prefix("old ")).and_then(decimal);
         let old = old.ok_or(ProofError::Shape("the first line is not `old SIZE`"))?;

@@ -129,7 +129,7 @@ pub trait HashSource {
     /// Returns the root of one perfect subtree.
     ///
     /// # Errors
-    /// When the source does not have it.
+    /// Fails if the source lacks that hash.
     fn hash(&mut self, level: u32, n: u64) -> Result<Hash, Self::Error>;
 }
 

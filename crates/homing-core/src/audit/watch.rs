@@ -58,7 +58,7 @@ impl Watch {
         self.logs.len() < LOGS_WITNESSED_MAX && same < LOGS_PER_OWNER_MAX
     }
 
-    /// Returns whether logs of unknown owners still fit; they may fill half of the table.
+    /// Returns whether there is room for logs of unknown owners, which may use half of the table.
     pub(super) fn has_spare_room(&self) -> bool {
         self.logs.len() < LOGS_WITNESSED_MAX / 2
     }

@@ -74,7 +74,7 @@ struct OwnLog {
     head: (SignedNote, Checkpoint),
     gate: Gate,
     submit_at: Option<Mono>,
-    /// When the witnesses that were skipped receive the latest checkpoint.
+    /// When to send the latest checkpoint to the witnesses that were skipped.
     catch_up_at: Option<Mono>,
     witnesses: BTreeMap<NodeId, Peer>,
     /// The text, size and cosignatures of the latest cosigned checkpoint.
@@ -138,7 +138,7 @@ impl Witness {
         let name = cosigner_name(&me);
         let secret = key.derive(PURPOSE_COSIGNER);
         let cosigner = NoteSigner::new(&name, KeyType::CosignatureV1, secret);
-        let cosigner = cosigner.expect("a cosigner's name has no white space and no plus");
+        let cosigner = cosigner.expect("a cosigner's name never contains white space or `+`");
         let public = cosigner.key().key;
         // A fixed time makes the delegation identical in every run.
         let delegation = key.delegate(public, PURPOSE_COSIGNER, &name, Wall(0));
@@ -340,7 +340,7 @@ impl Witness {
 
     /// Handles a message from a trusted peer.
     pub fn on_message(&mut self, now: Now, from: NodeId, message: WitnessMessage) {
-        // Every new link starts with one of these.
+        // Every new link starts with `Query` or `Latest`.
         if matches!(message, WitnessMessage::Query(_) | WitnessMessage::Latest(..)) {
             self.schedule_comparison(now);
         }

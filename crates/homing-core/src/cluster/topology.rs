@@ -198,7 +198,7 @@ impl Topology {
     }
 
     /// Returns the local count and the peers' median, smaller first. Both must cross a threshold,
-    /// so neither an incomplete table nor a liar can trigger a change.
+    /// so neither an incomplete table nor a lying peer can trigger a change.
     fn counts(&self, depth: u8, members: usize, now: Mono) -> (usize, usize) {
         let ours = self.reported(Side::Ours, now).filter(|l| l.depth == depth);
         let mut reported: Vec<_> = ours.map(|l| usize::from(l.members)).collect();

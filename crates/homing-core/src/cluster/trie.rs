@@ -129,7 +129,7 @@ impl Trie {
 
     fn unite(&mut self, parent: Region) {
         for half in Self::halves(parent) {
-            assert!(self.clusters.remove(&half).is_some(), "merged with a divided sibling");
+            assert!(self.clusters.remove(&half).is_some(), "only leaf clusters can merge");
         }
         self.clusters.insert(parent, Self::observer(parent.0, self.now));
         self.changed(parent);

@@ -14,7 +14,7 @@ use super::table::Entry;
 use super::value::{Slot, Value};
 use crate::cluster::{Census, Changes, Leaf, Topology};
 
-/// The number of exchanges for which a depth change must be due.
+/// The number of exchanges for which a depth change must stay due before it applies.
 const DWELL_EXCHANGES: u32 = 3;
 /// One in this many exchanges goes to the sibling region.
 const SIBLING_TURN: u64 = 4;

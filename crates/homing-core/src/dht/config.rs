@@ -42,7 +42,7 @@ pub enum ConfigError {
         /// The rejected value.
         paths: usize,
     },
-    /// Clusters too small to merge, or too large for one listing.
+    /// The cluster size is too small for merging or too large for one member list.
     #[error(transparent)]
     Cluster(#[from] Unbounded),
     /// The pace is not a positive, finite number.
@@ -56,7 +56,7 @@ pub enum ConfigError {
 /// The settings of one node.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Config {
-    /// Replicas, bucket size, width of lookups: [`K_MIN`] to [`K_MAX`].
+    /// The replica count, bucket size and lookup width: [`K_MIN`] to [`K_MAX`].
     pub k: usize,
     /// Requests in flight per lookup.
     pub alpha: usize,
@@ -68,7 +68,7 @@ pub struct Config {
     /// lookup can find a misplaced copy.
     pub put_paths: usize,
     /// Whether to retry a failed value lookup on 8 disjoint paths from other contacts. This finds
-    /// values that liars hide without slowing successful lookups.
+    /// values hidden by malicious nodes and does not slow successful lookups.
     pub second_search: bool,
     /// Plain Kademlia or clusters.
     pub mode: Mode,

@@ -155,7 +155,7 @@ pub enum Outcome<P, V> {
         /// Contacts in the table.
         contacts: usize,
     },
-    /// Too many lookups at once, or nothing to do.
+    /// Too many lookups are running, or there is nothing to do.
     Refused,
 }
 

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use crate::cluster::Bounds;
 
-/// Replicas, bucket size, and width of a lookup: `k` of Kademlia (IPTPS 2002 §2.3).
+/// The replica count, bucket size and lookup width: `k` of Kademlia (IPTPS 2002 §2.3).
 pub const K: usize = 20;
 /// The smallest `k` that may be configured.
 pub const K_MIN: usize = 2;
-/// The widest `k` that may be configured: leafset listings, answers and lookups are sized for it.
+/// The largest `k` that may be configured; leafset listings, answers and lookups are sized for it.
 pub const K_MAX: usize = 40;
 /// Requests in flight per lookup: `alpha` of Kademlia.
 pub const ALPHA: usize = 3;
-/// Requests in flight once a lookup stopped getting closer: only the k closest are left to ask.
+/// Requests in flight once a lookup stops getting closer and only the k closest are left to query.
 pub const ALPHA_LAST: usize = 10;
 /// Disjoint paths of one lookup (S/Kademlia, ICPADS 2007 §4.4 uses 4–8).
 pub const PATHS_MAX: usize = 8;
@@ -56,7 +56,7 @@ pub const OFFER_MAX: usize = 64;
 pub const FRESH_MAX: usize = 4;
 /// Siblings listed by prefix in one exchange: a whole cluster, if there is one.
 pub const KNOWN_MAX: usize = Bounds::MAX as usize;
-/// Nodes that one region query asks or stores at.
+/// Nodes that one region query contacts for a lookup or store.
 pub const REGION_NODES_MAX: usize = 160;
 /// Subtrees that one region query searches.
 pub const REGION_LEVELS_MAX: usize = 8;
@@ -117,8 +117,8 @@ pub const VERIFIES_BURST: f32 = 4_000.0;
 /// Peers that are rate-limited individually; a power of two.
 pub const RATED_PEERS: usize = 64;
 
-/// A FindNode answer for k ≤ 20: 20 contacts with identity, instance and IPv6 address take 1,770; contacts
-/// that have only a relay take more, and the farthest are left out.
+/// The size of a FindNode answer for k ≤ 20. Twenty contacts with identity, instance and IPv6
+/// address take 1,770 bytes. Relay-only contacts take more, so the farthest are left out.
 pub const NODES_ANSWER_BYTES_MAX: usize = 2_200;
 /// The overhead of a response: request ID, role, body and list headers.
 const ANSWER_HEAD_BYTES: usize = 16;

@@ -22,9 +22,9 @@ use super::subnets::SubnetCounts;
 pub enum State {
     /// Not asked yet.
     Fresh,
-    /// Asked; its RTO has not passed.
+    /// The request is within its RTO.
     Asked,
-    /// Asked; its RTO has passed, it may still answer.
+    /// The RTO has passed, but a response may still arrive.
     Slow,
     /// A response has arrived.
     Answered,
@@ -95,7 +95,7 @@ pub struct Candidates<P> {
     shape: LookupParams,
     list: Vec<Candidate<P>>,
     improving: bool,
-    /// A subnet has exceeded its limit. Until then every candidate is preferred.
+    /// Whether any subnet has exceeded its limit. If not, every candidate is preferred.
     skewed: bool,
 }
 

@@ -8,9 +8,9 @@
 //!            Send / Done / Newer / Persist
 //! ```
 //! After Maymounkov & Mazières (IPTPS 2002) with the recovery of Rhea et al. (USENIX ATC 2004). The
-//! rules and invariants are in `docs/design/dht.md`, the formats in `spec/08-dht.md`. Contract as for the
-//! whole crate: after `handle`, drain `poll_output`; then wait until `next_wakeup` or the next input.
-//! Not here: links and dialling, trust, the other discovery layers.
+//! rules and invariants are in `docs/design/dht.md`, the formats in `spec/08-dht.md`. As elsewhere
+//! in this crate, drain `poll_output` after `handle`, then wait until `next_wakeup` or the next
+//! input. Links, dialling, trust and the other discovery layers are handled elsewhere.
 
 pub mod churn;
 mod clustering;
@@ -78,7 +78,7 @@ pub struct Dht<P: Locator, V: Value> {
     table: Table<P>,
     values: Values<V>,
     own: Vec<(Slot, V)>,
-    /// The smallest network size at which any own value was last published.
+    /// The smallest network size estimate at the last publication of any of this node's values.
     size_at_publish: f64,
     rates: Rates,
     rtt: Rtt,
@@ -110,7 +110,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
     #[must_use]
     pub fn new(config: Config, me: Contact<P>, server: bool, seed: [u8; 32], now: Now) -> Self {
         if let Err(error) = config.check() {
-            panic!("settings were not checked: {error}");
+            panic!("invalid DHT settings: {error}");
         }
         let mut rng = ChaCha8Rng::from_seed(seed);
         let mode = config.mode;

@@ -73,7 +73,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
         self.start(None, goal, self.me.id, seeds, Class::Maintenance, now);
     }
 
-    /// Republishes own values if the merge added many contacts.
+    /// Republishes this node's values if the merge added many contacts.
     pub(super) fn on_healed(&mut self, known: usize, now: Now) {
         if self.table.len() >= known + PARTITION_STRANGERS.max(known / 4) {
             self.timers.set(Timer::Republish, now.mono);

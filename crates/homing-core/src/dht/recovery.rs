@@ -29,9 +29,9 @@ const VERIFY_STEADY: Duration = Duration::from_millis(500);
 pub(super) const JOINING: Duration = Duration::from_secs(60);
 /// Suspect contacts pinged per probe tick.
 const SUSPECTS_PER_TICK: usize = 2;
-/// Each exchange probes k divided by this many siblings.
+/// The number of siblings probed per exchange is k divided by this value.
 const SIBLINGS_SHARE: usize = 5;
-/// Holders of a value, closest first, that offer it to a newcomer.
+/// How many of a value's closest holders offer it to a newcomer.
 const HANDOFF_HOLDERS: usize = 2;
 /// Refreshes right after joining, one per second.
 const FILL_ROUNDS_MAX: u32 = 40;
@@ -523,8 +523,8 @@ impl<P: Locator, V: Value> Dht<P, V> {
         }
     }
 
-    /// Republishes own values, and replicas that this node is closest to and that were not
-    /// refreshed for a whole interval.
+    /// Republishes this node's values. Also republishes a replica if this node is the closest to it
+    /// and it has not been refreshed for a whole interval.
     fn republish(&mut self, now: Now) {
         self.size_at_publish = self.size();
         for (slot, value) in self.own.clone() {
@@ -546,7 +546,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
 
     // ---- reactive recovery, for comparison
 
-    /// Evicts at once, looks for a replacement, pushes the whole leafset to every sibling.
+    /// Evicts at once, looks for a replacement and pushes the whole leafset to every sibling.
     pub(super) fn react(&mut self, peer: &NodeId, now: Now) {
         let bucket = self.table.bucket_of(peer);
         self.table.evict(peer);

@@ -22,7 +22,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
     pub(super) fn on_answer(&mut self, from: Contact<P>, message: Message<P, V::Wire>, now: Now) {
         let Some(request) = self.requests.complete(message.id, &from.id) else {
             self.stats.unsolicited += 1;
-            // On a busy host, responses outlive their requests. The sender is alive all the same.
+            // A busy host sees late responses, which still prove that the sender is alive.
             if let Some(entry) = self.table.entry_mut(&from.id).filter(|_| message.server) {
                 entry.failures = 0;
             }

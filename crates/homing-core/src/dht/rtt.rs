@@ -15,7 +15,7 @@ pub struct Rtt {
 }
 
 impl Rtt {
-    /// Takes one measurement. Only answers to requests sent once count (Karn's rule).
+    /// Adds a sample. Responses to retransmitted requests are excluded (Karn's rule).
     pub fn sample(&mut self, rtt: Duration) {
         let us = u32::try_from(rtt.as_micros()).unwrap_or(u32::MAX / 8).clamp(1, u32::MAX / 8);
         if self.srtt_us == 0 {

@@ -29,8 +29,8 @@ use super::{Dht, Outcome::NotFound};
 const NAME_HOLDERS: usize = 3;
 /// The number of replicas that must answer a reference lookup, so that a stale one cannot win.
 const REFERENCE_HOLDERS: usize = 5;
-/// The k closest nodes are suspicious within this fraction of their expected distance. For k = 20,
-/// p < 2·10⁻⁴ even if the size estimate is 25 % off.
+/// The k closest nodes are suspect if they lie within this fraction of their expected distance. For
+/// k = 20, p < 2·10⁻⁴ even if the size estimate is 25 % off.
 const SUSPICIOUS_SHARE: f64 = 0.3;
 
 /// The purpose of a lookup.
@@ -162,7 +162,7 @@ impl<P: Locator, V: Value> Dht<P, V> {
     }
 
     /// Starts a lookup that already includes the locally stored values.
-    #[expect(clippy::too_many_arguments, reason = "one lookup, spelled out")]
+    #[expect(clippy::too_many_arguments, reason = "each argument is a lookup parameter")]
     fn start_with_values(
         &mut self,
         command: Option<CommandId>,

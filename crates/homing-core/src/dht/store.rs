@@ -94,7 +94,7 @@ impl<V: Value> Values<V> {
         self.order.is_empty()
     }
 
-    /// Peers whose stores are accounted for: at most one per copy.
+    /// Returns the number of peers whose usage is tracked, at most one per copy.
     #[must_use]
     pub fn storers(&self) -> usize {
         self.usage.len()

@@ -41,7 +41,7 @@ pub struct Entry<P> {
     pub since: Mono,
     /// The number of consecutive unanswered requests.
     pub failures: u8,
-    /// The table is diverse and has [`GROUP_PER_TABLE`] closer contacts from the same subnet.
+    /// Set if the table is diverse and has [`GROUP_PER_TABLE`] closer contacts in this subnet.
     surplus: bool,
 }
 
@@ -79,9 +79,9 @@ pub struct Table<P> {
     me: NodeId,
     k: usize,
     caps: bool,
-    /// A subnet has exceeded its limits at some point. Until then no counting is needed.
+    /// Whether any subnet has ever exceeded its limits. If not, no counting is needed.
     skewed: bool,
-    /// A skewed table spans at least k subnets.
+    /// Whether the table is skewed and spans at least k subnets.
     diverse: bool,
     /// The depth of our cluster and how many members are kept.
     leaf: Option<(u8, usize)>,
@@ -373,7 +373,7 @@ impl<P: Locator> Table<P> {
             || self.same_subnet(contact, 0..self.len()) >= GROUP_PER_TABLE
     }
 
-    /// Replaces the entry of `old` by `new`, which answered faster. Both are in one bucket.
+    /// Replaces `old` with `new`, which answered faster. Both are in the same bucket.
     pub fn replace(&mut self, old: &NodeId, new: &Contact<P>, now: Mono) {
         let Ok(at) = self.position(old) else { return };
         let entry = self.remove_at(at);

@@ -223,7 +223,7 @@ impl Value for Item {
         match (self, other) {
             (Item::Agent(a), Item::Agent(b)) => a.precedence(b),
             (Item::Reference(a), Item::Reference(b)) => a.precedence(b),
-            // They never share a slot.
+            // Records and references never share a slot.
             (Item::Agent(_), Item::Reference(_)) => Ordering::Less,
             (Item::Reference(_), Item::Agent(_)) => Ordering::Greater,
         }

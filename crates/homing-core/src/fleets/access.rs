@@ -83,7 +83,7 @@ impl Fleets {
         })
     }
 
-    /// Explains why the policies do not let this agent use a fellow member's service, if so.
+    /// Returns the reason if the policies deny this agent access to a fellow member's service.
     #[must_use]
     pub fn denial(&self, now: Now, peer: NodeId, service: &Service) -> Option<Failure> {
         let (fleet, verdict) = self
@@ -110,8 +110,8 @@ impl Fleets {
     /// Resolves a key among the known members of one or all of this agent's fleets.
     ///
     /// # Errors
-    /// Fails if several fleets have the name. With a `fleet`, also fails if that is unknown or the
-    /// membership has ended.
+    /// Fails if the name exists in several fleets. If `fleet` is given, also fails if that fleet is
+    /// unknown or the membership has ended.
     pub fn resolve(
         &self,
         now: Now,

@@ -83,7 +83,7 @@ impl Directory {
         self.claims.range(range).filter_map(|(_, id)| self.member(*id))
     }
 
-    /// Ranks a new claim with earlier claims by the same tags, or else after all others.
+    /// Gives a new claim the rank of earlier claims with the same tags, or else the last rank.
     pub(super) fn seniority(&self, claim: &Membership) -> i64 {
         let Some(name) = &claim.name else { return 0 };
         let same = self.claimants(name).filter(|other| other.membership.has_tags(&claim.tags));
@@ -105,7 +105,7 @@ impl Directory {
         same.max_by_key(|member| member.membership.since)
     }
 
-    /// Returns the holder of the name that `claim` asks for.
+    /// Returns the current holder of the name in `claim`.
     pub(super) fn holder_for(&self, now: Wall, claim: &Membership) -> Option<NodeId> {
         Some(self.holder(now, claim.name.as_ref()?)?.membership.node_id())
     }
@@ -114,7 +114,7 @@ impl Directory {
         self.holder_for(now, claim) == Some(claim.node_id())
     }
 
-    /// Finds a member, or else a former one so that the failure can be explained.
+    /// Finds a member, falling back to a former member so that the failure can be explained.
     pub(super) fn find(&self, now: Wall, key: &LookupKey) -> Option<&Member> {
         match key {
             LookupKey::NodeId(id) => self.member(*id),
@@ -149,10 +149,10 @@ impl Directory {
         let verdicts = readings.into_iter().map(|(from, to)| self.ledger.decide(from, to, service));
         verdicts
             .min_by_key(|verdict| (verdict.allowed, verdict.requirement.is_none()))
-            .expect("there are four readings")
+            .expect("the array of readings is not empty")
     }
 
-    /// Describes a member for the policy, without a name that it does not hold.
+    /// Describes a member for the policy, including its name only if it holds that name.
     pub(super) fn party<'a>(&self, now: Wall, membership: &'a Membership) -> Party<'a> {
         let party = membership.party();
         Party { name: party.name.filter(|_| self.holds_name(now, membership)), ..party }

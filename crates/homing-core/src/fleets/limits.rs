@@ -7,7 +7,7 @@ use homing_base::limits::{MESSAGE_BYTES_MAX, RECORD_BYTES_MAX};
 
 /// Fleets that one agent joins or administers.
 pub const FLEETS_MAX: usize = 8;
-/// Fleets that a public node carries; one without connected members makes room for a new one.
+/// Fleets that a public node carries; a new fleet can evict one that has no connected members.
 pub const CARRIED_MAX: usize = 64;
 /// Memberships that a member caches per fleet, besides those of its current peers.
 pub const MEMBERS_CACHED_MAX: usize = 256;
@@ -39,13 +39,13 @@ pub const STARTUP: Duration = Duration::from_secs(3);
 pub const CONTACTS_MAX: usize = 900;
 /// How long a member stays admitted without a link or a stream.
 pub const CONTACT_IDLE: Duration = Duration::from_secs(600);
-/// Distinct services that one member uses here; beyond that, the streams of one are closed.
+/// Distinct local services that one member may use; beyond this, one service's streams are closed.
 pub const CONTACT_SERVICES_MAX: usize = 1_024;
 /// Members to stay connected to while no relay or seed follows the fleet.
 pub const RING_LINKS: usize = 3;
 /// Members that are tried for those links.
 pub const RING_CANDIDATES_MAX: usize = 12;
-/// Members to stay connected to for topics, and again for undelivered messages.
+/// Members to stay connected to for topics; the same number applies to undelivered messages.
 pub const MAIL_LINKS_MAX: usize = 64;
 
 const _: () =

@@ -10,7 +10,7 @@ use super::directory::Member;
 use super::limits::{MEMBERS_CACHED_MAX, MEMBERS_MAX};
 use crate::io::FleetChange;
 
-/// Whether a membership is worth evicting another for.
+/// Whether a membership is important enough to evict another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Interest {
     /// It belongs to a peer or was looked up.
@@ -141,7 +141,7 @@ impl Fleets {
         let is_contested = previous_holder.is_some_and(|holder| holder != node);
         self.write_member(id, node);
         if is_valid && !is_renewal {
-            // A counter that has lost its store counts again from the memberships it signed.
+            // A counter that has lost its store rebuilds its count from the memberships it signed.
             self.count_use(&membership);
             let (name, invitation) = (membership.name.clone(), membership.invitation().key);
             self.notify(id, FleetChange::Admitted { member: node, name, invitation });

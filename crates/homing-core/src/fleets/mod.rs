@@ -92,7 +92,7 @@ struct Peer {
     hello_answered: bool,
     /// The fleets that it follows, with the digests of its ledgers.
     follows: BTreeMap<FleetId, NoticeId>,
-    /// Its memberships whose signer may be authorised by a notice that is still on its way.
+    /// Its memberships that await a notice authorising their signer.
     unverified: Vec<Membership>,
     watches: VecDeque<(FleetId, Name)>,
     /// Bytes of notices that it has requested in this round.

@@ -117,7 +117,7 @@ impl Fleets {
     /// Takes back a membership that this identity signed before it lost its store.
     pub(super) fn recover(&mut self, now: Now, membership: &Membership) {
         let (id, name) = (membership.fleet(), membership.fleet_name());
-        // The first copy that came back may be from an invitation that has since been replaced.
+        // The first recovered copy may be from an invitation that has since been replaced.
         let is_lost =
             self.fleets.get(&id).and_then(|fleet| self.latest(fleet)).is_none_or(|held| {
                 held.notice() != membership.notice() && held.from < membership.from
@@ -162,7 +162,7 @@ impl Fleets {
                 let halfway = own.from.after(own.until.since(own.from) / 2);
                 (own.until < own.invitation().expires).then_some((own, halfway))
             }
-            // It was signed while this host's clock was ahead.
+            // The membership was signed while this host's clock was ahead.
             Err(FleetError::FromTheFuture { .. }) if own.notice().issued() <= now.wall => {
                 Some((own, now.wall))
             }

@@ -1,7 +1,7 @@
 //! Looks up members and lists them, so that a member need not store the whole fleet.
 //!
-//! Answers are verified like any other membership. Only a seed is believed about which tags claimed
-//! a name first.
+//! Answers are verified like any other membership. Only seeds are trusted to report which tags
+//! claimed a name first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -182,7 +182,7 @@ impl Fleets {
         }
     }
 
-    /// Tells a peer that has just connected if another member holds the name it claims.
+    /// Notifies a newly connected peer if the name it claims is held by another member.
     pub(super) fn correct_claim(&mut self, now: Now, node: NodeId, id: FleetId) {
         let listing = self.fleets.get(&id).and_then(|fleet| {
             let name = fleet.directory.member(node)?.membership.name.as_ref()?;
@@ -193,7 +193,7 @@ impl Fleets {
         }
     }
 
-    /// Tells the watchers and the other claimants of a name who holds it.
+    /// Announces a name's holder to its watchers and other claimants.
     pub(super) fn announce_holder(&mut self, now: Now, id: FleetId, name: &Name) {
         let directory = &self.fleets[&id].directory;
         let Some(holder) = directory.holder(now.wall, name) else { return };
@@ -223,7 +223,7 @@ impl Fleets {
         listings: Vec<Listing>,
     ) {
         let Some(mut query) = self.queries.remove(&request) else {
-            // It answers `confirm_claim`, or missed its deadline and still helps the next attempt.
+            // This is a reply to `confirm_claim`, or a late reply that may help the next attempt.
             return listings
                 .iter()
                 .take(1)

@@ -70,7 +70,7 @@ impl Fleets {
         }
     }
 
-    /// Repairs the effects of lost messages. Between a member and a carrier, the member starts.
+    /// Compares ledgers to recover from lost messages. With a carrier, the member initiates.
     pub(super) fn compare_ledgers(&mut self) {
         self.fleets.values_mut().for_each(|fleet| fleet.watched.clear());
         self.peers.values_mut().for_each(|peer| peer.synced_bytes = 0);
@@ -174,7 +174,7 @@ impl Fleets {
                 return;
             };
             self.forget(*smallest);
-            // Other carriers hear of it in the next round, so that full ones do not trade forever.
+            // Notify other carriers next round, so that full ones do not swap fleets endlessly.
             self.open(id, name);
             return;
         }

@@ -117,7 +117,7 @@ pub struct Listing {
     /// Whether the sender regards it as the holder of its name.
     #[n(4)]
     pub holds_name: bool,
-    /// Whether it has told the sender that it left.
+    /// Whether the member has notified the sender that it left.
     #[n(5)]
     pub left: bool,
     /// The sender's observations.

@@ -182,7 +182,7 @@ impl<V: Value> Gossip<V> {
         self.stats.forged += 1;
         if self.offenders.len() >= OFFENDERS_MAX && !self.offenders.contains_key(&peer) {
             let least = self.offenders.iter().min_by_key(|(_, o)| (o.muted_until, o.forged));
-            let least = least.map(|(id, _)| *id).expect("there are many");
+            let least = least.map(|(id, _)| *id).expect("a full table is not empty");
             self.offenders.remove(&least);
         }
         let offence = self.offenders.entry(peer).or_default();

@@ -41,9 +41,9 @@ impl Announcement {
 /// Announcements and retransmissions that are due.
 #[derive(Debug, Default)]
 pub(super) struct DueBatch {
-    /// To announce: fresh ones, reconciled ones. At most [`ITEMS_MAX`] of each.
+    /// The fresh and the reconciled records to announce, at most [`ITEMS_MAX`] of each.
     pub(super) announce: [Vec<u64>; 2],
-    /// Pushed, not acknowledged, to be sent once more; at most [`ITEMS_MAX`].
+    /// Unacknowledged pushes to resend, at most [`ITEMS_MAX`].
     pub(super) resend: Vec<u64>,
 }
 

@@ -16,7 +16,7 @@ pub const ENTRY_BYTES_PUBLIC_MAX: usize = 64 << 20;
 pub const FLOORS_MAX: usize = 16_384;
 /// Records remembered briefly after being forwarded without storing, to prevent loops.
 pub const PASSING_MAX: usize = 512;
-/// Deepest horizon: bits that a kept ID shares with ours.
+/// The maximum horizon depth, in leading bits that a stored ID must share with ours.
 pub const DEPTH_MAX: u8 = 40;
 /// The horizon widens when the table is below its capacity divided by this.
 pub const WIDEN_DIVISOR: usize = 3;
@@ -83,8 +83,8 @@ pub const PRUNE_PART: u32 = 8;
 pub const PRUNE_SETTLES: Duration = Duration::from_secs(1);
 /// Attempts to start a reconciliation before waiting for the next round.
 pub const BEGINS_MAX: u8 = 4;
-/// The link age from which reconciled records are pushed over it. A younger link relies on its own
-/// first reconciliation.
+/// The minimum age of a link before reconciled records are pushed over it. A younger link relies on
+/// its own first reconciliation.
 pub const SETTLED: Duration = Duration::from_secs(10);
 /// Records received this recently, after the link came up, are assumed to be in transit and do not
 /// count as differences.

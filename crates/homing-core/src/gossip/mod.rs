@@ -155,7 +155,7 @@ impl<V: Value> Gossip<V> {
             self.flush_pushes();
             self.peers_at = self.first_due();
         }
-        debug_assert!(self.peers_at <= self.first_due(), "a peer would be forgotten");
+        debug_assert!(self.peers_at <= self.first_due(), "the wakeup would miss a peer's deadline");
     }
 
     /// Returns the next output.
@@ -163,7 +163,7 @@ impl<V: Value> Gossip<V> {
         self.outputs.pop_front()
     }
 
-    /// When to call [`Gossip::handle`] with [`GossipInput::Wakeup`] at the latest.
+    /// Returns the deadline for calling [`Gossip::handle`] with [`GossipInput::Wakeup`].
     #[must_use]
     pub fn next_wakeup(&self) -> Option<Mono> {
         let all = [
@@ -183,7 +183,7 @@ impl<V: Value> Gossip<V> {
         &self.table
     }
 
-    /// Peers that are up, and whether records are pushed to them.
+    /// Returns the connected peers and whether records are pushed to each.
     pub fn peers(&self) -> impl Iterator<Item = (&NodeId, bool)> {
         self.peers.iter().map(|(id, p)| (id, p.eager))
     }

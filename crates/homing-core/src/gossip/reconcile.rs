@@ -66,7 +66,7 @@ impl<V: Value> Gossip<V> {
         if !eligible.is_empty() {
             self.stats.timed_rounds += 1;
             let chosen = self.rng.next_u64() % eligible.len() as u64;
-            self.begin(now, eligible[usize::try_from(chosen).expect("below a length")]);
+            self.begin(now, eligible[usize::try_from(chosen).expect("an index fits in usize")]);
         }
     }
 
@@ -228,4 +228,4 @@ impl<V: Value> Gossip<V> {
     }
 }
 
-const _: () = assert!(WIDEN_DIVISOR > 2, "one step back doubles the table");
+const _: () = assert!(WIDEN_DIVISOR > 2, "widening the horizon by one step doubles the table");

@@ -77,7 +77,7 @@ pub(super) struct Scope {
     pub(super) cut: Wall,
 }
 
-/// Returns the IDs within `depth` bits of `id`, as prefixes.
+/// Returns the range of ID prefixes that share `depth` leading bits with `id`.
 pub(super) fn horizon(id: &NodeId, depth: u8) -> (u64, u64) {
     let free = u64::MAX.checked_shr(u32::from(depth)).unwrap_or(0);
     (prefix(id) & !free, prefix(id) | free)
@@ -214,7 +214,7 @@ impl<V: Value> Table<V> {
         (from..=to).contains(&prefix)
     }
 
-    /// Returns whether this version, or a later one, of a signer with this prefix is or was known.
+    /// Returns whether this version or a later one has been seen for a signer with this prefix.
     pub(super) fn knows(&self, prefix: u64, sequence: Seq, mark: u32) -> bool {
         let kept = self.at(prefix).any(|(_, e)| {
             let own = e.value.sequence();
@@ -315,7 +315,7 @@ impl<V: Value> Table<V> {
     /// Resolves two values with the same sequence. The smaller hash wins; both are evidence.
     fn settle(&mut self, now: Now, value: V, how: (u8, bool)) -> Put<V> {
         let (id, mark) = (value.signer(), value.mark());
-        let entry = self.entries.get_mut(&id).expect("only a known entry is disputed");
+        let entry = self.entries.get_mut(&id).expect("a conflict implies an existing entry");
         let is_new = entry.disputed.is_none();
         entry.disputed = Some(mark);
         if value.precedence(&entry.value).is_gt() {
@@ -372,7 +372,7 @@ impl<V: Value> Table<V> {
         self.floors.retain(|_, (_, until)| *until > now.wall);
         while self.floors.len() > FLOORS_MAX {
             let first = self.floors.iter().min_by_key(|(_, (_, until))| *until).map(|(id, _)| *id);
-            self.floors.remove(&first.expect("more than none"));
+            self.floors.remove(&first.expect("the floors exceed their limit, so one exists"));
         }
         ended
     }

@@ -28,7 +28,7 @@ pub trait Value: Clone + fmt::Debug + PartialEq {
     /// The parsed but unverified form.
     type Unverified;
 
-    /// Parses, within bounds.
+    /// Parses a value and checks its limits.
     ///
     /// # Errors
     /// [`InvalidValue::Malformed`].

@@ -9,7 +9,7 @@ use homing_base::{InstanceId, NodeId, Now, Service, Wall};
 use crate::audit::Hash;
 use crate::audit::entry::EvidenceVerdict;
 
-/// The requirement of each service, or the reason they are unknown, which closes every service.
+/// Each service's requirement, or an error if they are unknown. An error blocks every service.
 pub type ServiceRequirements = Result<BTreeMap<Service, Requirement>, String>;
 
 /// A command that concerns attestation.
@@ -45,7 +45,7 @@ pub struct Challenge {
     pub endpoint: InstanceId,
     /// The kinds to ask for.
     pub kinds: BTreeSet<EvidenceKind>,
-    /// The time from which the evidence ages.
+    /// The time from which the evidence's age is measured.
     pub started: Now,
 }
 

@@ -79,7 +79,7 @@ pub enum CosignError {
     Signature,
     /// The old size is larger than the checkpoint's (400).
     Malformed,
-    /// The old size is not that of the head that is held (409).
+    /// The old size does not match the stored checkpoint (409).
     Conflict {
         /// The size of the stored checkpoint.
         held: u64,

@@ -28,9 +28,9 @@ impl Default for Bounds {
 }
 
 impl Bounds {
-    /// The smallest S: its merge threshold is still above one node.
+    /// The smallest S whose merge threshold is above one node.
     pub const MIN: u16 = 8;
-    /// The largest S: a listing of all members by prefix fits one message.
+    /// The largest S for which all member prefixes fit in one message.
     pub const MAX: u16 = 256;
 
     /// Checks S.

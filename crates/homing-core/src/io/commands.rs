@@ -291,7 +291,7 @@ pub enum Layer {
 pub enum TrustState {
     /// Neither side has issued a statement.
     None,
-    /// We asked; no answer yet.
+    /// Our request has not been answered yet.
     Requested,
     /// The peer's request awaits the user's decision.
     Pending,
@@ -437,7 +437,7 @@ pub enum Failure {
     ReferenceOver {
         /// The requested reference.
         what: String,
-        /// When it expired; `None`: it was withdrawn.
+        /// When it expired, or `None` if it was withdrawn.
         ends: Option<Wall>,
     },
     /// The command needs the store, which cannot be written at the moment.

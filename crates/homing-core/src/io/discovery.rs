@@ -12,7 +12,7 @@ use super::dht::{Contact, DhtStats, Intervals, Mode, Reach, Slot, Step};
 /// How this agent takes part in the DHT.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DhtSettings {
-    /// Replicas, bucket size and width of lookups: 2 to [`crate::dht::limits::K_MAX`].
+    /// The replica count, bucket size and lookup width: 2 to [`crate::dht::limits::K_MAX`].
     pub k: usize,
     /// Requests in flight per lookup: 1 to `k`.
     pub alpha: usize,
@@ -47,7 +47,7 @@ pub enum DhtKey {
     Address(Address),
     /// The records that claim this name.
     Name(Name),
-    /// No value: the nodes closest to a point.
+    /// The nodes closest to a point, rather than a value.
     Target(NodeId),
 }
 
@@ -68,7 +68,7 @@ impl DhtKey {
     pub fn point(&self) -> NodeId {
         match self {
             DhtKey::Target(point) => *point,
-            _ => self.slot().expect("only targets have no slot").key,
+            _ => self.slot().expect("every key except a target has a slot").key,
         }
     }
 }
@@ -110,7 +110,7 @@ pub struct DhtView {
     pub joined: bool,
     /// The routing table, closest first.
     pub contacts: Vec<DhtContactView>,
-    /// Nodes in the network, as estimated; `None`: too early to tell.
+    /// The estimated network size, or `None` if there is no estimate yet.
     pub network_size: Option<f64>,
     /// The estimated mean session length of a node.
     pub session: Duration,

@@ -113,7 +113,7 @@ pub enum FleetCause {
     /// This agent neither belongs to the fleet nor administers it.
     #[error("this agent is not a member")]
     Unknown,
-    /// Names would be ambiguous.
+    /// This agent is in another fleet with the same name, so member names would be ambiguous.
     #[error("this agent is already in another fleet with that name")]
     NameInUse,
     /// The token, the notice or this agent's membership is invalid.

@@ -37,8 +37,8 @@ pub enum PortRequest {
         /// The public address of the peer's socket.
         at: SocketAddrV4,
     },
-    /// Briefly advertises the peer's forwarder address as ours, so that its QUIC stack opens a path
-    /// through it.
+    /// Briefly advertises the peer's forwarder address as ours, so that the peer's QUIC stack opens
+    /// a path through the forwarder.
     Show {
         /// A loopback address of the peer's machine.
         entry: SocketAddrV4,
@@ -82,7 +82,7 @@ pub enum PortEvent {
         /// The socket's public address and a fresh secret; `None` if discovery failed.
         found: Option<(SocketAddrV4, [u8; 32])>,
     },
-    /// The sockets of [`PortRequest::Fan`] are open and have sent.
+    /// The sockets of [`PortRequest::Fan`] are open and have sent their packets.
     Fanned {
         /// The ID of the attempt.
         attempt: u64,

@@ -51,7 +51,7 @@ pub enum ReferenceCommand {
         name: ReferenceName,
         /// A content path.
         value: String,
-        /// How long the record is valid; `None`: as before, or the default.
+        /// How long the record is valid; `None` keeps the previous value or the default.
         lifetime: Option<Duration>,
         /// How long readers may cache it; `None` keeps the previous value or the default.
         ttl: Option<Duration>,
@@ -165,7 +165,7 @@ impl StoredReferences {
                 self.own.retain(|o| place(o) != place(&own));
                 self.own.push(*own);
             }
-            // The preceding write already contains it.
+            // The preceding write already contains this version.
             ReferenceWrite::Version { .. } => {}
             ReferenceWrite::Known(known) => {
                 self.known.retain(|k| k.slot != known.slot);
@@ -217,7 +217,7 @@ pub struct ReferenceView {
     pub history: Vec<Version>,
     /// How long the owner was offline before this start, if the reference has no keeper.
     pub away: Option<Duration>,
-    /// Whether it is too early to report that no other node holds it.
+    /// Whether it is still too early to report missing replicas.
     pub in_grace_period: bool,
 }
 

@@ -21,7 +21,7 @@ const ACCEPTOR_DELAY: Duration = Duration::from_millis(100);
 pub(crate) struct Liveness {
     /// When data was last received.
     pub heard: Mono,
-    /// Silence is counted from here: `heard`, or later after a sleep.
+    /// The start of the current silence: `heard`, or a later time after a suspend.
     since: Mono,
     probe: Option<(u64, Mono)>,
     probe_delay: Duration,

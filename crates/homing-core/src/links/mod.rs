@@ -36,7 +36,7 @@ pub(crate) struct Link {
     /// The endpoint key that the transport authenticated.
     pub remote: InstanceId,
     pub door: Door,
-    /// It ends at our main door (or our only one).
+    /// Whether the link ends at our main door (or our only door).
     pub local_main: bool,
     pub up_at: Mono,
     pub proven: Option<PeerIdentity>,

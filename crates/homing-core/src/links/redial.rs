@@ -1,6 +1,6 @@
-//! When to dial again: at once, then 0.2 s × 2ⁿ up to 30 s, jittered.
+//! Redial backoff: an immediate retry, then 0.2 s × 2ⁿ up to 30 s, with jitter.
 //!
-//! One [`Redial`] per goal. An attempt is a set of dials; it has failed when all of them have, and a
+//! Each goal has one [`Redial`]. An attempt is a set of dials and fails when all of them fail. A
 //! dial that hangs for [`DIAL_STALE`] no longer holds back the next attempt.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -8,7 +8,7 @@ pub const RELAYED_FOR: Duration = Duration::from_secs(2);
 pub const SOCKETS: usize = 256;
 /// The minimum number of sockets for an attempt when file descriptors are scarce.
 pub const SOCKETS_MIN: usize = 128;
-/// Probes sent by the easy side: 2,048 hit one of 256 ports out of 64,512 with 99.97 % probability.
+/// Probes from the non-symmetric side; 99.97 % likely to hit one of 256 open ports out of 64,512.
 pub const PROBES_MAX: u32 = 2_048;
 /// Probes per second from either side.
 pub const PROBES_PER_SECOND: u32 = 1_000;
@@ -26,7 +26,7 @@ pub const PROBE_MAX: Duration = Duration::from_secs(5);
 pub const WORK_MAX: Duration = Duration::from_secs(7);
 /// Prediction attempts per hour with all peers, in either role.
 pub const ATTEMPTS_PER_HOUR: usize = 12;
-/// Prediction attempts per hour with one peer, which can therefore trigger at most 10,240 probes.
+/// Prediction attempts per hour with one peer, so a peer can trigger at most 10,240 probes.
 pub const ATTEMPTS_PER_PEER_AND_HOUR: usize = 5;
 /// Hop-limited punches per hour with all peers. Each sends at most 100 probes to a single port.
 pub const PUNCHES_PER_HOUR: usize = 512;

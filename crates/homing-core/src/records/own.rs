@@ -1,4 +1,4 @@
-//! Decides when this agent signs its record, with which sequence, and whether this run still may.
+//! Decides when and with which sequence this agent signs its record, and when a run must stop.
 //!
 //! ```text
 //! facts, settings ──► wanted content ──differs, half its life gone, clock set back──► sign (seq+1)
@@ -251,7 +251,7 @@ impl OwnRecord {
     }
 }
 
-/// A record that is to be persisted before it is [kept](OwnRecord::keep).
+/// A record that must be persisted before it is [kept](OwnRecord::keep).
 #[derive(Clone, Debug)]
 pub(crate) struct PendingRecord {
     pub record: Record,

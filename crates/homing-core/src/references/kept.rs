@@ -118,7 +118,7 @@ impl References {
         let slot = key.slot();
         self.keep_slot(now, slot, Keep { key, asked: false })?;
         let view = self.known.get(&slot).and_then(|known| known.view(now));
-        Ok(Answer::Reference(Box::new(view.expect("it is kept from now on"))))
+        Ok(Answer::Reference(Box::new(view.expect("the reference was just marked as kept"))))
     }
 
     fn keep_slot(&mut self, now: Now, slot: Slot, keep: Keep) -> Result<(), Failure> {
@@ -192,7 +192,7 @@ impl References {
     ) {
         let reference = match Reference::verify(&announcement.reference, now) {
             Ok(reference) if role.trusted || self.public => reference,
-            // A registry passes on what a delegate published there.
+            // A registry forwards the records that a delegate published to it.
             Ok(reference) if self.is_own(&Slot::reference(&reference)) => reference,
             _ => {
                 self.refused += 1;

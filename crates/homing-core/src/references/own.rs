@@ -132,7 +132,7 @@ impl References {
         let sequence = match &before {
             Some(b) if unchanged => b.reference.record.sequence,
             Some(b) if !fresh => next_sequence(now, &b.reference),
-            // The clock exceeds any sequence published from a store that was lost.
+            // The current time exceeds any sequence published before the store was lost.
             _ => now.wall.0,
         };
         let key = name.derive_key(&self.key, generation);
@@ -359,7 +359,7 @@ impl References {
             return;
         }
         own.announce_at = Some(now.mono.after(own.replication.retry(announce)));
-        // A peer that only gossips has it already.
+        // Peers that only gossip already have the reference.
         let (all, keepers) = (&self.peers, &own.stored.keepers);
         own.announced.retain(|p, _| !keepers.contains(p) && all.get(p).is_some_and(|s| !s.public));
         let reference = own.stored.reference.clone();

@@ -61,7 +61,7 @@ impl Resolution {
             Some(std::cmp::Ordering::Equal) => {}
             _ => {
                 self.peers.clear();
-                // Those replicas had an older one.
+                // The replicas counted so far had an older version.
                 self.replicas = self.replicas.map(|(replicas, _)| (replicas, 0));
                 self.best = Some((reference.clone(), layer));
             }

@@ -26,7 +26,7 @@ impl Outgoing {
     }
 
     pub(super) fn write(&mut self, bytes: &[u8]) {
-        assert!(bytes.len() <= self.room(), "the caller asks for room first");
+        assert!(bytes.len() <= self.room(), "the write exceeds the free buffer space");
         self.replay.extend(bytes);
         self.written += bytes.len() as u64;
     }

@@ -12,7 +12,7 @@ use crate::io::TrustState;
 /// In a list of services given by a user, this name stands for every service.
 const ALL: &str = "all";
 
-/// Returns the services that `asker` requests and `owner` has not decided on.
+/// Returns the services requested by `asker` that still await a decision from `owner`.
 pub(crate) fn open_request(asker: &SignedStatement, owner: &SignedStatement) -> Option<Scope> {
     let requested = asker.requested().filter(|_| asker.sequence > owner.sequence)?;
     (!includes(owner.scope(), &requested)).then_some(requested)

@@ -87,7 +87,7 @@ pub(crate) struct SyncOutcome {
     pub theirs: Option<SignedStatement>,
     /// Our own statement that we had lost.
     pub restored: Option<SignedStatement>,
-    /// Our own consent from before the floor, which the peer still considers valid.
+    /// Our own consent that predates the floor but that the peer still considers valid.
     pub void: Option<SignedStatement>,
     /// Statements that were refused, and why.
     pub refused: Vec<StatementRejection>,
@@ -98,7 +98,7 @@ pub(crate) struct SyncOutcome {
 pub(crate) enum StatementRejection {
     /// The encoding, signature, key or sequence is invalid, which indicates misbehaviour.
     Invalid(String),
-    /// One of the clocks is wrong; ours minus theirs in ms.
+    /// One of the clocks is wrong. The value is our clock minus theirs, in ms.
     Clock(i64),
     /// Too many requests are pending.
     Full,
@@ -160,7 +160,7 @@ impl Trust {
         let pair = self.pairs.get(&peer);
         let newest = |s: Option<&SignedStatement>| s.map_or(Seq(0), |s| s.sequence);
         let ours = newest(pair.and_then(|p| p.ours.as_ref()));
-        // Exceeding the peer's sequence too distinguishes a new request from an answered one.
+        // Also exceed the peer's sequence, to distinguish a new request from an answered one.
         let theirs = newest(pair.and_then(|p| p.theirs.as_ref()));
         let Terms { kind, services, expires, reason, name, above, requested, require } = terms;
         let require =
@@ -249,7 +249,7 @@ impl Trust {
         self.pairs.values().filter(|p| p.state(now) == TrustState::Pending).count() >= PENDING_MAX
     }
 
-    /// Lists peers that have not confirmed a statement recent enough to justify dialling them.
+    /// Lists the peers to dial because they have not confirmed a recent statement.
     pub(crate) fn undelivered(&self, now: Now) -> impl Iterator<Item = NodeId> {
         self.pairs.iter().filter(move |(_, p)| is_undelivered(now, p)).map(|(peer, _)| *peer)
     }

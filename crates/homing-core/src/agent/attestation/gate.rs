@@ -1,4 +1,4 @@
-//! The one check that streams, pings and messages pass after their scope has been checked.
+//! The evidence check that streams, pings and messages must pass after the scope check.
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ pub(in crate::agent) enum Call {
 }
 
 impl Agent {
-    /// Decides on traffic with a trusted peer, and challenges it if its evidence falls short.
+    /// Checks traffic with a trusted peer, and challenges the peer if its evidence is insufficient.
     /// `service` is the local service that the peer wants to use, if any.
     pub(in crate::agent) fn evidence_gate(
         &mut self,
@@ -93,7 +93,7 @@ impl Agent {
         }
     }
 
-    /// Returns whether the peer's evidence was found wanting for a built-in service.
+    /// Returns whether the peer's evidence was judged insufficient for a built-in service.
     pub(in crate::agent) fn is_rejected_for(&self, now: Now, peer: NodeId, service: &str) -> bool {
         let service = service.parse().expect("a service name");
         !self.is_untracked(now, peer, &service)
@@ -109,7 +109,7 @@ impl Agent {
             && !self.service_requirements(now, peer, service).is_empty()
     }
 
-    /// Returns the reason for which missing evidence rules out a stream.
+    /// Returns the reason to refuse a stream for lack of evidence, if any.
     #[must_use]
     pub fn stream_objection(
         &self,
@@ -161,7 +161,7 @@ impl Agent {
     /// Keeps a call until the next report arrives.
     pub(in crate::agent) fn hold_call(&mut self, now: Now, peer: NodeId, call: Call) {
         let waiting = &mut self.attestation.peers.entry(peer).or_default().waiting;
-        // A sender has one batch in flight, so a later one repeats it.
+        // A sender has only one batch in flight, so a later batch is a retransmission.
         if matches!(call, Call::Mail { .. }) {
             waiting.retain(|(_, earlier)| !matches!(earlier, Call::Mail { .. }));
         }
@@ -191,7 +191,7 @@ impl Agent {
         self.take_calls(peer, until).iter().for_each(|(_, call)| self.abandon_call(peer, call));
     }
 
-    /// Refuses a stream. Pings and messages are repeated by their sender.
+    /// Refuses a stream. Pings and messages are retried by their sender.
     fn abandon_call(&mut self, peer: NodeId, call: &Call) {
         if let Call::Stream { request, .. } = call {
             let reason = "the evidence did not arrive in time".to_owned();

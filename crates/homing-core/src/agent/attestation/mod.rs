@@ -25,15 +25,15 @@ use crate::io::{
     Report, ServiceRequirements,
 };
 
-/// The shortest pause between challenges to one instance, however often it calls.
+/// The minimum interval between challenges to one instance, however often it calls.
 const RETRY_MIN: Duration = Duration::from_secs(2);
-/// The pause before a rejected peer that makes no calls is challenged again.
+/// How long to wait before challenging a rejected peer again if it makes no calls.
 const RETRY_IDLE: Duration = Duration::from_secs(30);
 
 /// The agent's attestation state.
 pub(super) struct AttestationState {
     services: ServiceRequirements,
-    /// The trusted peers that a requirement or a report concerns.
+    /// The trusted peers that have a requirement or a report.
     peers: BTreeMap<NodeId, Attester>,
     pub(super) wakeup: Option<Mono>,
 }
@@ -47,7 +47,7 @@ impl Default for AttestationState {
 /// A peer that has to present evidence.
 #[derive(Default)]
 struct Attester {
-    /// The services with a requirement that it has called.
+    /// The services that the peer has called and that require evidence.
     called: BTreeSet<Service>,
     report: Option<Report>,
     in_flight: Option<Challenge>,
@@ -141,7 +141,7 @@ impl Agent {
         attester.finished = now.mono;
         if counts {
             attester.report = Some(report);
-            // Every renewal is logged, but a peer cannot fill the log with one rejection.
+            // Log every renewal, but not repeated rejections, which could fill the log.
             attester.logged.take_if(|logged| *logged == EvidenceStatus::Verified);
             self.log_verdict(now, peer);
         }
@@ -205,7 +205,7 @@ impl Agent {
         [Some(due), expiry, call_deadline].into_iter().flatten().filter(|at| *at > now.mono).min()
     }
 
-    /// Closes the streams or resumes the messages that a changed verdict affects.
+    /// Closes streams or resumes messages after a verdict has changed.
     fn apply_verdicts(&mut self, now: Now, peer: NodeId) {
         let is_new = self.attestation.peers.get(&peer).is_none_or(|a| a.logged.is_none());
         let met =

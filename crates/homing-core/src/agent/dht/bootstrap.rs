@@ -30,7 +30,7 @@ pub(super) struct Bootstrap {
     retry_after: Duration,
     /// The earliest time for the next check of new servers.
     newcomers_at: Option<Mono>,
-    /// The time since which the current role has been unsuitable.
+    /// When the current role became unsuitable.
     pub(super) unsuitable_since: Option<Mono>,
     /// Whether a peer with a public address has connected to us.
     pub(super) reached: bool,

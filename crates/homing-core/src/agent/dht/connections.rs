@@ -184,7 +184,7 @@ impl Agent {
             return routes;
         }
         let relays: Vec<_> = place.relay.iter().map(|r| r.as_ref().clone()).collect();
-        // A private node queries only contacts behind relays; see `delegated`.
+        // A private node only queries contacts through relays; see `delegated`.
         let direct: Vec<_> = place.direct.into_iter().filter(|_| !hides).collect();
         let mut routes = Vec::new();
         if relays.is_empty() && direct.is_empty() {

@@ -1,6 +1,6 @@
 //! DHT access through a public neighbour, for nodes that hide their address.
 //!
-//! Such a node can query only contacts behind relays, so a public server does the rest for it.
+//! Such a node can only query contacts through relays, so a public server queries the rest for it.
 //!
 //! ```text
 //! B (private) ── Ask {key, delegated} ──► R (public server) ── FindValue ──► DHT

@@ -1,8 +1,8 @@
 //! Decides whether this agent is a DHT server or a client.
 //!
-//! In `auto` mode a public node serves. So does one that publishes direct addresses, unless they
-//! are all private, public contacts are known and none of those has connected to it. A relay-only
-//! node serves while fewer than k directly reachable servers are known. A node starts serving
+//! In `auto` mode a public node serves. So does a node that publishes direct addresses, unless they
+//! are all private and it knows public contacts but none has connected to it. A relay-only node
+//! serves while fewer than k directly reachable servers are known. A node starts serving
 //! immediately and stops only after being unsuitable for a minute.
 
 use std::net::SocketAddr;
@@ -54,8 +54,8 @@ impl Agent {
         }
     }
 
-    /// Returns whether others can probably reach these addresses: they are public, no public
-    /// contact is known, or one has connected to us.
+    /// Returns whether these addresses are probably reachable. That is assumed if they are public,
+    /// if no public contact is known, or if a public contact has connected to us.
     fn is_reachable(&self, direct: &[SocketAddr]) -> bool {
         let public = |a: &SocketAddr| ip_group(a.ip()).is_some();
         let Some(dht) = self.dht.as_deref() else { return false };

@@ -17,7 +17,7 @@ use crate::trust::state::is_consent;
 impl Agent {
     /// Returns whether the peer shares a fleet with this agent and no statement excludes it.
     pub(in crate::agent) fn shares_fleet(&self, now: Now, peer: NodeId) -> bool {
-        // The state alone is not enough: a revoked peer can turn it into `Pending` by asking again.
+        // The state is not enough: a revoked peer can change it to `Pending` with a new request.
         let excluded = || {
             self.trust.pair(peer).is_some_and(|pair| match (&pair.ours, &pair.theirs) {
                 (Some(ours), Some(theirs)) => !ours.consents(now) || !theirs.consents(now),
@@ -37,7 +37,7 @@ impl Agent {
         self.trust.is_mutual(now, peer) || self.is_contact(peer)
     }
 
-    /// Lists the attestation, if any, under which each shared fleet lets `peer` use a service here.
+    /// Lists the requirement, if any, of each shared fleet that lets `peer` use a local service.
     /// The list is empty if no fleet allows it or pairwise trust decides.
     pub(in crate::agent) fn fleet_requirements(
         &self,

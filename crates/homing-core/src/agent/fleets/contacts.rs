@@ -1,4 +1,4 @@
-//! Admits the members that this agent is working with, its *contacts*, and disconnects them again.
+//! Admits and disconnects *contacts*, the members that this agent is currently working with.
 //!
 //! Links between members are opened on demand. A contact outlives its link, because its streams must
 //! still be closed when it is removed or the policy changes.
@@ -23,7 +23,7 @@ pub(super) struct Contact {
     used: Mono,
     /// The services that it may have streams to.
     granted: BTreeSet<Service>,
-    /// Whether the shell holds a scope for it, which must then follow `granted`.
+    /// Whether the shell holds a scope for it. That scope must stay in sync with `granted`.
     confined: bool,
     /// Whether it held a name at the last review.
     named: bool,
@@ -144,7 +144,7 @@ impl Agent {
     }
 
     /// Probes a contact that has just been replaced, and returns whether it has stopped answering.
-    /// Dropping it then fails the streams that are still being opened, so that they are retried.
+    /// If so, dropping it makes the streams that are still opening fail, so that they are retried.
     fn review_name(&mut self, now: Now, peer: NodeId) -> bool {
         let named = self.fleets.machine.name_of(now, peer).is_some();
         let Some(contact) = self.fleets.contacts.get_mut(&peer) else { return false };

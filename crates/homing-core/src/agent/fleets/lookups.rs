@@ -14,7 +14,7 @@ pub(super) struct MemberCommand {
     command: Command,
     reference: PeerRef,
     stage: Stage,
-    /// The time after which it proceeds without a seed, leaving enough time to connect.
+    /// When the command stops waiting for a seed, early enough to leave time to connect.
     seed_deadline: Mono,
     ends: Mono,
 }
@@ -96,7 +96,7 @@ impl Agent {
         if !(has_fleets || fleet_of(&reference).is_some()) || self.is_personal(now, &reference) {
             return self.locate_and_run(now, request, command, ends);
         }
-        // Without a fleet, the only hope is that a seed returns a lost membership.
+        // Without a fleet, the command can only succeed if a seed returns a lost membership.
         let seed_deadline =
             if has_fleets { now.mono.after(ends.since(now.mono) / 3) } else { ends };
         self.fleets.commands.insert(

@@ -131,7 +131,7 @@ impl Agent {
         self.dirty = true;
         let is_hello = matches!(message, FleetMessage::FleetHello(_));
         if is_hello && self.links.link(id).is_some_and(|link| link.brief) {
-            // The peer has started to use a DHT link for more.
+            // The peer has started to use a DHT-only link for other traffic.
             self.promote_link(now, id, peer);
         }
         self.sync_fleet_peer(now, peer);

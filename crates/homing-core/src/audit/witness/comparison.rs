@@ -38,7 +38,7 @@ impl Witness {
         self.up.len() > FANOUT
     }
 
-    /// Sends each cosigned checkpoint to the peers that should have it and do not yet.
+    /// Sends each cosigned checkpoint to the peers that still need it.
     pub(super) fn compare(&mut self, now: Now) {
         if self.is_hub() {
             self.announce_owners();
@@ -73,7 +73,7 @@ impl Witness {
         interested.map(|(peer, _)| *peer).take(FANOUT).collect()
     }
 
-    /// Sends the owner list to hubs, and an empty list, which only identifies a hub, to the rest.
+    /// Sends the owner list to hubs. Other peers get an empty list, which marks this node as a hub.
     fn announce_owners(&mut self) {
         let all: Vec<u8> = self.logs.values().flat_map(|log| prefix(log.owner)).collect();
         for (peer, exchange) in &mut self.exchanges {
