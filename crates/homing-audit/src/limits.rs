@@ -2,7 +2,7 @@
 
 use homing_core::audit::limits::ENTRY_BYTES_MAX;
 
-/// Entries in one batch: at 40 µs per signature on two cores a batch takes about 10 ms.
+/// Entries per batch. At 40 µs per signature, a batch takes about 10 ms on two cores.
 pub const BATCH_ENTRIES_MAX: usize = 512;
 /// Already verified entries per batch.
 pub const BATCH_VERIFIED_MAX: usize = 4_096;

@@ -1,7 +1,7 @@
 //! Writes full tiles and bundles on a separate thread, and reads them back.
 //!
-//! Tiles appear atomically by rename. They are synced only before the segment that holds their
-//! entries is deleted.
+//! Tiles appear atomically by rename. They are not synced until the segment with their entries is
+//! about to be deleted.
 
 use std::collections::BTreeSet;
 use std::fs::File;

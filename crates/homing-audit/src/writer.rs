@@ -88,7 +88,7 @@ impl Writer {
                 next = admitted.try_recv().ok();
             }
             self.commit(&mut draft);
-            // Not while held: recovery needs this segment to recognise pending facts it has logged.
+            // Keep the segment while held: recovery uses it to detect facts already logged.
             if matches!(self.gate, Gate::Open)
                 && self.segment.is_full()
                 && let Err(error) = self.rotate()

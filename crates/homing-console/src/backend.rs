@@ -52,7 +52,7 @@ impl Backend {
         }
     }
 
-    /// Returns Server-Sent Events that signal each change but say nothing about it.
+    /// Returns Server-Sent Events that signal each change without any details.
     pub(crate) async fn changes(&self) -> Result<Body, ApiError> {
         if let Some(remote) = self.remote {
             return Ok(self.ask_peer(remote, "GET", "/events", None).await?.into_body());

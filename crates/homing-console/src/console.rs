@@ -21,7 +21,7 @@ use crate::ui::format;
 
 /// The web console of one daemon.
 pub struct Console {
-    /// The template for all sessions. Its CSRF token is only used to derive those of peers.
+    /// The template for all sessions. Its CSRF token is only used to derive the tokens for peers.
     template: Session,
     /// One port for each agent shown, so that they do not share an origin; `None` is this agent.
     ports: Mutex<BTreeMap<Option<NodeId>, Port>>,
@@ -122,7 +122,7 @@ async fn connect(session: &mut Session, peer: &str) -> Result<PeerSummary, ApiEr
             let me = session.backend.client.info().await?.address;
             Err(ApiError::new(error.code, format!("{peer} has not shared its console with this agent"))
                 .why("a grant or fleet rule must name the service console; `all` does not include it")
-                .hint(format!("on {peer}, listing every other service to keep: homing approve {me} --allow console")))
+                .hint(format!("on {peer}: homing approve {me} --allow console (also list any services to keep)")))
         }
         Err(error) => Err(error),
     }

@@ -44,7 +44,7 @@ pub(crate) fn check_host(headers: &HeaderMap, in_tunnel: bool) -> Result<(), Api
     if host.and_then(|host| host.parse().ok()).is_some_and(is_local) {
         return Ok(());
     }
-    Err(denied("the console does not answer to this host name").hint("use 127.0.0.1 or localhost"))
+    Err(denied("the console does not accept this host name").hint("use 127.0.0.1 or localhost"))
 }
 
 /// Rejects requests made by any other origin, including other ports of this machine.

@@ -6,7 +6,7 @@ use std::time::Duration;
 pub(crate) const LINK_LIFETIME: Duration = Duration::from_secs(300);
 /// The idle time after which a browser is signed out.
 pub(crate) const SESSION_IDLE_MAX: Duration = Duration::from_secs(12 * 3_600);
-/// Links, and separately sessions, per port; the one closest to expiry is dropped first.
+/// The per-port limit on links and on sessions. The one closest to expiry is dropped first.
 pub(crate) const SESSIONS_MAX: usize = 64;
 /// Open ports, one per agent shown; further ones are refused.
 pub(crate) const PORTS_MAX: usize = 32;

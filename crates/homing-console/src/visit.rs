@@ -60,7 +60,7 @@ impl Visit {
         self.session.role == Role::Admin
     }
 
-    /// Returns the ID of the agent shown. For a peer, this is the one that the tunnel has proven.
+    /// Returns the ID of the agent shown. For a peer, this is the ID authenticated by the tunnel.
     pub(crate) fn node_id(&self) -> NodeId {
         self.session.backend.remote.map_or(self.info.node_id, |(peer, _)| peer)
     }
@@ -88,7 +88,7 @@ impl Visit {
 /// A rendered screen, without the navigation around it.
 pub(crate) struct Screen {
     pub(crate) title: String,
-    /// The answer to the screen's question, in one sentence.
+    /// A one-sentence summary of the screen.
     pub(crate) summary: String,
     pub(crate) body: Markup,
     /// The equivalent commands, each with the API path of its JSON, which may be empty.

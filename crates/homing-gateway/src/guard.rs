@@ -60,7 +60,7 @@ pub(crate) fn well_formed(headers: &HeaderMap) -> Result<(), ApiError> {
     match (encodings.next(), encodings.next()) {
         (None, _) => Ok(()),
         (Some(one), None) if one.as_bytes().eq_ignore_ascii_case(b"chunked") => Ok(()),
-        _ => Err(malformed("its Transfer-Encoding is not just chunked")),
+        _ => Err(malformed("it has a Transfer-Encoding other than chunked")),
     }
 }
 
@@ -90,7 +90,7 @@ pub(crate) fn own(
         names.is_origin(&page[..end])
     };
     match text(headers, REFERER)?.filter(|page| !ours(page)) {
-        Some(referer) => Err(page(format!("it was referred by {referer}"))),
+        Some(referer) => Err(page(format!("its Referer is {referer}"))),
         None => Ok(()),
     }
 }
@@ -116,7 +116,7 @@ pub(crate) fn proxied_to_peer(headers: &HeaderMap, host: &str, port: u16) -> Res
         page[..end].to_owned()
     };
     match text(headers, REFERER)?.filter(|page| !is_of(&origin(page), host, port)) {
-        Some(referer) => Err(page(format!("it was referred by {referer}"))),
+        Some(referer) => Err(page(format!("its Referer is {referer}"))),
         None => Ok(()),
     }
 }

@@ -20,7 +20,7 @@ pub(crate) fn of_request(headers: &mut HeaderMap) -> Option<HeaderValue> {
     })
 }
 
-/// Keeps web console sessions from peers. Browsers send cookies to every port of a host.
+/// Hides web console cookies from peers. Browsers send cookies to every port of a host.
 fn remove_console_cookies(headers: &mut HeaderMap) {
     let values: Vec<HeaderValue> = headers.get_all(COOKIE).iter().cloned().collect();
     headers.remove(COOKIE);

@@ -8,7 +8,7 @@ pub const CONNECTIONS_MAX: usize = 2_048;
 pub const HEAD_BYTES_MAX: usize = 64 * 1_024;
 /// The timeout for request headers, including idle time between requests.
 pub const HEAD_MAX: Duration = Duration::from_secs(30);
-/// How long the first byte, or a whole SOCKS request, may take.
+/// The timeout for the first byte, or for a whole SOCKS request.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The connect timeout for hosts outside the mesh.
 pub const CONNECT_MAX: Duration = Duration::from_secs(10);

@@ -26,7 +26,7 @@ use sha2::{Digest, Sha256};
 use crate::config::{AnchorConfig, AnchorKind};
 pub(crate) use worker::{AnchorWatch, spawn};
 
-/// Entries searched for updates before each round.
+/// The number of entries scanned for updates before each round.
 const ENTRIES_PER_ROUND_MAX: u64 = 100_000;
 /// Large enough for a system's whole CA bundle.
 const CA_FILE_BYTES_MAX: u64 = 4 << 20;
@@ -272,7 +272,7 @@ pub fn add_anchors(
     Ok(())
 }
 
-/// Rebases the proof on the anchored checkpoint if that is older, and otherwise links the two.
+/// Rebases the proof on an older anchored checkpoint, or links it to a newer one.
 fn add_point(
     journal: &Journal,
     reader: &mut Reader,

@@ -34,7 +34,7 @@ pub(crate) enum Request {
     /// Asks for the published statement with this digest.
     #[n(3)]
     Published(#[cbor(n(0), with = "minicbor::bytes")] [u8; 32]),
-    /// Asks whether the caller's evidence keeps it from using a service, and why.
+    /// Asks whether, and why, the caller is denied a service because of its evidence.
     #[n(4)]
     Explain(#[n(0)] Service),
 }

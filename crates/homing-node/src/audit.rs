@@ -1,8 +1,9 @@
 //! The daemon's own audit log in `$HOMING_HOME/audit`.
 //!
-//! A full, slow or read-only disk does not stop the agent. Facts queue up in memory, `audit_delayed`
-//! reports the cause, and both clear once writing works again. Facts that are dropped for good are
-//! counted in `audit_failed`. `homing-audit` implements the log; `homing-core` decides what is logged.
+//! A full, slow or read-only disk does not stop the agent. Facts queue up in memory and
+//! `audit_delayed` reports the cause until writes succeed again. Facts that are dropped for good
+//! are counted in `audit_failed`. `homing-audit` implements the log; `homing-core` decides what is
+//! logged.
 
 pub(crate) mod witnesses;
 
@@ -120,7 +121,7 @@ impl AuditLog {
         });
     }
 
-    /// Opens the log if facts are waiting for that. Returns only errors that are worth a retry.
+    /// Opens the log if facts are waiting for it. Returns only retryable errors.
     fn open_log(&self) -> Result<(), String> {
         if self.backlog.state().before_open.is_none() {
             return Ok(());
@@ -200,8 +201,8 @@ impl AuditLog {
         written
     }
 
-    /// Logs the difference between the roles in `on` and those of the last run, which are cached in
-    /// a file to avoid scanning the log.
+    /// Logs how the roles in `on` differ from the last run's. Those roles are cached in a file to
+    /// avoid scanning the log.
     pub(crate) async fn record_roles(&self, time: Wall, on: &BTreeSet<&str>) {
         if self.backlog.state().before_open.is_none() && self.log.get().is_none() {
             return;

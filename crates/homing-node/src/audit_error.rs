@@ -32,6 +32,6 @@ pub fn io_code(error: &std::io::Error, otherwise: Code) -> Code {
 #[must_use]
 pub fn broken(text: String) -> ApiError {
     ApiError::new(Code::AuditChainBroken, text).hint(
-        "do not repair the log: keep the files as evidence and ask its witnesses for their checkpoints",
+        "do not repair the log: keep it as evidence and ask the witnesses for their checkpoints",
     )
 }

@@ -142,7 +142,7 @@ impl Builder {
         Self { environment, ..self }
     }
 
-    /// Takes over from an instance running elsewhere, publishing only once this one is reachable.
+    /// Takes over from an instance running elsewhere, publishing only when this one is reachable.
     #[must_use]
     pub fn takeover(self, takeover: bool) -> Self {
         Self { takeover, ..self }

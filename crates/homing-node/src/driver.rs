@@ -65,7 +65,7 @@ pub(crate) struct Driver {
     pub(crate) gossiped: broadcast::Sender<Record>,
 }
 
-/// How many records a subscriber may lag before it must reread the table.
+/// How many records a subscriber may fall behind before it must reread the table.
 pub(crate) const GOSSIPED_MAX: usize = 4_096;
 
 impl Driver {

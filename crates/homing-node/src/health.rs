@@ -52,7 +52,7 @@ items! {
         "the disk is full", "free some disk space; no restart is needed";
     "identity_in_use" Error after 0, None,
         "a newer instance of this identity runs elsewhere",
-        "run homing down on the one you do not need; this one resumes if the other stops";
+        "run homing down on the instance you do not need; this one resumes if the other stops";
     "clock_skew" Error after 0, None,
         "this machine's clock or a peer's clock is wrong", "enable NTP: timedatectl set-ntp true";
     "attestation_damaged" Error after 0, None,
@@ -128,7 +128,7 @@ items! {
         "add one: homing publish NAME VALUE --keepers PEER, or use a longer --lifetime";
     "audit_delayed" Warning after 0, None,
         "the audit log cannot be written at the moment",
-        "free disk space or make the home writable; keep the daemon running, it catches up by itself";
+        "free disk space or make the home writable; keep the daemon running so it can catch up";
     "audit_witness_failed" Warning after 0, None,
         "an external witness is not cosigning the audit log",
         "check audit.witnesses in: homing config list";
@@ -188,7 +188,7 @@ const FAILURE_SHOWN: Duration = Duration::from_secs(3_600);
 struct ActiveItem {
     since: Wall,
     text: String,
-    /// When it expires unless raised again.
+    /// When the condition expires unless it is raised again.
     until: Mono,
 }
 
@@ -272,7 +272,7 @@ impl Health {
         let c = &view.convergence;
         self.set("dht_slow", view.joined && c.is_slow(), || {
             let rounds = c.ongoing_rounds.or(c.last_rounds).unwrap_or_default();
-            format!("{rounds:.1} exchange rounds, at most {:.1} are expected", c.bound_rounds)
+            format!("{rounds:.1} exchange rounds; expected at most {:.1}", c.bound_rounds)
         });
         self.set("dht_alone", view.serving && view.contacts.is_empty(), String::new);
     }

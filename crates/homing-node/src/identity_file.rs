@@ -177,7 +177,7 @@ pub(crate) fn update_health(health: &Health, path: &Path) {
     let has = |bits: u32| mode.as_ref().is_ok_and(|mode| mode & bits != 0);
     let warning = mount_warning(path);
     let (mounted, detail) = (warning.is_some(), || warning.clone().unwrap_or_default());
-    health.set("key_missing", mode.is_err(), || format!("{} is gone", path.display()));
+    health.set("key_missing", mode.is_err(), || format!("{} is missing", path.display()));
     health.set("key_permissions", has(FOREIGN_BITS) && !mounted && !is_credential(path), || {
         path.display().to_string()
     });

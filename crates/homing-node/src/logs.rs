@@ -70,7 +70,7 @@ struct State {
 }
 
 impl LogFile {
-    /// Opens `path` for appending, 0600.
+    /// Opens `path` for appending, with mode 0600.
     ///
     /// # Errors
     /// When the file cannot be opened.

@@ -11,7 +11,7 @@ use crate::handle::AgentHandle;
 
 /// How long a caller waits for a refresh before it gets the previous list.
 const WAIT_MAX: Duration = Duration::from_millis(300);
-/// The pause between refreshes, which grows with the cost of one.
+/// The pause between refreshes, which grows with the cost of a refresh.
 const PAUSE_PER_MEMBER: Duration = Duration::from_millis(10);
 
 pub(crate) type Members = Vec<(FleetMember, Option<Record>)>;

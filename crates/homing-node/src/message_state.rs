@@ -16,7 +16,7 @@ use tokio::sync::broadcast::{self, error::RecvError};
 
 use crate::handle::AgentHandle;
 
-/// How many messages a follower may lag.
+/// How many messages a follower may fall behind.
 const ARRIVALS_MAX: usize = 1_024;
 /// The number of recent delivery outcomes that can be queried.
 const OUTCOMES_MAX: usize = 256;

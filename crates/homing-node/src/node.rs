@@ -59,7 +59,7 @@ pub(crate) struct Shared {
     pub(crate) health: Arc<Health>,
     /// Incoming messages and the outcomes of sent ones.
     pub(crate) message_state: Arc<MessageState>,
-    /// How far behind the log's anchors are.
+    /// The anchoring backlog of the audit log.
     pub(crate) anchored: AnchorWatch,
     pub(crate) store_counts: Arc<StoreCounts>,
     pub(crate) relay: Option<Arc<RelayRole>>,
@@ -73,7 +73,7 @@ pub(crate) struct Shared {
     pub(crate) exposures: Arc<Exposures>,
     pub(crate) attester: Arc<Attester>,
     pub(crate) cards: Cards,
-    /// Files kept under their hash.
+    /// Content-addressed files.
     pub(crate) content: Arc<Content>,
     /// DHT lookups that the local user asked for.
     pub(crate) dht_lookups: AtomicU64,
@@ -123,7 +123,7 @@ impl Node {
     /// Exposes a service to the peers trusted for it, until the listener is dropped.
     ///
     /// # Errors
-    /// `usage` when the name is reserved, `already_exists` when something listens on it already.
+    /// `usage` if the name is reserved, `already_exists` if it is in use.
     pub fn listen(&self, service: Service) -> Result<Listener, ApiError> {
         self.listen_as(service, Protocol::Bytes)
     }

@@ -88,7 +88,7 @@ const PORT_PREDICTION: &str = "port_prediction";
 /// The explanation for a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Reason {
-    /// Stable, e.g. `symmetric_nat_both`.
+    /// A stable code, such as `symmetric_nat_both`.
     pub(crate) code: &'static str,
     pub(crate) text: String,
     pub(crate) hint: Option<String>,
@@ -116,7 +116,7 @@ pub(crate) struct PathConditions<'a> {
     pub(crate) trust: TrustState,
     pub(crate) ours: Network,
     pub(crate) theirs: Option<Network>,
-    /// Age of the link; `None`: no link.
+    /// The age of the link, or `None` if there is no link.
     pub(crate) age: Option<Duration>,
 }
 

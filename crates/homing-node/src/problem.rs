@@ -268,7 +268,7 @@ pub(crate) fn of_stream(what: &str, error: &StreamError) -> ApiError {
         }
         other => ApiError::new(Code::StreamBroken, format!("the stream with {what} broke"))
             .why(other.to_string())
-            .hint("reconnect, or do so automatically: homing connect PEER SERVICE --retry"),
+            .hint("to reconnect automatically: homing connect PEER SERVICE --retry"),
     }
 }
 
@@ -452,7 +452,7 @@ impl From<&TransportError> for homing_api::ApiError {
 pub(crate) fn trust_ended(peer: homing_base::NodeId) -> ApiError {
     let peer = peer.fmt_short();
     ApiError::new(Code::PeerNotTrusted, format!("trust with {peer} ended"))
-        .why("it was revoked or has expired, or a fleet membership ended; this closes its streams")
+        .why("streams close when trust is revoked or expires, or when a fleet membership ends")
         .hint(format!("homing trust show {peer}"))
 }
 

@@ -1,4 +1,4 @@
-//! Lets a ticket alone be enough to join: its relays stand in for `--relay`.
+//! Uses a ticket's relays in place of `--relay`, so that a ticket is enough to join.
 
 use homing_base::limits::RELAYS_MAX;
 use homing_core::io::PeerHint;

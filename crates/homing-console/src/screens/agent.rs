@@ -82,7 +82,7 @@ fn both_ends(visit: &Visit, agent: &AgentDetails) -> Markup {
     }
 }
 
-/// Turns events into the periods spent on each kind of path, and the moments of moves.
+/// Converts events to the periods spent on each kind of path and the times of moves.
 fn marks(history: &[Event], current: PathKind) -> Vec<Mark<'static>> {
     let (mut marks, mut end) = (Vec::new(), None);
     for event in history.iter().rev() {
@@ -92,7 +92,7 @@ fn marks(history: &[Event], current: PathKind) -> Vec<Mark<'static>> {
             "path_changed" if is_direct => peers::path_status(PathKind::Direct),
             "path_changed" => peers::path_status(PathKind::Relay),
             "peer_disconnected" => peers::path_status(PathKind::Offline),
-            // This event names no path, so it is known only if it has not changed since.
+            // This event omits the path, so the path is known only if it has not changed since.
             "peer_connected" if end.is_none() => peers::path_status(current),
             "peer_connected" => (Tone::Info, "Linked"),
             "peer_moved" => {

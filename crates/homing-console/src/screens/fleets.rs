@@ -27,7 +27,7 @@ pub(super) async fn render(visit: &Visit, fleet: &Fleet) -> Markup {
                 (ui::badge(tone, &capitalize(&fleet.state.replace('_', " "))))
                 span { (count(fleet.members as usize, "member", "members")) }
                 (ui::identifier(&fleet.id))
-                @if !fleet.can_sign { span.muted { "Members can only be removed where the fleet's key is." } }
+                @if !fleet.can_sign { span.muted { "Removing members requires the fleet's key." } }
             }
             @match &members { Ok(list) => (member_table(visit, fleet, &list.members)), Err(error) => (ui::problem(error)), }
             h3 { "Policy" }

@@ -120,7 +120,7 @@ fn row(visit: &Visit, reference: &Reference, versions: &[ReferenceVersion]) -> M
     ])) } }
 }
 
-/// Shows the name as a claim about the owner's binding or, without one, about the IPNS key.
+/// Shows the name for the browser to check against the owner's binding, or else the IPNS key.
 fn signed_name(visit: &Visit, reference: &Reference) -> Markup {
     let owner = reference.owner.as_ref().map(|owner| owner.node_id);
     let (field, value) = match owner.zip(reference.name.as_ref()) {

@@ -46,7 +46,7 @@ fn item(request: &PendingRequest, is_admin: bool) -> Markup {
                 (peers::link(&request.peer))
                 (ui::identifier(&request.peer.address.to_string()))
                 @if request.seen_before { (ui::badge(Tone::Quiet, "Known")) } @else { (ui::badge(Tone::Info, "New identity")) }
-                @if request.services.iter().flatten().any(Service::is_console) { (ui::badge(Tone::Warn, "Wants this console")) }
+                @if request.services.iter().flatten().any(Service::is_console) { (ui::badge(Tone::Warn, "Asks for the console")) }
             }
             p.muted {
                 "Asked " (time(request.asked)) " for " (peers::scope(request.services.as_deref()))

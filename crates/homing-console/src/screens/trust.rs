@@ -22,7 +22,7 @@ pub(super) async fn render(visit: &Visit) -> Result<Screen, ApiError> {
     }
     if joined.is_empty() {
         let text =
-            "This agent is in no fleet. Members of a fleet trust each other without approvals.";
+            "This agent is not in a fleet. Fleet members trust each other without approvals.";
         cards.push(card("Fleets", empty(text, "homing fleet create NAME")));
     }
     cards.push(attestation::of_all(visit).await?);

@@ -67,7 +67,7 @@ pub(crate) fn standalone(error: &ApiError) -> Markup {
     document("Console", html! {}, body)
 }
 
-/// Sends the browser to the overview with a navigation of our own origin.
+/// Sends the browser to the overview with a same-origin navigation.
 pub(crate) fn forward() -> Markup {
     let head = html! { meta http-equiv="refresh" content="0;url=/"; };
     document("Signed in", head, html! { body { main.standalone { a href="/" { "Continue" } } } })

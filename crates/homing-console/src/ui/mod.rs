@@ -92,7 +92,7 @@ pub(crate) fn problem(error: &ApiError) -> Markup {
     callout(Tone::Bad, &error.message, details)
 }
 
-/// Shows advice, setting any command at its end as code.
+/// Shows advice, formatting any trailing command as code.
 pub(crate) fn hint(text: &str) -> Markup {
     let (advice, command) = text.split_at(text.find("homing ").unwrap_or(text.len()));
     html! { (untrusted(&capitalize(advice))) @if !command.is_empty() { code { (untrusted(command)) } } }
@@ -102,7 +102,7 @@ pub(crate) fn command(text: &str) -> Markup {
     html! { span.command { code { (untrusted(text)) } (copy(text)) } }
 }
 
-/// Shows an identifier abbreviated and copies it in full.
+/// Shows an abbreviated identifier that can be copied in full.
 pub(crate) fn identifier(text: &str) -> Markup {
     html! { span.identifier { code title=(text) { (untrusted(&abbreviate(text))) } (copy(text)) } }
 }

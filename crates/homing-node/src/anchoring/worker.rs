@@ -133,7 +133,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Updates health. A failed round counts as one without progress.
+    /// Updates health. A failed round counts as making no progress.
     fn report(&self, round: Result<Round, AnchoringError>) -> Round {
         match &round {
             Ok(Round { held: Some(hold), .. }) => {

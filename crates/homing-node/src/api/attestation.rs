@@ -1,4 +1,4 @@
-//! Attestation: the routes of [`homing_api::attestation`].
+//! Routes for [`homing_api::attestation`].
 
 use axum::Router;
 use axum::extract::State;

@@ -1,4 +1,4 @@
-//! Exposing services: the routes of [`homing_api::exposures`].
+//! Routes for [`homing_api::exposures`].
 
 use axum::Router;
 use axum::extract::State;

@@ -5,7 +5,7 @@
 //!                                                 ├─ SSE: events, listen           ([`sse`])
 //!                                                 └─ Upgrade: connect, streams/{id} ([`upgrade`])
 //! ```
-//! There is one route for each entry of [`homing_api::OPERATIONS`], which a test checks. Every
+//! A test checks that each entry of [`homing_api::OPERATIONS`] has one route. Every
 //! failure is a `homing.error/v1` with the status of its code. Any user with access to the socket
 //! has full control.
 

@@ -1,4 +1,4 @@
-//! Server-Sent Events: `events` and `listen`. Both end with the node.
+//! Server-Sent Events: `events` and `listen`. Both end when the node stops.
 
 use std::convert::Infallible;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! Presents this agent's evidence: to peers that challenge it, and by digest in its record.
+//! Presents this agent's evidence to challengers and publishes its digest in the record.
 
 use std::collections::VecDeque;
 use std::io;
@@ -36,7 +36,7 @@ use crate::task;
 
 /// Concurrent exchanges per peer; further streams are dropped.
 const STREAMS_PER_PEER_MAX: usize = 8;
-/// A challenge and a credential activation.
+/// Enough for a challenge and a credential activation.
 const REQUESTS_PER_STREAM_MAX: usize = 2;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// How often the published evidence is checked for renewal.
@@ -57,7 +57,7 @@ pub(crate) struct Attester {
     build: OnceLock<Option<[u8; 32]>>,
     /// The published statements, newest first.
     published: Mutex<VecDeque<(Vec<u8>, OwnEvidence)>>,
-    /// Queues users of the devices, so that they do not each occupy a thread.
+    /// Serialises device access, so that waiting callers do not each occupy a thread.
     devices: tokio::sync::Mutex<()>,
     /// Keeps a renewal from undoing a withdrawal.
     publishing: tokio::sync::Mutex<()>,
@@ -136,7 +136,7 @@ impl Attester {
                 let found = published.iter().find(|(bytes, _)| Hash::digest(bytes).0 == digest);
                 found
                     .map(|(bytes, _)| bytes.clone())
-                    .ok_or_else(|| "it has newer evidence or none".into())
+                    .ok_or_else(|| "this evidence was replaced or withdrawn".into())
             }
             _ if !self.respond => Err("attest.respond is off".into()),
             Request::Challenge { nonce, kinds } => {

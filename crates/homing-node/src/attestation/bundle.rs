@@ -45,13 +45,13 @@ pub struct VerifiedBundle {
     pub digest: String,
     /// `challenge` or `beacon`.
     pub mode: &'static str,
-    /// When the agent says that it produced the evidence.
+    /// When the evidence was produced, according to the agent.
     pub issued: Stamp,
     /// When the statement expires.
     pub expires: Stamp,
-    /// The cosignatures that the evidence is not older than.
+    /// The cosignatures that bound the age of the evidence.
     pub witnesses: Vec<Witness>,
-    /// The kinds of evidence and what each leaves open.
+    /// The kinds of evidence and what each does not prove.
     pub summary: String,
     /// The measurements.
     pub claims: Vec<Claims>,
@@ -86,7 +86,7 @@ impl Bundle {
     }
 
     /// Verifies all signatures, the binding and the lifetime at `now`, and applies a requirement.
-    /// `collateral` supplements that of the bundle.
+    /// `collateral` supplements the bundle's own.
     ///
     /// # Errors
     /// Returns the reason for the first check that fails.
@@ -144,7 +144,7 @@ pub(super) fn witnesses(freshness: &Freshness) -> Result<Vec<Witness>, String> {
     Ok(witnesses.collect())
 }
 
-/// Checks the statement's lifetime. An explicit `max-age` needs a cosignature that recent.
+/// Checks the statement's lifetime. An explicit `max-age` requires a cosignature within that age.
 pub(super) fn check_age(
     now: Wall,
     statement: &Statement,
@@ -157,7 +157,7 @@ pub(super) fn check_age(
     match others.any(|witness| now.since(witness.time.0) <= age_max) {
         true => Ok(()),
         false => {
-            Err(format!("no witness shows that the evidence is newer than {} s", age_max.as_secs()))
+            Err(format!("no witness shows the evidence is at most {} s old", age_max.as_secs()))
         }
     }
 }

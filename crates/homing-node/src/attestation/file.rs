@@ -25,7 +25,7 @@ const SERVICES_MAX: usize = 256;
 #[serde(deny_unknown_fields)]
 pub(crate) struct State {
     schema: Schema<State>,
-    /// Whether the record names evidence.
+    /// Whether the record lists evidence.
     pub(super) publish: bool,
     /// The software statement, in base64.
     pub(super) software: Option<String>,

@@ -13,7 +13,7 @@ pub(crate) struct AttestSettings {
     pub(super) respond: bool,
     pub(super) tcti: String,
     pub(super) tpm_authorities: Vec<PathBuf>,
-    /// Where to download collateral; `None` if the daemon must not.
+    /// Where to download collateral; `None` if downloads are disabled.
     pub(super) sources: Option<Sources>,
 }
 

@@ -1,4 +1,4 @@
-//! Fetches and verifies the evidence of peers. The core decides what it allows.
+//! Fetches and verifies the evidence of peers. The core makes the access decisions.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,7 +31,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The first credential activation derives an RSA key, which is slow on a discrete TPM.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(60);
 const REFRESH_INTERVAL: Duration = Duration::from_secs(3_600);
-/// The shortest pause between downloads, however much evidence lacks collateral.
+/// The minimum time between downloads, no matter how much collateral is missing.
 const REFRESH_PAUSE: Duration = Duration::from_secs(60);
 
 /// Verifies evidence with this agent's roots and collateral.
@@ -82,7 +82,7 @@ impl Verifier {
         self.dialer.agent.command("attestation", Command::Attestation(command)).await.map(drop)
     }
 
-    /// Runs a challenge of the core in the background.
+    /// Runs a challenge requested by the core in the background.
     pub(crate) fn spawn_challenge(self: &Arc<Self>, challenge: Challenge) {
         let verifier = self.clone();
         self.dialer.agent.spawn(async move {
@@ -130,7 +130,7 @@ impl Verifier {
         requirement: Option<&Requirement>,
     ) -> Findings {
         let exchange = async {
-            let digest = record.attestation.context("its record names no evidence")?;
+            let digest = record.attestation.context("its record lists no evidence")?;
             let bytes = ask(&mut stream, Request::Published(digest)).await?;
             ensure!(Hash::digest(&bytes).0 == digest, "the evidence does not match the record");
             let statement = Statement::parse(&bytes)?;
@@ -143,7 +143,7 @@ impl Verifier {
         Findings::new(record.attestation.map(Hash), exchange.await)
     }
 
-    /// Verifies a statement and, if TPM authorities are configured, where its quote comes from.
+    /// Verifies a statement and, if TPM authorities are configured, the origin of its quote.
     async fn appraise_peer(
         &self,
         stream: &mut Stream,
@@ -221,6 +221,6 @@ impl Verifier {
 
 async fn ask(stream: &mut Stream, request: Request) -> Result<Vec<u8>> {
     let reply = timeout(REPLY_TIMEOUT, wire::ask(stream, &request)).await;
-    let reply = reply.context("the attester did not answer")?.context("the exchange broke off")?;
+    let reply = reply.context("the attester did not answer")?.context("the exchange failed")?;
     reply.map_err(|reason| anyhow!("the attester declined: {reason}"))
 }

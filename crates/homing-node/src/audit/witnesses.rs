@@ -102,7 +102,7 @@ impl Witness {
                     "it has seen {held} entries but this log has {size}; was the home restored?"
                 ),
                 WitnessReply::UnknownLog => bail!(
-                    "it does not know this log; send its operator {}",
+                    "it does not know this log; send {} to its operator",
                     dir.join("key").display()
                 ),
                 WitnessReply::Cosigned(lines) => {
@@ -110,7 +110,7 @@ impl Witness {
                     let mut lines =
                         lines.lines().filter_map(|line| NoteSignature::parse(line).ok());
                     let line = lines.find(|line| line.is_by(&self.key));
-                    let line = line.context("its cosignature is not by the configured key")?;
+                    let line = line.context("it did not cosign with the configured key")?;
                     self.line = Some(Cosignature::verify(&note.text, &line, &self.key)?.line);
                     return Ok(());
                 }

@@ -27,9 +27,9 @@ pub struct DhtConfig {
     /// The agent that chooses the mode; `None` unless `dht.mode` is `auto`.
     pub network_key: Option<NodeId>,
     /// How long a condition must persist before the `network_key` agent changes the mode (10 s to
-    /// 24 h, normally 10 min). Default `None`: its owner chooses manually.
+    /// 24 h, normally 10 min). Default `None`: the mode is set manually.
     pub decide_after: Option<Duration>,
-    /// Whether it serves others. Default `auto`.
+    /// Whether this node serves others. Default `auto`.
     pub server: DhtServer,
     /// The replication factor, bucket size and lookup width, [`K_MIN`] to [`K_MAX`]. Default [`K`].
     pub k: usize,

@@ -119,11 +119,11 @@ keys! {
     "registry.database" Text "" "postgres://USER@HOST/DATABASE; unset: SQLite in the home";
     "registry.public_url" Text "" "public URL of the registry; unset: derived from registry.listen";
     "registry.title" Text "Homing registry" "the registry's title in catalogues";
-    "registry.peers" List "" "URLs of other registries to ask in searches";
+    "registry.peers" List "" "URLs of other registries to search";
     "registry.cors_origins" List "" "web origins allowed to read the registry's responses";
     "registry.allowed_hosts" List "" "Host headers to accept besides localhost, IP addresses and the public URL";
     "registry.trusted_proxies" List "" "addresses or ranges of proxies whose X-Forwarded-For header is trusted";
-    "registry.rate_per_second" Number "100" "requests per socket address; 0: no limit";
+    "registry.rate_per_second" Number "100" "requests per second per client IP; 0: no limit";
     "registry.card_networks" List "" "private networks that agent cards may be fetched from, such as 10.0.0.0/8";
     "trust.lifetime" Text "" "default lifetime of handshakes and approvals, such as 30d; unset: until revoked";
 }

@@ -29,8 +29,8 @@ pub struct Config {
     /// Peers to join through: tickets, `ADDRESS@HOST:PORT`, `NODE_ID@HOST:PORT` or `HOST:PORT`.
     /// Default: none.
     pub peers: Vec<PeerHint>,
-    /// Whether the record includes direct addresses. Default `false`, which hides the IP address of
-    /// an agent with a relay from untrusted peers.
+    /// Whether the record includes direct addresses. Default `false`, so an agent with a relay
+    /// hides its IP address from untrusted peers.
     pub publish_addresses: bool,
     /// Services to advertise in the record. This grants no access. Default: none.
     pub services: Vec<Service>,
@@ -109,11 +109,11 @@ pub struct ReferencesConfig {
     pub lifetime: Duration,
     /// Other agents' references to keep alive. Default: none.
     pub keep: Vec<String>,
-    /// Whether trusted peers may ask this agent to keep theirs. Default `true`, at most 64 each.
+    /// Whether trusted peers may have up to 64 references each kept alive here. Default `true`.
     pub keep_for_trusted: bool,
 }
 
-/// Content: files kept under their hash.
+/// Content-addressed files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ContentConfig {
     /// Whether to serve stored content to peers with access. Default `true`, which takes load off
@@ -144,13 +144,13 @@ pub struct RelayConfig {
     pub cert: Option<PathBuf>,
     /// PEM private key of `cert`.
     pub key: Option<PathBuf>,
-    /// The host name or IP that others reach it by. Default: the first public address found.
+    /// The relay's public host name or IP address. Default: the first public address found.
     pub hostname: Option<String>,
     /// Access policy. Defaults to `open`: the relay forwards ciphertext and limits each client.
     pub access: RelayAccess,
-    /// Node IDs that may use it when `access = "allow"`. Default: none.
+    /// Node IDs that may use the relay when `access = "allow"`. Default: none.
     pub allow: Vec<NodeId>,
-    /// Per client, in bytes per second; 0: no limit. Default 0.
+    /// The bandwidth limit per client, in bytes per second. Default 0 (no limit).
     pub rate_limit_bytes_per_second: u32,
 }
 
@@ -159,7 +159,7 @@ pub struct RelayConfig {
 pub enum RelayAccess {
     /// Any agent may use the relay.
     Open,
-    /// The node IDs of `relay.allow` only.
+    /// Only the node IDs in `relay.allow` may use the relay.
     Allow,
 }
 

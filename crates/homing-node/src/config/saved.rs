@@ -122,7 +122,7 @@ impl SavedFlags {
     }
 }
 
-/// Appends `new` to a list and removes their earlier occurrences.
+/// Appends the items in `new` to a list and removes their earlier occurrences.
 fn merge(list: Option<&Value>, new: Vec<String>) -> Vec<String> {
     let Some(Value::List(list)) = list else { return new };
     list.iter().filter(|entry| !new.contains(entry)).chain(&new).cloned().collect()

@@ -34,7 +34,7 @@ fn names() -> Vec<String> {
     keys.chain(LOCATIONS.map(str::to_owned)).collect()
 }
 
-/// Returns whether `variable` has Homing's prefix but no meaning.
+/// Returns whether `variable` has Homing's prefix but is not recognised.
 #[must_use]
 pub fn is_unknown(variable: &str) -> bool {
     variable

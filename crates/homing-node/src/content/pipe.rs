@@ -1,5 +1,5 @@
-//! A bounded pipe between an async network task and a blocking hashing thread. Either side notices
-//! at its next buffer that the other has gone.
+//! A bounded pipe between an async network task and a blocking hashing thread. If one side closes,
+//! the other notices on its next read or write.
 
 use std::io::{self, ErrorKind, Read, Write};
 

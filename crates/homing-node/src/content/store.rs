@@ -272,7 +272,7 @@ fn source(text: &str) -> Result<(File, u64), ApiError> {
                 .hint(format!("tar it: tar -cf {name}.tar {name}")))
         }
         () if !metadata.is_file() => Err(refuse("it is not a file".into())),
-        () if metadata.len() > CONTENT_BYTES_MAX => Err(refuse("it is too large".into())),
+        () if metadata.len() > CONTENT_BYTES_MAX => Err(refuse("it exceeds 1 PiB".into())),
         () => Ok((file, metadata.len())),
     }
 }
@@ -336,5 +336,5 @@ fn disk_full(why: String) -> ApiError {
 fn being_written(text: &str) -> ApiError {
     ApiError::new(Code::Usage, format!("{text} cannot be published"))
         .why("it changed while it was being read")
-        .hint("publish it when it is complete")
+        .hint("publish the file once it is complete")
 }

@@ -104,7 +104,7 @@ impl Responder {
         }
         let [query] = request.queries.as_slice() else { return plain(ResponseCode::FormErr) };
         if query.query_class() != DNSClass::IN {
-            return plain(ResponseCode::Refused).why(NOT_AUTHORITATIVE, "class IN only");
+            return plain(ResponseCode::Refused).why(NOT_AUTHORITATIVE, "only class IN is served");
         }
         match asked(query.name()) {
             QueryName::Outside => plain(ResponseCode::Refused)

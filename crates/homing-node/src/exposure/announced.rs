@@ -19,7 +19,7 @@ use url::{Position, Url};
 /// A longer first event is not treated as an endpoint.
 const EVENT_BYTES_MAX: usize = 4_096;
 
-/// A response body of the server; the second form is watched for an endpoint.
+/// The server's response body. The second variant is scanned for an endpoint event.
 pub(super) type UpstreamBody = Either<Incoming, BoxBody<Bytes, hyper::Error>>;
 
 /// The paths that one exposed server has announced.

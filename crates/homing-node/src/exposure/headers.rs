@@ -77,20 +77,20 @@ pub(super) fn ambiguity(version: Version, headers: &HeaderMap) -> Option<&'stati
     let mut encodings = encodings.iter();
     if let Some(encoding) = encodings.next() {
         if headers.contains_key(CONTENT_LENGTH) {
-            return Some("both Content-Length and Transfer-Encoding");
+            return Some("the request has both Content-Length and Transfer-Encoding");
         }
         let chunked = encoding.as_bytes().eq_ignore_ascii_case(b"chunked");
         if !chunked || encodings.next().is_some() {
-            return Some("a Transfer-Encoding other than chunked");
+            return Some("the request has a Transfer-Encoding other than chunked");
         }
     }
     if headers.get_all(CONTENT_LENGTH).iter().count() > 1 {
-        return Some("more than one Content-Length");
+        return Some("the request has more than one Content-Length header");
     }
     match headers.get_all(HOST).iter().count() {
-        0 if version == Version::HTTP_11 => Some("no Host"),
+        0 if version == Version::HTTP_11 => Some("the request has no Host header"),
         0 | 1 => None,
-        _ => Some("more than one Host"),
+        _ => Some("the request has more than one Host header"),
     }
 }
 

@@ -7,7 +7,7 @@
 //! Services are restored before the local API starts. Revoking a peer or removing a service resets
 //! the affected streams. [`crate::streams`] does the access checks.
 //!
-//! Reading order: `file`, `serve`, `first`, `http`, `headers`, `proxy`, `directory`, `process`.
+//! Reading order: `file`, `serve`, `detect`, `http`, `headers`, `proxy`, `directory`, `process`.
 
 mod announced;
 mod connector;
@@ -60,7 +60,7 @@ pub(crate) struct Exposures {
     configured: Vec<Service>,
     path: PathBuf,
     table: Mutex<BTreeMap<Service, Exposure>>,
-    /// The error that makes the file unusable, which blocks changes.
+    /// The reason the file is unusable. While it is set, changes are refused.
     damaged: Option<ApiError>,
     /// The ID of the next [`HeldExposure`].
     next_hold: AtomicU64,

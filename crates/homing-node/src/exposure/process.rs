@@ -30,7 +30,7 @@ static EXITING_PER_PEER: LazyLock<Arc<Shares>> =
     LazyLock::new(|| Shares::of(PROCESSES_PER_PEER_MAX));
 static PER_PEER: LazyLock<Arc<Shares>> = LazyLock::new(|| Shares::of(PROCESSES_PER_PEER_MAX));
 
-/// Runs the command for one stream, or resets the stream with the reason it cannot run.
+/// Runs the command for one stream, or resets the stream with the reason for the failure.
 pub(super) async fn serve(
     argv: &[String],
     cwd: Option<&Path>,
@@ -39,7 +39,7 @@ pub(super) async fn serve(
 ) {
     let (Some(share), Ok(_permit)) = (PER_PEER.take(context.peer), PROCESSES.try_acquire()) else {
         let message = format!(
-            "too many processes: {PROCESSES_PER_PEER_MAX} per peer, {PROCESSES_MAX} in total"
+            "too many processes; limit: {PROCESSES_PER_PEER_MAX} per peer, {PROCESSES_MAX} in total"
         );
         return stream.refuse(ResetCause::Busy, message);
     };

@@ -103,7 +103,7 @@ fn inspect(text: &str, wanted: &Weak<()>) -> Result<(Vec<u8>, FileSource), ApiEr
             return Err(io::Error::other("it is not a file"));
         }
         if before.len() > OFFERED_BYTES_MAX {
-            return Err(io::Error::other("it exceeds the maximum file size"));
+            return Err(io::Error::other("it exceeds the size limit of 1 PiB"));
         }
         let sha256 =
             hash(&mut CancellableReader { file: &file, wanted }, before.len())?.finalize().into();

@@ -90,7 +90,7 @@ impl<'a> Admin<'a> {
         Ok(token.to_string())
     }
 
-    /// Completes a daemon's list of fleets with those in the keyring.
+    /// Adds the fleets in the keyring to a daemon's list.
     pub fn list(&self, mut fleets: Vec<Fleet>) -> Result<FleetList, ApiError> {
         for ledger in self.keyring.ledgers()? {
             let stored = view::of_ledger(&ledger, &self.keyring);
@@ -103,7 +103,7 @@ impl<'a> Admin<'a> {
         Ok(FleetList { schema: Schema::new(), fleets })
     }
 
-    /// Removes a member. Without a daemon, it must be given by its node ID.
+    /// Removes a member. Without a daemon, the member must be specified by node ID.
     pub async fn remove(&self, request: &RemoveMember) -> Result<FleetChange, ApiError> {
         self.remove_all(request.fleet.as_deref(), std::slice::from_ref(&request.member)).await
     }
@@ -150,7 +150,7 @@ impl<'a> Admin<'a> {
         select(self.ledgers().await?, |ledger| ledger, fleet).map_err(|error| {
             match (self.daemon, error.code) {
                 (None, Code::NotFound) => error
-                    .why("the daemon is not running, so only fleets with a key here are known")
+                    .why("the daemon is not running, so only fleets with a local key are known")
                     .hint("homing up, or create a fleet: homing fleet create NAME"),
                 _ => error,
             }
@@ -184,7 +184,7 @@ impl<'a> Admin<'a> {
         Ok(ledgers)
     }
 
-    /// Lists the members, or none without a daemon that follows the fleet.
+    /// Lists the members. The list is empty unless a running daemon follows the fleet.
     pub(super) async fn members(&self, ledger: &Ledger) -> Result<Vec<FleetMember>, ApiError> {
         let Some(daemon) = self.daemon else { return Ok(Vec::new()) };
         match daemon.members(&ledger.id().to_string()).await {

@@ -133,7 +133,7 @@ fn invitation(
     })?;
     if let Some(count) = request.uses {
         let counter = request.counter.or(agent.map(|agent| agent.public_key)).ok_or_else(|| {
-            ApiError::new(Code::DaemonNotRunning, "a limit on uses requires an agent to count them")
+            ApiError::new(Code::DaemonNotRunning, "a use limit requires an agent to count the uses")
                 .hint("pass a member's public key to --counter, or start this agent: homing up")
         })?;
         invitation.limit = Some(UseLimit { count, counter });

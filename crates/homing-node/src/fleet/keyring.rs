@@ -110,7 +110,7 @@ impl Keyring {
         self.sign_locked(ledger, body(ledger))
     }
 
-    /// Replaces the fleet key. The new key is on disk before the notice that names it.
+    /// Replaces the fleet key. The new key is saved before the notice that announces it.
     pub(super) fn rotate(&self, ledger: &mut Ledger) -> Result<(), ApiError> {
         let _lock = self.lock(ledger)?;
         let key = identity_file::generate();
@@ -137,7 +137,7 @@ impl Keyring {
         write(&self.file(ledger.name(), LEDGER), &update::encode(ledger.notices()))
     }
 
-    /// Excludes other signers, and adds what they have stored to `ledger`.
+    /// Locks out other signers, and adds what they have stored to `ledger`.
     fn lock(&self, ledger: &mut Ledger) -> Result<File, ApiError> {
         let name = ledger.name().clone();
         let no_key = || problem::no_key(&name, &self.key_file(&name));
@@ -156,7 +156,7 @@ impl Keyring {
         Ok(lock)
     }
 
-    /// Adopts a pending key if the ledger names it, and otherwise discards it.
+    /// Adopts a pending key if the ledger refers to it, and otherwise discards it.
     fn finish_rotation(&self, ledger: &Ledger) -> Result<(), ApiError> {
         let next = self.file(ledger.name(), NEXT_KEY);
         if !next.exists() {

@@ -23,7 +23,7 @@ struct DelegateFile {
 }
 
 impl Admin<'_> {
-    /// Writes a key that can invite, remove and set the policy to the new file `path`.
+    /// Creates a delegate key at `path` that can invite and remove members and set the policy.
     pub async fn delegate(
         &self,
         fleet: Option<&str>,

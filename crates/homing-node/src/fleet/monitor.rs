@@ -19,7 +19,7 @@ use crate::transport::Transport;
 
 /// The interval between updates; well below the time after which the core closes an idle link.
 const INTERVAL: Duration = Duration::from_secs(3);
-/// The warning about an invitation starts in the last quarter of its life, but no earlier than this.
+/// The warning period before an invitation expires, capped at a quarter of its lifetime.
 const WARNING_MAX: Duration = Duration::from_secs(14 * 86_400);
 
 /// The background task of a node's fleets.

@@ -58,14 +58,14 @@ fn invalid(text: &str, offset: Option<usize>, cause: &str) -> ApiError {
         .why(format!("the line is: {line:.120}"))
 }
 
-/// Lists likely mistakes: rules that an earlier one hides, and tags that no invitation gives.
+/// Lists likely mistakes: rules shadowed by an earlier one, and tags that no invitation gives.
 #[must_use]
 pub fn warnings(policy: &Policy, ledger: Option<&Ledger>) -> Vec<String> {
     let mut warnings = Vec::new();
     for (number, rule) in (1..).zip(&policy.rules) {
         if let Some(index) = policy.rules[..number - 1].iter().position(|early| hides(early, rule))
         {
-            warnings.push(format!("rule {} matches before rule {number} and hides it", index + 1));
+            warnings.push(format!("rule {} shadows rule {number}", index + 1));
         }
         for selector in [&rule.from, &rule.to] {
             if let (Selector::Tag(tag), Some(ledger)) = (selector, ledger)
@@ -118,7 +118,7 @@ mod tests {
         let check = |text: String| warnings(&parse(&text).unwrap(), None);
         assert!(check(format!("{VALID}{broad}")).is_empty());
         let hidden = check(VALID.replace("[[rule]]", &format!("{broad}[[rule]]")));
-        assert_eq!(hidden, ["rule 1 matches before rule 2 and hides it"]);
+        assert_eq!(hidden, ["rule 1 shadows rule 2"]);
     }
 
     #[test]

@@ -56,7 +56,7 @@ pub(crate) fn of_membership(fleet: &Name, error: &FleetError) -> ApiError {
         E::Uncounted => (
             Code::Timeout,
             format!("this agent has not been admitted to fleet {fleet} yet"),
-            "bring the agent that counts the invitation's uses online; this one keeps trying"
+            "start the agent that counts the invitation's uses; this agent keeps trying"
                 .to_owned(),
         ),
         E::FromTheFuture { .. } => (
@@ -73,7 +73,7 @@ pub(super) fn of_signing(fleet: &Name, error: &FleetError) -> ApiError {
     let problem = |code| ApiError::new(code, format!("cannot sign this change to fleet {fleet}"));
     match error {
         FleetError::Unauthorized { .. } => problem(Code::PermissionDenied)
-            .why("the key here was revoked or replaced, or it is a delegate key and the change needs the fleet key")
+            .why("the local key was revoked or replaced, or it is a delegate key and the change needs the fleet key")
             .hint(format!("use the current fleet key: homing fleet show {fleet}")),
         FleetError::Full => problem(Code::LimitReached)
             .why(error.to_string())
@@ -100,7 +100,7 @@ pub(crate) fn no_such_member(MemberName { member, fleet }: &MemberName) -> ApiEr
 pub(super) fn no_key(fleet: &Name, path: &Path) -> ApiError {
     ApiError::new(Code::PermissionDenied, format!("this agent cannot sign for fleet {fleet}"))
         .why(format!("there is no key for it at {}", path.display()))
-        .hint("on the machine with the fleet key, run this command or create a key for this one: homing fleet delegate NAME")
+        .hint("run this command on the machine with the fleet key, or create a delegate key there: homing fleet delegate NAME")
 }
 
 pub(super) fn of_file(path: &Path, error: &std::io::Error) -> ApiError {

@@ -85,7 +85,7 @@ fn read_secret(path: &Path) -> Result<Zeroizing<String>, ApiError> {
     text_file::read(path, TOKEN_FILE_BYTES_MAX).map(Zeroizing::new).map_err(|e| ApiError::from(&e))
 }
 
-/// Leaves a token in the home for the daemon's next start, which keeps it out of command lines.
+/// Saves a token in the home for the next start, so that it never appears on a command line.
 ///
 /// # Errors
 /// Fails if the home cannot be written.
@@ -122,7 +122,7 @@ fn left_marker(home: &Home, fleet: FleetId) -> PathBuf {
     home.dir().join(format!("fleet-left-{}", fleet.fmt_short()))
 }
 
-/// The fleet work of one start.
+/// The fleet tasks to perform at startup.
 pub(crate) struct Startup {
     token: Option<Token>,
     ephemeral: bool,
@@ -155,8 +155,8 @@ impl Startup {
         Ok(Self { token, ephemeral: layers.ephemeral(), relay_fleets })
     }
 
-    /// Returns a proof of membership for each of the token's relays. Waiting for them to ask for
-    /// it would delay a new member by seconds.
+    /// Returns a proof of membership for each of the token's relays. Waiting for a relay to request
+    /// one would delay a new member by seconds.
     pub(crate) fn relay_passes(
         &self,
         key: &IdentityKey,

@@ -10,7 +10,7 @@ use homing_core::io::FleetView;
 use super::keyring::Keyring;
 use super::update;
 
-/// Describes a fleet without this agent's place in it.
+/// Describes a fleet without this agent's membership.
 pub(super) fn of_ledger(ledger: &Ledger, keyring: &Keyring) -> api::Fleet {
     api::Fleet {
         schema: Schema::new(),

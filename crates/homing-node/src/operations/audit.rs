@@ -17,7 +17,7 @@ use crate::node::Node;
 
 const PAGE_ENTRIES_DEFAULT: u32 = 100;
 const PAGE_ENTRIES_MAX: u32 = 1_000;
-/// The entries that one request searches, which bounds its duration when few of them match.
+/// The maximum number of entries scanned per request, which bounds the time when few match.
 const SCAN_ENTRIES_MAX: usize = 262_144;
 
 impl Node {
@@ -31,7 +31,7 @@ impl Node {
             return Err(ApiError::new(Code::Usage, message));
         }
         if let Some(kind) = query.kind.as_deref().filter(|kind| !Fact::KINDS.contains(kind)) {
-            return Err(ApiError::new(Code::Usage, format!("{kind:?} is not a kind of entry"))
+            return Err(ApiError::new(Code::Usage, format!("{kind:?} is not an entry kind"))
                 .hint(format!("use one of: {}", Fact::KINDS.join(", "))));
         }
         let prefix = match &query.subject {

@@ -180,7 +180,7 @@ impl Node {
         if view.record.is_some() || member.is_some() { Ok(view) } else { self.view(what).await }
     }
 
-    /// Applies the peer's own reasoning to the measurements that both sides have exchanged.
+    /// Explains a relayed path from the peer's point of view, using the exchanged measurements.
     fn their_why(&self, view: &PeerView) -> Option<String> {
         let transport = &self.shared.transport;
         let reason = paths::why_relayed(&PathConditions {

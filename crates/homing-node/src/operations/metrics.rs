@@ -159,7 +159,7 @@ impl Node {
             "reason",
             &c.records_refused,
         );
-        text.by("homing_links_closed_total", "Links closed here.", "reason", &c.links_closed);
+        text.by("homing_links_closed_total", "Links closed locally.", "reason", &c.links_closed);
         let p = &c.ports;
         text.counter("homing_port_predictions_total", "Port prediction attempts.", p.attempts);
         text.counter(
@@ -285,7 +285,7 @@ impl Node {
             ("peers_eager", "Peers that receive eager pushes.", s.peers_eager as f64),
             ("entries", "Records held.", s.entries as f64),
             ("entries_bytes", "Total size of the stored records.", s.entries_bytes as f64),
-            ("depth", "Length in bits of the ID prefix kept.", f64::from(s.depth_bits)),
+            ("depth", "Bits in the ID prefix of kept records.", f64::from(s.depth_bits)),
             ("changed_timestamp_seconds", "Time of the last change; 0 if none.", changed),
         ];
         for (name, about, value) in gauges {
@@ -294,7 +294,7 @@ impl Node {
         let counters: [(&str, &str, u64); 17] = [
             ("pushed_total", "Records pushed.", records.pushed),
             ("resent_total", "Records retransmitted.", records.resent),
-            ("heard_total", "New records heard.", records.heard),
+            ("heard_total", "New records received.", records.heard),
             ("duplicates_total", "Duplicate records received.", records.duplicates),
             ("stale_total", "Records older than known ones.", records.stale),
             ("forged_total", "Records with an invalid signature.", records.forged),

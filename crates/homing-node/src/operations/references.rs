@@ -46,8 +46,8 @@ impl Node {
         })?;
         if name.as_str() == SETTING_NAME && Mode::from_setting(&value).is_none() {
             return Err(ApiError::new(Code::Usage, format!("{value} is not a valid DHT mode"))
-                .why(format!("agents whose dht.network_key is this one follow {SETTING_NAME}"))
-                .hint("/homing/dht/kademlia, or /homing/dht/cluster/64"));
+                .why(format!("{SETTING_NAME} sets the mode when dht.network_key is this agent"))
+                .hint("use /homing/dht/kademlia or /homing/dht/cluster/64"));
         }
         let keepers = match request.keepers {
             Some(peers) => Some(self.owners(&peers).await?),
@@ -146,7 +146,7 @@ impl Node {
         let newest = self.query(move |agent| agent.known_reference(&wanted)).await?;
         if newest.as_ref() != Some(&reference) {
             return Err(ApiError::new(Code::StaleSequence, "a newer version is known")
-                .hint("homing resolve shows it; publish again to replace it"));
+                .hint("view it with homing resolve, or publish again to replace it"));
         }
         if owner != self.node_id() {
             let command = ReferenceCommand::Keep { key, keep: true };

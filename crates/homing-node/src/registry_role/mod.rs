@@ -5,8 +5,8 @@
 //! tunnel, service "registry" ──────► the same routes ├─► homing-registry ─► storage
 //! the agent's own and heard records ─► feed ─────────┘        └─► network: gossip, DHT, tunnels
 //! ```
-//! The role stops with the node after draining open requests. The routes live in `homing-registry`;
-//! trust controls tunnel access, as for every service.
+//! When the node stops, the role drains open requests and exits. The routes live in
+//! `homing-registry`; trust controls tunnel access, as for every service.
 
 mod announcer;
 mod feed;

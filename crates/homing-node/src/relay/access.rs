@@ -90,7 +90,7 @@ impl Gate {
                 .parse::<RelayPass>()
                 .and_then(|pass| pass.holder(endpoint))
                 .map_err(|e| e.to_string()),
-            None => Err("this relay asks for a pass".to_owned()),
+            None => Err("this relay requires a pass".to_owned()),
         };
         let token = self.0.fleets.get().and(request.auth_token());
         let pass = token.and_then(|token| FleetPass::parse(&token));

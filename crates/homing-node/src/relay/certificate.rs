@@ -42,7 +42,7 @@ pub enum RelayTls {
         /// An existing directory to store it in.
         dir: PathBuf,
     },
-    /// Plain HTTP: for a trusted network or a proxy in front. No address discovery.
+    /// Plain HTTP, for use on a trusted network or behind a proxy. Disables address discovery.
     None,
 }
 

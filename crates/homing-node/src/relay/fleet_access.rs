@@ -36,7 +36,7 @@ impl FleetAccess {
             }
         });
         let cause = match verdict.await.ok().flatten() {
-            // A new member needs the relay to reach the agent that counts its invitation.
+            // Without the relay, a new member cannot reach the agent that counts invitation uses.
             Some(Ok(()) | Err(FleetError::Uncounted)) => return Ok(()),
             Some(Err(error)) => format!(" ({error})"),
             None => String::new(),

@@ -1,4 +1,4 @@
-//! The proof of membership that a client appends to its pass for a relay that admits by fleet.
+//! The proof of membership that a client appends to its pass for a fleet-restricted relay.
 //!
 //! The format is `~<base64url: membership>~<update>`, where the update holds the notices that
 //! authorise the invitation's signer. A client sends it only to the relays in its token, and to
@@ -11,7 +11,7 @@ use crate::fleet::update;
 
 /// Separates the parts of a bearer token (RFC 6750 §2.1).
 pub(crate) const SEPARATOR: char = '~';
-/// Keeps the request below the relay's header limit. Beyond it, the relay must know the notices.
+/// Keeps the request below the relay's header limit. Larger proofs omit the notices.
 const UPDATE_CHARS_MAX: usize = 10 * 1_024;
 
 /// A parsed proof of membership.

@@ -50,7 +50,7 @@ use crate::task;
 const KEY_CACHE: usize = 16_384;
 /// Attempts to find two adjacent free UDP ports when no port is specified.
 const PORT_PAIR_ATTEMPTS: usize = 32;
-/// Burst that a rate-limited client may send, in seconds of its rate.
+/// The burst allowance of a rate-limited client, in seconds of traffic at its rate.
 const BURST_SECONDS: u32 = 2;
 /// How often connected clients are checked against their fleet.
 const FLEET_RECHECK: std::time::Duration = std::time::Duration::from_secs(5);
@@ -191,7 +191,7 @@ impl RelayServer {
         RelayRef { url, pin: self.pin, quic_port: self.quic_port }
     }
 
-    /// Replaces the access rule. Clients that it no longer lets in are disconnected.
+    /// Replaces the access rule. Clients that are no longer allowed are disconnected.
     pub fn set_access(&self, access: RelayAccess) {
         for endpoint in self.gate.set(access) {
             self.service.clients().disconnect(endpoint, None);

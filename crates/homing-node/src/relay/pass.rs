@@ -73,7 +73,7 @@ pub enum PassError {
     #[error("the pass is malformed")]
     Malformed,
     /// The signature does not match the key.
-    #[error("the pass is not signed by the identity it names")]
+    #[error("the pass is not signed by the identity it claims")]
     Signature,
     /// The pass was issued for another endpoint.
     #[error("the pass belongs to another endpoint")]

@@ -24,7 +24,7 @@ pub(super) fn create(connection: &Connection, path: &Path, version: i64) -> rusq
         .inspect_err(|_| _ = std::fs::remove_file(&draft))
 }
 
-/// Says how to proceed with a database whose schema is newer than `supported`.
+/// Explains how to proceed with a database whose schema is newer than `supported`.
 pub(super) fn rollback_hint(path: &Path, supported: i64) -> String {
     let mut backups = (1..=supported).rev().map(|version| location(path, version));
     let path = path.display();

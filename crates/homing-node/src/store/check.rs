@@ -66,7 +66,7 @@ pub(super) fn open_read_only(path: &Path) -> rusqlite::Result<Connection> {
     }
 }
 
-/// Refuses a read-only database, which SQLite would open silently and never write. Also repairs
+/// Refuses a read-only database, which SQLite would otherwise open without an error. Also repairs
 /// the mode of sidecar files that SQLite created while the database was read-only.
 pub(super) fn prepare_files(path: &Path) -> Result<(), StoreError> {
     require_writable(path)?;

@@ -20,10 +20,10 @@ use homing_core::messages::wire::{self as mail, Mail};
 use homing_core::references::wire::{self as notes, ReferenceMessage};
 use homing_core::{Agent, Answer, Batch, Command, Output, Write};
 
-/// Pending rows beyond which cache updates are dropped. The core's own limits bound all other rows.
+/// Cache updates are dropped once this many rows are pending. The core bounds all other rows.
 pub(super) const WRITES_MAX: usize = 8_192;
-/// Held messages, and held audit entries. Beyond this the oldest message is dropped, as if its link
-/// had broken, and entries go straight to the audit log.
+/// The limit on held messages and on held audit entries. Beyond it, the oldest message is dropped,
+/// as if its link had broken, and entries go straight to the audit log.
 const HELD_MAX: usize = 1_024;
 /// The interval between retries.
 const RETRY: Duration = Duration::from_millis(250);

@@ -249,7 +249,7 @@ impl Transfer<'_> {
         };
         ApiError::new(Code::StreamBroken, message)
             .why(why)
-            .hint("try again; with --resume on both sides a transfer survives outages")
+            .hint("try again; to survive outages, use --resume on both sides")
     }
 
     fn local_error(&self, error: &io::Error) -> ApiError {

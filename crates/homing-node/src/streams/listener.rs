@@ -55,7 +55,7 @@ impl Streams {
         protocol: Protocol,
     ) -> Result<Listener, ApiError> {
         if service.is_reserved() {
-            let message = format!("{service} is a reserved name, choose another");
+            let message = format!("{service} is a reserved name; choose another");
             return Err(ApiError::new(Code::Usage, message)
                 .why("card, content, files, message, topic and tun are built-in services"));
         }

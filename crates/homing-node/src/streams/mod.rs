@@ -148,7 +148,7 @@ pub(crate) struct Entry {
     endpoint: InstanceId,
     pub(crate) service: Service,
     pub(crate) protocol: Protocol,
-    /// The peer opened it.
+    /// Whether the peer opened the stream.
     incoming: bool,
     pub(crate) received: AtomicU64,
     pub(crate) sent: AtomicU64,
@@ -198,7 +198,7 @@ impl Entry {
     }
 }
 
-/// Counts since the start.
+/// Stream counters since startup.
 #[derive(Debug, Default)]
 pub(crate) struct StreamCounts {
     pub(crate) opened: AtomicU64,

@@ -29,8 +29,8 @@ pub(super) async fn run(shared: Arc<Shared>, dial: DialId, target: DialTarget) {
     shared.emit(TransportEvent::Input(Input::DialFailed { dial, error })).await;
 }
 
-/// Resets iroh's backoff (up to 16 s) for a failed target's relays. Skips relays in use, where a
-/// second connection would divert packets, and configured ones, which the health check manages.
+/// Resets iroh's backoff (up to 16 s) for a failed target's relays. Skips relays in use, because a
+/// second connection would divert packets. Configured relays are left to the health check.
 fn forget_back_off(shared: &Shared, target: &DialTarget) {
     let DialTarget::Endpoint { relays, .. } = target else { return };
     let busy: Vec<RelayRef> = shared
@@ -68,7 +68,7 @@ async fn connect(shared: &Shared, target: &DialTarget) -> Result<(Connection, Do
     }
 }
 
-/// Connects one of our doors with an endpoint, over all its addresses at once.
+/// Connects one of our doors to an endpoint, trying all of the endpoint's addresses at once.
 pub(super) async fn reach(
     shared: &Shared,
     endpoint: InstanceId,

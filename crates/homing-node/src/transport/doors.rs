@@ -122,7 +122,8 @@ impl Doors {
         }
     }
 
-    /// Closes both, telling the peers, and frees the UDP ports, each within [`limits::DOOR_CLOSE_TIMEOUT`].
+    /// Closes both doors, notifying peers, and frees the UDP ports. Each step is limited to
+    /// [`limits::DOOR_CLOSE_TIMEOUT`].
     pub(super) async fn close(&self) {
         let pair = self.open.write().unwrap_or_else(PoisonError::into_inner).take();
         let Some(Pair { front, main }) = pair else { return };

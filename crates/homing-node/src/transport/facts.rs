@@ -134,7 +134,7 @@ pub(super) fn relay_latencies(shared: &Shared) -> Vec<(RelayRef, Duration)> {
     found
 }
 
-/// Lists the home relay, then the healthy ones, or all of them if none is healthy.
+/// Lists the home relay, then the healthy relays. If none is healthy, lists them all.
 fn relays(shared: &Shared, homes: &[RelayStatus]) -> Vec<RelayRef> {
     let connected = homes.iter().filter(|h| h.is_connected()).map(|h| shared.book.relay(h.url()));
     let mut relays: Vec<RelayRef> = connected.collect();

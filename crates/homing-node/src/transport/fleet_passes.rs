@@ -29,7 +29,7 @@ impl FleetPasses {
         let mut chosen = self.chosen.lock().unwrap_or_else(PoisonError::into_inner);
         match wanted {
             Some((_, pass)) => chosen.insert(relay.clone(), pass.clone()).as_ref() != Some(pass),
-            // A relay from before fleets rejects a pass that carries a proof.
+            // A relay that predates fleets rejects a pass that carries a proof.
             None => chosen.remove(relay).is_some(),
         }
     }

@@ -76,8 +76,8 @@ struct RelayMonitor {
     /// An upper bound on the age of `http`.
     kept: Duration,
     failures: u32,
-    /// The timer for renewing the connection. Checks cannot be counted instead, because every
-    /// failed attempt triggers one.
+    /// The timer for renewing the connection. Counting checks would not work, because every failed
+    /// attempt triggers a check.
     reconnect: Option<Pin<Box<Sleep>>>,
     denied: bool,
     /// Whether the first check is over, so iroh has had time to choose a home relay.

@@ -18,9 +18,9 @@ use super::relay_book::{RelayBook, bare_host};
 use super::{limits, proxy};
 use crate::task;
 
-/// The path that a Homing relay answers with its node's record.
+/// The path at which a Homing relay serves its node's record.
 pub(crate) const WELL_KNOWN_PATH: &str = "/.well-known/homing";
-/// The path that every relay answers with success.
+/// The health check path, which every relay serves.
 pub(super) const PING_PATH: &str = "/ping";
 
 /// A kept-alive connection with a relay.

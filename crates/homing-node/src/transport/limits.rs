@@ -50,7 +50,7 @@ pub const LINK_WINDOW_BYTES: u32 = 2 << 20;
 /// The unread bytes that all application streams of one connection may buffer. About 50 stalled
 /// streams fill it, after which the peer's other streams wait too.
 pub const STREAMS_WINDOW_BYTES: u32 = 64 << 20;
-/// How long streams survive after the link to their peer is lost, which itself takes 2 s. This
+/// How long streams survive the loss of their peer's link, which takes 2 s to detect. This
 /// covers a 10 s outage and the reconnect after it.
 pub const STREAM_OUTAGE_MAX: Duration = Duration::from_secs(11);
 /// How often a stream connection is checked for a dead or restarted peer.
@@ -66,9 +66,9 @@ pub const DOOR_CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 pub const PORT_FREE_POLL: Duration = Duration::from_millis(2);
 /// The number of relays cached from other agents' records.
 pub const LEARNT_RELAYS_MAX: usize = 1_024;
-/// Period of health probes to the home relay, and of any relay that is down.
+/// The interval between health probes to the home relay and to any relay that is down.
 pub const PROBE_PERIOD: Duration = Duration::from_secs(1);
-/// Period of health probes to the other relays.
+/// The interval between health probes to the other relays.
 pub const PROBE_PERIOD_IDLE: Duration = Duration::from_secs(5);
 /// The timeout of a health probe.
 pub const PROBE_TIMEOUT: Duration = Duration::from_millis(1_000);
@@ -76,7 +76,7 @@ pub const PROBE_TIMEOUT: Duration = Duration::from_millis(1_000);
 pub const PROBES_STAGGERED: u32 = 3;
 /// The delay between those connections.
 pub const PROBE_STAGGER: Duration = Duration::from_millis(300);
-/// Eager probes after a relay went down: about a minute.
+/// The number of eager probes after a relay goes down. They last about a minute.
 pub const PROBES_EAGER_DOWN: u32 = 60;
 /// Eager probes after our own addresses changed.
 pub const PROBES_EAGER_MOVED: u32 = 8;

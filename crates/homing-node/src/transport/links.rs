@@ -86,7 +86,7 @@ impl Links {
         self.queue(link, Job::Send(frame));
     }
 
-    /// Bytes by kind so far.
+    /// Returns the byte counts by message kind.
     pub(super) fn bytes(&self) -> MessageBytes {
         self.counted().clone()
     }
@@ -161,7 +161,7 @@ impl Links {
     }
 }
 
-/// Ends a connection with the reason as error code and text.
+/// Closes a connection, sending the reason as an error code and as text.
 pub(super) fn close_now(connection: &Connection, reason: ByeReason) {
     let code = homing_base::cbor::encode(&reason).first().copied().unwrap_or_default();
     connection.close(VarInt::from_u32(u32::from(code)), format!("{reason:?}").as_bytes());

@@ -77,8 +77,8 @@ pub struct Transport {
 }
 
 impl Transport {
-    /// Binds the sockets and starts. The first event is `Input::Endpoint` with what is known at
-    /// once; it does not wait for any relay.
+    /// Binds the sockets and starts. The first event is `Input::Endpoint` with the initial state;
+    /// it does not wait for any relay.
     ///
     /// # Errors
     /// See [`TransportError`]; nothing is left bound.
@@ -88,7 +88,7 @@ impl Transport {
         Self::bind_with(config, BTreeMap::new()).await
     }
 
-    /// Works like [`Transport::bind`], and shows some relays a proof of fleet membership.
+    /// Works like [`Transport::bind`], and presents a proof of fleet membership to some relays.
     pub(crate) async fn bind_with(
         config: TransportConfig,
         fleet_passes: BTreeMap<RelayRef, String>,
@@ -155,8 +155,8 @@ impl Transport {
         self.shared.links.send(link, message);
     }
 
-    /// Closes a link after flushing it for up to a second. A superseded instance's streams may
-    /// finish as long as it responds.
+    /// Closes a link after flushing it for up to a second. If a superseded instance still responds,
+    /// its streams may finish.
     pub fn close_link(&self, link: LinkId, reason: ByeReason) {
         let connection = self.shared.links.connection(link);
         self.shared.links.close(link, reason);

@@ -1,5 +1,5 @@
-//! Detects network changes with rtnetlink(7), and suspends by comparing `CLOCK_BOOTTIME` with
-//! `CLOCK_MONOTONIC`.
+//! Detects network changes with rtnetlink(7), and detects a suspend by comparing `CLOCK_BOOTTIME`
+//! with `CLOCK_MONOTONIC`.
 //!
 //! iroh migrates its sockets a quarter of a second after a change and does not notice a suspend.
 //! This module notifies the relay monitors ([`super::health`]) immediately, and the core once iroh

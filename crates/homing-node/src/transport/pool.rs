@@ -18,7 +18,7 @@ pub(super) struct Streams {
     pub(super) live: Mutex<BTreeMap<usize, Connection>>,
     /// Superseded endpoints whose streams may still finish.
     pub(super) draining: Mutex<BTreeSet<InstanceId>>,
-    /// Announces severed endpoints to pending attempts to open a stream.
+    /// Notifies pending stream opens when an endpoint is severed.
     pub(super) severed: broadcast::Sender<InstanceId>,
 }
 

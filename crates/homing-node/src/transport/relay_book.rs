@@ -46,9 +46,9 @@ pub struct RelayBook {
 
 #[derive(Default)]
 struct Table {
-    /// By alias host.
+    /// Relays indexed by alias host name.
     aliases: BTreeMap<String, RelayRef>,
-    /// By URL without query.
+    /// Relays indexed by URL, without the query.
     known: BTreeMap<String, RelayRef>,
     learnt: VecDeque<RelayRef>,
     generations: BTreeMap<RelayRef, u64>,
@@ -308,7 +308,7 @@ impl ServerCertVerifier for RelayVerifier {
         }
         Err(rustls::Error::General(
             "its certificate does not match the #sha256=… pin in the URL; use the URL that \
-             `homing relay serve` prints now"
+             `homing relay serve` currently prints"
                 .into(),
         ))
     }

@@ -2,7 +2,7 @@
 //!
 //! iroh only connects to a relay after measuring all of them (about 0.25 s), or when it has a
 //! packet to send. The two doors therefore dial each other through the relays, and the refusals
-//! prove that both are reachable. A node with one door only uses this to connect early.
+//! prove that both are reachable. With one door, the check just connects early.
 
 use std::sync::Arc;
 use std::time::Duration;

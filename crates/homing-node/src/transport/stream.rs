@@ -24,7 +24,7 @@ use crate::task;
 pub const HEADER_BYTES_MAX: usize = 1_024;
 /// Error code of both halves of a refused or abandoned stream.
 pub(super) const RESET_REFUSED: VarInt = VarInt::from_u32(1);
-/// Error code of connections that end because trust ended.
+/// The error code for connections that are closed when trust ends.
 pub(super) const CLOSE_SEVERED: VarInt = VarInt::from_u32(0x100);
 
 /// The request that opens a stream.

@@ -287,7 +287,7 @@ impl FlowTask {
             () = self.carry(&connection, &stream) => {}
             () = severed => {}
             _ = connection.closed() => {}
-            // The peer ended it: its interface is gone.
+            // The peer closed the stream because its interface is gone.
             _ = stream.send.stopped() => {}
         }
         None

@@ -75,7 +75,7 @@ pub(super) enum Unreachable {
     Address = 3,
 }
 
-/// Builds an error from the packet's destination, unless RFC 4443 §2.4 (e) forbids one.
+/// Builds an error on behalf of the packet's destination, unless RFC 4443 §2.4 (e) forbids one.
 pub(super) fn unreachable(packet: &[u8], why: Unreachable) -> Option<Vec<u8>> {
     let about = envelope(packet)?;
     let kind = packet.get(HEADER_BYTES).copied();

@@ -203,7 +203,7 @@ fn door(shared: &Shared) -> Option<SocketAddr> {
     Some(if at.ip().is_unspecified() { SocketAddr::new(here, at.port()) } else { at })
 }
 
-/// Has iroh briefly advertise a peer's entry on accepted connections.
+/// Makes iroh briefly advertise a peer's entry on accepted connections.
 async fn show(shared: Arc<Shared>, entry: SocketAddr) {
     let Some(pair) = shared.doors.pair() else { return };
     shared.ports.inner().shown.insert(entry);
