@@ -120,9 +120,14 @@ async fn connect(session: &mut Session, peer: &str) -> Result<PeerSummary, ApiEr
         Ok(_) => Ok(agent),
         Err(error) if error.code == Code::ScopeDenied => {
             let me = session.backend.client.info().await?.address;
-            Err(ApiError::new(error.code, format!("{peer} has not shared its console with this agent"))
-                .why("a grant or fleet rule must name the service console; `all` does not include it")
-                .hint(format!("on {peer}: homing approve {me} --allow console (also list any services to keep)")))
+            Err(ApiError::new(
+                error.code,
+                format!("{peer} has not shared its console with this agent"),
+            )
+            .why("a grant or fleet rule must name the service console; `all` does not include it")
+            .hint(format!(
+                "on {peer}: homing approve {me} --allow console (also list any services to keep)"
+            )))
         }
         Err(error) => Err(error),
     }

@@ -141,7 +141,9 @@ fn check_usage(certificate: &Certificate, time: std::time::Duration) -> Result<(
     let certificate = &certificate.tbs_certificate;
     let usage = certificate.get::<ExtendedKeyUsage>().map_err(format)?;
     if !usage.is_some_and(|(_, usage)| usage.0.iter().any(|id| id.as_bytes() == TIME_STAMPING)) {
-        return Err(EvidenceError::Signature("its certificate does not allow time stamping".into()));
+        return Err(EvidenceError::Signature(
+            "its certificate does not allow time stamping".into(),
+        ));
     }
     let (from, to) = (certificate.validity.not_before, certificate.validity.not_after);
     if !(from.to_unix_duration()..=to.to_unix_duration()).contains(&time) {

@@ -56,8 +56,7 @@ pub(crate) fn of_membership(fleet: &Name, error: &FleetError) -> ApiError {
         E::Uncounted => (
             Code::Timeout,
             format!("this agent has not been admitted to fleet {fleet} yet"),
-            "start the agent that counts the invitation's uses; this agent keeps trying"
-                .to_owned(),
+            "start the agent that counts the invitation's uses; this agent keeps trying".to_owned(),
         ),
         E::FromTheFuture { .. } => (
             Code::InvitationInvalid,

@@ -93,8 +93,10 @@ pub(super) fn key(text: &str) -> Outcome<EntityKey> {
         let shown: String = text.chars().take(80).collect();
         Problem::usage(format!("{shown:?} is not a valid node ID, address or name"))
             .why(e.to_string())
-            .hint("a node ID has 64 hexadecimal digits, an address begins with fd, \
-                   and a name is a DNS label")
+            .hint(
+                "a node ID has 64 hexadecimal digits, an address begins with fd, \
+                   and a name is a DNS label",
+            )
             .into()
     })
 }

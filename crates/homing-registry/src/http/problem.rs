@@ -150,9 +150,10 @@ impl Problem {
     }
 
     pub(super) fn not_found(asked: &str) -> Self {
-        Self::new(Code::NotFound, format!("no agent found for {asked}"))
-            .hint("use a node ID (64 hexadecimal digits), an address (fd…) or a name, or \
-                   search with POST /v1/search")
+        Self::new(Code::NotFound, format!("no agent found for {asked}")).hint(
+            "use a node ID (64 hexadecimal digits), an address (fd…) or a name, or \
+                   search with POST /v1/search",
+        )
     }
 
     pub(super) fn withdrawn(id: &NodeId) -> Self {

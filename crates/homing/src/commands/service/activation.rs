@@ -107,9 +107,9 @@ impl Snapshot {
             Some(DaemonKind::Background) => {
                 launch::spawn(session, &StartArgs::default(), &[]).await?
             }
-            Some(DaemonKind::Other) => {
-                output::inform("warning: the previous daemon was stopped; restart it the way you started it")
-            }
+            Some(DaemonKind::Other) => output::inform(
+                "warning: the previous daemon was stopped; restart it the way you started it",
+            ),
             None => {}
         }
         Ok(())
