@@ -215,7 +215,7 @@ fn show(session: &Session, reference: &Reference) {
     let keeper = |k: &homing_api::references::Keeper| match k.holds_until {
         Some(until) => format!("{} ({})", k.peer.label(), time::left(until)),
         None if !k.trusted => {
-            format!("{0} (not trusted, so not asked: homing handshake {0})", k.peer.label())
+            format!("{0} (skipped because it is not trusted: homing handshake {0})", k.peer.label())
         }
         None => format!("{} (not confirmed yet)", k.peer.label()),
     };

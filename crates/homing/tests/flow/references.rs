@@ -156,7 +156,7 @@ fn a_reference_can_be_exported_and_withdrawn() {
     let stranger = agent("stranger", &url);
     let id = stranger.node_id();
     let asked = a.run(&["publish", "model", FIRST, "--keepers", &id]);
-    assert!(asked.stdout.contains("not trusted, so not asked"), "{asked:?}");
+    assert!(asked.stdout.contains("skipped because it is not trusted"), "{asked:?}");
     a.json(&["publish", "model", FIRST, "--keepers", "agent-b"]);
 
     let over = a.json(&["ref", "withdraw", "model"]);

@@ -127,7 +127,7 @@ fn render(fleet: &Report, baseline: &Report) -> String {
             format!("{} of {}", attempts.accepted, attempts.tried)
         });
     }
-    row("traffic per member and hour", &|r| words::bytes(r.traffic_bytes_per_member_hour));
+    row("hourly traffic per member", &|r| words::bytes(r.traffic_bytes_per_member_hour));
     row("state per member", &|r| words::bytes(r.state_bytes_per_member as u64));
     row("largest member state", &|r| words::bytes(r.state_bytes_max as u64));
     row("state per relay", &|r| words::bytes(r.state_bytes_per_relay as u64));
