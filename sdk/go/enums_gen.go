@@ -24,7 +24,7 @@ const (
 	BodyKindJSON BodyKind = "json"
 	// A file.
 	BodyKindFile BodyKind = "file"
-	// An event of a topic.
+	// An event published to a topic.
 	BodyKindEvent BodyKind = "event"
 )
 
@@ -140,7 +140,7 @@ const (
 	DHTKeyKindNodeID DHTKeyKind = "node_id"
 	// An address: the first 15 bytes of a node ID.
 	DHTKeyKindAddress DHTKeyKind = "address"
-	// A name: the claims are kept under its hash.
+	// A name, whose claims are stored under its hash.
 	DHTKeyKindName DHTKeyKind = "name"
 )
 
@@ -177,7 +177,7 @@ const (
 	ModeTCP Mode = "tcp"
 )
 
-// Origin: Where a configuration value came from; later ones win.
+// Origin is the source of a configuration value, in increasing order of precedence.
 type Origin string
 
 const (

@@ -159,7 +159,7 @@ type AttestPeerRequest struct {
 	Peer string `json:"peer"`
 	// What to compare the evidence with; unset means the requirement of our grant.
 	Require string `json:"require,omitzero"`
-	// Fetches the evidence that the peer's record names instead of sending a challenge.
+	// Fetches the evidence referenced by the peer's record instead of sending a challenge.
 	Published bool `json:"published,omitzero"`
 }
 
@@ -321,7 +321,7 @@ type ConfigValue struct {
 
 // ConfigView is the response to GET /v1/config.
 type ConfigView struct {
-	// The file that was or would be read.
+	// The path of the configuration file, which may not exist.
 	File string `json:"file"`
 	// The value of every configuration key.
 	Values []ConfigValue `json:"values"`
@@ -365,7 +365,7 @@ type ContentList struct {
 type CreateFleet struct {
 	// The fleet's name.
 	Name string `json:"name"`
-	// The first policy, as TOML; by default all members can reach each other.
+	// The initial policy, as TOML; by default all members can reach each other.
 	Policy string `json:"policy,omitzero"`
 }
 
@@ -381,15 +381,15 @@ type DHTBrief struct {
 
 // DHTCluster is a region of the DHT whose members all know each other.
 type DHTCluster struct {
-	// Leading bits of the node ID that its members share.
+	// The length in bits of the ID prefix that its members share.
 	Depth int `json:"depth"`
-	// Members known here, this node included.
+	// The number of known members, including this node.
 	Members int `json:"members"`
 	// The member count above which the cluster splits.
 	SplitAbove int `json:"split_above"`
-	// Splits since the start, decided by this node's own count.
+	// Splits triggered by this node's own member count since the daemon started.
 	Splits uint64 `json:"splits"`
-	// Merges since the start, decided by this node's own count.
+	// Merges triggered by this node's own member count since the daemon started.
 	Merges uint64 `json:"merges"`
 	// Splits and merges adopted from other members since the daemon started.
 	Follows uint64 `json:"follows"`
@@ -402,9 +402,9 @@ type DHTConvergence struct {
 	LastRounds *float64 `json:"last_rounds,omitzero"`
 	// The duration of the last convergence.
 	LastS *float64 `json:"last_s,omitzero"`
-	// Rounds so far, while it is settling.
+	// The number of rounds so far, while the leafset is converging.
 	OngoingRounds *float64 `json:"ongoing_rounds,omitzero"`
-	// The most rounds that still count as O(log N).
+	// The maximum number of rounds expected for O(log N) convergence.
 	RoundsMax float64 `json:"rounds_max"`
 	// Whether the current or last convergence exceeded rounds_max.
 	Slow bool `json:"slow"`
@@ -424,7 +424,7 @@ type DHTIntervals struct {
 	SyncS float64 `json:"sync_s"`
 	// The interval at which this node republishes its record.
 	RepublishS float64 `json:"republish_s"`
-	// The longest that a record is kept.
+	// The maximum time for which a record is kept.
 	ExpiryS float64 `json:"expiry_s"`
 }
 
@@ -438,8 +438,7 @@ type DHTLookup struct {
 	Target string `json:"target"`
 	// The verified records that were found.
 	Values []DHTValue `json:"values"`
-	// The number of nodes that had returned a value when the lookup ended; it does not wait for
-	// all of them.
+	// The number of nodes that returned a value before the lookup ended; others may hold it too.
 	Replicas int `json:"replicas"`
 	// Nodes that answered, closest to the target first.
 	Nodes []PeerSummary `json:"nodes"`
@@ -475,11 +474,11 @@ type DHTPeer struct {
 	Place string `json:"place,omitzero"`
 	// Whether place is a relay.
 	Relayed bool `json:"relayed"`
-	// Leading bits that its node ID shares with ours.
+	// The number of leading bits that its node ID shares with ours.
 	Bucket int `json:"bucket"`
 	// Whether the contact is among the k nodes closest to this one.
 	Leafset bool `json:"leafset"`
-	// Measured round trip; unset: not measured yet.
+	// The round-trip time; unset until it has been measured.
 	RTTMs *float64 `json:"rtt_ms,omitzero"`
 	// When it last answered.
 	Heard time.Time `json:"heard"`
@@ -509,11 +508,11 @@ type DHTStats struct {
 	Mode string `json:"mode"`
 	// The node whose choice of mode is followed when dht.mode = auto.
 	ChosenBy string `json:"chosen_by,omitzero"`
-	// This node's cluster, if it has a known one.
+	// This node's cluster, if known.
 	Cluster *DHTCluster `json:"cluster,omitzero"`
 	// When this node is configured to serve others: auto, always or never.
 	Server string `json:"server"`
-	// Replicas and bucket size.
+	// The replication factor and bucket size.
 	K int `json:"k"`
 	// Requests in flight per lookup.
 	Alpha int `json:"alpha"`
@@ -656,7 +655,7 @@ type FetchProgress struct {
 // FetchRequest is the request body of POST /v1/content/fetch, which responds with progress
 // events and a final result.
 type FetchRequest struct {
-	// A CID of content, or a reference that points to one.
+	// A CID, or a reference that points to one.
 	What string `json:"what"`
 	// The peers to try first, by name, address or node ID; at most 32 peers are tried in total.
 	From []string `json:"from,omitzero"`
@@ -701,7 +700,7 @@ type FindRequest struct {
 	TimeoutMs uint64 `json:"timeout_ms,omitzero"`
 }
 
-// Fleet is a fleet and this agent's place in it.
+// Fleet is a fleet and this agent's status in it.
 type Fleet struct {
 	// The fleet's name.
 	Name string `json:"name"`
@@ -713,7 +712,7 @@ type Fleet struct {
 	Membership *Membership `json:"membership,omitzero"`
 	// Whether this home directory holds a key that can sign for the fleet.
 	CanSign bool `json:"can_sign"`
-	// The number of known members. Only GET /v1/fleets counts others than this agent.
+	// The number of known members. Only GET /v1/fleets includes the other members.
 	Members uint64 `json:"members"`
 	// The version of the policy; unset if none is known.
 	PolicyVersion *uint64 `json:"policy_version,omitzero"`
@@ -729,7 +728,7 @@ type FleetChange struct {
 	Changed bool `json:"changed"`
 	// The known members that lost their membership.
 	Removed []string `json:"removed"`
-	// The invitation that a removed member joined with, which still admits new keys.
+	// The invitation used by a removed member; it can still admit new keys.
 	Invitation string `json:"invitation,omitzero"`
 	// Whether a running member has the change and is passing it on.
 	Published bool `json:"published"`
@@ -739,7 +738,7 @@ type FleetChange struct {
 	Update string `json:"update"`
 }
 
-// FleetDelegate is a key that can invite, remove and set the policy.
+// FleetDelegate is a key that can invite and remove members and set the policy.
 type FleetDelegate struct {
 	// The name by which it can be revoked.
 	Name string `json:"name"`
@@ -919,7 +918,7 @@ type GossipRecords struct {
 	Forged uint64 `json:"forged"`
 	// Records that were expired or dated in the future.
 	Untimely uint64 `json:"untimely"`
-	// Dropped because the table was full.
+	// Records dropped because the table was full.
 	Dropped uint64 `json:"dropped"`
 }
 
@@ -927,7 +926,7 @@ type GossipRecords struct {
 type GossipStats struct {
 	// Whether gossip is enabled.
 	Enabled bool `json:"enabled"`
-	// Peers that gossip with this node now.
+	// The number of current gossip peers.
 	Peers uint64 `json:"peers"`
 	// Peers to which new records are pushed; the others only get announcements.
 	PeersEager uint64 `json:"peers_eager"`
@@ -939,11 +938,11 @@ type GossipStats struct {
 	DepthBits int `json:"depth_bits"`
 	// When a record was last received or published since the daemon started.
 	Changed time.Time `json:"changed,omitzero"`
-	// Records since the start of this run.
+	// Record counters since the daemon started.
 	Records GossipRecords `json:"records"`
-	// Comparisons with peers since the start of this run.
+	// Reconciliation counters since the daemon started.
 	Reconciliations GossipReconciliations `json:"reconciliations"`
-	// Messages and bytes since the start of this run.
+	// Message and byte counters since the daemon started.
 	Traffic GossipTraffic `json:"traffic"`
 }
 
@@ -999,7 +998,7 @@ type History struct {
 type InboxList struct {
 	// The messages.
 	Messages []InboxMessage `json:"messages"`
-	// The number of offered files still to arrive; reading the inbox starts fetching them
+	// The number of offered files not yet received. Reading the inbox starts their download,
 	// regardless of size.
 	Fetching uint64 `json:"fetching"`
 }
@@ -1058,9 +1057,9 @@ type Info struct {
 	Online bool `json:"online"`
 	// Whether a newer instance of this identity has taken over publishing.
 	Superseded bool `json:"superseded"`
-	// Relays configured, home relay first.
+	// The configured relays, home relay first.
 	Relays []RelayLink `json:"relays"`
-	// UDP addresses of this node: local, reflexive, mapped.
+	// This node's local, reflexive and mapped UDP addresses.
 	Direct []string `json:"direct"`
 	// Whether the public record includes the direct addresses.
 	PublishesAddresses bool `json:"publishes_addresses"`
@@ -1200,7 +1199,7 @@ type Keeper struct {
 	Peer PeerSummary `json:"peer"`
 	// When the keeper's copy expires; unset until the keeper confirms.
 	HoldsUntil time.Time `json:"holds_until,omitzero"`
-	// Whether trust is mutual, which keeping a reference requires.
+	// Whether trust is mutual, as required for a keeper.
 	Trusted bool `json:"trusted"`
 }
 
@@ -1256,7 +1255,7 @@ type ListenReady struct {
 
 // ListenRequest is the request body of POST /v1/listen.
 type ListenRequest struct {
-	// The service or port under which peers reach it.
+	// The service name or port that peers connect to.
 	Service string `json:"service"`
 	// The protocol to announce to connecting peers; defaults to raw bytes.
 	Protocol Protocol `json:"protocol,omitzero"`
@@ -1358,7 +1357,7 @@ type OutboxMessage struct {
 	Created time.Time `json:"created,omitzero"`
 	// When delivery attempts stop.
 	Expires time.Time `json:"expires,omitzero"`
-	// Bytes of the body, or of the file.
+	// The size of the body or file.
 	SizeBytes uint64 `json:"size_bytes"`
 	// Bytes of the file that the receiver has fetched in this run.
 	FetchedBytes uint64 `json:"fetched_bytes"`
@@ -1374,7 +1373,7 @@ type OwnEvidence struct {
 	Issued time.Time `json:"issued"`
 	// When it expires unless it is renewed.
 	Expires time.Time `json:"expires"`
-	// The number of witnesses that cosigned the checkpoint it is bound to.
+	// The number of witnesses that cosigned the checkpoint to which the evidence is bound.
 	Witnesses int `json:"witnesses"`
 	// The measurements, for the kinds that this agent can verify itself.
 	Claims []Claims `json:"claims"`
@@ -1431,7 +1430,7 @@ type PeerDiagnosis struct {
 	Hint string `json:"hint,omitzero"`
 	// The network properties that the peer reported.
 	TheirNetwork *NetworkFacts `json:"their_network,omitzero"`
-	// The direct addresses that the peer reported; only trusted peers do so.
+	// The peer's direct addresses, which only trusted peers report.
 	Candidates []string `json:"candidates"`
 }
 
@@ -1515,7 +1514,7 @@ type PendingRequest struct {
 	Reason string `json:"reason,omitzero"`
 	// When the request was made, by the peer's clock.
 	Asked time.Time `json:"asked"`
-	// Whether there was trust or a request before.
+	// Whether there was an earlier request or trust relationship.
 	SeenBefore bool `json:"seen_before"`
 }
 
@@ -1541,7 +1540,7 @@ type PlanRequest struct {
 	Content bool `json:"content,omitzero"`
 	// Whether to avoid external services.
 	SelfContained bool `json:"self_contained,omitzero"`
-	// The time after which no trial starts, from 1 to 600; unset means 90.
+	// The time after which no new trial starts, from 1 to 600 seconds; unset means 90.
 	BudgetS uint64 `json:"budget_s,omitzero"`
 }
 
@@ -1725,7 +1724,7 @@ type Reference struct {
 type ReferenceHistory struct {
 	// The name that the owner gave the reference.
 	Name string `json:"name"`
-	// Oldest first, at most 256; the audit log keeps all.
+	// Up to 256 versions, oldest first; the audit log has the full history.
 	Versions []ReferenceVersion `json:"versions"`
 }
 
@@ -1781,9 +1780,9 @@ type ReferenceResolution struct {
 	Peers []PeerSummary `json:"peers"`
 	// The duration of the lookup.
 	ElapsedMs float64 `json:"elapsed_ms"`
-	// The signed IPNS record, base64: any IPNS library verifies it against ipns.
+	// The signed IPNS record, in base64. Any IPNS library can verify it against ipns.
 	Record string `json:"record"`
-	// The owner's statement that ipns is its reference name, a COSE_Sign1 in base64.
+	// The owner's statement that binds name to ipns, as a COSE_Sign1 in base64.
 	Binding string `json:"binding,omitzero"`
 }
 
@@ -1863,7 +1862,7 @@ type Resolution struct {
 	AnsweredBy *PeerSummary `json:"answered_by,omitzero"`
 	// How long ago the record was issued.
 	AgeMs uint64 `json:"age_ms"`
-	// Time spent in each layer that was asked, in order.
+	// The time spent in each lookup layer, in the order queried.
 	Spent []LayerTime `json:"spent"`
 	// Its agent card.
 	Card *CardFacts `json:"card,omitzero"`
@@ -1902,7 +1901,7 @@ type RevokeInvitation struct {
 type SendRequest struct {
 	// The recipient's name, address or node ID.
 	Peer string `json:"peer,omitzero"`
-	// A text, at most 32 KiB.
+	// A text body, at most 32 KiB.
 	Text string `json:"text,omitzero"`
 	// A JSON value, at most 32 KiB as text.
 	JSON any `json:"json,omitzero"`
@@ -1930,7 +1929,7 @@ type ServedGateway struct {
 	MeshOnly bool `json:"mesh_only"`
 }
 
-// ServedRegistry is the registry that this node serves.
+// ServedRegistry is the registry that this node runs.
 type ServedRegistry struct {
 	// The registry's base URL.
 	URL string `json:"url"`
@@ -1940,7 +1939,7 @@ type ServedRegistry struct {
 	Database string `json:"database"`
 }
 
-// ServedRelay is the relay that this node serves.
+// ServedRelay is the relay that this node runs.
 type ServedRelay struct {
 	// The value that clients pass to --relay, including the pin.
 	Relay string `json:"relay"`
@@ -2114,7 +2113,7 @@ type TrustChange struct {
 	State TrustState `json:"state"`
 	// Whether this request changed anything.
 	Changed bool `json:"changed"`
-	// Whether the peer has the statement already; if not it is delivered when both are online.
+	// Whether the peer has received the statement. If not, it is sent when both are online.
 	Delivered bool `json:"delivered"`
 }
 
@@ -2192,8 +2191,8 @@ type UnexposeRequest struct {
 	Name string `json:"name"`
 }
 
-// VerifiedProof is the contents of a valid proof. It says nothing about anchors, which homing
-// verify checks.
+// VerifiedProof is the contents of a valid proof. Anchors are not checked; use homing verify
+// for that.
 type VerifiedProof struct {
 	// The proven entry.
 	Entry AuditEntry `json:"entry"`

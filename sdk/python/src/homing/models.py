@@ -253,7 +253,7 @@ Origin = Literal[
     "env",
     "flag",
 ]
-"""Where a configuration value came from; later ones win."""
+"""The source of a configuration value, in increasing order of precedence."""
 
 Outcome = Literal[
     "ok",
@@ -638,7 +638,7 @@ class ConfigView(Model):
 
     schema = "homing.config/v1"
     file: str
-    """The file that was or would be read."""
+    """The path of the configuration file, which may not exist."""
     values: list[ConfigValue]
     """The value of every configuration key."""
 
@@ -703,15 +703,15 @@ class DhtCluster(Model):
     """A region of the DHT whose members all know each other."""
 
     depth: int
-    """Leading bits of the node ID that its members share."""
+    """The length in bits of the ID prefix that its members share."""
     members: int
-    """Members known here, this node included."""
+    """The number of known members, including this node."""
     split_above: int
     """The member count above which the cluster splits."""
     splits: int
-    """Splits since the start, decided by this node's own count."""
+    """Splits triggered by this node's own member count since the daemon started."""
     merges: int
-    """Merges since the start, decided by this node's own count."""
+    """Merges triggered by this node's own member count since the daemon started."""
     follows: int
     """Splits and merges adopted from other members since the daemon started."""
 
@@ -726,9 +726,9 @@ class DhtConvergence(Model):
     last_s: float | None = None
     """The duration of the last convergence."""
     ongoing_rounds: float | None = None
-    """Rounds so far, while it is settling."""
+    """The number of rounds so far, while the leafset is converging."""
     rounds_max: float
-    """The most rounds that still count as O(log N)."""
+    """The maximum number of rounds expected for O(log N) convergence."""
     slow: bool
     """Whether the current or last convergence exceeded `rounds_max`."""
 
@@ -750,7 +750,7 @@ class DhtIntervals(Model):
     republish_s: float
     """The interval at which this node republishes its record."""
     expiry_s: float
-    """The longest that a record is kept."""
+    """The maximum time for which a record is kept."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -767,8 +767,8 @@ class DhtLookup(Model):
     values: list[DhtValue]
     """The verified records that were found."""
     replicas: int
-    """The number of nodes that had returned a value when the lookup ended; it does not wait
-    for all of them."""
+    """The number of nodes that returned a value before the lookup ended; others may hold it
+    too."""
     nodes: list[PeerSummary]
     """Nodes that answered, closest to the target first."""
     hops: int
@@ -798,11 +798,11 @@ class DhtPeer(Model):
     relayed: bool
     """Whether `place` is a relay."""
     bucket: int
-    """Leading bits that its node ID shares with ours."""
+    """The number of leading bits that its node ID shares with ours."""
     leafset: bool
     """Whether the contact is among the k nodes closest to this one."""
     rtt_ms: float | None = None
-    """Measured round trip; `None`: not measured yet."""
+    """The round-trip time; `None` until it has been measured."""
     heard: datetime
     """When it last answered."""
     failures: int
@@ -838,11 +838,11 @@ class DhtStats(Model):
     chosen_by: str | None = None
     """The node whose choice of mode is followed when `dht.mode = auto`."""
     cluster: DhtCluster | None = None
-    """This node's cluster, if it has a known one."""
+    """This node's cluster, if known."""
     server: str
     """When this node is configured to serve others: `auto`, `always` or `never`."""
     k: int
-    """Replicas and bucket size."""
+    """The replication factor and bucket size."""
     alpha: int
     """Requests in flight per lookup."""
     suspects: int
@@ -1013,7 +1013,7 @@ class Fetched(Model):
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class Fleet(Model):
-    """A fleet and this agent's place in it."""
+    """A fleet and this agent's status in it."""
 
     schema = "homing.fleet/v1"
     name: str
@@ -1027,7 +1027,7 @@ class Fleet(Model):
     can_sign: bool
     """Whether this home directory holds a key that can sign for the fleet."""
     members: int
-    """The number of known members. Only `GET /v1/fleets` counts others than this agent."""
+    """The number of known members. Only `GET /v1/fleets` includes the other members."""
     policy_version: int | None = None
     """The version of the policy; `None` if none is known."""
     connected: bool
@@ -1046,7 +1046,7 @@ class FleetChange(Model):
     removed: list[str]
     """The known members that lost their membership."""
     invitation: str | None = None
-    """The invitation that a removed member joined with, which still admits new keys."""
+    """The invitation used by a removed member; it can still admit new keys."""
     published: bool
     """Whether a running member has the change and is passing it on."""
     confirmed_by: int
@@ -1057,7 +1057,7 @@ class FleetChange(Model):
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class FleetDelegate(Model):
-    """A key that can invite, remove and set the policy."""
+    """A key that can invite and remove members and set the policy."""
 
     name: str
     """The name by which it can be revoked."""
@@ -1269,7 +1269,7 @@ class GossipRecords(Model):
     untimely: int
     """Records that were expired or dated in the future."""
     dropped: int
-    """Dropped because the table was full."""
+    """Records dropped because the table was full."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1280,7 +1280,7 @@ class GossipStats(Model):
     enabled: bool
     """Whether gossip is enabled."""
     peers: int
-    """Peers that gossip with this node now."""
+    """The number of current gossip peers."""
     peers_eager: int
     """Peers to which new records are pushed; the others only get announcements."""
     entries: int
@@ -1293,11 +1293,11 @@ class GossipStats(Model):
     changed: datetime | None = None
     """When a record was last received or published since the daemon started."""
     records: GossipRecords
-    """Records since the start of this run."""
+    """Record counters since the daemon started."""
     reconciliations: GossipReconciliations
-    """Comparisons with peers since the start of this run."""
+    """Reconciliation counters since the daemon started."""
     traffic: GossipTraffic
-    """Messages and bytes since the start of this run."""
+    """Message and byte counters since the daemon started."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1352,7 +1352,7 @@ class InboxList(Model):
     messages: list[InboxMessage]
     """The messages."""
     fetching: int
-    """The number of offered files still to arrive; reading the inbox starts fetching them
+    """The number of offered files not yet received. Reading the inbox starts their download,
     regardless of size."""
 
 
@@ -1420,9 +1420,9 @@ class Info(Model):
     superseded: bool
     """Whether a newer instance of this identity has taken over publishing."""
     relays: list[RelayLink]
-    """Relays configured, home relay first."""
+    """The configured relays, home relay first."""
     direct: list[str]
-    """UDP addresses of this node: local, reflexive, mapped."""
+    """This node's local, reflexive and mapped UDP addresses."""
     publishes_addresses: bool
     """Whether the public record includes the `direct` addresses."""
     services: list[str]
@@ -1517,7 +1517,7 @@ class Keeper(Model):
     holds_until: datetime | None = None
     """When the keeper's copy expires; `None` until the keeper confirms."""
     trusted: bool
-    """Whether trust is mutual, which keeping a reference requires."""
+    """Whether trust is mutual, as required for a keeper."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1664,7 +1664,7 @@ class OutboxMessage(Model):
     expires: datetime | None = None
     """When delivery attempts stop."""
     size_bytes: int
-    """Bytes of the body, or of the file."""
+    """The size of the body or file."""
     fetched_bytes: int
     """Bytes of the file that the receiver has fetched in this run."""
 
@@ -1682,7 +1682,7 @@ class OwnEvidence(Model):
     expires: datetime
     """When it expires unless it is renewed."""
     witnesses: int
-    """The number of witnesses that cosigned the checkpoint it is bound to."""
+    """The number of witnesses that cosigned the checkpoint to which the evidence is bound."""
     claims: list[Claims]
     """The measurements, for the kinds that this agent can verify itself."""
 
@@ -1745,7 +1745,7 @@ class PeerDiagnosis(Model):
     their_network: NetworkFacts | None = None
     """The network properties that the peer reported."""
     candidates: list[str]
-    """The direct addresses that the peer reported; only trusted peers do so."""
+    """The peer's direct addresses, which only trusted peers report."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1832,7 +1832,7 @@ class PendingRequest(Model):
     asked: datetime
     """When the request was made, by the peer's clock."""
     seen_before: bool
-    """Whether there was trust or a request before."""
+    """Whether there was an earlier request or trust relationship."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -1852,7 +1852,7 @@ class PlanRequest(Model):
     self_contained: bool = False
     """Whether to avoid external services."""
     budget_s: int | None = None
-    """The time after which no trial starts, from 1 to 600; `None` means 90."""
+    """The time after which no new trial starts, from 1 to 600 seconds; `None` means 90."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2028,7 +2028,7 @@ class ReferenceHistory(Model):
     name: str
     """The name that the owner gave the reference."""
     versions: list[ReferenceVersion]
-    """Oldest first, at most 256; the audit log keeps all."""
+    """Up to 256 versions, oldest first; the audit log has the full history."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2087,9 +2087,9 @@ class ReferenceResolution(Model):
     elapsed_ms: float
     """The duration of the lookup."""
     record: str
-    """The signed IPNS record, base64: any IPNS library verifies it against `ipns`."""
+    """The signed IPNS record, in base64. Any IPNS library can verify it against `ipns`."""
     binding: str | None = None
-    """The owner's statement that `ipns` is its reference `name`, a COSE_Sign1 in base64."""
+    """The owner's statement that binds `name` to `ipns`, as a COSE_Sign1 in base64."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2162,7 +2162,7 @@ class Resolution(Model):
     age_ms: int
     """How long ago the record was issued."""
     spent: list[LayerTime]
-    """Time spent in each layer that was asked, in order."""
+    """The time spent in each lookup layer, in the order queried."""
     card: CardFacts | None = None
     """Its agent card."""
     replicas: int | None = None
@@ -2196,7 +2196,7 @@ class ServedGateway(Model):
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class ServedRegistry(Model):
-    """The registry that this node serves."""
+    """The registry that this node runs."""
 
     url: str
     """The registry's base URL."""
@@ -2208,7 +2208,7 @@ class ServedRegistry(Model):
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class ServedRelay(Model):
-    """The relay that this node serves."""
+    """The relay that this node runs."""
 
     relay: str
     """The value that clients pass to `--relay`, including the pin."""
@@ -2379,7 +2379,7 @@ class TrustChange(Model):
     changed: bool
     """Whether this request changed anything."""
     delivered: bool
-    """Whether the peer has the statement already; if not it is delivered when both are online."""
+    """Whether the peer has received the statement. If not, it is sent when both are online."""
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -2464,8 +2464,7 @@ class TunFacts(Model):
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class VerifiedProof(Model):
-    """The contents of a valid proof. It says nothing about anchors, which `homing verify`
-    checks."""
+    """The contents of a valid proof. Anchors are not checked; use `homing verify` for that."""
 
     schema = "homing.verified_proof/v1"
     entry: AuditEntry
