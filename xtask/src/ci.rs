@@ -2,9 +2,11 @@
 
 use std::path::Path;
 
-use anyhow::Result;
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
 
 use crate::run::{self, Run};
+use crate::static_binary::TARGET;
 use crate::tally::{Report, Tally};
 use crate::tidy;
 
@@ -19,6 +21,7 @@ pub fn all(root: &Path) -> Result<bool> {
     // Check without tests too, because dev-dependencies enable extra features.
     report
         .part("program", || whole(run::cargo(root, &["check", "--package", "homing", "--quiet"])));
+    report.part("Rust version", || rust_version(root));
     report.part("rustdoc", || {
         let doc = run::cargo(
             root,
@@ -43,6 +46,22 @@ pub fn all(root: &Path) -> Result<bool> {
         report.skip("deny", "cargo-deny is not installed");
     }
     Ok(report.finish())
+}
+
+/// Checks that no dependency needs a newer compiler than the workspace declares.
+fn rust_version(root: &Path) -> Result<Tally> {
+    let args = ["metadata", "--locked", "--format-version=1", "--filter-platform", TARGET];
+    let metadata: Value = serde_json::from_str(&run::cargo(root, &args).text()?)?;
+    let declared = env!("CARGO_PKG_RUST_VERSION");
+    let minor = |version: &str| version.split('.').nth(1).and_then(|n| n.parse::<u32>().ok());
+    for package in metadata["packages"].as_array().context("cargo listed no packages")? {
+        let (name, needed) = (&package["name"], package["rust_version"].as_str().unwrap_or(""));
+        ensure!(
+            minor(needed) <= minor(declared),
+            "{name} needs Rust {needed}; raise {declared} in Cargo.toml and the docs"
+        );
+    }
+    Ok(Tally::one(true))
 }
 
 fn whole(run: Run) -> Result<Tally> {
