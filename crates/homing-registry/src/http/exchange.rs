@@ -104,7 +104,11 @@ async fn tls(
 ) -> Result<tokio_rustls::client::TlsStream<TcpStream>, String> {
     static CONFIG: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| {
         let roots = RootCertStore::from_iter(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
-        Arc::new(ClientConfig::builder().with_root_certificates(roots).with_no_client_auth())
+        let provider = Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
+        let builder = ClientConfig::builder_with_provider(provider)
+            .with_safe_default_protocol_versions()
+            .expect("ring offers TLS 1.2 and 1.3");
+        Arc::new(builder.with_root_certificates(roots).with_no_client_auth())
     });
     let name = ServerName::try_from(host.to_owned()).map_err(|e| e.to_string())?;
     TlsConnector::from(Arc::clone(&CONFIG)).connect(name, tcp).await.map_err(|e| e.to_string())
