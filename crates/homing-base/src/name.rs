@@ -108,7 +108,7 @@ impl Service {
 
     /// The built-in service from which any trusted peer can fetch the files sent to it.
     pub const FILES: &str = "files";
-    /// The built-in service that serves content by CID to peers that are trusted for it.
+    /// The built-in service that serves content by CID to peers whose grant includes it.
     pub const CONTENT: &str = "content";
     /// Permission to send messages to the agent.
     pub const MESSAGE: &str = "message";

@@ -20,7 +20,7 @@ pub enum PortMessage {
     /// Declines an offer.
     #[n(3)]
     No(#[n(0)] u64),
-    /// Reports the dialling side's entry address once a port pair is found.
+    /// Reports the loopback address of the dialling side's forwarder once a port pair is found.
     #[n(4)]
     Through(#[n(0)] ForwarderReady),
     /// Answers an offer when neither NAT is symmetric.

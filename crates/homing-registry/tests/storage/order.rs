@@ -13,7 +13,7 @@ use crate::fixtures::{HOUR, at, draft};
 
 const ROUNDS: u32 = 24;
 
-/// Generates records as identity (0–3), sequence, content variant and tombstone flag.
+/// Generates tuples of identity (0–3), sequence number, content variant and tombstone flag.
 fn words() -> impl Strategy<Value = Vec<(u32, u64, u8, bool)>> {
     prop::collection::vec((0..4u32, 0..4u64, 0..3u8, prop::bool::weighted(0.2)), 1..24)
 }

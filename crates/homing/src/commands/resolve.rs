@@ -14,7 +14,7 @@ use crate::session::Session;
     after_help = "Examples:\n  homing resolve agent-b\n  homing resolve fd3a:91c2:77e0:4b1d:9f02:6c8a:e511:d04e\n  homing resolve agent-b/planner/checkpoint\n  homing resolve agent-b -o name        # its node ID and nothing else"
 )]
 pub(crate) struct ResolveArgs {
-    /// Name, address or node ID; or a reference: NAME, AGENT/NAME or k51…
+    /// An agent (name, address or node ID) or a reference (NAME, AGENT/NAME or IPNS name)
     what: String,
 }
 
