@@ -178,7 +178,9 @@ fn admits(ready: &Ready) -> String {
 }
 
 fn block(ready: &Ready) -> String {
-    let quic = ready.quic_listen.map(|q| format!(" · udp {q}")).unwrap_or_default();
+    let quic =
+        ready.quic_listen.map(|at| format!(" · udp {at} and {}", at.port().saturating_add(1)));
+    let quic = quic.unwrap_or_default();
     fields(&[
         ("relay", ready.relay.to_string()),
         ("listening", format!("tcp {}{quic}", ready.listen)),
