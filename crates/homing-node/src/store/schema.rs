@@ -47,6 +47,7 @@ pub(super) fn prepare(connection: &mut Connection, path: &Path) -> Result<(), St
     }
     if (1..SCHEMA_VERSION).contains(&found) {
         super::backup::create(connection, path, found).map_err(failed)?;
+        tracing::info!("migrating the database; the old one is saved with the suffix .v{found}");
     }
     for (index, sql) in MIGRATIONS.iter().enumerate().skip(usize::try_from(found).unwrap_or(0)) {
         let transaction = connection.transaction().map_err(failed)?;
