@@ -93,7 +93,7 @@ items! {
         "check for churn or packet loss: homing dht stats";
     "dht_alone" Info after 60, None,
         "this DHT server has no contacts",
-        "join through any running agent: homing up --peer TICKET (from homing info --ticket)";
+        "join through any running agent: homing up --peer TICKET; on that agent, `homing info --ticket` prints the ticket";
     "store_damaged" Warning after 0, None,
         "parts of the database could not be read",
         "the damaged rows were skipped; peers restore trust automatically";
@@ -326,7 +326,7 @@ impl Health {
 fn describe(item: &Item, active: &ActiveItem) -> HealthItem {
     let text = match active.text.is_empty() {
         true => item.advice.to_owned(),
-        false => format!("{}. {}", active.text, item.advice),
+        false => format!("{}; {}", active.text, item.advice),
     };
     HealthItem {
         code: item.code.to_owned(),
@@ -355,7 +355,7 @@ mod tests {
         assert_eq!(codes(&health), ["relay_unreachable", "no_relay"]);
         health.clear("no_relay");
         assert_eq!(codes(&health), ["relay_unreachable"]);
-        assert!(health.visible()[0].text.starts_with("r: refused. "));
+        assert!(health.visible()[0].text.starts_with("r: refused; "));
     }
 
     #[test]

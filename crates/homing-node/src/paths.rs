@@ -132,7 +132,12 @@ pub(crate) fn why_relayed(c: &PathConditions<'_>) -> Reason {
     let peer = c.peer;
     if c.trust != TrustState::Mutual {
         let text = format!("a direct path to {peer} requires mutual trust");
-        return Reason::new("relay_forced", text, Some("homing handshake and homing approve"));
+        let hint = match c.trust {
+            TrustState::Pending => format!("homing approve {peer}"),
+            TrustState::Requested => format!("ask its owner, then: homing wait trusted {peer}"),
+            _ => format!("homing handshake {peer}"),
+        };
+        return Reason::new("relay_forced", text, Some(&hint));
     }
     let Some(theirs) = c.theirs else {
         let text = format!("{peer} has not sent its direct addresses yet");
@@ -276,5 +281,6 @@ mod tests {
         let (ours, theirs, trust) = (CONE, Some(CONE), TrustState::Pending);
         let reason = why_relayed(&PathConditions { peer: "p", trust, ours, theirs, age: None });
         assert_eq!(reason.code, "relay_forced");
+        assert_eq!(reason.hint.as_deref(), Some("homing approve p"));
     }
 }

@@ -104,7 +104,7 @@ fn not_found(what: &str, asked: usize) -> ApiError {
         n => format!("it is unknown to this agent and to the {n} neighbours queried"),
     };
     ApiError::new(Code::NotFound, format!("{what} was not found")).why(why).hint(
-        "join through a peer that knows it: homing up --peer TICKET (from homing info --ticket)",
+        "join through a peer that knows it: homing up --peer TICKET; on that peer, `homing info --ticket` prints the ticket",
     )
 }
 

@@ -47,6 +47,7 @@ fn insert_home(text: &str, home: &str) -> String {
 /// Excludes advice such as "on worker: …" and "ask its owner to run: …".
 fn is_for_this_agent(clause: &str) -> bool {
     let is_remote = clause.trim_start().starts_with("on ")
+        || clause.contains(". On ")
         || (clause.contains(" owner") && !clause.contains("then:"));
     !is_remote && !clause.contains("--home")
 }
@@ -70,6 +71,7 @@ mod tests {
         for text in [
             "on worker: homing daemon logs",
             "ask its owner to run: homing pending",
+            "Keep the token secret. On each agent: homing up --join TOKEN",
             "run `homing relay serve` on a public host",
             "homing up --home DIR",
             "back ~/.homing up",

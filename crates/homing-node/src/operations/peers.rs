@@ -156,7 +156,7 @@ impl Node {
         let hint = hint.map_err(|why| {
             ApiError::new(Code::Usage, "the peer is neither a ticket nor an address")
                 .why(why)
-                .hint("use a ticket from homing info --ticket, or ADDRESS@HOST:PORT")
+                .hint("use a ticket or ADDRESS@HOST:PORT; on the peer, `homing info --ticket` prints a ticket")
         })?;
         self.done("the peer", Command::AddPeer(hint)).await
     }

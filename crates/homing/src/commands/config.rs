@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use super::start::Settings;
 use super::{OK, Outcome};
+use crate::hints::with_home;
 use crate::output;
 use crate::render::Table;
 use crate::session::{Session, api_error};
@@ -213,7 +214,7 @@ fn terminal_table(listing: &Listing, width: usize) -> String {
         }
         if value.chars().count() > room {
             value = value.chars().take(room - 1).chain(['…']).collect();
-            note.push_str(&format!("; full value: homing config get {}", entry.key));
+            note.push_str(&with_home(&format!("; full value: homing config get {}", entry.key)));
         }
         table.row(vec![entry.key.to_owned(), value, origin.to_owned()]);
         table.note(note);
@@ -262,9 +263,7 @@ fn set(session: &Session, key: &str, value: Option<&str>) -> Outcome {
     };
     session.out.result(&facts, || vec![key.to_owned()], || text);
     if changed && session.home.holder().is_some() {
-        output::inform(&crate::hints::with_home(
-            "to apply this to the running daemon: homing restart",
-        ));
+        output::inform(&with_home("to apply this to the running daemon: homing restart"));
     }
     Ok(OK)
 }

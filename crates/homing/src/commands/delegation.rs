@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use super::{OK, Outcome, key};
+use crate::hints::with_home;
 use crate::session::{Session, api_error};
 
 const SCHEMA: &str = "homing.delegation/v1";
@@ -76,10 +77,10 @@ pub(super) async fn delegate(session: &Session, name: &str, to: &Path) -> Outcom
     let schema = "homing.delegation_written/v1";
     let written = DelegationResult { schema, reference, ipns: known.ipns, file };
     let text = || {
-        format!(
-            "anyone with {} can update {name} until you withdraw it\nto share it: homing send PEER --file {}\n",
-            written.file, written.file
-        )
+        with_home(&format!(
+            "anyone with {0} can update {name} until you withdraw it\nto share it: homing send PEER --file {0}\n",
+            written.file
+        ))
     };
     session.out.result(&written, || vec![written.file.clone()], text);
     Ok(OK)

@@ -9,6 +9,7 @@ use homing_api::dht::{
 };
 
 use super::{OK, Outcome};
+use crate::hints::with_home;
 use crate::output;
 use crate::render::{Table, fields, fields_in, time, words};
 use crate::session::Session;
@@ -62,7 +63,7 @@ async fn peers(session: &Session) -> Outcome {
 
 fn peers_text(peers: &DhtPeers) -> String {
     if peers.peers.is_empty() {
-        return "no contacts yet; join a network with `homing up --peer TICKET`\n".to_owned();
+        return with_home("no contacts yet; join a network with `homing up --peer TICKET`\n");
     }
     let mut table = Table::new(&["ID", "NAME", "ENDPOINT", "BUCKET", "RTT", "SEEN", "STATE"]);
     peers.peers.iter().for_each(|peer| table.row(peer_row(peer)));

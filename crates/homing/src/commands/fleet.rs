@@ -21,6 +21,7 @@ pub(crate) use args::FleetArgs;
 use args::FleetCommand;
 
 use super::{Outcome, launch};
+use crate::hints::with_home;
 use crate::output;
 use crate::session::{Session, api_error};
 
@@ -67,7 +68,7 @@ impl Context<'_> {
     /// Prints advice to stderr, except in JSON mode.
     fn advise(&self, text: &str) {
         if !self.session.out.format.is_json() {
-            output::inform(text);
+            output::inform(&with_home(text));
         }
     }
 }

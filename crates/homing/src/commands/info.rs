@@ -7,6 +7,7 @@ use homing_api::{ApiError, Code};
 
 use super::attest::view::{self, WithAttestation};
 use super::{OK, Outcome};
+use crate::hints::with_home;
 use crate::render::{fields, time, words};
 use crate::session::Session;
 
@@ -98,7 +99,8 @@ pub(crate) fn reachable(info: &Info) -> String {
         (true, true) => "waiting for a network".into(),
         (false, _) => {
             let silent: Vec<_> = info.relays.iter().map(|l| l.label.as_str()).collect();
-            format!("not yet: no connection to relay {} (see `homing netcheck`)", silent.join(", "))
+            let hint = with_home("see `homing netcheck`");
+            format!("not yet: no connection to relay {} ({hint})", silent.join(", "))
         }
     }
 }

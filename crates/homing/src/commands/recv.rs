@@ -7,6 +7,7 @@ use homing_api::{ApiError, Code};
 use tokio::time::{Instant, timeout_at};
 
 use super::{OK, Outcome};
+use crate::hints::with_home;
 use crate::output::{self, Format};
 use crate::session::Session;
 
@@ -38,9 +39,9 @@ pub(crate) async fn run(session: &Session, args: &RecvArgs) -> Outcome {
     }
     let InboxList { messages: unread, fetching, .. } = client.inbox(args.from.as_deref()).await?;
     if fetching > 0 {
-        output::inform(&format!(
+        output::inform(&with_home(&format!(
             "files not downloaded yet: {fetching}; to wait for them: homing recv -f"
-        ));
+        )));
         super::send::mention_condition(session, "file_waiting").await;
     }
     let count = args.count.map_or(usize::MAX, |count| count as usize);

@@ -9,6 +9,7 @@ use homing_api::{ApiError, Code};
 
 use super::content::absolute_path;
 use super::{OK, Outcome};
+use crate::hints::with_home;
 use crate::render::time::parse_duration;
 use crate::render::{Table, fields, time};
 use crate::session::Session;
@@ -215,7 +216,10 @@ fn show(session: &Session, reference: &Reference) {
     let keeper = |k: &homing_api::references::Keeper| match k.holds_until {
         Some(until) => format!("{} ({})", k.peer.label(), time::left(until)),
         None if !k.trusted => {
-            format!("{0} (skipped because it is not trusted: homing handshake {0})", k.peer.label())
+            let peer = k.peer.label();
+            with_home(&format!(
+                "{peer} (skipped because it is not trusted: homing handshake {peer})"
+            ))
         }
         None => format!("{} (not confirmed yet)", k.peer.label()),
     };

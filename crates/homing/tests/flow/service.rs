@@ -90,6 +90,20 @@ fn hints_for_a_second_agent_name_its_home() {
     assert_eq!(first.failure(&["status"])["code"], "daemon_not_running");
     let conflict = second.failure(&["up", "--hostname", "third"]);
     assert!(conflict["hint"].as_str().unwrap().contains("--home DIR"), "{conflict}");
+
+    let home = second.dir().to_str().unwrap();
+    for (command, hint) in [
+        ("fleet list", "fleet create"),
+        ("fleet create research", "fleet policy edit research"),
+        ("fleet create staging", "fleet invite staging"),
+        ("attest status", "attest"),
+        ("ping nobody", "up --peer TICKET; on that peer, `homing info --ticket`"),
+    ] {
+        let args: Vec<_> = command.split(' ').chain(["--home", home, "-o", "table"]).collect();
+        let done = first.run(&args);
+        let printed = done.stdout + &done.stderr;
+        assert!(printed.contains(&format!("homing --home {home} {hint}")), "{command}: {printed}");
+    }
 }
 
 #[test]

@@ -115,8 +115,9 @@ pub(crate) async fn report_verdict(session: &Session, peer: &PeerSummary) {
             None => return,
         }
     }
+    let status = crate::hints::with_home("homing attest status");
     output::inform(&format!(
-        "{} has no access until its evidence is verified: homing attest status",
+        "{} has no access until its evidence is verified: {status}",
         peer.label()
     ));
 }

@@ -4,6 +4,7 @@ use homing_api::attestation::{AttestationStatus, OwnEvidence, PeerAttestation};
 use homing_base::attestation::{Claims, EvidenceKind};
 use serde::Serialize;
 
+use crate::hints::with_home;
 use crate::render::{Table, fields, time};
 use crate::session::Session;
 
@@ -42,7 +43,7 @@ pub(crate) fn own_line(own: &OwnEvidence) -> String {
 
 /// Describes the digest in a record, which by itself proves nothing.
 pub(crate) fn digest_line(digest: &str, peer: &str) -> String {
-    format!("{digest} (to check it: homing attest {peer})")
+    with_home(&format!("{digest} (to check it: homing attest {peer})"))
 }
 
 pub(super) fn own(own: &OwnEvidence) -> String {
@@ -57,7 +58,9 @@ pub(super) fn own(own: &OwnEvidence) -> String {
     ]);
     text += &measurements(&own.claims);
     if own.claims.len() < own.kinds.len() {
-        text += "some evidence cannot be verified here yet: homing attest collateral refresh\n";
+        text += &with_home(
+            "some evidence cannot be verified here yet: homing attest collateral refresh\n",
+        );
     }
     text
 }
@@ -79,7 +82,7 @@ pub(super) fn measurements(evidence: &[Claims]) -> String {
 }
 
 pub(super) fn status(status: &AttestationStatus) -> String {
-    let none = || "this agent publishes no evidence; to start: homing attest\n".to_owned();
+    let none = || with_home("this agent publishes no evidence; to start: homing attest\n");
     let mut text = status.own.as_ref().map_or_else(none, own);
     let mut table = Table::new(&["PEER", "STATE", "CHECKED", "EXPIRES"]);
     for verdict in &status.peers {

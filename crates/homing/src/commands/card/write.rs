@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::files::{CardFile, invalid_card, read_card, read_text, save};
 use super::{InitArgs, PublishArgs};
 use crate::commands::{OK, Outcome, key};
+use crate::hints::with_home;
 use crate::output::inform;
 use crate::render::words;
 use crate::session::Session;
@@ -39,7 +40,7 @@ pub(super) async fn init(session: &Session, args: &InitArgs) -> Outcome {
     session.out.result(
         &made,
         || vec![made.file.clone()],
-        || format!("✓ {}\nfill it in, then: homing card publish {}\n", made.file, made.file),
+        || with_home(&format!("✓ {0}\nfill it in, then: homing card publish {0}\n", made.file)),
     );
     Ok(OK)
 }

@@ -11,6 +11,7 @@ use serde_json::json;
 use super::args::CreateArgs;
 use super::{Context, read_input};
 use crate::commands::{OK, Outcome, join_flags};
+use crate::hints::with_home;
 use crate::render::{fields, words};
 
 pub(super) async fn create(context: &Context<'_>, args: CreateArgs) -> Outcome {
@@ -20,8 +21,9 @@ pub(super) async fn create(context: &Context<'_>, args: CreateArgs) -> Outcome {
     let (name, out) = (&fleet.name, context.session.out);
     let policy = match args.policy {
         Some(file) => file.display().to_string(),
-        None => "all members can reach each other; to restrict that: homing fleet policy edit"
-            .to_owned(),
+        None => with_home(&format!(
+            "all members can reach each other; to restrict that: homing fleet policy edit {name}"
+        )),
     };
     let mut pairs = vec![
         ("ID", fleet.id.clone()),

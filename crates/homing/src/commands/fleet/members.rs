@@ -6,6 +6,7 @@ use homing_api::fleets::{FleetMember, FleetMembers};
 use tokio::time::{Instant, sleep};
 
 use crate::commands::{OK, Outcome};
+use crate::hints::with_home;
 use crate::render::{Table, time, words};
 use crate::session::Session;
 
@@ -41,7 +42,10 @@ pub(crate) async fn run(
 
 fn text(list: &FleetMembers) -> String {
     if list.members.is_empty() {
-        return format!("no members found; to add one: homing fleet invite {}\n", list.fleet);
+        return with_home(&format!(
+            "no members found; to add one: homing fleet invite {}\n",
+            list.fleet
+        ));
     }
     let mut table =
         Table::new(&["NAME", "NODE ID", "TAGS", "STATE", "WHERE", "JOINED", "MOVED", "VERSION"]);

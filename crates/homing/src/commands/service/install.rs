@@ -114,7 +114,7 @@ pub(super) async fn run(session: &Session, selection: &Selection, args: &Install
         session.out.value(&result, parts.join("\n").trim_end());
         if !flags.settings().is_empty() {
             output::inform(
-                "note: settings are stored in the agent's directory, and --print does not save them",
+                "note: the unit does not contain these flags; to save them, install without --print",
             );
         }
         return Ok(OK);
