@@ -121,7 +121,9 @@ a_second_agent_uses_the_template() {
 
 sudo_installs_the_agent_of_the_user() {
   local address tun=()
-  [[ -c /dev/net/tun && -d /proc/sys/net/ipv6 ]] && tun=(--tun)
+  # The machine has no udev, which normally gives this device mode 0666.
+  [[ -c /dev/net/tun && -d /proc/sys/net/ipv6 ]] &&
+    root sh -c 'mknod -m 666 /dev/net/new c 10 200 && mv /dev/net/new /dev/net/tun' && tun=(--tun)
   root useradd --create-home alice
   address=$(as alice sh -c 'HOMING_NAME=alice homing up --home ~/.homing-a --json' | field address)
   root env SUDO_USER=alice homing service install --instance a "${tun[@]}"

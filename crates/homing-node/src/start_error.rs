@@ -135,7 +135,7 @@ impl From<&RegistryStartError> for homing_api::ApiError {
 /// Explains which prerequisite for a network interface is missing.
 fn no_interface(error: &StartError, name: &str, source: &std::io::Error) -> ApiError {
     use std::io::ErrorKind::{AlreadyExists, NotFound, PermissionDenied, ResourceBusy};
-    // EPERM: the capability is missing. EACCES: an address is refused, since IPv6 is off.
+    // EPERM: the capability is missing. EACCES: the device is not writable, or IPv6 is off.
     let not_capable = source.raw_os_error() != Some(nix::libc::EACCES);
     let (code, hint) = match source.kind() {
         PermissionDenied if not_capable && crate::systemd::is_service() => (
@@ -156,7 +156,7 @@ fn no_interface(error: &StartError, name: &str, source: &std::io::Error) -> ApiE
         ),
         _ => (
             Code::ConfigInvalid,
-            "IPv6 must be enabled; check with: sysctl net.ipv6.conf.all.disable_ipv6 net.ipv6.conf.default.disable_ipv6".to_owned(),
+            "check that this user can write to /dev/net/tun (usually mode 0666) and that IPv6 is enabled: sysctl net.ipv6.conf.all.disable_ipv6 net.ipv6.conf.default.disable_ipv6".to_owned(),
         ),
     };
     ApiError::new(code, error.to_string()).why(source.to_string()).hint(hint)
@@ -175,6 +175,7 @@ mod tests {
         };
         assert!(hint(nix::libc::EPERM).contains("CAP_NET_ADMIN"));
         assert!(hint(nix::libc::EACCES).contains("disable_ipv6"));
+        assert!(hint(nix::libc::EACCES).contains("write to /dev/net/tun"));
         assert!(hint(nix::libc::ENOENT).contains("modprobe tun"));
     }
 }
