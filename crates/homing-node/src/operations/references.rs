@@ -146,7 +146,7 @@ impl Node {
         let newest = self.query(move |agent| agent.known_reference(&wanted)).await?;
         if newest.as_ref() != Some(&reference) {
             return Err(ApiError::new(Code::StaleSequence, "a newer version is known")
-                .hint("view it with homing resolve, or publish again to replace it"));
+                .hint("view it with homing resolve NAME, or publish again to replace it"));
         }
         if owner != self.node_id() {
             let command = ReferenceCommand::Keep { key, keep: true };
