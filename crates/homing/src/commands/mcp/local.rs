@@ -114,10 +114,25 @@ impl LocalClient {
             if awaited.is_some() && message.response_id() == awaited {
                 response = Some(message);
             } else {
+                self.forget_refused_handshake(&message);
                 self.deliver(message).await;
             }
         }
         response
+    }
+
+    /// Keeps a refused `initialize` from being replayed. A restarted server could accept it, and
+    /// would then reject the protocol version that the client went on to use.
+    fn forget_refused_handshake(&self, response: &Message) {
+        let Some(id) = response.response_id() else { return };
+        self.state.send_if_modified(|State { requests, handshake }| {
+            let opening = handshake.initialize.as_ref().and_then(Message::request_id);
+            if opening == Some(id) && requests.is_pending(id) && response.value["error"].is_object()
+            {
+                *handshake = Handshake::default();
+            }
+            false
+        });
     }
 
     /// Reports a failed `message`, as an error response if it is a request or else on stderr.
