@@ -355,8 +355,12 @@ impl Resources {
             streams.clone(),
             health.clone(),
         ));
-        let cards =
-            Cards { agent: agent.clone(), path: self.home.card(), exposures: exposures.clone() };
+        let cards = Cards {
+            agent: agent.clone(),
+            path: self.home.card(),
+            exposures: exposures.clone(),
+            changing: Arc::default(),
+        };
         let max_bytes = self.config.content.max_bytes;
         let content = Content::open(self.home.dir(), max_bytes, dialer.clone(), health.clone());
         let anchored =

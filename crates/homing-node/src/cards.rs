@@ -52,6 +52,8 @@ pub(crate) struct Cards {
     pub(crate) path: PathBuf,
     /// The source of the service list, which is served next to the card.
     pub(crate) exposures: Arc<Exposures>,
+    /// Held while the file and the record are brought into agreement.
+    pub(crate) changing: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Cards {
@@ -60,6 +62,7 @@ impl Cards {
             None => None,
             Some(text) => Some(card_ref(text, request.url)?),
         };
+        let _changing = self.changing.lock().await;
         let before = self.agent.query(|agent| agent.own_card().cloned()).await?;
         // This order ensures that the file exists while the record refers to it.
         if card.is_some() {
@@ -104,6 +107,7 @@ impl Cards {
     }
 
     async fn restore_card(&self) {
+        let _changing = self.changing.lock().await;
         let Ok(named) = self.agent.query(|agent| agent.own_card().cloned()).await else { return };
         let found = self.read_card().await.and_then(|text| card_ref(&text, None).ok());
         let card = match (found, named) {

@@ -281,7 +281,10 @@ impl Exposures {
         self.health.set("services_not_exposed", !failed.is_empty(), || failed.join("; "));
         if !entries.is_empty() {
             let exposures = self.clone();
-            task::spawn(async move { exposures.publish_services().await });
+            task::spawn(async move {
+                let _changing = exposures.changing.lock().await;
+                exposures.publish_services().await;
+            });
         }
     }
 
