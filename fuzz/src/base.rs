@@ -13,7 +13,7 @@ use homing_base::{
 };
 use homing_base::{Mono, Now, RecordError, StatementError};
 
-use crate::replay::Target;
+use super::replay::Target;
 
 /// The targets in this file, keyed by corpus name.
 pub const TARGETS: &[Target] = &[

@@ -12,7 +12,7 @@ use homing_core::session::frame::{self, Frames};
 use homing_core::session::limits::{DETACHED_MAX, REPLAY_BYTES_MAX};
 use homing_core::session::{Delivery, Session};
 
-use crate::replay::Target;
+use super::replay::Target;
 
 /// The targets in this file, keyed by corpus name.
 pub const TARGETS: &[Target] = &[

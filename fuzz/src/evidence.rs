@@ -3,7 +3,7 @@
 use homing_attest::{Collateral, Evidence, Platform, Roots, verify};
 use homing_base::Wall;
 
-use crate::replay::Target;
+use super::replay::Target;
 
 /// The targets in this file, keyed by corpus name.
 pub const TARGETS: &[Target] =

@@ -2,7 +2,7 @@
 //!
 //! Run one with `cargo +nightly fuzz run NAME`, and minimise its corpus with `cargo +nightly fuzz
 //! cmin NAME` before committing. Add crashing inputs to the corpus along with the fix. Each crate's
-//! `tests/corpus.rs` replays the corpora on stable Rust.
+//! `tests/corpus` replays the corpora on stable Rust.
 
 pub mod base;
 pub mod core;

@@ -12,7 +12,7 @@ use homing_node::fleet::{policy_file, update};
 use homing_node::transport::stream::{StreamHeader, StreamReply};
 use homing_node::{config, identity_file, spelling};
 
-use crate::replay::Target;
+use super::replay::Target;
 
 /// The targets in this file, keyed by corpus name.
 pub const TARGETS: &[Target] = &[

@@ -10,7 +10,7 @@ use homing_registry::limits::{
 };
 use homing_registry::listing::Listing;
 
-use crate::replay::Target;
+use super::replay::Target;
 
 /// The targets in this file, keyed by corpus name.
 pub const TARGETS: &[Target] = &[("card_parse", card_parse), ("ard_filter", ard_filter)];

@@ -141,7 +141,7 @@ pub fn play(scenario: ReferenceScenario) -> Availability {
 }
 
 /// Runs the simulation until it finishes or `stop` is set.
-pub(crate) fn play_until(scenario: ReferenceScenario, stop: &AtomicBool) -> Availability {
+pub fn play_until(scenario: ReferenceScenario, stop: &AtomicBool) -> Availability {
     let mut world = World::new(scenario);
     world.run(stop);
     world.seen
@@ -524,6 +524,3 @@ fn reference(item: Item) -> Option<Reference> {
         Item::Agent(_) => None,
     }
 }
-
-#[cfg(test)]
-mod tests;

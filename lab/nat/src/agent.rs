@@ -11,16 +11,14 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use homing_testing::{WAIT_LIMIT, within};
 use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::exec::{self, Finished};
 use crate::namespace::Namespace;
 use crate::topology::Host;
-
-/// The default timeout for a command.
-const COMMAND_LIMIT: Duration = Duration::from_secs(15);
 
 /// The binary under test: `HOMING_BIN`, else the newer of the workspace's release and debug builds.
 ///
@@ -121,19 +119,12 @@ impl Agent {
     /// Waits until the daemon answers and is online.
     ///
     /// # Errors
-    /// When that takes more than 10 s. The error includes the tail of the log.
+    /// When that never happens. The error includes the tail of the log.
     pub fn wait_online(&self) -> Result<()> {
-        let deadline = Instant::now() + Duration::from_secs(10);
-        loop {
-            let finished = self.run(&["wait", "online", "--timeout", "5s", "--json"])?;
-            if finished.ok() {
-                return Ok(());
-            }
-            if Instant::now() > deadline {
-                bail!("{} is not online: {}\n{}", self.name, finished.stderr, self.log_tail());
-            }
-            thread::sleep(Duration::from_millis(10));
-        }
+        let online = within(WAIT_LIMIT, &format!("{} is online", self.name), || {
+            self.json(&["wait", "online", "--timeout", "5s"])
+        });
+        online.map(drop).map_err(anyhow::Error::msg)
     }
 
     /// Kills the daemon with SIGKILL. Fails if it is not running.
@@ -155,19 +146,13 @@ impl Agent {
     /// Stops the daemon as a user would.
     ///
     /// # Errors
-    /// When it does not stop within 5 s.
+    /// When it does not stop.
     pub fn stop(&mut self) -> Result<()> {
         self.json(&["daemon", "stop"])?;
-        let mut child = self.daemon.take().context("no daemon to stop")?;
-        let deadline = Instant::now() + Duration::from_secs(5);
-        while child.try_wait()?.is_none() {
-            if Instant::now() > deadline {
-                child.kill()?;
-                child.wait()?;
-                bail!("{} did not stop within 5 s\n{}", self.name, self.log_tail());
-            }
-            thread::sleep(Duration::from_millis(5));
-        }
+        let child = self.daemon.as_mut().context("no daemon to stop")?;
+        within(WAIT_LIMIT, "the daemon exits", || child.try_wait().ok().flatten())
+            .map_err(|failure| anyhow!("{failure}\n{}", self.log_tail()))?;
+        self.daemon = None;
         Ok(())
     }
 
@@ -176,7 +161,7 @@ impl Agent {
     /// # Errors
     /// When it cannot be started. A non-zero exit is reported in the result.
     pub fn run(&self, arguments: &[&str]) -> Result<Finished> {
-        exec::run(self.command(arguments)?, "", COMMAND_LIMIT)
+        exec::run(self.command(arguments)?, "", WAIT_LIMIT)
     }
 
     /// Runs a command and parses its JSON output. Fails if either step does.
@@ -270,7 +255,7 @@ impl Relay {
     /// Starts `homing relay serve` and waits for the URL that it prints.
     ///
     /// # Errors
-    /// When it prints none within 5 s.
+    /// When it prints none.
     pub fn start(host: &Host) -> Result<Self> {
         Self::start_as(host, &host.address().to_string())
     }
@@ -286,7 +271,7 @@ impl Relay {
     /// Restarts the relay after [`Self::kill`] with the same port and certificate.
     ///
     /// # Errors
-    /// When it does not start within 5 s, or its URL has changed.
+    /// When it does not start, or its URL has changed.
     pub fn restart(&mut self) -> Result<()> {
         let (url, process) = Self::run(&self.namespace, &self.hostname, self.home.path())?;
         ensure!(url == self.url, "the relay came back as {url}, not {}", self.url);
@@ -301,7 +286,7 @@ impl Relay {
         let log = fs::File::create(home.join("lab.log"))?;
         command.stderr(log);
         let process = Lines::start(command)?;
-        let Some((_, line)) = process.next(Duration::from_secs(5)) else {
+        let Some((_, line)) = process.next(WAIT_LIMIT) else {
             let log = fs::read_to_string(home.join("lab.log")).unwrap_or_default();
             bail!("the relay printed nothing: {log}");
         };
@@ -348,12 +333,20 @@ impl Lines {
         Ok(Self { child, lines })
     }
 
-    /// Starts `homing listen` and waits up to 10 s until it is ready.
+    /// Starts `homing listen` and waits until it is ready.
     pub fn listen(agent: &Agent, arguments: &[&str]) -> Result<Self> {
         let lines =
             Self::start(agent.command(&[&["listen"], arguments, &["-o", "jsonl"]].concat())?)?;
-        let (_, line) = lines.next(Duration::from_secs(10)).context("`listen` says nothing")?;
+        let (_, line) = lines.next(WAIT_LIMIT).context("`listen` printed nothing")?;
         ensure!(line.contains("homing.listen_ready/v1"), "`listen` says {line}");
+        Ok(lines)
+    }
+
+    /// Starts a server of `lab-probe` and waits until it listens.
+    pub fn serve(command: Command) -> Result<Self> {
+        let lines = Self::start(command)?;
+        let (_, line) = lines.next(WAIT_LIMIT).context("the server printed nothing")?;
+        ensure!(line == "ready", "the server printed {line}");
         Ok(lines)
     }
 

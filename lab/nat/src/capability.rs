@@ -1,9 +1,9 @@
 //! Checks whether this machine can run the lab.
 
 use std::process::Command;
-use std::time::Duration;
 
 use anyhow::Result;
+use homing_testing::WAIT_LIMIT;
 
 use crate::exec;
 use crate::nat::Nat;
@@ -31,7 +31,7 @@ fn output(command: &mut Command) -> Result<String, String> {
     let program = command.get_program().to_string_lossy().into_owned();
     let mut owned = Command::new(&program);
     owned.args(command.get_args());
-    match exec::run(owned, "", Duration::from_secs(5)) {
+    match exec::run(owned, "", WAIT_LIMIT) {
         Ok(finished) if finished.ok() => Ok(finished.stdout),
         Ok(finished) => Err(format!("`{program}` fails: {}", finished.stderr.trim())),
         Err(_) => Err(format!("`{program}` is not installed")),

@@ -6,6 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use homing_testing::WAIT_LIMIT;
 
 /// The interval for polling a child process.
 const POLL: Duration = Duration::from_millis(2);
@@ -54,13 +55,13 @@ pub fn run(mut command: Command, input: &str, limit: Duration) -> Result<Finishe
     Ok(Finished { code, stdout, stderr, elapsed, timed_out })
 }
 
-/// Like [`run`] with a 20 s limit, for set-up commands that must succeed.
+/// Like [`run`] for set-up commands that must succeed.
 ///
 /// # Errors
 /// When it cannot be started or does not exit with 0; the error includes its stderr.
 pub fn must(command: Command, input: &str) -> Result<String> {
     let shown = format!("{command:?}");
-    let finished = run(command, input, Duration::from_secs(20))?;
+    let finished = run(command, input, WAIT_LIMIT)?;
     if !finished.ok() {
         bail!("{shown}: exit {:?}: {}\n{input}", finished.code, finished.stderr.trim());
     }

@@ -1,12 +1,13 @@
 //! One network namespace: created, configured, used and removed through `ip`.
 //!
-//! Names are `homing-lab-PID-LABEL`, so that namespaces left by a killed run can be identified.
+//! Names are `homing-lab-PID-NUMBER-LABEL`, so that namespaces left by a killed run can be identified.
 //! Everything the lab builds lives inside such namespaces; the machine's own network is not touched.
 
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Context, Result};
 
@@ -36,7 +37,10 @@ impl Namespace {
     /// # Errors
     /// When `ip` refuses: no permission, or the name exists.
     pub fn create(label: &str) -> Result<Self> {
-        let name = format!("{PREFIX}{}-{label}", std::process::id());
+        // Scenarios that run side by side use the same labels.
+        static NUMBERS: AtomicU32 = AtomicU32::new(0);
+        let number = NUMBERS.fetch_add(1, Ordering::Relaxed);
+        let name = format!("{PREFIX}{}-{number}-{label}", std::process::id());
         exec::must(ip(&["netns", "add", &name]), "")?;
         let namespace = Self(Arc::new(Owned { name }));
         let mut shell = namespace.command("sh");

@@ -21,17 +21,17 @@ use crate::nat::{Filtering, Mapping};
 /// The two ports of the reflector.
 pub const PORTS: [u16; 2] = [3478, 3479];
 
-/// The reply timeout. Lab latencies are a few milliseconds at most.
-const WAIT_LIMIT: Duration = Duration::from_millis(150);
+/// The silence that counts as a dropped packet, long enough for a busy machine.
+const REPLY_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Attempts before giving up; the first packet may be delayed by ARP.
 const TRIES: usize = 3;
 
-/// Answers probes on both addresses until the process exits.
+/// Answers probes on both addresses until the process exits, and calls `ready` first.
 ///
 /// # Errors
 /// When a socket cannot be bound.
-pub fn reflect(addresses: [Ipv4Addr; 2]) -> io::Result<()> {
+pub fn reflect(addresses: [Ipv4Addr; 2], ready: impl FnOnce()) -> io::Result<()> {
     let mut sockets = Vec::new();
     for address in addresses {
         for port in PORTS {
@@ -44,6 +44,7 @@ pub fn reflect(addresses: [Ipv4Addr; 2]) -> io::Result<()> {
         thread::spawn(move || answer_all(&sockets, index))
     };
     let threads: Vec<_> = (0..sockets.len()).map(serve).collect();
+    ready();
     for thread in threads {
         thread.join().map_err(|_| io::Error::other("a reflector thread panicked"))??;
     }
@@ -119,7 +120,7 @@ fn filtering([first, _]: [Ipv4Addr; 2]) -> io::Result<Filtering> {
 
 /// Sends a request, with retries.
 fn ask(socket: &UdpSocket, target: SocketAddrV4, question: u8) -> io::Result<Option<String>> {
-    socket.set_read_timeout(Some(WAIT_LIMIT))?;
+    socket.set_read_timeout(Some(REPLY_TIMEOUT))?;
     for _ in 0..TRIES {
         socket.send_to(&[question], target)?;
         let mut answer = [0; 64];

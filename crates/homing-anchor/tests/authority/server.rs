@@ -1,11 +1,11 @@
 //! `openssl ts -reply` behind HTTP, with a certification authority made for one test.
 
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
+use homing_testing::skip;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -71,8 +71,7 @@ impl Authority {
     /// Starts the server, or reports a skipped test if `openssl` is missing.
     pub(crate) async fn start(test: &str, algorithm: &str) -> Option<Self> {
         if Command::new("openssl").arg("version").output().is_err() {
-            let line = format!("SKIPPED: {test}: `openssl` is missing\n");
-            std::io::stdout().write_all(line.as_bytes()).unwrap();
+            skip(test, "`openssl` is missing");
             return None;
         }
         let dir = Arc::new(tempfile::tempdir().unwrap());

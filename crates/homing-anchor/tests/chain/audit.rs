@@ -2,15 +2,15 @@
 
 use homing_anchor::evm::{Mode, block_status};
 use homing_anchor::{Evidence, EvidenceError, Point, VerifiedAnchor};
+use homing_testing::anvil::{Anvil, CHAIN_ID, binary};
 
-use crate::anvil::{Anvil, CHAIN_ID, binary};
-use crate::worker::{ORIGIN, Worker, config, contract, point, update, updates};
+use crate::chain::worker::{ORIGIN, Worker, config, contract, point, update, updates};
 
 #[tokio::test]
 async fn evidence_holds_offline_and_the_chain_agrees() {
     let Some(binary) = binary("an auditor") else { return };
     let dir = tempfile::tempdir().unwrap();
-    let chain = Anvil::start(&binary).await;
+    let chain = Anvil::start(&binary);
     let contract = contract(&chain, dir.path()).await;
     let config = config(&chain.url(), contract, dir.path(), Mode::Checkpoint);
     let mut worker = Worker::new(config, &dir.path().join("anchor.db"));
@@ -44,8 +44,8 @@ async fn evidence_holds_offline_and_the_chain_agrees() {
         block_status(&chain.url(), &verified_anchor, [7; 20]).await.is_err(),
         "another contract was expected"
     );
-    let elsewhere = Anvil::start(&binary).await;
-    elsewhere.mine(10).await;
+    let elsewhere = Anvil::start(&binary);
+    elsewhere.mine(10);
     assert!(
         block_status(&elsewhere.url(), &verified_anchor, contract).await.is_err(),
         "a chain without that block"
@@ -56,7 +56,7 @@ async fn evidence_holds_offline_and_the_chain_agrees() {
 async fn no_byte_of_evidence_can_be_changed() {
     let Some(binary) = binary("tampered evidence") else { return };
     let dir = tempfile::tempdir().unwrap();
-    let chain = Anvil::start(&binary).await;
+    let chain = Anvil::start(&binary);
     let contract = contract(&chain, dir.path()).await;
     let config = config(&chain.url(), contract, dir.path(), Mode::Update { batch: 3 });
     let mut worker = Worker::new(config, &dir.path().join("anchor.db"));

@@ -2,11 +2,11 @@
 
 use homing_anchor::evm::{Finality, Mode};
 use homing_anchor::{AnchorError, DeferralReason};
+use homing_testing::anvil::{Anvil, binary, number};
 use serde_json::json;
 
-use crate::anvil::{Anvil, binary, number};
-use crate::proxy::{Fail, Proxy};
-use crate::worker::{GWEI, Worker, assert_numbers, config, contract, point, sizes, updates};
+use crate::chain::proxy::{Fail, Proxy};
+use crate::chain::worker::{GWEI, Worker, assert_numbers, config, contract, point, sizes, updates};
 
 const UPDATES: Mode = Mode::Update { batch: 1 };
 
@@ -14,7 +14,7 @@ const UPDATES: Mode = Mode::Update { batch: 1 };
 async fn a_chain_that_comes_back_without_its_last_blocks_gets_them_again() {
     let Some(binary) = binary("chain restarted with lost state") else { return };
     let dir = tempfile::tempdir().unwrap();
-    let chain = Anvil::start(&binary).await;
+    let mut chain = Anvil::start(&binary);
     let contract = contract(&chain, dir.path()).await;
     let mut worker = Worker::new(
         config(&chain.url(), contract, dir.path(), UPDATES),
@@ -22,11 +22,10 @@ async fn a_chain_that_comes_back_without_its_last_blocks_gets_them_again() {
     );
     worker.journal.enqueue_updates(0, &updates(0, 100), worker.now_ms).unwrap();
     worker.finish(&chain, false).await;
-    let state = chain.ask("anvil_dumpState", json!([])).await;
+    let state = chain.ask("anvil_dumpState", json!([]));
     worker.journal.enqueue_updates(100, &updates(100, 100), worker.now_ms).unwrap();
     worker.finish(&chain, false).await;
 
-    let port = chain.port;
     chain.kill();
     assert!(matches!(worker.round().await, Err(AnchorError::Away { .. })), "nobody answers");
     worker.journal.enqueue_updates(200, &updates(200, 100), worker.now_ms).unwrap();
@@ -36,8 +35,8 @@ async fn a_chain_that_comes_back_without_its_last_blocks_gets_them_again() {
         "queued while the chain is away"
     );
 
-    let chain = Anvil::start_on(&binary, port, &[]).await;
-    chain.ask("anvil_loadState", json!([state])).await;
+    chain.restart();
+    chain.ask("anvil_loadState", json!([state]));
     assert_numbers(&chain, contract, 100).await;
     worker.finish(&chain, false).await;
     assert_numbers(&chain, contract, 300).await;
@@ -50,7 +49,7 @@ async fn anchors_lost_in_a_reorg_are_sent_again() {
     let Some(binary) = binary("reorganisation of depth 3") else { return };
     for mode in [UPDATES, Mode::Checkpoint] {
         let dir = tempfile::tempdir().unwrap();
-        let chain = Anvil::start(&binary).await;
+        let chain = Anvil::start(&binary);
         let contract = contract(&chain, dir.path()).await;
         let mut config = config(&chain.url(), contract, dir.path(), mode);
         config.finality = Finality::Depth(5);
@@ -63,11 +62,11 @@ async fn anchors_lost_in_a_reorg_are_sent_again() {
         }
         worker.round().await.unwrap();
         // On a slow machine some blocks are empty, so count the marks in the last three.
-        let last = chain.height().await;
+        let last = chain.height();
         let open = worker.journal.open_marks(100).unwrap();
         let going = open.iter().filter(|mark| mark.block + 3 > last).count();
         assert!(going > 0, "{} marks, none in the last three of {last} blocks", open.len());
-        chain.ask("anvil_reorg", json!([3, []])).await;
+        chain.ask("anvil_reorg", json!([3, []]));
         let round = worker.round().await.unwrap();
         assert_eq!(round.removed, going, "of {} that were not final", open.len());
         worker.finish(&chain, mode == Mode::Checkpoint).await;
@@ -89,7 +88,7 @@ async fn anchors_lost_in_a_reorg_are_sent_again() {
 async fn nothing_is_sent_above_the_ceilings_and_all_of_it_below() {
     let Some(binary) = binary("gas ceilings") else { return };
     let dir = tempfile::tempdir().unwrap();
-    let chain = Anvil::start(&binary).await;
+    let chain = Anvil::start(&binary);
     let contract = contract(&chain, dir.path()).await;
     let journal = dir.path().join("anchor.db");
     let mut config = config(&chain.url(), contract, dir.path(), Mode::Update { batch: 100 });
@@ -117,20 +116,20 @@ async fn nothing_is_sent_above_the_ceilings_and_all_of_it_below() {
 async fn a_stuck_transaction_is_replaced_with_a_higher_fee() {
     let Some(binary) = binary("replacement") else { return };
     let dir = tempfile::tempdir().unwrap();
-    let chain = Anvil::start(&binary).await;
+    let chain = Anvil::start(&binary);
     let contract = contract(&chain, dir.path()).await;
     let config = config(&chain.url(), contract, dir.path(), UPDATES);
     let mut worker = Worker::new(config, &dir.path().join("anchor.db"));
-    chain.ask("evm_setAutomine", json!([false])).await;
+    chain.ask("evm_setAutomine", json!([false]));
     worker.journal.enqueue_updates(0, &updates(0, 1), worker.now_ms).unwrap();
     assert_eq!(worker.round().await.unwrap().sent, 1);
     assert_eq!(worker.round().await.unwrap().sent, 0, "it is under way");
     worker.now_ms += 61_000;
     assert_eq!(worker.round().await.unwrap().sent, 1, "a dearer one");
-    let pool = chain.ask("txpool_status", json!([])).await;
+    let pool = chain.ask("txpool_status", json!([]));
     assert_eq!(number(&pool["pending"]), 1, "it took the place of the first");
-    chain.ask("evm_setAutomine", json!([true])).await;
-    chain.mine(1).await;
+    chain.ask("evm_setAutomine", json!([true]));
+    chain.mine(1);
     worker.finish(&chain, false).await;
     assert_numbers(&chain, contract, 1).await;
 }
@@ -139,14 +138,14 @@ async fn a_stuck_transaction_is_replaced_with_a_higher_fee() {
 async fn a_nonce_that_somebody_else_used_is_not_missed() {
     let Some(binary) = binary("foreign nonce") else { return };
     let dir = tempfile::tempdir().unwrap();
-    let chain = Anvil::start(&binary).await;
+    let chain = Anvil::start(&binary);
     let contract = contract(&chain, dir.path()).await;
     let config = config(&chain.url(), contract, dir.path(), UPDATES);
     let mut worker = Worker::new(config, &dir.path().join("anchor.db"));
     let owner = format!("0x{}", data_encoding::HEXLOWER.encode(&worker.anchor.owner()));
-    chain.ask("evm_setAutomine", json!([false])).await;
+    chain.ask("evm_setAutomine", json!([false]));
     let payment = json!([{ "from": owner, "to": owner, "value": "0x1" }]);
-    chain.ask("eth_sendTransaction", payment).await;
+    chain.ask("eth_sendTransaction", payment);
     worker.journal.enqueue_updates(0, &updates(0, 1), worker.now_ms).unwrap();
     let round = worker.round().await.unwrap();
     assert_eq!(
@@ -154,8 +153,8 @@ async fn a_nonce_that_somebody_else_used_is_not_missed() {
         (0, Some(DeferralReason::ForeignTransaction)),
         "it waits for the other one"
     );
-    chain.ask("evm_setAutomine", json!([true])).await;
-    chain.mine(1).await;
+    chain.ask("evm_setAutomine", json!([true]));
+    chain.mine(1);
     worker.finish(&chain, false).await;
     assert_numbers(&chain, contract, 1).await;
 }
@@ -164,7 +163,7 @@ async fn a_nonce_that_somebody_else_used_is_not_missed() {
 async fn two_workers_with_one_account_anchor_everything_once() {
     let Some(binary) = binary("two workers with one account") else { return };
     let dir = tempfile::tempdir().unwrap();
-    let chain = Anvil::start(&binary).await;
+    let chain = Anvil::start(&binary);
     let contract = contract(&chain, dir.path()).await;
     let config = config(&chain.url(), contract, dir.path(), Mode::Update { batch: 7 });
     let mut workers =
@@ -173,7 +172,7 @@ async fn two_workers_with_one_account_anchor_everything_once() {
         worker.journal.enqueue_updates(0, &updates(0, 300), worker.now_ms).unwrap();
     }
     // Blocks are mined between rounds, so that both see the same chain in every round.
-    chain.ask("evm_setAutomine", json!([false])).await;
+    chain.ask("evm_setAutomine", json!([false]));
     let [a, b] = &mut workers;
     let mut refused = 0;
     for _ in 0..2_000 {
@@ -191,7 +190,7 @@ async fn two_workers_with_one_account_anchor_everything_once() {
         {
             break;
         }
-        chain.mine(1).await;
+        chain.mine(1);
     }
     assert_numbers(&chain, contract, 300).await;
     for worker in [a, b] {
@@ -209,9 +208,9 @@ async fn a_worker_that_dies_around_sending_neither_loses_nor_repeats() {
     let Some(binary) = binary("crash around sending") else { return };
     for fail in [Fail::BeforeSend, Fail::AfterSend] {
         let dir = tempfile::tempdir().unwrap();
-        let chain = Anvil::start(&binary).await;
+        let chain = Anvil::start(&binary);
         let contract = contract(&chain, dir.path()).await;
-        let proxy = Proxy::start(chain.port).await;
+        let proxy = Proxy::start(chain.port()).await;
         let config = config(&proxy.url(), contract, dir.path(), UPDATES);
         let journal = dir.path().join("anchor.db");
         for i in 0..10 {
@@ -235,7 +234,7 @@ async fn a_worker_that_dies_around_sending_neither_loses_nor_repeats() {
 async fn a_worker_that_lost_its_journal_finds_its_marks_on_the_chain() {
     let Some(binary) = binary("lost journal") else { return };
     let dir = tempfile::tempdir().unwrap();
-    let chain = Anvil::start(&binary).await;
+    let chain = Anvil::start(&binary);
     let contract = contract(&chain, dir.path()).await;
     let config = config(&chain.url(), contract, dir.path(), Mode::Update { batch: 10 });
     let mut worker = Worker::new(config.clone(), &dir.path().join("a.db"));
@@ -253,7 +252,7 @@ async fn a_worker_that_lost_its_journal_finds_its_marks_on_the_chain() {
 async fn an_old_copy_and_another_history_are_reported_and_send_nothing() {
     let Some(binary) = binary("old copy of a log") else { return };
     let dir = tempfile::tempdir().unwrap();
-    let chain = Anvil::start(&binary).await;
+    let chain = Anvil::start(&binary);
     let contract = contract(&chain, dir.path()).await;
     let config = config(&chain.url(), contract, dir.path(), Mode::Checkpoint);
     let mut worker = Worker::new(config.clone(), &dir.path().join("a.db"));

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use homing_anchor::DeferralReason;
 use homing_anchor::evm::{EvmConfig, Mode};
 use homing_anchor::limits::IDLE_INTERVAL;
+use homing_testing::anvil::{Anvil, binary, number};
 use serde_json::{Value, json};
 
-use crate::anvil::{Anvil, binary, free_port, number};
-use crate::proxy::{Proxy, Quirk};
-use crate::worker::{Worker, assert_numbers, config, contract, updates};
+use crate::chain::proxy::{Proxy, Quirk};
+use crate::chain::worker::{Worker, assert_numbers, config, contract, updates};
 
 struct Fixture {
     chain: Anvil,
@@ -19,7 +19,7 @@ struct Fixture {
 
 impl Fixture {
     async fn start(flags: &[&str]) -> Option<Self> {
-        let chain = Anvil::start_on(&binary("chain providers")?, free_port(), flags).await;
+        let chain = Anvil::start_with(&binary("chain providers")?, flags);
         let dir = tempfile::tempdir().unwrap();
         let contract = contract(&chain, dir.path()).await;
         let config = config(&chain.url(), contract, dir.path(), Mode::Update { batch: 2 });
@@ -28,7 +28,7 @@ impl Fixture {
 
     /// Returns a worker that has `count` updates to anchor through a provider with this quirk.
     async fn worker(&self, journal: &str, count: u64, quirk: Quirk) -> Worker {
-        let rpc_url = Proxy::with_quirk(self.chain.port, quirk).await.url();
+        let rpc_url = Proxy::with_quirk(self.chain.port(), quirk).await.url();
         let mut worker = Worker::new(
             EvmConfig { rpc_url, ..self.config.clone() },
             &self.dir.path().join(journal),
@@ -54,7 +54,7 @@ fn honest() -> Quirk {
 async fn a_free_plan_without_old_state_or_block_receipts_recovers_a_lost_journal() {
     let Some(fixture) = Fixture::start(&[]).await else { return };
     fixture.anchor("a.db", 4, honest()).await;
-    fixture.chain.mine(40).await;
+    fixture.chain.mine(40);
     let free_plan = |method: &str, params: &Value| {
         let is_refused = match method {
             "eth_getLogs" => number(&params[0]["toBlock"]) - number(&params[0]["fromBlock"]) >= 5,
@@ -81,7 +81,7 @@ async fn a_syncing_or_pruned_node_erases_no_evidence() {
     let Some(fixture) = Fixture::start(&[]).await else { return };
     fixture.anchor("a.db", 4, honest()).await;
     for (head, held) in [("0x1", Some(DeferralReason::NodeBehind)), ("latest", None)] {
-        let head = fixture.chain.ask("eth_getBlockByNumber", json!([head, false])).await;
+        let head = fixture.chain.ask("eth_getBlockByNumber", json!([head, false]));
         let quirk = move |method: &str, params: &Value| {
             (method == "eth_getBlockByNumber")
                 .then(|| json!({ "result": (params[0] == "latest").then_some(&head) }))
@@ -98,7 +98,7 @@ async fn moving_to_another_chain_keeps_the_evidence_and_continues() {
     let Some(old) = Fixture::start(&[]).await else { return };
     let evidence = old.anchor("a.db", 4, honest()).await.journal.evidence_of_update(3).unwrap();
     let mut new = Fixture::start(&[]).await.unwrap();
-    new.chain.ask("anvil_setChainId", json!([7])).await;
+    new.chain.ask("anvil_setChainId", json!([7]));
     (new.config.chain_id, new.config.key, new.dir) = (7, old.config.key, old.dir);
     let mut worker = new.worker("a.db", 6, honest()).await;
     worker.finish(&new.chain, false).await;
@@ -111,20 +111,20 @@ async fn moving_to_another_chain_keeps_the_evidence_and_continues() {
 async fn a_block_with_an_op_stack_deposit_yields_evidence() {
     let Some(fixture) = Fixture::start(&["--optimism"]).await else { return };
     let chain = &fixture.chain;
-    chain.ask("evm_setAutomine", json!([false])).await;
-    let from = chain.ask("eth_accounts", json!([])).await[1].clone();
+    chain.ask("evm_setAutomine", json!([false]));
+    let from = chain.ask("eth_accounts", json!([]))[1].clone();
     let deposit = json!([{
         "type": "0x7e", "from": from, "to": from, "gas": "0x5208", "value": "0x0", "mint": "0x0",
         "sourceHash": format!("0x{}", "11".repeat(32)), "isSystemTx": false,
     }]);
-    chain.ask("eth_sendTransaction", deposit).await;
+    chain.ask("eth_sendTransaction", deposit);
     let worker = fixture.anchor("a.db", 1, honest()).await;
-    let receipts = chain.ask("eth_getBlockReceipts", json!(["0x2"])).await;
+    let receipts = chain.ask("eth_getBlockReceipts", json!(["0x2"]));
     let receipts = receipts.as_array().unwrap();
     assert!(
         receipts.len() == 2 && receipts.iter().any(|r| r["depositReceiptVersion"] == "0x1"),
         "{receipts:?}"
     );
     let evidence = worker.journal.evidence_of_update(0).unwrap().unwrap();
-    evidence.confirm_update(crate::worker::ORIGIN, 0, &updates(0, 1)[0]).unwrap();
+    evidence.confirm_update(crate::chain::worker::ORIGIN, 0, &updates(0, 1)[0]).unwrap();
 }

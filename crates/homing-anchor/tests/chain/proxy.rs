@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 
+use homing_testing::anvil::post;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-
-use crate::anvil::post;
+use tokio::task::spawn_blocking;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fail {
@@ -90,7 +90,10 @@ async fn carry(mut stream: TcpStream, chain: u16, fail: Arc<AtomicU8>, quirk: Qu
             let call: Value = serde_json::from_str(&body).ok()?;
             match quirk(call["method"].as_str()?, &call["params"]) {
                 Some(response) => response.to_string().into_bytes(),
-                None => post(chain, &body).await.ok()?,
+                None => {
+                    let body = body.to_owned();
+                    spawn_blocking(move || post(chain, &body)).await.ok()?.ok()?
+                }
             }
         }
     };

@@ -2,19 +2,19 @@
 
 use homing_anchor::AnchorError;
 use homing_anchor::evm::Mode;
+use homing_testing::anvil::{Anvil, binary};
 use serde_json::json;
 
-use crate::anvil::{Anvil, binary};
-use crate::proxy::{Fail, Proxy};
-use crate::worker::{Worker, assert_numbers, config, contract, point, sizes, updates};
+use crate::chain::proxy::{Fail, Proxy};
+use crate::chain::worker::{Worker, assert_numbers, config, contract, point, sizes, updates};
 
 #[tokio::test]
 async fn a_rejected_transaction_is_reported_and_resent() {
     let Some(binary) = binary("refused transaction") else { return };
     let dir = tempfile::tempdir().unwrap();
-    let chain = Anvil::start(&binary).await;
+    let chain = Anvil::start(&binary);
     let contract = contract(&chain, dir.path()).await;
-    let proxy = Proxy::start(chain.port).await;
+    let proxy = Proxy::start(chain.port()).await;
     let config = config(&proxy.url(), contract, dir.path(), Mode::Update { batch: 4 });
     let mut worker = Worker::new(config, &dir.path().join("anchor.db"));
     worker.journal.enqueue_updates(0, &updates(0, 10), worker.now_ms).unwrap();
@@ -36,25 +36,25 @@ async fn a_reverted_transaction_is_reported_and_repeated() {
     let Some(binary) = binary("reverted transaction") else { return };
     for (mode, points) in [(Mode::Checkpoint, true), (Mode::Update { batch: 4 }, false)] {
         let dir = tempfile::tempdir().unwrap();
-        let chain = Anvil::start(&binary).await;
+        let chain = Anvil::start(&binary);
         let contract = contract(&chain, dir.path()).await;
         let config = config(&chain.url(), contract, dir.path(), mode);
         let mut worker = Worker::new(config, &dir.path().join("anchor.db"));
         worker.journal.enqueue_point(point(10), "", worker.now_ms).unwrap();
         worker.journal.enqueue_updates(0, &updates(0, 10), worker.now_ms).unwrap();
         // After the estimate, swap the contract for one that always reverts.
-        chain.ask("evm_setAutomine", json!([false])).await;
+        chain.ask("evm_setAutomine", json!([false]));
         assert_eq!(worker.round().await.unwrap().sent, 1);
         let address = format!("0x{}", data_encoding::HEXLOWER.encode(&contract));
-        let code = chain.ask("eth_getCode", json!([address, "latest"])).await;
-        chain.ask("anvil_setCode", json!([address, "0x60006000fd"])).await;
-        chain.mine(1).await;
-        chain.ask("anvil_setCode", json!([address, code])).await;
+        let code = chain.ask("eth_getCode", json!([address, "latest"]));
+        chain.ask("anvil_setCode", json!([address, "0x60006000fd"]));
+        chain.mine(1);
+        chain.ask("anvil_setCode", json!([address, code]));
         let told = worker.round().await;
         assert!(matches!(told, Err(AnchorError::Reverted { .. })), "{told:?}");
         let waiting = worker.journal.waiting(points).unwrap();
         assert_eq!((waiting.entries, waiting.reverted), (10, 1));
-        chain.ask("evm_setAutomine", json!([true])).await;
+        chain.ask("evm_setAutomine", json!([true]));
         worker.finish(&chain, points).await;
         match mode {
             Mode::Checkpoint => assert_eq!(sizes(&chain, contract).await, [10]),

@@ -1,15 +1,15 @@
 //! Ten thousand updates in both modes, and what they cost.
 
 use homing_anchor::evm::Mode;
+use homing_testing::anvil::{Anvil, binary};
 
-use crate::anvil::{Anvil, binary};
-use crate::worker::{Worker, assert_numbers, config, contract, gas, point, sizes, updates};
+use crate::chain::worker::{Worker, assert_numbers, config, contract, gas, point, sizes, updates};
 
 #[tokio::test]
 async fn ten_thousand_updates_under_ten_checkpoints() {
     let Some(binary) = binary("ten thousand updates as checkpoints") else { return };
     let dir = tempfile::tempdir().unwrap();
-    let chain = Anvil::start(&binary).await;
+    let chain = Anvil::start(&binary);
     let contract = contract(&chain, dir.path()).await;
     let config = config(&chain.url(), contract, dir.path(), Mode::Checkpoint);
     let mut worker = Worker::new(config, &dir.path().join("anchor.db"));
@@ -31,7 +31,7 @@ async fn ten_thousand_updates_under_ten_checkpoints() {
 async fn ten_thousand_updates_as_events_a_thousand_per_transaction() {
     let Some(binary) = binary("ten thousand updates as events") else { return };
     let dir = tempfile::tempdir().unwrap();
-    let chain = Anvil::start(&binary).await;
+    let chain = Anvil::start(&binary);
     let contract = contract(&chain, dir.path()).await;
     let config = config(&chain.url(), contract, dir.path(), Mode::Update { batch: 1_000 });
     let mut worker = Worker::new(config, &dir.path().join("anchor.db"));
@@ -61,7 +61,7 @@ fn alone() -> u64 {
 async fn a_transaction_for_every_update() {
     let Some(binary) = binary("one transaction per update") else { return };
     let dir = tempfile::tempdir().unwrap();
-    let chain = Anvil::start(&binary).await;
+    let chain = Anvil::start(&binary);
     let contract = contract(&chain, dir.path()).await;
     let config = config(&chain.url(), contract, dir.path(), Mode::Update { batch: 1 });
     let mut worker = Worker::new(config, &dir.path().join("anchor.db"));

@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use homing_anchor::evm::{Account, EvmAnchor, EvmConfig, Finality, KeySource, Mode, Terms, deploy};
 use homing_anchor::{Anchor, AnchorError, Journal, Point, Round, Update};
+use homing_testing::anvil::{Anvil, CHAIN_ID, KEY};
 use serde_json::json;
 use sha2::{Digest, Sha256};
-
-use crate::anvil::{Anvil, CHAIN_ID, KEY};
 
 pub(crate) const ORIGIN: &str = "homing.example/log/1";
 pub(crate) const GWEI: u128 = 1_000_000_000;
@@ -71,7 +70,7 @@ impl Worker {
                 return;
             }
             if round.sent == 0 && round.confirmed == 0 {
-                chain.mine(1).await;
+                chain.mine(1);
             }
         }
         panic!("still waiting: {:?}", self.journal.waiting(points));
@@ -103,11 +102,11 @@ pub(crate) fn updates(first: u64, count: u64) -> Vec<Update> {
 pub(crate) async fn gas(chain: &Anvil, contract: [u8; 20]) -> (u64, u64) {
     let wanted = format!("0x{}", data_encoding::HEXLOWER.encode(&contract));
     let (mut gas, mut count) = (0, 0);
-    for block in 0..=chain.height().await {
-        let receipts = chain.ask("eth_getBlockReceipts", json!([format!("{block:#x}")])).await;
+    for block in 0..=chain.height() {
+        let receipts = chain.ask("eth_getBlockReceipts", json!([format!("{block:#x}")]));
         for receipt in receipts.as_array().into_iter().flatten() {
             if receipt["to"] == json!(wanted) {
-                gas += crate::anvil::number(&receipt["gasUsed"]);
+                gas += homing_testing::anvil::number(&receipt["gasUsed"]);
                 count += 1;
             }
         }
@@ -119,7 +118,7 @@ pub(crate) async fn gas(chain: &Anvil, contract: [u8; 20]) -> (u64, u64) {
 async fn numbers(chain: &Anvil, contract: [u8; 20]) -> Vec<u64> {
     let address = format!("0x{}", data_encoding::HEXLOWER.encode(&contract));
     let filter = json!([{ "address": address, "fromBlock": "0x0", "toBlock": "latest" }]);
-    let logs = chain.ask("eth_getLogs", filter).await;
+    let logs = chain.ask("eth_getLogs", filter);
     let topics = logs.as_array().unwrap().iter().filter_map(|log| log["topics"].get(3).cloned());
     topics.map(|topic| number_of_word(&topic)).collect()
 }
@@ -128,7 +127,7 @@ async fn numbers(chain: &Anvil, contract: [u8; 20]) -> Vec<u64> {
 pub(crate) async fn sizes(chain: &Anvil, contract: [u8; 20]) -> Vec<u64> {
     let address = format!("0x{}", data_encoding::HEXLOWER.encode(&contract));
     let filter = json!([{ "address": address, "fromBlock": "0x0", "toBlock": "latest" }]);
-    let logs = chain.ask("eth_getLogs", filter).await;
+    let logs = chain.ask("eth_getLogs", filter);
     let words =
         logs.as_array().unwrap().iter().map(|log| json!(log["data"].as_str().unwrap()[..66]));
     words.map(|word| number_of_word(&word)).collect()

@@ -1,13 +1,11 @@
-//! An in-process EVM with the contract deployed.
+//! A development chain with the contract deployed, driven without Homing's own client.
 
+use alloy_primitives::{Address, B256, Bytes, Log, U256};
 use alloy_sol_types::SolCall;
 use homing_anchor::evm::creation_code;
-use revm::context::TxEnv;
-use revm::context::result::{ExecutionResult, Output};
-use revm::database::InMemoryDB;
-use revm::primitives::{Address, B256, Bytes, Log, TxKind, U256, hardfork::SpecId};
-use revm::state::AccountInfo;
-use revm::{Context, ExecuteCommitEvm, MainBuilder, MainContext};
+use homing_testing::anvil::{self, Anvil, number};
+use homing_testing::until;
+use serde_json::{Value, from_value, json};
 
 pub(crate) use source::HomingAnchor;
 
@@ -19,9 +17,11 @@ mod source {
 /// The timestamp of all test updates.
 pub(crate) const TIME_MS: u64 = 1_795_230_000_000;
 
+/// Just below the most that EIP-7825 allows in one transaction.
+const GAS_LIMIT: u64 = 16_000_000;
+
 pub(crate) struct Machine {
-    database: InMemoryDB,
-    nonces: std::collections::BTreeMap<Address, u64>,
+    chain: Anvil,
     contract: Address,
     pub(crate) deployed: Bytes,
     pub(crate) deploy_gas: u64,
@@ -34,72 +34,56 @@ pub(crate) struct Did {
 }
 
 impl Machine {
-    pub(crate) fn with_contract() -> Self {
-        let mut machine = Self {
-            database: InMemoryDB::default(),
-            nonces: Default::default(),
-            contract: Address::ZERO,
-            deployed: Bytes::new(),
-            deploy_gas: 0,
-        };
-        let maker = machine.account(0xff);
-        let result = machine.run(maker, TxKind::Create, creation_code());
-        machine.deploy_gas = result.tx_gas_used();
-        let ExecutionResult::Success { output: Output::Create(code, Some(address)), .. } = result
-        else {
-            panic!("the contract was not created: {result:?}")
-        };
-        machine.contract = address;
-        machine.deployed = code;
-        machine
+    /// Deploys the contract on a new chain, or reports a skipped test.
+    pub(crate) fn with_contract() -> Option<Self> {
+        let chain = Anvil::start_with(&anvil::binary("the contract")?, &["--auto-impersonate"]);
+        let mut machine =
+            Self { chain, contract: Address::ZERO, deployed: Bytes::new(), deploy_gas: 0 };
+        let receipt = machine.run(machine.account(0xff), None, creation_code());
+        assert_eq!(receipt["status"], "0x1", "the contract was not created: {receipt}");
+        machine.deploy_gas = number(&receipt["gasUsed"]);
+        machine.contract = from_value(receipt["contractAddress"].clone()).unwrap();
+        let code = machine.chain.ask("eth_getCode", json!([machine.contract, "latest"]));
+        machine.deployed = from_value(code).unwrap();
+        Some(machine)
     }
 
     /// Creates a funded account.
-    pub(crate) fn account(&mut self, number: u8) -> Address {
+    pub(crate) fn account(&self, number: u8) -> Address {
         let address = Address::repeat_byte(number);
-        let rich =
-            AccountInfo { balance: U256::from(10).pow(U256::from(20)), ..Default::default() };
-        self.database.insert_account_info(address, rich);
+        self.chain.ask("anvil_setBalance", json!([address, U256::from(10_u128.pow(20))]));
         address
     }
 
-    /// Calls the contract and returns `Err` if it reverts.
-    pub(crate) fn call(&mut self, from: Address, input: Bytes) -> Result<Did, Bytes> {
-        let result = self.run(from, TxKind::Call(self.contract), input);
-        let gas = result.tx_gas_used();
-        match result {
-            ExecutionResult::Success { logs, .. } => Ok(Did { logs, gas }),
-            ExecutionResult::Revert { output, .. } => Err(output),
-            ExecutionResult::Halt { reason, .. } => panic!("halted: {reason:?}"),
+    /// Calls the contract and returns the receipt as `Err` if it reverts.
+    pub(crate) fn call(&self, from: Address, input: Bytes) -> Result<Did, Value> {
+        let receipt = self.run(from, Some(self.contract), input);
+        let gas = number(&receipt["gasUsed"]);
+        if receipt["status"] == "0x1" {
+            return Ok(Did { logs: from_value(receipt["logs"].clone()).unwrap(), gas });
         }
+        // A revert returns the remaining gas; an invalid instruction uses it up.
+        assert!(gas < GAS_LIMIT, "halted: {receipt}");
+        Err(receipt)
     }
 
     /// Returns the stored size and root prefix.
-    pub(crate) fn tip(&mut self, owner: Address, origin: [u8; 32]) -> (u64, [u8; 24]) {
-        let asker = Address::repeat_byte(0xff);
+    pub(crate) fn tip(&self, owner: Address, origin: [u8; 32]) -> (u64, [u8; 24]) {
         let input = HomingAnchor::tipCall { owner, origin: B256::from(origin) }.abi_encode();
-        let result = self.run(asker, TxKind::Call(self.contract), input.into());
-        let output = result.output().expect("it answers");
-        let tip = HomingAnchor::tipCall::abi_decode_returns(output).expect("two values");
+        let call = json!({ "to": self.contract, "data": Bytes::from(input) });
+        let output: Bytes =
+            from_value(self.chain.ask("eth_call", json!([call, "latest"]))).unwrap();
+        let tip = HomingAnchor::tipCall::abi_decode_returns(&output).expect("two values");
         (tip.size, tip.rootStart.0)
     }
 
-    fn run(&mut self, from: Address, kind: TxKind, data: Bytes) -> ExecutionResult {
-        let nonce = self.nonces.entry(from).or_default();
-        let transaction = TxEnv::builder()
-            .caller(from)
-            .kind(kind)
-            .data(data)
-            .nonce(*nonce)
-            .gas_limit(16_000_000)
-            .gas_price(1)
-            .build()
-            .expect("a whole transaction");
-        *nonce += 1;
-        let context = Context::mainnet()
-            .with_db(&mut self.database)
-            .modify_cfg_chained(|c| c.spec = SpecId::OSAKA);
-        context.build_mainnet().transact_commit(transaction).expect("a valid transaction")
+    /// Mines a transaction and returns its receipt.
+    fn run(&self, from: Address, to: Option<Address>, data: Bytes) -> Value {
+        let gas = U256::from(GAS_LIMIT);
+        let transaction = json!({ "from": from, "to": to, "data": data, "gas": gas });
+        let hash = self.chain.ask("eth_sendTransaction", json!([transaction]));
+        let receipt = || self.chain.ask("eth_getTransactionReceipt", json!([hash]));
+        until("the transaction is mined", || Some(receipt()).filter(Value::is_object))
     }
 }
 

@@ -3,10 +3,10 @@
 //! The samples belong to other projects and are not committed. They are read from
 //! `HOMING_ATTESTATION_SAMPLES`, or from `shared/data/attestation` in a parent of the checkout.
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use homing_base::time::Timestamp;
+use homing_testing::skip;
 
 use super::{Case, NOW};
 use crate::roots::Pins;
@@ -22,9 +22,7 @@ impl Samples {
         let configured = std::env::var_os("HOMING_ATTESTATION_SAMPLES").map(PathBuf::from);
         let found = configured.into_iter().chain(nearby).find(|path| path.is_dir());
         if found.is_none() {
-            let line =
-                format!("SKIPPED: real {test} evidence: HOMING_ATTESTATION_SAMPLES is not set\n");
-            std::io::stdout().write_all(line.as_bytes()).unwrap();
+            skip("attestation samples", &format!("HOMING_ATTESTATION_SAMPLES is not set ({test})"));
         }
         found.map(Self)
     }

@@ -1,18 +1,13 @@
 //! Write errors that go away again.
 
 use std::sync::mpsc;
-use std::time::Duration;
 
 use homing_audit::{Log, Options, Reader};
+use homing_testing::until;
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{SigSet, Signal};
 
 use super::support::{BEGUN, fact, fault, identity, open, record};
-
-fn wait_until(condition: impl Fn() -> bool) {
-    let mut tries = (0..6_000).inspect(|_| std::thread::sleep(Duration::from_millis(10)));
-    assert!(tries.any(|_| condition()), "timed out");
-}
 
 fn limit_file_size(bytes: u64) {
     let (_, hard) = getrlimit(Resource::RLIMIT_FSIZE).unwrap();
@@ -46,7 +41,7 @@ fn a_partial_write_is_completed_when_space_returns() {
         };
         fill();
         let acks: Vec<_> = (2..10).map(append).collect();
-        wait_until(|| log.write_error().is_some());
+        until("the write fails", || log.write_error().is_some());
         assert!(acks[0].try_recv().is_err(), "acknowledged before it was durable");
         limit_file_size(u64::MAX);
         assert!(acks.iter().all(|ack| ack.recv().unwrap().is_ok()));
@@ -68,8 +63,8 @@ fn appends_continue_while_tiles_cannot_be_written() {
     let log = open(dir.path()).unwrap();
     std::fs::write(dir.path().join("tile"), "not a directory").unwrap();
     assert!(record(&log, 0, 600).iter().all(Result::is_ok));
-    wait_until(|| log.write_error().is_some());
+    until("the write fails", || log.write_error().is_some());
     std::fs::remove_file(dir.path().join("tile")).unwrap();
-    wait_until(|| dir.path().join("tile/0/001").exists());
+    until("the tile is written", || dir.path().join("tile/0/001").exists());
     assert_eq!((log.write_error(), fault(dir.path())), (None, None));
 }

@@ -8,6 +8,7 @@ use ct_merkle::RootHash;
 use ct_merkle::mem_backed_tree::MemoryBackedTree;
 use homing_audit::Reader;
 use homing_core::audit::Checkpoint;
+use homing_testing::skip;
 use sha2::Sha256;
 
 use super::support::exported;
@@ -83,9 +84,7 @@ fn signed_note_and_tlog_tiles_read_an_exported_log() {
 #[test]
 fn the_notes_and_tiles_of_go_read_an_exported_log() {
     let Some(modules) = go_modules() else {
-        // Bypass output capture so that the skip is counted.
-        let line = b"SKIPPED: Go's sumdb: `go` is missing\n";
-        return std::io::Write::write_all(&mut std::io::stdout(), line).unwrap();
+        return skip("Go's sumdb", "`go` is missing");
     };
     let (_dir, to) = exported(1_000);
     let oracle = tempfile::tempdir().unwrap();

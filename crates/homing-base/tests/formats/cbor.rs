@@ -5,7 +5,7 @@ use homing_base::limits::{CBOR_DEPTH_MAX, CBOR_ITEMS_MAX};
 use homing_base::{AgentRecord, RelayRef};
 use proptest::prelude::*;
 
-use crate::arbitrary::{contents, key};
+use crate::formats::arbitrary::{contents, key};
 
 #[track_caller]
 fn refused(bytes: &[u8], expected: &str) {

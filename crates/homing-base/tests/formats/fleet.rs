@@ -7,7 +7,7 @@ use homing_base::{AgentRecord, IdentityKey, InstanceId, Name, Seq, UnverifiedRec
 use proptest::prelude::*;
 use serde_json::json;
 
-use crate::vectors_file::{compare, kind};
+use crate::formats::vectors_file::{compare, kind};
 
 const NOW: Wall = Wall(1_795_230_000_000);
 const DAY_MS: u64 = 86_400_000;

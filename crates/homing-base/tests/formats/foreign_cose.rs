@@ -10,7 +10,7 @@ use homing_base::statement::UnverifiedStatement;
 use homing_base::{AgentRecord, StatementKind, cbor};
 use proptest::prelude::*;
 
-use crate::arbitrary::{key, now, plain, records, statement_of, statements};
+use crate::formats::arbitrary::{key, now, plain, records, statement_of, statements};
 
 const RECORD_AAD: &[u8] = b"homing agent record v1";
 const STATEMENT_AAD: &[u8] = b"homing trust statement v1";

@@ -9,7 +9,7 @@ use homing_base::ipns::{IpnsContent, validity_text};
 use homing_base::{IpnsError, IpnsName, IpnsRecord, Now, Wall};
 use serde_json::Value;
 
-use crate::arbitrary::key;
+use crate::formats::arbitrary::key;
 
 /// The variable through which `cargo xtask test` passes the tools directory.
 const TOOLS: &str = "HOMING_IPNS_TOOLS";

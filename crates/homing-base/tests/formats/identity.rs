@@ -4,7 +4,7 @@ use homing_base::IdentityKey;
 use homing_base::identity::{IDENTITY_FILE_BYTES_MAX, IdentityError, from_json, to_json};
 use proptest::prelude::*;
 
-use crate::arbitrary::{key, keys};
+use crate::formats::arbitrary::{key, keys};
 
 /// Returns a test identity file with one field replaced.
 fn edited(field: &str, value: serde_json::Value) -> String {

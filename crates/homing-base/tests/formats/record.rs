@@ -13,7 +13,7 @@ use homing_base::sign1::{self, Domain};
 use homing_base::{AgentRecord, Now, Record, RecordError, RelayRef, Seq, UnverifiedRecord, Wall};
 use proptest::prelude::*;
 
-use crate::arbitrary::{ISSUED, at, contents, key, now, plain, records, sockets};
+use crate::formats::arbitrary::{ISSUED, at, contents, key, now, plain, records, sockets};
 
 fn sign(content: AgentRecord) -> Result<Record, RecordError> {
     content.sign(&key(3))

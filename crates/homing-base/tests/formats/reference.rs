@@ -7,8 +7,8 @@ use homing_base::reference::Binding;
 use homing_base::{IpnsName, IpnsRecord, Now, Reference, ReferenceName, Seq, Wall};
 use serde_json::{Value, json};
 
-use crate::arbitrary::{ISSUED, key, now};
-use crate::vectors_file::{compare, kind};
+use crate::formats::arbitrary::{ISSUED, key, now};
+use crate::formats::vectors_file::{compare, kind};
 
 fn hex(bytes: &[u8]) -> String {
     data_encoding::HEXLOWER.encode(bytes)

@@ -5,7 +5,7 @@ use homing_base::cbor;
 use homing_base::relay::RelayParseError;
 use proptest::prelude::*;
 
-use crate::arbitrary::relays;
+use crate::formats::arbitrary::relays;
 
 fn parse(text: &str) -> Result<RelayRef, RelayParseError> {
     text.parse()

@@ -10,7 +10,7 @@ use homing_base::{
 };
 use proptest::prelude::*;
 
-use crate::arbitrary::{ISSUED, at, key, now, services, statement_of, statements};
+use crate::formats::arbitrary::{ISSUED, at, key, now, services, statement_of, statements};
 
 fn grant() -> Statement {
     statement_of(&key(3), StatementKind::Grant, key(4).node_id())

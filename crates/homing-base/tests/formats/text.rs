@@ -7,7 +7,7 @@ use homing_base::name::LabelError;
 use homing_base::{Address, InstanceId, Name, NodeId, PublicKey, Seq, Service, Wall};
 use proptest::prelude::*;
 
-use crate::arbitrary::{key, keys, names, services};
+use crate::formats::arbitrary::{key, keys, names, services};
 
 #[test]
 fn the_address_is_a_function_of_the_key() {

@@ -5,7 +5,7 @@ use homing_base::limits::{DIRECT_ADDRESSES_MAX, TICKET_CHARS_MAX};
 use homing_base::ticket::TicketError;
 use proptest::prelude::*;
 
-use crate::arbitrary::{key, plain, sockets, tickets};
+use crate::formats::arbitrary::{key, plain, sockets, tickets};
 
 fn ticket() -> Ticket {
     let record = plain(&key(3)).sign(&key(3)).expect("signs").bytes().to_vec();

@@ -10,8 +10,8 @@ use homing_base::{
 };
 use serde_json::{Value, json};
 
-use crate::arbitrary::{ISSUED, key, now, plain, statement_of};
-use crate::vectors_file::{compare, kind};
+use crate::formats::arbitrary::{ISSUED, key, now, plain, statement_of};
+use crate::formats::vectors_file::{compare, kind};
 
 fn hex(bytes: &[u8]) -> String {
     data_encoding::HEXLOWER.encode(bytes)

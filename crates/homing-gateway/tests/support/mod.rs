@@ -1,19 +1,19 @@
 //! Test fixtures: a gateway, a loopback mesh and a web service.
 
 #![allow(clippy::unwrap_used, reason = "a test says so by failing")]
-#![allow(dead_code, reason = "each test binary uses its part")]
+#![allow(dead_code, reason = "the benchmark uses only a part")]
 
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use homing_api::{ApiError, Code};
 use homing_gateway::{Mesh, MeshStream, Settings, Target};
+use homing_testing::WAIT_LIMIT;
 use http_body_util::combinators::BoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
@@ -22,9 +22,6 @@ use hyper::{HeaderMap, Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
-
-/// A timeout long enough for a busy machine.
-pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(30);
 
 /// Maps `SERVICE.PEER` to a local address or a fixed error.
 #[derive(Default)]

@@ -10,6 +10,7 @@ use homing_api::streams::Protocol;
 use homing_api::trust::{ApproveRequest, HandshakeRequest};
 use homing_api::{ApiError, Code};
 use homing_base::ContentId;
+use homing_testing::{WAIT_LIMIT, until_async};
 use tempfile::TempDir;
 use tokio::io::AsyncWriteExt;
 
@@ -117,12 +118,7 @@ async fn establish_trust(asker: &Node, owner: &Node) {
     asker.add_peer(homing_api::peers::AddPeerRequest { peer }).await.unwrap();
     let (owner_id, me) = (owner.node_id().to_string(), asker.node_id().to_string());
     asker.handshake(HandshakeRequest::to(owner_id.clone())).await.unwrap();
-    let approved = async {
-        while owner.approve(ApproveRequest::of(me.clone())).await.is_err() {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    tokio::time::timeout(RETRY_WINDOW, approved).await.unwrap();
+    until_async("the request arrives", || owner.approve(ApproveRequest::of(me.clone()))).await;
     asker.trusted(&owner_id, RETRY_WINDOW).await.unwrap();
 }
 
@@ -134,7 +130,8 @@ async fn fetch_from_liar(lie: Lie) -> (TempDir, Node, ContentId, Result<(), ApiE
     establish_trust(&node, &liar.node).await;
     let request = FetchRequest { what: cid.to_string(), ..FetchRequest::default() };
     // Do not wait out the retries after an interrupted transfer.
-    let fetched = match tokio::time::timeout(Duration::from_secs(10), node.fetch(request)).await {
+    let limit = if matches!(lie, Lie::Less) { Duration::from_secs(10) } else { WAIT_LIMIT };
+    let fetched = match tokio::time::timeout(limit, node.fetch(request)).await {
         Ok(fetched) => fetched.map(drop),
         Err(_) => Err(ApiError::new(Code::Timeout, "it is tried again and again")),
     };

@@ -1,11 +1,12 @@
 //! `dht.enabled = false`: no DHT traffic at all, at both ends, and an error that says so.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use homing_api::Code;
 use homing_api::dht::DhtLookupRequest;
+use homing_testing::{WAIT_LIMIT, until_async};
 
-use crate::swarm::{Member, WAIT_LIMIT, code};
+use crate::dht::swarm::{Member, code};
 
 /// Values of the metrics that begin with `prefix`, labels left as they are.
 async fn metrics(member: &Member, prefix: &str) -> Vec<(String, f64)> {
@@ -32,11 +33,10 @@ async fn an_agent_without_the_dht_neither_speaks_nor_hears_of_it() {
     let off = [("dht.enabled", "false")];
     let without = Member::start(homes[1].path(), &[ticket], &off).await;
     // Once connected, agents with the DHT enabled would start exchanging messages.
-    let begun = Instant::now();
-    while !without.resolve(with.id).await.is_ok_and(|r| r.peer.node_id == with.id) {
-        assert!(begun.elapsed() < WAIT_LIMIT, "the two do not meet");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    until_async("the two meet", || async {
+        without.resolve(with.id).await.is_ok_and(|r| r.peer.node_id == with.id)
+    })
+    .await;
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(dht_messages(&with).await, 0.0, "the other end was spoken to");
     let own = metrics(&without, "homing_dht_").await;

@@ -9,10 +9,8 @@ use homing_api::peers::{AddPeerRequest, Resolution, ResolveRequest};
 use homing_api::{ApiError, Code};
 use homing_base::NodeId;
 use homing_node::Node;
+use homing_testing::{WAIT_LIMIT, until_async};
 use tokio::runtime::{Builder, Runtime};
-
-/// A generous timeout for steps whose duration is not under test.
-pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(60);
 
 /// One agent. Its home stays until the swarm is dropped.
 pub(crate) struct Member {
@@ -54,15 +52,8 @@ impl Member {
     /// Restarts the agent with only its stored contacts.
     pub(crate) async fn restart(&mut self) {
         self.kill();
-        let begun = Instant::now();
-        loop {
-            let lock = homing_node::home::Home::at(&self.home).holder();
-            if lock.is_none() {
-                break;
-            }
-            assert!(begun.elapsed() < WAIT_LIMIT, "the dead one holds its home");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        let home = homing_node::home::Home::at(&self.home);
+        until_async("the home is unlocked", || async { home.holder().is_none() }).await;
         *self = Self::start(&self.home, &[], &[]).await;
     }
 
@@ -79,16 +70,11 @@ impl Member {
     /// Repeats a lookup until it finds `key`, and returns the elapsed time.
     pub(crate) async fn finds(&self, key: NodeId, within: Duration) -> Option<Duration> {
         let begun = Instant::now();
-        let found = tokio::time::timeout(within, async {
-            loop {
-                let found = self.lookup(key).await;
-                if found.is_ok_and(|f| f.values.iter().any(|v| v.peer.node_id == key)) {
-                    return;
-                }
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
+        let found = until_async("the key is found", || async {
+            let found = self.lookup(key).await;
+            found.is_ok_and(|f| f.values.iter().any(|v| v.peer.node_id == key))
         });
-        found.await.ok().map(|()| begun.elapsed())
+        tokio::time::timeout(within, found).await.ok().map(|()| begun.elapsed())
     }
 
     /// Resolves a key through all discovery layers.
@@ -141,9 +127,8 @@ impl Swarm {
     /// Waits until every agent has `contacts` contacts and can be found.
     pub(crate) async fn joined(&self, contacts: u64) {
         join_all(self.members.iter().map(|member| async move {
-            while member.stats().await.brief.contacts < contacts {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
+            let has_enough = || async { member.stats().await.brief.contacts >= contacts };
+            until_async("the routing table fills", has_enough).await;
         }))
         .await;
         let times = self.everybody_finds_the_next(WAIT_LIMIT).await;

@@ -4,17 +4,18 @@ use homing_api::exposures::{ExposeRequest, Target};
 use homing_api::operations::Kind;
 use homing_api::streams::ListenRequest;
 use homing_api::{ApiError, Code, OPERATIONS};
+use homing_testing::{WAIT_LIMIT, until_async};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 
-use crate::common::{self, client, start};
+use crate::node::common::{client, start};
 
 /// Sends a raw request and returns the response's head and body.
 async fn raw(socket: &std::path::Path, request: &str) -> String {
     let mut stream = UnixStream::connect(socket).await.unwrap();
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut answer = vec![0; 4_096];
-    let read = tokio::time::timeout(common::WAIT_LIMIT, stream.read(&mut answer));
+    let read = tokio::time::timeout(WAIT_LIMIT, stream.read(&mut answer));
     let read = read.await.expect("an answer").unwrap();
     String::from_utf8_lossy(&answer[..read]).into_owned()
 }
@@ -139,7 +140,7 @@ async fn a_service_is_exposed_once_and_only_while_somebody_listens() {
     let second: ApiError = client(&node).listen(&request).await.unwrap_err();
     assert_eq!(second.code, Code::AlreadyExists);
     drop(first);
-    common::until("the service is free again", || async {
+    until_async("the service is free again", || async {
         client(&node).listen(&request).await.is_ok()
     })
     .await;
@@ -164,20 +165,22 @@ async fn rights_and_built_in_services_are_no_names_for_a_service() {
 }
 
 #[tokio::test]
-async fn unknown_peers_are_not_found_quickly() {
+async fn unknown_peers_are_refused_without_waiting_for_the_timeout() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(dir.path(), "agent").await;
-    let begun = std::time::Instant::now();
-    let timeout = std::time::Duration::from_millis(1_800);
-    let error = client(&node).ping("nobody", timeout).await.unwrap_err();
-    assert_eq!((error.code, error.exit), (Code::NotFound, 3));
-    let error = client(&node).connect("nobody", "80", timeout).await.unwrap_err();
-    assert_eq!(error.code, Code::NotFound);
-    let error = client(&node).ping("NOT A NAME", timeout).await.unwrap_err();
-    assert_eq!(error.code, Code::Usage);
-    let error = client(&node).ping(&node.node_id().to_string(), timeout).await.unwrap_err();
-    assert_eq!(error.code, Code::Usage);
-    assert!(begun.elapsed() < std::time::Duration::from_secs(2), "{:?}", begun.elapsed());
+    // The longest timeout that the API accepts. No answer may wait for it.
+    let timeout = std::time::Duration::from_secs(60);
+    let refusals = async {
+        let error = client(&node).ping("nobody", timeout).await.unwrap_err();
+        assert_eq!((error.code, error.exit), (Code::NotFound, 3));
+        let error = client(&node).connect("nobody", "80", timeout).await.unwrap_err();
+        assert_eq!(error.code, Code::NotFound);
+        let error = client(&node).ping("NOT A NAME", timeout).await.unwrap_err();
+        assert_eq!(error.code, Code::Usage);
+        let error = client(&node).ping(&node.node_id().to_string(), timeout).await.unwrap_err();
+        assert_eq!(error.code, Code::Usage);
+    };
+    tokio::time::timeout(timeout, refusals).await.unwrap();
     node.stop().await.unwrap();
 }
 
@@ -201,7 +204,7 @@ async fn slow_requests_are_cut_off_and_delay_nobody() {
     for mut stream in slow {
         let mut rest = Vec::new();
         let ended = stream.read_to_end(&mut rest);
-        let ended = tokio::time::timeout(std::time::Duration::from_secs(120), ended).await;
+        let ended = tokio::time::timeout(WAIT_LIMIT, ended).await;
         drop(ended.expect("it is cut off"));
     }
     node.stop().await.unwrap();

@@ -10,6 +10,7 @@ use homing_api::Code;
 use homing_api::exposures::{ExposeRequest, Mode, Target};
 use homing_api::trust::ApproveRequest;
 use homing_node::{Node, Stream};
+use homing_testing::{WAIT_LIMIT, until_async};
 use http_body_util::{BodyExt, Empty, StreamBody};
 use hyper::body::{Bytes, Frame, Incoming};
 use hyper::client::conn::{http1, http2};
@@ -20,7 +21,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 
-use crate::common::{self, WAIT_LIMIT, establish_trust, pair};
+use crate::node::common::{self, establish_trust, pair};
 
 /// Echoes the body and the caller's name, then sends trailers.
 async fn echo(
@@ -306,7 +307,7 @@ async fn dropping_the_guard_removes_the_service() {
     assert!(exposed.changed && !exposed.service.kept && !node.home().services().exists());
     assert!(node.expose(request.clone()).await.is_err(), "the name is taken meanwhile");
     drop(held);
-    common::until("it is no longer exposed", || async {
+    until_async("it is no longer exposed", || async {
         node.services().unwrap().services.is_empty()
     })
     .await;
@@ -331,7 +332,7 @@ async fn a_stale_guard_does_not_remove_a_newer_service() {
         let (_, held) = node.expose_held(other.clone()).await.unwrap();
         drop(held);
         let gone = || async { node.services().unwrap().services.len() == 1 };
-        common::until("the other is gone", gone).await;
+        until_async("the other is gone", gone).await;
     }
     assert_eq!(node.services().unwrap().services[0].name, name);
 }
@@ -390,7 +391,7 @@ async fn a_target_that_learnt_http_2_is_asked_again() {
     drop(first.await);
     let listener = TcpListener::bind(("127.0.0.1", port)).await.unwrap();
     serving(listener, false);
-    common::until("the other is spoken to in its own version", || async {
+    until_async("the other is spoken to in its own version", || async {
         ask().await == StatusCode::OK
     })
     .await;
@@ -423,7 +424,7 @@ async fn slow_requests_are_cut_off_and_delay_nobody() {
         // A 408, a close and a reset are all acceptable.
         drop(ended.expect("it is cut off"));
     }
-    common::until("nothing is open", || async { a.services().unwrap().services[0].streams == 0 })
+    until_async("nothing is open", || async { a.services().unwrap().services[0].streams == 0 })
         .await;
 }
 

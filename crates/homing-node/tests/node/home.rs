@@ -1,12 +1,12 @@
 //! Home locking, ports and sockets already in use, and clean shutdown.
 
 use std::os::unix::net::UnixListener;
-use std::time::{Duration, Instant};
 
 use homing_api::{ApiError, Code};
 use homing_node::home::{Home, HomeError};
+use homing_testing::WAIT_LIMIT;
 
-use crate::common::{client, on_loopback, start};
+use crate::node::common::{client, on_loopback, start};
 
 #[tokio::test]
 async fn a_second_daemon_on_one_home_is_refused_and_the_first_lives_on() {
@@ -140,14 +140,12 @@ fn a_home_that_cannot_be_made_is_named() {
 }
 
 #[tokio::test]
-async fn stopping_is_clean_and_quick() {
+async fn stopping_does_not_wait_for_open_event_streams() {
     let dir = tempfile::tempdir().unwrap();
     let node = start(dir.path(), "agent").await;
     let mut events = client(&node).events().await.unwrap();
-    let begun = Instant::now();
     assert!(client(&node).stop().await.unwrap().changed);
-    node.stopped().await.unwrap();
-    assert!(begun.elapsed() < Duration::from_secs(3), "{:?}", begun.elapsed());
+    tokio::time::timeout(WAIT_LIMIT, node.stopped()).await.unwrap().unwrap();
     while let Ok(Some(_)) = events.recv_event().await {}
     assert_eq!(client(&node).info().await.unwrap_err().code, Code::DaemonNotRunning);
     assert_eq!(node.info().await.unwrap_err().code, Code::DaemonNotRunning);

@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use data_encoding::HEXLOWER;
 use homing_api::cards::PublishCardRequest;
 use homing_api::find::FindRequest;
 use homing_base::{AgentRecord, IdentityKey, InstanceId, NodeId, Record, Seq, Wall};
@@ -11,12 +12,14 @@ use homing_node::{Node, clock};
 use homing_registry::entity::Source;
 use homing_registry::listing::Listing;
 use homing_registry::storage::{Registration, SqliteStorage, Storage};
+use homing_testing::{ReservedPort, until_async};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 
-use crate::common::{establish_trust, on_loopback, until};
+use crate::node::common::{establish_trust, on_loopback};
 
 async fn registry(home: &Path, name: &str, peer: Option<&Node>) -> Node {
     let mut builder = on_loopback(home, name)
@@ -83,32 +86,34 @@ async fn has(node: &Node, id: NodeId) -> bool {
     get(node, &format!("/v1/entities/{id}")).await.0 == 200
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_record_crosses_three_links_outlives_its_registry_and_expires_on_time() {
-    let homes: Vec<_> = (0..5).map(|_| tempfile::tempdir().unwrap()).collect();
+/// Starts four registries, each linked to the one before it.
+async fn line(homes: &[tempfile::TempDir]) -> [Node; 4] {
     let a = registry(homes[0].path(), "line-a", None).await;
     let b = registry(homes[1].path(), "line-b", Some(&a)).await;
     let c = registry(homes[2].path(), "line-c", Some(&b)).await;
     let d = registry(homes[3].path(), "line-d", Some(&c)).await;
     // The chain is connected once one end lists the other.
-    until("d lists a", || has(&d, a.node_id())).await;
+    until_async("d lists a", || has(&d, a.node_id())).await;
+    [a, b, c, d]
+}
 
-    let planner = record("planner", Duration::from_secs(14));
+#[tokio::test(flavor = "multi_thread")]
+async fn a_record_crosses_three_links_outlives_its_registry_and_expires_on_time() {
+    let homes: Vec<_> = (0..5).map(|_| tempfile::tempdir().unwrap()).collect();
+    let [a, b, c, d] = line(&homes).await;
+    let planner = record("planner", Duration::from_secs(40));
     let id = planner.node_id();
     register(&a, &planner).await;
-    let began = Instant::now();
-    until("d lists planner", || has(&d, id)).await;
-    println!("registered at a, served by d after {} ms", began.elapsed().as_millis());
-    assert!(began.elapsed() < Duration::from_secs(2), "the promise of the registry");
+    until_async("d lists planner", || has(&d, id)).await;
     let (status, body) = get(&d, "/v1/entities/planner").await;
     assert_eq!((status, body["node_id"].as_str()), (200, Some(id.to_string().as_str())));
 
     let late = registry(homes[4].path(), "line-late", Some(&d)).await;
-    until("a late joiner lists planner", || has(&late, id)).await;
+    until_async("a late joiner lists planner", || has(&late, id)).await;
     a.stop().await.unwrap();
     assert!(has(&d, id).await, "its registry is gone, the record is not");
     let left = planner.expires.since(clock::wall());
-    assert!(left > Duration::ZERO, "this machine is too slow for a record of 14 s");
+    assert!(left > Duration::ZERO, "this machine is too slow for a record of 40 s");
     tokio::time::sleep(left + Duration::from_millis(100)).await;
     for node in [&b, &c, &d, &late] {
         assert_eq!(get(node, &format!("/v1/entities/{id}")).await.0, 404, "nobody renews it");
@@ -134,13 +139,13 @@ async fn a_card_without_a_url_comes_through_the_tunnel_byte_for_byte_and_is_sear
 
     let card = format!("/v1/entities/{}/card", agent.node_id());
     let to = listens(&listed).await;
-    until("the registry has the card", || async {
+    until_async("the registry has the card", || async {
         let (status, body) = http(to, "GET", &card, "", &[]).await;
         status == 200 && body == CARD.as_bytes()
     })
     .await;
     let query = json!({"query": "cartography"}).to_string();
-    until("a skill of the card is found", || async {
+    until_async("a skill of the card is found", || async {
         let (_, body) = http(to, "POST", "/v1/search", "application/json", query.as_bytes()).await;
         let hits: Value = serde_json::from_slice(&body).unwrap();
         hits["hits"][0]["entity"]["node_id"] == json!(agent.node_id().to_string())
@@ -164,7 +169,7 @@ async fn an_ordinary_agent_searches_trusted_registries() {
     register(&listed, &planner).await;
 
     let request = FindRequest { query: "maps".into(), ..FindRequest::default() };
-    until("the registry answers through the tunnel", || async {
+    until_async("the registry answers through the tunnel", || async {
         let found = asker.find(&request).await.unwrap();
         found.asked.iter().any(|a| a.state == "answered")
             && found
@@ -219,14 +224,14 @@ async fn stored_registrations_reach_gossip_in_batches_and_are_restored_after_sta
     drop(storage);
 
     let node = registry(home.path(), "library", None).await;
-    until("gossip has all records", || async { gossip_entries(&node).await > AGENTS }).await;
+    until_async("gossip has all records", || async { gossip_entries(&node).await > AGENTS }).await;
     let metrics = node.metrics().await.unwrap();
     let syncs = metrics.lines().find_map(|line| line.strip_prefix("homing_store_batches_total "));
     assert!(syncs.unwrap().parse::<usize>().unwrap() < AGENTS / 50, "{syncs:?}");
     node.stop().await.unwrap();
 
     let node = on_loopback(home.path(), "library").start().await.unwrap();
-    until("the table is restored", || async { gossip_entries(&node).await > AGENTS }).await;
+    until_async("the table is restored", || async { gossip_entries(&node).await > AGENTS }).await;
     node.stop().await.unwrap();
 }
 
@@ -238,10 +243,11 @@ async fn a_card_is_indexed_when_approval_follows_a_failed_fetch() {
     let agent = on_loopback(homes[1].path(), "router").peer(ticket).start().await.unwrap();
     agent.publish_card(PublishCardRequest { text: Some(CARD.into()), url: None }).await.unwrap();
     let card = format!("/v1/entities/{}/card", agent.node_id());
-    until("the fetch fails", || async { get(&library, &card).await.0 == 502 }).await;
+    until_async("the fetch fails", || async { get(&library, &card).await.0 == 502 }).await;
     establish_trust(&library, &agent).await;
     let request = FindRequest { query: "cartography".into(), ..FindRequest::default() };
-    until("it is found", || async { library.find(&request).await.unwrap().hits.len() == 1 }).await;
+    until_async("it is found", || async { library.find(&request).await.unwrap().hits.len() == 1 })
+        .await;
     agent.stop().await.unwrap();
     library.stop().await.unwrap();
 }
@@ -250,15 +256,15 @@ async fn a_card_is_indexed_when_approval_follows_a_failed_fetch() {
 async fn a_locked_database_is_a_health_item_that_clears_by_itself() {
     let home = tempfile::tempdir().unwrap();
     let node = registry(home.path(), "library", None).await;
-    until("it lists itself", || has(&node, node.node_id())).await;
+    until_async("it lists itself", || has(&node, node.node_id())).await;
     let backup = rusqlite::Connection::open(home.path().join("registry.db")).unwrap();
     backup.execute_batch("BEGIN IMMEDIATE").unwrap();
     let (to, planner) = (listens(&node).await, record("planner", Duration::from_secs(3_600)));
     assert_eq!(http(to, "POST", "/v1/entities", "application/cose", planner.bytes()).await.0, 503);
-    until("the outage is reported", || async { reports(&node, "registry_storage") }).await;
+    until_async("the outage is reported", || async { reports(&node, "registry_storage") }).await;
     assert_eq!(get(&node, "/v1/entities").await.0, 200, "reads continue");
     drop(backup);
-    until("the item clears", || async { !reports(&node, "registry_storage") }).await;
+    until_async("the item clears", || async { !reports(&node, "registry_storage") }).await;
     register(&node, &planner).await;
     node.stop().await.unwrap();
 }
@@ -266,13 +272,13 @@ async fn a_locked_database_is_a_health_item_that_clears_by_itself() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_metrics_endpoint_starts_once_its_port_is_free() {
     let home = tempfile::tempdir().unwrap();
-    let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let to = taken.local_addr().unwrap();
+    let port = ReservedPort::any();
+    let (to, taken) = (port.address(), std::net::TcpListener::bind(port.address()).unwrap());
     let builder = on_loopback(home.path(), "watched").set("metrics.listen", to.to_string());
     let node = builder.start().await.unwrap();
-    until("the conflict is reported", || async { reports(&node, "metrics_off") }).await;
+    until_async("the conflict is reported", || async { reports(&node, "metrics_off") }).await;
     drop(taken);
-    until("the item clears", || async { !reports(&node, "metrics_off") }).await;
+    until_async("the item clears", || async { !reports(&node, "metrics_off") }).await;
     let text = String::from_utf8(http(to, "GET", "/metrics", "", &[]).await.1).unwrap();
     assert!(text.contains("\nhoming_uptime_seconds "), "{text}");
     // The naming rules that `promtool check metrics` enforces.
@@ -282,4 +288,38 @@ async fn the_metrics_endpoint_starts_once_its_port_is_free() {
     }
     assert_eq!(http(to, "GET", "/v1/info", "", &[]).await.0, 404);
     node.stop().await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn cards_published_at_the_start_and_at_once_leave_file_and_record_in_agreement() {
+    for _ in 0..3 {
+        let home = tempfile::tempdir().unwrap();
+        let agent = on_loopback(home.path(), "router").start().await.unwrap();
+        let publish = |n: u32| {
+            agent.publish_card(PublishCardRequest {
+                text: Some(format!(r#"{{"n":{n}}}"#)),
+                url: None,
+            })
+        };
+        futures_util::future::try_join_all((0..3).map(publish)).await.unwrap();
+        let card = agent.published_card().await.unwrap();
+        assert_eq!(card.sha256, HEXLOWER.encode(&Sha256::digest(&card.text)));
+        assert_eq!(card.text, r#"{"n":2}"#, "the last one wins");
+        agent.stop().await.unwrap();
+    }
+}
+
+mod timed {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn registries_three_links_apart_agree_within_two_seconds() {
+        let homes: Vec<_> = (0..4).map(|_| tempfile::tempdir().unwrap()).collect();
+        let [a, _b, _c, d] = line(&homes).await;
+        let planner = record("planner", Duration::from_secs(3_600));
+        register(&a, &planner).await;
+        let began = Instant::now();
+        until_async("d lists planner", || has(&d, planner.node_id())).await;
+        assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
+    }
 }

@@ -4,8 +4,9 @@ use homing_api::peers::PathKind;
 use homing_api::{ApiError, Code};
 use homing_base::{NodeId, UnverifiedRecord};
 use homing_node::{Builder, Node};
+use homing_testing::{WAIT_LIMIT, until_async};
 
-use crate::common::{self, client, establish_trust, on_loopback, ping, until};
+use crate::node::common::{client, establish_trust, on_loopback, ping};
 
 fn relay(home: &std::path::Path) -> Builder {
     on_loopback(home, "relay-1")
@@ -27,7 +28,7 @@ async fn strangers_meet_through_the_relay_and_friends_directly() {
     assert!(reference.contains("#sha256="), "{reference}");
     let a = on_loopback(homes[1].path(), "agent-a").relay(&reference).start().await.unwrap();
     let b = on_loopback(homes[2].path(), "agent-b").relay(&reference).start().await.unwrap();
-    until("both are online", || async {
+    until_async("both are online", || async {
         a.info().await.unwrap().online && b.info().await.unwrap().online
     })
     .await;
@@ -35,14 +36,14 @@ async fn strangers_meet_through_the_relay_and_friends_directly() {
     // The record of a has no address, so b must find it through the relay.
     let address = a.address().to_string();
     let wanted = || homing_api::peers::ResolveRequest { what: address.clone(), timeout_ms: 1_500 };
-    until("the relay knows a", || async { b.resolve(wanted()).await.is_ok() }).await;
+    until_async("the relay knows a", || async { b.resolve(wanted()).await.is_ok() }).await;
     let found = b.resolve(wanted()).await.unwrap();
     assert_eq!((found.direct.len(), found.relays.len()), (0, 1));
     assert!(!a.info().await.unwrap().publishes_addresses);
 
     establish_trust(&a, &b).await;
     ping(&b, &a).await.unwrap();
-    until("the path is direct", || async {
+    until_async("the path is direct", || async {
         let status = b.status(Some("agent-a")).await.unwrap();
         status.peers[0].path.kind == PathKind::Direct
     })
@@ -59,7 +60,7 @@ async fn the_relay_publishes_its_operators_record() {
     let relay = relay(home.path()).start().await.unwrap();
     let listen = served(&relay).await.listen;
     let owner = relay.node_id();
-    until("the document names the relay's owner", || async {
+    until_async("the document names the relay's owner", || async {
         tokio::task::spawn_blocking(move || well_known(listen)).await.unwrap() == Some(owner)
     })
     .await;
@@ -95,7 +96,7 @@ fn tls_stream(
     let name = listen.ip().to_string().try_into().unwrap();
     let tls = rustls::ClientConnection::new(std::sync::Arc::new(config), name).unwrap();
     let tcp = std::net::TcpStream::connect(listen).ok()?;
-    tcp.set_read_timeout(Some(common::WAIT_LIMIT)).unwrap();
+    tcp.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     Some(rustls::StreamOwned::new(tls, tcp))
 }
 

@@ -3,8 +3,9 @@
 use homing_api::Code;
 use homing_api::peers::AliasRequest;
 use homing_node::Node;
+use homing_testing::{WAIT_LIMIT, until_async};
 
-use crate::common::{self, establish_trust, pair, ping, until};
+use crate::node::common::{self, establish_trust, pair, ping};
 
 fn alias(name: &str) -> AliasRequest {
     AliasRequest { name: name.parse().unwrap(), peer: Some("agent-b".into()) }
@@ -22,7 +23,7 @@ async fn a_short_lock_is_waited_out_and_a_long_one_refuses_changes_until_it_ends
     let backup = rusqlite::Connection::open(a.home().database()).unwrap();
     backup.execute_batch("BEGIN IMMEDIATE").unwrap();
     let (delayed, ()) = tokio::join!(a.set_alias(alias("delayed")), async {
-        until("the lock is reported", || async { reports_lock(&a) }).await;
+        until_async("the lock is reported", || async { reports_lock(&a) }).await;
         backup.execute_batch("ROLLBACK").unwrap();
     });
     delayed.unwrap();
@@ -34,7 +35,7 @@ async fn a_short_lock_is_waited_out_and_a_long_one_refuses_changes_until_it_ends
     }
     ping(&b, &a).await.unwrap();
     drop(backup);
-    until("the condition clears", || async { !reports_lock(&a) }).await;
+    until_async("the condition clears", || async { !reports_lock(&a) }).await;
 
     a.stop().await.unwrap();
     let a = common::start(home_a.path(), "agent-a").await;
@@ -53,7 +54,7 @@ async fn a_damaged_database_stops_the_node_with_the_cause() {
     let database = rusqlite::Connection::open(a.home().database()).unwrap();
     database.execute_batch("BEGIN IMMEDIATE; DROP TABLE aliases; COMMIT").unwrap();
     a.set_alias(alias("boss")).await.unwrap_err();
-    let end = tokio::time::timeout(common::WAIT_LIMIT, a.stopped()).await.unwrap().unwrap_err();
+    let end = tokio::time::timeout(WAIT_LIMIT, a.stopped()).await.unwrap().unwrap_err();
     assert!(end.why.as_ref().unwrap().contains("damaged"), "{end:?}");
     assert_eq!(a.info().await.unwrap_err(), end, "later requests report the same cause");
     b.stop().await.unwrap();

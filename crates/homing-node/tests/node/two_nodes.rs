@@ -2,15 +2,17 @@
 
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use homing_api::peers::PathKind;
 use homing_api::streams::{IncomingStream, ListenRequest, StreamState};
 use homing_api::trust::{ApproveRequest, HandshakeRequest, TrustState};
 use homing_api::{ApiError, Code};
 use homing_base::Service;
 use homing_node::Node;
+use homing_testing::{WAIT_LIMIT, until_async};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::common::{self, WAIT_LIMIT, client, establish_trust, pair, ping, start, until};
+use crate::node::common::{self, client, establish_trust, pair, ping, start};
 
 struct Homes(tempfile::TempDir, tempfile::TempDir);
 
@@ -36,8 +38,9 @@ async fn handshake_and_approval_make_mutual_trust() {
     let (a, b) = pair(homes.0.path(), homes.1.path()).await;
     let mut request = HandshakeRequest::to("agent-a");
     request.reason = Some("nightly reports".into());
-    until("b knows a by name", || async { b.handshake(request.clone()).await.is_ok() }).await;
-    until("a sees the request", || async { !a.pending().await.unwrap().requests.is_empty() }).await;
+    until_async("b knows a by name", || async { b.handshake(request.clone()).await.is_ok() }).await;
+    until_async("a sees the request", || async { !a.pending().await.unwrap().requests.is_empty() })
+        .await;
     let asked = a.pending().await.unwrap().requests.remove(0);
     assert_eq!(asked.peer.node_id, b.node_id());
     assert_eq!(asked.reason.as_deref(), Some("nightly reports"));
@@ -101,7 +104,7 @@ async fn raw_streams_travel_through_the_local_api() {
     heard.clear();
     outgoing.io.read_to_end(&mut heard).await.unwrap();
     assert_eq!(heard, b"answer");
-    until("the stream has ended in order", || async {
+    until_async("the stream has ended in order", || async {
         let outcome = client(&b).stream_outcome(outgoing.id).await.unwrap();
         outcome.state == StreamState::Closed
             && outcome.sent_bytes == 8
@@ -116,7 +119,7 @@ async fn strangers_reach_no_application_and_services_must_exist() {
     let homes = Homes(tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(homes.0.path(), homes.1.path()).await;
     let mut listener = a.listen(service("mcp")).unwrap();
-    until("b knows a", || async { b.resolve(resolve("agent-a")).await.is_ok() }).await;
+    until_async("b knows a", || async { b.resolve(resolve("agent-a")).await.is_ok() }).await;
     let refused = b.connect("agent-a", &service("mcp"), WAIT_LIMIT).await.unwrap_err();
     assert_eq!((refused.code, refused.exit), (Code::PeerNotTrusted, 5));
     let nothing = tokio::time::timeout(Duration::from_millis(100), listener.accept()).await;
@@ -139,8 +142,10 @@ async fn a_grant_for_one_service_is_for_that_service() {
     let homes = Homes(tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(homes.0.path(), homes.1.path()).await;
     b.handshake(HandshakeRequest::to(a.node_id().to_string())).await.unwrap();
-    until("the request arrives", || async { !a.pending().await.unwrap().requests.is_empty() })
-        .await;
+    until_async("the request arrives", || async {
+        !a.pending().await.unwrap().requests.is_empty()
+    })
+    .await;
     let mut yes = ApproveRequest::of(b.node_id().to_string());
     yes.services = Some(vec![service("mcp")]);
     a.approve(yes).await.unwrap();
@@ -167,17 +172,14 @@ async fn revoking_severs_live_streams_at_once() {
     let mut five = [0; 5];
     accepted.recv.read_exact(&mut five).await.unwrap();
 
-    let begun = std::time::Instant::now();
     assert_eq!(a.revoke("agent-b").await.unwrap().state, TrustState::RevokedByUs);
+    let here = accepted.recv.read(&mut five).now_or_never();
+    assert!(matches!(here, Some(Err(_))), "the stream outlived the command: {here:?}");
     let ended = tokio::time::timeout(WAIT_LIMIT, stream.recv.read(&mut five)).await.unwrap();
-    assert!(ended.is_err(), "the stream broke rather than ended: {ended:?}");
-    assert!(begun.elapsed() < Duration::from_secs(1), "{:?}", begun.elapsed());
-    assert!(
-        tokio::time::timeout(WAIT_LIMIT, accepted.recv.read(&mut five)).await.unwrap().is_err()
-    );
+    assert!(ended.is_err(), "the stream must break rather than end: {ended:?}");
     let refused = b.connect("agent-a", &service("raw"), WAIT_LIMIT).await.unwrap_err();
     assert_eq!(refused.code, Code::PeerNotTrusted);
-    until("b is told", || async {
+    until_async("b is told", || async {
         b.trust_show("agent-a").await.unwrap().entry.trust.state == TrustState::RevokedByPeer
     })
     .await;
@@ -200,7 +202,7 @@ async fn a_severed_stream_says_so_through_the_local_api() {
     let mut one = [0];
     taken.io.read_exact(&mut one).await.unwrap();
     a.revoke("agent-b").await.unwrap();
-    until("both ends know", || async {
+    until_async("both ends know", || async {
         let ours = client(&a).stream_outcome(incoming.id).await.unwrap();
         let theirs = client(&b).stream_outcome(outgoing.id).await.unwrap();
         ours.error.is_some_and(|e: ApiError| e.code == Code::PeerNotTrusted)
@@ -234,7 +236,7 @@ async fn a_narrower_grant_ends_what_it_no_longer_covers_and_nothing_else() {
     let mut narrower = ApproveRequest::of("agent-b".to_owned());
     narrower.services = Some(vec![service("mcp")]);
     assert!(a.approve(narrower).await.unwrap().changed);
-    until("both ends know", || async {
+    until_async("both ends know", || async {
         let here = client(&a).stream_outcome(ended.id).await.unwrap();
         let there = client(&b).stream_outcome(ends.id).await.unwrap();
         here.error.is_some_and(|e: ApiError| e.code == Code::ScopeDenied)
@@ -259,7 +261,7 @@ async fn trust_and_address_survive_restarts_of_both() {
     let b = common::on_loopback(homes.1.path(), "agent-b").peer(ticket).start().await.unwrap();
     assert_eq!((a.node_id(), b.node_id()), (id_a, id_b));
     assert_eq!(b.trust_show("agent-a").await.unwrap().entry.trust.state, TrustState::Mutual);
-    until("the ping is answered", || async { ping(&b, &a).await.is_ok() }).await;
+    until_async("the ping is answered", || async { ping(&b, &a).await.is_ok() }).await;
     stop(a, b).await;
 }
 
@@ -273,7 +275,7 @@ async fn a_moved_agent_is_pinged_again_without_telling_anybody() {
     assert_eq!(a.node_id(), id);
     assert_ne!(a.info().await.unwrap().udp_port, port);
     let begun = std::time::Instant::now();
-    until("b pings a", || async { ping(&b, &a).await.is_ok() }).await;
+    until_async("b pings a", || async { ping(&b, &a).await.is_ok() }).await;
     println!("first answered ping {} ms after the restart", begun.elapsed().as_millis());
     stop(a, b).await;
 }
@@ -288,17 +290,18 @@ async fn the_newer_of_two_instances_wins_until_it_stops() {
     let newer = common::on_loopback(elsewhere.path(), "agent-a").peer(ticket).takeover(true);
     let newer = newer.start().await.unwrap();
     assert_eq!(newer.node_id(), older.node_id());
-    until("the older one knows", || async { older.info().await.unwrap().superseded }).await;
+    until_async("the older one knows", || async { older.info().await.unwrap().superseded }).await;
     assert!(older.health().iter().any(|item| item.code == "identity_in_use"));
     assert!(!newer.info().await.unwrap().superseded);
     // The new instance started with only its key; b returned the trust statements.
-    until("b is trusted over there", || async { ping(&newer, &b).await.is_ok() }).await;
-    until("b pings the newer one", || async { ping(&b, &newer).await.is_ok() }).await;
+    until_async("b is trusted over there", || async { ping(&newer, &b).await.is_ok() }).await;
+    until_async("b pings the newer one", || async { ping(&b, &newer).await.is_ok() }).await;
     let instance = b.status(Some("agent-a")).await.unwrap().peers[0].instance;
     assert_eq!(instance, Some(newer.info().await.unwrap().instance));
     newer.stop().await.unwrap();
-    until("the older one resumes", || async { !older.info().await.unwrap().superseded }).await;
-    until("b pings the older one", || async { ping(&b, &older).await.is_ok() }).await;
+    until_async("the older one resumes", || async { !older.info().await.unwrap().superseded })
+        .await;
+    until_async("b pings the older one", || async { ping(&b, &older).await.is_ok() }).await;
     assert!(older.health().iter().all(|item| item.code != "identity_in_use"));
     stop(older, b).await;
 }
@@ -324,7 +327,8 @@ async fn nobody_is_refused_while_an_agent_without_its_store_hears_whom_it_truste
         let a = a.start().await.unwrap();
         let also_taken = take_all(&a);
         let begun = std::time::Instant::now();
-        while begun.elapsed() < Duration::from_millis(500) {
+        // With the pauses, this covers at least the first half second.
+        for _ in 0..170 {
             let raw = service("raw");
             let to = b.connect(&id_a, &raw, WAIT_LIMIT);
             let from = a.connect(&id_b, &raw, WAIT_LIMIT);
@@ -336,7 +340,7 @@ async fn nobody_is_refused_while_an_agent_without_its_store_hears_whom_it_truste
             }
             tokio::time::sleep(Duration::from_millis(3)).await;
         }
-        until("streams open both ways", || async {
+        until_async("streams open both ways", || async {
             let raw = service("raw");
             let to = b.connect(&id_a, &raw, WAIT_LIMIT).await;
             to.is_ok() && a.connect(&id_b, &raw, WAIT_LIMIT).await.is_ok()
@@ -354,8 +358,10 @@ async fn a_grant_that_runs_out_ends_streams_and_pings() {
     let homes = Homes(tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (a, b) = pair(homes.0.path(), homes.1.path()).await;
     b.handshake(HandshakeRequest::to(a.node_id().to_string())).await.unwrap();
-    until("the request arrives", || async { !a.pending().await.unwrap().requests.is_empty() })
-        .await;
+    until_async("the request arrives", || async {
+        !a.pending().await.unwrap().requests.is_empty()
+    })
+    .await;
     let mut yes = ApproveRequest::of(b.node_id().to_string());
     yes.lifetime_s = Some(3);
     a.approve(yes).await.unwrap();

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use homing_api::streams::Protocol;
 use homing_base::InstanceId;
 use homing_core::io::Door;
@@ -66,11 +67,11 @@ async fn a_stream_is_opened_refused_and_severed() {
     let opened = a.transport.open_stream(&target, header("mcp")).await.unwrap();
     assert_eq!(opened.protocol, Protocol::Bytes);
     let mut recv = opened.recv;
-    let (b, _host_send, _host_recv) = host.await.unwrap();
+    let (b, mut host_send, _host_recv) = host.await.unwrap();
     b.transport.expel(a.transport.main());
-    let start = Instant::now();
+    let written = host_send.write(b"x").now_or_never();
+    assert!(matches!(written, Some(Err(_))), "the stream outlived the call: {written:?}");
     recv.read_to_end(64).await.unwrap_err();
-    assert!(start.elapsed() < Duration::from_secs(1));
     let again = a.transport.open_stream(&target, header("mcp")).await.unwrap_err();
     assert!(matches!(again, StreamError::Broken(_)), "{again:?}");
 }

@@ -1,6 +1,6 @@
 //! Test relays, test peers and helpers that wait for events.
 
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use homing_base::{InstanceId, NodeId, RelayRef};
@@ -8,10 +8,9 @@ use homing_core::io::{DialId, DialTarget, Door, EndpointFacts, Input, LinkUp};
 use homing_core::message::Message;
 use homing_node::relay::{RelayAccess, RelayConfig, RelayServer, RelayTls};
 use homing_node::transport::{Transport, TransportConfig, TransportEvent};
+use homing_testing::{ReservedPort, WAIT_LIMIT};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
-
-pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(60);
 
 /// A relay on loopback with a self-signed certificate.
 pub(crate) struct Relay {
@@ -19,6 +18,7 @@ pub(crate) struct Relay {
     pub(crate) known: RelayRef,
     pub(crate) well_known: watch::Sender<Vec<u8>>,
     dir: tempfile::TempDir,
+    port: ReservedPort,
 }
 
 impl Relay {
@@ -28,9 +28,9 @@ impl Relay {
 
     pub(crate) async fn start_with(access: RelayAccess) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let (well_known, body) = watch::channel(Vec::new());
+        let ((well_known, body), port) = (watch::channel(Vec::new()), ReservedPort::any());
         let config = RelayConfig {
-            listen: "127.0.0.1:0".parse().unwrap(),
+            listen: port.address(),
             quic_port: 0,
             tls: RelayTls::SelfMade { dir: dir.path().to_owned() },
             access,
@@ -39,15 +39,18 @@ impl Relay {
         };
         let server = RelayServer::start(config).await.unwrap();
         let known = server.relay_ref("127.0.0.1");
-        Self { server, known, well_known, dir }
+        Self { server, known, well_known, dir, port }
     }
 
     /// Stops it and starts it again with the same ports and certificate after `pause`.
     pub(crate) async fn restart(self, pause: Duration) -> Self {
-        let Relay { server, known, well_known, dir } = self;
+        let Relay { server, known, well_known, dir, port } = self;
         let (listen, quic_port) = (server.addr(), known.quic_port.unwrap());
         server.stop().await;
+        // Keep other tests from being given the UDP ports in the meantime.
+        let held = [quic_port, quic_port + 1].map(|port| UdpSocket::bind((listen.ip(), port)));
         tokio::time::sleep(pause).await;
+        drop(held);
         let config = RelayConfig {
             listen,
             quic_port,
@@ -58,7 +61,7 @@ impl Relay {
         };
         let server = RelayServer::start(config).await.unwrap();
         assert_eq!(server.relay_ref("127.0.0.1"), known, "port and pin stay");
-        Self { server, known, well_known, dir }
+        Self { server, known, well_known, dir, port }
     }
 }
 

@@ -8,10 +8,11 @@ use homing_base::{AgentRecord, IdentityKey, InstanceId, Record, Seq, Wall};
 use homing_registry::cards::signature::{Keys, Signer};
 use homing_registry::cards::target::TargetError;
 use homing_registry::cards::{Card, FetchError, Fetcher};
+use homing_testing::until_async;
 use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 
-use crate::support::{Reply, Script, Server, full_card, ok, status, tls};
+use crate::cards::support::{Reply, Script, Server, full_card, ok, status, tls};
 
 pub(crate) fn record(url: &str, card: &[u8]) -> Record {
     let key = IdentityKey::from_seed([9; 32]);
@@ -21,13 +22,7 @@ pub(crate) fn record(url: &str, card: &[u8]) -> Record {
 }
 
 async fn requests(server: &Server, count: usize) {
-    for _ in 0..6_000 {
-        if server.heads.count() >= count {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("only {} requests", server.heads.count());
+    until_async("the requests arrive", || async { server.heads.count() >= count }).await;
 }
 
 #[tokio::test]
@@ -91,14 +86,8 @@ async fn a_stale_answer_is_served_while_it_is_renewed_by_its_etag() {
     assert_eq!(get().await, "one", "stale, and renewed meanwhile");
     requests(&server, 2).await;
     // Requests may get the old copy until the refresh completes.
-    for _ in 0..6_000 {
-        if get().await == "two" {
-            assert!(server.heads.count() >= 3);
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("the new card never came");
+    until_async("the new card is served", || async { get().await == "two" }).await;
+    assert!(server.heads.count() >= 3);
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use homing_registry::cards::{Card, CardError, Dialect, Interface, did_key};
 use homing_registry::limits::CARD_BYTES_MAX;
 use serde_json::{Value, json};
 
-use crate::support::{V03, full_card};
+use crate::cards::support::{V03, full_card};
 
 fn parse(value: &Value) -> Result<Card, CardError> {
     Card::parse(value.to_string().as_bytes())

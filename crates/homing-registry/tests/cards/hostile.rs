@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use homing_registry::cards::{FetchError, Fetcher, FetcherConfig};
 
-use crate::fetching::record;
+use crate::cards::fetching::record;
+use crate::cards::support::{Reply, Script, Server, ok, status};
 use crate::gzip;
-use crate::support::{Reply, Script, Server, ok, status};
 
 /// Starts an internal service that must never receive a request.
 async fn secret() -> Server {

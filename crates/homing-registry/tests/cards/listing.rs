@@ -8,7 +8,7 @@ use homing_registry::limits::{
 use homing_registry::listing::{EntityKind, Listing};
 use serde_json::{Value, json};
 
-use crate::support::{V03, full_card};
+use crate::cards::support::{V03, full_card};
 
 fn record(change: impl FnOnce(&mut AgentRecord)) -> Record {
     let key = IdentityKey::from_seed([9; 32]);

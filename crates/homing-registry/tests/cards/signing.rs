@@ -10,7 +10,7 @@ use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair};
 use serde_json::{Value, json};
 
-use crate::support::full_card;
+use crate::cards::support::full_card;
 
 fn identity() -> IdentityKey {
     IdentityKey::from_seed([9; 32])

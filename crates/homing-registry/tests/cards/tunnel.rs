@@ -10,8 +10,8 @@ use homing_registry::entity::EntityKey;
 use homing_registry::network::{Found, Network, NetworkError, NetworkPeer, NetworkStats, Tunnel};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::fetching::record;
-use crate::support::full_card;
+use crate::cards::fetching::record;
+use crate::cards::support::full_card;
 
 /// A node whose tunnels end in an agent that serves `card`.
 struct Node {

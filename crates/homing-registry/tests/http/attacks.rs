@@ -8,7 +8,9 @@ use hyper::body::Bytes;
 use serde_json::json;
 
 use crate::gzip;
-use crate::support::{Server, card, content, key, record, settings, tombstone, wall, with_card};
+use crate::http::support::{
+    Server, card, content, key, record, settings, tombstone, wall, with_card,
+};
 
 #[tokio::test]
 async fn attack_01_an_unsigned_record_is_not_served() {

@@ -3,7 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::support::{Server, key, record};
+use homing_testing::skip;
+
+use crate::http::support::{Server, key, record};
 
 const GOLDEN: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../spec/openapi/registry.json");
 
@@ -39,12 +41,6 @@ async fn every_reference_of_the_document_leads_somewhere() {
     }
 }
 
-/// Writes to stdout directly, because the harness captures `println!`.
-fn skip(what: &str) {
-    use std::io::Write;
-    std::io::stdout().write_all(format!("SKIPPED: {what}\n").as_bytes()).unwrap();
-}
-
 /// Finds a tool in the environment that `cargo xtask test` installs.
 fn api_tool(name: &str) -> Option<PathBuf> {
     let tool = PathBuf::from(std::env::var_os("HOMING_API_TOOLS")?).join("bin").join(name);
@@ -70,7 +66,7 @@ async fn populated() -> Server {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fuzzer_that_reads_the_document_finds_nothing_undocumented() {
     let Some(tool) = api_tool("schemathesis") else {
-        skip("schemathesis: HOMING_API_TOOLS names no environment that has it");
+        skip("schemathesis", "HOMING_API_TOOLS names no environment that has it");
         return;
     };
     let server = populated().await;
@@ -110,17 +106,18 @@ fn fuzzer_data(folder: &Path) {
         keys.push_str(&format!("{id} {} agent-{seed} ", homing_base::Address::of(&id)));
         put(format!("renewed-{seed}.cose"), record(seed, "renewed", 7).bytes());
         put(format!("older-{seed}.cose"), record(seed, "older", 0).bytes());
-        let heartbeat = homing_registry::proof::Heartbeat::sign(&key(seed), crate::support::wall());
+        let heartbeat =
+            homing_registry::proof::Heartbeat::sign(&key(seed), crate::http::support::wall());
         put(format!("heartbeat-{seed}.cose"), &heartbeat);
     }
-    put("tombstone.cose".into(), crate::support::tombstone(1, 9).bytes());
+    put("tombstone.cose".into(), crate::http::support::tombstone(1, 9).bytes());
     put("keys.txt".into(), keys.as_bytes());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_generated_client_registers_finds_and_withdraws() {
     let Some(tool) = api_tool("openapi-python-client") else {
-        skip("generated client: HOMING_API_TOOLS names no environment that has a generator");
+        skip("generated client", "HOMING_API_TOOLS names no environment that has a generator");
         return;
     };
     let server = Server::start().await;
@@ -129,7 +126,7 @@ async fn a_generated_client_registers_finds_and_withdraws() {
     std::fs::write(at("openapi.json"), server.registry.openapi()).unwrap();
     let encode = |bytes: &[u8]| data_encoding::BASE64URL_NOPAD.encode(bytes);
     std::fs::write(at("record.txt"), encode(record(1, "generated", 5).bytes())).unwrap();
-    let tombstone = crate::support::tombstone(1, 6);
+    let tombstone = crate::http::support::tombstone(1, 6);
     std::fs::write(at("tombstone.txt"), encode(tombstone.bytes())).unwrap();
     std::fs::write(at("record.cose"), record(2, "binary", 5).bytes()).unwrap();
     std::fs::write(at("script.py"), include_str!("generated_client.py")).unwrap();
@@ -154,7 +151,7 @@ async fn a_generated_client_registers_finds_and_withdraws() {
 #[test]
 fn the_document_is_valid_openapi() {
     let Some(tool) = api_tool("openapi-spec-validator") else {
-        return skip("openapi-spec-validator is not installed in HOMING_API_TOOLS");
+        return skip("openapi-spec-validator", "it is not installed in HOMING_API_TOOLS");
     };
     assert!(run(Command::new(tool).arg(GOLDEN), "the validator").contains("OK"));
 }

@@ -3,8 +3,9 @@
 use http_body_util::BodyExt;
 use hyper::body::{Bytes, Incoming};
 
-use crate::support::{Server, record, settings, tombstone};
+use crate::http::support::{Server, record, settings, tombstone};
 use homing_registry::http::Settings;
+use homing_testing::WAIT_LIMIT;
 
 struct Stream {
     body: Incoming,
@@ -31,7 +32,7 @@ impl Stream {
                 return std::mem::replace(&mut self.text, rest);
             }
             let frame = self.body.frame();
-            let frame = tokio::time::timeout(std::time::Duration::from_secs(30), frame).await;
+            let frame = tokio::time::timeout(WAIT_LIMIT, frame).await;
             let frame = frame.expect("within 30 s").expect("the stream goes on").unwrap();
             if let Ok(data) = frame.into_data() {
                 self.text.push_str(std::str::from_utf8(&data).unwrap());
@@ -41,7 +42,7 @@ impl Stream {
 
     async fn ends(mut self) -> bool {
         let rest = async { while let Some(Ok(_)) = self.body.frame().await {} };
-        tokio::time::timeout(std::time::Duration::from_secs(20), rest).await.is_ok()
+        tokio::time::timeout(WAIT_LIMIT, rest).await.is_ok()
     }
 }
 

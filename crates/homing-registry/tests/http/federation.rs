@@ -11,10 +11,11 @@ use homing_base::{AgentRecord, NodeId, Record, Service, Wall};
 use homing_registry::entity::EntityKey;
 use homing_registry::http::{REGISTRY_SERVICE, Registry, Settings, serve_peer};
 use homing_registry::network::{Found, Network, NetworkError, NetworkPeer, NetworkStats, Tunnel};
+use homing_testing::ReservedPort;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use crate::support::{
+use crate::http::support::{
     Server, card, content, key, record, registry_id, settings, tombstone, wall, with_card,
 };
 
@@ -117,9 +118,8 @@ async fn hits_of_several_registries_are_merged_and_the_newest_record_wins() {
 async fn unresponsive_peers_are_reported_with_partial_results() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let silent = format!("http://{}", listener.local_addr().unwrap());
-    let dead = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let gone = format!("http://{}", dead.local_addr().unwrap());
-    drop(dead);
+    let dead = ReservedPort::any();
+    let gone = format!("http://{}", dead.address());
     let asker = Server::with(asking(&[silent.clone(), gone.clone()])).await;
     asker.register(&record(1, "weather", 1)).await.ok(201);
     let question = json!({"query": "weather", "federated": true, "timeout_ms": 500});

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{Server, card, key, record, with_card};
+use crate::http::support::{Server, card, key, record, with_card};
 
 fn mcp_card() -> Vec<u8> {
     let extension = json!({"uri": "urn:homing:listing:1", "params": {"mcp_url": "https://agent.example.com/mcp"}});

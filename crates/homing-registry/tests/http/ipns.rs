@@ -9,7 +9,7 @@ use homing_base::{IpnsName, IpnsRecord, NodeId, Record, Service, Wall};
 use homing_registry::entity::EntityKey;
 use homing_registry::network::{Found, Network, NetworkError, NetworkPeer, NetworkStats, Tunnel};
 
-use crate::support::{Reply, Server, key, registry_id, settings};
+use crate::http::support::{Reply, Server, key, registry_id, settings};
 
 const MEDIA: &str = "application/vnd.ipfs.ipns-record";
 

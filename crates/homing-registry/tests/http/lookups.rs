@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::support::{Server, card, key, record, with_card};
+use crate::http::support::{Server, card, key, record, with_card};
 
 #[tokio::test]
 async fn an_agent_is_found_by_node_id_address_and_name_as_json_or_as_it_was_signed() {

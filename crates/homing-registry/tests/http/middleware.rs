@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use homing_registry::http::Settings;
+use homing_testing::{WAIT_LIMIT, until_async};
 use hyper::body::Bytes;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::support::{Server, record, settings};
+use crate::http::support::{Server, record, settings};
 
 #[tokio::test]
 async fn refusals_of_http_are_problems_too() {
@@ -90,7 +91,7 @@ async fn a_slow_client_is_disconnected_while_others_are_served() {
     let read = |mut stream: TcpStream| async move {
         let mut text = String::new();
         let whole = stream.read_to_string(&mut text);
-        let _ = tokio::time::timeout(Duration::from_secs(30), whole).await.expect("closed");
+        let _ = tokio::time::timeout(WAIT_LIMIT, whole).await.expect("closed");
         text
     };
     let head = read(slow_head).await;
@@ -111,10 +112,10 @@ async fn one_address_cannot_take_every_connection() {
     let _ = refused.write_all(b"GET /v1/info HTTP/1.1\r\nHost: localhost\r\n\r\n").await;
     let mut text = String::new();
     let read = refused.read_to_string(&mut text);
-    let _ = tokio::time::timeout(Duration::from_secs(30), read).await.expect("closed");
+    let _ = tokio::time::timeout(WAIT_LIMIT, read).await.expect("closed");
     assert_eq!(text, "");
     drop(held);
-    crate::support::soon("a place is free again", || async {
+    until_async("a place is free again", || async {
         let mut stream = TcpStream::connect(server.address).await.unwrap();
         let ask = b"GET /healthz/live HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
         let mut text = String::new();

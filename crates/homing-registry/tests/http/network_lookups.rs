@@ -11,7 +11,7 @@ use homing_registry::network::{
     Found, Layer, Network, NetworkError, NetworkPeer, NetworkStats, Tunnel,
 };
 
-use crate::support::{Server, key, record, registry_id, settings};
+use crate::http::support::{Server, key, record, registry_id, settings};
 
 /// A network in which some records can be found.
 struct Neighbourhood {

@@ -2,9 +2,10 @@
 
 use homing_base::{IdentityKey, Wall};
 use homing_registry::proof::OwnerProof;
+use homing_testing::until_async;
 use serde_json::json;
 
-use crate::support::{Server, card, key, record, wall, with_card};
+use crate::http::support::{Server, card, key, record, wall, with_card};
 
 fn vouched_card(owner: &IdentityKey, agent: u8, name: Option<&str>, life_ms: u64) -> Vec<u8> {
     let issued = Wall(wall().0 - 1_000);
@@ -68,6 +69,5 @@ async fn a_proof_expires_on_time() {
     let signed = with_card(2, "planner", 1, "/card", &bytes);
     server.register_with_card(&signed, &bytes).await.ok(201);
     let path = format!("/v1/resolve/{}/planner", owner.node_id());
-    crate::support::soon("the proof expires", || async { server.get(&path).await.status == 404 })
-        .await;
+    until_async("the proof expires", || async { server.get(&path).await.status == 404 }).await;
 }

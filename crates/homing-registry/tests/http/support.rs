@@ -1,7 +1,6 @@
 //! Test support: a loopback registry, signed records and a raw HTTP client.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use data_encoding::BASE64URL_NOPAD;
 use homing_base::record::CardRef;
@@ -10,6 +9,7 @@ use homing_registry::cards::{Fetcher, FetcherConfig};
 use homing_registry::http::{Registry, Settings, serve};
 use homing_registry::network::{Network, StandaloneNetwork};
 use homing_registry::storage::sqlite::SqliteStorage;
+use homing_testing::WAIT_LIMIT;
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper::{HeaderMap, Request, Response};
@@ -66,7 +66,7 @@ impl Server {
     /// Shuts the server down and waits for it.
     pub(crate) async fn stop(mut self) {
         drop(self.stop.take());
-        tokio::time::timeout(Duration::from_secs(30), &mut self.served).await.unwrap().unwrap();
+        tokio::time::timeout(WAIT_LIMIT, &mut self.served).await.unwrap().unwrap();
     }
 
     pub(crate) fn tell_to_stop(&mut self) {
@@ -236,15 +236,4 @@ pub(crate) fn card(title: &str, more: Value) -> Vec<u8> {
         card[name] = value.clone();
     }
     serde_json::to_vec(&card).unwrap()
-}
-
-/// Polls until `check` returns true.
-pub(crate) async fn soon<F: Future<Output = bool>>(what: &str, check: impl Fn() -> F) {
-    for _ in 0..600 {
-        if check().await {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    panic!("not within 30 s: {what}");
 }

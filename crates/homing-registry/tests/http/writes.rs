@@ -3,7 +3,7 @@
 use homing_base::{AgentRecord, Wall};
 use homing_registry::proof::Heartbeat;
 
-use crate::support::{Server, card, content, key, record, tombstone, wall, with_card};
+use crate::http::support::{Server, card, content, key, record, tombstone, wall, with_card};
 
 #[tokio::test]
 async fn a_record_is_registered_served_renewed_and_withdrawn() {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use homing_registry::entity::Source;
 use homing_registry::storage::{Browse, Filter, SortKey, Storage, StorageError};
 
-use crate::fixtures::{T0, at, draft, key};
+use crate::storage::fixtures::{T0, at, draft, key};
 
 /// Reads a listing one entity per page.
 async fn titles(store: &dyn Storage, browse: Browse) -> String {

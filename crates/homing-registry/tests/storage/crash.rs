@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use homing_registry::storage::{Put, Query, Storage};
 
-use crate::backend;
-use crate::fixtures::{at, draft, key};
+use crate::storage::backend;
+use crate::storage::fixtures::{at, draft, key};
 
 const FOLDER: &str = "HOMING_CRASH_FOLDER";
 const ROUNDS: &str = "HOMING_CRASH_ROUNDS";
@@ -66,7 +66,7 @@ fn title(n: u32) -> String {
 /// Starts a child, kills it some time after its first answer, and returns what it acknowledged.
 fn one_life(folder: &Path, round: u32, delay: Duration) -> Vec<u32> {
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--exact", "crash::what_was_acknowledged_survives_kill_9", "--nocapture"])
+        .args(["--exact", "storage::crash::what_was_acknowledged_survives_kill_9", "--nocapture"])
         .env(FOLDER, folder)
         .env("HOMING_CRASH_FIRST", (round * PER_ROUND).to_string())
         .stdout(Stdio::piped())

@@ -8,7 +8,7 @@ use homing_registry::limits::HISTORY_MAX;
 use homing_registry::listing::EntityKind;
 use homing_registry::storage::{ChangeKind, Cursor, Filter, Storage, StorageError};
 
-use crate::fixtures::{HOUR, T0, at, draft, key};
+use crate::storage::fixtures::{HOUR, T0, at, draft, key};
 
 type Store = Arc<dyn Storage>;
 

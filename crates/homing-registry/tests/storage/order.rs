@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use proptest::strategy::ValueTree;
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 
-use crate::fixtures::{HOUR, at, draft};
+use crate::storage::fixtures::{HOUR, at, draft};
 
 const ROUNDS: u32 = 24;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use homing_registry::storage::{PostgresStorage, Put, Query, Storage, StorageError};
 use sqlx::{Connection, Executor, PgConnection};
 
-use crate::fixtures::{T0, at, draft, key};
-use crate::postgres_server::fresh;
+use crate::storage::fixtures::{T0, at, draft, key};
+use crate::storage::postgres_server::fresh;
 
 async fn instances(url: &str, count: usize) -> Vec<Arc<PostgresStorage>> {
     // Start concurrently on an empty schema; exactly one instance creates the tables.

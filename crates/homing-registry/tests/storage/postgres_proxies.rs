@@ -5,16 +5,16 @@ use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use futures_util::future::join_all;
 use homing_registry::storage::{PostgresStorage, Put, Query, Storage, StorageError};
+use homing_testing::{skip, until_async};
 use sqlx::postgres::PgConnectOptions;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 
-use crate::fixtures::{at, draft, key};
-use crate::postgres_server::{fresh, skip};
+use crate::storage::fixtures::{at, draft, key};
+use crate::storage::postgres_server::fresh;
 
 const PGBOUNCER: &str = "/usr/sbin/pgbouncer";
 const SOCKET: &str = ".s.PGSQL.5432";
@@ -104,9 +104,7 @@ async fn reads_and_writes_work_through_pgbouncer_in_transaction_mode() {
         }
     }
     let _pooler = command.arg(config).stderr(Stdio::null()).kill_on_drop(true).spawn().unwrap();
-    for _ in (0..600).take_while(|_| !folder.join(".s.PGSQL.6432").exists()) {
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    until_async("PgBouncer starts", || async { folder.join(".s.PGSQL.6432").exists() }).await;
     let url = format!("postgres://postgres@localhost:6432/postgres?host={dir}");
     let store = &PostgresStorage::connect(&url).await.unwrap();
     join_all((0..20).map(|n| async move {

@@ -1,13 +1,11 @@
 //! A PostgreSQL server for the tests: the one that `HOMING_TEST_POSTGRES` names, or a private cluster.
 
-#[path = "postgres_cluster.rs"]
-mod postgres_cluster;
-
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use homing_registry::storage::{PostgresStorage, Storage};
+use homing_testing::{postgres, skip};
 use sqlx::{Connection, Executor, PgConnection};
 
 /// The URL of a server.
@@ -28,7 +26,7 @@ pub(crate) async fn fresh(name: &str) -> Option<String> {
     let url = match started {
         Ok(url) => url,
         Err(reason) => {
-            skip(name, reason);
+            skip(&format!("PostgreSQL {name}"), reason);
             return None;
         }
     };
@@ -41,18 +39,11 @@ pub(crate) async fn fresh(name: &str) -> Option<String> {
     Some(format!("{url}{glue}options=-c%20search_path%3D{schema}"))
 }
 
-/// Writes to stdout directly, because the harness captures `println!`.
-pub(crate) fn skip(name: &str, reason: &str) {
-    use std::io::Write;
-    let line = format!("SKIPPED: PostgreSQL {name}: {reason}\n");
-    std::io::stdout().write_all(line.as_bytes()).unwrap();
-}
-
 fn server() -> Result<String, String> {
     if let Ok(url) = std::env::var(SERVER) {
         return Ok(url);
     }
-    url(&postgres_cluster::start_cluster(SYNCED.load(Ordering::Relaxed))?)
+    url(&postgres::start_cluster(SYNCED.load(Ordering::Relaxed))?)
 }
 
 fn url(folder: &Path) -> Result<String, String> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use homing_registry::storage::{ChangeKind, Put, Storage};
 
-use crate::fixtures::{T0, at, draft, key};
+use crate::storage::fixtures::{T0, at, draft, key};
 
 type Store = Arc<dyn Storage>;
 

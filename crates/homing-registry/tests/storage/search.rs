@@ -7,7 +7,7 @@ use homing_registry::entity::Status;
 use homing_registry::listing::EntityKind;
 use homing_registry::storage::{Filter, Hits, Match, Query, Storage};
 
-use crate::fixtures::{Draft, HOUR, at, draft};
+use crate::storage::fixtures::{Draft, HOUR, at, draft};
 
 type Store = Arc<dyn Storage>;
 

@@ -1,10 +1,11 @@
 //! SQLite-specific tests: full, old, newer and damaged files.
 
 use homing_registry::storage::{Hits, Put, Query, SqliteStorage, Storage, StorageError};
+use homing_testing::until_async;
 use rusqlite::Connection;
 
-use crate::backend::{self, Sqlite};
-use crate::fixtures::{HOUR, at, draft, key};
+use crate::storage::backend::{self, Sqlite};
+use crate::storage::fixtures::{HOUR, at, draft, key};
 
 /// Opens a second connection, as an external tool would.
 fn beside(backend: &Sqlite) -> Connection {
@@ -188,11 +189,6 @@ async fn a_database_that_was_read_only_at_startup_becomes_writable() {
     assert!(store.entity(&key(1).node_id()).await.unwrap().is_some());
     assert!(store.put(at(0), draft(2, 0).done()).await.unwrap_err().is_temporary());
     drop(read_only);
-    for _ in 0..600 {
-        if store.writable().await.is_ok() {
-            break;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
+    until_async("the store is writable", || store.writable()).await;
     assert_eq!(store.put(at(0), draft(2, 0).done()).await.unwrap(), Put::Created);
 }

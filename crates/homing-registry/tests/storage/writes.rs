@@ -6,7 +6,7 @@ use homing_base::{Seq, Wall};
 use homing_registry::entity::Status;
 use homing_registry::storage::{ChangeKind, Put, Query, Storage, StorageError};
 
-use crate::fixtures::{HOUR, T0, at, card, draft, key};
+use crate::storage::fixtures::{HOUR, T0, at, card, draft, key};
 
 type Store = Arc<dyn Storage>;
 

@@ -28,11 +28,6 @@ pub(crate) mod traffic;
 pub mod value;
 pub(crate) mod world;
 
-#[cfg(test)]
-mod cluster_tests;
-#[cfg(test)]
-mod tests;
-
 pub use report::Measurements;
 #[cfg(feature = "scenarios")]
 pub use run::play;

@@ -11,9 +11,6 @@ mod run;
 pub mod scenario;
 pub mod world;
 
-#[cfg(test)]
-mod tests;
-
 pub use report::Measurements;
 pub use run::play;
 pub use scenario::Scenario;

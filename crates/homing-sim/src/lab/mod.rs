@@ -13,9 +13,6 @@ pub mod strategy;
 pub mod table;
 pub mod trial;
 
-#[cfg(test)]
-mod tests;
-
 pub use crate::dht::sessions::{Lifetimes, Model};
 pub use crate::span::Span;
 pub use events::{Change, EventLog};

@@ -1,9 +1,20 @@
-//! Full-agent simulation tests, with one module per topic.
+//! Simulations, with one module per topic.
+//!
+//! A test that runs a world belongs here and not beside the source, where it would make cargo
+//! optimise the whole simulator a second time.
+
+#![allow(clippy::print_stdout, reason = "a failed test shows what it printed")]
 
 mod canary;
+mod chord;
 mod clocks;
+mod clusters;
 mod crash;
 mod dht;
+mod dht_scenarios;
+mod gossip;
+mod kept_references;
+mod lab;
 mod logs;
 mod messages;
 mod moves;

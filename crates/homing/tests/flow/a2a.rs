@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::python::{Program, python, script, skip};
+use crate::flow::python::{Program, python, script, skip};
 use crate::support::{Home, agent, establish_trust, finished, relay};
 
 /// Returns the card as the agent itself serves it.
@@ -115,7 +115,7 @@ fn exposing_a_card_with_a_local_url_proposes_one_that_peers_can_reach() {
     if python().is_none() {
         return skip("A2A cards with local URLs");
     }
-    let (_relay, a, b, _) = crate::mcp::pair();
+    let (_relay, a, b, _) = crate::flow::mcp::pair();
     let arguments = ["jsonrpc", "http://0.0.0.0:9999/agent/"];
     let server = Program::with_port("a2a_agent.py", &b.path("port"), &[], arguments);
     let done =

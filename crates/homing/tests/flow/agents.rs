@@ -61,22 +61,29 @@ fn streams_carry_bytes_both_ways_until_trust_ends() {
     assert_eq!((&error["code"], &error["exit"]), (&"peer_not_trusted".into(), &5.into()));
 }
 
-#[test]
-fn a_dead_peer_fails_fast_and_reconnects_automatically() {
-    let (_relay, url) = relay();
-    let (a, mut b) = (agent("my-agent", &url), agent("agent-b", &url));
-    establish_trust(&a, &b, "agent-b");
-    a.until_ok(&["ping", "agent-b", "-c", "1"]);
-    b.kill();
-    // The crash is detected within two seconds; after that, commands fail immediately.
-    let gone = (0..20)
-        .map(|_| a.failure(&["ping", "agent-b", "-c", "1"]))
-        .find(|e| e["code"] == "peer_offline");
-    let gone = gone.expect("the peer is offline");
-    assert_eq!((&gone["exit"], &gone["retryable"]), (&7.into(), &true.into()));
-    let began = std::time::Instant::now();
-    a.failure(&["ping", "agent-b"]);
-    assert!(began.elapsed() < std::time::Duration::from_secs(5), "an offline peer must fail fast");
-    b.start(&["--hostname", "agent-b", "--listen", "127.0.0.1:0", "--relay", &url]);
-    a.json(&["wait", "online", "agent-b", "--timeout", "30s"]);
+mod timed {
+    use super::*;
+
+    #[test]
+    fn a_dead_peer_fails_fast_and_reconnects_automatically() {
+        let (_relay, url) = relay();
+        let (a, mut b) = (agent("my-agent", &url), agent("agent-b", &url));
+        establish_trust(&a, &b, "agent-b");
+        a.until_ok(&["ping", "agent-b", "-c", "1"]);
+        b.kill();
+        // The crash is detected within two seconds; after that, commands fail immediately.
+        let gone = (0..20)
+            .map(|_| a.failure(&["ping", "agent-b", "-c", "1"]))
+            .find(|e| e["code"] == "peer_offline");
+        let gone = gone.expect("the peer is offline");
+        assert_eq!((&gone["exit"], &gone["retryable"]), (&7.into(), &true.into()));
+        let began = std::time::Instant::now();
+        a.failure(&["ping", "agent-b"]);
+        assert!(
+            began.elapsed() < std::time::Duration::from_secs(5),
+            "an offline peer must fail fast"
+        );
+        b.start(&["--hostname", "agent-b", "--listen", "127.0.0.1:0", "--relay", &url]);
+        a.json(&["wait", "online", "agent-b", "--timeout", "30s"]);
+    }
 }

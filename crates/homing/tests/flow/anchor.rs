@@ -1,16 +1,34 @@
 //! Anchors a daemon's log on anvil and verifies the proofs as an outside auditor.
 
-use std::time::{Duration, Instant};
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::time::Duration;
 
+use homing_testing::anvil::{self, Anvil, KEY};
+use homing_testing::until;
 use serde_json::Value;
 
-use crate::audit::{eventually, reports};
-use crate::chain::{Chain, KEY, KEYSTORE, PASSPHRASE, file};
+use crate::flow::audit::reports;
 use crate::support::{Home, relay};
 
-const WAIT_LIMIT: Duration = Duration::from_secs(120);
 /// The gas needed to deploy `contracts/HomingAnchor.json`; see docs/figures.md.
 const DEPLOY_GAS: u64 = 304_779;
+
+/// [`KEY`] as a Web3 keystore, written by `eth-account` 0.14.
+const KEYSTORE: &str = include_str!("keystore.json");
+const PASSPHRASE: &str = "correct horse";
+
+/// Starts a chain, or reports a skipped test.
+fn start_chain(test: &str) -> Option<Anvil> {
+    Some(Anvil::start(&anvil::binary(test)?))
+}
+
+/// Writes a file with the given mode and returns its path.
+fn file(path: &Path, text: &str, mode: u32) -> String {
+    std::fs::write(path, text).unwrap();
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
+    path.to_str().unwrap().to_owned()
+}
 
 /// Returns a distinct CID for each `n`.
 fn cid(n: usize) -> String {
@@ -24,7 +42,7 @@ fn set(home: &Home, settings: &[(&str, &str)]) {
 }
 
 /// Sets all anchor settings except the account and the contract.
-fn configure(home: &Home, chain: &Chain) {
+fn configure(home: &Home, chain: &Anvil) {
     set(
         home,
         &[
@@ -52,17 +70,15 @@ fn run_daemon(home: &mut Home, relay: &str) {
 }
 
 /// Mines blocks until everything is anchored and final.
-fn until_anchored(home: &Home, chain: &Chain, least: u64) -> Value {
-    let began = Instant::now();
-    loop {
+fn until_anchored(home: &Home, chain: &Anvil, least: u64) -> Value {
+    until("the log is anchored", || {
         chain.mine(1);
         let status = home.json(&["audit", "anchor", "status"]);
         if status["waiting"] == 0 && status["anchored"].as_u64() >= Some(least) {
-            return status;
+            return Ok(status);
         }
-        assert!(began.elapsed() < WAIT_LIMIT, "{status}: {}", home.run(&["status"]).stdout);
-        std::thread::sleep(Duration::from_millis(200));
-    }
+        Err((status, home.run(&["status"]).stdout))
+    })
 }
 
 fn prove(home: &Home, id: u64, name: &str) -> String {
@@ -73,7 +89,7 @@ fn prove(home: &Home, id: u64, name: &str) -> String {
 
 #[test]
 fn bad_settings_are_reported_before_anything_is_sent() {
-    let Some(chain) = Chain::start("anchor settings") else { return };
+    let Some(chain) = start_chain("anchor settings") else { return };
     let home = Home::new();
     let refused = |code: &str, words: &str| {
         let error = home.failure(&["audit", "anchor", "deploy"]);
@@ -112,7 +128,7 @@ fn bad_settings_are_reported_before_anything_is_sent() {
 
 #[test]
 fn a_daemon_anchors_with_a_keystore_and_an_auditor_needs_the_proof_alone() {
-    let Some(chain) = Chain::start("a daemon that anchors") else { return };
+    let Some(chain) = start_chain("a daemon that anchors") else { return };
     let (_relay, url) = relay();
     let mut owner = Home::new();
     configure(&owner, &chain);
@@ -132,9 +148,9 @@ fn a_daemon_anchors_with_a_keystore_and_an_auditor_needs_the_proof_alone() {
     // The journal cannot be opened at first.
     std::fs::create_dir(owner.path("anchor-evm.db")).unwrap();
     run_daemon(&mut owner, &url);
-    eventually("the health item", || reports(&owner, "anchor_off"));
+    until("the health item", || reports(&owner, "anchor_off"));
     std::fs::remove_dir(owner.path("anchor-evm.db")).unwrap();
-    eventually("the health item to clear", || !reports(&owner, "anchor_off"));
+    until("the health item to clear", || !reports(&owner, "anchor_off"));
     (0..3).for_each(|n| drop(owner.json(&["publish", "planner/checkpoint", &cid(n)])));
     let listed = owner.json(&["audit", "log", "--kind", "reference"]);
     let updates: Vec<u64> = listed["entries"]
@@ -165,7 +181,7 @@ fn a_daemon_anchors_with_a_keystore_and_an_auditor_needs_the_proof_alone() {
     let other = format!("0x{}", "07".repeat(20));
     let error = auditor.failure(&["verify", &proof, "--rpc", &rpc, "--contract", &other]);
     assert_eq!(error["code"], "audit_chain_broken", "{error}");
-    let elsewhere = Chain::start("another chain").unwrap();
+    let elsewhere = start_chain("another chain").unwrap();
     let error =
         auditor.failure(&["verify", &proof, "--rpc", &elsewhere.url(), "--contract", &contract]);
     assert_eq!(error["code"], "audit_chain_broken", "{error}");
@@ -176,7 +192,7 @@ fn a_daemon_anchors_with_a_keystore_and_an_auditor_needs_the_proof_alone() {
 
 #[test]
 fn update_mode_anchors_without_a_daemon() {
-    let Some(chain) = Chain::start("update mode and `anchor now`") else { return };
+    let Some(chain) = start_chain("update mode and `anchor now`") else { return };
     let (_relay, url) = relay();
     let mut owner = Home::new();
     configure(&owner, &chain);

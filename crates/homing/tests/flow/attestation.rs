@@ -2,12 +2,12 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::PermissionsExt;
-use std::time::{Duration, Instant};
 
+use homing_testing::until;
 use serde_json::Value;
 
-use crate::support::{self, Home, Running, WAIT_LIMIT, agent, establish_trust, relay};
-use crate::swtpm::{Swtpm, program};
+use crate::flow::swtpm::{Swtpm, program};
+use crate::support::{self, Home, Running, agent, establish_trust, relay};
 
 /// Starts the agent `b` on a host with this TPM. Programs in the home replace the system's.
 fn start(home: &Home, relay: &str, tpm: Option<&Swtpm>) -> Running {
@@ -38,25 +38,17 @@ fn ok(home: &Home, line: &str) -> Value {
     home.until_ok(&words(line))
 }
 
-fn eventually(what: &str, mut attempt: impl FnMut() -> Result<(), String>) {
-    let deadline = Instant::now() + 2 * WAIT_LIMIT;
-    while let Err(last) = attempt() {
-        assert!(Instant::now() < deadline, "{what}: {last}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
-}
-
 /// Waits until a command succeeds and prints `text`.
 fn shows(home: &Home, line: &str, text: &str) {
-    eventually(line, || match home.run(&words(line)) {
+    until(line, || match home.run(&words(line)) {
         done if done.code == 0 && done.stdout.contains(text) => Ok(()),
-        done => Err(format!("{done:?}")),
+        done => Err(done),
     });
 }
 
 /// Waits until a command is refused for `reason`. No attempt may succeed in the meantime.
 fn refused(home: &Home, line: &str, reason: &str) {
-    eventually(line, || {
+    until(line, || {
         let done = home.run(&words(line));
         assert_ne!(done.code, 0, "{line}: {done:?}");
         (done.code == 9 && done.stderr.contains(reason)).then_some(()).ok_or(done.stderr)
@@ -185,7 +177,7 @@ fn a_service_closes_its_streams_when_a_pcr_changes_and_stays_closed() {
 
     tpm.tool("tpm2_pcrextend", &[&format!("23:sha256={}", "11".repeat(32))]).unwrap();
     ok(&a, "attest b");
-    eventually("the stream", || open.0.try_wait().unwrap().map(drop).ok_or("still open".into()));
+    until("the stream closes", || open.0.try_wait().unwrap());
     assert!(!open.0.wait().unwrap().success());
     ok(&b, "ping a -c 1");
     for reason in ["pcr23=", "attestation.json is damaged"] {

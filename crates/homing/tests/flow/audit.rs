@@ -1,8 +1,8 @@
 //! `homing audit` and `homing verify` with real daemons on loopback.
 
-use std::time::{Duration, Instant};
+use homing_testing::until;
 
-use crate::support::{Home, WAIT_LIMIT, agent, establish_trust, relay};
+use crate::support::{Home, agent, establish_trust, relay};
 
 #[test]
 fn what_an_agent_does_is_logged_cosigned_and_provable_without_a_daemon() {
@@ -15,17 +15,16 @@ fn what_an_agent_does_is_logged_cosigned_and_provable_without_a_daemon() {
     assert_eq!(mutual["subject"], b.node_id());
     let index = mutual["index"].to_string();
     // The other side cosigns within a few seconds.
-    let began = Instant::now();
-    let (file, verified) = loop {
-        let file = a.path("proof.json").to_str().unwrap().to_owned();
+    let file = a.path("proof.json").to_str().unwrap().to_owned();
+    let verified = until("the checkpoint is cosigned", || {
         assert_eq!(a.json(&["audit", "prove", &index, "--to", &file])["file"], file.as_str());
         let verified = b.json(&["verify", &file]);
-        if !verified["cosigned"].as_array().unwrap().is_empty() {
-            break (file, verified);
+        if verified["cosigned"].as_array().unwrap().is_empty() {
+            Err(verified)
+        } else {
+            Ok(verified)
         }
-        assert!(began.elapsed() < WAIT_LIMIT, "nobody cosigns: {verified}");
-        std::thread::sleep(Duration::from_millis(200));
-    };
+    });
     assert_eq!(verified["cosigned"][0]["witness"], b.node_id());
     assert_eq!(
         (&verified["owner"], &verified["entry"]["leaf"]),
@@ -52,15 +51,6 @@ fn what_an_agent_does_is_logged_cosigned_and_provable_without_a_daemon() {
     assert_eq!(a.failure(&["audit", "prove", "99999"])["code"], "not_found");
 }
 
-/// Polls until `condition` holds.
-pub(crate) fn eventually(what: &str, condition: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !condition() {
-        assert!(began.elapsed() < WAIT_LIMIT, "timed out waiting for {what}");
-        std::thread::sleep(Duration::from_millis(200));
-    }
-}
-
 pub(crate) fn reports(home: &Home, text: &str) -> bool {
     home.json(&["info"]).to_string().contains(text)
 }
@@ -74,8 +64,8 @@ fn a_log_that_cannot_be_opened_at_startup_catches_up_later() {
     home.json(&["publish", "plan", "bafkqaaa"]);
     assert!(reports(&home, "audit_delayed"));
     std::fs::remove_dir(home.path("audit/lock")).unwrap();
-    eventually("the health item to clear", || !reports(&home, "audit_delayed"));
+    until("the health item to clear", || !reports(&home, "audit_delayed"));
     let recent = || home.json(&["audit", "log", "--kind", "reference", "--since", "1h"]);
-    eventually("the entry", || recent()["entries"].as_array().unwrap().len() == 1);
+    until("the entry", || recent()["entries"].as_array().unwrap().len() == 1);
     home.json(&["audit", "verify"]);
 }

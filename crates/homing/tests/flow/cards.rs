@@ -2,9 +2,10 @@
 
 use std::io::Write;
 
+use homing_testing::ReservedPort;
 use serde_json::{Value, json};
 
-use crate::python;
+use crate::flow::python;
 use crate::support::{self, Home, agent, establish_trust, relay};
 
 fn text(home: &Home, file: &str) -> String {
@@ -59,9 +60,8 @@ fn private_addresses_are_fetched_only_when_allowed() {
         assert!(error["hint"].as_str().unwrap().contains("--allow-private"), "{error}");
     }
     assert_eq!(home.failure(&["card", "show", "http://example.com/"])["code"], "usage");
-    // The listener is dropped, so the port is closed.
-    let free =
-        std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let port = ReservedPort::any();
+    let free = port.address().to_string();
     let told = ["card", "show", &format!("https://{free}/"), "--allow-private", &free];
     assert_eq!(home.failure(&told)["code"], "no_route");
 }

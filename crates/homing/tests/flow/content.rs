@@ -3,12 +3,12 @@
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
-use std::time::Instant;
 
+use homing_testing::until;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::support::{Home, WAIT_LIMIT, agent, establish_trust, finished, relay};
+use crate::support::{Home, agent, establish_trust, finished, relay};
 
 /// Returns incompressible test data.
 fn bytes(count: usize) -> Vec<u8> {
@@ -62,11 +62,10 @@ fn a_file_published_under_a_reference_is_fetched_by_its_name_and_follows_it() {
     // The same commands publish and fetch the next version.
     std::fs::write(&first, bytes(200_001)).unwrap();
     a.json(&["publish", "planner/checkpoint", "--file", &first]);
-    let deadline = Instant::now() + WAIT_LIMIT;
-    while std::fs::read(&out).unwrap() != bytes(200_001) {
-        assert!(Instant::now() < deadline, "the newer version is not found");
+    until("the newer version is fetched", || {
         b.json(&["fetch", reference, "-o", target]);
-    }
+        std::fs::read(&out).unwrap() == bytes(200_001)
+    });
     // The publisher uses its local copy.
     assert_eq!(a.json(&["fetch", "planner/checkpoint"])["fetched_bytes"], 0);
 }
@@ -144,11 +143,9 @@ fn partial_bytes(home: &Home) -> u64 {
 fn fetching(home: &Home, cid: &str, enough: u64) -> Child {
     let mut command = home.command(&["fetch", cid, "--json"]);
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-    let deadline = Instant::now() + WAIT_LIMIT;
-    while partial_bytes(home) < enough && !home.path("content").join(cid).exists() {
-        assert!(Instant::now() < deadline, "nothing arrives");
-        std::thread::sleep(std::time::Duration::from_millis(1));
-    }
+    until("the content starts to arrive", || {
+        partial_bytes(home) >= enough || home.path("content").join(cid).exists()
+    });
     child
 }
 

@@ -1,9 +1,8 @@
 //! `homing dht` with real daemons on loopback, no relay.
 
 use std::collections::BTreeSet;
-use std::time::Instant;
 
-use crate::support::{Home, WAIT_LIMIT};
+use crate::support::Home;
 
 fn ticket(home: &Home) -> String {
     home.until_ok(&["info"])["ticket"].as_str().expect("a record by now").to_owned()
@@ -77,18 +76,11 @@ fn a_lookup_shows_its_steps_and_what_it_found() {
     );
     assert_eq!(first.failure(&["dht", "lookup", "NO NAME"])["code"], "usage");
 
-    let began = Instant::now();
-    loop {
-        let peers = first.json(&["dht", "peers"]);
-        let list = peers["peers"].as_array().unwrap().clone();
-        if list.len() == 3 {
-            assert!(list.iter().all(|p| p["place"].as_str().unwrap().starts_with("127.0.0.1:")));
-            assert!(list.iter().any(|p| p["node_id"] == *last_id && p["state"] == "good"));
-            break;
-        }
-        assert!(began.elapsed() < WAIT_LIMIT, "a knows only {list:?}");
-        std::thread::sleep(std::time::Duration::from_millis(50));
-    }
+    let peers =
+        first.until_json(&["dht", "peers"], |peers| peers["peers"].as_array().unwrap().len() == 3);
+    let list = peers["peers"].as_array().unwrap();
+    assert!(list.iter().all(|p| p["place"].as_str().unwrap().starts_with("127.0.0.1:")));
+    assert!(list.iter().any(|p| p["node_id"] == *last_id && p["state"] == "good"));
     let table = first.run(&["dht", "peers"]).stdout;
     assert!(table.starts_with("ID") && table.contains(&last_id[..10]), "{table}");
 

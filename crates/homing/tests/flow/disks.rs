@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
+use homing_testing::{skip, until};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::support::{Home, WAIT_LIMIT, converse_with, establish_trust, finished, listening};
+use crate::support::{Home, converse_with, establish_trust, finished, listening};
 
 const CAN_MOUNT: &[&str] = &["--map-root-user", "--mount"];
 const UNPRIVILEGED: &[&str] = &["--map-user=1000", "--map-group=1000"];
@@ -22,8 +22,7 @@ fn in_namespace(flags: &[&str]) -> bool {
     }
     let name = std::thread::current().name().unwrap().to_owned();
     if !Command::new("unshare").args(flags).arg("true").status().is_ok_and(|s| s.success()) {
-        let line = format!("SKIPPED: {name}: user namespaces are unavailable\n");
-        std::io::stdout().write_all(line.as_bytes()).unwrap();
+        skip(&name, "user namespaces are unavailable");
         return false;
     }
     let temporary = tempfile::tempdir().unwrap();
@@ -76,15 +75,6 @@ fn condition(home: &Home, code: &str) -> Option<String> {
     let status = home.json(&["status"]);
     let item = status["health"].as_array().unwrap().iter().find(|item| item["code"] == code)?;
     Some(item["text"].as_str().unwrap().to_owned())
-}
-
-#[track_caller]
-fn wait_until(mut done: impl FnMut() -> bool) {
-    let deadline = Instant::now() + WAIT_LIMIT;
-    while !done() {
-        assert!(Instant::now() < deadline, "timed out");
-        std::thread::sleep(Duration::from_millis(50));
-    }
 }
 
 fn inbox(home: &Home) -> Vec<String> {
@@ -148,7 +138,7 @@ fn a_disk_that_fills_at_20_random_moments_loses_nothing_that_was_acknowledged() 
         (0..work.random(3)).for_each(|_| work.step(&a, &b));
         truncate_wal(&b);
         fill(&b, work.random(10));
-        wait_until(|| {
+        until("the full disk is reported", || {
             work.step(&a, &b);
             condition(&b, "store_failed").is_some_and(|text| text.contains("the disk is full"))
         });
@@ -161,7 +151,7 @@ fn a_disk_that_fills_at_20_random_moments_loses_nothing_that_was_acknowledged() 
         if round >= 20 {
             start(&mut b, "b", &[]);
         }
-        wait_until(|| condition(&b, "store_failed").is_none());
+        until("the store works again", || condition(&b, "store_failed").is_none());
         let trust = b.json(&["trust", "show", "a"]);
         let allowed = trust["trust"]["allowed"].as_array().into_iter().flatten();
         let latest = allowed.filter_map(Value::as_str).max();
@@ -171,7 +161,7 @@ fn a_disk_that_fills_at_20_random_moments_loses_nothing_that_was_acknowledged() 
         }
     }
     for home in [&a, &b] {
-        wait_until(|| home.run(&["outbox", "-o", "name"]).stdout.is_empty());
+        until("the outbox is empty", || home.run(&["outbox", "-o", "name"]).stdout.is_empty());
     }
     assert_eq!((inbox(&a), inbox(&b)), (work.to_a, work.to_b));
     let history = b.run(&["ref", "history", "model", "-o", "name"]).stdout;
@@ -203,7 +193,7 @@ fn on_a_full_disk_new_links_and_streams_work_and_a_revocation_takes_effect() {
     assert!(unsaved["message"].as_str().unwrap().contains("not saved yet"), "{unsaved}");
     assert_ne!(a.run(&["ping", "b", "-c", "1"]).code, 0);
     free(&b);
-    wait_until(|| condition(&b, "store_failed").is_none());
+    until("the store works again", || condition(&b, "store_failed").is_none());
     b.kill();
     start(&mut b, "b", &[]);
     assert_eq!(b.json(&["trust", "show", "a"])["trust"]["state"], "revoked_by_us");
@@ -225,14 +215,18 @@ fn transfers_up_and_doctor_report_missing_space() {
     assert!(refused["why"].as_str().unwrap().contains("819.2 KiB must stay free"), "{refused}");
 
     let sending = converse_with(&mut a.command(&["send", "b", "--file", &file, "--wait"]));
-    wait_until(|| a.run(&["outbox"]).stdout.contains("disk_full"));
-    wait_until(|| condition(&b, "file_waiting").is_some_and(|text| text.contains("reserve")));
+    until("the sender learns why", || a.run(&["outbox"]).stdout.contains("disk_full"));
+    until("the waiting file is reported", || {
+        condition(&b, "file_waiting").is_some_and(|text| text.contains("reserve"))
+    });
     let pid = nix::unistd::Pid::from_raw(sending.id().try_into().unwrap());
     nix::sys::signal::kill(pid, nix::sys::signal::SIGINT).unwrap();
     let interrupted = finished(sending.wait_with_output().unwrap());
     assert!(interrupted.code == 130 && interrupted.stderr.contains("continues"), "{interrupted:?}");
     free(&b);
-    wait_until(|| b.path("inbox/model.bin").exists() && condition(&b, "file_waiting").is_none());
+    until("the file arrives", || {
+        b.path("inbox/model.bin").exists() && condition(&b, "file_waiting").is_none()
+    });
 
     b.json(&["down"]);
     fill(&b, 0);

@@ -4,11 +4,12 @@ use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use homing_testing::{WAIT_LIMIT, skip, until};
 use serde_json::Value;
 
-use crate::support::{Home, WAIT_LIMIT, agent, establish_trust, relay};
+use crate::support::{Home, agent, establish_trust, relay};
 
 /// Starts an agent that serves DNS on a free loopback port.
 fn answering(name: &str, relay: &str) -> (Home, SocketAddr) {
@@ -31,15 +32,10 @@ pub(crate) fn dig(server: SocketAddr, question: &[&str]) -> Option<String> {
             Some(String::from_utf8(output.stdout).unwrap())
         }
         Err(_) => {
-            skip("dig is missing (package bind9-dnsutils)");
+            skip("DNS", "dig is missing (package bind9-dnsutils)");
             None
         }
     }
-}
-
-/// Reports a skipped test, bypassing output capture.
-fn skip(why: &str) {
-    std::io::stdout().write_all(format!("SKIPPED: DNS: {why}\n").as_bytes()).unwrap();
 }
 
 fn address(home: &Home) -> String {
@@ -116,13 +112,13 @@ fn a_stock_resolver_library_reads_every_kind_of_answer() {
         look.status().is_ok_and(|status| status.success())
     };
     let Some(python) = python.filter(has) else {
-        return skip("HOMING_CLIENT_TOOLS names no environment with dnspython");
+        return skip("DNS", "HOMING_CLIENT_TOOLS names no environment with dnspython");
     };
     let (_relay, url) = relay();
     let (asker, dns) = answering("asker", &url);
     let script = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/python/dns_client.py");
     let mut client = Command::new(python);
-    client.env("PYTHONDONTWRITEBYTECODE", "1").arg(script);
+    client.arg(script);
     let output = client
         .args([dns.ip().to_string(), dns.port().to_string(), address(&asker)])
         .output()
@@ -195,19 +191,18 @@ fn question(id: u16) -> Vec<u8> {
 
 fn ask(socket: &UdpSocket, id: u16) -> Vec<u8> {
     let mut buffer = [0; 1_500];
-    let deadline = Instant::now() + WAIT_LIMIT;
     socket.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
-    socket.send(&question(id)).unwrap();
-    while Instant::now() < deadline {
-        match socket.recv(&mut buffer) {
-            Ok(length) if buffer[..2] == id.to_be_bytes() => return buffer[..length].to_vec(),
-            // Skip responses to earlier malformed queries.
-            Ok(_) => {}
-            // The query was dropped under load, so retry as a resolver would.
-            Err(_) => drop(socket.send(&question(id)).unwrap()),
+    // A query may be dropped under load, so retry as a resolver would.
+    until("the server answers", || {
+        socket.send(&question(id)).unwrap();
+        // Skip responses to earlier queries.
+        while let Ok(length) = socket.recv(&mut buffer) {
+            if buffer[..2] == id.to_be_bytes() {
+                return Some(buffer[..length].to_vec());
+            }
         }
-    }
-    panic!("no answer");
+        None
+    })
 }
 
 #[test]

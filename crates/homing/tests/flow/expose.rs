@@ -3,11 +3,11 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
-use std::time::Instant;
 
+use homing_testing::until;
 use serde_json::Value;
 
-use crate::support::{Home, WAIT_LIMIT, agent, establish_trust, relay};
+use crate::support::{Home, agent, establish_trust, relay};
 
 /// `tests/python/web_server.py`, killed on drop.
 pub(crate) struct Web {
@@ -322,10 +322,9 @@ fn services_are_kept_and_named_in_the_record_until_they_are_withdrawn() {
     b.start(&["--hostname", "agent-b", "--listen", "127.0.0.1:0", "--relay", &url]);
     assert_eq!(b.run(&["expose", "list", "-o", "name"]).stdout, "9\nwords\n");
     a.json(&["wait", "online", "agent-b", "--timeout", "30s"]);
-    let deadline = Instant::now() + WAIT_LIMIT;
-    while Line::open(&a, "words").finish() != ("to whom it may concern".to_owned(), 0) {
-        assert!(Instant::now() < deadline, "the service does not come back");
-    }
+    until("the service is back", || {
+        Line::open(&a, "words").finish() == ("to whom it may concern".to_owned(), 0)
+    });
     assert_eq!(b.json(&["expose", "rm", "words"])["changed"], true);
     assert_eq!(b.failure(&["expose", "rm", "words"])["code"], "not_found");
     assert_eq!(a.failure(&["connect", "agent-b", "words"])["code"], "no_such_service");
@@ -371,11 +370,7 @@ fn strangers_and_those_trusted_for_something_else_get_nothing() {
     b.json(&["trust", "revoke", "my-agent", "--yes"]);
     assert_ne!(line.finish().1, 0, "a revoked stream must not end as if in order");
     let process = format!("/proc/{}", process.trim());
-    let deadline = Instant::now() + WAIT_LIMIT;
-    while Path::new(&process).exists() {
-        assert!(Instant::now() < deadline, "the process outlives the trust");
-        std::thread::sleep(std::time::Duration::from_millis(20));
-    }
+    until("the process ends with the trust", || !Path::new(&process).exists());
 }
 
 #[test]

@@ -7,12 +7,12 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use homing_testing::{WAIT_LIMIT, postgres, skip, until};
 use sha2::{Digest, Sha256};
 
-use crate::postgres_cluster;
-use crate::support::{self, Home, Running, WAIT_LIMIT, agent, establish_trust, listening, relay};
+use crate::support::{self, Home, Running, agent, establish_trust, listening, relay};
 
 /// Starts two mutually trusted agents and their relay.
 pub(crate) fn pair() -> (Home, Home, Home, String) {
@@ -77,14 +77,6 @@ fn ask(mut stream: TcpStream, request: &[u8]) -> String {
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();
     answer
-}
-
-pub(crate) fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let deadline = Instant::now() + 4 * WAIT_LIMIT;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "{what}");
-        thread::sleep(Duration::from_millis(5));
-    }
 }
 
 #[test]
@@ -359,9 +351,7 @@ fn usage_errors_are_reported_up_front() {
 fn ssh_through_a_proxy_command() {
     let (sshd, keygen) = ("/usr/sbin/sshd", "/usr/bin/ssh-keygen");
     if ![sshd, keygen, "/usr/bin/ssh"].iter().all(|p| std::path::Path::new(p).is_file()) {
-        let line = b"SKIPPED: ssh_through_a_proxy_command: openssh-server is not installed\n";
-        // Bypass output capture, so that the skip is reported.
-        return std::io::stdout().write_all(line).unwrap();
+        return skip("ssh", "openssh-server is not installed");
     }
     let (a, b, _relay, _) = pair();
     for (home, key) in [(&a, "user"), (&b, "host")] {
@@ -423,19 +413,11 @@ fn psql(program: &std::path::Path, place: &[&str], rows: &std::path::Path) -> St
 /// Forwards both a TCP port and a Unix socket to PostgreSQL's Unix socket.
 #[test]
 fn psql_through_forward() {
-    let cluster = || {
-        Ok::<_, String>((
-            postgres_cluster::psql().ok_or("no psql")?,
-            postgres_cluster::start_cluster(false)?,
-        ))
-    };
+    let cluster =
+        || Ok::<_, String>((postgres::psql().ok_or("no psql")?, postgres::start_cluster(false)?));
     let (program, folder) = match cluster() {
         Ok(found) => found,
-        Err(reason) => {
-            let line = format!("SKIPPED: psql_through_forward: {reason}\n");
-            // Bypass output capture, so that the skip is reported.
-            return std::io::stdout().write_all(line.as_bytes()).unwrap();
-        }
+        Err(reason) => return skip("psql", &reason),
     };
     let (a, b, _relay, _) = pair();
     let rows = b.path("rows");

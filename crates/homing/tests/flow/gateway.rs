@@ -3,11 +3,10 @@
 use std::io::{BufRead, Read, Write};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
-use crate::support::{
-    self, Finished, Home, Running, WAIT_LIMIT, agent, establish_trust, listening, relay,
-};
+use homing_testing::{WAIT_LIMIT, skip, until};
+
+use crate::support::{self, Finished, Home, Running, agent, establish_trust, listening, relay};
 
 /// An HTTP/1.1 server on stdio that echoes each request.
 const SERVICE: &str = r#"
@@ -67,7 +66,7 @@ impl World {
     /// Starts the agents, or reports a skip if Python is missing.
     fn new(test: &str) -> Option<Self> {
         if Command::new("python3").arg("--version").output().is_err() {
-            skip(&format!("{test}: `python3` is missing"));
+            skip(test, "`python3` is missing");
             return None;
         }
         let (relay, url) = relay();
@@ -76,11 +75,10 @@ impl World {
         let mut world =
             Self { listeners: Vec::new(), me, other, children: Vec::new(), _relay: relay };
         world.listen("app", SERVICE, "");
-        let deadline = Instant::now() + WAIT_LIMIT;
-        while !world.get().starts_with("HTTP/1.1 200 ") {
-            assert!(Instant::now() < deadline, "{}", world.get());
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        until("the service answers", || {
+            let answer = world.get();
+            answer.starts_with("HTTP/1.1 200 ").then_some(()).ok_or(answer)
+        });
         Some(world)
     }
 
@@ -135,11 +133,6 @@ impl World {
     }
 }
 
-/// Reports a skipped test, bypassing output capture.
-fn skip(what: &str) {
-    std::io::stdout().write_all(format!("SKIPPED: {what}\n").as_bytes()).unwrap();
-}
-
 /// Asserts that the client printed the expected response.
 fn is_answer(done: &Finished, asked: &str) {
     assert_eq!(done.code, 0, "{done:?}");
@@ -151,7 +144,7 @@ const ASKED: &str = "POST /x?y app.agent-b.agent.internal hello";
 #[test]
 fn curl_by_path_proxy_and_socks() {
     if Command::new("curl").arg("--version").output().is_err() {
-        skip("curl: it is missing");
+        skip("curl", "it is missing");
         return;
     }
     let Some(world) = World::new("curl") else { return };
@@ -188,7 +181,7 @@ fn python(library: &str) -> Option<PathBuf> {
     };
     let found = tools.into_iter().chain(["python3".into()]).find(has);
     if found.is_none() {
-        skip(&format!("{library}: no Python here has it"));
+        skip(library, "no Python here has it");
     }
     found
 }
@@ -221,14 +214,10 @@ fn python_aiohttp() {
 
 /// Retries a client until the service is ready.
 fn until_ok(client: impl Fn() -> Finished) -> Finished {
-    let deadline = Instant::now() + WAIT_LIMIT;
-    loop {
+    until("the client succeeds", || {
         let done = client();
-        if done.code == 0 || Instant::now() > deadline {
-            return done;
-        }
-        std::thread::sleep(Duration::from_millis(100));
-    }
+        if done.code == 0 { Ok(done) } else { Err(done) }
+    })
 }
 
 #[test]
@@ -285,7 +274,7 @@ fn node() -> Option<u32> {
 #[test]
 fn node_fetch_by_path() {
     if node().is_none_or(|major| major < 18) {
-        skip("Node.js fetch: there is no Node.js from version 18 on");
+        skip("Node.js fetch", "there is no Node.js from version 18 on");
         return;
     }
     let Some(world) = World::new("Node.js fetch") else { return };
@@ -295,7 +284,7 @@ fn node_fetch_by_path() {
 #[test]
 fn node_fetch_by_name() {
     if node().is_none_or(|major| major < 24) {
-        skip("Node.js fetch through a proxy: there is no Node.js from version 24 on");
+        skip("Node.js fetch through a proxy", "there is no Node.js from version 24 on");
         return;
     }
     let Some(world) = World::new("Node.js fetch through a proxy") else { return };
@@ -307,7 +296,7 @@ const GO: &str = include_str!("../clients/client.go");
 #[test]
 fn go_net_http() {
     if Command::new("go").arg("version").output().is_err() {
-        skip("Go net/http: `go` is missing");
+        skip("Go net/http", "`go` is missing");
         return;
     }
     let Some(world) = World::new("Go net/http") else { return };
@@ -373,13 +362,10 @@ fn a_revoked_peer_is_cut_off_at_once() {
     let Some(world) = World::new("revocation") else { return };
     assert!(world.get().starts_with("HTTP/1.1 200 "), "over a stream that is kept");
     world.other.json(&["trust", "revoke", "my-agent", "--yes"]);
-    let deadline = Instant::now() + WAIT_LIMIT;
-    loop {
+    until("the gateway names the cause", || {
         let answer = world.get();
         assert!(!answer.starts_with("HTTP/1.1 200 "), "revoked: {answer}");
-        if answer.starts_with("HTTP/1.1 403 ") && answer.contains("peer_not_trusted") {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{answer}");
-    }
+        let is_named = answer.starts_with("HTTP/1.1 403 ") && answer.contains("peer_not_trusted");
+        is_named.then_some(()).ok_or(answer)
+    });
 }

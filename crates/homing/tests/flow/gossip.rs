@@ -1,23 +1,14 @@
 //! `homing gossip` with real daemons on loopback.
 
-use std::time::{Duration, Instant};
-
-use crate::support::{Home, WAIT_LIMIT, agent, establish_trust, relay};
+use crate::support::{Home, agent, establish_trust, relay};
 
 #[test]
 fn friends_hear_of_each_other_and_the_numbers_say_so() {
     let (_relay, url) = relay();
     let (a, b) = (agent("agent-a", &url), agent("agent-b", &url));
     establish_trust(&a, &b, "agent-b");
-    let began = Instant::now();
-    let stats = loop {
-        let stats = a.json(&["gossip", "stats"]);
-        if stats["records"]["heard"].as_u64() > Some(0) {
-            break stats;
-        }
-        assert!(began.elapsed() < WAIT_LIMIT, "nothing is heard: {stats}");
-        std::thread::sleep(Duration::from_millis(50));
-    };
+    let stats =
+        a.until_json(&["gossip", "stats"], |stats| stats["records"]["heard"].as_u64() > Some(0));
     assert_eq!(
         (&stats["schema"], &stats["enabled"]),
         (&"homing.gossip_stats/v1".into(), &true.into())

@@ -11,7 +11,7 @@ use homing_node::store::Store;
 use homing_registry::storage::{SqliteStorage, Storage};
 use serde_json::Value;
 
-use crate::disks::{peer_of, start};
+use crate::flow::disks::{peer_of, start};
 use crate::support::Home;
 
 /// The time at which the fixture was written.

@@ -1,12 +1,12 @@
 //! Keys from other tools, outside the home directory, and mounted as secrets.
 
 use std::fs;
-use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use data_encoding::HEXLOWER;
+use homing_testing::skip;
 
 use crate::support::{Home, finished};
 
@@ -20,15 +20,10 @@ fn path(dir: &Home, file: &str) -> String {
     dir.path(file).display().to_string()
 }
 
-/// Writes directly to stdout, which the test harness does not capture.
-fn skip(why: &str) {
-    std::io::stdout().write_all(format!("SKIPPED: keys: {why}\n").as_bytes()).unwrap();
-}
-
 fn is_installed(program: &str) -> bool {
     let found = Command::new(program).arg("-?").output().is_ok();
     if !found {
-        skip(&format!("{program} is not installed"));
+        skip("keys", &format!("{program} is not installed"));
     }
     found
 }
@@ -152,7 +147,7 @@ fn a_key_outside_the_home_is_used_by_every_command() {
 #[test]
 fn a_mounted_secret_works_with_a_warning() {
     if !nix::unistd::geteuid().is_root() {
-        return skip("creating a root-owned key requires root");
+        return skip("keys", "creating a root-owned key requires root");
     }
     let home = Home::new();
     home.json(&["key", "init"]);

@@ -3,14 +3,12 @@
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
-use std::time::Instant;
 
+use homing_testing::until;
 use serde_json::{Value, json};
 
-use crate::python::{self, Program, python, script};
-use crate::support::{
-    Finished, Home, WAIT_LIMIT, agent, converse_with, establish_trust, finished, relay,
-};
+use crate::flow::python::{self, Program, python, script};
+use crate::support::{Finished, Home, agent, converse_with, establish_trust, finished, relay};
 
 const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/mcp.md");
 const REVISIONS: [(&str, &str); 2] = [("auto", "2026-07-28"), ("legacy", "2025-11-25")];
@@ -149,10 +147,7 @@ fn send_until_exit(mut command: Command, line: &[u8]) -> Finished {
     let mut child = converse_with(&mut command);
     let mut input = child.stdin.take().unwrap();
     input.write_all(&[line, b"\n"].concat()).unwrap();
-    let deadline = Instant::now() + WAIT_LIMIT;
-    while child.try_wait().unwrap().is_none() && Instant::now() < deadline {
-        std::thread::sleep(std::time::Duration::from_millis(20));
-    }
+    until("the server exits", || child.try_wait().unwrap());
     drop(input);
     finished(child.wait_with_output().unwrap())
 }
@@ -265,10 +260,7 @@ fn serve_offers_tools_and_read_only_mode_cannot_approve_peers() {
     let (a, b) = (agent("my-agent", &url), agent("agent-b", &url));
     let id = a.node_id();
     a.until_ok(&["handshake", "agent-b"]);
-    let deadline = Instant::now() + WAIT_LIMIT;
-    while b.json(&["pending"])["requests"].as_array().unwrap().is_empty() {
-        assert!(Instant::now() < deadline, "the request did not arrive");
-    }
+    b.until_json(&["pending"], |pending| pending["requests"][0].is_object());
     for (mode, version) in REVISIONS {
         let steps = json!([{ "do": "version" }, { "do": "tools" }, call("info", json!({})), call("pending", json!({})),
             call("approve", json!({ "peer": id })), call("status", json!({ "peer": "nobody" })), call("status", json!({ "pear": 1 }))]);
@@ -403,8 +395,7 @@ fn the_quick_start_in_the_docs_produces_a_working_client() {
     let path = programs.map(|p| p.display().to_string()).join(":");
     for (host, command) in commands {
         let home = &homes.iter().find(|(name, _)| *name == host.trim()).unwrap().1;
-        let deadline = Instant::now() + WAIT_LIMIT;
-        loop {
+        until(&format!("{host}: homing {command}"), || {
             let mut shell = Command::new("sh");
             shell
                 .args(["-c", &format!("homing {command}")])
@@ -416,11 +407,8 @@ fn the_quick_start_in_the_docs_produces_a_working_client() {
                 .env_remove("XDG_CONFIG_HOME");
             shell.env("PATH", format!("{path}:{}", std::env::var("PATH").unwrap_or_default()));
             let done = finished(shell.output().unwrap());
-            if done.code == 0 {
-                break;
-            }
-            assert!(Instant::now() < deadline, "{host}: homing {command}: {done:?}");
-        }
+            if done.code == 0 { Ok(()) } else { Err(done) }
+        });
     }
     let entry: Value =
         serde_json::from_slice(&std::fs::read(homes[1].1.path(".cursor/mcp.json")).unwrap())

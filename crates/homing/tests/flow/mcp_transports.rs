@@ -4,15 +4,15 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::Stdio;
 use std::sync::mpsc::{Receiver, channel};
-use std::time::{Duration, Instant};
 
+use homing_testing::{WAIT_LIMIT, until};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
 
-use crate::mcp::pair;
-use crate::python::{self, Program};
-use crate::support::{Home, Running, WAIT_LIMIT};
+use crate::flow::mcp::pair;
+use crate::flow::python::{self, Program};
+use crate::support::{Home, Running};
 
 /// The body with which the Python SDK 1.12 rejects an unknown session.
 const PYTHON_SESSION_LOST: &str = "Bad Request: No valid session ID provided";
@@ -73,7 +73,7 @@ impl Client {
     }
 
     fn exit_code(mut self) -> i32 {
-        eventually(|| self.process.0.try_wait().unwrap()).code().unwrap()
+        until("the client exits", || self.process.0.try_wait().unwrap()).code().unwrap()
     }
 }
 
@@ -105,7 +105,7 @@ impl Server {
     /// Returns the next request that contains all of `parts`.
     #[track_caller]
     fn expect(&mut self, parts: &[&str]) -> Exchange {
-        eventually(|| {
+        until("a request arrives", || {
             self.backlog.extend(self.listener.accept().ok().and_then(|(s, _)| Exchange::read(s)));
             let matches =
                 |exchange: &Exchange| parts.iter().all(|part| exchange.text.contains(part));
@@ -160,18 +160,6 @@ fn cancel(id: u32) -> Value {
 
 fn event(message: &Value) -> String {
     format!("event: message\r\ndata: {message}\r\n\r\n")
-}
-
-#[track_caller]
-fn eventually<T>(mut poll: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + WAIT_LIMIT;
-    loop {
-        if let Some(value) = poll() {
-            return value;
-        }
-        assert!(Instant::now() < deadline, "timed out");
-        std::thread::sleep(Duration::from_millis(10));
-    }
 }
 
 fn connect(home: &Home, server: &mut Server) -> Client {
@@ -317,14 +305,33 @@ fn a_stdio_session_survives_oversized_messages_and_cancellations_and_stops_its_s
     client.close_input();
     assert_eq!(client.receive(), result(2));
     assert_eq!(client.exit_code(), 0);
-    eventually(stopped);
+    until("the server stops", stopped);
 
     let mut client = Client::start(&a, &["connect", "agent-b"]);
     client.send(request(2, "ping"));
     assert_eq!(client.receive(), result(2));
     client.terminate();
     assert_eq!(client.exit_code(), 143);
-    eventually(stopped);
+    until("the server stops", stopped);
+}
+
+#[test]
+fn a_refused_initialize_is_not_replayed_to_a_restarted_server() {
+    let (_relay, a, b, _) = pair();
+    // The server exits at `leave`, and tells `who` whether it has seen `initialize`.
+    let script = r#"seen=false; while read -r line; do case $line in
+        *initialize*) seen=true; echo '{"jsonrpc":"2.0","id":0,"error":{"code":-32022,"message":"no"}}';;
+        *who*) echo '{"jsonrpc":"2.0","id":2,"result":{"seen":'$seen'}}';;
+        *leave*) exit;;
+    esac; done"#;
+    assert_eq!(b.run(&["mcp", "expose", "--", "sh", "-c", script]).code, 0);
+    let mut client = Client::start(&a, &["connect", "agent-b", "--retry"]);
+    client.send(request(0, "initialize"));
+    assert_eq!(client.receive()["error"]["code"], -32022);
+    client.send(request(1, "leave"));
+    client.expect_error(1, "stream_broken");
+    client.send(request(2, "who"));
+    assert_eq!(client.receive()["result"], json!({ "seen": false }));
 }
 
 #[test]
@@ -339,7 +346,9 @@ fn an_sdk_server_on_a_bare_port_gets_its_headers_and_batches_work() {
     let log = std::fs::File::create(a.path("stderr")).unwrap();
     let mut without_flag = Running(command.stdin(Stdio::piped()).stderr(log).spawn().unwrap());
     writeln!(without_flag.0.stdin.as_mut().unwrap(), "{}", request(1, "ping")).unwrap();
-    eventually(|| std::fs::read_to_string(a.path("stderr")).unwrap().find("add --http"));
+    until("the hint is printed", || {
+        std::fs::read_to_string(a.path("stderr")).unwrap().find("add --http")
+    });
 
     // `add` requires a header, and this client never lists the tools.
     let mut client = Client::start(&a, &["connect", "agent-b", "--http"]);

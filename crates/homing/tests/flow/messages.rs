@@ -2,12 +2,12 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdout, Stdio};
-use std::time::{Duration, Instant};
 
+use homing_testing::until;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::support::{Home, WAIT_LIMIT, agent, establish_trust, relay};
+use crate::support::{Home, agent, establish_trust, relay};
 
 /// Starts two agents that trust each other.
 fn friends(url: &str) -> (Home, Home) {
@@ -32,14 +32,14 @@ fn lines(text: &str) -> Vec<Value> {
 }
 
 /// Waits for the next `count` messages.
-fn receive(home: &Home, count: usize) -> Vec<Value> {
+pub(super) fn receive(home: &Home, count: usize) -> Vec<Value> {
     let count = count.to_string();
     let done = home.run(&["recv", "-f", "--json", "--count", &count, "--timeout", "60s"]);
     assert_eq!(done.code, 0, "{done:?}");
     lines(&done.stdout)
 }
 
-fn texts(messages: &[Value]) -> Vec<&str> {
+pub(super) fn texts(messages: &[Value]) -> Vec<&str> {
     messages.iter().map(|message| message["text"].as_str().unwrap()).collect()
 }
 
@@ -168,11 +168,9 @@ fn a_file_is_resumed_after_kill_and_arrives_whole() {
     std::fs::write(&source, &content).unwrap();
     let file = source.to_str().unwrap().to_owned();
     a.json(&["send", "agent-b", "--file", &file]);
-    let deadline = Instant::now() + WAIT_LIMIT;
-    while partial_bytes(&b) == 0 && !b.path("inbox/model.bin").exists() {
-        assert!(Instant::now() < deadline, "nothing arrives");
-        std::thread::sleep(Duration::from_millis(2));
-    }
+    until("the file starts to arrive", || {
+        partial_bytes(&b) > 0 || b.path("inbox/model.bin").exists()
+    });
     restart(&mut b, "agent-b", &url);
     restart(&mut a, "my-agent", &url);
     let got = receive(&b, 1);
@@ -184,11 +182,7 @@ fn a_file_is_resumed_after_kill_and_arrives_whole() {
         std::os::unix::fs::PermissionsExt::mode(&std::fs::metadata(place).unwrap().permissions());
     assert_eq!(mode & 0o777, 0o600);
     assert_eq!(partial_bytes(&b), 0);
-    let deadline = Instant::now() + WAIT_LIMIT;
-    while !a.json(&["outbox"])["messages"].as_array().unwrap().is_empty() {
-        assert!(Instant::now() < deadline, "the sender does not learn that it was fetched");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    a.until_json(&["outbox"], |outbox| outbox["messages"].as_array().unwrap().is_empty());
 }
 
 #[test]
@@ -204,15 +198,14 @@ fn a_file_that_changed_or_is_too_large_fails_and_says_why() {
     start(&mut b, "agent-b", &url);
     let outcome = |id: &Value| {
         let path = format!("/v1/outbox/{}", id.as_str().unwrap());
-        let deadline = Instant::now() + WAIT_LIMIT;
-        loop {
+        until("the message fails", || {
             let state: Value = serde_json::from_str(&a.run(&["api", &path]).stdout).unwrap();
             if state["state"] == "failed" {
-                return state["why"].as_str().unwrap().to_owned();
+                Ok(state["why"].as_str().unwrap().to_owned())
+            } else {
+                Err(state)
             }
-            assert!(Instant::now() < deadline, "{state}");
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        })
     };
     assert_eq!(outcome(&sent["id"]), "file_changed");
 
@@ -240,11 +233,7 @@ fn a_large_file_waits_until_somebody_reads() {
         a.json(&["send", "agent-b", "--file", source.to_str().unwrap()]);
     }
     let arrives = |name: &str| {
-        let deadline = Instant::now() + WAIT_LIMIT;
-        while !b.path("inbox").join(name).exists() {
-            assert!(Instant::now() < deadline, "{name} does not arrive");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        until(&format!("{name} arrives"), || b.path("inbox").join(name).exists());
     };
     // The second overtakes the first, which has not been requested.
     arrives("small.txt");
@@ -265,15 +254,9 @@ fn events_reach_every_subscriber_and_those_who_keep_them_later() {
     let mut at_b = Subscriber::start(&b, &["topic", "sub", "builds/main"]);
     let mut at_c = Subscriber::start(&c, &["topic", "sub", "builds/main", "--keep"]);
     let heard_by = |count: usize| {
-        let deadline = Instant::now() + WAIT_LIMIT;
-        loop {
-            let subscribers = a.json(&["topic", "list"])["subscribers"].as_array().unwrap().len();
-            if subscribers == count {
-                return;
-            }
-            assert!(Instant::now() < deadline, "{subscribers} subscribers, not {count}");
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        a.until_json(&["topic", "list"], |list| {
+            list["subscribers"].as_array().unwrap().len() == count
+        });
     };
     heard_by(2);
     assert_eq!(a.json(&["topic", "pub", "builds/other", "x"])["peers"], 0);

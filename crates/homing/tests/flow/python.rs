@@ -1,12 +1,12 @@
 //! Runs scripts that use the official MCP and A2A SDKs, in the environment that `cargo xtask test`
 //! creates.
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
 
-use crate::support::WAIT_LIMIT;
+use homing_testing::{ReservedPort, until};
+
+use crate::support::Running;
 
 /// Returns the interpreter that has the SDKs, or `None` without that environment.
 pub(crate) fn python() -> Option<PathBuf> {
@@ -15,69 +15,46 @@ pub(crate) fn python() -> Option<PathBuf> {
     Some(folder.join("bin/python")).filter(|_| whole)
 }
 
-/// Reports a skipped test, bypassing the output capture of `println!`.
-pub(crate) fn skip(what: &str) {
-    let line = format!("SKIPPED: {what}: HOMING_AGENT_TOOLS names no environment with the SDKs\n");
-    std::io::stdout().write_all(line.as_bytes()).unwrap();
+/// Reports a test that needs the SDKs as skipped.
+pub(crate) fn skip(test: &str) {
+    homing_testing::skip(test, "HOMING_AGENT_TOOLS names no environment with the SDKs");
 }
 
 pub(crate) fn script(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/python").join(name)
 }
 
-/// A server that has written its port to a file; killed on drop.
+/// A server that creates a file once it listens; killed on drop.
 pub(crate) struct Program {
-    child: Child,
-    pub(crate) port: u16,
+    process: Option<Running>,
+    command: Command,
     file: PathBuf,
-    arguments: Vec<String>,
+    pub(crate) port: u16,
+    _reserved: ReservedPort,
 }
 
 impl Program {
-    /// Starts `SCRIPT before… FILE after…` and waits for its port.
+    /// Starts `SCRIPT before… FILE after…` and waits until it listens.
     pub(crate) fn with_port<'a>(
         name: &str,
         file: &Path,
         before: &[&str],
         after: impl IntoIterator<Item = &'a str>,
     ) -> Self {
-        let mut arguments = vec![script(name).display().to_string()];
-        arguments.extend(before.iter().map(ToString::to_string));
-        arguments.push(file.display().to_string());
-        arguments.extend(after.into_iter().map(str::to_owned));
-        Self::start(arguments, file.to_owned(), 0)
-    }
-
-    fn start(arguments: Vec<String>, file: PathBuf, port: u16) -> Self {
-        std::fs::remove_file(&file).ok();
+        let reserved = ReservedPort::any();
+        let port = reserved.address().port();
         let mut command = Command::new(python().unwrap());
-        command.env("PYTHONDONTWRITEBYTECODE", "1").env("PORT", port.to_string());
-        let child = command.args(&arguments).stdin(Stdio::null()).spawn().unwrap();
-        let deadline = Instant::now() + WAIT_LIMIT;
-        let port = loop {
-            if let Ok(text) = std::fs::read_to_string(&file) {
-                break text.parse().unwrap();
-            }
-            assert!(Instant::now() < deadline, "{arguments:?} does not start");
-            std::thread::sleep(Duration::from_millis(20));
-        };
-        Self { child, port, file, arguments }
+        command.arg(script(name)).args(before).arg(file).args(after);
+        command.env("PORT", port.to_string()).stdin(Stdio::null());
+        Self { process: None, command, file: file.into(), port, _reserved: reserved }.again()
     }
 
     /// Restarts the server on the same port.
     pub(crate) fn again(mut self) -> Self {
-        self.end();
-        Self::start(std::mem::take(&mut self.arguments), std::mem::take(&mut self.file), self.port)
-    }
-
-    fn end(&mut self) {
-        self.child.kill().ok();
-        self.child.wait().ok();
-    }
-}
-
-impl Drop for Program {
-    fn drop(&mut self) {
-        self.end();
+        self.process = None;
+        std::fs::remove_file(&self.file).ok();
+        self.process = Some(Running(self.command.spawn().unwrap()));
+        until(&format!("{:?} starts", self.command), || self.file.exists());
+        self
     }
 }

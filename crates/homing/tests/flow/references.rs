@@ -1,7 +1,6 @@
 //! `homing publish`, `homing ref` and `homing resolve REF` with real daemons on loopback.
 
-use std::time::{Duration, Instant};
-
+use homing_testing::until;
 use serde_json::Value;
 
 use crate::support::{Home, agent, establish_trust, relay};
@@ -9,23 +8,17 @@ use crate::support::{Home, agent, establish_trust, relay};
 const REF: &str = "agent-a/planner/checkpoint";
 const FIRST: &str = "bafkreihdwdcefgh4dqkjv67uzcmw7ojee6xedzdetojuzjevtenxquvyku";
 const SECOND: &str = "bafybeigdyrzt5sfp7udm7hu76uh7y26nf3efuylqabf3oclgtqy55fbzdi";
-const WAIT_LIMIT: Duration = Duration::from_secs(90);
-
-/// Repeats a command until its output satisfies `wanted`.
-fn until(home: &Home, args: &[&str], wanted: impl Fn(&Value) -> bool) -> Value {
-    let began = Instant::now();
-    loop {
-        let found = home.json(args);
-        if wanted(&found) {
-            return found;
-        }
-        assert!(began.elapsed() < WAIT_LIMIT, "homing {}: {found}", args.join(" "));
-        std::thread::sleep(Duration::from_millis(100));
-    }
-}
 
 fn labels(peers: &Value) -> Vec<&str> {
     peers.as_array().unwrap().iter().filter_map(|p| p["name"].as_str()).collect()
+}
+
+/// Waits until a reference no longer resolves, and returns the first error.
+fn until_unresolved(home: &Home, reference: &str) -> Value {
+    until(&format!("{reference} stops resolving"), || {
+        let done = home.run(&["resolve", reference, "--json"]);
+        if done.code == 0 { Err(done) } else { Ok(done.error()) }
+    })
 }
 
 #[test]
@@ -40,7 +33,7 @@ fn a_reference_resolves_while_its_owner_is_offline_until_it_expires() {
     assert_eq!(published["schema"], "homing.reference/v1");
     let ipns = published["ipns"].as_str().unwrap().to_owned();
     assert!(ipns.starts_with("k51"), "{ipns}");
-    until(&a, &["ref", "list"], |list| {
+    a.until_json(&["ref", "list"], |list| {
         let reference = &list["references"][0];
         reference["keepers"][0]["holds_until"].is_string() && reference["state"] == "ok"
     });
@@ -57,8 +50,8 @@ fn a_reference_resolves_while_its_owner_is_offline_until_it_expires() {
     let moved = a.json(&["publish", "planner/checkpoint", SECOND]);
     assert!(moved["sequence"].as_u64() > published["sequence"].as_u64(), "{moved}");
     let second = format!("/ipfs/{SECOND}");
-    until(&c, &["resolve", REF], |found| found["value"] == second);
-    until(&c, &["resolve", &ipns], |found| found["value"] == second);
+    c.until_json(&["resolve", REF], |found| found["value"] == second);
+    c.until_json(&["resolve", &ipns], |found| found["value"] == second);
     let history = a.json(&["ref", "history", "planner/checkpoint"]);
     assert_eq!(history["versions"][1]["previous"], format!("/ipfs/{FIRST}"));
     assert_eq!(history["versions"][1]["value"], second);
@@ -80,15 +73,15 @@ fn a_reference_resolves_while_its_owner_is_offline_until_it_expires() {
         "--keepers",
         "agent-b",
     ]);
-    until(&b, &["ref", "list"], |list| {
+    b.until_json(&["ref", "list"], |list| {
         let of_b = list["references"].as_array().unwrap();
         of_b.len() == 2 && of_b.iter().all(|r| r["own"] == false && r["value"].is_string())
     });
-    until(&b, &["ref", "list"], |list| {
+    b.until_json(&["ref", "list"], |list| {
         list["references"].as_array().unwrap().iter().any(|r| r["value"] == second)
     });
     a.kill();
-    let found = until(&c, &["resolve", REF], |found| {
+    let found = c.until_json(&["resolve", REF], |found| {
         labels(&found["peers"]).contains(&"agent-b") && found["value"] == second
     });
     assert_eq!(found["sequence"], moved["sequence"]);
@@ -100,17 +93,9 @@ fn a_reference_resolves_while_its_owner_is_offline_until_it_expires() {
     assert_eq!(list["references"].as_array().unwrap().len(), 2, "{list}");
 
     // Only the owner can renew it, so it expires and the keeper reports that.
-    let began = Instant::now();
-    let error = loop {
-        let done = c.run(&["resolve", "agent-a/short", "--json"]);
-        if done.code != 0 {
-            break done.error();
-        }
-        assert!(began.elapsed() < WAIT_LIMIT, "{done:?}");
-        std::thread::sleep(Duration::from_millis(500));
-    };
+    let error = until_unresolved(&c, "agent-a/short");
     assert_eq!((&error["code"], &error["exit"]), (&"not_found".into(), &3.into()), "{error}");
-    let health = until(&b, &["status"], |status| {
+    let health = b.until_json(&["status"], |status| {
         let codes = status["health"].as_array().unwrap().iter();
         codes.map(|h| h["code"].as_str().unwrap()).any(|code| code == "reference_expired")
     });
@@ -130,7 +115,7 @@ fn a_reference_can_be_exported_and_withdrawn() {
     let (a, b) = (agent("agent-a", &url), agent("agent-b", &url));
     establish_trust(&a, &b, "agent-b");
     let published = a.json(&["publish", "model", FIRST]);
-    until(&b, &["resolve", "agent-a/model"], |found| found["value"].is_string());
+    b.until_json(&["resolve", "agent-a/model"], |found| found["value"].is_string());
 
     let file = a.path("model.ipns-record");
     let to = file.to_str().unwrap();
@@ -161,19 +146,11 @@ fn a_reference_can_be_exported_and_withdrawn() {
 
     let over = a.json(&["ref", "withdraw", "model"]);
     assert_eq!(over["state"], "withdrawn");
-    let began = Instant::now();
-    let error = loop {
-        let done = b.run(&["resolve", "agent-a/model", "--json"]);
-        if done.code != 0 {
-            break done.error();
-        }
-        assert!(began.elapsed() < WAIT_LIMIT, "{done:?}");
-        std::thread::sleep(Duration::from_millis(100));
-    };
+    let error = until_unresolved(&b, "agent-a/model");
     assert_eq!(error["code"], "withdrawn", "{error}");
     let again = a.json(&["publish", "model", SECOND]);
     assert_ne!(again["ipns"], published["ipns"]);
-    until(&b, &["resolve", "agent-a/model"], |found| found["ipns"] == again["ipns"]);
+    b.until_json(&["resolve", "agent-a/model"], |found| found["ipns"] == again["ipns"]);
 }
 
 #[test]
@@ -195,17 +172,9 @@ fn a_delegate_publishes_one_reference_and_its_owner_follows_and_takes_it_back() 
     assert_eq!(b.json(&["publish", "model", SECOND, "--delegation", to])["changed"], true);
     let second = format!("/ipfs/{SECOND}");
     let reference = format!("{}/model", a.node_id());
-    until(&c, &["resolve", &reference], |found| found["value"] == second);
+    c.until_json(&["resolve", &reference], |found| found["value"] == second);
     // The owner adopts the version and records it in its history.
-    until(&a, &["ref", "history", "model"], |history| history["versions"][1]["value"] == second);
+    a.until_json(&["ref", "history", "model"], |history| history["versions"][1]["value"] == second);
     a.json(&["ref", "withdraw", "model"]);
-    let began = Instant::now();
-    loop {
-        let done = b.run(&["publish", "model", FIRST, "--delegation", to, "--json"]);
-        if done.code != 0 && done.error()["code"] == "withdrawn" {
-            break;
-        }
-        assert!(began.elapsed() < WAIT_LIMIT, "{done:?}");
-        std::thread::sleep(Duration::from_millis(200));
-    }
+    b.until_error(&["publish", "model", FIRST, "--delegation", to], "withdrawn");
 }

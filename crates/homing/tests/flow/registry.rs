@@ -4,6 +4,8 @@ use std::io::{Read, Write};
 use std::path::Path;
 use std::process::Command;
 
+use homing_testing::skip;
+
 use crate::support::{self, Home};
 
 const TUTORIAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/registry.md");
@@ -27,9 +29,7 @@ fn script() -> String {
 #[test]
 fn the_tutorial_commands_work_as_written() {
     if Command::new("curl").arg("--version").output().is_err() {
-        // Not captured, so that it is counted.
-        let line = b"SKIPPED: the commands of the page: `curl` is missing\n";
-        return std::io::stdout().write_all(line).unwrap();
+        return skip("the registry's tutorial", "`curl` is missing");
     }
     let (_home, url) = registry();
     let folder = tempfile::tempdir().unwrap();

@@ -2,11 +2,11 @@
 
 use std::os::unix::net::UnixDatagram;
 use std::process::{Command, Stdio};
-use std::time::Instant;
 
 use homing_node::store::SCHEMA_VERSION;
+use homing_testing::{WAIT_LIMIT, until};
 
-use crate::support::{Finished, Home, Running, WAIT_LIMIT, finished};
+use crate::support::{Finished, Home, Running, finished};
 
 fn on_loopback() -> Home {
     let home = Home::new();
@@ -27,15 +27,13 @@ fn the_daemon_reports_its_state_to_a_supervisor() {
     let socket = UnixDatagram::bind(home.path("notify")).unwrap();
     socket.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     let expect = |state: &str| {
-        let (mut buffer, deadline) = ([0; 4_096], Instant::now() + WAIT_LIMIT);
-        loop {
+        let mut buffer = [0; 4_096];
+        until(state, || {
             let length = socket.recv(&mut buffer).unwrap();
             let message = String::from_utf8_lossy(&buffer[..length]).into_owned();
-            if message.starts_with(state) {
-                return message;
-            }
-            assert!(message.starts_with("WATCHDOG=1") && Instant::now() < deadline, "{message}");
-        }
+            assert!(message.starts_with(state) || message.starts_with("WATCHDOG=1"), "{message}");
+            message.starts_with(state).then_some(message)
+        })
     };
     let mut command = home.command(&["daemon", "run"]);
     command.env("NOTIFY_SOCKET", home.path("notify")).env("WATCHDOG_USEC", "6000000");

@@ -1,6 +1,8 @@
 //! Starting and stopping one real daemon.
 
-use crate::support::{self, Home};
+use homing_testing::until;
+
+use crate::support::{Home, Running, converse_with};
 
 #[test]
 fn start_is_idempotent_and_stop_too() {
@@ -77,10 +79,13 @@ fn a_failed_start_tells_its_reason_at_once_and_leaves_nothing_running() {
     let home = Home::new();
     let taken = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let listen = taken.local_addr().unwrap().to_string();
-    let began = std::time::Instant::now();
-    let error = home.failure(&["up", "--listen", &listen]);
+    // The command must not wait for this timeout.
+    let mut up = home.command(&["up", "--listen", &listen, "--timeout", "1h", "--json"]);
+    let mut up = Running(converse_with(&mut up));
+    assert_eq!(until("the command exits", || up.0.try_wait().unwrap()).code(), Some(10));
+    let stderr = std::io::read_to_string(up.0.stderr.take().unwrap()).unwrap();
+    let error: serde_json::Value = serde_json::from_str(stderr.lines().last().unwrap()).unwrap();
     assert_eq!((&error["code"], &error["exit"]), (&"port_in_use".into(), &10.into()));
-    assert!(began.elapsed() < std::time::Duration::from_secs(10), "that was a timeout");
     assert_eq!(home.json(&["daemon", "status"])["running"], false);
     home.json(&["up", "--listen", "127.0.0.1:0"]);
 }
@@ -140,15 +145,8 @@ fn a_relay_applies_its_flags() {
     let mut stranger = Home::new();
     stranger.spawn(&["daemon", "run", "--listen", "127.0.0.1:0", "--relay", &url]);
     stranger.until_ok(&["info"]);
-    let deadline = std::time::Instant::now() + support::WAIT_LIMIT;
-    loop {
-        let check = stranger.json(&["netcheck"]);
-        let relay = &check["relays"][0];
-        assert_ne!(relay["connected"], true, "{check}");
-        if relay["error"].is_string() {
-            break;
-        }
-        assert!(std::time::Instant::now() < deadline, "{check}");
-        std::thread::sleep(std::time::Duration::from_millis(200));
-    }
+    stranger.until_json(&["netcheck"], |check| {
+        assert_ne!(check["relays"][0]["connected"], true, "{check}");
+        check["relays"][0]["error"].is_string()
+    });
 }

@@ -1,17 +1,18 @@
 //! Streams whose client, service or peer goes away, and the causes reported for them.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+use homing_testing::{ReservedPort, WAIT_LIMIT, until};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use crate::forward::{pair, restart, until};
-use crate::support::{Home, WAIT_LIMIT, listening};
-use crate::transfers::{Side, with_each_process_server};
+use crate::flow::forward::{pair, restart};
+use crate::flow::transfers::{Side, with_each_process_server};
+use crate::support::{Home, listening};
 
 #[test]
 fn a_server_process_survives_a_half_close_but_not_its_client() {
@@ -36,7 +37,8 @@ fn a_server_process_survives_a_half_close_but_not_its_client() {
 #[test]
 fn refusals_name_their_cause() {
     let (a, b, _relay, _) = pair();
-    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let port = ReservedPort::any();
+    let closed = port.address().to_string();
     b.json(&["expose", &closed, "--name", "auto"]);
     b.json(&["expose", &closed, "--name", "raw", "--tcp"]);
     let _plain = listening(&b, &["plain", "--to", &closed]);
@@ -85,44 +87,6 @@ fn a_missing_service_is_reported_with_those_the_peer_may_see() {
 }
 
 #[test]
-fn the_first_gateway_request_after_a_peer_restart_succeeds() {
-    let (a, mut b, _relay, url) = pair();
-    std::fs::create_dir(b.path("site")).unwrap();
-    b.json(&["expose", b.path("site").to_str().unwrap()]);
-    // The peer returns both before and after its link has timed out.
-    for seconds_down in [0, 3] {
-        // The 405 comes from the peer's file server.
-        for (method, status) in [("GET", "HTTP/1.1 200"), ("POST", "HTTP/1.1 405")] {
-            assert!(request(&a, method, "site").starts_with(status));
-            b.kill();
-            sleep(Duration::from_secs(seconds_down));
-            restart(&mut b, "agent-b", &url);
-            let started = Instant::now();
-            let response = request(&a, method, "site");
-            assert!(response.starts_with(status), "{method}, {seconds_down} s: {response}");
-            assert!(started.elapsed() < Duration::from_secs(8));
-        }
-    }
-}
-
-#[test]
-fn a_stream_survives_a_ten_second_outage_but_not_a_dead_peer() {
-    let (a, mut b, _relay, _) = pair();
-    expose_echo(&b);
-    let mut client = echo_client(&a);
-    let daemon = std::fs::read_to_string(b.path("daemon.pid")).unwrap();
-    let daemon = Pid::from_raw(daemon.trim().parse().unwrap());
-    kill(daemon, Signal::SIGSTOP).unwrap();
-    sleep(Duration::from_secs(10));
-    kill(daemon, Signal::SIGCONT).unwrap();
-    echo(&mut client);
-    b.kill();
-    let killed = Instant::now();
-    assert_eq!(client.exit_code(), Some(7));
-    assert!(killed.elapsed() < Duration::from_secs(25), "QUIC's own timeout is 30 s");
-}
-
-#[test]
 fn retry_never_reports_an_interrupted_transfer_as_complete() {
     let (a, mut b, _relay, url) = pair();
     let script = "echo; cat; echo; sleep 20";
@@ -156,28 +120,74 @@ fn a_proxy_command_delivers_its_last_bytes_after_a_hangup() {
     assert_eq!(client.exit_code(), Some(0));
 }
 
-fn expose_echo(home: &Home) {
+pub(crate) fn expose_echo(home: &Home) {
     assert_eq!(home.run(&["expose", "--name", "echo", "--", "cat"]).code, 0);
 }
 
-fn echo_client(home: &Home) -> Side {
+pub(crate) fn echo_client(home: &Home) -> Side {
     let mut client = Side::command(home, &["connect", "agent-b", "echo", "--timeout", "30s"]);
     echo(&mut client);
     client
 }
 
-fn echo(client: &mut Side) {
+pub(crate) fn echo(client: &mut Side) {
     client.write(b"x").unwrap();
     client.output.read_exact(&mut [0]).unwrap();
 }
 
-/// Sends one request to agent-b through the gateway and returns the whole response.
 fn request(home: &Home, method: &str, service: &str) -> String {
+    request_to(home, method, "agent-b", service)
+}
+
+/// Sends one request through the gateway and returns the whole response.
+pub(crate) fn request_to(home: &Home, method: &str, peer: &str, service: &str) -> String {
     let info = home.json(&["info"]);
     let gateway = info["gateway"]["listen"].as_str().unwrap();
     let mut socket = TcpStream::connect(gateway).unwrap();
     socket.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     let headers = format!("Host: {gateway}\r\nConnection: close\r\n\r\n");
-    write!(socket, "{method} /@agent-b/{service}/ HTTP/1.1\r\n{headers}").unwrap();
+    write!(socket, "{method} /@{peer}/{service}/ HTTP/1.1\r\n{headers}").unwrap();
     std::io::read_to_string(socket).unwrap()
+}
+
+mod timed {
+    use super::*;
+
+    #[test]
+    fn the_first_gateway_request_after_a_peer_restart_succeeds() {
+        let (a, mut b, _relay, url) = pair();
+        std::fs::create_dir(b.path("site")).unwrap();
+        b.json(&["expose", b.path("site").to_str().unwrap()]);
+        // The peer returns both before and after its link has timed out.
+        for seconds_down in [0, 3] {
+            // The 405 comes from the peer's file server.
+            for (method, status) in [("GET", "HTTP/1.1 200"), ("POST", "HTTP/1.1 405")] {
+                assert!(request(&a, method, "site").starts_with(status));
+                b.kill();
+                sleep(Duration::from_secs(seconds_down));
+                restart(&mut b, "agent-b", &url);
+                let started = Instant::now();
+                let response = request(&a, method, "site");
+                assert!(response.starts_with(status), "{method}, {seconds_down} s: {response}");
+                assert!(started.elapsed() < Duration::from_secs(8));
+            }
+        }
+    }
+
+    #[test]
+    fn a_stream_survives_a_ten_second_outage_but_not_a_dead_peer() {
+        let (a, mut b, _relay, _) = pair();
+        expose_echo(&b);
+        let mut client = echo_client(&a);
+        let daemon = std::fs::read_to_string(b.path("daemon.pid")).unwrap();
+        let daemon = Pid::from_raw(daemon.trim().parse().unwrap());
+        kill(daemon, Signal::SIGSTOP).unwrap();
+        sleep(Duration::from_secs(10));
+        kill(daemon, Signal::SIGCONT).unwrap();
+        echo(&mut client);
+        b.kill();
+        let killed = Instant::now();
+        assert_eq!(client.exit_code(), Some(7));
+        assert!(killed.elapsed() < Duration::from_secs(25), "QUIC's own timeout is 30 s");
+    }
 }

@@ -1,13 +1,12 @@
 //! A software TPM on a Unix socket, as a stand-in for the TPM of one host.
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
 
+use homing_testing::{skip, until};
 use tempfile::TempDir;
 
-use crate::support::{Running, WAIT_LIMIT};
+use crate::support::Running;
 
 pub(crate) struct Swtpm {
     _process: Running,
@@ -48,8 +47,7 @@ impl Swtpm {
     fn prepared(manufacture: impl FnOnce(&Path)) -> Option<Self> {
         let needed = ["swtpm", "swtpm_setup", "swtpm_localca", "tpm2_quote"];
         if let Some(missing) = needed.iter().find(|name| program(name).is_none()) {
-            let line = format!("SKIPPED: live TPM: {missing} is not installed\n");
-            std::io::stdout().write_all(line.as_bytes()).unwrap();
+            skip("live TPM", &format!("{missing} is not installed"));
             return None;
         }
         let dir = tempfile::tempdir().unwrap();
@@ -61,11 +59,8 @@ impl Swtpm {
         command.args(["--server", &format!("type=unixio,path={at}/tpm")]);
         command.args(["--ctrl", &format!("type=unixio,path={at}/tpm.ctrl")]);
         let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-        let (tpm, deadline) = (Self { _process: Running(child), dir }, Instant::now() + WAIT_LIMIT);
-        while tpm.tool("tpm2_pcrread", &["sha256:0"]).is_none() {
-            assert!(Instant::now() < deadline, "swtpm did not start");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        let tpm = Self { _process: Running(child), dir };
+        until("swtpm starts", || tpm.tool("tpm2_pcrread", &["sha256:0"]));
         Some(tpm)
     }
 

@@ -9,17 +9,19 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use crate::forward::{forward, noise, pair, until};
-use crate::support::{Home, Running, WAIT_LIMIT, converse_with, listening};
+use homing_testing::{WAIT_LIMIT, until};
+
+use crate::flow::forward::{forward, noise, pair};
+use crate::support::{Home, Running, converse_with, listening};
 
 #[derive(Clone, Copy, Debug)]
-enum Client {
+pub(crate) enum Client {
     Connect,
     Forward,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Server {
+pub(crate) enum Server {
     Listen,
     ListenTo,
     Expose,
@@ -59,8 +61,8 @@ impl Side {
         Self { input: Some(input), output, process: Some(Running(child)), socket: None }
     }
 
-    fn socket(socket: TcpStream, process: Option<Running>) -> Self {
-        socket.set_read_timeout(Some(4 * WAIT_LIMIT)).unwrap();
+    pub(crate) fn socket(socket: TcpStream, process: Option<Running>) -> Self {
+        socket.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
         let clone = || Box::new(socket.try_clone().unwrap());
         let (input, output) = (clone(), clone());
         Self { input: Some(input), output, process, socket: Some(socket) }
@@ -93,10 +95,10 @@ impl Side {
         });
         match input {
             Input::Closed => {}
-            Input::Open => ended.recv_timeout(4 * WAIT_LIMIT).unwrap(),
+            Input::Open => ended.recv_timeout(WAIT_LIMIT).unwrap(),
             Input::Data => self.write(data).unwrap(),
             Input::Slow => {
-                ended.recv_timeout(4 * WAIT_LIMIT).unwrap();
+                ended.recv_timeout(WAIT_LIMIT).unwrap();
                 let (first, second) = data.split_at(data.len() / 2);
                 self.write(first).unwrap();
                 thread::sleep(Duration::from_millis(400));
@@ -119,10 +121,10 @@ impl Side {
     }
 }
 
-type Route = (Client, Server, &'static [&'static str]);
+pub(crate) type Route = (Client, Server, &'static [&'static str]);
 
 /// Returns every supported combination. `expose` has no `--resume`.
-fn routes() -> impl Iterator<Item = Route> {
+pub(crate) fn routes() -> impl Iterator<Item = Route> {
     [Client::Connect, Client::Forward].into_iter().flat_map(|client| -> [Route; 5] {
         [
             (client, Server::Listen, &[]),
@@ -134,7 +136,20 @@ fn routes() -> impl Iterator<Item = Route> {
     })
 }
 
-fn open(a: &Home, b: &Home, (client, server, flags): Route, name: &str) -> (Side, Side) {
+fn open(a: &Home, b: &Home, route: Route, name: &str) -> (Side, Side) {
+    let target = TcpListener::bind("127.0.0.1:0").unwrap();
+    open_with(a, b, route, name, &target, |address| TcpStream::connect(address).unwrap())
+}
+
+/// Returns the client and the server. Where they are sockets, they come from `dial` and `target`.
+pub(crate) fn open_with(
+    a: &Home,
+    b: &Home,
+    (client, server, flags): Route,
+    name: &str,
+    target: &TcpListener,
+    dial: fn(&str) -> TcpStream,
+) -> (Side, Side) {
     let start_client = || match client {
         Client::Connect => {
             Side::command(a, &[&["connect", "agent-b", name, "--timeout", "10m"], flags].concat())
@@ -142,10 +157,9 @@ fn open(a: &Home, b: &Home, (client, server, flags): Route, name: &str) -> (Side
         Client::Forward => {
             let (process, address) =
                 forward(a, &[&["0", &format!("agent-b:{name}")], flags].concat());
-            Side::socket(TcpStream::connect(address).unwrap(), Some(process))
+            Side::socket(dial(&address), Some(process))
         }
     };
-    let target = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = target.local_addr().unwrap().to_string();
     let process = match server {
         Server::Listen => {
@@ -234,7 +248,7 @@ fn unwritable_output_is_an_error_on_both_sides() {
 }
 
 /// Serves `script` in all three ways and calls `check` with the matching `connect` arguments.
-pub(crate) fn with_each_process_server(b: &Home, script: &str, check: impl Fn(&[&str])) {
+pub(crate) fn with_each_process_server(b: &Home, script: &str, mut check: impl FnMut(&[&str])) {
     let _plain = listening(b, &["plain", "--exec", script]);
     let _resumed = listening(b, &["resumed", "--exec", script, "--resume"]);
     assert_eq!(b.run(&["expose", "--name", "exposed", "--", "sh", "-c", script]).code, 0);

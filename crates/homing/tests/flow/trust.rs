@@ -1,22 +1,14 @@
 //! Narrowing, widening and renewing trust by following the hints.
 
-use std::time::{Duration, Instant};
-
 use serde_json::{Value, json};
 
-use crate::support::{Home, WAIT_LIMIT, agent, establish_trust, relay};
+use crate::support::{Home, agent, establish_trust, relay};
 
 const PING: &[&str] = &["ping", "worker", "-c", "1"];
 
 fn pending_request(home: &Home) -> Value {
-    let deadline = Instant::now() + WAIT_LIMIT;
-    loop {
-        if let Some(request) = home.json(&["pending"])["requests"].get(0) {
-            return request.clone();
-        }
-        assert!(Instant::now() < deadline, "no request arrived");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    home.until_json(&["pending"], |pending| pending["requests"][0].is_object())["requests"][0]
+        .take()
 }
 
 fn allowed(home: &Home, peer: &str) -> Value {

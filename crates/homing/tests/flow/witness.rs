@@ -4,7 +4,6 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::sync::mpsc;
-use std::time::Instant;
 
 use data_encoding::BASE64;
 use homing_audit::{Log, Options, Reader};
@@ -13,9 +12,10 @@ use homing_core::audit::checkpoint::Cosignature;
 use homing_core::audit::entry::RoleChange;
 use homing_core::audit::note::{KeyType, NoteSignature};
 use homing_core::audit::{Checkpoint, Fact, NoteKey, PURPOSE_COSIGNER, cosigner_name};
+use homing_testing::until;
 
-use crate::audit::{eventually, reports};
-use crate::support::{Home, WAIT_LIMIT};
+use crate::flow::audit::reports;
+use crate::support::Home;
 
 const BEGUN: Wall = Wall(1_700_000_000_000);
 
@@ -140,11 +140,7 @@ fn a_registry_cosigns_only_consistent_checkpoints() {
     record(&copy, &key, 100, 104);
     assert_eq!(ask("", &submission(&copy, 3)).0, 409);
     assert_eq!(ask("", &submission(&copy, 7)).0, 422, "same size, different root");
-    let began = Instant::now();
-    while !home.run(&["info", "--json"]).stdout.contains("audit_fork") {
-        assert!(began.elapsed() < WAIT_LIMIT, "{}", home.run(&["info"]).stdout);
-        std::thread::sleep(std::time::Duration::from_millis(100));
-    }
+    home.until_json(&["info"], |info| info.to_string().contains("audit_fork"));
     // An unlisted agent is rejected.
     let stranger = Home::new();
     stranger.json(&["key", "init"]);
@@ -173,10 +169,7 @@ fn a_role_is_logged_when_it_begins_and_when_it_ends() {
     home.spawn(&["daemon", "run", "--listen", "127.0.0.1:0"]);
     home.until_ok(&["info"]);
     // Events at startup are logged after the ten-second wait for witnesses.
-    let began = Instant::now();
-    while roles(&home).len() < 2 && began.elapsed() < WAIT_LIMIT {
-        std::thread::sleep(std::time::Duration::from_millis(200));
-    }
+    until("both changes of role are logged", || roles(&home).len() >= 2);
     assert_eq!(roles(&home), [("registry".into(), true), ("registry".into(), false)]);
 }
 
@@ -201,7 +194,7 @@ fn a_configured_witness_cosigns_and_its_published_key_verifies_the_proof() {
     let witnesses = format!("http://{place}/wrong#{key},http://{place}#{key}");
     agent.json(&["config", "set", "audit.witnesses", &witnesses]);
     agent.start(&["--listen", "127.0.0.1:0"]);
-    eventually("the wrong URL to be reported", || reports(&agent, "audit_witness_failed"));
+    until("the wrong URL to be reported", || reports(&agent, "audit_witness_failed"));
     save_as_powershell_does(&proof, &agent.run(&["audit", "prove", "4"]).stdout);
     let verified = Home::new().json(&["verify", &proof, "--witness", key]);
     assert_eq!(verified["witnessed"][0]["witness"], key.split('+').next().unwrap());

@@ -1,18 +1,15 @@
 //! Runs the real binary in temporary home directories. Dropping a home stops its processes.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "tests fail by panicking")]
-#![allow(dead_code, reason = "each test binary uses its part")]
+#![allow(dead_code, reason = "the benchmark uses only a part")]
 
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
 
+use homing_testing::until;
 use serde_json::Value;
 use tempfile::TempDir;
-
-/// A generous timeout, so that tests pass on a busy machine.
-pub(crate) const WAIT_LIMIT: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub(crate) struct Finished {
@@ -29,16 +26,30 @@ impl Finished {
     }
 }
 
+/// Returns `$HOMING_TEST_BINARY`, or the binary that was built with the tests.
+pub(crate) fn binary() -> PathBuf {
+    std::env::var_os("HOMING_TEST_BINARY").unwrap_or(env!("CARGO_BIN_EXE_homing").into()).into()
+}
+
 /// One agent's directory.
 pub(crate) struct Home {
     dir: TempDir,
     child: Option<Child>,
+    /// The program that this home's commands run.
+    pub(crate) binary: PathBuf,
+    /// The soft limit on open files for this home's commands, if it is not the test's own.
+    pub(crate) open_files: Option<u64>,
 }
 
 impl Home {
     pub(crate) fn new() -> Self {
+        Self::of(&binary())
+    }
+
+    /// Creates a home for another build of the program.
+    pub(crate) fn of(binary: &Path) -> Self {
         let dir = tempfile::Builder::new().prefix("hc-").tempdir().unwrap();
-        Self { dir, child: None }
+        Self { dir, child: None, binary: binary.into(), open_files: None }
     }
 
     pub(crate) fn path(&self, file: &str) -> PathBuf {
@@ -51,8 +62,13 @@ impl Home {
 
     /// Builds a command for this home that ignores the developer's own settings.
     pub(crate) fn command(&self, args: &[&str]) -> Command {
-        let program = std::env::var("HOMING_TEST_BINARY");
-        let mut command = Command::new(program.as_deref().unwrap_or(env!("CARGO_BIN_EXE_homing")));
+        let mut command = Command::new(&self.binary);
+        if let Some(limit) = self.open_files {
+            command = Command::new("sh");
+            command
+                .args(["-c", &format!("ulimit -Sn {limit} && exec \"$@\""), "sh"])
+                .arg(&self.binary);
+        }
         for (name, _) in std::env::vars_os() {
             if name.to_string_lossy().starts_with("HOMING_") {
                 command.env_remove(name);
@@ -85,16 +101,16 @@ impl Home {
     }
 
     /// Repeats a command until it fails with `code`, and returns the error.
+    #[track_caller]
     pub(crate) fn until_error(&self, args: &[&str], code: &str) -> Value {
-        let deadline = Instant::now() + WAIT_LIMIT;
-        loop {
+        until(&format!("homing {} fails with {code}", args.join(" ")), || {
             let done = self.run(&[args, &["--json"]].concat());
             if done.code != 0 && done.error()["code"] == code {
-                return done.error();
+                Ok(done.error())
+            } else {
+                Err(done)
             }
-            assert!(Instant::now() < deadline, "homing {}: {done:?}", args.join(" "));
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        })
     }
 
     /// Runs every command in the error's hint, in order. Each must succeed.
@@ -110,16 +126,19 @@ impl Home {
     }
 
     /// Repeats a command until it succeeds.
+    #[track_caller]
     pub(crate) fn until_ok(&self, args: &[&str]) -> Value {
-        let deadline = Instant::now() + WAIT_LIMIT;
-        loop {
+        self.until_json(args, |_| true)
+    }
+
+    /// Repeats a command until it succeeds with output that is `wanted`.
+    #[track_caller]
+    pub(crate) fn until_json(&self, args: &[&str], wanted: impl Fn(&Value) -> bool) -> Value {
+        until(&format!("homing {}", args.join(" ")), || {
             let done = self.run(&[args, &["--json"]].concat());
-            if done.code == 0 {
-                return serde_json::from_str(&done.stdout).unwrap();
-            }
-            assert!(Instant::now() < deadline, "homing {}: {done:?}", args.join(" "));
-            std::thread::sleep(Duration::from_millis(20));
-        }
+            let output = (done.code == 0).then(|| serde_json::from_str(&done.stdout).unwrap());
+            output.filter(&wanted).ok_or(done)
+        })
     }
 
     /// Runs `args` in the background until the home is dropped; stderr goes to `run.log`.
@@ -202,7 +221,11 @@ pub(crate) fn finished(output: Output) -> Finished {
 
 /// Starts a relay on loopback and returns it with its URL.
 pub(crate) fn relay() -> (Home, String) {
-    let mut home = Home::new();
+    relay_in(Home::new())
+}
+
+/// Works like [`relay`] in a given home.
+pub(crate) fn relay_in(mut home: Home) -> (Home, String) {
     let place = ["--listen", "127.0.0.1:0", "--quic-port", "0", "--hostname", "127.0.0.1"];
     home.spawn(&[&["relay", "serve"], place.as_slice()].concat());
     let info = home.until_ok(&["info"]);

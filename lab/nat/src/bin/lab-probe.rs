@@ -13,7 +13,7 @@
 
 use std::error::Error;
 use std::io::{Read, Write};
-use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -35,22 +35,22 @@ fn main() -> ExitCode {
 
 fn run(words: &[&str]) -> Result<(), Box<dyn Error>> {
     match *words {
-        ["reflect", first, second] => natcheck::reflect(pair(first, second)?)?,
+        ["reflect", first, second] => natcheck::reflect(pair(first, second)?, ready)?,
         ["classify", first, second] => {
             let (mapping, filtering) = natcheck::classify(pair(first, second)?)?;
             println!("{mapping:?} {filtering:?}");
         }
         ["follow", reflector] => natcheck::follow(reflector.parse()?, |seen| println!("{seen}"))?,
         ["tcp", target] => {
-            TcpStream::connect_timeout(&target.parse::<SocketAddr>()?, Duration::from_secs(1))?;
+            TcpStream::connect(target)?;
         }
         ["accept", at] => {
-            for connection in TcpListener::bind(at)?.incoming() {
+            for connection in listen(at)?.incoming() {
                 drop(connection?);
             }
         }
         ["digest", at] => {
-            for connection in TcpListener::bind(at)?.incoming() {
+            for connection in listen(at)?.incoming() {
                 digest(connection?)?;
             }
         }
@@ -62,6 +62,15 @@ fn run(words: &[&str]) -> Result<(), Box<dyn Error>> {
         }
     }
     Ok(())
+}
+
+fn listen(at: &str) -> std::io::Result<TcpListener> {
+    TcpListener::bind(at).inspect(|_| ready())
+}
+
+/// Prints the first line of every server.
+fn ready() {
+    println!("ready");
 }
 
 /// The number of bytes that `pour` writes between pauses.

@@ -13,22 +13,15 @@ use crate::world::{Machine, World, introduce, ms, path_kind, until};
 pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "containers_on_two_hosts_connect_directly",
-        limit_s: 120,
         needs_binary: true,
         run: two_hosts,
     },
     Scenario {
         name: "containers_connect_directly_with_other_nats",
-        limit_s: 120,
         needs_binary: true,
         run: other_nats,
     },
 ];
-
-/// Long enough for one attempt.
-const DIRECT_LIMIT: Duration = Duration::from_secs(20);
-/// Long enough for a retry, since port prediction against such a host misses up to 0.4 % of the time.
-const RETRY_LIMIT: Duration = Duration::from_secs(50);
 
 fn two_hosts(notes: &mut Notes) -> Result<()> {
     for (name, private, routed) in [("one private LAN", true, false), ("routed", false, true)] {
@@ -46,32 +39,29 @@ fn two_hosts(notes: &mut Notes) -> Result<()> {
         let a = world.running_in(one.lan(), "agent-a")?;
         let mut b = world.running_in(two.lan(), "agent-b")?;
         introduce(&a.agent, &b.agent)?;
-        let first = wait_direct(&a, &b, DIRECT_LIMIT).context(name)?;
+        let first = wait_direct(&a, &b).context(name)?;
         b.agent.kill()?;
         b.agent.start(&world.all_relays(), &[])?;
-        b.agent.json(&["wait", "online", "agent-a", "--timeout", "10s"])?;
-        let again = wait_direct(&a, &b, DIRECT_LIMIT).context("after a restart")?;
+        b.agent.json(&["wait", "online", "agent-a", "--timeout", "2m"])?;
+        let again = wait_direct(&a, &b).context("after a restart")?;
         notes.add(format!("{name}: direct in {}, after a restart in {}", ms(first), ms(again)));
     }
     Ok(())
 }
 
 fn other_nats(notes: &mut Notes) -> Result<()> {
-    for (other, limit) in
-        [(Carrier(PortRestricted), DIRECT_LIMIT), (Behind(Symmetric), RETRY_LIMIT)]
-    {
+    for other in [Carrier(PortRestricted), Behind(Symmetric)] {
         let world = World::with_relays(1)?;
         let (a, b) = world.pair(Behind(Masquerade), other)?;
-        let took = wait_direct(&a, &b, limit).with_context(|| format!("{other:?}"))?;
+        let took = wait_direct(&a, &b).with_context(|| format!("{other:?}"))?;
         notes.add(format!("container × {other:?}: direct in {}", ms(took)));
     }
     Ok(())
 }
 
 /// Waits until both agents report a direct path, then checks that it carries traffic.
-fn wait_direct(a: &Machine, b: &Machine, limit: Duration) -> Result<Duration> {
-    let took = until("a direct path", limit, || {
-        std::thread::sleep(Duration::from_millis(100));
+fn wait_direct(a: &Machine, b: &Machine) -> Result<Duration> {
+    let took = until("a direct path", || {
         Ok(path_kind(&b.agent, "agent-a")? == "direct"
             && path_kind(&a.agent, "agent-b")? == "direct")
     })?;

@@ -9,7 +9,6 @@ use crate::world::{Machine, World, introduce, status};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[Scenario {
     name: "ipv6_alone_beside_ipv4_and_against_ipv4",
-    limit_s: 90,
     needs_binary: true,
     run: families,
 }];

@@ -6,32 +6,25 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use homing_lab::nat::Nat::{PortRestricted, Symmetric};
 use homing_lab::topology::Place::{self, Behind};
+use homing_testing::WAIT_LIMIT;
 
 use crate::harness::{Notes, Scenario};
 use crate::world::{Machine, Pings, World, introduce, ms, path_kind, until_direct};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario {
-        name: "the_only_relay_restarts_under_a_relayed_pair",
-        limit_s: 60,
+        name: "timed::the_only_relay_restarts_under_a_relayed_pair",
         needs_binary: true,
         run: relay_restarts,
     },
     Scenario {
-        name: "both_relays_die_and_a_direct_pair_does_not_notice",
-        limit_s: 90,
+        name: "timed::both_relays_die_and_a_direct_pair_does_not_notice",
         needs_binary: true,
         run: both_relays_die,
     },
+    Scenario { name: "timed::cables_cut_for_10_and_30_s_heal", needs_binary: true, run: long_cuts },
     Scenario {
-        name: "cables_cut_for_10_and_30_s_heal",
-        limit_s: 90,
-        needs_binary: true,
-        run: long_cuts,
-    },
-    Scenario {
-        name: "a_suspended_agent_answers_as_it_wakes",
-        limit_s: 90,
+        name: "timed::a_suspended_agent_answers_as_it_wakes",
         needs_binary: true,
         run: suspend,
     },
@@ -45,9 +38,6 @@ const LONG_CUT_LIMIT: Duration = Duration::from_secs(2);
 
 /// The longest gap allowed on a direct path, which leaves room for a busy machine.
 const UNNOTICED_LIMIT: Duration = Duration::from_millis(500);
-
-/// The timeout for events that are certain to happen.
-const WAIT_LIMIT: Duration = Duration::from_secs(20);
 
 fn relay_restarts(notes: &mut Notes) -> Result<()> {
     let mut world = World::with_relays(1)?;
@@ -67,20 +57,26 @@ fn relay_restarts(notes: &mut Notes) -> Result<()> {
 }
 
 fn both_relays_die(notes: &mut Notes) -> Result<()> {
-    let mut world = World::with_relays(2)?;
-    let (a, b) = world.pair(Behind(PortRestricted), Behind(PortRestricted))?;
-    until_direct(&a.agent, "agent-b", Duration::from_secs(8))?;
-    let mut pings = Pings::start(&a.agent, "agent-b")?;
-    let quiet = Instant::now();
-    pings.run_for(Duration::from_secs(20));
-    let (before, lost_before) = (pings.gap_since(quiet), pings.lost());
-    notes.add(format!("20 s with relays: gap {}, pings lost {lost_before}", ms(before)));
+    // The control pair keeps its relays.
+    let (mut world, control) = (World::with_relays(2)?, World::with_relays(2)?);
+    let direct_pair = |world: &World| -> Result<_> {
+        let (a, b) = world.pair(Behind(PortRestricted), Behind(PortRestricted))?;
+        until_direct(&a.agent, "agent-b")?;
+        Ok((Pings::start(&a.agent, "agent-b")?, a, b))
+    };
+    let (mut pings, _a, b) = direct_pair(&world)?;
+    let (mut control_pings, _c, _d) = direct_pair(&control)?;
     let killed = Instant::now();
     world.relays.iter_mut().for_each(|relay| relay.kill());
     // Longer than QUIC keeps an idle path.
     pings.run_for(Duration::from_secs(20));
-    let (gap, lost) = (pings.gap_since(killed), pings.lost() - lost_before);
-    let at = pings.gap_began(killed);
+    // A silence counts as a gap only once a reply has ended it.
+    for pings in [&mut pings, &mut control_pings] {
+        pings.answered_after(Instant::now(), WAIT_LIMIT)?;
+    }
+    let (before, lost_before) = (control_pings.gap_since(killed), control_pings.lost());
+    notes.add(format!("20 s with relays: gap {}, pings lost {lost_before}", ms(before)));
+    let (gap, lost, at) = (pings.gap_since(killed), pings.lost(), pings.gap_began(killed));
     notes.add(format!("20 s without: gap {} after {}, pings lost {lost}", ms(gap), ms(at)));
     ensure!(before < UNNOTICED_LIMIT, "gap {} with both relays, lost {lost_before}", ms(before));
     ensure!(gap < UNNOTICED_LIMIT, "gap {} without relays, lost {lost}", ms(gap));
@@ -103,7 +99,7 @@ impl Cut {
         let far = world.running(place, &format!("far-{turn}"))?;
         introduce(&near.agent, &far.agent)?;
         if kind == "direct" {
-            until_direct(&near.agent, far.agent.name(), Duration::from_secs(8))?;
+            until_direct(&near.agent, far.agent.name())?;
         }
         let pings = Pings::start(&near.agent, far.agent.name())?;
         let what = format!("{kind} pair cut for {seconds} s");
@@ -145,7 +141,7 @@ fn long_cuts(notes: &mut Notes) -> Result<()> {
 fn suspend(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(1)?;
     let (a, b) = world.pair(Behind(PortRestricted), Behind(PortRestricted))?;
-    until_direct(&a.agent, "agent-b", Duration::from_secs(8))?;
+    until_direct(&a.agent, "agent-b")?;
     let mut pings = Pings::start(&a.agent, "agent-b")?;
     for seconds in [1, 5, 35] {
         b.agent.suspend(true)?;
@@ -155,7 +151,13 @@ fn suspend(notes: &mut Notes) -> Result<()> {
         let answered = pings.answered_after(awake, WAIT_LIMIT).with_context(|| logs(&a, &b))?;
         notes.add(format!("asleep for {seconds} s: answers {} after waking", ms(answered)));
         ensure!(answered < HEAL_LIMIT, "asleep for {seconds} s: took {}", ms(answered));
-        until_direct(&a.agent, "agent-b", Duration::from_secs(8))?;
+        until_direct(&a.agent, "agent-b")?;
+        let direct = awake.elapsed() - answered;
+        ensure!(
+            direct < Duration::from_secs(8),
+            "asleep for {seconds} s: direct after {}",
+            ms(direct)
+        );
     }
     Ok(())
 }

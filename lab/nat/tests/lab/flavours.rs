@@ -1,20 +1,19 @@
 //! Verifies each NAT type with plain UDP sockets. All other scenarios depend on this.
 
 use std::net::Ipv4Addr;
-use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::Duration;
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use homing_lab::agent::Lines;
 use homing_lab::exec;
 use homing_lab::nat::{Filtering, Mapping, Nat};
 use homing_lab::topology::{Host, Lab, Place, Router};
+use homing_testing::WAIT_LIMIT;
 
 use crate::harness::{Notes, Scenario};
 
 const fn socket_test(name: &'static str, run: fn(&mut Notes) -> Result<()>) -> Scenario {
-    Scenario { name, limit_s: 15, needs_binary: false, run }
+    Scenario { name, needs_binary: false, run }
 }
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
@@ -38,26 +37,16 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
 
 /// The reflector with its host; killed on drop.
 struct Reflector {
-    child: Child,
+    _process: Lines,
     addresses: [Ipv4Addr; 2],
     _host: Host,
-}
-
-impl Drop for Reflector {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
 }
 
 fn reflector(lab: &Lab) -> Result<Reflector> {
     let host = lab.host(lab.public())?;
     let addresses = [host.address(), host.extra_address()?];
-    let mut command = probe(&host, "reflect", addresses);
-    command.stdout(Stdio::null());
-    let child = command.spawn().context("starting the reflector")?;
-    thread::sleep(Duration::from_millis(50));
-    Ok(Reflector { child, addresses, _host: host })
+    let process = Lines::serve(probe(&host, "reflect", addresses))?;
+    Ok(Reflector { _process: process, addresses, _host: host })
 }
 
 fn probe(host: &Host, verb: &str, addresses: [Ipv4Addr; 2]) -> Command {
@@ -92,13 +81,11 @@ fn tcp_passes(lab: &Lab, host: &Host) -> Result<bool> {
     let server = lab.host(lab.public())?;
     let at = format!("{}:443", server.address());
     let mut accept = server.namespace().command(env!("CARGO_BIN_EXE_lab-probe"));
-    let mut child = accept.args(["accept", &at]).spawn()?;
-    thread::sleep(Duration::from_millis(50));
+    accept.args(["accept", &at]);
+    let _server = Lines::serve(accept)?;
     let mut dial = host.namespace().command(env!("CARGO_BIN_EXE_lab-probe"));
     dial.args(["tcp", &at]);
-    let finished = exec::run(dial, "", Duration::from_secs(3))?;
-    child.kill()?;
-    child.wait()?;
+    let finished = exec::run(dial, "", WAIT_LIMIT)?;
     Ok(finished.ok())
 }
 
@@ -111,9 +98,8 @@ fn rebinding_moves_a_living_flow(
     let mut command = host.namespace().command(env!("CARGO_BIN_EXE_lab-probe"));
     command.args(["follow", &reflector.addresses[0].to_string()]);
     let seen = Lines::start(command)?;
-    let limit = Duration::from_secs(3);
     for turn in ["before", "after"] {
-        let (_, line) = seen.next(limit).with_context(|| format!("no answer {turn}"))?;
+        let (_, line) = seen.next(WAIT_LIMIT).with_context(|| format!("no answer {turn}"))?;
         let outside = router.wan().to_string();
         ensure!(
             line.starts_with(&outside),

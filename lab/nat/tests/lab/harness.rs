@@ -1,22 +1,27 @@
-//! Runs scenarios sequentially.
+//! Runs scenarios side by side, and then the timed ones alone.
 
 use std::env;
 use std::fs::File;
 use std::panic::{self, AssertUnwindSafe};
 use std::process::ExitCode;
-use std::sync::mpsc;
+use std::sync::{Mutex, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow};
 use homing_lab::{agent, capability, namespace};
 
+/// The prefix of the scenarios that run alone.
+const TIMED: &str = "timed::";
+/// How many of the other scenarios run at once, unless `--test-threads` is given.
+const THREADS: usize = 3;
+/// The time after which a scenario counts as hung, which fails the whole run.
+const HANG_LIMIT: Duration = Duration::from_secs(600);
+
 /// A lab test.
 pub(crate) struct Scenario {
-    /// The test name.
+    /// The test name. It starts with [`TIMED`] if the scenario sets a limit on a recovery time.
     pub(crate) name: &'static str,
-    /// The time limit in seconds. Exceeding it fails the whole run.
-    pub(crate) limit_s: u64,
     /// Whether the scenario runs daemons rather than plain sockets.
     pub(crate) needs_binary: bool,
     /// The test body.
@@ -35,7 +40,7 @@ impl std::fmt::Display for Skip {
 
 impl std::error::Error for Skip {}
 
-/// A scenario's measurements, printed immediately and in the final summary.
+/// A scenario's measurements, printed in the final summary.
 pub(crate) struct Notes {
     scenario: &'static str,
     lines: Vec<String>,
@@ -45,9 +50,7 @@ pub(crate) struct Notes {
 impl Notes {
     /// Writes one line.
     pub(crate) fn add(&mut self, line: impl Into<String>) {
-        let line = line.into();
-        println!("  {line}");
-        self.lines.push(format!("{:<44} {line}", self.scenario));
+        self.lines.push(format!("{:<44} {}", self.scenario, line.into()));
     }
 
     /// Reports part of a scenario as skipped.
@@ -64,6 +67,7 @@ struct Selection {
     skip: Vec<String>,
     exact: bool,
     list: bool,
+    threads: Option<usize>,
 }
 
 impl Selection {
@@ -75,7 +79,13 @@ impl Selection {
                 "--list" => selection.list = true,
                 "--exact" => selection.exact = true,
                 "--skip" => selection.skip.extend(arguments.next()),
-                "--test-threads" | "--format" | "--color" => drop(arguments.next()),
+                "--test-threads" => {
+                    selection.threads = arguments.next().and_then(|n| n.parse().ok())
+                }
+                word if word.starts_with("--test-threads=") => {
+                    selection.threads = word.rsplit('=').next().and_then(|n| n.parse().ok())
+                }
+                "--format" | "--color" => drop(arguments.next()),
                 word if word.starts_with('-') => {}
                 word => selection.words.push(word.to_owned()),
             }
@@ -101,7 +111,7 @@ pub(crate) fn run(groups: &[&[Scenario]]) -> ExitCode {
     let selection = Selection::from_arguments();
     let all = groups.iter().flat_map(|group| group.iter());
     let chosen: Vec<&Scenario> = all.filter(|scenario| selection.takes(scenario.name)).collect();
-    if selection.list {
+    if selection.list || chosen.is_empty() {
         chosen.iter().for_each(|scenario| println!("{}: test", scenario.name));
         return ExitCode::SUCCESS;
     }
@@ -114,13 +124,32 @@ pub(crate) fn run(groups: &[&[Scenario]]) -> ExitCode {
     if let Ok(path) = &binary {
         println!("lab: testing {}", path.display());
     }
-    let mut tally = Tally::default();
-    for scenario in chosen {
+    let tally = Mutex::new(Tally::default());
+    let play = |scenario: &Scenario| {
         let obstacle = machine.clone().err();
         let obstacle = obstacle.or_else(|| binary.clone().err().filter(|_| scenario.needs_binary));
-        tally.add(scenario, obstacle);
+        let started = Instant::now();
+        let mut notes = Notes { scenario: scenario.name, lines: Vec::new(), skipped: Vec::new() };
+        let outcome = obstacle.map_or_else(|| bounded(scenario, &mut notes), Outcome::Skipped);
+        tally.lock().unwrap().add(notes, outcome, started.elapsed());
+    };
+    let (timed, others): (Vec<_>, Vec<_>) =
+        chosen.into_iter().partition(|scenario| scenario.name.starts_with(TIMED));
+    let queue = Mutex::new(others.into_iter());
+    let next = || queue.lock().unwrap().next();
+    thread::scope(|scope| {
+        for _ in 0..selection.threads.unwrap_or(THREADS).max(1) {
+            scope.spawn(|| {
+                while let Some(scenario) = next() {
+                    play(scenario);
+                }
+            });
+        }
+    });
+    for scenario in timed {
+        play(scenario);
     }
-    tally.conclude()
+    tally.into_inner().unwrap().conclude()
 }
 
 #[derive(Default)]
@@ -132,28 +161,21 @@ struct Tally {
 }
 
 impl Tally {
-    fn add(&mut self, scenario: &Scenario, obstacle: Option<String>) {
-        println!("scenario {} ...", scenario.name);
-        let started = Instant::now();
-        let mut notes = Notes { scenario: scenario.name, lines: Vec::new(), skipped: Vec::new() };
-        let outcome = match obstacle {
-            Some(reason) => Outcome::Skipped(reason),
-            None => bounded(scenario, &mut notes),
-        };
-        let seconds = started.elapsed().as_secs_f32();
+    fn add(&mut self, mut notes: Notes, outcome: Outcome, took: Duration) {
+        let (name, seconds) = (notes.scenario, took.as_secs_f32());
         self.lines.append(&mut notes.lines);
         self.skipped.append(&mut notes.skipped);
         match outcome {
             Outcome::Passed => {
-                println!("scenario {} ... ok ({seconds:.1} s)", scenario.name);
+                println!("scenario {name} ... ok ({seconds:.1} s)");
                 self.passed += 1;
             }
             Outcome::Failed(reason) => {
-                println!("scenario {} ... FAILED ({seconds:.1} s)\n  {reason}", scenario.name);
-                self.failed.push(format!("{}: {reason}", scenario.name));
+                println!("scenario {name} ... FAILED ({seconds:.1} s)\n  {reason}");
+                self.failed.push(format!("{name}: {reason}"));
             }
             Outcome::Skipped(reason) => {
-                println!("SKIPPED: {}: {reason}", scenario.name);
+                println!("SKIPPED: {name}: {reason}");
                 self.skipped.push(reason);
             }
         }
@@ -184,10 +206,10 @@ impl Tally {
 /// Runs one scenario. A timeout exits the process, because a thread cannot be killed.
 fn bounded(scenario: &Scenario, notes: &mut Notes) -> Outcome {
     let (done, finished) = mpsc::channel::<()>();
-    let (name, limit) = (scenario.name, Duration::from_secs(scenario.limit_s));
+    let name = scenario.name;
     let watchdog = thread::spawn(move || {
-        if finished.recv_timeout(limit) == Err(mpsc::RecvTimeoutError::Timeout) {
-            println!("scenario {name} ... FAILED: still running after {limit:?}; giving up");
+        if finished.recv_timeout(HANG_LIMIT) == Err(mpsc::RecvTimeoutError::Timeout) {
+            println!("scenario {name} ... FAILED: still running after {HANG_LIMIT:?}; giving up");
             namespace::remove_own();
             std::process::exit(101);
         }

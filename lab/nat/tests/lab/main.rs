@@ -1,6 +1,6 @@
-//! The lab's scenarios. A custom harness runs them one at a time, even across processes, enforces
-//! time limits and reports skips with their reasons. It accepts the usual arguments (name filters,
-//! `--list`, `--exact`, `--skip WORD`) and never captures output.
+//! The lab's scenarios. A custom harness runs the timed ones alone, stops a run that hangs and
+//! reports skips with their reasons. It accepts the usual arguments (name filters, `--list`,
+//! `--exact`, `--skip WORD`, `--test-threads`) and never captures output.
 #![allow(clippy::unwrap_used, clippy::print_stdout, clippy::print_stderr)]
 
 mod containers;
@@ -12,8 +12,6 @@ mod matrix;
 mod moves;
 mod pairs;
 mod ports;
-#[path = "../../../../crates/homing-registry/tests/storage/postgres_cluster.rs"]
-mod postgres_cluster;
 mod programs;
 mod references;
 mod relays;

@@ -6,21 +6,16 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use homing_lab::nat::Nat::{FullCone, PortRestricted, Symmetric, UdpBlocked};
 use homing_lab::topology::Place::{self, Behind, Carrier, Public};
+use homing_testing::{WAIT_LIMIT, within};
 
 use crate::harness::{Notes, Scenario};
-use crate::world::{Machine, World, introduce, ms, ping_until_direct, status};
+use crate::world::{DIRECT_WAIT, Machine, World, introduce, ms, ping_until_direct, status};
 
 pub(crate) const SCENARIOS: &[Scenario] =
-    &[Scenario { name: "matrix_of_all_places", limit_s: 150, needs_binary: true, run: matrix }];
-
-/// The time allowed for finding a direct path. Port prediction through nested NATs needs 4 s.
-const DIRECT_LIMIT: Duration = Duration::from_secs(10);
+    &[Scenario { name: "matrix_of_all_places", needs_binary: true, run: matrix }];
 
 /// How long the relayed pairs are watched for an unexpected direct path.
 const RELAYED_WATCH: Duration = Duration::from_secs(4);
-
-/// The time allowed for both ends to measure their networks and exchange the results.
-const REASON_LIMIT: Duration = Duration::from_secs(10);
 
 const PLACES: [(&str, Place); 7] = [
     ("public", Public),
@@ -88,9 +83,9 @@ fn reasons(here: Place, there: Place) -> [&'static str; 2] {
 /// Establishes trust and measures the time from approval to a direct path.
 pub(crate) fn goes_direct(a: &Machine, b: &Machine, code: &str) -> Result<String> {
     let approved = introduce(&a.agent, &b.agent)?;
-    let report = ping_until_direct(&a.agent, b.agent.name(), DIRECT_LIMIT)?;
+    let report = ping_until_direct(&a.agent, b.agent.name(), DIRECT_WAIT)?;
     let took = approved.elapsed();
-    ensure!(report["direct_after_ms"].is_number(), "not direct within {DIRECT_LIMIT:?}: {report}");
+    ensure!(report["direct_after_ms"].is_number(), "not direct within {DIRECT_WAIT:?}: {report}");
     ensure!(report["path"]["reason"] == code, "the ping's path: {}", report["path"]);
     // The other end may see its first packet a moment later.
     agree(a, b, "direct", [code; 2])?;
@@ -132,14 +127,8 @@ pub(crate) fn explained(a: &Machine, b: &Machine, codes: [&str; 2]) -> Result<St
 
 /// Waits until both ends report the expected path and reason.
 fn agree(a: &Machine, b: &Machine, kind: &str, codes: [&str; 2]) -> Result<()> {
-    let end = Instant::now() + REASON_LIMIT;
-    loop {
-        let said = both_say(a, b, kind, codes);
-        if said.is_ok() || Instant::now() > end {
-            return said;
-        }
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    within(WAIT_LIMIT, "both ends agree", || both_say(a, b, kind, codes))
+        .map_err(anyhow::Error::msg)
 }
 
 pub(crate) fn both_say(a: &Machine, b: &Machine, kind: &str, codes: [&str; 2]) -> Result<()> {

@@ -12,21 +12,15 @@ use crate::harness::{Notes, Scenario};
 use crate::world::{Machine, Pings, World, ms, trust, until, until_direct};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
-    Scenario { name: "eleven_moves", limit_s: 90, needs_binary: true, run: eleven_moves },
+    Scenario { name: "timed::eleven_moves", needs_binary: true, run: eleven_moves },
     Scenario {
-        name: "address_change_under_a_live_connection",
-        limit_s: 60,
+        name: "timed::address_change_under_a_live_connection",
         needs_binary: true,
         run: address_change,
     },
-    Scenario { name: "cut_cable_heals", limit_s: 40, needs_binary: true, run: cut_cable },
-    Scenario { name: "takeover_loses_nothing", limit_s: 40, needs_binary: true, run: takeover },
-    Scenario {
-        name: "silent_death_is_noticed",
-        limit_s: 40,
-        needs_binary: true,
-        run: silent_death,
-    },
+    Scenario { name: "timed::cut_cable_heals", needs_binary: true, run: cut_cable },
+    Scenario { name: "timed::takeover_loses_nothing", needs_binary: true, run: takeover },
+    Scenario { name: "timed::silent_death_is_noticed", needs_binary: true, run: silent_death },
 ];
 
 /// The time limit for a move; the target is a median below half a second.
@@ -86,7 +80,7 @@ fn address_change(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(1)?;
     let other = world.lab.router(PortRestricted, world.lab.public())?;
     let (a, mut b) = world.pair(Behind(PortRestricted), Behind(PortRestricted))?;
-    until_direct(&a.agent, "agent-b", Duration::from_secs(8))?;
+    until_direct(&a.agent, "agent-b")?;
     let mut pings = Pings::start(&a.agent, "agent-b")?;
     let bound = Duration::from_secs(1);
     gap(notes, &mut pings, "new address in the same network", bound, || b.host.readdress())?;
@@ -121,7 +115,7 @@ fn gap(
 fn cut_cable(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(1)?;
     let (a, b) = world.pair(Behind(PortRestricted), Behind(PortRestricted))?;
-    until_direct(&a.agent, "agent-b", Duration::from_secs(8))?;
+    until_direct(&a.agent, "agent-b")?;
     let mut pings = Pings::start(&a.agent, "agent-b")?;
     b.host.cable(false)?;
     pings.run_for(Duration::from_secs(5));
@@ -137,12 +131,12 @@ fn takeover(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(1)?;
     let (a, b) = world.pair(Behind(PortRestricted), Behind(PortRestricted))?;
     let (host, _router) = world.lab.host_at(Behind(PortRestricted))?;
-    until_direct(&a.agent, "agent-b", Duration::from_secs(8))?;
+    until_direct(&a.agent, "agent-b")?;
     let mut pings = Pings::start(&a.agent, "agent-b")?;
     let (lost, before) = (pings.lost(), Instant::now());
     let mut next = b.agent.copied_to(&host)?;
     next.start(&world.all_relays(), &["--takeover"])?;
-    let noticed = until("the old one reports identity_in_use", Duration::from_secs(5), || {
+    let noticed = until("the old one reports identity_in_use", || {
         let status = b.agent.json(&["status"])?;
         let health = status["health"].as_array().context("health")?;
         Ok(health.iter().any(|item| item["code"] == "identity_in_use"))
@@ -154,6 +148,7 @@ fn takeover(notes: &mut Notes) -> Result<()> {
     let seen = a.agent.json(&["status", "agent-b"])?;
     let instance = &seen["peers"][0]["instance"];
     ensure!(*instance == new["instance"] && *instance != old["instance"], "still the old instance");
+    ensure!(noticed < Duration::from_secs(5), "the old daemon noticed after {}", ms(noticed));
     ensure!(lost == 0, "{lost} pings lost");
     ensure!(gap < Duration::from_millis(500), "silent for {}", ms(gap));
     Ok(())
@@ -162,7 +157,7 @@ fn takeover(notes: &mut Notes) -> Result<()> {
 fn silent_death(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(1)?;
     let (a, mut b) = world.pair(Behind(PortRestricted), Behind(PortRestricted))?;
-    until_direct(&a.agent, "agent-b", Duration::from_secs(8))?;
+    until_direct(&a.agent, "agent-b")?;
     let events = a.agent.stream(&["events"])?;
     thread::sleep(Duration::from_millis(300));
     b.agent.kill()?;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use homing_lab::agent::Agent;
-use homing_lab::nat::Nat::{PortRestricted, Symmetric, UdpBlocked};
-use homing_lab::topology::Place::{self, Behind};
+use homing_lab::nat::Nat::{Masquerade, PortRestricted, Symmetric, UdpBlocked};
+use homing_lab::topology::Place::{self, Behind, Carrier};
 
 use crate::harness::{Notes, Scenario};
 use crate::world::{World, introduce, ms, path_kind, ping_until_direct, status, until_direct};
@@ -13,41 +13,58 @@ use crate::world::{World, introduce, ms, path_kind, ping_until_direct, status, u
 pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "port_restricted_pair_goes_direct",
-        limit_s: 40,
         needs_binary: true,
         run: port_restricted_pair,
     },
     Scenario {
         name: "symmetric_pair_stays_relayed_and_says_why",
-        limit_s: 40,
         needs_binary: true,
         run: |notes| relayed_pair(notes, Behind(Symmetric), Behind(Symmetric)),
     },
     Scenario {
         name: "udp_blocked_works_by_relay_and_says_why",
-        limit_s: 40,
         needs_binary: true,
         run: |notes| relayed_pair(notes, Behind(UdpBlocked), Behind(PortRestricted)),
     },
-    Scenario {
-        name: "one_home_goes_direct_inside",
-        limit_s: 40,
-        needs_binary: true,
-        run: one_home,
-    },
+    Scenario { name: "one_home_goes_direct_inside", needs_binary: true, run: one_home },
     Scenario {
         name: "two_homes_with_the_same_private_network_go_direct",
-        limit_s: 40,
         needs_binary: true,
         run: same_private_network,
+    },
+    Scenario {
+        name: "timed::a_new_pair_leaves_the_relay_within_seconds",
+        needs_binary: true,
+        run: direct_in_time,
     },
 ];
 
 /// How long a pair that cannot be punched is watched before it counts as relayed.
 const RELAYED_WATCH: Duration = Duration::from_secs(3);
 
-/// The time allowed for finding a direct path.
-const DIRECT_LIMIT: Duration = Duration::from_secs(8);
+/// Pairs with the seconds that each may need for a direct path. Port prediction through nested
+/// NATs takes 4 s, and containers get the time for one whole attempt.
+const DIRECT_LIMITS: [(Place, Place, u64); 6] = [
+    (Behind(PortRestricted), Behind(PortRestricted), 8),
+    (Carrier(PortRestricted), Carrier(PortRestricted), 8),
+    (Behind(PortRestricted), Behind(Symmetric), 10),
+    (Carrier(Symmetric), Carrier(PortRestricted), 10),
+    (Behind(Masquerade), Behind(Masquerade), 20),
+    (Behind(Masquerade), Carrier(PortRestricted), 20),
+];
+
+fn direct_in_time(notes: &mut Notes) -> Result<()> {
+    for (here, there, seconds) in DIRECT_LIMITS {
+        let world = World::with_relays(1)?;
+        let (a, b) = world.strangers(here, there)?;
+        let approved = introduce(&a.agent, &b.agent)?;
+        until_direct(&a.agent, "agent-b")?;
+        let took = approved.elapsed();
+        notes.add(format!("{here:?} × {there:?}: direct {} after the approval", ms(took)));
+        ensure!(took < Duration::from_secs(seconds), "{here:?} × {there:?}: took {}", ms(took));
+    }
+    Ok(())
+}
 
 fn port_restricted_pair(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(1)?;
@@ -88,7 +105,7 @@ fn same_private_network(notes: &mut Notes) -> Result<()> {
 /// Establishes trust and measures the time from approval to a direct path.
 fn direct(a: &Agent, b: &Agent) -> Result<String> {
     let approved = introduce(a, b)?;
-    until_direct(a, b.name(), DIRECT_LIMIT)?;
+    until_direct(a, b.name())?;
     Ok(format!("direct {} after the approval", ms(approved.elapsed())))
 }
 

@@ -10,6 +10,7 @@ use homing_lab::exec;
 use homing_lab::nat::Nat::{PortRestricted, Symmetric};
 use homing_lab::topology::Host;
 use homing_lab::topology::Place::{self, Behind, Carrier};
+use homing_testing::WAIT_LIMIT;
 
 use crate::harness::{Notes, Scenario};
 use crate::matrix::{both_say, explained, goes_direct};
@@ -18,19 +19,16 @@ use crate::world::{Machine, Pings, World, introduce, ms, path_kind, status};
 pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "ports_are_predicted_against_a_symmetric_nat",
-        limit_s: 120,
         needs_binary: true,
         run: predicted,
     },
     Scenario {
         name: "port_prediction_off_at_one_end_is_off",
-        limit_s: 60,
         needs_binary: true,
         run: switched_off,
     },
     Scenario {
-        name: "a_predicted_path_that_dies_falls_back_and_comes_again",
-        limit_s: 120,
+        name: "timed::a_predicted_path_that_dies_falls_back_and_comes_again",
         needs_binary: true,
         run: falls_back,
     },
@@ -47,6 +45,9 @@ const OFF_WATCH: Duration = Duration::from_secs(5);
 
 /// The longest gap allowed when a path fails silently.
 const FALL_BACK_LIMIT: Duration = Duration::from_secs(6);
+
+/// The time allowed from such a failure until the path is direct again.
+const RETURN_LIMIT: Duration = Duration::from_secs(48);
 
 fn predicted(notes: &mut Notes) -> Result<()> {
     let pairs: [(Place, Place, &str); 4] = [
@@ -84,14 +85,14 @@ fn send(from: &Machine, to: &Machine) -> Result<Duration> {
     let probe = env!("CARGO_BIN_EXE_lab-probe");
     let mut digest = to.host.namespace().command(probe);
     digest.args(["digest", "127.0.0.1:9000"]);
-    let _digest = Lines::start(digest)?;
+    let _digest = Lines::serve(digest)?;
     let _listener = Lines::listen(&to.agent, &["backup", "--to", "9000"])?;
     let target = format!("{}:backup", to.agent.name());
     let forward = Lines::start(from.agent.command(&["forward", "0", &target, "-o", "name"])?)?;
-    let (_, place) = forward.next(Duration::from_secs(10)).context("forward says no place")?;
+    let (_, place) = forward.next(WAIT_LIMIT).context("`forward` printed no address")?;
     let mut pour = from.host.namespace().command(probe);
     pour.args(["pour", &place, &BYTES.to_string()]);
-    let poured = exec::run(pour, "", Duration::from_secs(30))?;
+    let poured = exec::run(pour, "", WAIT_LIMIT)?;
     ensure!(poured.ok(), "{}", poured.stderr);
     Ok(poured.elapsed)
 }
@@ -162,12 +163,14 @@ fn falls_back(notes: &mut Notes) -> Result<()> {
         notes.add(format!("{what}: gap {}", ms(gap)));
         ensure!(gap < limit, "{what}: {} without an answer", ms(gap));
         until_predicted(&a, &b)?;
-        notes.add(format!("{what}: direct again {} after it", ms(changed.elapsed())));
+        let took = changed.elapsed();
+        notes.add(format!("{what}: direct again {} after it", ms(took)));
+        ensure!(took < RETURN_LIMIT, "{what}: took {}", ms(took));
     }
     Ok(())
 }
 
 fn until_predicted(a: &Machine, b: &Machine) -> Result<()> {
     let said = || Ok(both_say(a, b, "direct", [CODE; 2]).is_ok());
-    crate::world::until("direct again", Duration::from_secs(40), said).map(drop)
+    crate::world::until("direct again", said).map(drop)
 }

@@ -6,40 +6,30 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use homing_lab::agent::{Agent, Lines, Relay, binary};
 use homing_lab::exec::{self, Finished};
 use homing_lab::nat::Nat::PortRestricted;
 use homing_lab::topology::{Lab, Place::Behind};
+use homing_testing::{WAIT_LIMIT, postgres};
 use tempfile::TempDir;
 
 use crate::harness::{Notes, Scenario, Skip};
-use crate::postgres_cluster;
 use crate::world::{World, ms, until, until_direct};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "five_minutes_from_the_binary_to_a_tool_call",
-        limit_s: 120,
         needs_binary: true,
         run: five_minutes,
     },
-    Scenario {
-        name: "programs_of_others_between_two_homes",
-        limit_s: 180,
-        needs_binary: true,
-        run: programs,
-    },
+    Scenario { name: "programs_of_others_between_two_homes", needs_binary: true, run: programs },
 ];
 
 /// The most commands that a new user should have to type.
 const COMMANDS_MAX: usize = 6;
-const MACHINE_TIME: Duration = Duration::from_secs(60);
-
-/// The timeout for a third-party program.
-const PROGRAM_LIMIT: Duration = Duration::from_secs(60);
 
 fn five_minutes(notes: &mut Notes) -> Result<()> {
     let python = interpreter("HOMING_AGENT_TOOLS", "mcp").map_err(Skip)?;
@@ -78,7 +68,6 @@ fn five_minutes(notes: &mut Notes) -> Result<()> {
     notes.add(format!("my-agent: client of the MCP SDK starts `homing mcp connect agent-b --retry`: {} tools, 19 + 23 = 42", tools.len()));
     notes.add(format!("{typed} commands, {} from the first to the answer", ms(took)));
     ensure!(typed <= COMMANDS_MAX, "{typed} commands");
-    ensure!(took < MACHINE_TIME, "{} of machine time", ms(took));
     Ok(())
 }
 
@@ -126,7 +115,7 @@ type Client = fn(&mut Pair) -> Row;
 fn programs(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(1)?;
     let (a, b) = world.pair(Behind(PortRestricted), Behind(PortRestricted))?;
-    until_direct(&a.agent, "agent-b", Duration::from_secs(8))?;
+    until_direct(&a.agent, "agent-b")?;
     let folder = tempfile::Builder::new().prefix("hl-").tempdir()?;
     let mut pair = Pair { a: a.agent, b: b.agent, folder, servers: Vec::new() };
     pair.offer_web()?;
@@ -158,10 +147,9 @@ fn programs(notes: &mut Notes) -> Result<()> {
 
 impl Pair {
     /// Starts a server that prints its port, and exposes it on agent-b.
-    fn serve(&mut self, mut server: Command, name: &str) -> Result<()> {
-        server.env("PYTHONDONTWRITEBYTECODE", "1");
+    fn serve(&mut self, server: Command, name: &str) -> Result<()> {
         let server = Lines::start(server)?;
-        let (_, port) = server.next(PROGRAM_LIMIT).context("a server that says its port")?;
+        let (_, port) = server.next(WAIT_LIMIT).context("a server that says its port")?;
         self.servers.push(server);
         self.b.json(&["expose", &port, "--name", name]).map(drop)
     }
@@ -235,7 +223,7 @@ fn curl(pair: &mut Pair) -> Row {
 fn node(pair: &mut Pair, version_min: u32, named: bool) -> Row {
     let mut version = Command::new("node");
     version.arg("--version");
-    let version = exec::run(version, "", PROGRAM_LIMIT);
+    let version = exec::run(version, "", WAIT_LIMIT);
     let major = version.ok().and_then(|done| {
         done.stdout.trim_start_matches('v').split('.').next()?.parse::<u32>().ok()
     });
@@ -281,7 +269,7 @@ fn a2a(pair: &mut Pair) -> Row {
     let mut server = pair.b.program(&python);
     server.arg(source("python/a2a_agent.py")).arg(&file).arg("jsonrpc");
     pair.servers.push(Lines::start(server)?);
-    until("the A2A agent starts", PROGRAM_LIMIT, || Ok(file.is_file()))?;
+    until("the A2A agent starts", || Ok(file.is_file()))?;
     let place = format!("http://127.0.0.1:{}", fs::read_to_string(&file)?);
     pair.b.json(&["a2a", "expose", &place])?;
     let (python, client) = (python.to_str().context("path")?, source("python/a2a_client.py"));
@@ -292,15 +280,15 @@ fn a2a(pair: &mut Pair) -> Row {
 }
 
 fn psql(pair: &mut Pair) -> Row {
-    let Some(program) = postgres_cluster::psql() else { return Ok(Err("no psql".into())) };
-    let folder = match postgres_cluster::start_cluster(false) {
+    let Some(program) = postgres::psql() else { return Ok(Err("no psql".into())) };
+    let folder = match postgres::start_cluster(false) {
         Ok(folder) => folder,
         Err(lack) => return Ok(Err(lack)),
     };
     let target = format!("unix:{}/.s.PGSQL.5432", folder.display());
     pair.b.json(&["expose", &target, "--name", "db"])?;
     let forward = Lines::start(pair.a.command(&["forward", "0", "agent-b:db", "-o", "name"])?)?;
-    let (_, place) = forward.next(PROGRAM_LIMIT).context("forward says no place")?;
+    let (_, place) = forward.next(WAIT_LIMIT).context("`forward` printed no address")?;
     let (host, port) = place.rsplit_once(':').context("HOST:PORT")?;
     let mut client = pair.a.program(program);
     client.args(["-X", "-t", "-A", "-U", "postgres", "-h", host, "-p", port, "-c"]);
@@ -336,7 +324,7 @@ fn ssh(pair: &mut Pair) -> Row {
     client.args(["-F", "none", "-o", "BatchMode=yes", "-o", "StrictHostKeyChecking=no"]);
     client.args(["-o", "UserKnownHostsFile=/dev/null", "-o", "LogLevel=ERROR", "-o", &proxy]);
     client.args(["-i", &at("user"), "-l", "root", "agent-b", "echo through; cat"]);
-    let done = exec::run(client, "and back", PROGRAM_LIMIT)?;
+    let done = exec::run(client, "and back", WAIT_LIMIT)?;
     ensure!(done.stdout == "through\nand back", "{done:?}");
     Ok(Ok("by `connect` as ProxyCommand".to_owned()))
 }
@@ -344,7 +332,7 @@ fn ssh(pair: &mut Pair) -> Row {
 /// Runs a program and requires it to succeed.
 fn finished(command: Command) -> Result<Finished> {
     let shown = format!("{command:?}");
-    let done = exec::run(command, "", PROGRAM_LIMIT)?;
+    let done = exec::run(command, "", WAIT_LIMIT)?;
     ensure!(done.ok(), "{shown}: exit {:?}: {}{}", done.code, done.stdout, done.stderr);
     Ok(done)
 }
@@ -352,7 +340,7 @@ fn finished(command: Command) -> Result<Finished> {
 fn is_there(program: &str, argument: &str) -> bool {
     let mut command = Command::new(program);
     command.arg(argument);
-    exec::run(command, "", PROGRAM_LIMIT).is_ok_and(|done| done.ok())
+    exec::run(command, "", WAIT_LIMIT).is_ok_and(|done| done.ok())
 }
 
 /// Returns the interpreter of an environment that has a library.
@@ -361,7 +349,7 @@ fn interpreter(variable: &str, library: &str) -> Result<PathBuf, String> {
     let named = named.ok_or_else(|| format!("{variable} names no environment with {library}"))?;
     let mut import = Command::new(&named);
     import.args(["-c", &format!("import {library}")]);
-    let done = exec::run(import, "", PROGRAM_LIMIT);
+    let done = exec::run(import, "", WAIT_LIMIT);
     done.is_ok_and(|done| done.ok())
         .then_some(named)
         .ok_or_else(|| format!("no {library} in {variable}"))

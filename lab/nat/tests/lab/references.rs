@@ -8,11 +8,10 @@ use homing_lab::nat::Nat::{PortRestricted, Symmetric};
 use homing_lab::topology::Place::Behind;
 
 use crate::harness::{Notes, Scenario};
-use crate::world::{World, introduce, ms};
+use crate::world::{World, introduce, ms, until};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[Scenario {
-    name: "a_published_reference_is_resolved_behind_another_nat",
-    limit_s: 90,
+    name: "timed::a_published_reference_is_resolved_behind_another_nat",
     needs_binary: true,
     run: published,
 }];
@@ -20,8 +19,6 @@ pub(crate) const SCENARIOS: &[Scenario] = &[Scenario {
 /// From the start of `publish` to the answer of a `resolve` that has the new value.
 const LIMIT: Duration = Duration::from_secs(1);
 const VERSIONS: usize = 9;
-/// A longer delay indicates a failure rather than a slow machine.
-const WAIT_LIMIT: Duration = Duration::from_secs(20);
 
 fn published(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(1)?;
@@ -51,11 +48,9 @@ fn published(notes: &mut Notes) -> Result<()> {
 fn seen_after(owner: &Agent, reader: &Agent, id: &str, value: &str) -> Result<Duration> {
     let began = Instant::now();
     owner.json(&["publish", "planner/checkpoint", value])?;
-    loop {
+    until(&format!("{} sees {value}", reader.name()), || {
         let found = reader.run(&["resolve", &format!("{id}/planner/checkpoint"), "-o", "name"])?;
-        if found.stdout.trim() == value {
-            return Ok(began.elapsed());
-        }
-        ensure!(began.elapsed() < WAIT_LIMIT, "{} does not see {value}: {found:?}", reader.name());
-    }
+        Ok(found.stdout.trim() == value)
+    })?;
+    Ok(began.elapsed())
 }

@@ -7,33 +7,28 @@ use anyhow::{Context, Result, ensure};
 use homing_lab::agent::Agent;
 use homing_lab::nat::Nat::{PortRestricted, Symmetric};
 use homing_lab::topology::Place::{Behind, Public};
+use serde_json::Value;
 
 use crate::harness::{Notes, Scenario};
-use crate::world::{Pings, World, approve, introduce, ms, path_kind, status, trust, until_direct};
+use crate::world::{
+    Pings, World, approve, introduce, ms, path_kind, status, trust, until, until_direct,
+};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[
-    Scenario { name: "home_relay_killed", limit_s: 60, needs_binary: true, run: home_relay_killed },
+    Scenario { name: "timed::home_relay_killed", needs_binary: true, run: home_relay_killed },
     Scenario {
-        name: "without_a_relay_old_acquaintances_reconnect",
-        limit_s: 60,
+        name: "timed::without_a_relay_old_acquaintances_reconnect",
         needs_binary: true,
         run: old_acquaintances,
     },
     Scenario {
-        name: "without_anything_failures_are_quick_and_name_what_is_missing",
-        limit_s: 40,
+        name: "timed::without_anything_failures_are_quick_and_name_what_is_missing",
         needs_binary: true,
         run: quick_failures,
     },
-    Scenario {
-        name: "a_ticket_alone_connects_two_nats",
-        limit_s: 60,
-        needs_binary: true,
-        run: ticket_alone,
-    },
+    Scenario { name: "a_ticket_alone_connects_two_nats", needs_binary: true, run: ticket_alone },
     Scenario {
         name: "a_dead_relay_is_not_reported_as_blocked_udp",
-        limit_s: 40,
         needs_binary: true,
         run: dead_relay,
     },
@@ -140,7 +135,7 @@ fn ticket_alone(notes: &mut Notes) -> Result<()> {
     let mut b = world.machine(Behind(PortRestricted), "agent-b")?;
     b.agent.start(&[], &["--peer", &ticket(&a.agent)?])?;
     let approved = introduce(&b.agent, &a.agent)?;
-    until_direct(&b.agent, "agent-a", Duration::from_secs(8))?;
+    until_direct(&b.agent, "agent-a")?;
     notes.add(format!("direct {} after the approval", ms(approved.elapsed())));
     Ok(())
 }
@@ -152,7 +147,11 @@ fn dead_relay(_: &mut Notes) -> Result<()> {
     machine.agent.spawn(&world.all_relays(), &[])?;
     // iroh gives up on its first UDP probes within 5 s.
     thread::sleep(Duration::from_secs(7));
-    let check = machine.agent.json(&["netcheck"])?;
-    ensure!(check["relays"][0]["error"].is_string() && check["nat"] == "unknown", "{check}");
+    let mut check = Value::Null;
+    until("the relay's failure is reported", || {
+        check = machine.agent.json(&["netcheck"]).unwrap_or_default();
+        Ok(check["relays"][0]["error"].is_string())
+    })?;
+    ensure!(check["nat"] == "unknown", "{check}");
     Ok(())
 }

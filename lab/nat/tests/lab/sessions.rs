@@ -14,13 +14,13 @@ use homing_lab::exec;
 use homing_lab::nat::Nat::{PortRestricted, Symmetric};
 use homing_lab::topology::Place::Behind;
 use homing_lab::topology::Segment;
+use homing_testing::WAIT_LIMIT;
 
 use crate::harness::{Notes, Scenario};
 use crate::world::{Machine, World, ms, until_direct};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[Scenario {
-    name: "a_resumed_forward_loses_no_byte_over_four_moves",
-    limit_s: 150,
+    name: "timed::a_resumed_forward_loses_no_byte_over_four_moves",
     needs_binary: true,
     run: resumed,
 }];
@@ -33,9 +33,6 @@ const MOVES_AT: [usize; 4] = [10_000_000, 24_000_000, 38_000_000, 52_000_000];
 
 /// The time from the kill to the next byte, covering daemon start, reconnection and resumption.
 const GAP_LIMIT: Duration = Duration::from_secs(4);
-
-/// The timeout for a stalled transfer.
-const WAIT_LIMIT: Duration = Duration::from_secs(30);
 
 /// The received byte counts and their arrival times.
 struct Arrivals {
@@ -64,18 +61,18 @@ impl Arrivals {
 fn resumed(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(1)?;
     let (mut a, mut b) = world.pair(Behind(PortRestricted), Behind(PortRestricted))?;
-    until_direct(&a.agent, "agent-b", Duration::from_secs(8))?;
+    until_direct(&a.agent, "agent-b")?;
     let probe = env!("CARGO_BIN_EXE_lab-probe");
     let mut digest = b.host.namespace().command(probe);
     digest.args(["digest", "127.0.0.1:9000"]);
-    let mut arrivals = Arrivals { lines: Lines::start(digest)?, seen: Vec::new() };
+    let mut arrivals = Arrivals { lines: Lines::serve(digest)?, seen: Vec::new() };
     let _listener = Lines::listen(&b.agent, &["backup", "--resume", "--to", "9000"])?;
     let forward = ["forward", "0", "agent-b:backup", "--resume", "-o", "name"];
     let forward = Lines::start(a.agent.command(&forward)?)?;
-    let (_, place) = forward.next(Duration::from_secs(10)).context("forward says no place")?;
+    let (_, place) = forward.next(WAIT_LIMIT).context("`forward` printed no address")?;
     let mut pour = a.host.namespace().command(probe);
     pour.args(["pour", &place, &BYTES.to_string()]);
-    let pouring = thread::spawn(move || exec::run(pour, "", Duration::from_secs(120)));
+    let pouring = thread::spawn(move || exec::run(pour, "", WAIT_LIMIT));
 
     let (home, cellar) = (Behind(PortRestricted), Behind(Symmetric));
     let (_first, routers) = world.lab.host_at(home)?;

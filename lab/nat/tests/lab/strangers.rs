@@ -12,12 +12,8 @@ use homing_lab::topology::{Host, Place::Behind, Place::Public};
 use crate::harness::{Notes, Scenario};
 use crate::world::{World, introduce, until_direct};
 
-pub(crate) const SCENARIOS: &[Scenario] = &[Scenario {
-    name: "a_stranger_learns_no_address",
-    limit_s: 60,
-    needs_binary: true,
-    run: stranger,
-}];
+pub(crate) const SCENARIOS: &[Scenario] =
+    &[Scenario { name: "a_stranger_learns_no_address", needs_binary: true, run: stranger }];
 
 fn stranger(notes: &mut Notes) -> Result<()> {
     let world = World::with_relays(1)?;
@@ -32,7 +28,7 @@ fn stranger(notes: &mut Notes) -> Result<()> {
         ensure!(!seen.contains(&secret), "the stranger was told {secret}: {seen}");
     }
     introduce(&friend.agent, &shy.agent)?;
-    until_direct(&friend.agent, "shy", Duration::from_secs(8))?;
+    until_direct(&friend.agent, "shy")?;
     let told = counted(&stranger.host)?;
     let control = counted(&friend.host)?;
     notes.add(format!("packets between the agent and: stranger {told}, friend {control}"));

@@ -14,8 +14,7 @@ use crate::relays::ticket;
 use crate::world::{ms, until};
 
 pub(crate) const SCENARIOS: &[Scenario] = &[Scenario {
-    name: "one_subnet_of_25_survives_losing_12",
-    limit_s: 120,
+    name: "timed::one_subnet_of_25_survives_losing_12",
     needs_binary: true,
     run: one_subnet,
 }];
@@ -47,8 +46,7 @@ fn one_subnet(notes: &mut Notes) -> Result<()> {
     }
     let started = Instant::now();
     for agent in &agents {
-        let left = CONTACTS_LIMIT.saturating_sub(started.elapsed());
-        until(&format!("{} knows all the others", agent.name()), left, || {
+        until(&format!("{} knows all the others", agent.name()), || {
             let stats = query(agent, &["dht", "stats"])?;
             Ok(stats["contacts"].as_u64().context("contacts")? == AGENTS as u64 - 1)
         })?;

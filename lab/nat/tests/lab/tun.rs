@@ -3,13 +3,14 @@
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context, Result, bail, ensure};
 use homing_lab::agent::Agent;
 use homing_lab::exec;
 use homing_lab::nat::Nat::PortRestricted;
 use homing_lab::topology::{Host, Place, Place::Behind, Place::Public};
+use homing_testing::WAIT_LIMIT;
 
 use crate::harness::{Notes, Scenario, Skip};
 use crate::world::{Machine, World, introduce, until, until_direct};
@@ -17,19 +18,16 @@ use crate::world::{Machine, World, introduce, until, until_direct};
 pub(crate) const SCENARIOS: &[Scenario] = &[
     Scenario {
         name: "tun_carries_ping_http_and_bulk_between_nats",
-        limit_s: 150,
         needs_binary: true,
         run: carries,
     },
     Scenario {
         name: "tun_gives_nothing_to_the_untrusted_the_spoofing_and_the_revoked",
-        limit_s: 150,
         needs_binary: true,
         run: refuses,
     },
     Scenario {
         name: "tun_leaves_nothing_behind_and_says_what_it_needs",
-        limit_s: 90,
         needs_binary: true,
         run: leaves,
     },
@@ -121,7 +119,7 @@ impl Drop for Program {
 fn on(host: &Host, program: &str, arguments: &[&str]) -> Result<exec::Finished> {
     let mut command = host.namespace().command(program);
     command.args(arguments);
-    exec::run(command, "", Duration::from_secs(60))
+    exec::run(command, "", WAIT_LIMIT)
 }
 
 /// Sends `count` pings.
@@ -145,11 +143,9 @@ fn carries(notes: &mut Notes) -> Result<()> {
     let a = with_interface(&world, Behind(PortRestricted), "agent-a")?;
     let b = with_interface(&world, Behind(PortRestricted), "agent-b")?;
     introduce(&a.agent, &b.agent)?;
-    until_direct(&a.agent, "agent-b", Duration::from_secs(10))?;
+    until_direct(&a.agent, "agent-b")?;
     let there = address(&b.agent)?;
-    until("the first ping comes back", Duration::from_secs(20), || {
-        Ok(ping(&a.host, &there, 1)?.ok())
-    })?;
+    until("the first ping comes back", || Ok(ping(&a.host, &there, 1)?.ok()))?;
     let pings = ping(&a.host, &there, 10)?;
     ensure!(pings.ok() && pings.stdout.contains(" 0% packet loss"), "{}", pings.stdout);
     notes.add(pings.stdout.lines().last().unwrap_or_default());
@@ -188,7 +184,7 @@ fn moves(notes: &mut Notes, world: &World, a: &Machine, mut b: Machine) -> Resul
     again.start(&world.all_relays(), &["--tun"])?;
     // Keep the timeout short, so that a lost packet does not inflate the gap.
     let one = ["-6", "-n", "-c", "1", "-W", "0.1", &there];
-    until("packets follow", Duration::from_secs(30), || Ok(on(&a.host, "ping", &one)?.ok()))?;
+    until("packets follow", || Ok(on(&a.host, "ping", &one)?.ok()))?;
     notes.add(format!(
         "kill -9 and start elsewhere, to the next ping: {:.1} s",
         gone.elapsed().as_secs_f32()
@@ -205,7 +201,7 @@ fn refuses(notes: &mut Notes) -> Result<()> {
     let scoped = with_interface(&world, Public, "scoped")?;
     introduce(&a.agent, &b.agent)?;
     let (here, there) = (address(&a.agent)?, address(&b.agent)?);
-    until("a reaches b", Duration::from_secs(20), || Ok(ping(&a.host, &there, 1)?.ok()))?;
+    until("a reaches b", || Ok(ping(&a.host, &there, 1)?.ok()))?;
     // Untrusted peers are blocked in both directions, with an immediate error.
     stranger.agent.json(&["resolve", "agent-b"])?;
     let before = carried(&b.agent, "received_packets")?;
@@ -217,14 +213,10 @@ fn refuses(notes: &mut Notes) -> Result<()> {
     ensure!(carried(&stranger.agent, "sent_packets")? == 0, "the stranger sent packets");
     // Trusted for a different service.
     let id = scoped.agent.node_id()?;
-    until("found", Duration::from_secs(20), || {
-        Ok(scoped.agent.run(&["resolve", "agent-b"])?.ok())
-    })?;
+    until("found", || Ok(scoped.agent.run(&["resolve", "agent-b"])?.ok()))?;
     scoped.agent.json(&["handshake", "agent-b", "--allow", "mcp"])?;
-    until("approved", Duration::from_secs(20), || {
-        Ok(b.agent.run(&["approve", &id, "--allow", "mcp", "--json"])?.ok())
-    })?;
-    scoped.agent.json(&["wait", "trusted", "agent-b", "--timeout", "10s"])?;
+    until("approved", || Ok(b.agent.run(&["approve", &id, "--allow", "mcp", "--json"])?.ok()))?;
+    scoped.agent.json(&["wait", "trusted", "agent-b", "--timeout", "2m"])?;
     let refused = ping(&scoped.host, &there, 2)?;
     ensure!(refused.stdout.contains("Administratively prohibited"), "{}", refused.stdout);
     // Packets with a spoofed source address are dropped.
@@ -260,12 +252,12 @@ fn leaves(_: &mut Notes) -> Result<()> {
     a.agent.start(&world.all_relays(), &["--tun"])?;
     ensure!(has_device(&a.host)?, "it is there again");
     a.agent.kill()?;
-    until("it is gone after kill -9", Duration::from_secs(10), || Ok(!has_device(&a.host)?))?;
+    until("it is gone after kill -9", || Ok(!has_device(&a.host)?))?;
     let binary = homing_lab::agent::binary().map_err(anyhow::Error::msg)?;
     let mut powerless = a.host.namespace().command("setpriv");
     powerless.args(["--bounding-set=-net_admin", "--inh-caps=-net_admin"]).arg(binary);
     powerless.args(["daemon", "run", "--tun", "--json"]).env("HOMING_HOME", a.agent.home());
-    let refused = exec::run(powerless, "", Duration::from_secs(20))?;
+    let refused = exec::run(powerless, "", WAIT_LIMIT)?;
     ensure!(!refused.ok() && !refused.timed_out, "it started without the right to");
     let error = refused.stderr.lines().last().unwrap_or_default();
     ensure!(error.contains("permission_denied") && error.contains("CAP_NET_ADMIN"), "{error}");

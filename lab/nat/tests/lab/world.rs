@@ -1,12 +1,12 @@
 //! Shared setup for scenarios: relays, agents, trust and continuous pings.
 
-use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use homing_lab::agent::{Agent, Lines, Relay};
 use homing_lab::ipv6::Families;
 use homing_lab::topology::{Host, Lab, Place, Router, Segment};
+use homing_testing::{WAIT_LIMIT, within};
 use serde_json::Value;
 
 /// Pause between two pings of a [`Pings`].
@@ -14,6 +14,9 @@ pub(crate) const PING_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The time after which a ping counts as lost.
 const PING_TIMEOUT: &str = "300ms";
+
+/// How long to ping before a pair counts as stuck on the relay; less than a command's limit.
+pub(crate) const DIRECT_WAIT: Duration = Duration::from_secs(90);
 
 /// The host name of the dual-stack relay.
 const RELAY_NAME: &str = "relay.lab";
@@ -120,20 +123,20 @@ pub(crate) fn introduce(asker: &Agent, approver: &Agent) -> Result<Instant> {
 fn find(asker: &Agent, wanted: &Agent) -> Result<()> {
     let what = format!("{} finds {}", asker.name(), wanted.name());
     let found = || Ok(asker.run(&["resolve", wanted.name(), "--json"])?.ok());
-    until(&what, Duration::from_secs(5), found).map(drop)
+    until(&what, found).map(drop)
 }
 
 /// Waits for a trust request and approves it.
 pub(crate) fn approve(asker: &Agent, approver: &Agent) -> Result<Instant> {
     let asker_id = asker.node_id()?;
-    until("the request arrives", Duration::from_secs(5), || {
+    until("the request arrives", || {
         let pending = approver.json(&["pending"])?;
         let requests = pending["requests"].as_array().context("requests")?;
         Ok(requests.iter().any(|request| request["node_id"] == *asker_id))
     })?;
     let approved = Instant::now();
     approver.json(&["approve", &asker_id])?;
-    asker.json(&["wait", "trusted", approver.name(), "--timeout", "5s"])?;
+    asker.json(&["wait", "trusted", approver.name(), "--timeout", "2m"])?;
     ensure!(trust(asker, approver)? == "mutual" && trust(approver, asker)? == "mutual", "mutual");
     Ok(approved)
 }
@@ -159,11 +162,11 @@ pub(crate) fn path_kind(agent: &Agent, peer: &str) -> Result<String> {
 }
 
 /// Pings ten times a second until a reply arrives over a direct path.
-pub(crate) fn until_direct(agent: &Agent, peer: &str, limit: Duration) -> Result<()> {
-    let report = ping_until_direct(agent, peer, limit)?;
+pub(crate) fn until_direct(agent: &Agent, peer: &str) -> Result<()> {
+    let report = ping_until_direct(agent, peer, DIRECT_WAIT)?;
     if report["direct_after_ms"].is_null() {
         let seen = status(agent, peer)?;
-        bail!("not direct within {limit:?}: {seen}\n{}", agent.log_tail());
+        bail!("not direct within {DIRECT_WAIT:?}: {seen}\n{}", agent.log_tail());
     }
     let kind = path_kind(agent, peer)?;
     ensure!(kind == "direct", "ping says direct, status says {kind}\n{}", agent.log_tail());
@@ -176,19 +179,11 @@ pub(crate) fn ping_until_direct(agent: &Agent, peer: &str, limit: Duration) -> R
     agent.json(&["ping", peer, "--until-direct", "-c", &count, "--interval", "100ms"])
 }
 
-/// Polls `question` until it returns `true`.
-pub(crate) fn until(
-    what: &str,
-    limit: Duration,
-    mut question: impl FnMut() -> Result<bool>,
-) -> Result<Duration> {
+/// Polls `question` until it returns `true` or an error, and returns the time that this took.
+pub(crate) fn until(what: &str, mut question: impl FnMut() -> Result<bool>) -> Result<Duration> {
     let started = Instant::now();
-    while !question()? {
-        if started.elapsed() > limit {
-            bail!("not within {limit:?}: {what}");
-        }
-        thread::sleep(Duration::from_millis(20));
-    }
+    let answer = || question().map(|is_so| is_so.then_some(())).transpose();
+    within(WAIT_LIMIT, what, answer).map_err(anyhow::Error::msg)??;
     Ok(started.elapsed())
 }
 
@@ -206,7 +201,7 @@ impl Pings {
         let arguments = ["ping", peer, "-c", "100000", "--interval", &interval];
         let lines = agent.stream(&[&arguments[..], &["--timeout", PING_TIMEOUT]].concat())?;
         let mut pings = Self { lines, answers: Vec::new(), lost: 0 };
-        pings.answered_after(Instant::now(), Duration::from_secs(10))?;
+        pings.answered_after(Instant::now(), WAIT_LIMIT)?;
         Ok(pings)
     }
 

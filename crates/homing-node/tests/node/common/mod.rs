@@ -3,15 +3,12 @@
 #![allow(unreachable_pub, reason = "a module of one program")]
 
 use std::path::Path;
-use std::time::Duration;
 
 use homing_api::peers::PingRequest;
 use homing_api::trust::{ApproveRequest, HandshakeRequest};
 use homing_api::{ApiError, Client};
 use homing_node::{Builder, Node};
-
-/// A timeout long enough for a busy machine; waits normally take milliseconds.
-pub const WAIT_LIMIT: Duration = Duration::from_secs(20);
+use homing_testing::{WAIT_LIMIT, until_async};
 
 /// Configures a loopback-only node with its own sockets and store.
 pub fn on_loopback(home: &Path, name: &str) -> Builder {
@@ -21,16 +18,6 @@ pub fn on_loopback(home: &Path, name: &str) -> Builder {
 
 pub async fn start(home: &Path, name: &str) -> Node {
     on_loopback(home, name).start().await.unwrap()
-}
-
-/// Polls `look` until it succeeds.
-pub async fn until<F: Future<Output = bool>>(what: &str, mut look: impl FnMut() -> F) {
-    let waited = tokio::time::timeout(WAIT_LIMIT, async {
-        while !look().await {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    });
-    assert!(waited.await.is_ok(), "waited in vain until {what}");
 }
 
 /// Starts two nodes; the second knows the first.
@@ -44,8 +31,10 @@ pub async fn pair(a: &Path, b: &Path) -> (Node, Node) {
 /// Establishes mutual trust by handshake and approval.
 pub async fn establish_trust(a: &Node, b: &Node) {
     b.handshake(HandshakeRequest::to(a.node_id().to_string())).await.unwrap();
-    until("the request arrives", || async { !a.pending().await.unwrap().requests.is_empty() })
-        .await;
+    until_async("the request arrives", || async {
+        !a.pending().await.unwrap().requests.is_empty()
+    })
+    .await;
     a.approve(ApproveRequest::of(b.node_id().to_string())).await.unwrap();
     a.trusted(&b.node_id().to_string(), WAIT_LIMIT).await.unwrap();
     b.trusted(&a.node_id().to_string(), WAIT_LIMIT).await.unwrap();

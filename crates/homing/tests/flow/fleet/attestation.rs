@@ -1,7 +1,9 @@
 //! Tests a policy rule that requires attestation.
 
+use homing_testing::until;
+
 use super::*;
-use crate::swtpm::Swtpm;
+use crate::flow::swtpm::Swtpm;
 
 #[test]
 fn a_rule_with_a_requirement_admits_only_attested_members() {
@@ -19,11 +21,11 @@ fn a_rule_with_a_requirement_admits_only_attested_members() {
     let rule = "default = \"deny\"\n[[rule]]\nfrom = \"*\"\nto = \"*\"\nservices = [\"db\"]\n";
     set_policy(&fleet.admin, rule);
     expose_echo(&fleet.admin, &["db"]);
-    let stream = until(|| open(&silent, "laptop.research", "db"));
+    let stream = until("the stream opens", || open(&silent, "laptop.research", "db"));
 
     let key = text(&attested.json(&["attest"])["own"]["claims"][0]["measurements"]["ak"]);
     set_policy(&fleet.admin, &format!("{rule}require = \"tpm,ak={key}\"\n"));
     wait_until_closed(&stream);
     until_refused(&silent, "laptop.research", "db", "attestation_rejected");
-    until(|| open(&attested, "laptop.research", "db"));
+    until("the stream opens", || open(&attested, "laptop.research", "db"));
 }

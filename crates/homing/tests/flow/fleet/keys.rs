@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::{invite, member, ping, set_policy, text, until_json, until_state, write};
+use super::{invite, member, ping, set_policy, text, until_state, write};
 use crate::support::{Home, relay};
 
 /// Carries everything that `from` knows about the fleet to `to`.
@@ -35,7 +35,7 @@ fn keys_that_never_go_online_can_run_a_fleet() {
     carry(&owner, &late);
     until_state(&early, "removed");
     until_state(&job, "removed");
-    until_json(&late, &["fleet", "policy", "show"], |policy| policy["default"] == "deny");
+    late.until_json(&["fleet", "policy", "show"], |policy| policy["default"] == "deny");
 
     carry(&late, &ci);
     std::fs::write(owner.path("fleets/research/key.json"), old_key).unwrap();

@@ -2,11 +2,12 @@
 
 use std::time::Instant;
 
+use homing_testing::until;
 use serde_json::json;
 
 use super::{
-    Fleet, LOOPBACK, expose_echo, invite, member, open, ping, set_policy, text, until, until_json,
-    until_members, until_refused, until_state, wait_until_closed, write,
+    Fleet, LOOPBACK, expose_echo, invite, member, open, ping, set_policy, text, until_members,
+    until_refused, until_state, wait_until_closed, write,
 };
 use crate::support::{Home, finished};
 
@@ -18,7 +19,7 @@ fn the_policy_is_explained_enforced_and_overridden_by_a_revocation() {
     let worker = member("worker-3", &invite(admin, &["--tag", "worker"]));
     let db = member("db-1", &invite(admin, &["--tag", "db"]));
     expose_echo(&db, &["5432", "22"]);
-    let ssh = until(|| open(&worker, "db-1.research", "22"));
+    let ssh = until("the stream opens", || open(&worker, "db-1.research", "22"));
 
     let editor = format!("cp {}", write(admin, "draft.toml", POLICY));
     let edit = admin.command(&["fleet", "policy", "edit"]).env("VISUAL", editor).output();
@@ -40,7 +41,7 @@ fn the_policy_is_explained_enforced_and_overridden_by_a_revocation() {
         assert_eq!(worker.failure(command)["code"], "permission_denied");
     }
 
-    let query = until(|| open(&worker, "db-1.research", "5432"));
+    let query = until("the stream opens", || open(&worker, "db-1.research", "5432"));
     db.json(&["trust", "revoke", "worker-3.research", "--yes"]);
     wait_until_closed(&query);
     until_refused(&worker, "db-1.research", "5432", "peer_not_trusted");
@@ -84,6 +85,6 @@ fn members_that_leave_or_are_ephemeral_disappear() {
 
     job.kill();
     assert_eq!(guest.json(&["fleet", "leave"])["changed"], true);
-    until_json(&guest, &["fleet", "list"], |list| list["fleets"][0]["state"] != "member");
+    guest.until_json(&["fleet", "list"], |list| list["fleets"][0]["state"] != "member");
     until_members(admin, 1);
 }

@@ -10,11 +10,11 @@ mod tokens;
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::os::unix::net::UnixStream;
-use std::time::{Duration, Instant};
 
+use homing_testing::{WAIT_LIMIT, until};
 use serde_json::Value;
 
-use crate::support::{Home, WAIT_LIMIT, agent, relay};
+use crate::support::{Home, agent, relay};
 
 const LOOPBACK: [&str; 2] = ["--listen", "127.0.0.1:0"];
 
@@ -34,7 +34,7 @@ impl Fleet {
     }
 }
 
-fn invite(admin: &Home, flags: &[&str]) -> String {
+pub(super) fn invite(admin: &Home, flags: &[&str]) -> String {
     text(&admin.json(&[&["fleet", "invite", "research"], flags].concat())["token"])
 }
 
@@ -45,7 +45,7 @@ fn member(name: &str, token: &str) -> Home {
     home
 }
 
-fn set_policy(admin: &Home, policy: &str) -> Value {
+pub(super) fn set_policy(admin: &Home, policy: &str) -> Value {
     admin.json(&["fleet", "policy", "set", &write(admin, "policy.toml", policy)])
 }
 
@@ -55,54 +55,33 @@ fn write(home: &Home, file: &str, contents: &str) -> String {
     home.path(file).display().to_string()
 }
 
-fn text(value: &Value) -> String {
+pub(super) fn text(value: &Value) -> String {
     value.as_str().unwrap_or_else(|| panic!("not a string: {value}")).to_owned()
 }
 
 #[track_caller]
-fn until<T>(mut attempt: impl FnMut() -> Result<T, Value>) -> T {
-    let deadline = Instant::now() + 2 * WAIT_LIMIT;
-    loop {
-        match attempt() {
-            Ok(value) => return value,
-            Err(last) => assert!(Instant::now() < deadline, "gave up at: {last}"),
-        }
-        std::thread::sleep(Duration::from_millis(50));
-    }
-}
-
-/// Repeats a command until its result passes `check`.
-#[track_caller]
-fn until_json(home: &Home, args: &[&str], check: impl Fn(&Value) -> bool) -> Value {
-    until(|| {
-        let value = home.until_ok(args);
-        if check(&value) { Ok(value) } else { Err(value) }
-    })
-}
-
-#[track_caller]
-fn until_state(home: &Home, state: &str) -> Value {
-    until_json(home, &["fleet", "list"], |list| list["fleets"][0]["state"] == state)["fleets"][0]
+pub(super) fn until_state(home: &Home, state: &str) -> Value {
+    home.until_json(&["fleet", "list"], |list| list["fleets"][0]["state"] == state)["fleets"][0]
         .take()
 }
 
 #[track_caller]
-fn until_members(home: &Home, count: usize) -> Value {
+pub(super) fn until_members(home: &Home, count: usize) -> Value {
     let is_complete = |list: &Value| list["members"].as_array().unwrap().len() == count;
-    until_json(home, &["status", "--fleet", "research"], is_complete)["members"].take()
+    home.until_json(&["status", "--fleet", "research"], is_complete)["members"].take()
 }
 
 #[track_caller]
 fn until_health(home: &Home, text: &str) {
-    until_json(home, &["status"], |status| status["health"].to_string().contains(text));
+    home.until_json(&["status"], |status| status["health"].to_string().contains(text));
 }
 
-fn ping(from: &Home, to: &str) {
+pub(super) fn ping(from: &Home, to: &str) {
     from.until_ok(&["ping", to, "-c", "1"]);
 }
 
 /// Exposes an echo server under each service name.
-fn expose_echo(home: &Home, services: &[&str]) {
+pub(super) fn expose_echo(home: &Home, services: &[&str]) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     std::thread::spawn(move || {
@@ -116,9 +95,9 @@ fn expose_echo(home: &Home, services: &[&str]) {
 }
 
 /// Opens a stream to an echo service and checks that it answers, or returns the API's error.
-fn open(home: &Home, peer: &str, service: &str) -> Result<UnixStream, Value> {
+pub(super) fn open(home: &Home, peer: &str, service: &str) -> Result<UnixStream, Value> {
     let mut stream = UnixStream::connect(home.path("homing.sock")).unwrap();
-    stream.set_read_timeout(Some(2 * WAIT_LIMIT)).unwrap();
+    stream.set_read_timeout(Some(WAIT_LIMIT)).unwrap();
     let request = format!(
         "POST /v1/connect?peer={peer}&service={service}&timeout_ms=5000 HTTP/1.1\r\nHost: homing\r\nConnection: Upgrade\r\nUpgrade: homing-stream\r\n\r\n"
     );
@@ -138,20 +117,20 @@ fn open(home: &Home, peer: &str, service: &str) -> Result<UnixStream, Value> {
     if echoes(&stream) { Ok(stream) } else { Err("the stream broke".into()) }
 }
 
-fn echoes(mut stream: &UnixStream) -> bool {
+pub(super) fn echoes(mut stream: &UnixStream) -> bool {
     stream.write_all(b"x").and_then(|()| stream.read_exact(&mut [0])).is_ok()
 }
 
 #[track_caller]
-fn wait_until_closed(mut stream: &UnixStream) {
+pub(super) fn wait_until_closed(mut stream: &UnixStream) {
     let end = stream.read(&mut [0]).map_err(|error| error.kind());
     assert!(matches!(end, Ok(0) | Err(std::io::ErrorKind::ConnectionReset)), "{end:?}");
 }
 
 /// Waits until a stream is refused with `code`.
 #[track_caller]
-fn until_refused(home: &Home, peer: &str, service: &str, code: &str) -> Value {
-    until(|| match open(home, peer, service) {
+pub(super) fn until_refused(home: &Home, peer: &str, service: &str, code: &str) -> Value {
+    until(&format!("a stream is refused with {code}"), || match open(home, peer, service) {
         Err(error) if error["code"] == code => Ok(error),
         other => Err(other.err().unwrap_or_else(|| "the stream opened".into())),
     })

@@ -3,11 +3,12 @@
 use std::io::{Read, Write};
 use std::net::TcpStream;
 
+use homing_testing::until;
 use serde_json::{Value, json};
 
-use super::{Fleet, LOOPBACK, invite, member, ping, text, until, until_json};
-use crate::dns::dig;
-use crate::expose::{Web, seen};
+use super::{Fleet, LOOPBACK, invite, member, ping, text};
+use crate::flow::dns::dig;
+use crate::flow::expose::{Web, seen};
 use crate::support::{Home, agent, listening};
 
 /// Returns the body of a successful response.
@@ -47,7 +48,7 @@ fn a_member_name_works_everywhere_and_services_see_the_callers_tags() {
     let hosts = ["laptop.research.agent.internal", "http.laptop.research.agent.internal"];
     let urls = hosts.map(|host| format!("http://{host}/"));
     for target in ["/@laptop.research/http/", &urls[0], &urls[1]] {
-        let body = until(|| get(&text(&info["gateway"]["listen"]), target));
+        let body = until("the gateway answers", || get(&text(&info["gateway"]["listen"]), target));
         let header = |name| seen(&body, &format!("homing-peer-{name}")).unwrap();
         assert_eq!(
             ["fleet", "member", "tags"].map(header),
@@ -83,14 +84,14 @@ fn searches_show_a_membership_only_while_it_is_valid() {
     let list = format!("/v1/entities?fleet={id}&tags=gpu");
     let entity = format!("/v1/entities/{}", worker.node_id());
     let until_value = |target: &str, pointer, expected: Option<Value>| {
-        until(|| {
+        until("the name resolves", || {
             let value: Value = serde_json::from_str(&get(&server, target)?).unwrap();
             if value.pointer(pointer) == expected.as_ref() { Ok(()) } else { Err(value) }
         });
     };
     until_value(&list, "/items/0/fleets/0/tags", Some(json!(["gpu"])));
     until_value(&entity, "/fleets/0/id", Some(json!(id)));
-    until_json(&worker, &find, |found| found["hits"][0]["name"] == "worker-3");
+    worker.until_json(&find, |found| found["hits"][0]["name"] == "worker-3");
 
     // A stopped member cannot take the membership out of its record.
     drop(worker);

@@ -5,12 +5,13 @@
 
 use std::time::Instant;
 
+use homing_testing::until;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::{
-    Fleet, LOOPBACK, expose_echo, invite, member, open, set_policy, until, until_json,
-    until_members, until_refused, wait_until_closed,
+    Fleet, LOOPBACK, expose_echo, invite, member, open, set_policy, until_members, until_refused,
+    wait_until_closed,
 };
 use crate::support::Home;
 
@@ -40,7 +41,7 @@ fn a_fleet_joins_with_one_token_obeys_its_policy_and_drops_removed_members() {
     remove_three(&fleet.admin, &mut workers);
 
     until_members(&fleet.admin, size - 2);
-    until_json(&fleet.admin, &["audit", "log", "--kind", "fleet"], |log| {
+    fleet.admin.until_json(&["audit", "log", "--kind", "fleet"], |log| {
         let entries = log["entries"].as_array().unwrap();
         let count = |event: &str| entries.iter().filter(|e| e["fact"]["event"] == event).count();
         count("admitted") > size && count("removed") == 3
@@ -52,7 +53,7 @@ fn check_all_pairs(workers: &[Home]) {
     for (from, worker) in workers.iter().enumerate() {
         for to in (0..workers.len()).filter(|to| *to != from).map(name) {
             let began = Instant::now();
-            until(|| {
+            until("the policy is applied", || {
                 open(worker, &to, "echo").inspect_err(|error| retries.push(error.to_string()))
             });
             times.push(began.elapsed());
@@ -71,9 +72,15 @@ fn check_all_pairs(workers: &[Home]) {
 fn remove_three(admin: &Home, workers: &mut [Home]) {
     let removed: Vec<_> = workers[..3].iter().map(Home::node_id).collect();
     workers[3].kill();
-    let streams_of = |worker: &Home| [0, 1, 2].map(|to| until(|| open(worker, &name(to), "echo")));
+    let streams_of = |worker: &Home| {
+        [0, 1, 2].map(|to| until("the stream opens", || open(worker, &name(to), "echo")))
+    };
     let mut streams: Vec<_> = workers[5..].iter().flat_map(streams_of).collect();
-    streams.extend(workers[..3].iter().map(|worker| until(|| open(worker, &name(5), "echo"))));
+    streams.extend(
+        workers[..3]
+            .iter()
+            .map(|worker| until("the stream opens", || open(worker, &name(5), "echo"))),
+    );
     let suspended_streams = streams_of(&workers[4]);
     let suspended = Pid::from_raw(workers[4].json(&["info"])["pid"].as_i64().unwrap() as i32);
     kill(suspended, Signal::SIGSTOP).unwrap();
@@ -84,7 +91,7 @@ fn remove_three(admin: &Home, workers: &mut [Home]) {
     println!("{} streams closed {:.2?} after the command started", streams.len(), began.elapsed());
 
     let until_informed = |worker: &Home| {
-        until_json(worker, &["fleet", "show"], |fleet| {
+        worker.until_json(&["fleet", "show"], |fleet| {
             fleet["removals"].as_array().unwrap().len() == 3
         });
     };
@@ -100,5 +107,5 @@ fn remove_three(admin: &Home, workers: &mut [Home]) {
     println!("the stopped member knew {:.2?} after its start", began.elapsed());
     assert!(open(&workers[3], &removed[0], "echo").is_err());
     until_refused(&workers[0], &name(3), "echo", "not_a_member");
-    until(|| open(&workers[3], &name(4), "echo"));
+    until("the stream opens", || open(&workers[3], &name(4), "echo"));
 }

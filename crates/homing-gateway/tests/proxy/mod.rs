@@ -1,0 +1,4 @@
+//! The gateway as ordinary and as hostile clients see it.
+
+mod clients;
+mod hostile;

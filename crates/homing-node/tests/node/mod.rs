@@ -1,0 +1,11 @@
+//! Tests whole nodes through their Rust API and the local API.
+
+mod api;
+mod common;
+mod exposure;
+mod home;
+mod identity;
+mod registry;
+mod relay_role;
+mod store_failure;
+mod two_nodes;

@@ -1,0 +1,19 @@
+//! What the tests of several crates share. No product crate depends on this one.
+
+#![allow(clippy::unwrap_used, reason = "tests fail by panicking")]
+
+pub mod anvil;
+mod polling;
+mod port;
+pub mod postgres;
+
+use std::io::Write;
+
+pub use polling::{Outcome, WAIT_LIMIT, until, until_async, within};
+pub use port::ReservedPort;
+
+/// Reports that a test cannot run on this machine. `cargo xtask test` counts it as skipped.
+pub fn skip(test: &str, reason: &str) {
+    // The test harness would capture `println!`.
+    std::io::stdout().write_all(format!("SKIPPED: {test}: {reason}\n").as_bytes()).unwrap();
+}

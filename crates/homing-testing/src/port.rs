@@ -1,0 +1,49 @@
+//! A loopback port that no other test can be given.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::os::fd::OwnedFd;
+
+use rustix::net::{self, AddressFamily, SocketFlags, SocketType};
+
+/// A TCP port that is bound but not listening, so connections to it are refused.
+///
+/// A server that sets `SO_REUSEADDR` can still listen on it. A port that is bound and released
+/// instead may be given to a concurrent test in the meantime.
+#[derive(Debug)]
+pub struct ReservedPort(OwnedFd);
+
+impl ReservedPort {
+    /// Reserves a free port until the value is dropped.
+    #[must_use]
+    pub fn any() -> Self {
+        let (family, kind) = (AddressFamily::INET, SocketType::STREAM);
+        let socket = net::socket_with(family, kind, SocketFlags::CLOEXEC, None).unwrap();
+        net::bind(&socket, &SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).unwrap();
+        // Set after binding, so that the kernel does not pick a port that is being shared.
+        net::sockopt::set_socket_reuseaddr(&socket, true).unwrap();
+        Self(socket)
+    }
+
+    /// Returns the address, such as `127.0.0.1:40123`.
+    #[must_use]
+    pub fn address(&self) -> SocketAddr {
+        net::getsockname(&self.0).unwrap().try_into().unwrap()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::ErrorKind;
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    #[test]
+    fn connections_are_refused_until_a_server_listens() {
+        let port = ReservedPort::any();
+        let refusal = TcpStream::connect(port.address()).unwrap_err();
+        assert_eq!(refusal.kind(), ErrorKind::ConnectionRefused);
+        let _server = TcpListener::bind(port.address()).unwrap();
+        TcpStream::connect(port.address()).unwrap();
+    }
+}
