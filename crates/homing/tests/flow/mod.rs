@@ -23,6 +23,7 @@ mod mcp;
 mod mcp_transports;
 mod messages;
 mod moves;
+mod paused_readers;
 mod python;
 mod references;
 mod registry;
