@@ -1,28 +1,35 @@
-//! The relay's accept loop and connection limits.
+//! Takes a connection from TCP to an authenticated client of iroh's forwarder.
 //!
-//! iroh-relay leaves limits to its caller, and its own timeout stops at the WebSocket upgrade.
-//! Here a connection counts as a handshake until it has authenticated, and as a client from then on.
+//! A connection counts as a handshake until it has authenticated, and as a client from then on.
 
+use std::convert::Infallible;
 use std::io;
-use std::os::fd::AsFd;
+use std::num::NonZeroU32;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use hyper::StatusCode;
+use hyper::Request;
+use hyper::body::Incoming;
+use hyper::http::request::Parts;
 use hyper::server::conn::http1;
-use hyper::service::{Service, service_fn};
+use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use iroh_relay::server::RelayService;
-use iroh_relay::server::http_server::RelayServiceWithNotify;
-use iroh_relay::server::streams::MaybeTlsStream;
-use rustix::net::{Shutdown, shutdown};
+use iroh_relay::KeyCache;
+use iroh_relay::http::{CLIENT_AUTH_HEADER, ProtocolVersion};
+use iroh_relay::protos::handshake;
+use iroh_relay::server::client::Config;
+use iroh_relay::server::clients::Clients;
+use iroh_relay::server::streams::{MaybeTlsStream, RelayedStream};
+use iroh_relay::server::{ClientRequest, DynAccessControl, Metrics};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
+use super::routes;
+use super::socket::ClientSocket;
+use super::throttle::Throttle;
 use crate::task::SpawnBoxed;
 
 /// The maximum size of a request's headers.
@@ -44,78 +51,95 @@ impl Limits {
         Self { clients: 16_384, handshakes: 16_384, handshake_timeout: Duration::from_secs(30) };
 }
 
-pub(super) async fn run(
-    listener: TcpListener,
-    service: RelayService,
-    tls: Option<TlsAcceptor>,
-    limits: Limits,
-) {
-    let permits = Arc::new(Semaphore::new(limits.handshakes));
-    let mut handshakes = JoinSet::new();
-    loop {
-        let permit = permits.clone().acquire_owned().await.expect("never closed");
-        match listener.accept().await {
-            Ok((stream, _)) => {
-                let handshake =
-                    handshake(stream, service.clone(), tls.clone(), limits.handshake_timeout);
-                handshakes.spawn_boxed(async move {
-                    if let Err(error) = handshake.await {
-                        tracing::debug!(%error, "relay handshake failed");
-                    }
-                    drop(permit);
-                });
-            }
-            Err(error) => {
-                // Usually the process is out of file descriptors.
-                tracing::warn!(%error, "the relay could not accept a connection");
-                sleep(Duration::from_millis(100)).await;
-            }
-        }
-        while handshakes.try_join_next().is_some() {}
-    }
+/// What all connections of a relay share.
+pub(super) struct Acceptor {
+    pub(super) tls: Option<TlsAcceptor>,
+    pub(super) well_known: watch::Receiver<Vec<u8>>,
+    /// Bytes per second that one client may send.
+    pub(super) rate: Option<NonZeroU32>,
+    pub(super) access: Arc<dyn DynAccessControl>,
+    pub(super) clients: Clients,
+    pub(super) keys: KeyCache,
+    pub(super) metrics: Arc<Metrics>,
 }
 
-/// Serves a connection until it closes, authenticates as a relay client, or misses the deadline.
-async fn handshake(
-    stream: TcpStream,
-    service: RelayService,
-    tls: Option<TlsAcceptor>,
-    limit: Duration,
-) -> io::Result<()> {
-    // After the upgrade iroh-relay owns the socket. This duplicate can still shut it down.
-    let socket = stream.as_fd().try_clone_to_owned()?;
-    match timeout(limit, serve_http(stream, service, tls)).await {
-        Ok(served) => served,
-        Err(_) => Ok(shutdown(&socket, Shutdown::Both)?),
-    }
-}
-
-async fn serve_http(
-    stream: TcpStream,
-    service: RelayService,
-    tls: Option<TlsAcceptor>,
-) -> io::Result<()> {
-    let stream = match tls {
-        Some(tls) => MaybeTlsStream::Tls(tls.accept(stream).await?),
-        None => MaybeTlsStream::Plain(stream),
-    };
-    let (notify, upgraded) = (Arc::new(Notify::new()), AtomicBool::new(false));
-    let authenticated = notify.notified();
-    let relay = RelayServiceWithNotify::new(service, notify.clone());
-    let service = service_fn(|request| {
-        let response = relay.call(request).into_inner().map_err(io::Error::other);
-        if response.as_ref().is_ok_and(|r| r.status() == StatusCode::SWITCHING_PROTOCOLS) {
-            upgraded.store(true, Ordering::Relaxed);
+impl Acceptor {
+    pub(super) async fn run(self, listener: TcpListener, limits: Limits) {
+        let (acceptor, permits) = (Arc::new(self), Arc::new(Semaphore::new(limits.handshakes)));
+        let mut handshakes = JoinSet::new();
+        loop {
+            let permit = permits.clone().acquire_owned().await.expect("never closed");
+            match listener.accept().await {
+                Ok((stream, _)) => {
+                    let acceptor = acceptor.clone();
+                    handshakes.spawn_boxed(async move {
+                        let served = timeout(limits.handshake_timeout, acceptor.serve(stream));
+                        if let Err(error) = served.await.unwrap_or_else(|late| Err(late.into())) {
+                            tracing::debug!(%error, "relay handshake failed");
+                        }
+                        drop(permit);
+                    });
+                }
+                Err(error) => {
+                    // Usually the process is out of file descriptors.
+                    tracing::warn!(%error, "the relay could not accept a connection");
+                    sleep(Duration::from_millis(100)).await;
+                }
+            }
+            while handshakes.try_join_next().is_some() {}
         }
-        std::future::ready(response.map(|response| response.map(axum::body::Body::new)))
-    });
-    let http = http1::Builder::new()
-        .max_buf_size(HEADER_BYTES_MAX)
-        .serve_connection(TokioIo::new(stream), service)
-        .with_upgrades();
-    http.await.map_err(io::Error::other)?;
-    if upgraded.load(Ordering::Relaxed) {
-        authenticated.await;
     }
-    Ok(())
+
+    /// Answers requests until the connection closes or becomes a client.
+    async fn serve(&self, stream: TcpStream) -> io::Result<()> {
+        stream.set_nodelay(true)?;
+        let stream = match &self.tls {
+            Some(tls) => MaybeTlsStream::Tls(tls.accept(stream).await?),
+            None => MaybeTlsStream::Plain(stream),
+        };
+        let (upgrades, mut upgraded) = mpsc::channel(1);
+        let service = service_fn(|mut request: Request<Incoming>| {
+            let upgrade = hyper::upgrade::on(&mut request);
+            let (request, _) = request.into_parts();
+            let (response, protocol) = routes::respond(&request, &self.well_known);
+            if let Some(protocol) = protocol {
+                // An upgrade is the last request of a connection, so there is room for it.
+                upgrades.try_send((upgrade, request, protocol)).ok();
+            }
+            std::future::ready(Ok::<_, Infallible>(response))
+        });
+        let http = http1::Builder::new()
+            .max_buf_size(HEADER_BYTES_MAX)
+            .serve_connection(TokioIo::new(stream), service)
+            .with_upgrades();
+        http.await.map_err(io::Error::other)?;
+        let Ok((upgrade, request, protocol)) = upgraded.try_recv() else { return Ok(()) };
+        let parts = upgrade.await.map_err(io::Error::other)?.downcast::<TokioIo<MaybeTlsStream>>();
+        let parts = parts.expect("the connection has the type that it was served with");
+        if !parts.read_buf.is_empty() {
+            return Err(io::Error::other("the client sent data before the upgrade was confirmed"));
+        }
+        self.admit(parts.io.into_inner(), request, protocol).await.map_err(io::Error::other)
+    }
+
+    /// Authenticates a client, applies the access rule and starts forwarding.
+    async fn admit(
+        &self,
+        stream: MaybeTlsStream,
+        request: Parts,
+        protocol: ProtocolVersion,
+    ) -> Result<(), handshake::Error> {
+        let mut socket = ClientSocket::new(Throttle::new(stream, self.rate, self.metrics.clone()));
+        let proof = request.headers.get(CLIENT_AUTH_HEADER).cloned();
+        let client = handshake::serverside(&mut socket, proof).await?;
+        let request = ClientRequest::new(client.client_key, protocol, request);
+        let admission = client.authorize_with(&request, &self.access, &mut socket).await?;
+        // The first version of the protocol has no status frame.
+        if protocol != ProtocolVersion::V1 {
+            socket.report_throttling();
+        }
+        let frames = RelayedStream::new(socket, self.keys.clone());
+        self.clients.register(Config::new(admission, frames, protocol), self.metrics.clone());
+        Ok(())
+    }
 }

@@ -5,53 +5,52 @@
 //! UDP quic_port    QUIC address discovery: "I see you as …"
 //! UDP quic_port+1  the same again, so that a client can tell whether its NAT varies by destination
 //! ```
-//! iroh does the forwarding. This module adds the [`certificate`], [`access`] control and
-//! connection limits. The relay sees only endpoint keys and ciphertext. `/.well-known/homing`
-//! returns the operator's `{1 signed agent record, 2 direct addresses}`, or 404 until there is a
-//! record. The client side is in [`crate::transport`].
+//! iroh authenticates and forwards. This module adds the sockets, the [`certificate`], [`access`]
+//! control and the limits. The relay sees only endpoint keys and ciphertext.
+//! `/.well-known/homing` returns the operator's `{1 signed agent record, 2 direct addresses}`, or
+//! 404 until there is a record. The client side is in [`crate::transport`].
 
 mod accept;
 pub mod access;
 pub mod certificate;
+mod discovery;
 pub(crate) mod fleet_access;
 pub(crate) mod fleet_pass;
 pub mod pass;
+mod routes;
+mod socket;
 #[cfg(test)]
 mod tests;
+mod throttle;
 
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use homing_base::RelayRef;
-use http_body_util::Full;
-use hyper::body::{Bytes, Incoming};
-use hyper::{HeaderMap, Method, Request, Response, StatusCode};
 use iroh_relay::KeyCache;
-use iroh_relay::server::http_server::BytesBody;
-use iroh_relay::server::{
-    ClientRateLimit, Handlers, Metrics, QuicConfig, RelayService, Server, ServerConfig,
-};
-use tokio::net::TcpListener;
+use iroh_relay::server::Metrics;
+use iroh_relay::server::clients::Clients;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 pub use access::RelayAccess;
 pub use certificate::RelayTls;
 
-use accept::Limits;
+use accept::{Acceptor, Limits};
 use access::Gate;
 use certificate::Certificate;
+use discovery::Discovery;
 
 use crate::task;
 
 /// The size of the cache of decoded public keys.
 const KEY_CACHE: usize = 16_384;
-/// Attempts to find two adjacent free UDP ports when no port is specified.
-const PORT_PAIR_ATTEMPTS: usize = 32;
-/// The burst allowance of a rate-limited client, in seconds of traffic at its rate.
-const BURST_SECONDS: u32 = 2;
+/// Connections that wait to be accepted. All clients reconnect at once when a relay restarts.
+const LISTEN_BACKLOG: u32 = 4_096;
 /// How often connected clients are checked against their fleet.
 const FLEET_RECHECK: std::time::Duration = std::time::Duration::from_secs(5);
 
@@ -118,14 +117,13 @@ pub struct RelayCounts {
 /// A running relay that stops when dropped. [`RelayServer::stop`] shuts it down gracefully.
 pub struct RelayServer {
     addr: SocketAddr,
-    quic_port: Option<u16>,
     pin: Option<[u8; 32]>,
     secure: bool,
-    service: RelayService,
+    clients: Clients,
     metrics: Arc<Metrics>,
     gate: Gate,
     accepting: JoinHandle<()>,
-    discovery: Vec<Server>,
+    discovery: Discovery,
 }
 
 impl RelayServer {
@@ -134,40 +132,34 @@ impl RelayServer {
     /// # Errors
     /// See [`RelayError`]; nothing is left bound.
     pub async fn start(config: RelayConfig) -> Result<Self, RelayError> {
-        Self::start_with(config, Limits::DEFAULT).await
+        Self::start_with(config, Limits::DEFAULT)
     }
 
-    async fn start_with(config: RelayConfig, limits: Limits) -> Result<Self, RelayError> {
+    fn start_with(config: RelayConfig, limits: Limits) -> Result<Self, RelayError> {
         let certificate = Certificate::load(&config.tls)?;
-        let listener = TcpListener::bind(config.listen)
-            .await
-            .map_err(|e| bind_error(config.listen, e.kind(), e.to_string()))?;
-        let addr = listener
-            .local_addr()
-            .map_err(|e| bind_error(config.listen, e.kind(), e.to_string()))?;
+        let (listener, addr) = listen(config.listen).map_err(|e| bind_error(config.listen, &e))?;
         let discovery = match &certificate {
-            Some(c) => discover(addr.ip(), config.quic_port, &c.config).await?,
-            None => Vec::new(),
+            Some(certificate) => Discovery::start(addr.ip(), config.quic_port, &certificate.config)
+                .map_err(|e| bind_error(SocketAddr::new(addr.ip(), config.quic_port), &e))?,
+            None => Discovery::default(),
         };
         let gate = Gate::new(config.access, limits.clients);
-        let metrics = Arc::new(Metrics::default());
-        let service = RelayService::new(
-            handlers(config.well_known),
-            HeaderMap::new(),
-            config.rate_limit_bytes_per_second.map(rate),
-            KeyCache::new(KEY_CACHE),
-            Arc::new(gate.clone()),
-            metrics.clone(),
-        );
-        let tls = certificate.as_ref().map(|c| c.config.clone().into());
+        let acceptor = Acceptor {
+            tls: certificate.as_ref().map(|c| c.config.clone().into()),
+            well_known: config.well_known,
+            rate: config.rate_limit_bytes_per_second,
+            access: Arc::new(gate.clone()),
+            clients: Clients::default(),
+            keys: KeyCache::new(KEY_CACHE),
+            metrics: Arc::default(),
+        };
         Ok(Self {
             addr,
-            quic_port: discovery.first().and_then(Server::quic_addr).map(|a| a.port()),
             pin: certificate.as_ref().and_then(|c| c.pin),
             secure: certificate.is_some(),
-            accepting: task::spawn(accept::run(listener, service.clone(), tls, limits)),
-            service,
-            metrics,
+            clients: acceptor.clients.clone(),
+            metrics: acceptor.metrics.clone(),
+            accepting: task::spawn(acceptor.run(listener, limits)),
             gate,
             discovery,
         })
@@ -188,26 +180,26 @@ impl RelayServer {
             _ => host.to_ascii_lowercase(),
         };
         let url = format!("{scheme}://{host}:{}/", self.addr.port());
-        RelayRef { url, pin: self.pin, quic_port: self.quic_port }
+        RelayRef { url, pin: self.pin, quic_port: self.discovery.port() }
     }
 
     /// Replaces the access rule. Clients that are no longer allowed are disconnected.
     pub fn set_access(&self, access: RelayAccess) {
         for endpoint in self.gate.set(access) {
-            self.service.clients().disconnect(endpoint, None);
+            self.clients.disconnect(endpoint, None);
         }
     }
 
     /// Also admits the members of certain fleets, and disconnects those that are removed later.
     pub(crate) fn admit_fleets(&self, access: fleet_access::FleetAccess) {
-        let (gate, service, agent) =
-            (self.gate.clone(), self.service.clone(), access.agent.clone());
+        let (gate, clients, agent) =
+            (self.gate.clone(), self.clients.clone(), access.agent.clone());
         gate.set_fleets(access);
         agent.spawn(async move {
             loop {
                 tokio::time::sleep(FLEET_RECHECK).await;
                 for endpoint in gate.former_members().await {
-                    service.clients().disconnect(endpoint, None);
+                    clients.disconnect(endpoint, None);
                 }
             }
         });
@@ -228,12 +220,8 @@ impl RelayServer {
     /// Disconnects the clients and frees the ports.
     pub async fn stop(mut self) {
         self.accepting.abort();
-        self.service.shutdown().await;
-        for server in std::mem::take(&mut self.discovery) {
-            if let Err(error) = server.shutdown().await {
-                tracing::debug!(%error, "address discovery did not stop cleanly");
-            }
-        }
+        self.clients.shutdown().await;
+        std::mem::take(&mut self.discovery).stop().await;
     }
 }
 
@@ -243,95 +231,18 @@ impl Drop for RelayServer {
     }
 }
 
-/// Starts two address discovery servers on adjacent ports.
-async fn discover(
-    ip: IpAddr,
-    port: u16,
-    tls: &Arc<rustls::ServerConfig>,
-) -> Result<Vec<Server>, RelayError> {
-    let serve = |port: u16| {
-        let mut quic = QuicConfig::new(SocketAddr::new(ip, port));
-        quic.server_config = Some((**tls).clone());
-        let mut config = ServerConfig::default();
-        config.quic = Some(quic);
-        Server::spawn(config)
-    };
-    let mut refused = String::new();
-    for _ in 0..if port == 0 { PORT_PAIR_ATTEMPTS } else { 1 } {
-        check_free(SocketAddr::new(ip, port))?;
-        let first = serve(port)
-            .await
-            .map_err(|e| bind_error(SocketAddr::new(ip, port), other(), format!("{e:#}")))?;
-        let bound = first.quic_addr().map_or(port, |a| a.port());
-        let Some(next) = bound.checked_add(1) else { continue };
-        if port != 0 && check_free(SocketAddr::new(ip, next)).is_err() {
-            // Discovery still works, but this relay alone cannot detect a symmetric NAT.
-            tracing::warn!(
-                port = next,
-                "address discovery uses one port because the next is in use"
-            );
-            return Ok(vec![first]);
-        }
-        match serve(next).await {
-            Ok(second) => return Ok(vec![first, second]),
-            Err(error) => refused = format!("{error:#}"),
-        }
+/// Returns a listener and the address that it was given.
+fn listen(addr: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
+    let socket = if addr.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(addr)?;
+    let addr = socket.local_addr()?;
+    Ok((socket.listen(LISTEN_BACKLOG)?, addr))
+}
+
+fn bind_error(addr: SocketAddr, error: &io::Error) -> RelayError {
+    match error.kind() {
+        io::ErrorKind::AddrInUse => RelayError::PortInUse { addr },
+        _ => RelayError::Bind { addr, reason: error.to_string() },
     }
-    Err(bind_error(SocketAddr::new(ip, port), other(), refused))
-}
-
-fn other() -> std::io::ErrorKind {
-    std::io::ErrorKind::Other
-}
-
-/// Tries the port first, because the library obscures bind errors.
-fn check_free(addr: SocketAddr) -> Result<(), RelayError> {
-    match std::net::UdpSocket::bind(addr) {
-        Ok(_) => Ok(()),
-        Err(e) => Err(bind_error(addr, e.kind(), e.to_string())),
-    }
-}
-
-fn bind_error(addr: SocketAddr, kind: std::io::ErrorKind, reason: String) -> RelayError {
-    match kind {
-        std::io::ErrorKind::AddrInUse => RelayError::PortInUse { addr },
-        _ => RelayError::Bind { addr, reason },
-    }
-}
-
-fn rate(bytes_per_second: NonZeroU32) -> ClientRateLimit {
-    let mut limit = ClientRateLimit::new(bytes_per_second);
-    limit.max_burst_bytes =
-        Some(bytes_per_second.saturating_mul(NonZeroU32::new(BURST_SECONDS).expect("not zero")));
-    limit
-}
-
-fn handlers(well_known: watch::Receiver<Vec<u8>>) -> Handlers {
-    type Answer = Result<Response<BytesBody>, Box<dyn std::error::Error + Send + Sync>>;
-    let mut handlers = Handlers::default();
-    let mut serve = |path,
-                     answer: Box<
-        dyn Fn(Request<Incoming>, hyper::http::response::Builder) -> Answer + Send + Sync,
-    >| {
-        handlers.insert((Method::GET, path), answer);
-    };
-    serve("/ping", Box::new(|_, reply| Ok(reply.status(StatusCode::OK).body(body(Vec::new()))?)));
-    serve(
-        "/generate_204",
-        Box::new(|_, reply| Ok(reply.status(StatusCode::NO_CONTENT).body(body(Vec::new()))?)),
-    );
-    serve(
-        crate::transport::WELL_KNOWN_PATH,
-        Box::new(move |_, reply| {
-            let bytes = well_known.borrow().clone();
-            let status = if bytes.is_empty() { StatusCode::NOT_FOUND } else { StatusCode::OK };
-            let reply = reply.status(status).header("Content-Type", "application/cbor");
-            Ok(reply.body(body(bytes))?)
-        }),
-    );
-    handlers
-}
-
-fn body(bytes: Vec<u8>) -> BytesBody {
-    Box::new(Full::new(Bytes::from(bytes)))
 }
