@@ -19,7 +19,8 @@ use crate::output::Format;
 
 /// Give every agent a permanent address derived from its key
 #[derive(Debug, Parser)]
-#[command(name = "homing", version, disable_help_subcommand = true, term_width = 0)]
+#[command(name = "homing", version = env!("HOMING_BUILD"))]
+#[command(disable_help_subcommand = true, term_width = 0)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,

@@ -42,7 +42,9 @@ impl Release {
         let binary =
             binary.canonicalize().with_context(|| format!("reading {}", binary.display()))?;
         let version = homing(&binary, &["--version"])?;
-        let version = version.trim().strip_prefix("homing ").context("the binary is not Homing")?;
+        let version =
+            version.strip_prefix("homing ").and_then(|rest| rest.split_whitespace().next());
+        let version = version.context("the binary is not Homing")?;
         let linked = run::program(root, "ldd", &[]).arg(&binary).quiet()?.lines.join(" ");
         let libraries: Vec<_> = linked
             .split_whitespace()

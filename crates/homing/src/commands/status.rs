@@ -111,8 +111,8 @@ fn signature(overview: &Overview) -> String {
 
 fn table(overview: &Overview) -> String {
     let status = &overview.output;
-    let headings = ["NAME", "ADDRESS", "PATH", "RTT", "LAST", "TRUST", "RX/TX"];
-    let mut table = Table::new(&headings);
+    let headings = ["NAME", "ADDRESS", "PATH", "RTT", "LAST", "TRUST", "RX/TX", "VERSION"];
+    let mut table = Table::new(&headings).optional(&["RX/TX", "RTT"]);
     let (dht_only, known): (Vec<_>, Vec<_>) = status.peers.iter().partition(|p| only_dht(p));
     for peer in known {
         table.row(row(peer));
@@ -189,6 +189,7 @@ fn row(peer: &PeerStatus) -> Vec<String> {
         last,
         words::trust(&peer.trust),
         traffic,
+        words::version(peer.software.as_deref()),
     ]
 }
 

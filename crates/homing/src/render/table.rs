@@ -1,7 +1,7 @@
 //! Aligned columns that fit the terminal.
 //!
-//! A table that is too wide wraps its widest cells. If that is not enough, each row becomes a block
-//! of labelled lines. Nothing is truncated.
+//! A table that is too wide wraps its widest cells, and then leaves out its optional columns. If
+//! that is not enough, each row becomes a block of labelled lines. No cell is truncated.
 
 use super::wrap::{columns, phrases, wrap};
 
@@ -10,13 +10,14 @@ const GAP: &str = "  ";
 const WRAPPED_COLUMNS_MIN: usize = 14;
 
 /// A table with headings, columns two spaces apart and notes below their rows.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Table {
     headings: Vec<&'static str>,
+    optional: &'static [&'static str],
     rows: Vec<Row>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Row {
     cells: Vec<String>,
     notes: Vec<String>,
@@ -24,7 +25,12 @@ struct Row {
 
 impl Table {
     pub(crate) fn new(headings: &[&'static str]) -> Self {
-        Self { headings: headings.to_vec(), rows: Vec::new() }
+        Self { headings: headings.to_vec(), optional: &[], rows: Vec::new() }
+    }
+
+    /// Names the columns that a narrow terminal may leave out, least useful first.
+    pub(crate) fn optional(self, optional: &'static [&'static str]) -> Self {
+        Self { optional, ..self }
     }
 
     /// Adds a row; an empty cell is shown as `–`.
@@ -50,7 +56,13 @@ impl Table {
     }
 
     fn render_within(&self, limit: Option<usize>) -> String {
-        let Some(widths) = self.widths(limit) else { return wrap(&self.blocks(), limit) };
+        self.columns_within(limit).unwrap_or_else(|| wrap(&self.blocks(), limit))
+    }
+
+    fn columns_within(&self, limit: Option<usize>) -> Option<String> {
+        let Some(widths) = self.widths(limit) else {
+            return self.narrowed()?.columns_within(limit);
+        };
         let indent = " ".repeat(widths[0].min(limit.map_or(usize::MAX, |limit| limit / 8)));
         let mut text = row_lines(self.headings.iter().copied(), &widths);
         for row in &self.rows {
@@ -59,7 +71,19 @@ impl Table {
                 text.push_str(&wrap(&format!("{indent}{GAP}└ {note}\n"), limit));
             }
         }
-        text
+        Some(text)
+    }
+
+    /// Returns a copy without the first optional column.
+    fn narrowed(&self) -> Option<Self> {
+        let (heading, optional) = self.optional.split_first()?;
+        let column = self.headings.iter().position(|own| own == heading)?;
+        let mut table = Self { optional, ..self.clone() };
+        table.headings.remove(column);
+        for row in &mut table.rows {
+            row.cells.remove(column);
+        }
+        Some(table)
     }
 
     /// Chooses the column widths, or returns `None` if the columns cannot fit.
@@ -157,6 +181,17 @@ mod tests {
         let blocks =
             "  NAME    a-long-agent-name\n  REASON  nightly reports for\n          sales\n";
         assert_eq!(table.render_within(Some(30)), blocks);
+    }
+
+    #[test]
+    fn optional_columns_are_left_out_before_rows_become_blocks() {
+        let mut table = Table::new(&["NAME", "RTT", "RX", "VERSION"]).optional(&["RX", "RTT"]);
+        table.row(["a", "1", "2", "3"].map(String::from).into());
+        let first_line = |limit| table.render_within(Some(limit)).lines().next().map(String::from);
+        assert_eq!(first_line(22).unwrap(), "NAME  RTT  RX  VERSION");
+        assert_eq!(first_line(21).unwrap(), "NAME  RTT  VERSION");
+        assert_eq!(first_line(17).unwrap(), "NAME  VERSION");
+        assert_eq!(table.render_within(Some(12)).lines().count(), 4, "a block has every column");
     }
 
     #[test]

@@ -104,6 +104,11 @@ pub(crate) fn bytes(count: u64) -> String {
     format!("{value:.digits$}{}", UNITS[unit])
 }
 
+/// Returns the version in what a peer reports as its software, such as `homing 0.2.0`.
+pub(crate) fn version(software: Option<&str>) -> String {
+    software.unwrap_or_default().trim_start_matches("homing ").to_owned()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

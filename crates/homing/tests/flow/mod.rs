@@ -36,4 +36,5 @@ mod tampering;
 mod terminal;
 mod transfers;
 mod trust;
+mod versions;
 mod witness;

@@ -77,6 +77,6 @@ fn row(member: &FleetMember) -> Vec<String> {
         location.unwrap_or_default(),
         time::ago(membership.since),
         member.moved.map(time::ago).unwrap_or_default(),
-        member.software.as_deref().unwrap_or_default().trim_start_matches("homing ").to_owned(),
+        words::version(member.software.as_deref()),
     ]
 }
