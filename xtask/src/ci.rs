@@ -1,51 +1,94 @@
 //! Checks formatting, lints, documentation, repository conventions and licences.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
+use crate::report::Report;
 use crate::run::{self, Run};
 use crate::static_binary::TARGET;
-use crate::tally::{Report, Tally};
-use crate::tidy;
+use crate::tally::Tally;
+use crate::{console, sdk, tidy};
 
-/// Runs all checks, continuing after failures, and returns whether they passed.
+/// Selects the program without its tests. `homing-testing` adds the features that only tests need
+/// from shared dependencies, so that those are not compiled again.
+const PROGRAM: [&str; 4] = ["--package", "homing", "--package", "homing-testing"];
+
+/// Runs all checks and returns whether they passed.
 pub fn all(root: &Path) -> Result<bool> {
     let mut report = Report::default();
+    quick(root, &mut report);
+    if !report.has_failure() {
+        rust(root, &mut report);
+        other_languages(root, &mut report);
+    }
+    Ok(report.finish())
+}
+
+/// Runs the checks that take seconds. A failure here ends the run.
+pub fn quick(root: &Path, report: &mut Report) {
     report.part("fmt", || whole(run::cargo(root, &["fmt", "--all", "--check"])));
-    report.part("clippy", || {
-        let args = ["clippy", "--workspace", "--all-targets", "--quiet", "--", "-D", "warnings"];
-        whole(run::cargo(root, &args))
-    });
-    // Check without tests too, because dev-dependencies enable extra features.
-    report
-        .part("program", || whole(run::cargo(root, &["check", "--package", "homing", "--quiet"])));
+    report.part("tidy", || tidy::check(root));
+    if report.has_failure() {
+        return;
+    }
+    sdk::check_formatting(root, report);
+    console::biome(root, report);
     report.part("Rust version", || rust_version(root));
+    report.part("features", || features(root));
+}
+
+/// Runs the checks that compile Rust.
+pub fn rust(root: &Path, report: &mut Report) {
+    // This is what `cargo clippy -- -D warnings` sets. With it, the three commands share their work.
+    let linted = |args: &[&str]| {
+        let cargo = run::cargo(root, args).arg("--quiet");
+        cargo.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver").env("CLIPPY_ARGS", "-Dwarnings")
+    };
+    report.part("clippy", || whole(linted(&["check", "--workspace", "--all-targets"])));
+    // The program leaves out the simulator's scenarios, which every other build includes.
+    report.part("program", || whole(linted(&[&["check"], &PROGRAM[..]].concat())));
     report.part("rustdoc", || {
-        let doc = run::cargo(
-            root,
-            &["doc", "--no-deps", "--workspace", "--document-private-items", "--quiet"],
-        );
+        let doc = linted(&["doc", "--no-deps", "--workspace", "--document-private-items"]);
         whole(doc.env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private-intra-doc-links"))
     });
-    if let Some(ruff) = crate::foreign::install_ruff(root) {
-        let args = ["check", "--no-cache", "crates/homing/tests/python", "crates/homing-registry"];
-        report.part("ruff", || whole(run::program(root, &ruff.to_string_lossy(), &args)));
-    } else {
-        report.skip("ruff", "it could not be installed");
-    }
-    crate::sdk::lint(root, &mut report);
-    report.part("tidy", || tidy::check(root));
-    crate::console::check(root, &mut report);
     if run::is_installed("cargo-deny") || home_has_cargo_deny() {
-        report.part("deny", || {
-            whole(run::cargo(root, &["deny", "check", "bans", "licenses", "sources"]))
-        });
+        let args = ["deny", "check", "bans", "licenses", "sources"];
+        report.part("deny", || whole(run::cargo(root, &args)));
     } else {
         report.skip("deny", "cargo-deny is not installed");
     }
-    Ok(report.finish())
+}
+
+/// Runs the slower checks of Go, Python and JavaScript.
+pub fn other_languages(root: &Path, report: &mut Report) {
+    sdk::lint(root, report);
+    console::tsc(root, report);
+}
+
+/// Checks that the lints, the documentation and xtask use each dependency with the features of the tests.
+/// Otherwise cargo compiles it again, along with everything that depends on it.
+fn features(root: &Path) -> Result<Tally> {
+    let variants = |selection: &[&str], edges: &str| -> Result<BTreeSet<String>> {
+        let args = ["tree", "--locked", "--prefix=none", "--format={p} [{f}]", "--edges", edges];
+        let tree = run::cargo(root, &[&args, selection].concat()).text()?;
+        // Only our own packages have a path.
+        let outside = tree.lines().filter(|line| !line.contains(" (/"));
+        Ok(outside.map(|line| line.trim_end_matches(" (*)").to_owned()).collect())
+    };
+    let tested = variants(&["--workspace"], "normal,build,dev")?;
+    for selection in [&["--workspace"][..], &PROGRAM, &["--package", "xtask"]] {
+        let other = variants(selection, "normal,build")?;
+        let repeated: Vec<_> = other.difference(&tested).collect();
+        ensure!(
+            repeated.is_empty(),
+            "the tests use {repeated:?} with more features than `{}`; turn them on in the manifest of homing-testing or xtask",
+            selection.join(" ")
+        );
+    }
+    Ok(Tally::one(true))
 }
 
 /// Checks that no dependency needs a newer compiler than the workspace declares.

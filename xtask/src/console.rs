@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 
+use crate::report::Report;
 use crate::run::{self, Completion, Run};
-use crate::tally::{Report, Tally};
+use crate::tally::{Tally, unnamed};
 
 const WEB: &str = "crates/homing-console/web";
 /// The browser's program name, which is also its Debian package.
@@ -16,20 +17,27 @@ const NO_BROWSER: &str = "chromium is not installed";
 /// Installs the tools pinned in `package-lock.json` and returns whether they are available.
 pub fn install(root: &Path) -> bool {
     let npm = |args: &[&str]| run::program(&root.join(WEB), "npm", args).succeeds();
-    let options = ["--no-save", "--ignore-scripts", "--no-audit", "--no-fund", "--fetch-retries=1"];
+    let options = ["--no-save", "--ignore-scripts", "--no-audit", "--no-fund", "--fetch-retries=2"];
     npm(&["ls", "--silent"]) || npm(&[&["install"], &options[..]].concat())
 }
 
-/// Type-checks, lints and format-checks the scripts and style sheets.
-pub fn check(root: &Path, report: &mut Report) {
+/// Checks the formatting and lints of the scripts and style sheets.
+pub fn biome(root: &Path, report: &mut Report) {
+    check(root, "biome", &["check", "--error-on-warnings"], report);
+}
+
+/// Checks the types of the scripts.
+pub fn tsc(root: &Path, report: &mut Report) {
+    check(root, "tsc", &[], report);
+}
+
+fn check(root: &Path, tool: &str, args: &[&str], report: &mut Report) {
     if !install(root) {
-        return report.skip("console scripts", NO_TOOLS);
+        return report.skip(tool, NO_TOOLS);
     }
-    for (tool, args) in [("tsc", &[][..]), ("biome", &["check", "--error-on-warnings"])] {
-        let program = root.join(WEB).join("node_modules/.bin").join(tool);
-        let run = run::program(&root.join(WEB), &program.to_string_lossy(), args);
-        report.part(tool, || Ok(Tally::one(run.stream()?.success)));
-    }
+    let program = root.join(WEB).join("node_modules/.bin").join(tool);
+    let run = run::program(&root.join(WEB), &program.to_string_lossy(), args);
+    report.part(tool, || Ok(Tally::one(run.stream()?.success)));
 }
 
 /// Runs the browser tests against `binary`.
@@ -74,5 +82,5 @@ fn tally(ended: &Completion) -> Tally {
     };
     let passed = count("ℹ pass ");
     let failed = count("ℹ fail ").max(usize::from(!ended.success || passed == 0));
-    Tally { passed, failed, skipped: count("ℹ skipped ") }
+    Tally { passed, failed, skipped: unnamed(count("ℹ skipped ")) }
 }

@@ -7,6 +7,7 @@ use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use crate::output::say;
 use crate::run;
 
 /// A Python virtual environment and its packages.
@@ -31,7 +32,7 @@ const API: Environment = Environment {
     marks: &["bin/schemathesis", "bin/openapi-python-client", "bin/openapi-spec-validator"],
 };
 
-/// The linter for the tests' Python programs.
+/// The formatter and linter for all Python code.
 const LINTER: Environment = Environment {
     name: "lint-tools",
     variable: "HOMING_LINT_TOOLS",
@@ -41,16 +42,8 @@ const LINTER: Environment = Environment {
 
 /// Installs ruff if necessary and returns its path.
 pub fn install_ruff(root: &Path) -> Option<PathBuf> {
-    Some(install_python(root, &LINTER).join("bin/ruff")).filter(|ruff| ruff.is_file())
+    Some(root.join(install_python(root, &LINTER)).join("bin/ruff")).filter(|ruff| ruff.is_file())
 }
-
-/// The official SDKs of MCP and A2A, as clients and servers.
-const AGENTS: Environment = Environment {
-    name: "agent-tools",
-    variable: "HOMING_AGENT_TOOLS",
-    packages: &["mcp==2.3.0", "a2a-sdk[http-server]==1.3.0", "uvicorn==0.54.0"],
-    marks: &["bin/mcp", "bin/uvicorn", "bin/a2a-db"],
-};
 
 /// HTTP, WebSocket and gRPC clients that people use in Python, for the gateway.
 const CLIENTS: Environment = Environment {
@@ -96,7 +89,7 @@ pub type Tools = Vec<(&'static str, OsString)>;
 /// Installs missing tools and reports any that fail.
 pub fn install(root: &Path) -> Tools {
     let mut tools = Tools::new();
-    for environment in [API, AGENTS, CLIENTS] {
+    for environment in [API, CLIENTS] {
         tools.push((environment.variable, install_python(root, &environment).into()));
     }
     tools.push((IPNS_VARIABLE, install_ipns(root).into()));
@@ -117,7 +110,8 @@ fn install_python(root: &Path, environment: &Environment) -> PathBuf {
 /// Installs packages into the virtual environment `folder`, and returns whether that worked.
 pub fn pip_install(root: &Path, folder: &Path, packages: &[&str]) -> bool {
     let pip = folder.join("bin/pip").to_string_lossy().into_owned();
-    let quick = ["install", "--quiet", "--retries", "1", "--timeout", "20"];
+    // Compiling every module would take longer than the installation; the tests import only a few.
+    let quick = ["install", "--quiet", "--no-compile", "--retries", "2", "--timeout", "20"];
     let is_installed = run::program(root, "python3", &["-m", "venv"]).arg(folder).succeeds()
         && run::program(root, &pip, &[&quick[..], packages].concat()).succeeds();
     if !is_installed {
@@ -183,7 +177,7 @@ fn install_node(root: &Path) -> Option<PathBuf> {
 /// Installs packages without running their scripts.
 fn npm(root: &Path, folder: &Path, packages: &[&str]) {
     let path = folder.to_string_lossy().into_owned();
-    let quick = ["--fetch-retries=1", "--fetch-timeout=60000", "--no-audit", "--no-fund"];
+    let quick = ["--fetch-retries=2", "--fetch-timeout=60000", "--no-audit", "--no-fund"];
     let args = [&["install", "--ignore-scripts", "--prefix", &path][..], &quick, packages].concat();
     if fs::create_dir_all(folder).is_err() || !run::program(root, "npm", &args).succeeds() {
         could_not(&path);
@@ -191,7 +185,7 @@ fn npm(root: &Path, folder: &Path, packages: &[&str]) {
 }
 
 fn could_not(install: &str) {
-    println!("could not install {install}; tests that need it will be skipped");
+    say!("could not install {install}; tests that need it will be skipped");
 }
 
 /// Prepends a directory to `PATH`.

@@ -1,16 +1,22 @@
 //! Development tasks, run with `cargo xtask`.
 //!
 //! `test` and `ci` end with `N passed, N failed, N skipped`. A check that cannot run on this
-//! machine is reported as skipped, with the reason.
+//! machine is reported as skipped, with the reason. If `CI` is set, most skips count as failures.
 
 mod bench;
 mod ci;
+mod compat;
 mod console;
 mod foreign;
+mod jobs;
+mod output;
 mod package;
+mod report;
 mod run;
 mod sdk;
 mod static_binary;
+mod suites;
+mod system;
 mod tally;
 mod test;
 mod texts;
@@ -23,8 +29,11 @@ use anyhow::{Context, Result, bail};
 const USAGE: &str = "\
 usage: cargo xtask <command>
 
-  test [--quick]     Run all tests; --quick skips the simulator sweep and NAT lab
+  test               Run all tests
+    --quick          Leave out the simulator sweep, browser, packages and NAT lab
+    --checks         Also run the checks of `ci`, as .ci/run does
   ci                 Check formatting, lints, documentation, tidy and licences
+  compat COMMIT...   Run daemons and relays of a release together with today's
   static             Build only the static binary and print its path
   sdk                Test and lint only the SDKs, with $HOMING_BIN if it is set
   generate           Regenerate the OpenAPI documents and the SDKs' models
@@ -55,6 +64,8 @@ fn dispatch(args: &[String]) -> Result<bool> {
     match (command, rest) {
         ("test", []) => test::all(&root, test::Extent::Full),
         ("test", [flag]) if flag == "--quick" => test::all(&root, test::Extent::Quick),
+        ("test", [flag]) if flag == "--checks" => test::all(&root, test::Extent::WithChecks),
+        ("compat", [_, ..]) => compat::all(&root, rest),
         ("ci", []) => ci::all(&root),
         ("static", []) => {
             println!("{}", static_binary::build(&root)?.display());

@@ -1,10 +1,24 @@
 //! Runs subprocesses, streaming and capturing their output.
 
-use std::io::{BufRead, BufReader, Write};
+use std::cell::Cell;
+use std::ffi::OsString;
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+
+use crate::output;
+
+thread_local! {
+    static CPU_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
+/// Returns the processor time of all programs that this thread has run.
+pub fn cpu_time() -> Duration {
+    CPU_TIME.get()
+}
 
 /// Returns the directory that holds the workspace's `Cargo.toml`.
 pub fn workspace_root() -> PathBuf {
@@ -61,7 +75,7 @@ pub fn is_installed(name: &str) -> bool {
 }
 
 impl Run {
-    fn new(root: &Path, program: std::ffi::OsString, args: &[&str]) -> Self {
+    fn new(root: &Path, program: OsString, args: &[&str]) -> Self {
         let mut command = Command::new(program);
         command.current_dir(root).args(args).stdin(Stdio::null());
         Self(command)
@@ -70,6 +84,12 @@ impl Run {
     /// Adds an environment variable.
     pub fn env(mut self, name: &str, value: impl AsRef<std::ffi::OsStr>) -> Self {
         self.0.env(name, value);
+        self
+    }
+
+    /// Adds several environment variables.
+    pub fn envs(mut self, variables: &[(&str, OsString)]) -> Self {
+        self.0.envs(variables.iter().cloned());
         self
     }
 
@@ -104,19 +124,36 @@ impl Run {
 
     fn go(mut self, show: bool) -> Result<Completion> {
         let shown = format!("{:?}", self.0).replace('"', "");
-        let mut child =
-            self.0.stdout(Stdio::piped()).spawn().with_context(|| format!("starting `{shown}`"))?;
+        self.0.stdout(Stdio::piped()).stderr(output::stderr()?);
+        let mut child = self.0.spawn().with_context(|| format!("starting `{shown}`"))?;
         let stdout = child.stdout.take().expect("stdout was piped");
         let mut lines = Vec::new();
         for line in BufReader::new(stdout).split(b'\n') {
             let line = String::from_utf8_lossy(&line?).into_owned();
             if show {
-                println!("{line}");
-                std::io::stdout().flush()?;
+                output::line(&line);
             }
             lines.push(line);
         }
+        CPU_TIME.set(CPU_TIME.get() + cpu_time_at_exit(child.id()).unwrap_or_default());
         let status = child.wait().with_context(|| format!("waiting for `{shown}`"))?;
         Ok(Completion { success: status.success(), lines })
+    }
+}
+
+/// Waits until a child has exited, and returns the processor time of it and of the processes that
+/// it waited for. The standard library discards that time when it reaps the child.
+fn cpu_time_at_exit(pid: u32) -> Option<Duration> {
+    /// The unit of times in `/proc`.
+    const TICK: Duration = Duration::from_millis(10);
+    loop {
+        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+        // After the name come the state and, ten fields later, four times; see proc_pid_stat(5).
+        let mut fields = stat.rsplit_once(") ")?.1.split(' ');
+        if fields.next()? == "Z" {
+            let ticks = fields.skip(10).take(4).map(|ticks| ticks.parse::<u32>().ok());
+            return Some(TICK * ticks.sum::<Option<u32>>()?);
+        }
+        std::thread::sleep(Duration::from_millis(2));
     }
 }

@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 
 use crate::foreign::{self, Tools};
+use crate::report::Report;
 use crate::run::{self, Run};
-use crate::tally::{Report, Tally};
+use crate::tally::Tally;
 
 const GO_DIR: &str = "sdk/go";
 const PYTHON_DIR: &str = "sdk/python";
@@ -27,55 +28,80 @@ pub fn generate(root: &Path) -> Result<bool> {
 /// Tests and lints only the SDKs.
 pub fn all(root: &Path) -> Result<bool> {
     let mut report = Report::default();
-    test(root, &run::binary(root, "debug")?, &foreign::install_api_tools(root), &mut report);
+    let binary = run::binary(root, "debug")?;
+    test_go(root, &binary, &foreign::install_api_tools(root), &mut report);
+    test_python(root, &binary, &mut report);
+    check_formatting(root, &mut report);
     lint(root, &mut report);
     Ok(report.finish())
 }
 
-/// Runs each SDK's own tests against daemons of `binary`.
-pub fn test(root: &Path, binary: &Path, tools: &Tools, report: &mut Report) {
-    let environment = install_python(root);
-    if has_go(root) {
-        let tests = go(root, &["test", "-v", "-count=1", "-parallel=4", "./..."])
-            .env("HOMING_BIN", binary)
-            .env("HOMING_SDK_TOOLS", environment.clone().unwrap_or_default());
-        let tests = tools.iter().fold(tests, |run, (name, value)| run.env(name, value));
-        report.part("Go SDK", || Ok(Tally::of_go(&tests.stream()?)));
-    } else {
-        report.skip("Go SDK", NO_GO);
+/// Runs the Go SDK's tests against daemons of `binary`.
+pub fn test_go(root: &Path, binary: &Path, tools: &Tools, report: &mut Report) {
+    if !has_go(root) {
+        return report.skip("Go SDK", NO_GO);
     }
-    let Some(environment) = environment else { return report.skip("Python SDK", NO_PYTHON) };
+    let tests = go(root, &["test", "-v", "-count=1", "-parallel=4", "./..."])
+        .envs(tools)
+        .env("HOMING_BIN", binary)
+        .env("HOMING_SDK_TOOLS", install_python(root).unwrap_or_default());
+    report.part("Go SDK", || Ok(Tally::of_go(&tests.stream()?)));
+}
+
+/// Runs the Python SDK's tests against daemons of `binary`.
+pub fn test_python(root: &Path, binary: &Path, report: &mut Report) {
+    let Some(environment) = install_python(root) else {
+        return report.skip("Python SDK", NO_PYTHON);
+    };
     let tests = python(root, &environment, &["-m", "pytest", "-q", "-ra", "--color=no"]);
     report.part("Python SDK", || Ok(Tally::of_pytest(&tests.env("HOMING_BIN", binary).stream()?)));
 }
 
-/// Runs the formatters, linters and type checker, and checks that the generated files are current.
+/// Checks the formatting of all Go and Python code. Ruff is fast, so it also lints here.
+pub fn check_formatting(root: &Path, report: &mut Report) {
+    if has_go(root) {
+        report.part("gofmt", || {
+            let changes = run::program(root, "gofmt", &["-d", GO_DIR, "bench/sdk"]).stream()?;
+            Ok(Tally::one(changes.success && changes.lines.is_empty()))
+        });
+    } else {
+        report.skip("gofmt", NO_GO);
+    }
+    let Some(program) = foreign::install_ruff(root) else {
+        return report.skip("ruff", "it could not be installed");
+    };
+    let ruff = |from: &Path, args: &[&str], folders: &[&str]| {
+        run::program(from, &program.to_string_lossy(), &[args, &["--no-cache"], folders].concat())
+    };
+    // The SDK's settings also apply to the examples and its benchmark.
+    let (sdk, folders) = (root.join(PYTHON_DIR), ["..", "../../examples", "../../bench/sdk"]);
+    report.part("ruff", || {
+        each([
+            ruff(&sdk, &["format", "--check"], &folders),
+            ruff(&sdk, &["check"], &folders),
+            ruff(root, &["check"], &["crates/homing/tests/python", "crates/homing-registry"]),
+        ])
+    });
+}
+
+/// Runs the slower linters and the type checker, and checks that the generated files are current.
 pub fn lint(root: &Path, report: &mut Report) {
     if has_go(root) {
         lint_go(root, report);
     } else {
-        report.skip("Go SDK lints", NO_GO);
+        report.skip("go vet", NO_GO);
     }
     let Some(environment) = install_python(root) else {
-        return report.skip("Python SDK lints", NO_PYTHON);
+        return report.skip("mypy", NO_PYTHON);
     };
     let python = |args: &[&str]| python(root, &environment, args);
-    let ruff = |args: &[&str]| {
-        let folders = ["..", "../../examples", "../../bench/sdk"];
-        python(&[&["-m", "ruff"], args, &["--no-cache"], &folders].concat())
-    };
     report.part("generated models", || each([python(&["../generate", "--check"])]));
-    report.part("Python SDK lints", || {
-        each([ruff(&["check"]), ruff(&["format", "--check"]), python(&["-m", "mypy"])])
-    });
+    report.part("mypy", || each([python(&["-m", "mypy"])]));
 }
 
 fn lint_go(root: &Path, report: &mut Report) {
-    report.part("Go SDK lints", || {
-        let unformatted = run::program(root, "gofmt", &["-d", GO_DIR, "bench/sdk"]).stream()?;
-        let mut tally = Tally::one(unformatted.success && unformatted.lines.is_empty());
-        tally += each([go(root, &["vet", "./..."]), go(root, &["-C", "../../bench/sdk", "vet"])])?;
-        Ok(tally)
+    report.part("go vet", || {
+        each([go(root, &["vet", "./..."]), go(root, &["-C", "../../bench/sdk", "vet"])])
     });
     let folder = root.join(run::target_dir(root)).join(format!("go-tools-{STATICCHECK_VERSION}"));
     let package = format!("honnef.co/go/tools/cmd/staticcheck@{STATICCHECK_VERSION}");

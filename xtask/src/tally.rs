@@ -1,27 +1,27 @@
 //! Counts passed, failed and skipped tests.
 
 use std::fmt;
-use std::time::Instant;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use crate::run::Completion;
 
 /// Prefix of the line `SKIPPED: name: reason`, which turns a passing test into a skipped one.
 pub const SKIP_MARK: &str = "SKIPPED:";
 
-/// How many passed, failed and were skipped.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// How many tests passed and failed, and which were skipped.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     pub passed: usize,
     pub failed: usize,
-    pub skipped: usize,
+    /// The name of each and, if it is known, the reason.
+    pub skipped: Vec<String>,
 }
 
 impl Tally {
     /// Counts a single check.
     pub fn one(good: bool) -> Self {
-        Self { passed: usize::from(good), failed: usize::from(!good), skipped: 0 }
+        Self { passed: usize::from(good), failed: usize::from(!good), ..Self::default() }
     }
 
     /// Sums the `test result:` lines, accounting for tests that skipped themselves.
@@ -30,10 +30,10 @@ impl Tally {
         for line in &ended.lines {
             tally += of_result_line(line);
         }
-        let marked = ended.lines.iter().filter(|l| l.contains(SKIP_MARK)).count();
-        let moved = marked.min(tally.passed);
-        tally.passed -= moved;
-        tally.skipped += moved;
+        for (_, skip) in ended.lines.iter().filter_map(|line| line.split_once(SKIP_MARK)) {
+            tally.passed = tally.passed.saturating_sub(1);
+            tally.skipped.push(skip.trim().to_owned());
+        }
         tally.or_failed(ended.success)
     }
 
@@ -41,7 +41,7 @@ impl Tally {
     pub fn of_go(ended: &Completion) -> Self {
         let count = |mark| ended.lines.iter().filter(|l| l.trim_start().starts_with(mark)).count();
         let [passed, failed, skipped] = ["--- PASS", "--- FAIL", "--- SKIP"].map(count);
-        Self { passed, failed, skipped }.or_failed(ended.success)
+        Self { passed, failed, skipped: unnamed(skipped) }.or_failed(ended.success)
     }
 
     /// Reads pytest's last line, such as `1 failed, 5 passed, 2 errors in 3.2s`.
@@ -52,7 +52,14 @@ impl Tally {
             pair.and_then(|pair| pair[0].parse().ok()).unwrap_or(0)
         };
         let failed = count("failed") + count("error");
-        Self { passed: count("passed"), failed, skipped: count("skipped") }.or_failed(ended.success)
+        Self { passed: count("passed"), failed, skipped: unnamed(count("skipped")) }
+            .or_failed(ended.success)
+    }
+
+    /// Fails if no test ran, because the filter that selects them is then out of date.
+    pub fn not_empty(self) -> Result<Self> {
+        ensure!(self != Self::default(), "no test matched the filter");
+        Ok(self)
     }
 
     /// A program that failed without naming a failed test counts as one failure.
@@ -68,14 +75,19 @@ impl std::ops::AddAssign for Tally {
     fn add_assign(&mut self, other: Self) {
         self.passed += other.passed;
         self.failed += other.failed;
-        self.skipped += other.skipped;
+        self.skipped.extend(other.skipped);
     }
 }
 
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} passed, {} failed, {} skipped", self.passed, self.failed, self.skipped)
+        write!(f, "{} passed, {} failed, {} skipped", self.passed, self.failed, self.skipped.len())
     }
+}
+
+/// Describes skips that a test runner has only counted.
+pub fn unnamed(count: usize) -> Vec<String> {
+    vec!["a test; the output above says which and why".to_owned(); count]
 }
 
 /// `test result: ok. 5 passed; 0 failed; 1 ignored; 0 measured; 0 filtered out; …`
@@ -85,54 +97,7 @@ fn of_result_line(line: &str) -> Tally {
         let before = counts.split(&[';', '.']).find_map(|part| part.trim().strip_suffix(word));
         before.and_then(|n| n.trim().parse().ok()).unwrap_or(0)
     };
-    Tally { passed: count("passed"), failed: count("failed"), skipped: count("ignored") }
-}
-
-/// The parts of one run, in order.
-#[derive(Default)]
-pub struct Report {
-    parts: Vec<Part>,
-}
-
-struct Part {
-    name: String,
-    tally: Tally,
-    seconds: f32,
-    remark: String,
-}
-
-impl Report {
-    /// Runs and records one stage. An error counts as one failure.
-    pub fn part(&mut self, name: &str, work: impl FnOnce() -> Result<Tally>) {
-        println!("\n== {name}");
-        let start = Instant::now();
-        let (tally, remark) = match work() {
-            Ok(tally) => (tally, String::new()),
-            Err(error) => (Tally::one(false), format!("{error:#}")),
-        };
-        let seconds = start.elapsed().as_secs_f32();
-        self.parts.push(Part { name: name.into(), tally, seconds, remark });
-    }
-
-    /// Counts one part that cannot run on this machine.
-    pub fn skip(&mut self, name: &str, reason: &str) {
-        println!("\n== {name}: skipped, {reason}");
-        let tally = Tally { skipped: 1, ..Tally::default() };
-        self.parts.push(Part { name: name.into(), tally, seconds: 0.0, remark: reason.into() });
-    }
-
-    /// Prints each stage and the total, and returns whether nothing failed.
-    pub fn finish(self) -> bool {
-        let mut sum = Tally::default();
-        println!("\n== summary");
-        for Part { name, tally, seconds, remark } in &self.parts {
-            sum += *tally;
-            let verdict = if tally.failed > 0 { "FAILED" } else { "ok" };
-            println!("{name:<22} {verdict:<6} {seconds:>6.0} s  {tally}  {remark}");
-        }
-        println!("{sum}");
-        sum.failed == 0
-    }
+    Tally { passed: count("passed"), failed: count("failed"), skipped: unnamed(count("ignored")) }
 }
 
 #[cfg(test)]
@@ -153,7 +118,7 @@ mod tests {
                 "test result: FAILED. 2 passed; 3 failed; 0 ignored; 0 measured; 0 filtered out",
             ],
         );
-        assert_eq!(Tally::of_libtest(&run), Tally { passed: 7, failed: 3, skipped: 1 });
+        assert_eq!(Tally::of_libtest(&run), Tally { passed: 7, failed: 3, skipped: unnamed(1) });
     }
 
     #[test]
@@ -165,12 +130,15 @@ mod tests {
                 "test result: ok. 4 passed; 0 failed; 0 ignored",
             ],
         );
-        assert_eq!(Tally::of_libtest(&run), Tally { passed: 3, failed: 0, skipped: 1 });
+        assert_eq!(
+            Tally::of_libtest(&run),
+            Tally { passed: 3, failed: 0, skipped: vec!["symmetric NAT: no nft here".into()] }
+        );
     }
 
     #[test]
     fn go_and_pytest_results_are_counted() {
-        let expected = Tally { passed: 1, failed: 2, skipped: 1 };
+        let expected = Tally { passed: 1, failed: 2, skipped: unnamed(1) };
         let go = ["--- FAIL: A", "    --- FAIL: A/b", "--- PASS: C", "--- SKIP: D", "FAIL"];
         assert_eq!(Tally::of_go(&ended(false, &go)), expected);
         let pytest = ["F.sE", "1 failed, 1 passed, 1 skipped, 3 warnings, 1 error in 2.1s"];
@@ -180,12 +148,12 @@ mod tests {
     #[test]
     fn a_silent_crash_is_a_failure() {
         let run = ended(false, &["test result: ok. 4 passed; 0 failed; 0 ignored"]);
-        assert_eq!(Tally::of_libtest(&run), Tally { passed: 4, failed: 1, skipped: 0 });
+        assert_eq!(Tally::of_libtest(&run), Tally { passed: 4, failed: 1, skipped: unnamed(0) });
     }
 
     #[test]
     fn the_closing_line_is_plain() {
-        let tally = Tally { passed: 1, failed: 2, skipped: 3 };
+        let tally = Tally { passed: 1, failed: 2, skipped: unnamed(3) };
         assert_eq!(tally.to_string(), "1 passed, 2 failed, 3 skipped");
     }
 }

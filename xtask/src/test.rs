@@ -1,196 +1,202 @@
-//! `cargo xtask test` builds everything, then runs the workspace tests, simulator sweep and NAT
-//! lab.
+//! `cargo xtask test` builds everything and runs all tests.
 //!
-//! Third-party tools are installed during the build; system packages require root on a Debian-like
-//! system. All tests use the debug binary, which has overflow checks and assertions. A release
-//! build would double the total time.
+//! ```text
+//! formatting, tidy ─► build    ─┬► tests with daemons, side by side ─► timed tests, one at a time
+//! (with --checks)     installs  └► simulations, other tests and lints, in the idle time
+//! ```
+//! A failure in the first two steps ends the run. All tests use the debug binary, which has overflow
+//! checks and assertions. A release build would double the total time.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::thread;
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::Result;
 
-use crate::console;
 use crate::foreign::{self, Tools};
+use crate::jobs::{self, Job};
 use crate::package::install_tests;
+use crate::report::Report;
 use crate::run::{self, Completion, Run};
-use crate::tally::{Report, Tally};
-use crate::tidy::Workspace;
+use crate::suites::{self, COMPAT, Suite, TIMED};
+use crate::tally::Tally;
+use crate::{ci, console, sdk, system};
 
-/// The set of tests to run.
+/// What to run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Extent {
+    /// Without the simulator sweep, the browser, the packages and the lab.
+    Quick,
     /// All tests.
     Full,
-    /// Without the simulator sweep and the lab.
-    Quick,
+    /// All tests, and the checks of `cargo xtask ci`.
+    WithChecks,
 }
 
 /// Seeds and agents per seed of the sweep.
 const SWEEP: [&str; 2] = ["100", "200"];
+/// The suite of the NAT lab.
 const LAB: &str = "homing-lab";
-/// Tools that the NAT lab requires, with their packages.
-const LAB_TOOLS: [(&str, &str); 2] = [("ip", "iproute2"), ("nft", "nftables")];
-/// Optional tools; scenarios that need a missing one are skipped.
-const LAB_CLIENTS: [(&str, &str); 2] = [("ping", "iputils-ping"), ("curl", "curl")];
-/// The path and package of the SSH server.
-const SSHD: (&str, &str) = ("/usr/sbin/sshd", "openssh-server");
-/// The software TPM and its tools, with their packages.
-const TPM_TOOLS: [(&str, &str); 3] =
-    [("swtpm", "swtpm"), ("swtpm_setup", "swtpm-tools"), ("tpm2_quote", "tpm2-tools")];
-/// The name and package of the DNS client.
-const DIG: (&str, &str) = ("dig", "bind9-dnsutils");
-/// The package needed for the registry's PostgreSQL tests.
-const POSTGRES_PACKAGE: &str = "postgresql";
-/// The connection pooler that the registry is tested behind, and its package.
-const PGBOUNCER: (&str, &str) = ("/usr/sbin/pgbouncer", "pgbouncer");
+/// The suites that run daemons or servers, longest first, and how many tests of each run at once.
+const NETWORKED: [(&str, usize); 6] = [
+    ("homing", 4),
+    (LAB, 3),
+    ("homing-node", 4),
+    ("homing-gateway", 8),
+    ("homing-registry", 4),
+    ("homing-node unit", 4),
+];
+/// The suite that computes for longest, so it starts early.
+const SIMULATIONS: &str = "homing-sim";
+/// How many networked jobs run at once, and how many others.
+const WIDTH: usize = 2;
 
-/// Runs every stage that was built, continuing after failures, and returns whether all passed.
+/// Runs the stages and returns whether all passed.
 pub fn all(root: &Path, extent: Extent) -> Result<bool> {
-    let members = Workspace::read(root)?;
-    let is_full = extent == Extent::Full;
-    let has_lab = members.package(LAB).is_some();
-    let lacking = missing_packages(&members, is_full && has_lab);
     let mut report = Report::default();
-    let (mut is_built, mut tools) = (false, Tools::new());
-    report.part("build", || {
-        let (built, installed) = build(root, &lacking, is_full);
-        (is_built, tools) = (built?, installed);
-        Ok(Tally::one(is_built))
-    });
-    if !is_built {
-        return Ok(report.finish());
+    if extent == Extent::WithChecks {
+        ci::quick(root, &mut report);
     }
-    let sweeping = is_full.then(|| start_sweep(root));
-    report.part("workspace tests", || workspace(root, &tools, has_lab));
-    crate::sdk::test(root, &built("homing")?, &tools, &mut report);
-    if let Some(sweeping) = sweeping {
-        report.part("simulator sweep", || {
-            let ended = sweeping.join().map_err(|_| anyhow!("the sweep panicked"))??;
-            ended.lines.iter().for_each(|line| println!("{line}"));
-            Ok(of_sweep(&ended))
-        });
-    }
-    if is_full {
-        console::test(root, &built("homing")?, &mut report);
-        install_tests::quick(root, &built("homing")?, &mut report);
-    }
-    if is_full && has_lab {
-        lab(root, &tools, &mut report);
+    if !report.has_failure() {
+        let (suites, mut tools) = build(root, extent, &mut report);
+        if !report.has_failure() {
+            tools.push(("HOMING_BIN", suites::binary("homing")?.into()));
+            report.append(Plan { root, extent, suites, tools }.run()?);
+        }
     }
     Ok(report.finish())
 }
 
-/// Returns the Debian packages that the tests need but that are not installed.
-fn missing_packages(members: &Workspace, with_lab: bool) -> Vec<&'static str> {
-    let mut packages = Vec::new();
-    if with_lab {
-        packages.extend((!run::is_installed(console::BROWSER)).then_some(console::BROWSER));
-        packages.extend(missing_tools().iter().map(|(_, package)| *package));
-        packages.extend(absent(&install_tests::TOOLS).map(|(_, package)| package));
-        packages.extend(absent(&LAB_CLIENTS).map(|(_, package)| package));
-    }
-    if members.package("homing-registry").is_some() && !has_postgres() {
-        packages.push(POSTGRES_PACKAGE);
-    }
-    for (program, package) in [SSHD, PGBOUNCER] {
-        packages.extend((!Path::new(program).is_file()).then_some(package));
-    }
-    packages.extend(absent(&TPM_TOOLS).map(|(_, package)| package));
-    if !run::is_installed(DIG.0) {
-        packages.push(DIG.1);
-    }
-    packages
-}
-
-/// Compiles the workspace while installing tools in parallel.
-fn build(root: &Path, packages: &[&str], is_full: bool) -> (Result<bool>, Tools) {
+/// Compiles the workspace while the tools are being installed.
+fn build(root: &Path, extent: Extent, report: &mut Report) -> (Vec<Suite>, Tools) {
+    let is_full = extent != Extent::Quick;
+    let (mut suites, mut tools, mut installs) = (Vec::new(), Tools::new(), Report::default());
     thread::scope(|scope| {
-        let installing = scope.spawn(|| {
-            prepare(root, packages);
-            if is_full {
-                console::install(root);
-                install_tests::prepare(root);
-            }
-            crate::sdk::install_python(root);
-            foreign::install(root)
+        scope.spawn(|| {
+            installs.part("tools", || {
+                system::install(root, is_full);
+                if is_full {
+                    console::install(root);
+                    install_tests::prepare(root);
+                }
+                tools = foreign::install(root);
+                // The Python SDK's environment has the official SDKs of MCP and A2A.
+                tools.extend(
+                    sdk::install_python(root).map(|folder| ("HOMING_AGENT_TOOLS", folder.into())),
+                );
+                Ok(Tally::default())
+            });
         });
-        let built = run::cargo(root, &["test", "--workspace", "--no-run"]).stream();
-        (built.map(|ended| ended.success), installing.join().unwrap_or_default())
+        report.part("build", || {
+            suites = suites::build(root)?;
+            Ok(Tally::one(true))
+        });
+    });
+    report.append(installs);
+    suites.retain(|suite| is_full || suite.name != LAB);
+    (suites, tools)
+}
+
+/// What is known once the build has succeeded.
+struct Plan<'a> {
+    root: &'a Path,
+    extent: Extent,
+    suites: Vec<Suite>,
+    tools: Tools,
+}
+
+impl Plan<'_> {
+    /// Runs the networked tests at a high priority, so that computing does not delay their daemons.
+    /// Lowering the priority of computing instead would starve it on a busy machine.
+    fn run(&self) -> Result<Report> {
+        let logs = self.root.join(run::target_dir(self.root)).join("logs");
+        let binary = suites::binary("homing")?;
+        thread::scope(|scope| {
+            let computing = scope.spawn(|| jobs::run(self.computing(), WIDTH, &logs));
+            let finish_computing = || computing.join().expect("a stage panicked");
+            let has_priority = system::raise_priority(self.root);
+            let mut report = jobs::run(self.networked(&binary), WIDTH, &logs)?;
+            if has_priority {
+                report.append(jobs::run(self.timed()?, 1, &logs)?);
+                report.append(finish_computing()?);
+            } else {
+                report.append(finish_computing()?);
+                report.append(jobs::run(self.timed()?, 1, &logs)?);
+            }
+            Ok(report)
+        })
+    }
+
+    /// Lists the jobs that spend much of their time waiting for daemons.
+    fn networked<'a>(&'a self, binary: &'a Path) -> Vec<Job<'a>> {
+        let Self { root, tools, .. } = self;
+        let mut jobs = Vec::new();
+        for (name, threads) in NETWORKED {
+            let suites = self.suites.iter().filter(|suite| suite.name == name);
+            jobs.extend(suites.map(|suite| self.untimed(suite, threads)));
+        }
+        jobs.push(Job::new("Python SDK", |report| sdk::test_python(root, binary, report)));
+        if self.extent != Extent::Quick {
+            jobs.push(Job::new("packages", |report| install_tests::quick(root, binary, report)));
+            jobs.push(Job::new("browser", |report| console::test(root, binary, report)));
+        }
+        jobs.push(Job::new("Go SDK", |report| sdk::test_go(root, binary, tools, report)));
+        jobs
+    }
+
+    /// Lists the jobs that keep a processor busy, longest first.
+    fn computing(&self) -> Vec<Job<'_>> {
+        let (root, with_checks) = (self.root, self.extent == Extent::WithChecks);
+        let mut jobs = vec![Job::new("cargo", move |report| {
+            // These share cargo's lock, so they cannot overlap.
+            if with_checks {
+                ci::rust(root, report);
+            }
+            report.part("doc tests", || {
+                Tally::of_libtest(&suites::doc_tests(root).stream()?).not_empty()
+            });
+        })];
+        if self.extent != Extent::Quick {
+            jobs.push(Job::new("sweep", |report| report.part("simulator sweep", || sweep(root))));
+        }
+        if with_checks {
+            jobs.push(Job::new("lints", |report| ci::other_languages(root, report)));
+        }
+        let is_networked = |suite: &&Suite| NETWORKED.iter().any(|(name, _)| *name == suite.name);
+        let mut suites: Vec<_> = self.suites.iter().filter(|suite| !is_networked(suite)).collect();
+        suites.sort_by_key(|suite| suite.name != SIMULATIONS);
+        let cores = thread::available_parallelism().map_or(1, usize::from);
+        jobs.extend(suites.into_iter().map(|suite| self.untimed(suite, cores)));
+        jobs
+    }
+
+    /// Lists the tests of recovery times.
+    fn timed(&self) -> Result<Vec<Job<'_>>> {
+        let mut jobs = Vec::new();
+        for suite in &self.suites {
+            if suite.has(TIMED)? {
+                let tests = suite.command(&self.tools, &[TIMED, "--test-threads", "1"]);
+                jobs.push(libtest(format!("{} timed", suite.name), tests));
+            }
+        }
+        Ok(jobs)
+    }
+
+    fn untimed(&self, suite: &Suite, threads: usize) -> Job<'static> {
+        let args = ["--skip", TIMED, "--skip", COMPAT, "--test-threads", &threads.to_string()];
+        libtest(suite.name.clone(), suite.command(&self.tools, &args))
+    }
+}
+
+fn libtest(name: String, tests: Run) -> Job<'static> {
+    Job::new(&name.clone(), move |report| {
+        report.part(&name, || Ok(Tally::of_libtest(&tests.stream()?)));
     })
 }
 
-/// Returns the path of a binary from the same build as xtask.
-fn built(name: &str) -> Result<PathBuf> {
-    let path = std::env::current_exe()?.with_file_name(name);
-    ensure!(path.is_file(), "{} was not built", path.display());
-    Ok(path)
-}
-
-/// Installs missing tools if possible. Each stage reports the tools it still lacks.
-fn prepare(root: &Path, packages: &[&str]) {
-    if packages.is_empty() || !is_root() || !run::is_installed("apt-get") {
-        return;
-    }
-    // Fail quickly when offline so that the build is not delayed.
-    let quick = ["-q", "-o", "Acquire::Retries=0", "-o", "Acquire::http::Timeout=20"];
-    let apt = |args: &[&str]| {
-        let args = [&quick[..], args].concat();
-        run::program(root, "apt-get", &args).env("DEBIAN_FRONTEND", "noninteractive").succeeds()
-    };
-    let install = [&["install", "-y", "--no-install-recommends"], packages].concat();
-    if !apt(&["update"]) || !apt(&install) {
-        println!("could not install {}; tests that need it will be skipped", packages.join(", "));
-    }
-}
-
-/// Returns whether a PostgreSQL client and server are available.
-fn has_postgres() -> bool {
-    let named = std::env::var_os("HOMING_TEST_POSTGRES").is_some();
-    let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
-    let installed = versions.map(|v| v.path().join("bin/initdb")).any(|initdb| initdb.is_file());
-    run::is_installed("psql") && (named || installed || run::is_installed("initdb"))
-}
-
-fn missing_tools() -> Vec<(&'static str, &'static str)> {
-    absent(&LAB_TOOLS).collect()
-}
-
-/// Returns the tools that are not installed.
-fn absent(
-    tools: &'static [(&'static str, &'static str)],
-) -> impl Iterator<Item = (&'static str, &'static str)> {
-    tools.iter().copied().filter(|(tool, _)| !run::is_installed(tool))
-}
-
-fn is_root() -> bool {
-    use std::os::unix::fs::MetadataExt;
-    std::fs::metadata("/proc/self").is_ok_and(|m| m.uid() == 0)
-}
-
-fn workspace(root: &Path, tools: &Tools, has_lab: bool) -> Result<Tally> {
-    let mut args = vec!["test", "--workspace", "--no-fail-fast"];
-    if has_lab {
-        args.extend(["--exclude", LAB]);
-    }
-    Ok(Tally::of_libtest(&with(tools, run::cargo(root, &args)).stream()?))
-}
-
-fn with(tools: &Tools, run: Run) -> Run {
-    tools.iter().fold(run, |run, (name, folder)| run.env(name, folder))
-}
-
-/// Starts the sweep from the debug build, at low priority so that timing-sensitive tests are
-/// unaffected.
-fn start_sweep(root: &Path) -> thread::JoinHandle<Result<Completion>> {
-    let root = root.to_owned();
-    thread::spawn(move || {
-        let sim = built("homing-sim")?.to_string_lossy().into_owned();
-        let [seeds, agents] = SWEEP;
-        let command = ["nice", "-n", "19", &sim, "sweep", "--seeds", seeds, "--agents", agents];
-        let command = if run::is_installed("nice") { &command[..] } else { &command[3..] };
-        run::program(&root, command[0], &command[1..]).quiet()
-    })
+fn sweep(root: &Path) -> Result<Tally> {
+    let ([seeds, agents], sim) = (SWEEP, suites::binary("homing-sim")?);
+    let args = ["sweep", "--seeds", seeds, "--agents", agents];
+    Ok(of_sweep(&run::program(root, &sim.to_string_lossy(), &args).stream()?))
 }
 
 /// Parses a summary such as `200 seeds, 1 failed`, counting each seed as a test.
@@ -198,25 +204,12 @@ fn of_sweep(ended: &Completion) -> Tally {
     let counted = ended.lines.iter().find_map(|line| {
         let (seeds, failed) = line.strip_suffix(" failed")?.split_once(" seeds, ")?;
         let (seeds, failed): (usize, usize) = (seeds.parse().ok()?, failed.parse().ok()?);
-        Some(Tally { passed: seeds.checked_sub(failed)?, failed, skipped: 0 })
+        Some(Tally { passed: seeds.checked_sub(failed)?, failed, ..Tally::default() })
     });
     match counted {
         Some(tally) if ended.success == (tally.failed == 0) && tally != Tally::default() => tally,
         _ => Tally::one(false),
     }
-}
-
-fn lab(root: &Path, tools: &Tools, report: &mut Report) {
-    if let Some((tool, package)) = missing_tools().first() {
-        return report.skip("NAT lab", &format!("`{tool}` is missing (package {package})"));
-    }
-    report.part("NAT lab", || {
-        // Select the whole workspace, because different features would force a rebuild.
-        let scenarios = ["test", "--workspace", "--test", "lab", "--no-fail-fast"];
-        let args = [&scenarios[..], &["--", "--test-threads=1", "--nocapture"]].concat();
-        let lab = run::cargo(root, &args).env("HOMING_BIN", built("homing")?);
-        Ok(Tally::of_libtest(&with(tools, lab).stream()?))
-    });
 }
 
 #[cfg(test)]
@@ -226,7 +219,7 @@ mod tests {
     #[test]
     fn the_sweeps_own_count_is_taken_when_it_agrees_with_its_exit() {
         let ended = |success, line: &str| Completion { success, lines: vec![line.into()] };
-        let counted = Tally { passed: 199, failed: 1, skipped: 0 };
+        let counted = Tally { passed: 199, failed: 1, ..Tally::default() };
         assert_eq!(of_sweep(&ended(false, "200 seeds, 1 failed")), counted);
         assert_eq!(of_sweep(&ended(true, "200 seeds, 1 failed")), Tally::one(false));
         assert_eq!(of_sweep(&ended(true, "0 seeds, 0 failed")), Tally::one(false), "nothing ran");

@@ -9,7 +9,9 @@ use anyhow::{Result, ensure};
 
 use super::release::Release;
 use super::{KINDS, build, target_dir};
-use crate::tally::{Report, Tally};
+use crate::output::say;
+use crate::report::Report;
+use crate::tally::Tally;
 use crate::{foreign, run};
 
 /// The programs that the tests need, with their Debian packages.
@@ -81,7 +83,7 @@ fn test(
 
 fn bootstrap(root: &Path, suite: &str) {
     if !script(root, "bootstrap").arg(suite).arg(debian_root(root, suite)).succeeds() {
-        println!("could not bootstrap Debian {suite}; its install tests will be skipped");
+        say!("could not bootstrap Debian {suite}; its install tests will be skipped");
     }
 }
 

@@ -18,7 +18,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail};
 
 use self::release::Release;
-use crate::tally::Report;
+use crate::output::say;
+use crate::report::Report;
 use crate::{run, static_binary};
 
 /// Builds one package in the given directory and returns its file name.
@@ -71,7 +72,7 @@ fn build(
         let checksum = run::program(out, "sha256sum", &[&name]).text()?;
         fs::write(out.join(format!("{name}.sha256")), &checksum)?;
         let path = out.join(name);
-        println!("{:>6.1} MB  {}", path.metadata()?.len() as f64 / 1e6, path.display());
+        say!("{:>6.1} MB  {}", path.metadata()?.len() as f64 / 1e6, path.display());
         Ok((path, checksum))
     };
     kinds.iter().map(build_one).collect()

@@ -8,6 +8,7 @@ mod conformance;
 mod crates;
 mod imports;
 mod prose;
+mod testing;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -17,8 +18,9 @@ use std::path::Path;
 
 use anyhow::Result;
 
-use crate::tally::{Report, Tally};
-pub use tree::{File, Tree, Workspace};
+use crate::report::Report;
+use crate::tally::Tally;
+pub use tree::{File, Tree};
 
 struct Rule {
     name: &'static str,
@@ -93,6 +95,21 @@ const RULES: &[Rule] = &[
         check: code::module_headers,
     },
     Rule {
+        name: "one test program",
+        reason: "each one is linked separately, so a crate's integration tests are modules of one",
+        check: testing::one_program,
+    },
+    Rule {
+        name: "real time",
+        reason: "wait with `homing_testing::until`; only tests in `mod timed` may limit a time",
+        check: testing::real_time,
+    },
+    Rule {
+        name: "released ports",
+        reason: "another test may be given a released port; use `homing_testing::ReservedPort`",
+        check: testing::released_ports,
+    },
+    Rule {
         name: "figures",
         reason: "copied measurements go stale; link to docs/figures.md instead",
         check: wording::figures,
@@ -127,6 +144,11 @@ const RULES: &[Rule] = &[
         name: "changelog",
         reason: "each release must list the steps needed to upgrade",
         check: prose::changelog,
+    },
+    Rule {
+        name: "one version",
+        reason: "the program, the Python package and the changelog are released together",
+        check: prose::one_version,
     },
     Rule {
         name: "reference",

@@ -80,6 +80,20 @@ pub fn decisions(tree: &Tree) -> Vec<String> {
 }
 
 /// Checks the order of each release's sections and that it has upgrade steps.
+/// Finds files that lack the workspace's version.
+pub fn one_version(tree: &Tree) -> Vec<String> {
+    let text = |path: &str| tree.files.iter().find(|f| f.path == path).map_or("", |f| &f.text);
+    let declared = text("Cargo.toml").lines().find_map(|line| line.strip_prefix("version = "));
+    let version = declared.unwrap_or_default().trim_matches('"');
+    let wanted = [
+        ("sdk/python/pyproject.toml", format!("version = \"{version}\"")),
+        ("sdk/python/src/homing/__init__.py", format!("__version__ = \"{version}\"")),
+        ("CHANGELOG.md", format!("## {version}")),
+    ];
+    let lacking = wanted.iter().filter(|(path, line)| !text(path).lines().any(|l| l == line));
+    lacking.map(|(path, line)| format!("{path}: `{line}` is missing")).collect()
+}
+
 pub fn changelog(tree: &Tree) -> Vec<String> {
     let Some(file) = tree.files.iter().find(|f| f.path == "CHANGELOG.md") else {
         return vec!["CHANGELOG.md is missing".into()];

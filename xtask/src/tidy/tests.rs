@@ -1,6 +1,6 @@
 //! Tests that each rule reports violations and accepts valid input.
 
-use super::tree::{Dependency, Package};
+use super::tree::{Dependency, Package, Workspace};
 use super::*;
 use crate::texts::{self, HELP_DIR};
 
@@ -229,4 +229,37 @@ fn an_operation_without_a_conformance_case_is_found() {
     assert!(coverage(&tree(&[operation, document, cases])).is_empty());
     assert_eq!(coverage(&tree(&[operation, document])), [format!("{CASES}: no step calls info")]);
     assert!(coverage(&tree(&[operation, cases]))[0].contains("GET /v1/info is missing"));
+}
+
+#[test]
+fn a_second_test_program_is_found() {
+    let files = ["a/tests/main.rs", "a/tests/x/mod.rs", "a/src/tests/y.rs", "b/tests/z/main.rs"];
+    let mut files = files.map(|path| (path, "")).to_vec();
+    assert!(testing::one_program(&tree(&files)).is_empty());
+    files.push(("b/tests/other.rs", ""));
+    assert_eq!(testing::one_program(&tree(&files)), ["b/tests: z/main.rs, other.rs"]);
+}
+
+#[test]
+fn a_limit_on_real_time_is_found_unless_its_test_is_timed() {
+    let text = "assert!(t.elapsed() < x);\nmod timed {\nassert!(t.elapsed() < x);\n}\n";
+    let found = testing::real_time(&tree(&[("crates/a/tests/b.rs", text)]));
+    assert_eq!(found, ["crates/a/tests/b.rs:1: elapsed() <"]);
+}
+
+#[test]
+fn a_released_port_is_found() {
+    let text = "let a = bind(\"[::1]:0\").unwrap().local_addr();\nlet b = kept.local_addr();\n";
+    assert_eq!(testing::released_ports(&tree(&[("crates/a/tests/b.rs", text)])).len(), 1);
+}
+
+#[test]
+fn a_file_with_another_version_is_found() {
+    let files = [
+        ("Cargo.toml", "version = \"1.2.3\"\n"),
+        ("sdk/python/pyproject.toml", "version = \"1.2.3\"\n"),
+        ("sdk/python/src/homing/__init__.py", "__version__ = \"1.2.3\"\n"),
+        ("CHANGELOG.md", "## Unreleased\n## 1.2.30\n"),
+    ];
+    assert_eq!(prose::one_version(&tree(&files)), ["CHANGELOG.md: `## 1.2.3` is missing"]);
 }

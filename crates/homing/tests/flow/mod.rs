@@ -6,6 +6,7 @@ mod anchor;
 mod attestation;
 mod audit;
 mod cards;
+mod compat;
 mod content;
 mod crowd;
 mod dht;

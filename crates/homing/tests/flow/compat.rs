@@ -1,0 +1,249 @@
+//! Daemons and relays of an older release together with today's.
+//!
+//! `cargo xtask compat COMMIT` builds that release and names it in `HOMING_TEST_OLD_BINARY`.
+
+use std::io::{Read, Write};
+use std::path::{Path, PathBuf};
+use std::thread;
+
+use homing_testing::{skip, until};
+use serde_json::Value;
+
+use crate::flow::fleet::{self, echoes, expose_echo, invite, open, ping, text, until_refused};
+use crate::flow::forward::noise;
+use crate::flow::messages::{receive, texts};
+use crate::flow::stream_failures::request_to;
+use crate::flow::transfers::Side;
+use crate::support::{self, Home, establish_trust, listening, relay_in};
+
+/// The two builds.
+struct Builds {
+    old: PathBuf,
+    new: PathBuf,
+}
+
+impl Builds {
+    fn find() -> Option<Self> {
+        let Some(old) = std::env::var_os("HOMING_TEST_OLD_BINARY") else {
+            skip("compat", "it runs through `cargo xtask compat COMMIT`");
+            return None;
+        };
+        Some(Self { old: old.into(), new: support::binary() })
+    }
+
+    fn other(&self, home: &Home) -> PathBuf {
+        if home.binary == self.old { self.new.clone() } else { self.old.clone() }
+    }
+}
+
+/// Generates the tests of one scenario: with each build as the relay and as the first agent.
+macro_rules! mixed {
+    ($scenario:ident: $($name:ident $relay:ident $first:ident),*) => {
+        $(#[test]
+        fn $name() {
+            let Some(builds) = Builds::find() else { return };
+            let (_relay, url) = relay_in(Home::of(&builds.$relay));
+            $scenario(&builds, &builds.$first, &url);
+        })*
+    };
+}
+
+mixed!(pair:
+    an_old_agent_asks_a_new_one_through_an_old_relay old old,
+    an_old_agent_asks_a_new_one_through_a_new_relay new old,
+    a_new_agent_asks_an_old_one_through_an_old_relay old new,
+    a_new_agent_asks_an_old_one_through_a_new_relay new new
+);
+
+mixed!(fleet:
+    an_old_admin_runs_a_mixed_fleet_on_an_old_relay old old,
+    an_old_admin_runs_a_mixed_fleet_on_a_new_relay new old,
+    a_new_admin_runs_a_mixed_fleet_on_an_old_relay old new,
+    a_new_admin_runs_a_mixed_fleet_on_a_new_relay new new
+);
+
+fn pair(builds: &Builds, first: &Path, url: &str) {
+    let a = started(Home::of(first), "a", &["--relay", url]);
+    let mut b = started(Home::of(&builds.other(&a)), "b", &["--relay", url]);
+    establish_trust(&a, &b, "b");
+    b.until_ok(&["wait", "trusted", "a", "--timeout", "2m"]);
+    for (from, to, name) in [(&a, &b, "b"), (&b, &a, "a")] {
+        ping(from, name);
+        assert_eq!(from.json(&["status", name])["peers"][0]["software"], software(to));
+        streams(from, to, name);
+        message(from, to, name);
+        file(from, to, name);
+        to.json(&["publish", "latest", "/v1"]);
+        from.until_json(&["resolve", &format!("{name}/latest")], |found| found["value"] == "/v1");
+    }
+
+    println!("a message waits for a peer that is down");
+    b.kill();
+    a.json(&["send", "b", "later"]);
+    b = started(b, "b", &["--relay", url]);
+    assert_eq!(texts(&receive(&b, 1)), ["later"]);
+
+    println!("the peer moves with only its key: to the same build, to the other one and back");
+    for binary in [b.binary.clone(), a.binary.clone(), b.binary.clone()] {
+        b = moved(b, &binary, "b", url);
+        b.until_ok(&["wait", "trusted", "a", "--timeout", "2m"]);
+        ping(&a, "b");
+        ping(&b, "a");
+    }
+
+    println!("the old agent is updated in place");
+    let (mut old, new, names) =
+        if a.binary == builds.old { (a, b, ["a", "b"]) } else { (b, a, ["b", "a"]) };
+    expose_echo(&old, &["echo"]);
+    expose_echo(&new, &["echo"]);
+    old.kill();
+    old.binary = builds.new.clone();
+    let old = started(old, names[0], &["--relay", url]);
+    until("the restored service answers", || open(&new, names[0], "echo"));
+    message(&old, &new, names[1]);
+    assert_eq!(old.run(&["audit", "verify"]).code, 0);
+
+    println!("each build revokes the other");
+    for (owner, peer) in [(&builds.old, &builds.new), (&builds.new, &builds.old)] {
+        revocation(owner, peer, url);
+    }
+}
+
+fn revocation(owner: &Path, peer: &Path, url: &str) {
+    let (owner, peer) = (Home::of(owner), Home::of(peer));
+    let (owner, peer) =
+        (started(owner, "owner", &["--relay", url]), started(peer, "peer", &["--relay", url]));
+    let id = owner.node_id();
+    establish_trust(&peer, &owner, &id);
+    expose_echo(&owner, &["echo"]);
+    let stream = until("the stream opens", || open(&peer, &id, "echo"));
+    owner.json(&["trust", "revoke", &peer.node_id(), "--yes"]);
+    fleet::wait_until_closed(&stream);
+    until_refused(&peer, &id, "echo", "peer_not_trusted");
+}
+
+fn fleet(builds: &Builds, first: &Path, url: &str) {
+    if Home::of(&builds.old).run(&["fleet", "--help"]).code != 0 {
+        return skip("a mixed fleet", "the old release has no fleets");
+    }
+    let admin = started(Home::of(first), "admin", &["--relay", url]);
+    admin.json(&["fleet", "create", "research"]);
+    let token = invite(&admin, &["--tag", "worker"]);
+    let names = ["old-1", "new-1", "old-2", "new-2"];
+    let mut members = names.map(|name| {
+        let binary = if name.starts_with("old") { &builds.old } else { &builds.new };
+        let member = started(Home::of(binary), name, &["--join", &token]);
+        expose_echo(&member, &["echo", "secret"]);
+        member
+    });
+    let full = |name: &str| format!("{name}.research");
+
+    println!("both builds list every member with its version");
+    for lister in &members[..2] {
+        lister.until_json(&["fleet", "members"], |list| {
+            let listed = list["members"].as_array().unwrap();
+            let shows = |home: &Home, row: &Value| {
+                row["node_id"] == home.node_id() && row["software"] == software(home)
+            };
+            listed.len() == 5
+                && members.iter().all(|home| listed.iter().any(|row| shows(home, row)))
+        });
+    }
+
+    println!("both builds enforce the policy");
+    let policy = "default = 'deny'\n[[rule]]\nfrom = 'tag:worker'\nto = 'tag:worker'\nservices = ['echo', 'message']\n";
+    fleet::set_policy(&admin, policy);
+    for (from, own) in members.iter().zip(names) {
+        for (to, name) in members.iter().zip(names).filter(|(_, name)| *name != own) {
+            until_refused(from, &full(name), "secret", "policy_denied");
+            until("the stream opens", || open(from, &full(name), "echo"));
+            message(from, to, &full(name));
+        }
+    }
+
+    println!("a member of each build moves to the other build with only its key");
+    for (member, name) in members.iter_mut().zip(names).skip(2) {
+        let binary = builds.other(member);
+        *member = moved(std::mem::replace(member, Home::new()), &binary, name, url);
+        fleet::until_state(member, "member");
+        expose_echo(member, &["echo"]);
+    }
+
+    println!("a removal closes the streams of both builds, at both builds");
+    let (staying, leaving) = members.split_at(2);
+    let streams_of = |from: &Home| {
+        [names[0], names[1]].map(|to| until("the stream opens", || open(from, &full(to), "echo")))
+    };
+    let cut: Vec<_> = leaving.iter().flat_map(streams_of).collect();
+    let kept = until("the stream opens", || open(&staying[0], &full(names[1]), "echo"));
+    for removed in leaving {
+        admin.json(&["fleet", "remove", &removed.node_id()]);
+    }
+    for stream in &cut {
+        fleet::wait_until_closed(stream);
+    }
+    for removed in leaving {
+        fleet::until_state(removed, "removed");
+        assert!(staying.iter().all(|member| open(removed, &member.node_id(), "echo").is_err()));
+    }
+    assert!(echoes(&kept));
+    fleet::until_members(&admin, 3);
+}
+
+fn started(mut home: Home, name: &str, flags: &[&str]) -> Home {
+    home.start(&[&["--hostname", name, "--listen", "127.0.0.1:0"], flags].concat());
+    home
+}
+
+/// Kills an agent and starts `binary` in a new home that has only the key.
+fn moved(mut home: Home, binary: &Path, name: &str, url: &str) -> Home {
+    home.kill();
+    let mut next = home.with_same_key();
+    next.binary = binary.into();
+    started(next, name, &["--relay", url])
+}
+
+/// Returns what an agent reports as its software.
+fn software(home: &Home) -> String {
+    format!("homing {}", text(&home.json(&["info"])["version"]))
+}
+
+/// Echoes data over a plain and a resumable stream, and fetches a page through the gateway.
+fn streams(from: &Home, to: &Home, name: &str) {
+    let data = noise(2_000_000);
+    for (service, flags) in [("plain", &[][..]), ("resumed", &["--resume"])] {
+        let _listener = listening(to, &[&[service, "--exec", "cat"], flags].concat());
+        let mut client =
+            Side::command(from, &[&["connect", name, service, "--timeout", "2m"], flags].concat());
+        let (mut input, mut echoed) = (client.input.take().unwrap(), Vec::new());
+        thread::scope(|scope| {
+            let data = &data;
+            scope.spawn(move || input.write_all(data).unwrap());
+            client.output.read_to_end(&mut echoed).unwrap();
+        });
+        assert!(echoed == data, "{service}: {} bytes came back", echoed.len());
+        assert_eq!(client.exit_code(), Some(0), "{service}");
+    }
+    std::fs::create_dir(to.path("site")).unwrap();
+    std::fs::write(to.path("site/index.html"), "a page").unwrap();
+    to.json(&["expose", to.path("site").to_str().unwrap()]);
+    let page = request_to(from, "GET", name, "site");
+    assert!(page.starts_with("HTTP/1.1 200") && page.contains("a page"), "{page}");
+}
+
+fn message(from: &Home, to: &Home, name: &str) {
+    from.json(&["send", name, "hello"]);
+    assert_eq!(texts(&receive(to, 1)), ["hello"]);
+    // The receipt empties the outbox.
+    from.until_json(&["outbox"], |outbox| outbox["messages"].as_array().unwrap().is_empty());
+}
+
+fn file(from: &Home, to: &Home, name: &str) {
+    let data = noise(300_000);
+    std::fs::write(from.path("model.bin"), &data).unwrap();
+    from.json(&["send", name, "--file", from.path("model.bin").to_str().unwrap()]);
+    receive(to, 1);
+    until("the file arrives", || {
+        std::fs::read(to.path("inbox/model.bin")).is_ok_and(|got| got == data)
+    });
+}
