@@ -43,9 +43,9 @@ fn main() -> ExitCode {
         Err(error) => return session.fail(&error),
     };
     let outcome = runtime.block_on(commands::run(&session, cli.command));
+    runtime.block_on(session.note_version_skew());
     // A thread blocked on the terminal must not prevent the process from exiting.
     runtime.shutdown_background();
-    session.note_version_skew();
     if serves && let Err(error) = &outcome {
         commands::service::lifecycle::report_failure(error);
     }

@@ -123,10 +123,17 @@ impl Session {
     }
 
     /// Prints a note if the daemon's version differs from this program's.
-    pub(crate) fn note_version_skew(&self) {
+    pub(crate) async fn note_version_skew(&self) {
         let here = env!("CARGO_PKG_VERSION");
-        let Some(there) = self.client.get().and_then(Client::daemon_version) else { return };
-        if there != here {
+        let differs = |version: &&str| *version != here;
+        let Some(used) = self.client.get() else { return };
+        if used.daemon_version().filter(differs).is_none() {
+            return;
+        }
+        // The command may have stopped or replaced the daemon, and a client keeps the first version.
+        let fresh = Client::new(used.socket());
+        _ = tokio::time::timeout(ANSWER_TIMEOUT, fresh.info()).await;
+        if let Some(there) = fresh.daemon_version().filter(differs) {
             output::inform(&format!(
                 "note: the daemon is version {there}, but this program is {here}; to update it: homing restart"
             ));

@@ -192,20 +192,37 @@ fn a_socket_path_that_is_too_long_is_refused() {
     assert_eq!((done.code, &done.error()["code"]), (10, &"config_invalid".into()));
 }
 
-/// Uses a mock daemon that reports another major API version.
+/// Serves `requests` requests as a daemon of version 9.9.9 with this major API version, then stops.
+fn later_daemon(home: &Home, api: u32, requests: usize) -> std::thread::JoinHandle<()> {
+    use std::io::{Read, Write};
+    let socket = std::os::unix::net::UnixListener::bind(home.path("homing.sock")).unwrap();
+    std::thread::spawn(move || {
+        for _ in 0..requests {
+            let (mut stream, _) = socket.accept().unwrap();
+            let mut asked = [0; 4_096];
+            let count = stream.read(&mut asked).unwrap();
+            assert!(asked[..count].starts_with(b"GET /v1/info"));
+            let head = format!("HTTP/1.1 200 OK\r\nhoming-api: {api}\r\nhoming-version: 9.9.9\r\n");
+            stream.write_all(format!("{head}content-length: 2\r\n\r\n{{}}").as_bytes()).unwrap();
+        }
+    })
+}
+
+#[test]
+fn another_version_is_noted_only_if_that_daemon_still_runs() {
+    for (requests, is_noted) in [(2, true), (1, false)] {
+        let home = Home::new();
+        let served = later_daemon(&home, homing_api::API_MAJOR, requests);
+        let done = home.run(&["info"]);
+        assert_eq!(done.stderr.contains("the daemon is version 9.9.9"), is_noted, "{done:?}");
+        served.join().unwrap();
+    }
+}
+
 #[test]
 fn a_daemon_of_another_api_is_refused_and_named() {
-    use std::io::{Read, Write};
     let home = Home::new();
-    let socket = std::os::unix::net::UnixListener::bind(home.path("homing.sock")).unwrap();
-    let served = std::thread::spawn(move || {
-        let (mut stream, _) = socket.accept().unwrap();
-        let mut asked = [0; 4_096];
-        let count = stream.read(&mut asked).unwrap();
-        assert!(asked[..count].starts_with(b"GET /v1/info"));
-        let head = "HTTP/1.1 200 OK\r\nhoming-api: 999\r\nhoming-version: 9.9.9\r\n";
-        write!(stream, "{head}content-length: 2\r\n\r\n{{}}").unwrap();
-    });
+    let served = later_daemon(&home, 999, 1);
     let error = home.failure(&["info"]);
     served.join().unwrap();
     assert_eq!((&error["code"], &error["exit"]), (&"version_incompatible".into(), &11.into()));

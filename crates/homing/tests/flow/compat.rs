@@ -96,8 +96,10 @@ fn pair(builds: &Builds, first: &Path, url: &str) {
         if a.binary == builds.old { (a, b, ["a", "b"]) } else { (b, a, ["b", "a"]) };
     expose_echo(&old, &["echo"]);
     expose_echo(&new, &["echo"]);
-    old.kill();
     old.binary = builds.new.clone();
+    let stopped = old.run(&["down"]);
+    assert_eq!((stopped.code, stopped.stderr.as_str()), (0, ""));
+    old.kill();
     let old = started(old, names[0], &["--relay", url]);
     until("the restored service answers", || open(&new, names[0], "echo"));
     message(&old, &new, names[1]);
