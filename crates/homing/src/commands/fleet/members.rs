@@ -48,7 +48,8 @@ fn text(list: &FleetMembers) -> String {
         ));
     }
     let mut table =
-        Table::new(&["NAME", "NODE ID", "TAGS", "STATE", "WHERE", "JOINED", "MOVED", "VERSION"]);
+        Table::new(&["NAME", "NODE ID", "TAGS", "STATE", "WHERE", "JOINED", "MOVED", "VERSION"])
+            .optional(&["JOINED", "MOVED", "WHERE"]);
     list.members.iter().for_each(|member| table.row(row(member)));
     let members = words::count(list.members.len() as u64, "member");
     let online = list.members.iter().filter(|member| member.online).count();
