@@ -41,7 +41,8 @@ pub fn test_go(root: &Path, binary: &Path, tools: &Tools, report: &mut Report) {
     if !has_go(root) {
         return report.skip("Go SDK", NO_GO);
     }
-    let tests = go(root, &["test", "-v", "-count=1", "-parallel=4", "./..."])
+    // `go vet` is a stage of its own.
+    let tests = go(root, &["test", "-v", "-vet=off", "-count=1", "-parallel=4", "./..."])
         .envs(tools)
         .env("HOMING_BIN", binary)
         .env("HOMING_SDK_TOOLS", install_python(root).unwrap_or_default());
