@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use homing_testing::until;
 use serde_json::Value;
 
 use crate::support::{Home, agent, establish_trust, finished, relay};
@@ -22,7 +23,11 @@ fn an_agent_keeps_its_settings_through_a_crash_and_a_move() {
     establish_trust(&a, &b, "worker");
     assert_eq!(b.run(&["expose", "--name", "greet", "--", "echo", "hello"]).code, 0);
     assert!(Command::new("kill").args(["-9", &pid]).status().unwrap().success());
-    b.follow_hint(&b.until_error(&["status"], "daemon_not_running"));
+    // A request that reaches the daemon while it dies gets another error, with another hint.
+    b.follow_hint(&until("nothing listens", || {
+        let done = b.run(&["status", "--json"]);
+        done.stderr.contains("the daemon is not running").then(|| done.error())
+    }));
     let info = b.json(&["info"]);
     assert!(info["name"] == "worker" && info["relays"][0]["relay"] == url, "{info}");
     assert_eq!(setting(&b, "relays")["origin"], "up");
