@@ -10,7 +10,7 @@
 
 use std::fmt;
 
-use ed25519_dalek::{Signer, SigningKey, VerifyingKey};
+use ed25519_dalek::{Signer, SigningKey};
 use hkdf::Hkdf;
 use minicbor::{Decode, Encode};
 use sha2::Sha256;
@@ -19,6 +19,7 @@ use crate::cbor::{self, CborError};
 use crate::key::{IdentityKey, PublicKey, Signature};
 use crate::sign1::{self, Domain};
 use crate::time::Wall;
+use crate::verification;
 
 /// Maximum length of a delegation's purpose or name.
 pub const PURPOSE_BYTES_MAX: usize = 256;
@@ -64,8 +65,7 @@ impl DerivedPublic {
     /// Strictly verifies `signature` over `message`.
     #[must_use]
     pub fn verifies(&self, message: &[u8], signature: &Signature) -> bool {
-        let Ok(key) = VerifyingKey::from_bytes(&self.0) else { return false };
-        key.verify_strict(message, &ed25519_dalek::Signature::from_bytes(&signature.0)).is_ok()
+        verification::verifies(&self.0, message, signature)
     }
 }
 

@@ -8,10 +8,11 @@ use std::fmt;
 use std::str::FromStr;
 
 use data_encoding::HEXLOWER;
-use ed25519_dalek::{Signer, SigningKey, VerifyingKey};
+use ed25519_dalek::{Signer, SigningKey};
 use minicbor::{Decode, Encode};
 
 use crate::node_id::NodeId;
+use crate::verification;
 
 /// The secret half of an identity: an Ed25519 key. Zeroed on drop, never printed.
 #[derive(Clone)]
@@ -115,8 +116,7 @@ impl PublicKey {
 
     /// Strictly verifies `signature` over `message`.
     pub(crate) fn verifies(&self, message: &[u8], signature: &Signature) -> bool {
-        let Ok(key) = VerifyingKey::from_bytes(&self.0) else { return false };
-        key.verify_strict(message, &ed25519_dalek::Signature::from_bytes(&signature.0)).is_ok()
+        verification::verifies(&self.0, message, signature)
     }
 }
 

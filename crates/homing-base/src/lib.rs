@@ -45,6 +45,7 @@ pub mod statement;
 pub mod text;
 pub mod ticket;
 pub mod time;
+pub mod verification;
 
 pub use address::Address;
 pub use causes::with_causes;

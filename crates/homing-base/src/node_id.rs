@@ -38,6 +38,7 @@ impl NodeId {
 
 /// Compares eight bytes at a time, because ID comparison is a hot path.
 impl Ord for NodeId {
+    #[inline]
     fn cmp(&self, other: &Self) -> Ordering {
         let word = |id: &Self, at: usize| {
             u64::from_be_bytes(id.0[at..at + 8].try_into().expect("the slice is 8 bytes long"))

@@ -149,6 +149,7 @@ pub fn play_until(scenario: ReferenceScenario, stop: &AtomicBool) -> Availabilit
 
 impl World {
     fn new(scenario: ReferenceScenario) -> Self {
+        homing_base::verification::cache_on_this_thread();
         let random = ChaCha8Rng::seed_from_u64(scenario.seed);
         let mut world = Self {
             scenario,

@@ -190,6 +190,7 @@ impl World {
     /// Creates an empty world.
     #[must_use]
     pub fn new(seed: u64) -> Self {
+        homing_base::verification::cache_on_this_thread();
         let mut world = Self {
             seed,
             options: Options::default(),
