@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
 use crate::{ReservedPort, skip, until};
 
@@ -33,6 +34,8 @@ pub struct Anvil {
     command: Command,
     process: Child,
     port: ReservedPort,
+    /// Holds the states of old blocks, which anvil would leave in the user's home directory.
+    _states: TempDir,
 }
 
 impl Anvil {
@@ -49,9 +52,10 @@ impl Anvil {
         command.args(["--host", "127.0.0.1", "--port", &port.address().port().to_string()]);
         command
             .args(["--hardfork", if flags.contains(&"--optimism") { "isthmus" } else { "osaka" }]);
-        command.arg("--silent").args(flags);
+        let states = TempDir::new().unwrap();
+        command.arg("--cache-path").arg(states.path()).arg("--silent").args(flags);
         let process = command.stdin(Stdio::null()).stdout(Stdio::null()).spawn().unwrap();
-        let chain = Self { command, process, port };
+        let chain = Self { command, process, port, _states: states };
         chain.wait_for_start();
         chain
     }
