@@ -7,7 +7,9 @@ pub type Target = (&'static str, fn(&[u8]));
 
 /// Feeds each file in `fuzz/corpus/<name>/` to its target, and fails if a corpus is empty.
 #[allow(clippy::disallowed_methods, clippy::print_stdout, reason = "a test, not the core")]
-pub fn replay(corpora: &Path, targets: &[Target]) {
+pub fn replay(targets: &[Target]) {
+    // This file is compiled into the tests of crates in `crates/`.
+    let corpora = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus");
     for (name, target) in targets {
         let folder = corpora.join(name);
         let entries =

@@ -9,6 +9,5 @@ mod replay;
 
 #[test]
 fn the_fuzz_corpus_passes() {
-    let corpora = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus");
-    replay::replay(&corpora, base::TARGETS);
+    replay::replay(base::TARGETS);
 }

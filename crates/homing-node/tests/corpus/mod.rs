@@ -12,7 +12,6 @@ mod replay;
 
 #[test]
 fn committed_inputs_keep_their_promises() {
-    let corpora = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus");
-    replay::replay(&corpora, evidence::TARGETS);
-    replay::replay(&corpora, node::TARGETS);
+    replay::replay(evidence::TARGETS);
+    replay::replay(node::TARGETS);
 }

@@ -9,6 +9,5 @@ mod replay;
 
 #[test]
 fn committed_inputs_keep_their_promises() {
-    let corpora = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus");
-    replay::replay(&corpora, registry::TARGETS);
+    replay::replay(registry::TARGETS);
 }
