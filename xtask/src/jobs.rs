@@ -24,12 +24,16 @@ impl<'a> Job<'a> {
         Self { name: name.replace(' ', "-"), work: Box::new(work) }
     }
 
-    fn run(self, logs: &Path, report: &mut Report) -> Result<()> {
+    fn run(self, logs: &Path) -> Result<Report> {
+        let mut report = Report::default();
         let [running, log] =
             ["running", "log"].map(|end| logs.join(&self.name).with_extension(end));
-        output::redirect(File::create(&running)?, || (self.work)(report));
+        output::redirect(File::create(&running)?, || (self.work)(&mut report));
         fs::rename(running, &log)?;
-        Ok(std::io::stdout().lock().write_all(&fs::read(log)?)?)
+        let log = fs::read(log)?;
+        std::io::stdout().lock().write_all(&log)?;
+        report.quote_failures(&String::from_utf8_lossy(&log));
+        Ok(report)
     }
 }
 
@@ -41,7 +45,7 @@ pub fn run(jobs: Vec<Job<'_>>, width: usize, logs: &Path) -> Result<Report> {
     let work = || -> Result<Report> {
         let mut report = Report::default();
         while let Some(job) = next() {
-            job.run(logs, &mut report)?;
+            report.append(job.run(logs)?);
         }
         Ok(report)
     };

@@ -7,6 +7,7 @@ mod bench;
 mod ci;
 mod compat;
 mod console;
+mod failures;
 mod foreign;
 mod jobs;
 mod output;

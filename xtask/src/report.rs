@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-use crate::output::say;
-use crate::run;
+use crate::output::{self, say};
 use crate::tally::Tally;
+use crate::{failures, run};
 
 /// The beginnings of the only skips that CI accepts. Nothing installs what these need.
 const EXPECTED_SKIPS: [&str; 3] = [
@@ -30,7 +30,8 @@ struct Part {
     began: Instant,
     took: Duration,
     cpu: Duration,
-    error: String,
+    /// Why the stage failed, as far as that is known.
+    causes: Vec<String>,
 }
 
 impl Default for Report {
@@ -42,14 +43,14 @@ impl Default for Report {
 impl Report {
     /// Runs and records one stage. An error counts as one failure.
     pub fn part(&mut self, name: &str, work: impl FnOnce() -> Result<Tally>) {
-        say!("\n== {name}");
+        output::line(&heading(name));
         let (began, cpu_before) = (Instant::now(), run::cpu_time());
-        let (tally, error) = match work() {
-            Ok(tally) => (tally, String::new()),
-            Err(error) => (Tally::one(false), format!("{error:#}")),
+        let (tally, causes) = match work() {
+            Ok(tally) => (tally, Vec::new()),
+            Err(error) => (Tally::one(false), vec![format!("{error:#}")]),
         };
         let (took, cpu) = (began.elapsed(), run::cpu_time() - cpu_before);
-        self.parts.push(Part { name: name.into(), tally, began, took, cpu, error });
+        self.parts.push(Part { name: name.into(), tally, began, took, cpu, causes });
     }
 
     /// Counts one stage that cannot run on this machine.
@@ -58,6 +59,14 @@ impl Report {
             say!("skipped: {reason}");
             Ok(Tally { skipped: vec![format!("{name}: {reason}")], ..Tally::default() })
         });
+    }
+
+    /// Keeps what `log` says about each failed stage, for the summary.
+    pub fn quote_failures(&mut self, log: &str) {
+        for part in self.parts.iter_mut().filter(|part| part.tally.failed > 0) {
+            let (_, output) = log.split_once(&heading(&part.name)).unwrap_or_default();
+            part.causes.extend(failures::excerpt(output));
+        }
     }
 
     /// Adds the stages of a job.
@@ -87,24 +96,31 @@ impl Report {
         // A test program without tests is not worth a line.
         let is_empty = |part: &&Part| part.tally == Tally::default() && part.took.as_secs() == 0;
         for part in self.parts.iter().filter(|part| !is_empty(part)) {
-            let Part { name, error, .. } = part;
             let tally = part.counted(is_ci);
             let times = [part.began - self.began, part.took, part.cpu];
             let times = times.map(|time| format!("{:>5.0} s", time.as_secs_f32())).join(" ");
             let verdict = if tally.failed > 0 { "FAILED" } else { "ok" };
-            let line = format!("{name:<30} {verdict:<6} {times}  {tally}");
-            println!("{}", format!("{line}  {error}").trim_end());
-            for skip in &part.tally.skipped {
-                let label =
-                    if is_ci && !is_expected(skip) { "CI must not skip" } else { "skipped" };
-                println!("  {label} {skip}");
-            }
+            println!("{:<30} {verdict:<6} {times}  {tally}", part.name);
+            tally.skipped.iter().for_each(|skip| println!("  skipped {skip}"));
         }
+        self.failures(is_ci).iter().for_each(|line| println!("{line}"));
         let cpu: Duration = self.parts.iter().map(|part| part.cpu).sum();
         let [took, cpu] = [self.began.elapsed(), cpu].map(|time| time.as_secs_f32() / 60.0);
         let sum = self.total(is_ci);
         println!("finished in {took:.1} minutes, using {cpu:.1} CPU-minutes\n{sum}");
         sum.failed == 0
+    }
+
+    /// Lists the failed stages, each followed by its causes.
+    fn failures(&self, is_ci: bool) -> Vec<String> {
+        let mut lines = Vec::new();
+        for part in self.parts.iter().filter(|part| part.counted(is_ci).failed > 0) {
+            lines.push(format!("failed: {}", part.name));
+            lines.extend(part.causes.iter().map(|cause| format!("  {cause}")));
+            let unexpected = part.tally.skipped.iter().filter(|skip| is_ci && !is_expected(skip));
+            lines.extend(unexpected.map(|skip| format!("  CI must not skip {skip}")));
+        }
+        lines
     }
 }
 
@@ -115,6 +131,10 @@ impl Part {
         tally.failed += self.tally.skipped.len() - tally.skipped.len();
         tally
     }
+}
+
+fn heading(name: &str) -> String {
+    format!("\n== {name}")
 }
 
 fn is_expected(skip: &str) -> bool {
@@ -132,5 +152,16 @@ mod tests {
         report.skip("browser tests", "chromium is not installed");
         assert_eq!(report.total(false).to_string(), "0 passed, 0 failed, 2 skipped");
         assert_eq!(report.total(true).to_string(), "0 passed, 1 failed, 1 skipped");
+        let named = "  CI must not skip browser tests: chromium is not installed";
+        assert_eq!(report.failures(true), ["failed: browser tests", named]);
+    }
+
+    #[test]
+    fn a_failed_stage_is_listed_with_its_own_output() {
+        let mut report = Report::default();
+        report.part("a", || Ok(Tally::one(true)));
+        report.part("b", || Ok(Tally::one(false)));
+        report.quote_failures("\n== a\nerror: expected\n\n== b\ntest x ... FAILED\n");
+        assert_eq!(report.failures(false), ["failed: b", "  test x ... FAILED"]);
     }
 }
