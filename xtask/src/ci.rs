@@ -42,18 +42,16 @@ pub fn quick(root: &Path, report: &mut Report) {
 
 /// Runs the checks that compile Rust.
 pub fn rust(root: &Path, report: &mut Report) {
-    // This is what `cargo clippy -- -D warnings` sets. With it, the three commands share their work.
-    let linted = |args: &[&str]| {
-        let cargo = run::cargo(root, args).arg("--quiet");
-        cargo.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver").env("CLIPPY_ARGS", "-Dwarnings")
+    let linted = |selection: &[&str]| {
+        let cargo = run::cargo(root, &[&["build", "--quiet"], selection].concat());
+        cargo.env("RUSTC_WORKSPACE_WRAPPER", root.join("xtask/lint-crate.sh"))
     };
-    report.part("clippy", || whole(linted(&["check", "--workspace", "--all-targets"])));
-    // The program leaves out the simulator's scenarios, which every other build includes.
-    report.part("program", || whole(linted(&[&["check"], &PROGRAM[..]].concat())));
-    report.part("rustdoc", || {
-        let doc = linted(&["doc", "--no-deps", "--workspace", "--document-private-items"]);
-        whole(doc.env("RUSTDOCFLAGS", "-D warnings -A rustdoc::private-intra-doc-links"))
+    report.part("clippy and rustdoc", || {
+        let docs = root.join(run::target_dir(root)).join("checked-docs");
+        whole(linted(&["--workspace", "--all-targets"]).env("DOCS_DIR", docs))
     });
+    // The program leaves out the simulator's scenarios, which every other build includes.
+    report.part("program", || whole(linted(&PROGRAM)));
     if run::is_installed("cargo-deny") || home_has_cargo_deny() {
         let args = ["deny", "check", "bans", "licenses", "sources"];
         report.part("deny", || whole(run::cargo(root, &args)));
@@ -68,7 +66,7 @@ pub fn other_languages(root: &Path, report: &mut Report) {
     console::tsc(root, report);
 }
 
-/// Checks that the lints, the documentation and xtask use each dependency with the features of the tests.
+/// Checks that the lints and xtask use each dependency with the features of the tests.
 /// Otherwise cargo compiles it again, along with everything that depends on it.
 fn features(root: &Path) -> Result<Tally> {
     let variants = |selection: &[&str], edges: &str| -> Result<BTreeSet<String>> {
@@ -79,12 +77,13 @@ fn features(root: &Path) -> Result<Tally> {
         Ok(outside.map(|line| line.trim_end_matches(" (*)").to_owned()).collect())
     };
     let tested = variants(&["--workspace"], "normal,build,dev")?;
-    for selection in [&["--workspace"][..], &PROGRAM, &["--package", "xtask"]] {
+    for selection in [&PROGRAM[..], &["--package", "xtask"]] {
         let other = variants(selection, "normal,build")?;
         let repeated: Vec<_> = other.difference(&tested).collect();
         ensure!(
             repeated.is_empty(),
-            "the tests use {repeated:?} with more features than `{}`; turn them on in the manifest of homing-testing or xtask",
+            "the tests use {repeated:?} with more features than `{}`; \
+             turn them on in the manifest of homing-testing or xtask",
             selection.join(" ")
         );
     }
