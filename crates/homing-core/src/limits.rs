@@ -7,8 +7,9 @@ use std::time::Duration;
 pub const LINKS_MAX: usize = 1_024;
 /// Unauthenticated inbound links; further ones are closed with `Overload`.
 pub const LINKS_UNPROVEN_MAX: usize = 64;
-/// Links with one peer: two doors, both directions.
-pub const LINKS_PER_PEER_MAX: usize = 4;
+/// Links with one peer: two doors in both directions, and as many again that may be dead. Dials
+/// from an outage complete together when it ends, and the new relay connection can break them all.
+pub const LINKS_PER_PEER_MAX: usize = 8;
 /// Links that a private node accepts from unrelated peers.
 pub const LINKS_STRANGERS_MAX: usize = 256;
 /// Time allowed for a link to authenticate.

@@ -3,7 +3,7 @@
 use super::instances::{hello, record};
 use super::world::*;
 use crate::io::*;
-use crate::limits::{LINKS_UNPROVEN_MAX, MESSAGES_BURST};
+use crate::limits::{LINKS_PER_PEER_MAX, LINKS_UNPROVEN_MAX, MESSAGES_BURST};
 use crate::message::{ByeReason, Message};
 use homing_base::Service;
 
@@ -127,6 +127,24 @@ fn the_unproven_cannot_crowd_out_the_rest() {
     }
     assert_eq!(world.was_closed(1, last), Some(ByeReason::Overload));
     assert!(matches!(world.command(1, ping(2)), Ok(Answer::Pinged { .. })));
+}
+
+#[test]
+fn a_full_set_of_dead_links_leaves_room_for_their_replacements() {
+    let mut world = World::new();
+    world.start(1, settings(1, 1));
+    let peer = record(5, 1, WALL, world.clock(1).wall);
+    let mut connect = || {
+        let link = world.stranger(1, peer.instance);
+        world.inject(1, link, hello(&peer));
+        world.was_closed(1, link)
+    };
+    let (dead, new) = (4, 4);
+    for _ in 0..dead + new {
+        assert_eq!(connect(), None);
+    }
+    let refused = (0..LINKS_PER_PEER_MAX).find_map(|_| connect());
+    assert_eq!(refused, Some(ByeReason::Duplicate));
 }
 
 #[test]
