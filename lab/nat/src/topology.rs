@@ -14,7 +14,8 @@ use std::net::Ipv4Addr;
 use std::process::Command;
 use std::rc::Rc;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
+use homing_testing::{WAIT_LIMIT, within};
 
 use crate::exec;
 use crate::namespace::Namespace;
@@ -285,11 +286,37 @@ impl Host {
     }
 
     /// Unplugs (`false`) or reconnects the far end of the cable, keeping addresses and routes.
+    ///
+    /// A reconnected cable carries packets when this returns. Left alone, the kernel would take up
+    /// to a second to notice the carrier, and up to another to repeat an ARP request.
     pub fn cable(&self, plugged: bool) -> Result<()> {
-        let state = if plugged { "up" } else { "down" };
-        let Attachment { segment, port, .. } = &self.uplink;
-        segment.namespace.ip(&format!("link set {port} {state}"))
+        let Attachment { namespace, device, address, segment, port } = &self.uplink;
+        if !plugged {
+            return segment.namespace.ip(&format!("link set {port} down"));
+        }
+        segment.namespace.ip(&format!("link set {port} up"))?;
+        wait_for_carrier(&segment.namespace, port)?;
+        let host = wait_for_carrier(namespace, device)?;
+        let (bridge, gateway) = (segment.bridge, segment.gateway());
+        let router = wait_for_carrier(&segment.namespace, bridge)?;
+        let entry =
+            |ip, mac, dev| format!("neighbour replace {ip} lladdr {mac} dev {dev} nud stale");
+        segment.namespace.ip(&entry(*address, host, bridge))?;
+        namespace.ip(&entry(gateway, router, device))
     }
+}
+
+/// Waits until an interface has a carrier, and returns its hardware address.
+fn wait_for_carrier(namespace: &Namespace, device: &str) -> Result<String> {
+    let address = || {
+        let mut show = namespace.command("ip");
+        show.args(["-brief", "link", "show", device]);
+        match exec::must(show, "")?.split_whitespace().collect::<Vec<_>>()[..] {
+            [_, "UP", address, ..] => Ok(address.to_owned()),
+            ref other => bail!("{other:?}"),
+        }
+    };
+    within(WAIT_LIMIT, "the carrier returns", address).map_err(anyhow::Error::msg)
 }
 
 /// Returns a name unique in this lab, at most 15 bytes when the kind is short.

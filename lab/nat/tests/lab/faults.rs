@@ -33,7 +33,7 @@ pub(crate) const SCENARIOS: &[Scenario] = &[
 /// The time allowed from the end of a fault to the first reply.
 const HEAL_LIMIT: Duration = Duration::from_secs(1);
 
-/// The limit after a cut that also drops the relay connection. ARP can add a second.
+/// The limit after a cut that also drops the relay connection.
 const LONG_CUT_LIMIT: Duration = Duration::from_secs(2);
 
 /// The longest gap allowed on a direct path, which leaves room for a busy machine.
@@ -107,9 +107,8 @@ impl Cut {
     }
 
     fn repair(&mut self, notes: &mut Notes) -> Result<Duration> {
-        let repaired = Instant::now();
         self.far.host.cable(true)?;
-        let answered = self.pings.answered_after(repaired, WAIT_LIMIT);
+        let answered = self.pings.answered_after(Instant::now(), WAIT_LIMIT);
         let answered = answered.with_context(|| logs(&self.near, &self.far))?;
         notes.add(format!("{}: answers {} after the repair", self.what, ms(answered)));
         Ok(answered)

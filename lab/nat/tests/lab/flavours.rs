@@ -121,9 +121,7 @@ fn moves(notes: &mut Notes) -> Result<()> {
     host.cable(false)?;
     ensure!(classify(&host, &reflector)? == silent, "a cut cable must carry nothing");
     host.cable(true)?;
-    // The kernel announces carrier changes at most once a second.
-    let repaired = (0..6).any(|_| classify(&host, &reflector).is_ok_and(|seen| seen != silent));
-    ensure!(repaired, "a repaired cable must carry");
+    ensure!(classify(&host, &reflector)? != silent, "a repaired cable must carry");
     let (address, outside) = (host.address(), routers[0].wan());
     host.readdress()?;
     rebinding_moves_a_living_flow(&host, &mut routers[0], &reflector)?;

@@ -119,9 +119,8 @@ fn cut_cable(notes: &mut Notes) -> Result<()> {
     let mut pings = Pings::start(&a.agent, "agent-b")?;
     b.host.cable(false)?;
     pings.run_for(Duration::from_secs(5));
-    let repaired = Instant::now();
     b.host.cable(true)?;
-    let answered = pings.answered_after(repaired, Duration::from_secs(15))?;
+    let answered = pings.answered_after(Instant::now(), Duration::from_secs(15))?;
     notes.add(format!("cut for 5 s: answers {} after the repair", ms(answered)));
     ensure!(answered < Duration::from_secs(3), "took {}", ms(answered));
     Ok(())
