@@ -37,14 +37,10 @@ const SWEEP: [&str; 2] = ["100", "200"];
 /// The suite of the NAT lab.
 const LAB: &str = "homing-lab";
 /// The suites that run daemons or servers, longest first, and how many tests of each run at once.
-const NETWORKED: [(&str, usize); 6] = [
-    ("homing", 4),
-    (LAB, 3),
-    ("homing-node", 4),
-    ("homing-gateway", 8),
-    ("homing-registry", 4),
-    ("homing-node unit", 4),
-];
+const NETWORKED: [(&str, usize); 3] = [("homing", 4), (LAB, 3), ("homing-registry", 4)];
+/// More of them, which use little processor time.
+const WAITING: [(&str, usize); 3] =
+    [("homing-node", 4), ("homing-gateway", 8), ("homing-node unit", 4)];
 /// The suite that computes for longest, so it starts early.
 const SIMULATIONS: &str = "homing-sim";
 /// How many networked jobs run at once, and how many others.
@@ -129,17 +125,22 @@ impl Plan<'_> {
     /// Lists the jobs that spend much of their time waiting for daemons.
     fn networked<'a>(&'a self, binary: &'a Path) -> Vec<Job<'a>> {
         let Self { root, tools, .. } = self;
-        let mut jobs = Vec::new();
-        for (name, threads) in NETWORKED {
-            let suites = self.suites.iter().filter(|suite| suite.name == name);
-            jobs.extend(suites.map(|suite| self.untimed(suite, threads)));
-        }
-        jobs.push(Job::new("Python SDK", |report| sdk::test_python(root, binary, report)));
-        if self.extent != Extent::Quick {
+        let suites = |(name, threads): (&'a str, usize)| {
+            let named = self.suites.iter().filter(move |suite| suite.name == name);
+            named.map(move |suite| self.untimed(suite, threads))
+        };
+        let mut jobs: Vec<Job<'a>> = NETWORKED.into_iter().flat_map(suites).collect();
+        let is_full = self.extent != Extent::Quick;
+        if is_full {
             jobs.push(Job::new("packages", |report| install_tests::quick(root, binary, report)));
-            jobs.push(Job::new("browser", |report| console::test(root, binary, report)));
         }
         jobs.push(Job::new("Go SDK", |report| sdk::test_go(root, binary, tools, report)));
+        jobs.push(Job::new("Python SDK", |report| sdk::test_python(root, binary, report)));
+        // Chromium resets its threads to normal priority, so a busy neighbour would starve it.
+        if is_full {
+            jobs.push(Job::new("browser", |report| console::test(root, binary, report)));
+        }
+        jobs.extend(WAITING.into_iter().flat_map(suites));
         jobs
     }
 
@@ -161,7 +162,8 @@ impl Plan<'_> {
         if with_checks {
             jobs.push(Job::new("lints", |report| ci::other_languages(root, report)));
         }
-        let is_networked = |suite: &&Suite| NETWORKED.iter().any(|(name, _)| *name == suite.name);
+        let is_networked =
+            |suite: &&Suite| NETWORKED.iter().chain(&WAITING).any(|(name, _)| *name == suite.name);
         let mut suites: Vec<_> = self.suites.iter().filter(|suite| !is_networked(suite)).collect();
         suites.sort_by_key(|suite| suite.name != SIMULATIONS);
         let cores = thread::available_parallelism().map_or(1, usize::from);

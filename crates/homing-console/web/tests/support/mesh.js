@@ -9,7 +9,8 @@ import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 
-export const PATIENCE_MS = 60_000;
+/** The time after which a test counts as hung. It is not a claim about speed. */
+export const PATIENCE_MS = 120_000;
 const LOOPBACK = "127.0.0.1:0";
 const BINARY = process.env.HOMING_BIN ?? assert.fail("set HOMING_BIN to the homing binary");
 
@@ -79,7 +80,7 @@ class Agent {
   async befriend(owner, ...flags) {
     await this.ask(owner, ...flags);
     await owner.run("approve", this.id);
-    await this.run("wait", "trusted", owner.id, "--timeout", "50s");
+    await this.run("wait", "trusted", owner.id, "--timeout", "110s");
   }
 
   async publishCard(title, description) {
