@@ -23,6 +23,7 @@ pub mod dht;
 pub mod directory;
 pub mod error;
 pub mod events;
+pub mod exact_json;
 pub mod exposures;
 pub mod find;
 pub mod fleets;

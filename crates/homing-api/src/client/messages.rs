@@ -5,8 +5,9 @@ use homing_base::{MessageId, Topic};
 use super::{Client, EventStream, with_query};
 use crate::agent::Done;
 use crate::error::ApiError;
+use crate::exact_json::WithExactJson;
 use crate::messages::{
-    AckRequest, InboxList, KeepRequest, MessageRef, OutboxList, OutboxMessage, PublishRequest,
+    ExactInboxList,     AckRequest, InboxList, KeepRequest, MessageRef, OutboxList, OutboxMessage, PublishRequest,
     Published, SendRequest, Sent, TopicList,
 };
 use crate::operations as op;
@@ -14,6 +15,11 @@ use crate::operations as op;
 impl Client {
     /// Sends a message to a trusted peer.
     pub async fn send_message(&self, request: &SendRequest) -> Result<Sent, ApiError> {
+        self.post(op::MESSAGES, request).await
+    }
+
+    /// Sends a message whose JSON body keeps its numbers exact.
+    pub async fn send_exact(&self, request: &WithExactJson<SendRequest>) -> Result<Sent, ApiError> {
         self.post(op::MESSAGES, request).await
     }
 
@@ -36,6 +42,11 @@ impl Client {
 
     /// Lists unacknowledged messages.
     pub async fn inbox(&self, from: Option<&str>) -> Result<InboxList, ApiError> {
+        self.exact_inbox(from).await.map(Into::into)
+    }
+
+    /// Lists unacknowledged messages without rounding the numbers in their JSON bodies.
+    pub async fn exact_inbox(&self, from: Option<&str>) -> Result<ExactInboxList, ApiError> {
         self.fetch(&with_query(op::INBOX, &[("from", from)])).await
     }
 

@@ -7,7 +7,7 @@ use axum::response::Response;
 use axum::routing::{get, post};
 use futures_util::stream;
 use homing_api::messages::{
-    FollowReady, InboxList, OutboxList, OutboxMessage, Published, Sent, TopicList,
+    ExactInboxList, FollowReady, OutboxList, OutboxMessage, Published, Sent, TopicList,
 };
 use homing_api::{ApiError, Code, Schema, agent, operations as op};
 use homing_base::{MessageId, Topic};
@@ -42,7 +42,7 @@ struct MessageQuery {
 type Selection = Result<Query<MessageQuery>, QueryRejection>;
 
 async fn send(State(s): AppState, bytes: Body) -> Answer<Sent> {
-    json(s.node.send_message(body(bytes)?).await)
+    json(s.node.send_exact(body(bytes)?).await)
 }
 
 async fn outbox(State(s): AppState) -> Answer<OutboxList> {
@@ -57,8 +57,8 @@ async fn cancel(State(s): AppState, Path(id): Path<String>) -> Answer<agent::Don
     json(s.node.cancel_message(message_id(&id)?).await)
 }
 
-async fn inbox(State(s): AppState, query: Selection) -> Answer<InboxList> {
-    json(s.node.inbox(parameters(query)?.from.as_deref()).await)
+async fn inbox(State(s): AppState, query: Selection) -> Answer<ExactInboxList> {
+    json(s.node.exact_inbox(parameters(query)?.from.as_deref()).await)
 }
 
 async fn acknowledge(State(s): AppState, bytes: Body) -> Answer<agent::Done> {

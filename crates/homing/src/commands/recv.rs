@@ -2,7 +2,8 @@
 
 use clap::Args;
 use homing_api::client::EventStream;
-use homing_api::messages::{InboxList, InboxMessage, MessageRef};
+use homing_api::exact_json::WithExactJson;
+use homing_api::messages::{ExactInboxList, InboxMessage, MessageRef};
 use homing_api::{ApiError, Code};
 use tokio::time::{Instant, timeout_at};
 
@@ -37,7 +38,7 @@ pub(crate) async fn run(session: &Session, args: &RecvArgs) -> Outcome {
         let events = client.follow_inbox(args.from.as_deref()).await?;
         return follow(session, events, args.count, args.peek).await;
     }
-    let InboxList { messages: unread, fetching, .. } = client.inbox(args.from.as_deref()).await?;
+    let ExactInboxList { messages: unread, fetching, .. } = client.exact_inbox(args.from.as_deref()).await?;
     if fetching > 0 {
         output::inform(&with_home(&format!(
             "files not downloaded yet: {fetching}; to wait for them: homing recv -f"
@@ -48,7 +49,7 @@ pub(crate) async fn run(session: &Session, args: &RecvArgs) -> Outcome {
     for message in unread.iter().take(count) {
         show(session, message);
         if !args.peek && shows_bodies(session) {
-            acknowledge(session, message).await?;
+            acknowledge(session, &message.rest).await?;
         }
     }
     Ok(OK)
@@ -79,12 +80,12 @@ pub(crate) async fn follow(
             output::inform("waiting for messages");
             continue;
         }
-        let message: InboxMessage = serde_json::from_str(&event.data).map_err(|e| {
+        let message: WithExactJson<InboxMessage> = serde_json::from_str(&event.data).map_err(|e| {
             ApiError::new(Code::Internal, format!("the daemon sent an invalid message: {e}"))
         })?;
         show(session, &message);
         if !peek && shows_bodies(session) {
-            acknowledge(session, &message).await?;
+            acknowledge(session, &message.rest).await?;
         }
         seen += 1;
     }
@@ -102,14 +103,15 @@ async fn acknowledge(session: &Session, message: &InboxMessage) -> Result<(), Ap
 }
 
 /// Prints a message, indenting any continuation lines.
-fn show(session: &Session, message: &InboxMessage) {
+fn show(session: &Session, message: &WithExactJson<InboxMessage>) {
     if session.out.format.is_json() {
         return session.out.line(message);
     }
+    let WithExactJson { rest: message, json } = message;
     if !shows_bodies(session) {
         return output::print(&format!("{}\n", message.id));
     }
-    let body = match (&message.text, &message.json, &message.file) {
+    let body = match (&message.text, json, &message.file) {
         (Some(text), ..) => escape_controls(text.trim_end_matches('\n')),
         (_, Some(json), _) => json.to_string(),
         (_, _, Some(file)) => {

@@ -4,6 +4,7 @@ use std::io::Read;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use homing_api::exact_json::{ExactJson, WithExactJson};
 use homing_api::messages::{DeliveryState, OutboxMessage, SendRequest};
 use homing_api::{ApiError, Client, Code};
 use homing_base::MessageId;
@@ -69,15 +70,16 @@ enum OutboxCommand {
 }
 
 pub(crate) async fn send(session: &Session, args: &SendArgs) -> Outcome {
-    let request = SendRequest {
+    let rest = SendRequest {
         peer: args.peer.clone(),
         text: args.text.as_deref().map(body).transpose()?,
-        json: args.json_body.as_deref().map(json_body).transpose()?,
+        json: None,
         file: args.file.as_deref().map(absolute_path).transpose()?,
         lifetime_ms: args.expires.map(|d| u64::try_from(d.as_millis()).unwrap_or(u64::MAX)),
     };
+    let json = args.json_body.as_deref().map(json_body).transpose()?;
     let client = session.client()?;
-    let sent = client.send_message(&request).await?;
+    let sent = client.send_exact(&WithExactJson { rest, json }).await?;
     let message = match args.wait {
         true => wait_for_delivery(session, client, sent.id).await?,
         false => client.outbox_message(sent.id).await?,
@@ -241,6 +243,6 @@ fn body(text: &str) -> Result<String, ApiError> {
         .map_err(|e| e.hint("send binary data as a file: homing send PEER --file FILE"))
 }
 
-fn json_body(text: &str) -> Result<serde_json::Value, ApiError> {
-    crate::json::parse("the body", body(text)?.as_bytes())
+fn json_body(text: &str) -> Result<ExactJson, ApiError> {
+    crate::json::parse_exact("the body", body(text)?.as_bytes())
 }

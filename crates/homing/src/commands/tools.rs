@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use homing_api::client::EventStream;
 use homing_api::network::Netcheck;
+use homing_api::exact_json::ExactJson;
 use homing_api::operations::Kind;
 use homing_api::{ApiError, Code, OPERATIONS};
 use serde_json::{Value, json};
@@ -188,7 +189,7 @@ pub(crate) async fn api(session: &Session, args: &ApiArgs) -> Outcome {
             .hint("list the paths: homing schema operations"));
     }
     let body = args.data.as_deref().map(body).transpose()?.filter(|body| !body.is_empty());
-    let body = body.map(|body| crate::json::parse("--data", &body)).transpose()?;
+    let body = body.map(|body| crate::json::parse_exact("--data", &body)).transpose()?;
     let body = body.map(|body| body.to_string().into_bytes());
     let route = path.split('?').next().unwrap_or(path);
     if OPERATIONS.iter().any(|o| o.method == method && o.path == route && o.kind == Kind::Events) {
@@ -203,11 +204,8 @@ pub(crate) async fn api(session: &Session, args: &ApiArgs) -> Outcome {
             ApiError::new(Code::Internal, format!("the daemon returned HTTP {}", answer.status))
         }));
     }
-    let text = match serde_json::from_slice::<Value>(&answer.body) {
-        Ok(value) => serde_json::to_string_pretty(&value).expect("it was JSON") + "\n",
-        Err(_) => String::from_utf8_lossy(&answer.body).into_owned(),
-    };
-    output::print(&text);
+    let text = String::from_utf8_lossy(&answer.body);
+    output::print(&text.parse::<ExactJson>().map_or(text.to_string(), |json| format!("{json:#}\n")));
     Ok(OK)
 }
 

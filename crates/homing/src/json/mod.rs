@@ -2,6 +2,7 @@
 
 mod scan;
 
+use homing_api::exact_json::ExactJson;
 use homing_api::{ApiError, Code};
 use homing_node::text_file::SAVE_AS_UTF_8;
 use jsonc_parser::tokens::Token;
@@ -35,6 +36,11 @@ pub(crate) fn decode(source: &str, bytes: &[u8]) -> Result<String, ApiError> {
 
 /// Parses JSON that a user typed or saved; `source` names it in the error.
 pub(crate) fn parse(source: &str, bytes: &[u8]) -> Result<Value, ApiError> {
+    parse_exact(source, bytes).map(|json| json.to_value())
+}
+
+/// Works like [`parse`], and keeps numbers as they were written.
+pub(crate) fn parse_exact(source: &str, bytes: &[u8]) -> Result<ExactJson, ApiError> {
     let invalid = |why: String| {
         ApiError::new(Code::Usage, format!("{source} is not valid JSON"))
             .why(why)
@@ -42,7 +48,7 @@ pub(crate) fn parse(source: &str, bytes: &[u8]) -> Result<Value, ApiError> {
     };
     let text = replace_lone_surrogates(&decode(source, bytes)?);
     let text = strip_comments(&text).map_err(|e| invalid(e.to_string()))?;
-    serde_json::from_str(&text).map_err(|e| invalid(e.to_string()))
+    text.parse::<ExactJson>().map_err(|e| invalid(e.to_string()))
 }
 
 /// Blanks out comments and trailing commas. Positions are preserved, and plain JSON is unchanged.
