@@ -71,14 +71,14 @@ operations! {
     RESOLVE   "POST" "/v1/resolve"      [], Some("ResolveRequest"), "homing.resolution/v1" Json "Look up an agent's current verified record";
     FIND      "POST" "/v1/find"         ["[fleet]"], Some("FindRequest"), "homing.found/v1" Json "Search for agents locally and in registries";
     CONNECT   "POST" "/v1/connect"      ["peer", "service", "[timeout_ms]"], None, "raw bytes" Upgrade "Open a stream to a trusted peer's service";
-    LISTEN    "POST" "/v1/listen"       [], Some("ListenRequest"), "homing.incoming_stream/v1" Events "Expose a service; streams arrive as events";
+    LISTEN    "POST" "/v1/listen"       ["[group]"], Some("ListenRequest"), "homing.incoming_stream/v1" Events "Expose a service; streams arrive as events";
     STREAM_TAKE "POST" "/v1/streams/{id}" [], None, "raw bytes" Upgrade "Accept an incoming stream";
     STREAM    "GET"  "/v1/streams/{id}" [], None, "homing.stream/v1" Json "Get the outcome of a stream";
     STREAM_ABORT "POST" "/v1/streams/{id}/abort" ["[cause]"], None, "homing.done/v1" Json "Abort a stream so that the peer sees an error";
     EXPOSE    "POST" "/v1/services"     [], Some("ExposeRequest"), "homing.exposed/v1" Json "Expose a local service to trusted peers";
     SERVICES  "GET"  "/v1/services"     [], None, "homing.services/v1" Json "List exposed services";
     UNEXPOSE  "POST" "/v1/services/rm"  [], Some("UnexposeRequest"), "homing.done/v1" Json "Stop exposing a service and close its streams";
-    EXPOSE_HELD "POST" "/v1/services/held" [], Some("ExposeRequest"), "homing.exposed/v1" Events "Expose a service while the response stays open";
+    EXPOSE_HELD "POST" "/v1/services/held" ["[group]", "[drain_ms]"], Some("ExposeRequest"), "homing.exposed/v1" Events "Expose a service while the response stays open";
     PEERS     "POST" "/v1/peers"        [], Some("AddPeerRequest"), "homing.done/v1" Json "Add a bootstrap peer";
     MESSAGES  "POST" "/v1/messages"     [], Some("SendRequest"), "homing.sent/v1" Json "Send a message to a trusted peer; it is kept until it is delivered";
     OUTBOX    "GET"  "/v1/outbox"       [], None, "homing.outbox/v1" Json "List undelivered messages";

@@ -133,7 +133,7 @@ impl Node {
     /// # Errors
     /// `usage` if the name is reserved, `already_exists` if it is in use.
     pub fn listen_as(&self, service: Service, protocol: Protocol) -> Result<Listener, ApiError> {
-        self.shared.streams.listen(service, protocol)
+        self.shared.streams.listen(service, protocol, None)
     }
 
     /// Notifies every peer, stops the node and waits until everything is closed.

@@ -1,7 +1,8 @@
 //! Routes for [`homing_api::exposures`].
 
 use axum::Router;
-use axum::extract::State;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Query, State};
 use axum::response::Response;
 use axum::routing::{get, post};
 use futures_util::stream;
@@ -9,9 +10,10 @@ use homing_api::agent::Done;
 use homing_api::exposures::{Exposed, Services, UnexposeRequest};
 use homing_api::operations as op;
 
-use super::answer::{Answer, ErrorResponse, body, json};
+use super::answer::{Answer, ErrorResponse, body, json, parameters};
 use super::sse;
 use super::state::{ApiState, AppState, Body};
+use crate::exposure::HoldOptions;
 use crate::own_record;
 
 pub(super) fn routes() -> Router<ApiState> {
@@ -46,8 +48,13 @@ async fn unexpose(State(s): AppState, bytes: Body) -> Answer<Done> {
 }
 
 /// Exposes a service until the caller disconnects or the node stops.
-async fn expose_held(State(s): AppState, bytes: Body) -> Result<Response, ErrorResponse> {
-    let (exposed, held) = s.node.expose_held(body(bytes)?).await?;
+async fn expose_held(
+    State(s): AppState,
+    query: Result<Query<HoldOptions>, QueryRejection>,
+    bytes: Body,
+) -> Result<Response, ErrorResponse> {
+    let exposures = &s.node.shared.exposures;
+    let (exposed, held) = exposures.expose_held(body(bytes)?, parameters(query)?).await?;
     let first = sse::event("exposed", &exposed);
     Ok(sse::respond(stream::unfold((Some(first), held, s), |(first, held, s)| async move {
         match first {

@@ -4,22 +4,22 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::body::Bytes;
-use axum::extract::State;
-use axum::extract::rejection::BytesRejection;
+use axum::extract::{Query, State};
+use axum::extract::rejection::{BytesRejection, QueryRejection};
 use axum::response::sse::{Event as SseEvent, KeepAlive, Sse};
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, Stream as Events};
 use homing_api::fleets::StreamArrival;
 use homing_api::streams::{IncomingStream, ListenReady, ListenRequest};
 use homing_api::{ApiError, Schema, events};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
-use super::answer::{ErrorResponse, body};
+use super::answer::{ErrorResponse, body, parameters};
 use super::state::ApiState;
 use crate::events::lagged;
-use crate::streams::Listener;
+use crate::streams::{Group, Listener};
 use crate::task;
 
 /// An incoming stream is refused if no caller accepts it within this time.
@@ -60,13 +60,21 @@ async fn next_event(feed: &mut Receiver<events::Event>) -> Option<events::Event>
     }
 }
 
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ListenQuery {
+    group: Option<Group>,
+}
+
 /// Exposes a service until the caller disconnects or the node stops.
 pub(super) async fn listen(
     State(state): State<ApiState>,
+    query: Result<Query<ListenQuery>, QueryRejection>,
     bytes: Result<Bytes, BytesRejection>,
 ) -> Result<Response, ErrorResponse> {
     let request: ListenRequest = body(bytes)?;
-    let listener = state.node.listen_as(request.service.clone(), request.protocol)?;
+    let (streams, group) = (&state.node.shared.streams, parameters(query)?.group);
+    let listener = streams.listen(request.service.clone(), request.protocol, group)?;
     let ready = ListenReady { schema: Schema::new(), service: request.service };
     let exposure = (Some(event("ready", &ready)), listener, state);
     Ok(respond(stream::unfold(exposure, |(first, mut listener, state)| async move {

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use homing_api::ApiError;
 use homing_api::peers::PeerSummary;
 use homing_base::NodeId;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, watch};
 
 use super::file::Entry;
 use super::headers::Identity;
@@ -59,6 +59,14 @@ impl StreamContext {
         self.ended.clone()
     }
 
+    /// Resolves when the service asks its connections to end after their running requests.
+    pub(super) async fn draining(&self) {
+        let is_draining = self.host.phase.clone().wait_for(|p| *p == Phase::Draining).await.is_ok();
+        if !is_draining {
+            std::future::pending().await
+        }
+    }
+
     /// Aborts the stream.
     pub(super) fn cut(&self, why: ApiError) {
         self.host.streams.cut(self.id, ResetCause::Aborted, why);
@@ -71,6 +79,15 @@ impl Drop for StreamContext {
     }
 }
 
+/// Where a service is in its life.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    Serving,
+    /// It takes no new streams or requests, and running ones may finish.
+    Draining,
+    Stopped,
+}
+
 /// The state shared by all streams of a service.
 #[derive(Debug)]
 pub(super) struct Host {
@@ -80,4 +97,5 @@ pub(super) struct Host {
     pub(super) content: Content,
     /// The IDs of the open streams.
     pub(super) open: Arc<Mutex<std::collections::BTreeSet<u64>>>,
+    pub(super) phase: watch::Receiver<Phase>,
 }

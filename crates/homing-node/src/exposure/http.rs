@@ -41,6 +41,23 @@ pub(super) async fn serve(io: ReplayStream, first: DetectedProtocol, context: Ar
     }
 }
 
+/// Drives a connection, and ends it after its running requests once the service drains. hyper's
+/// connection types share no public trait for this.
+macro_rules! serve_or_drain {
+    ($connection:expr, $context:expr) => {{
+        let mut connection = $connection;
+        tokio::select! {
+            // A request that has already arrived is read first, and so is still answered.
+            biased;
+            ended = connection.as_mut() => ended,
+            () = $context.draining() => {
+                connection.as_mut().graceful_shutdown();
+                connection.await
+            }
+        }
+    }};
+}
+
 async fn connection(
     io: TokioIo<ReplayStream>,
     first: DetectedProtocol,
@@ -54,14 +71,15 @@ async fn connection(
     });
     if first == DetectedProtocol::Http2 {
         let mut server = http2::Builder::new(TokioExecutor::new());
-        return server
+        let served = server
             .timer(TokioTimer::new())
             .max_header_list_size(HEADER_BYTES_MAX as u32)
             .max_concurrent_streams(REQUESTS_MAX)
             .keep_alive_interval(HTTP2_PING)
             .keep_alive_timeout(HTTP2_PING)
-            .serve_connection(io, answer)
-            .await;
+            .serve_connection(io, answer);
+        let mut served = pin!(served);
+        return serve_or_drain!(served.as_mut(), context);
     }
     let mut server = http1::Builder::new();
     server
@@ -71,7 +89,7 @@ async fn connection(
         // A peer that half-closes after its request still expects the response.
         .half_close(true);
     let mut served = pin!(server.serve_connection(io, answer).with_upgrades());
-    let ended = served.as_mut().await;
+    let ended = serve_or_drain!(served.as_mut(), context);
     // A close-delimited response (RFC 9112 §6.3) needs a reset to show that it was truncated.
     if ended.as_ref().is_err_and(hyper::Error::is_user) && !knows_chunks.load(Ordering::Relaxed) {
         context.cut(ApiError::new(Code::StreamBroken, "the response was truncated"));

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Exposed services per node.
+/// Exposed services per node. Each hold of a shared service counts as one.
 pub(super) const SERVICES_MAX: usize = 256;
 /// The maximum size of `services.json`, enough for every service to have the longest command.
 pub(super) const FILE_BYTES_MAX: u64 = 16 * 1_024 * 1_024;
@@ -36,6 +36,8 @@ pub(super) const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) const SILENCE: Duration = Duration::from_millis(100);
 /// The idle timeout of a raw stream. Shells and database pools can be idle for hours.
 pub(super) const IDLE_MAX: Duration = Duration::from_secs(24 * 3_600);
+/// The longest that streams may outlast their service, which is as long as a model may think.
+pub(super) const DRAIN_MAX: Duration = Duration::from_secs(600);
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Idle connections pooled per target.
 pub(super) const IDLE_CONNECTIONS_MAX: usize = 64;

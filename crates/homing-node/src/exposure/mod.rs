@@ -16,6 +16,7 @@ mod detect;
 mod directory;
 mod file;
 mod headers;
+mod hold;
 mod http;
 mod limits;
 mod listing;
@@ -27,10 +28,11 @@ mod serve;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map};
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use homing_api::agent::Done;
 use homing_api::exposures::{ExposeRequest, Exposed, Mode, ServiceView, Services, Target};
@@ -39,10 +41,11 @@ use homing_api::{ApiError, Code, Schema, Stamp};
 use homing_base::limits::SERVICES_MAX as RECORD_SERVICES_MAX;
 use homing_base::{NodeId, Service};
 use homing_core::Command;
-use tokio::runtime::Handle;
 use tracing::{info, warn};
 
 use self::file::Entry;
+pub use self::hold::HeldExposure;
+pub(crate) use self::hold::HoldOptions;
 use crate::handle::AgentHandle;
 use crate::health::Health;
 use crate::home::Home;
@@ -59,7 +62,7 @@ pub(crate) struct Exposures {
     /// The services that the record lists regardless of what is exposed.
     configured: Vec<Service>,
     path: PathBuf,
-    table: Mutex<BTreeMap<Service, Exposure>>,
+    table: Mutex<Table>,
     /// The reason the file is unusable. While it is set, changes are refused.
     damaged: Option<ApiError>,
     /// The ID of the next [`HeldExposure`].
@@ -68,37 +71,20 @@ pub(crate) struct Exposures {
     changing: tokio::sync::Mutex<()>,
 }
 
+/// A service's name and, if it is temporary, the ID of its hold. The holds of a group share a name.
+type Key = (Service, Option<u64>);
+
 #[derive(Debug)]
 struct Exposure {
     entry: Entry,
-    /// The ID of the guard that owns a temporary service.
-    hold: Option<u64>,
     running: Result<RunningService, ApiError>,
 }
 
-impl Exposure {
-    fn kept(&self) -> bool {
-        self.hold.is_none()
-    }
-}
+type Table = BTreeMap<Key, Exposure>;
 
-/// A service that is exposed until this is dropped.
-#[derive(Debug)]
-pub struct HeldExposure {
-    exposures: Arc<Exposures>,
-    name: Service,
-    hold: u64,
-    /// Allows the guard to be dropped outside the runtime.
-    runtime: Handle,
-}
-
-impl Drop for HeldExposure {
-    fn drop(&mut self) {
-        let (exposures, name, hold) = (self.exposures.clone(), self.name.clone(), self.hold);
-        self.runtime.spawn(async move {
-            exposures.release(&name, hold).await;
-        });
-    }
+/// Returns the exposures of one service.
+fn named<'a>(table: &'a Table, name: &Service) -> btree_map::Range<'a, Key, Exposure> {
+    table.range((name.clone(), None)..=(name.clone(), Some(u64::MAX)))
 }
 
 impl Exposures {
@@ -118,7 +104,7 @@ impl Exposures {
             Err(error) => (Vec::new(), Some(error)),
         };
         let exposure =
-            |entry: Entry| (entry.name.clone(), Exposure { entry, hold: None, running: not_yet() });
+            |entry: Entry| ((entry.name.clone(), None), Exposure { entry, running: not_yet() });
         let table = Mutex::new(entries.into_iter().map(exposure).collect());
         let next_hold = AtomicU64::new(0);
         Self {
@@ -148,14 +134,14 @@ impl Exposures {
 
     fn save(&self, with: Option<&Entry>, without: Option<&Service>) -> Result<(), ApiError> {
         let table = self.table();
-        let kept = table.values().filter(|e| e.kept()).map(|e| &e.entry);
+        let kept = table.iter().filter(|((_, hold), _)| hold.is_none()).map(|(_, e)| &e.entry);
         let kept = kept.filter(|e| with.is_none_or(|with| with.name != e.name));
         let kept = kept.filter(|e| without != Some(&e.name)).chain(with).cloned().collect();
         drop(table);
         file::write(&self.path, kept)
     }
 
-    fn table(&self) -> std::sync::MutexGuard<'_, BTreeMap<Service, Exposure>> {
+    fn table(&self) -> std::sync::MutexGuard<'_, Table> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -163,73 +149,55 @@ impl Exposures {
         let entry = self.checked(request)?;
         let _changing = self.changing.lock().await;
         self.usable()?;
-        if let Some(view) = self.existing(&entry)? {
+        if let Some(view) = self.existing(&entry, false)? {
             return Ok(Exposed { schema: Schema::new(), changed: false, service: view });
         }
-        let running = RunningService::start(&self.agent, &self.streams, &entry)?;
+        let running = RunningService::start(&self.agent, &self.streams, &entry, None)?;
         if let Err(error) = self.save(Some(&entry), None) {
-            running.stop(&self.streams).await;
+            running.stop(&self.streams, Duration::ZERO).await;
             return Err(error);
         }
         Ok(self.insert(entry, None, running).await)
     }
 
-    pub(crate) async fn expose_held(
-        self: &Arc<Self>,
-        request: ExposeRequest,
-    ) -> Result<(Exposed, HeldExposure), ApiError> {
-        let entry = self.checked(request)?;
-        let _changing = self.changing.lock().await;
-        if self.existing(&entry)?.is_some() {
-            return Err(taken(&entry.name));
-        }
-        let (running, name) =
-            (RunningService::start(&self.agent, &self.streams, &entry)?, entry.name.clone());
-        let hold = self.next_hold.fetch_add(1, Ordering::Relaxed);
-        // Create the guard first, so that a cancelled call cleans up.
-        let held = HeldExposure { exposures: self.clone(), name, hold, runtime: Handle::current() };
-        let exposed = self.insert(entry, Some(hold), running).await;
-        Ok((exposed, held))
-    }
-
     pub(crate) async fn unexpose(&self, name: &Service) -> Result<Done, ApiError> {
         self.usable()?;
         let _changing = self.changing.lock().await;
-        let kept = self.table().get(name).map(Exposure::kept);
-        let kept = kept.ok_or_else(|| {
+        let keys: Vec<_> = named(&self.table(), name).map(|(key, _)| key.clone()).collect();
+        let (_, hold) = keys.first().ok_or_else(|| {
             ApiError::new(Code::NotFound, format!("nothing is exposed as {name}"))
                 .hint("homing expose list")
         })?;
-        if kept {
+        if hold.is_none() {
             self.save(None, Some(name))?;
         }
-        self.withdraw(name).await;
+        for key in &keys {
+            self.withdraw(key, Duration::ZERO).await;
+        }
         Ok(Done { schema: Schema::new(), changed: true })
     }
 
-    /// Removes a guard's service, unless a newer one has taken its name.
-    async fn release(&self, name: &Service, hold: u64) {
-        let _changing = self.changing.lock().await;
-        let held = self.table().get(name).is_some_and(|e| e.hold == Some(hold));
-        if held {
-            self.withdraw(name).await;
+    /// Removes an exposure if it is still there, and lets its streams run for up to `drain`.
+    async fn withdraw(&self, key: &Key, drain: Duration) {
+        let Some(Exposure { entry, running }) = self.table().remove(key) else { return };
+        if let Ok(running) = running {
+            running.stop(&self.streams, drain).await;
         }
-    }
-
-    async fn withdraw(&self, name: &Service) {
-        let removed = self.table().remove(name);
-        if let Some(Exposure { running: Ok(running), .. }) = removed {
-            running.stop(&self.streams).await;
-        }
-        info!(service = %name, "service removed");
+        info!(service = %entry.name, "service removed");
         self.publish_services().await;
     }
 
     pub(crate) fn services(&self) -> Result<Services, ApiError> {
         self.usable()?;
         let advertised = self.advertised();
-        let table = self.table();
-        let services = table.values().map(|exposure| view(exposure, &advertised)).collect();
+        let mut services: Vec<ServiceView> = Vec::new();
+        for (key, exposure) in self.table().iter() {
+            let view = view(key, exposure, &advertised);
+            match services.last_mut().filter(|last| last.name == view.name) {
+                Some(shared) => shared.streams += view.streams,
+                None => services.push(view),
+            }
+        }
         Ok(Services { schema: Schema::new(), services })
     }
 
@@ -241,7 +209,7 @@ impl Exposures {
         let mut services = self.streams.services();
         let table = self.table();
         services.retain(|name| {
-            let hidden = name.is_reserved() || table.get(name).is_some_and(|e| e.entry.unlisted);
+            let hidden = name.is_reserved() || named(&table, name).any(|(_, e)| e.entry.unlisted);
             (name == wanted || !hidden) && scope.as_ref().is_some_and(|scope| scope.admits(name))
         });
         serde_json::json!(services).to_string()
@@ -264,12 +232,12 @@ impl Exposures {
         let entries: Vec<_> = self.table().values().map(|e| e.entry.clone()).collect();
         let mut failed = Vec::new();
         for entry in &entries {
-            let running = RunningService::start(&self.agent, &self.streams, entry);
+            let running = RunningService::start(&self.agent, &self.streams, entry, None);
             if let Err(error) = &running {
                 warn!(service = %entry.name, %error, "cannot expose a service");
                 failed.push(format!("{}: {error}", entry.name));
             }
-            if let Some(exposure) = self.table().get_mut(&entry.name) {
+            if let Some(exposure) = self.table().get_mut(&(entry.name.clone(), None)) {
                 exposure.running = running;
             }
         }
@@ -309,32 +277,32 @@ impl Exposures {
         Ok(Entry { name, target, mode, keep_host, unlisted, since })
     }
 
-    /// Returns the running service that is identical to `entry`, if any.
-    fn existing(&self, entry: &Entry) -> Result<Option<ServiceView>, ApiError> {
+    /// Checks that `entry` may be added, and returns the stored service if that is identical and
+    /// running. Whether a hold that `is_shared` may join others is decided by [`Streams::listen`].
+    fn existing(&self, entry: &Entry, is_shared: bool) -> Result<Option<ServiceView>, ApiError> {
         let advertised = self.advertised();
         let table = self.table();
-        match table.get(&entry.name) {
-            None if table.len() >= limits::SERVICES_MAX => {
+        match named(&table, &entry.name).next() {
+            Some((key @ (_, None), stored)) if stored.entry.is_same(entry) => {
+                Ok(stored.running.is_ok().then(|| view(key, stored, &advertised)))
+            }
+            Some(((_, hold), _)) if hold.is_none() || !is_shared => Err(taken(&entry.name)),
+            _ if table.len() >= limits::SERVICES_MAX => {
                 let message = format!("{} services are already exposed", limits::SERVICES_MAX);
                 Err(ApiError::new(Code::LimitReached, message).hint("homing expose rm NAME"))
             }
-            None => Ok(None),
-            Some(before) if !before.entry.is_same(entry) || !before.kept() => {
-                Err(taken(&entry.name))
-            }
-            Some(before) => Ok(before.running.is_ok().then(|| view(before, &advertised))),
+            _ => Ok(None),
         }
     }
 
     async fn insert(&self, entry: Entry, hold: Option<u64>, running: RunningService) -> Exposed {
-        let name = entry.name.clone();
-        info!(service = %name, target = %entry.target, "exposed");
-        let exposure = Exposure { entry, hold, running: Ok(running) };
-        self.table().insert(name.clone(), exposure);
+        let key = (entry.name.clone(), hold);
+        info!(service = %entry.name, target = %entry.target, "exposed");
+        self.table().insert(key.clone(), Exposure { entry, running: Ok(running) });
         self.publish_services().await;
         let advertised = self.advertised();
         let table = self.table();
-        let service = table.get(&name).map(|exposure| view(exposure, &advertised));
+        let service = table.get(&key).map(|exposure| view(&key, exposure, &advertised));
         let service = service.expect("nobody else changes the table now");
         Exposed { schema: Schema::new(), changed: true, service }
     }
@@ -345,8 +313,8 @@ fn taken(name: &Service) -> ApiError {
         .hint(format!("choose another --name, or remove it first: homing expose rm {name}"))
 }
 
-fn view(exposure: &Exposure, advertised: &[Service]) -> ServiceView {
-    let Exposure { entry, running, .. } = exposure;
+fn view((_, hold): &Key, exposure: &Exposure, advertised: &[Service]) -> ServiceView {
+    let Exposure { entry, running } = exposure;
     ServiceView {
         name: entry.name.clone(),
         target: entry.target.clone(),
@@ -354,7 +322,7 @@ fn view(exposure: &Exposure, advertised: &[Service]) -> ServiceView {
         protocol: protocol(entry),
         keep_host: entry.keep_host,
         listed: advertised.contains(&entry.name),
-        kept: exposure.kept(),
+        kept: hold.is_none(),
         since: entry.since,
         streams: running.as_ref().map_or(0, RunningService::streams),
         error: running.as_ref().err().cloned(),

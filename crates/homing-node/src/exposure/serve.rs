@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use futures_util::FutureExt;
 use homing_api::exposures::{Mode, Target};
@@ -13,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use super::connector::{TargetAddress, TargetConnection};
-use super::context::{Content, Host, Permits, StreamContext};
+use super::context::{Content, Host, Permits, Phase, StreamContext};
 use super::detect::DetectedProtocol;
 use super::file::Entry;
 use super::headers::Identity;
@@ -24,7 +25,7 @@ use super::{http, process, protocol};
 use crate::handle::AgentHandle;
 use crate::reset::ResetCause;
 use crate::shares::Shares;
-use crate::streams::{Listener, Stream, Streams};
+use crate::streams::{Group, Listener, Stream, Streams};
 use crate::task;
 
 const DOWN: &str = "the exposed program is not responding";
@@ -33,7 +34,7 @@ const IDLE: &str = "the stream was idle for a day";
 /// A running service.
 #[derive(Debug)]
 pub(super) struct RunningService {
-    stop: watch::Sender<bool>,
+    stop: watch::Sender<Phase>,
     accepting: JoinHandle<()>,
     open: Arc<Mutex<BTreeSet<u64>>>,
 }
@@ -47,6 +48,7 @@ impl RunningService {
         agent: &AgentHandle,
         streams: &Arc<Streams>,
         entry: &Entry,
+        group: Option<Group>,
     ) -> Result<Self, ApiError> {
         let content = match (&entry.target, Proxy::new(&entry.target, entry.keep_host)?) {
             (_, Some(proxy)) => Content::Proxy(Box::new(proxy)),
@@ -58,15 +60,16 @@ impl RunningService {
                 return Err(ApiError::new(Code::Internal, format!("{target} has no server")));
             }
         };
-        let listener = streams.listen(entry.name.clone(), protocol(entry))?;
+        let listener = streams.listen(entry.name.clone(), protocol(entry), group)?;
         let open = Arc::new(Mutex::default());
-        let (stop, stopped) = watch::channel(false);
+        let (stop, stopped) = watch::channel(Phase::Serving);
         let host = Host {
             agent: agent.clone(),
             streams: streams.clone(),
             entry: entry.clone(),
             content,
             open: open.clone(),
+            phase: stopped.clone(),
         };
         let accepting = task::spawn(accept(listener, Arc::new(host), stopped));
         Ok(Self { stop, accepting, open })
@@ -77,20 +80,33 @@ impl RunningService {
         self.open.lock().unwrap_or_else(PoisonError::into_inner).len()
     }
 
-    /// Stops accepting and resets the open streams.
-    pub(super) async fn stop(self, streams: &Streams) {
-        self.stop.send_replace(true);
+    /// Stops accepting, and resets the streams that are still open after `drain`.
+    pub(super) async fn stop(self, streams: &Arc<Streams>, drain: Duration) {
+        let Self { stop, accepting, open } = self;
+        stop.send_replace(if drain.is_zero() { Phase::Stopped } else { Phase::Draining });
         // The name is released when the accept task ends.
-        drop(self.accepting.await);
-        let open = std::mem::take(&mut *self.open.lock().unwrap_or_else(PoisonError::into_inner));
-        for id in open {
-            let error = ApiError::new(Code::StreamBroken, "the service is no longer exposed");
-            streams.cut(id, ResetCause::Withdrawn, error);
+        drop(accepting.await);
+        let streams = streams.clone();
+        let reset = move || {
+            let open = std::mem::take(&mut *open.lock().unwrap_or_else(PoisonError::into_inner));
+            for id in open {
+                let error = ApiError::new(Code::StreamBroken, "the service is no longer exposed");
+                streams.cut(id, ResetCause::Withdrawn, error);
+            }
+        };
+        if drain.is_zero() {
+            return reset();
         }
+        task::spawn(async move {
+            // The channel closes with the service's last stream.
+            if timeout(drain, stop.closed()).await.is_err() {
+                reset();
+            }
+        });
     }
 }
 
-async fn accept(mut listener: Listener, host: Arc<Host>, mut stopped: watch::Receiver<bool>) {
+async fn accept(mut listener: Listener, host: Arc<Host>, mut stopped: watch::Receiver<Phase>) {
     let permits = Arc::new(Semaphore::new(STREAMS_MAX));
     let shares = Shares::of(STREAMS_PER_PEER_MAX);
     loop {
@@ -100,7 +116,7 @@ async fn accept(mut listener: Listener, host: Arc<Host>, mut stopped: watch::Rec
         };
         let next = tokio::select! {
             next = next => next,
-            _ = stopped.wait_for(|stopped| *stopped) => None,
+            _ = stopped.wait_for(|phase| *phase != Phase::Serving) => None,
         };
         let Some((permit, stream)) = next else { return };
         match shares.take(stream.peer()) {

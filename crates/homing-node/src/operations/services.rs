@@ -6,7 +6,7 @@ use homing_api::cards::{PublishCardRequest, PublishedCard};
 use homing_api::exposures::{ExposeRequest, Exposed, Services};
 use homing_base::Service;
 
-use crate::exposure::HeldExposure;
+use crate::exposure::{HeldExposure, HoldOptions};
 use crate::node::Node;
 
 impl Node {
@@ -27,7 +27,7 @@ impl Node {
         &self,
         request: ExposeRequest,
     ) -> Result<(Exposed, HeldExposure), ApiError> {
-        self.shared.exposures.expose_held(request).await
+        self.shared.exposures.expose_held(request, HoldOptions::default()).await
     }
 
     /// Removes a service and its attestation requirement, and resets its streams.

@@ -127,7 +127,7 @@ impl BoundRegistry {
             task::spawn(monitor::run(storage, health, recovered.clone())),
             task::spawn(feed::run(agent, updates, registry.clone(), recovered)),
         ];
-        match streams.listen(service(), Protocol::Bytes) {
+        match streams.listen(service(), Protocol::Bytes, None) {
             Ok(door) => side.push(task::spawn(tunnel::answer(door, registry.clone()))),
             Err(error) => tracing::warn!(%error, "cannot serve the registry to peers"),
         }

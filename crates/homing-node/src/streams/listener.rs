@@ -1,13 +1,83 @@
 //! Accepts the streams that peers open to one service.
+//!
+//! A service has one listener, or several of one [`Group`] that take turns.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use homing_api::streams::Protocol;
 use homing_api::{ApiError, Code};
 use homing_base::Service;
+use homing_core::message::Refusal;
+use serde::Deserialize;
 use tokio::sync::mpsc;
 
 use super::{BACKLOG_MAX, Stream, Streams};
+
+/// The longest name of a group.
+const GROUP_BYTES_MAX: usize = 64;
+/// Listeners per service, which is more than a machine has worker processes.
+const GROUP_MEMBERS_MAX: usize = 1_024;
+
+/// A label under which the worker processes of one program share a service.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(try_from = "String")]
+pub(crate) struct Group(String);
+
+impl TryFrom<String> for Group {
+    type Error = String;
+
+    fn try_from(name: String) -> Result<Self, String> {
+        let is_printable = name.bytes().all(|byte| (b' '..=b'~').contains(&byte));
+        if !is_printable || !(1..=GROUP_BYTES_MAX).contains(&name.len()) {
+            return Err(format!("a group has 1 to {GROUP_BYTES_MAX} printable ASCII characters"));
+        }
+        Ok(Self(name))
+    }
+}
+
+/// The accept queues of one service's listeners.
+#[derive(Debug)]
+pub(super) struct Queues {
+    protocol: Protocol,
+    group: Option<Group>,
+    /// The queue whose turn it is comes first.
+    senders: VecDeque<mpsc::Sender<Stream>>,
+}
+
+impl Queues {
+    /// Reserves a place in the next queue that has room.
+    pub(super) fn reserve(&mut self) -> Result<(Protocol, mpsc::OwnedPermit<Stream>), Refusal> {
+        for _ in 0..self.senders.len() {
+            let sender = self.senders[0].clone();
+            self.senders.rotate_left(1);
+            if let Ok(place) = sender.try_reserve_owned() {
+                return Ok((self.protocol, place));
+            }
+        }
+        Err(Refusal::RateLimited)
+    }
+
+    /// Checks that another listener may join.
+    fn admit(
+        &self,
+        service: &Service,
+        protocol: Protocol,
+        group: Option<&Group>,
+    ) -> Result<(), ApiError> {
+        if group.is_none() || group != self.group.as_ref() || protocol != self.protocol {
+            let message = format!("{service} is already exposed");
+            return Err(ApiError::new(Code::AlreadyExists, message).hint(format!(
+                "choose another name, stop its listener, or run: homing expose rm {service}"
+            )));
+        }
+        if self.senders.len() >= GROUP_MEMBERS_MAX {
+            let message = format!("{GROUP_MEMBERS_MAX} listeners already share {service}");
+            return Err(ApiError::new(Code::LimitReached, message));
+        }
+        Ok(())
+    }
+}
 
 /// A service that trusted peers can reach until this is dropped.
 #[derive(Debug)]
@@ -32,14 +102,23 @@ impl Listener {
 
 impl Drop for Listener {
     fn drop(&mut self) {
-        self.incoming.close();
-        // Dropping a queued stream would look like an empty response to the peer.
-        while let Ok(stream) = self.incoming.try_recv() {
-            stream.abort();
-        }
         let mut tables = self.streams.tables();
-        if tables.listeners.get(&self.service).is_some_and(|(_, l)| l.is_closed()) {
-            tables.listeners.remove(&self.service);
+        self.incoming.close();
+        if let Some(queues) = tables.listeners.get_mut(&self.service) {
+            queues.senders.retain(|sender| !sender.is_closed());
+            if queues.senders.is_empty() {
+                tables.listeners.remove(&self.service);
+            }
+        }
+        drop(tables);
+        while let Ok(stream) = self.incoming.try_recv() {
+            match self.streams.listener(&self.service) {
+                Ok((protocol, place)) if protocol == stream.protocol() => {
+                    self.streams.enqueue(place, stream);
+                }
+                // Dropping a queued stream would look like an empty response to the peer.
+                _ => stream.abort(),
+            }
         }
     }
 }
@@ -48,18 +127,20 @@ impl Streams {
     /// Registers a user's service until the listener is dropped.
     ///
     /// # Errors
-    /// [`Code::Usage`] if the name is reserved, or [`Code::AlreadyExists`] if it is in use.
+    /// [`Code::Usage`] if the name is reserved, or [`Code::AlreadyExists`] if it is in use outside
+    /// the group.
     pub(crate) fn listen(
         self: &Arc<Self>,
         service: Service,
         protocol: Protocol,
+        group: Option<Group>,
     ) -> Result<Listener, ApiError> {
         if service.is_reserved() {
             let message = format!("{service} is a reserved name; choose another");
             return Err(ApiError::new(Code::Usage, message)
                 .why("card, content, files, message, topic and tun are built-in services"));
         }
-        self.listen_built_in(service, protocol)
+        self.add_listener(service, protocol, group)
     }
 
     /// Registers a service that may have a reserved name.
@@ -71,15 +152,22 @@ impl Streams {
         service: Service,
         protocol: Protocol,
     ) -> Result<Listener, ApiError> {
+        self.add_listener(service, protocol, None)
+    }
+
+    fn add_listener(
+        self: &Arc<Self>,
+        service: Service,
+        protocol: Protocol,
+        group: Option<Group>,
+    ) -> Result<Listener, ApiError> {
         let mut tables = self.tables();
-        if tables.listeners.get(&service).is_some_and(|(_, l)| !l.is_closed()) {
-            let message = format!("{service} is already exposed");
-            return Err(ApiError::new(Code::AlreadyExists, message).hint(format!(
-                "choose another name, stop its listener, or run: homing expose rm {service}"
-            )));
+        if let Some(queues) = tables.listeners.get(&service) {
+            queues.admit(&service, protocol, group.as_ref())?;
         }
         let (sender, incoming) = mpsc::channel(BACKLOG_MAX);
-        tables.listeners.insert(service.clone(), (protocol, sender));
+        let first = Queues { protocol, group, senders: VecDeque::new() };
+        tables.listeners.entry(service.clone()).or_insert(first).senders.push_back(sender);
         drop(tables);
         Ok(Listener { service, incoming, streams: self.clone() })
     }

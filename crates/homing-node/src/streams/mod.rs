@@ -31,6 +31,7 @@ use tokio::sync::{mpsc, watch};
 use tracing::{debug, info};
 
 pub(crate) use carry::LocalKind;
+pub(crate) use listener::Group;
 pub use listener::Listener;
 
 use crate::handle::AgentHandle;
@@ -209,7 +210,7 @@ pub(crate) struct StreamCounts {
 
 #[derive(Debug, Default)]
 struct Tables {
-    listeners: BTreeMap<Service, (Protocol, mpsc::Sender<Stream>)>,
+    listeners: BTreeMap<Service, listener::Queues>,
     console: Option<mpsc::Sender<Stream>>,
     open: BTreeMap<u64, Arc<Entry>>,
     ended: BTreeMap<u64, Arc<Entry>>,
@@ -268,13 +269,7 @@ impl Streams {
                 let Ok(Ok(opened)) = opened else { return };
                 self.counts.accepted.fetch_add(1, Ordering::Relaxed);
                 debug!(peer = %peer.fmt_short(), %service, "stream accepted");
-                let stream = self.register(peer, service, opened, true);
-                let id = stream.id();
-                let queue = slot.send(stream);
-                // A closed queue drops the stream, which the peer would see as a clean end.
-                if queue.is_closed() {
-                    self.abort(id, ResetCause::Withdrawn);
-                }
+                self.enqueue(slot, self.register(peer, service, opened, true));
             }
             Err(refusal) => {
                 self.counts.refused.fetch_add(1, Ordering::Relaxed);
@@ -298,13 +293,16 @@ impl Streams {
         &self,
         service: &Service,
     ) -> Result<(Protocol, mpsc::OwnedPermit<Stream>), Refusal> {
-        let listener = self.tables().listeners.get(service).cloned();
-        let (protocol, listener) = listener.ok_or(Refusal::NoSuchService)?;
-        let slot = listener.try_reserve_owned().map_err(|e| match e {
-            mpsc::error::TrySendError::Full(_) => Refusal::RateLimited,
-            mpsc::error::TrySendError::Closed(_) => Refusal::NoSuchService,
-        })?;
-        Ok((protocol, slot))
+        self.tables().listeners.get_mut(service).ok_or(Refusal::NoSuchService)?.reserve()
+    }
+
+    fn enqueue(&self, slot: mpsc::OwnedPermit<Stream>, stream: Stream) {
+        let id = stream.id();
+        let queue = slot.send(stream);
+        // A closed queue drops the stream, which the peer would see as a clean end.
+        if queue.is_closed() {
+            self.abort(id, ResetCause::Withdrawn);
+        }
     }
 
     pub(crate) fn register(
