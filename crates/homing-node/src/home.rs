@@ -12,6 +12,7 @@
 //! homing.sock     the local API, unless HOMING_SOCKET is set
 //! daemon.log      the log, as JSON lines
 //! daemon.pid      the daemon's process ID and lock
+//! daemon.owners   the processes that the daemon stops with, if any
 //! ```
 //! The kernel releases the `flock` when the process exits, so it is never stale. A stale socket is
 //! removed only under the lock. A directory named `.homing` is restricted to mode 0700. Others keep

@@ -15,6 +15,7 @@ use homing_node::logs::{self, LogTarget};
 use homing_node::{Node, daemon, identity_file, systemd};
 
 use super::launch::{self, Ready};
+use super::owners::OwnerWatch;
 use super::service::lifecycle;
 use super::start::{Settings, StartArgs, expect_key};
 use super::{Outcome, config, restart};
@@ -43,6 +44,7 @@ pub(crate) struct NodeOptions {
 }
 
 pub(crate) async fn run(session: &Session, args: &RunArgs) -> Outcome {
+    let owners = OwnerWatch::new(args.start.owner, &session.home);
     let log = match args.detached || systemd::is_service() {
         true => LogTarget::File(session.home.log()),
         false => LogTarget::Stderr,
@@ -60,14 +62,16 @@ pub(crate) async fn run(session: &Session, args: &RunArgs) -> Outcome {
         notes
             .extend(identity_file::mount_warning(&key_file).map(|text| format!("warning: {text}")));
         let ready = |client| {
+            owners.start();
             notes.iter().for_each(|note| output::inform(note));
             tokio::spawn(report_ready(client));
         };
-        return serve(session, serving()?, ready).await;
+        return serve(session, serving()?, ready).await.inspect(|_| owners.finish());
     }
     // This fails only for a process group leader, which is sufficiently detached.
     let _ = nix::unistd::setsid();
     let ready = |_| {
+        owners.start();
         if args.save
             && let Err(error) = args.start.save(session)
         {
@@ -79,7 +83,7 @@ pub(crate) async fn run(session: &Session, args: &RunArgs) -> Outcome {
         notify_parent(&Ready { ready: true, notes });
     };
     let outcome = async { serve(session, serving()?, ready).await };
-    outcome.await.or_else(|error| {
+    outcome.await.inspect(|_| owners.finish()).or_else(|error| {
         notify_parent(&error);
         Ok(error.exit)
     })
@@ -87,6 +91,10 @@ pub(crate) async fn run(session: &Session, args: &RunArgs) -> Outcome {
 
 /// Returns the settings for this run. With `--save`, new peers are added to the known ones.
 fn settings(session: &Session, args: &RunArgs) -> Result<Settings, ApiError> {
+    // For a detached daemon, the command that spawned it has done this.
+    if !args.detached {
+        args.start.owner.register(&session.home)?;
+    }
     args.start.prepare(session)?;
     args.start.join.stage(session)?;
     let mut settings = args.start.settings();

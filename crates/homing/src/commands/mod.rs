@@ -29,6 +29,7 @@ mod launch;
 pub(crate) mod listen;
 pub(crate) mod mcp;
 pub(crate) mod name;
+mod owners;
 pub(crate) mod ping;
 mod progress;
 pub(crate) mod record;

@@ -38,6 +38,7 @@ pub(crate) async fn run(session: &Session, args: RestartArgs) -> Outcome {
         running => running?,
     };
     let mut variables = Vec::new();
+    let _kept_home = args.owner.inherit(&session.home, running.as_ref())?;
     if let Some(info) = running {
         session.check_identity().await?;
         if lacks_flag(&info, "--detached") {

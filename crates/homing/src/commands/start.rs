@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use super::join_flags::{self, JoinFlags};
 use super::launch::running;
+use super::owners::OwnerFlags;
 use super::service::lifecycle;
 use super::{OK, Outcome, config, info};
 use crate::output;
@@ -45,6 +46,8 @@ pub(crate) struct StartArgs {
     pub(crate) peer: Vec<String>,
     #[command(flatten)]
     pub(crate) join: JoinFlags,
+    #[command(flatten)]
+    pub(crate) owner: OwnerFlags,
     /// Take over from an instance running elsewhere, without downtime
     #[arg(long)]
     pub(crate) takeover: bool,
@@ -189,11 +192,21 @@ impl StartArgs {
         if self.takeover {
             flags.push("--takeover".into());
         }
+        flags.extend(self.owner.to_flags());
         flags
     }
 }
 
 pub(crate) async fn up(session: &Session, args: &StartArgs) -> Outcome {
+    let is_new_owner = args.owner.register(&session.home)?;
+    let outcome = start_or_update(session, args).await;
+    if is_new_owner && outcome.is_err() {
+        args.owner.unregister(&session.home);
+    }
+    outcome
+}
+
+async fn start_or_update(session: &Session, args: &StartArgs) -> Outcome {
     args.prepare(session)?;
     let changed = match running(session).await? {
         Some(info) => update(session, args, &info).await?,
@@ -259,9 +272,8 @@ async fn note_unapplied(session: &Session) -> Result<(), ApiError> {
 async fn update(session: &Session, args: &StartArgs, info: &Info) -> Result<bool, ApiError> {
     expect_own(info)?;
     let mut different = differences(args, info);
-    if args.listen.is_some() || args.tun || !args.set.is_empty() {
-        different.extend(differing_settings(args, &session.client()?.config().await?));
-    }
+    different.extend(differing_settings(args, &session.client()?.config().await?)?);
+    different.extend(args.owner.difference(info));
     if !different.is_empty() {
         return Err(ApiError::new(
             Code::AlreadyExists,
@@ -302,8 +314,8 @@ fn differences(args: &StartArgs, info: &Info) -> Vec<String> {
     list
 }
 
-/// Describes where `--set`, `--listen` and `--tun` differ from the running daemon.
-fn differing_settings(args: &StartArgs, running: &ConfigView) -> Vec<String> {
+/// Describes where `--set`, `--listen`, `--tun` and `--ephemeral` differ from the running daemon.
+fn differing_settings(args: &StartArgs, running: &ConfigView) -> Result<Vec<String>, ApiError> {
     let differs = |(name, text): &Setting| {
         let wanted = Key::find(name).and_then(|key| key.parse(text)).map(|v| v.to_string());
         let now = running.values.iter().find(|v| v.key == *name);
@@ -312,7 +324,10 @@ fn differing_settings(args: &StartArgs, running: &ConfigView) -> Vec<String> {
     };
     let listen = args.listen.map(|listen| ("listen", listen.to_string()));
     let tun = args.tun.then(|| ("tun.enabled", "true".to_owned()));
-    args.set.iter().chain(&listen).chain(&tun).filter_map(differs).collect()
+    // With a token, the new membership is ephemeral whatever the daemon's setting.
+    let needs_setting = args.join.ephemeral && args.join.token()?.is_none();
+    let flags = [listen, tun, needs_setting.then(|| ("ephemeral", "true".to_owned()))];
+    Ok(args.set.iter().chain(flags.iter().flatten()).filter_map(differs).collect())
 }
 
 /// Fails if a newer instance has superseded the running daemon.

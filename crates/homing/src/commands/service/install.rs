@@ -93,6 +93,7 @@ pub(super) async fn run(session: &Session, selection: &Selection, args: &Install
         Some(RoleArgs::Relay(flags)) => (Role::Relay, relay::settings(flags)),
         Some(RoleArgs::Registry(flags)) => (Role::Registry, registry::settings(flags)),
     };
+    args.start.owner.refuse("a service runs until it is stopped")?;
     let mut flags = args.start.clone();
     flags.set.extend(role_settings);
     let target = Target::select(session, selection, role)?;

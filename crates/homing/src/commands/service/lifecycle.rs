@@ -26,6 +26,7 @@ pub(crate) async fn start(
     else {
         return launch::spawn(session, args, variables).await;
     };
+    args.owner.refuse(&format!("this agent runs as the service {}", unit.name))?;
     if unit.scope == Scope::System && !nix::unistd::geteuid().is_root() {
         output::inform(&format!(
             "warning: starting the agent outside its service and sandbox; to hand it back: sudo systemctl start {}",
