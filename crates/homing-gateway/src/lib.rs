@@ -25,5 +25,5 @@ mod upstream;
 
 pub use http::MESH_ONLY_USER;
 pub use mesh::{Mesh, MeshStream};
-pub use serve::{Settings, serve};
+pub use serve::{Settings, listen, serve};
 pub use target::{Peer, Target, ZONE};

@@ -4,6 +4,8 @@ use std::time::Duration;
 
 /// Concurrent connections, each using up to two descriptors. More wait in the listen queue.
 pub const CONNECTIONS_MAX: usize = 2_048;
+/// The length of that queue, which is also the most that Linux grants by default.
+pub const LISTEN_QUEUE_MAX: i32 = 4_096;
 /// The maximum request header size, twice that of common servers. Larger requests get a 431.
 pub const HEAD_BYTES_MAX: usize = 64 * 1_024;
 /// The timeout for request headers, including idle time between requests.

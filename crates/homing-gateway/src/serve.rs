@@ -12,7 +12,7 @@ use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpStream, ToSocketAddrs};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -20,11 +20,12 @@ use tokio::time::timeout;
 use crate::guard::OwnNames;
 use crate::limits::{
     CONNECTIONS_MAX, DRAIN_BYTES_MAX, DRAIN_MAX, HANDSHAKE_TIMEOUT, HEAD_BYTES_MAX, HEAD_MAX,
-    REQUESTS_PER_CONNECTION_MAX,
+    LISTEN_QUEUE_MAX, REQUESTS_PER_CONNECTION_MAX,
 };
 use crate::mesh::Mesh;
+use crate::owner::Owners;
 use crate::upstream::Upstream;
-use crate::{http, owner, problem, socks};
+use crate::{http, problem, socks};
 
 /// The HTTP/2 connection preface (RFC 9113 §3.4).
 const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
@@ -50,6 +51,17 @@ pub(crate) struct Gateway {
     pub(crate) permit: Option<Arc<OwnedSemaphorePermit>>,
 }
 
+/// Listens with room for a burst of connections. With the usual queue of 128, the kernel drops
+/// further ones, and their clients wait a second before they try again.
+///
+/// # Errors
+/// If the address cannot be bound.
+pub async fn listen(address: impl ToSocketAddrs) -> io::Result<TcpListener> {
+    let listener = TcpListener::bind(address).await?;
+    rustix::net::listen(&listener, LISTEN_QUEUE_MAX)?;
+    Ok(listener)
+}
+
 /// Serves until `shutdown` resolves, then closes open connections.
 ///
 /// # Errors
@@ -61,6 +73,7 @@ pub async fn serve(
     shutdown: impl Future<Output = ()>,
 ) -> io::Result<()> {
     let names = Arc::new(OwnNames::of(listener.local_addr()?));
+    let owners = Arc::new(Owners::new(listener.local_addr()?));
     let gateway =
         Gateway { upstream: Upstream::new(mesh.clone()), mesh, names, settings, permit: None };
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
@@ -72,26 +85,27 @@ pub async fn serve(
             let permit = permit.expect("the semaphore is never closed");
             listener.accept().await.map(|(stream, from)| (stream, from, permit))
         };
-        tokio::select! {
-                    accepted = next => match accepted {
-                        Ok((stream, from, permit)) => {
-        let gateway = Gateway { permit: Some(Arc::new(permit)), ..gateway.clone() };
-        open.spawn(connection(gateway, stream, from));
-                        }
-                        Err(error) => {
-                            tracing::warn!(%error, "a connection could not be accepted");
-                            tokio::time::sleep(ACCEPT_BACKOFF).await;
-                        }
-                    },
-                    Some(_) = open.join_next() => {}
-                    () = &mut shutdown => return Ok(()),
-                }
+        let accepted = tokio::select! {
+            accepted = next => accepted,
+            Some(_) = open.join_next() => continue,
+            () = &mut shutdown => return Ok(()),
+        };
+        match accepted {
+            Ok((stream, from, permit)) => {
+                let gateway = Gateway { permit: Some(Arc::new(permit)), ..gateway.clone() };
+                open.spawn(connection(gateway, owners.clone(), stream, from));
+            }
+            Err(error) => {
+                tracing::debug!(%error, "a connection could not be accepted");
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
+            }
+        }
     }
 }
 
-async fn connection(gateway: Gateway, stream: TcpStream, from: SocketAddr) {
+async fn connection(gateway: Gateway, owners: Arc<Owners>, stream: TcpStream, from: SocketAddr) {
     let Ok(here) = stream.local_addr() else { return };
-    if let Err(error) = owner::check(from, here).await {
+    if let Err(error) = owners.check(from, here).await {
         tracing::warn!(%error, why = error.why.as_deref(), "a connection to the gateway was refused");
         return reject(stream, &error).await;
     }

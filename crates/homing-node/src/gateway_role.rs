@@ -82,7 +82,7 @@ impl GatewayRole {
 }
 
 async fn bind(addr: SocketAddr) -> io::Result<(SocketAddr, TcpListener)> {
-    let listener = TcpListener::bind(addr).await?;
+    let listener = homing_gateway::listen(addr).await?;
     Ok((listener.local_addr()?, listener))
 }
 

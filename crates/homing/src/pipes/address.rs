@@ -130,7 +130,7 @@ impl LocalAddress {
         let cannot = |e: io::Error| cannot_bind(&self.to_string(), &e);
         match self {
             LocalAddress::Tcp(host) => {
-                TcpListener::bind(host.pair()).await.map(LocalListener::Tcp).map_err(cannot)
+                homing_gateway::listen(host.pair()).await.map(LocalListener::Tcp).map_err(cannot)
             }
             LocalAddress::Unix(path) => {
                 clear_stale(path).await.map_err(cannot)?;

@@ -1,0 +1,71 @@
+//! Restricts the gateway to the daemon's user and root.
+//!
+//! Any local user can connect to a loopback port. Linux knows the owner of the client's socket and
+//! is asked in one of two ways. A closed socket shows inode 0 and user 0. It is refused, or any
+//! user could pass as root by closing right after sending. Unknown sockets are refused too. Other
+//! systems rely on [`crate::guard`] alone.
+
+#[cfg(target_os = "linux")]
+mod query;
+#[cfg(target_os = "linux")]
+mod table;
+#[cfg(all(test, target_os = "linux"))]
+mod tests;
+
+use std::net::SocketAddr;
+
+use homing_api::{ApiError, Code};
+
+/// Finds out who is at the other end of a connection.
+pub(crate) enum Owners {
+    /// The kernel is asked about one socket.
+    #[cfg(target_os = "linux")]
+    Query(query::Query),
+    /// The list of all sockets is read, for kernels and sandboxes that answer no such question.
+    #[cfg(target_os = "linux")]
+    Table(table::Table),
+    /// The owner cannot be determined.
+    #[cfg(not(target_os = "linux"))]
+    Unknown,
+}
+
+impl Owners {
+    /// Chooses the query if it finds the gateway's own listener.
+    #[cfg(target_os = "linux")]
+    pub(crate) fn new(listener: SocketAddr) -> Self {
+        query::Query::new(listener).map_or_else(|| Self::Table(Default::default()), Self::Query)
+    }
+
+    #[cfg(not(target_os = "linux"))]
+    pub(crate) fn new(_: SocketAddr) -> Self {
+        Self::Unknown
+    }
+
+    /// Refuses connections from other users.
+    pub(crate) async fn check(&self, client: SocketAddr, server: SocketAddr) -> Result<(), ApiError> {
+        let why = match self.user(client, server).await {
+            Some(uid) if uid == 0 || uid == nix::unistd::geteuid().as_raw() => return Ok(()),
+            Some(uid) => format!("the connection comes from user {uid}"),
+            None => "the connection's owner was not found among this machine's sockets".to_owned(),
+        };
+        let message = "this gateway serves another user of this machine";
+        Err(ApiError::new(Code::PermissionDenied, message)
+            .why(why)
+            .hint("start your own daemon: homing up"))
+    }
+
+    /// Returns the user that owns the client's socket, if that is still open.
+    async fn user(&self, client: SocketAddr, server: SocketAddr) -> Option<u32> {
+        // A socket of the IPv6 family can have an IPv4 connection.
+        let plain = |end: SocketAddr| SocketAddr::new(end.ip().to_canonical(), end.port());
+        let (client, server) = (plain(client), plain(server));
+        match self {
+            #[cfg(target_os = "linux")]
+            Self::Query(query) => query.user(client, server),
+            #[cfg(target_os = "linux")]
+            Self::Table(table) => table.user(client, server).await,
+            #[cfg(not(target_os = "linux"))]
+            Self::Unknown => Some(nix::unistd::geteuid().as_raw()),
+        }
+    }
+}

@@ -1,0 +1,92 @@
+//! Asks Linux who owns one TCP socket. That is a hash lookup, however many sockets are open.
+//!
+//! ```text
+//! request   nlmsghdr [16] | family, protocol, 0, 0 | states u32 | ID [48]
+//! reply     nlmsghdr [16] | family, state, 2 more  | ID [48] | 3 × u32 | user u32 | inode u32
+//! ID        local port | remote port | local address [16] | remote address [16] | 0u32 | cookie
+//! ```
+//! Ports and addresses are big-endian, the rest is native. See sock_diag(7).
+
+use std::net::{IpAddr, SocketAddr};
+use std::os::fd::OwnedFd;
+use std::sync::{Mutex, PoisonError};
+
+use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
+
+const SOCK_DIAG_BY_FAMILY: u16 = 20;
+const NLM_F_REQUEST: u16 = 1;
+const IPPROTO_TCP: u8 = 6;
+const TCP_LISTEN: u8 = 10;
+const REQUEST_BYTES: u32 = 72;
+/// A reply without its attributes, which are cut off.
+const REPLY_BYTES: usize = 88;
+
+/// A socket to the kernel, and the number of the last request on it.
+pub(crate) struct Query(Mutex<(OwnedFd, u32)>);
+
+/// What the kernel says about a socket.
+struct Reply {
+    state: u8,
+    user: u32,
+    inode: u32,
+}
+
+impl Query {
+    /// Returns `None` unless this kernel reports the `listener`, which is known to exist.
+    pub(super) fn new(listener: SocketAddr) -> Option<Self> {
+        let (family, protocol) = (AddressFamily::NETLINK, Some(netlink::SOCK_DIAG));
+        let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
+        let socket = rustix::net::socket_with(family, SocketType::DGRAM, flags, protocol).ok()?;
+        let query = Self(Mutex::new((socket, 0)));
+        let nobody = SocketAddr::new(listener.ip(), 0);
+        query.ask(listener, nobody).is_some().then_some(query)
+    }
+
+    /// Returns the user that owns the client's socket.
+    pub(super) fn user(&self, client: SocketAddr, server: SocketAddr) -> Option<u32> {
+        // Without such a connection, the kernel describes whoever listens on the client's port.
+        let reply = self.ask(client, server).filter(|reply| reply.state != TCP_LISTEN)?;
+        (reply.inode != 0).then_some(reply.user)
+    }
+
+    /// Never waits, because the kernel has queued its reply when `send` returns.
+    fn ask(&self, local: SocketAddr, remote: SocketAddr) -> Option<Reply> {
+        let (socket, sequence) = &mut *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        *sequence = sequence.wrapping_add(1);
+        rustix::net::send(&*socket, &request(*sequence, local, remote), SendFlags::empty()).ok()?;
+        loop {
+            let mut bytes = [0; REPLY_BYTES];
+            let (length, _) = rustix::net::recv(&*socket, &mut bytes, RecvFlags::empty()).ok()?;
+            let word = |at: usize| u32::from_ne_bytes(bytes.as_chunks().0[at / 4]);
+            if word(8) == *sequence {
+                let is_found = length == REPLY_BYTES && bytes[4..6] == SOCK_DIAG_BY_FAMILY.to_ne_bytes();
+                return is_found.then(|| Reply { state: bytes[17], user: word(80), inode: word(84) });
+            }
+        }
+    }
+}
+
+fn request(sequence: u32, local: SocketAddr, remote: SocketAddr) -> Vec<u8> {
+    let family = if local.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+    let address = |end: SocketAddr| match end.ip() {
+        IpAddr::V4(ip) => (u128::from(ip.to_bits()) << 96).to_be_bytes(),
+        IpAddr::V6(ip) => ip.octets(),
+    };
+    let (any_sender, any_state, any_interface, no_cookie) = ([0; 4], [0xff; 4], [0; 4], [0xff; 8]);
+    [
+        &REQUEST_BYTES.to_ne_bytes()[..],
+        &SOCK_DIAG_BY_FAMILY.to_ne_bytes(),
+        &NLM_F_REQUEST.to_ne_bytes(),
+        &sequence.to_ne_bytes(),
+        &any_sender,
+        &[family.as_raw() as u8, IPPROTO_TCP, 0, 0],
+        &any_state,
+        &local.port().to_be_bytes(),
+        &remote.port().to_be_bytes(),
+        &address(local),
+        &address(remote),
+        &any_interface,
+        &no_cookie,
+    ]
+    .concat()
+}
