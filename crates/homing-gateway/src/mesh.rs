@@ -5,7 +5,7 @@ use homing_api::ApiError;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
-use crate::target::Target;
+use crate::target::{Peer, Target};
 
 /// A bidirectional stream to a peer's service. Reads fail once trust ends.
 pub trait MeshStream: AsyncRead + AsyncWrite + Send + Unpin + 'static {
@@ -32,6 +32,11 @@ pub trait Mesh: Send + Sync + 'static {
     /// Returns whether this agent is in a fleet of that name.
     fn is_fleet(&self, _name: &homing_base::Name) -> bool {
         false
+    }
+
+    /// Returns the agent that `peer` means now, as far as is known without asking the network.
+    async fn holder(&self, _peer: &Peer) -> Option<homing_base::NodeId> {
+        None
     }
 
     /// Opens a stream to a trusted peer's service, with a timeout.

@@ -2,15 +2,18 @@
 //!
 //! A pooled stream may lead to a daemon that has since restarted. Safe requests without a body are
 //! retried once (RFC 9110 §9.2.2). Other requests only use streams that were active moments ago.
+//! When a name passes to another agent, the streams that were pooled for it are dropped.
 
+use std::collections::HashMap;
 use std::error::Error;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use homing_api::{ApiError, Code};
-use homing_base::with_causes;
+use homing_base::{NodeId, with_causes};
 use http_body_util::{Either, Full};
 use hyper::body::{Body as _, Incoming};
 use hyper::rt::{Read, ReadBufCursor, Write};
@@ -18,38 +21,73 @@ use hyper::{Request, Response, Uri, Version};
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::client::legacy::{Builder, Client};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use tokio::time::Instant;
 
-use crate::limits::{CONNECT_MAX, FRESH_IDLE_MAX, IDLE_MAX, IDLE_STREAMS_MAX};
+use crate::limits::{CONNECT_MAX, FRESH_IDLE_MAX, HOLDER_CACHE, IDLE_MAX, IDLE_STREAMS_MAX, POOLED_PEERS_MAX};
 use crate::mesh::{Mesh, MeshStream};
 use crate::problem::Body;
-use crate::target::{Destination, Target};
+use crate::target::{Destination, Peer, Target};
 
 /// The connection pools.
 #[derive(Clone)]
 pub(crate) struct Upstream {
+    mesh: Arc<dyn Mesh>,
+    peers: Arc<Mutex<HashMap<Peer, PeerPools>>>,
+    direct: Client<HttpConnector, Incoming>,
+}
+
+/// The streams to whoever holds one name or address.
+struct PeerPools {
+    holder: Option<NodeId>,
+    /// When `holder` was last looked up.
+    checked: Instant,
+    pools: Arc<Pools>,
+}
+
+struct Pools {
     /// For requests that can be retried if their stream turns out to be dead.
     pooled: Pool,
     /// For all other requests, and for retries.
     fresh: Pool,
-    direct: Client<HttpConnector, Incoming>,
+}
+
+fn builder(idle: Duration) -> Builder {
+    let mut builder = Client::builder(TokioExecutor::new());
+    builder
+        .pool_timer(TokioTimer::new())
+        .pool_idle_timeout(idle)
+        .pool_max_idle_per_host(IDLE_STREAMS_MAX)
+        .timer(TokioTimer::new());
+    builder
 }
 
 impl Upstream {
     pub(crate) fn new(mesh: Arc<dyn Mesh>) -> Self {
-        let mut builder = Client::builder(TokioExecutor::new());
-        builder
-            .pool_timer(TokioTimer::new())
-            .pool_idle_timeout(IDLE_MAX)
-            .pool_max_idle_per_host(IDLE_STREAMS_MAX)
-            .timer(TokioTimer::new());
         let mut tcp = HttpConnector::new();
         tcp.set_connect_timeout(Some(CONNECT_MAX));
         tcp.set_nodelay(true);
-        Self {
-            pooled: Pool::new(&builder, mesh.clone()),
-            fresh: Pool::new(builder.clone().pool_idle_timeout(FRESH_IDLE_MAX), mesh),
-            direct: builder.build(tcp),
+        Self { mesh, peers: Arc::default(), direct: builder(IDLE_MAX).build(tcp) }
+    }
+
+    /// Returns the pools for the agent that `peer` means now.
+    async fn pools(&self, peer: &Peer) -> Arc<Pools> {
+        let peers = || self.peers.lock().unwrap_or_else(PoisonError::into_inner);
+        let checked = Instant::now();
+        if let Some(known) = peers().get(peer).filter(|p| checked < p.checked + HOLDER_CACHE) {
+            return known.pools.clone();
         }
+        let holder = self.mesh.holder(peer).await;
+        let mut peers = peers();
+        let kept = peers.remove(peer).filter(|known| known.holder == holder);
+        let pools = kept.map(|known| known.pools).unwrap_or_else(|| {
+            let pool = |idle| Pool::new(&builder(idle), self.mesh.clone());
+            Arc::new(Pools { pooled: pool(IDLE_MAX), fresh: pool(FRESH_IDLE_MAX) })
+        });
+        if peers.len() >= POOLED_PEERS_MAX {
+            peers.clear();
+        }
+        peers.insert(peer.clone(), PeerPools { holder, checked, pools: pools.clone() });
+        pools
     }
 
     /// Sends a request to a peer's service, keeping its HTTP version.
@@ -58,15 +96,16 @@ impl Upstream {
         target: &Target,
         request: Request<Incoming>,
     ) -> Result<Response<Incoming>, ApiError> {
+        let pools = self.pools(&target.peer).await;
         let (head, body) = request.into_parts();
         if head.method.is_safe() && body.is_end_stream() {
             let copy = Request::from_parts(head.clone(), Either::Right(Full::default()));
-            match self.pooled.send(target, copy).await {
+            match pools.pooled.send(target, copy).await {
                 Err(error) if error.code == Code::StreamBroken => {}
                 result => return result,
             }
         }
-        self.fresh.send(target, Request::from_parts(head, Either::Left(body))).await
+        pools.fresh.send(target, Request::from_parts(head, Either::Left(body))).await
     }
 
     /// Sends a request to a host outside the mesh.
@@ -82,7 +121,6 @@ impl Upstream {
 }
 
 /// Reusable streams to peers, for both HTTP versions.
-#[derive(Clone)]
 struct Pool {
     http1: Client<Dial, Body>,
     http2: Client<Dial, Body>,

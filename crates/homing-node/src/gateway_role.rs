@@ -12,12 +12,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use homing_api::ApiError;
 use homing_api::agent::ServedGateway;
-use homing_gateway::{Mesh, MeshStream, Settings, Target};
+use homing_gateway::{Mesh, MeshStream, Peer, Settings, Target};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpListener;
 
 use crate::config::GatewayConfig;
 use crate::dialer::Dialer;
+use crate::handle::peer_ref;
 use crate::health::Health;
 use crate::streams::Stream;
 use crate::task;
@@ -90,6 +91,11 @@ async fn bind(addr: SocketAddr) -> io::Result<(SocketAddr, TcpListener)> {
 impl Mesh for Dialer {
     fn is_fleet(&self, name: &homing_base::Name) -> bool {
         self.fleet_names.read().is_ok_and(|names| names.contains(name))
+    }
+
+    async fn holder(&self, peer: &Peer) -> Option<homing_base::NodeId> {
+        let (now, reference) = (self.agent.now(), peer_ref(&peer.to_string()).ok()?);
+        self.agent.query(move |agent| agent.resolve_locally(now, &reference).ok()).await.ok()?
     }
 
     async fn open(&self, target: &Target) -> Result<Box<dyn MeshStream>, ApiError> {
