@@ -546,6 +546,7 @@ impl Resources {
 fn start_services(shared: &Shared) {
     let Shared { agent, dialer, streams, health, config, .. } = shared;
     shared.attester.start(streams);
+    agent.spawn(crate::descriptors::watch(health.clone()));
     task::spawn(shared.cards.clone().serve(streams.clone()));
     let files = Files {
         dialer: dialer.clone(),

@@ -50,6 +50,9 @@ items! {
         "connections keep working, and saving resumes automatically";
     "disk_full" Error after 0, Some("store_failed"),
         "the disk is full", "free some disk space; no restart is needed";
+    "descriptors_exhausted" Error after 0, None,
+        "the daemon has run out of file descriptors",
+        "close idle connections, or raise the hard limit (ulimit -Hn, LimitNOFILE=) and start the daemon again";
     "identity_in_use" Error after 0, None,
         "a newer instance of this identity runs elsewhere",
         "run homing down on the instance you do not need; this one resumes if the other stops";

@@ -17,6 +17,7 @@ pub mod config;
 mod console_role;
 mod content;
 pub mod daemon;
+mod descriptors;
 mod dht_choice;
 mod dht_setting;
 mod dht_watch;

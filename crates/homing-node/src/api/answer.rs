@@ -4,9 +4,9 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::Query;
 use axum::extract::rejection::{BytesRejection, QueryRejection};
-use axum::http::StatusCode;
+use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
-use homing_api::{ApiError, Code};
+use homing_api::{API_MAJOR, ApiError, Code, HEADER_API, HEADER_VERSION};
 use serde::de::DeserializeOwned;
 
 /// An error, sent with the HTTP status of its code.
@@ -24,6 +24,14 @@ impl IntoResponse for ErrorResponse {
         let status = StatusCode::from_u16(self.0.code.http_status());
         (status.unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), Json(self.0)).into_response()
     }
+}
+
+/// Adds the versions that every response states.
+pub(super) fn with_versions(mut response: Response) -> Response {
+    let headers = response.headers_mut();
+    headers.insert(HEADER_API, HeaderValue::from(API_MAJOR));
+    headers.insert(HEADER_VERSION, HeaderValue::from_static(crate::VERSION));
+    response
 }
 
 pub(super) type Answer<T> = Result<Json<T>, ErrorResponse>;

@@ -5,22 +5,21 @@ use std::sync::Arc;
 use axum::Router;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{ConnectInfo, DefaultBodyLimit, Path, Query, Request, State};
-use axum::http::{HeaderValue, header};
+use axum::http::header;
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use homing_api::operations as op;
 use homing_api::{
-    API_MAJOR, ApiError, BODY_BYTES_MAX, Code, HEADER_API, HEADER_VERSION, Schema, agent, cards,
+    ApiError, BODY_BYTES_MAX, Code, Schema, agent, cards,
     dht, gossip, network, peers, trust,
 };
 use serde::Deserialize;
 
-use super::answer::{Answer, ErrorResponse, body, json, parameters};
+use super::answer::{Answer, ErrorResponse, body, json, parameters, with_versions};
 use super::caller::Caller;
 use super::state::{ApiState, AppState, Body};
 use super::{content, exposures, messages, references, sse, upgrade};
-use crate::VERSION;
 use crate::node::Node;
 
 pub(super) fn router(node: Node) -> Router {
@@ -76,15 +75,11 @@ pub(super) fn router(node: Node) -> Router {
 async fn guard(ConnectInfo(caller): ConnectInfo<Caller>, request: Request, next: Next) -> Response {
     let announced = request.headers().get(header::CONTENT_LENGTH).and_then(|v| v.to_str().ok());
     let bytes = announced.and_then(|text| text.parse::<usize>().ok()).unwrap_or(0);
-    let mut response = match (caller.is_authorized(), bytes) {
+    with_versions(match (caller.is_authorized(), bytes) {
         (true, 0..=BODY_BYTES_MAX) => next.run(request).await,
         (true, _) => ErrorResponse(too_long(bytes)).into_response(),
         (false, _) => ErrorResponse(stranger(caller)).into_response(),
-    };
-    let headers = response.headers_mut();
-    headers.insert(HEADER_API, HeaderValue::from(API_MAJOR));
-    headers.insert(HEADER_VERSION, HeaderValue::from_static(VERSION));
-    response
+    })
 }
 
 fn stranger(caller: Caller) -> ApiError {

@@ -142,6 +142,7 @@ impl Node {
     pub fn health(&self) -> Vec<HealthItem> {
         crate::identity_file::update_health(&self.shared.health, &self.shared.home.identity());
         self.shared.health.check_disk(self.shared.home.dir());
+        crate::descriptors::check(&self.shared.health);
         self.shared.health.visible()
     }
 
