@@ -41,7 +41,8 @@ impl FromStr for ExactJson {
 /// Writes the value on one line, or indented with `{:#}`.
 impl fmt::Display for ExactJson {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let write = if f.alternate() { serde_json::to_string_pretty } else { serde_json::to_string };
+        let write =
+            if f.alternate() { serde_json::to_string_pretty } else { serde_json::to_string };
         f.write_str(&write(self).map_err(|_| fmt::Error)?)
     }
 }
@@ -140,7 +141,8 @@ mod tests {
 
     #[test]
     fn only_spacing_and_escapes_change() {
-        let written = "{ \"z\": [18446744073709551617, 1.10,\r\n-0, 1E+2], \"\\u00e9\": \"\\u00e9\\n\" }";
+        let written =
+            "{ \"z\": [18446744073709551617, 1.10,\r\n-0, 1E+2], \"\\u00e9\": \"\\u00e9\\n\" }";
         let json: ExactJson = written.parse().unwrap();
         assert_eq!(json.to_string(), r#"{"z":[18446744073709551617,1.10,-0,1E+2],"é":"é\n"}"#);
     }

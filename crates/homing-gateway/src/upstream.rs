@@ -23,7 +23,9 @@ use hyper_util::client::legacy::{Builder, Client};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tokio::time::Instant;
 
-use crate::limits::{CONNECT_MAX, FRESH_IDLE_MAX, HOLDER_CACHE, IDLE_MAX, IDLE_STREAMS_MAX, POOLED_PEERS_MAX};
+use crate::limits::{
+    CONNECT_MAX, FRESH_IDLE_MAX, HOLDER_CACHE, IDLE_MAX, IDLE_STREAMS_MAX, POOLED_PEERS_MAX,
+};
 use crate::mesh::{Mesh, MeshStream};
 use crate::problem::Body;
 use crate::target::{Destination, Peer, Target};

@@ -14,17 +14,13 @@ mod commands;
 mod help;
 mod hints;
 mod json;
+mod memory;
 mod output;
 mod pipes;
 mod render;
 mod session;
 
 use std::process::ExitCode;
-
-/// Replaces musl's allocator, which serialises all threads on one lock.
-#[cfg(target_env = "musl")]
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     abort_on_panic();

@@ -7,8 +7,8 @@ use crate::agent::Done;
 use crate::error::ApiError;
 use crate::exact_json::WithExactJson;
 use crate::messages::{
-    ExactInboxList,     AckRequest, InboxList, KeepRequest, MessageRef, OutboxList, OutboxMessage, PublishRequest,
-    Published, SendRequest, Sent, TopicList,
+    AckRequest, ExactInboxList, InboxList, KeepRequest, MessageRef, OutboxList, OutboxMessage,
+    PublishRequest, Published, SendRequest, Sent, TopicList,
 };
 use crate::operations as op;
 

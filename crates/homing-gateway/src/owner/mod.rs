@@ -42,7 +42,11 @@ impl Owners {
     }
 
     /// Refuses connections from other users.
-    pub(crate) async fn check(&self, client: SocketAddr, server: SocketAddr) -> Result<(), ApiError> {
+    pub(crate) async fn check(
+        &self,
+        client: SocketAddr,
+        server: SocketAddr,
+    ) -> Result<(), ApiError> {
         let why = match self.user(client, server).await {
             Some(uid) if uid == 0 || uid == nix::unistd::geteuid().as_raw() => return Ok(()),
             Some(uid) => format!("the connection comes from user {uid}"),

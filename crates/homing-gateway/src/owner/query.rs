@@ -59,8 +59,13 @@ impl Query {
             let (length, _) = rustix::net::recv(&*socket, &mut bytes, RecvFlags::empty()).ok()?;
             let word = |at: usize| u32::from_ne_bytes(bytes.as_chunks().0[at / 4]);
             if word(8) == *sequence {
-                let is_found = length == REPLY_BYTES && bytes[4..6] == SOCK_DIAG_BY_FAMILY.to_ne_bytes();
-                return is_found.then(|| Reply { state: bytes[17], user: word(80), inode: word(84) });
+                let is_found =
+                    length == REPLY_BYTES && bytes[4..6] == SOCK_DIAG_BY_FAMILY.to_ne_bytes();
+                return is_found.then(|| Reply {
+                    state: bytes[17],
+                    user: word(80),
+                    inode: word(84),
+                });
             }
         }
     }

@@ -11,8 +11,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use homing_api::operations as op;
 use homing_api::{
-    ApiError, BODY_BYTES_MAX, Code, Schema, agent, cards,
-    dht, gossip, network, peers, trust,
+    ApiError, BODY_BYTES_MAX, Code, Schema, agent, cards, dht, gossip, network, peers, trust,
 };
 use serde::Deserialize;
 

@@ -6,9 +6,9 @@ use data_encoding::HEXLOWER;
 use homing_api::agent::Done;
 use homing_api::exact_json::WithExactJson;
 use homing_api::messages::{
-    ExactInboxList,     AckRequest, BodyKind, DeliveryState, InboxList, InboxMessage, KeepRequest, OutboxList,
-    OutboxMessage, PublishRequest, Published, ReceivedFile, SendRequest, Sent, TopicList,
-    TopicSubscription,
+    AckRequest, BodyKind, DeliveryState, ExactInboxList, InboxList, InboxMessage, KeepRequest,
+    OutboxList, OutboxMessage, PublishRequest, Published, ReceivedFile, SendRequest, Sent,
+    TopicList, TopicSubscription,
 };
 use homing_api::{ApiError, Code, Schema, Stamp};
 use homing_base::{MessageId, NodeId, Topic};
@@ -256,7 +256,10 @@ impl Node {
         Ok(TopicList { schema: Schema::new(), subscriptions, subscribers })
     }
 
-    pub(crate) async fn inbox_message(&self, message: Incoming) -> Result<WithExactJson<InboxMessage>, ApiError> {
+    pub(crate) async fn inbox_message(
+        &self,
+        message: Incoming,
+    ) -> Result<WithExactJson<InboxMessage>, ApiError> {
         let Incoming { from, parcel, received, file, .. } = message;
         let text = String::from_utf8(parcel.body.clone()).ok();
         let json = text.as_deref().filter(|_| parcel.kind == MessageKind::Json);

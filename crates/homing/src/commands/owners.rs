@@ -43,7 +43,8 @@ pub(crate) struct OwnerFlags {
 
 impl OwnerFlags {
     pub(super) fn to_flags(self) -> Vec<String> {
-        let owner = self.stop_with.into_iter().flat_map(|pid| ["--stop-with".into(), pid.to_string()]);
+        let owner =
+            self.stop_with.into_iter().flat_map(|pid| ["--stop-with".into(), pid.to_string()]);
         owner.chain(self.temporary.then(|| "--temporary".into())).collect()
     }
 
@@ -103,7 +104,11 @@ impl OwnerFlags {
     }
 
     /// Passes a daemon's owners on to its replacement. Its home is kept while the result lives.
-    pub(super) fn inherit(&mut self, home: &Home, daemon: Option<&Info>) -> Result<Option<File>, ApiError> {
+    pub(super) fn inherit(
+        &mut self,
+        home: &Home,
+        daemon: Option<&Info>,
+    ) -> Result<Option<File>, ApiError> {
         let is_tied = daemon.is_some_and(|daemon| !lacks_flag(daemon, "--stop-with"));
         if !is_tied && daemon.is_some_and(|daemon| lacks_flag(daemon, "--detached")) {
             self.refuse("a foreground daemon keeps the flags that it was started with")?;

@@ -38,7 +38,8 @@ pub(crate) async fn run(session: &Session, args: &RecvArgs) -> Outcome {
         let events = client.follow_inbox(args.from.as_deref()).await?;
         return follow(session, events, args.count, args.peek).await;
     }
-    let ExactInboxList { messages: unread, fetching, .. } = client.exact_inbox(args.from.as_deref()).await?;
+    let ExactInboxList { messages: unread, fetching, .. } =
+        client.exact_inbox(args.from.as_deref()).await?;
     if fetching > 0 {
         output::inform(&with_home(&format!(
             "files not downloaded yet: {fetching}; to wait for them: homing recv -f"
@@ -80,9 +81,10 @@ pub(crate) async fn follow(
             output::inform("waiting for messages");
             continue;
         }
-        let message: WithExactJson<InboxMessage> = serde_json::from_str(&event.data).map_err(|e| {
-            ApiError::new(Code::Internal, format!("the daemon sent an invalid message: {e}"))
-        })?;
+        let message: WithExactJson<InboxMessage> =
+            serde_json::from_str(&event.data).map_err(|e| {
+                ApiError::new(Code::Internal, format!("the daemon sent an invalid message: {e}"))
+            })?;
         show(session, &message);
         if !peek && shows_bodies(session) {
             acknowledge(session, &message.rest).await?;

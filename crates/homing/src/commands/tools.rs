@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use homing_api::client::EventStream;
-use homing_api::network::Netcheck;
 use homing_api::exact_json::ExactJson;
+use homing_api::network::Netcheck;
 use homing_api::operations::Kind;
 use homing_api::{ApiError, Code, OPERATIONS};
 use serde_json::{Value, json};
@@ -205,7 +205,9 @@ pub(crate) async fn api(session: &Session, args: &ApiArgs) -> Outcome {
         }));
     }
     let text = String::from_utf8_lossy(&answer.body);
-    output::print(&text.parse::<ExactJson>().map_or(text.to_string(), |json| format!("{json:#}\n")));
+    output::print(
+        &text.parse::<ExactJson>().map_or(text.to_string(), |json| format!("{json:#}\n")),
+    );
     Ok(OK)
 }
 
