@@ -3,6 +3,7 @@
 mod api;
 mod common;
 mod exposure;
+mod holds;
 mod home;
 mod identity;
 mod registry;

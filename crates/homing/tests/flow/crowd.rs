@@ -1,11 +1,11 @@
-//! Opens a thousand concurrent streams between two daemons started with the usual open-file limit.
+//! Tests daemons with a thousand concurrent streams, and with more than they have descriptors for.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::thread;
 
-use homing_testing::{WAIT_LIMIT, skip};
+use homing_testing::{WAIT_LIMIT, skip, until};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 
 use crate::support::{Home, Running, establish_trust, listening, relay};
@@ -51,8 +51,7 @@ fn echo_server() -> SocketAddr {
 }
 
 /// Writes to every connection before reading from any, twice, so that all are open at once.
-fn converse(to: SocketAddr) {
-    let mut open: Vec<TcpStream> = (0..STREAMS).map(|_| TcpStream::connect(to).unwrap()).collect();
+fn converse(mut open: Vec<TcpStream>) {
     for turn in 0..2 {
         let said = |n: usize| format!("turn {turn} of stream {n}");
         for (n, stream) in open.iter_mut().enumerate() {
@@ -67,6 +66,18 @@ fn converse(to: SocketAddr) {
     }
 }
 
+fn connect_all(to: &str) -> Vec<TcpStream> {
+    (0..STREAMS).map(|_| TcpStream::connect(to).unwrap()).collect()
+}
+
+/// Reads a number about a home's daemon from the kernel.
+fn process_status(home: &Home, field: &str) -> u64 {
+    let pid = std::fs::read_to_string(home.path("daemon.pid")).unwrap();
+    let status = std::fs::read_to_string(format!("/proc/{}/status", pid.trim())).unwrap();
+    let value = status.lines().find_map(|line| line.strip_prefix(field)).unwrap();
+    value.split_whitespace().next().unwrap().parse().unwrap()
+}
+
 /// Forwards a thousand connections to an `expose` service and as many to a `listen` service.
 #[test]
 fn a_thousand_streams_are_open_at_once() {
@@ -79,15 +90,66 @@ fn a_thousand_streams_are_open_at_once() {
     let echo = echo_server().to_string();
     b.json(&["expose", &echo, "--name", "exposed", "--tcp"]);
     let _listener = listening(&b, &["listened", "--to", &echo]);
+    let memory_kb = || [&a, &b].map(|home| process_status(home, "RssAnon:"));
+    let before = memory_kb();
     for service in ["exposed", "listened"] {
         let target = format!("agent-b:{service}");
         let mut forward = a.command(&["forward", "0", &target, "-o", "name", "--timeout", "60s"]);
         let mut forward = Running(forward.stdout(Stdio::piped()).spawn().unwrap());
         let mut place = String::new();
         BufReader::new(forward.0.stdout.take().unwrap()).read_line(&mut place).unwrap();
-        converse(place.trim().parse().unwrap());
+        converse(connect_all(place.trim()));
         println!("{service}: {STREAMS} streams answered");
     }
-    // The daemons must release their descriptors afterwards.
+    // The daemons must release their descriptors and their memory afterwards.
     b.until_json(&["status"], |status| status["peers"][0]["streams"] == 0);
+    until("the memory is returned", || {
+        let after = memory_kb();
+        let is_back = before.iter().zip(after).all(|(before, after)| after < before + 15_000);
+        is_back.then_some(()).ok_or(format!("{before:?} kB have become {after:?}"))
+    });
+}
+
+#[test]
+fn the_gateway_takes_a_burst_without_a_thread_for_each_connection() {
+    if !many_files() {
+        return;
+    }
+    let mut home = Home::new();
+    home.start(&["--listen", "127.0.0.1:0"]);
+    let gateway = home.json(&["info"])["gateway"]["listen"].as_str().unwrap().to_owned();
+    let threads = process_status(&home, "Threads:");
+    let mut open = connect_all(&gateway);
+    for stream in &mut open {
+        write!(stream, "GET / HTTP/1.1\r\nHost: {gateway}\r\n\r\n").unwrap();
+    }
+    for stream in &open {
+        let mut status = String::new();
+        BufReader::new(stream).read_line(&mut status).unwrap();
+        assert!(status.starts_with("HTTP/1.1 4") && !status.contains("403"), "{status}");
+    }
+    assert!(process_status(&home, "Threads:") < threads + 8);
+}
+
+#[test]
+fn a_daemon_without_descriptors_says_so_and_recovers() {
+    let mut home = Home::new();
+    home.start(&["--listen", "127.0.0.1:0"]);
+    let info = home.json(&["info"]);
+    let limit = ["--nofile=100:100", "--pid", &info["pid"].to_string()];
+    if !Command::new("prlimit").args(limit).status().is_ok_and(|status| status.success()) {
+        return skip("running out of descriptors", "`prlimit` is missing");
+    }
+    let gateway = info["gateway"]["listen"].as_str().unwrap();
+    let open: Vec<_> = (0..200).map(|_| TcpStream::connect(gateway).unwrap()).collect();
+    let is_reported = |status: &serde_json::Value| {
+        status["health"].to_string().contains("its limit of 100 open files")
+    };
+    // There are fewer spare descriptors than this, so they must come back.
+    for _ in 0..6 {
+        home.until_json(&["status"], is_reported);
+    }
+    home.until_error(&["events", "--timeout", "1s"], "limit_reached");
+    drop(open);
+    home.until_json(&["status"], |status| !is_reported(status));
 }

@@ -280,3 +280,23 @@ fn events_reach_every_subscriber_and_those_who_keep_them_later() {
     // Events are not messages.
     assert_eq!(c.run(&["recv", "--json"]).stdout, "");
 }
+
+#[test]
+fn a_json_body_arrives_digit_for_digit() {
+    let (_relay, url) = relay();
+    let (a, b) = friends(&url);
+    let body = r#"{"z":[18446744073709551617,-1.10,1e300],"a":"é"}"#;
+    a.json(&["send", "agent-b", "--json-body", &body.replace(',', " ,\n"), "--wait"]);
+    let request = format!(r#"{{"peer":"agent-b","json":{body}}}"#);
+    a.json(&["api", "/v1/messages", "--data", &request]);
+    a.json(&["api", "/v1/messages", "--data", r#"{"peer":"agent-b","text":"t","json":null}"#]);
+    a.json(&["send", "agent-b", "--json-body", "null", "--wait"]);
+    assert_eq!(a.failure(&["send", "agent-b", "--json-body", "1e999"])["code"], "usage");
+
+    assert!(b.run(&["api", "/v1/inbox"]).stdout.contains("18446744073709551617,\n"));
+    assert_eq!(b.run(&["recv", "--peek"]).stdout.matches(body).count(), 2);
+    let followed = b.run(&["recv", "-f", "--json", "--count", "4"]).stdout;
+    let exact = format!(r#""json":{body}}}"#);
+    let ends = [&exact, &exact, r#""text":"t"}"#, r#""json":null}"#];
+    assert!(followed.lines().zip(ends).all(|(line, end)| line.ends_with(end)), "{followed}");
+}

@@ -24,6 +24,7 @@ mod mcp;
 mod mcp_transports;
 mod messages;
 mod moves;
+mod owners;
 mod paused_readers;
 mod python;
 mod references;

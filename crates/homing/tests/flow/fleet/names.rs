@@ -71,6 +71,26 @@ fn a_member_name_works_everywhere_and_services_see_the_callers_tags() {
 }
 
 #[test]
+fn pooled_requests_follow_a_name_to_its_new_holder() {
+    let Fleet { admin, .. } = &Fleet::new();
+    let token = invite(admin, &[]);
+    let gateway = text(&admin.json(&["info"])["gateway"]["listen"]);
+    let mut members = Vec::new();
+    for page in ["old", "new"] {
+        let api = member("api", &token);
+        std::fs::create_dir(api.path("site")).unwrap();
+        std::fs::write(api.path("site/index.html"), page).unwrap();
+        api.json(&["expose", &api.path("site").display().to_string(), "--name", "web"]);
+        members.push(api);
+        // Asking again and again keeps a pooled stream from ever becoming idle.
+        until("the newest member answers", || match get(&gateway, "/@api.research/web/")? {
+            body if body == page => Ok(()),
+            body => Err(Value::from(body)),
+        });
+    }
+}
+
+#[test]
 fn searches_show_a_membership_only_while_it_is_valid() {
     let mut registry = Home::new();
     let role = ["--set", "registry.enabled=true", "--set", "registry.listen=127.0.0.1:0"];
