@@ -185,6 +185,7 @@ pub struct AttestedPeer {
 /// The request body of `POST /v1/approve`, including its attestation field.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema), schemars(rename = "ApproveRequest"))]
+#[serde(deny_unknown_fields)]
 pub struct ConditionalApproval {
     /// The peer, services and lifetime.
     #[serde(flatten)]

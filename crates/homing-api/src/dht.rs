@@ -60,6 +60,7 @@ pub enum DhtPeerState {
 /// The request body of `POST /v1/dht/lookup`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
 pub struct DhtLookupRequest {
     /// Name, address, node ID or any other key of 64 hexadecimal digits.
     pub key: String,

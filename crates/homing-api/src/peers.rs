@@ -154,6 +154,7 @@ pub struct PeerStatus {
 /// The request body of `POST /v1/ping`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
 pub struct PingRequest {
     /// The name, address or node ID of the peer.
     pub peer: String,
@@ -179,6 +180,7 @@ pub struct Pong {
 /// The request body of `POST /v1/resolve`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
 pub struct ResolveRequest {
     /// The name, address or node ID of the peer.
     pub what: String,
@@ -245,6 +247,7 @@ pub struct LayerTime {
 /// The request body of `POST /v1/peers`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
 pub struct AddPeerRequest {
     /// A ticket, `ADDR@HOST:PORT`, `NODEID@HOST:PORT` or `HOST:PORT`.
     pub peer: String,
@@ -289,6 +292,7 @@ pub enum AliasKind {
 /// The request body of `POST /v1/aliases`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
 pub struct AliasRequest {
     /// The local name.
     #[cfg_attr(test, schemars(with = "String"))]

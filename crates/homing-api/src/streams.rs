@@ -62,6 +62,7 @@ impl Protocol {
 /// The request body of `POST /v1/listen`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
 pub struct ListenRequest {
     /// The service name or port that peers connect to.
     #[cfg_attr(test, schemars(with = "String"))]

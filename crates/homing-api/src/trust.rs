@@ -62,6 +62,7 @@ impl TrustFacts {
 /// The request body of `POST /v1/handshake`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
 pub struct HandshakeRequest {
     /// The name, address or node ID of the peer.
     pub peer: String,
@@ -88,6 +89,7 @@ impl HandshakeRequest {
 /// The request body of `POST /v1/approve`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
 pub struct ApproveRequest {
     /// The name, address or node ID of the peer.
     pub peer: String,
@@ -111,6 +113,7 @@ impl ApproveRequest {
 /// The request body of `POST /v1/reject` and `POST /v1/trust/revoke`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(deny_unknown_fields)]
 pub struct PeerRequest {
     /// The name, address or node ID of the peer.
     pub peer: String,

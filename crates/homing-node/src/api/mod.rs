@@ -23,6 +23,7 @@ mod router;
 mod serve;
 mod sse;
 mod state;
+mod unused;
 mod upgrade;
 
 use std::io;

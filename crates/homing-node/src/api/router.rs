@@ -63,6 +63,7 @@ pub(super) fn router(node: Node) -> Router {
         .merge(super::attestation::routes())
         .merge(content::routes())
         .merge(exposures::routes())
+        .route_layer(middleware::from_fn(super::unused::refuse))
         .fallback(no_operation)
         .method_not_allowed_fallback(no_operation)
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))

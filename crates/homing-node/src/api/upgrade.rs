@@ -37,8 +37,10 @@ use crate::task;
 
 /// The default connect timeout.
 const TIMEOUT_DEFAULT_MS: u64 = 10_000;
-/// The maximum connect timeout.
-const TIMEOUT_MS_MAX: u64 = 60_000;
+/// The longest single attempt to connect. The core holds it even if the caller disconnects.
+const ATTEMPT_MAX: Duration = Duration::from_secs(60);
+/// Keeps an attempt that will be repeated from reporting a timeout of its own.
+const ATTEMPT_MARGIN: Duration = Duration::from_secs(1);
 /// How long the caller has to pass its socket.
 const HANDOVER_MAX: Duration = Duration::from_secs(10);
 
@@ -61,10 +63,26 @@ pub(super) async fn connect(
         ApiError::new(Code::Usage, format!("{:?} is not a valid service name", wanted.service))
             .why(e.to_string())
     })?;
-    let timeout = wanted.timeout_ms.unwrap_or(TIMEOUT_DEFAULT_MS).min(TIMEOUT_MS_MAX);
-    let timeout = Duration::from_millis(timeout);
-    let stream = state.node.shared.dialer.connect_for_user(&wanted.peer, &service, timeout).await?;
+    let limit = Duration::from_millis(wanted.timeout_ms.unwrap_or(TIMEOUT_DEFAULT_MS));
+    let attempt =
+        |within| state.node.shared.dialer.connect_for_user(&wanted.peer, &service, within);
+    let stream = in_attempts(limit, ATTEMPT_MAX, attempt).await?;
     carry(switch, stream, &state.node).await
+}
+
+/// Spends up to `limit` on attempts of at most `attempt_max`, repeating those that run out of time.
+async fn in_attempts<T, F: Future<Output = Result<T, ApiError>>>(
+    mut limit: Duration,
+    attempt_max: Duration,
+    attempt: impl Fn(Duration) -> F,
+) -> Result<T, ApiError> {
+    while limit > attempt_max {
+        match timeout(attempt_max, attempt(attempt_max + ATTEMPT_MARGIN)).await {
+            Ok(answer) => return answer,
+            Err(_) => limit -= attempt_max,
+        }
+    }
+    attempt(limit).await
 }
 
 /// Handles `POST /v1/streams/{id}`.
@@ -83,6 +101,7 @@ pub(super) async fn take(
 }
 
 #[derive(Debug, Default, Deserialize)]
+#[serde(default)]
 struct AbortQuery {
     cause: ResetCause,
 }
@@ -94,9 +113,12 @@ pub(super) async fn abort(
     uri: Uri,
 ) -> Answer<Done> {
     let id = number(&id)?;
-    let Query(AbortQuery { cause }) = Query::try_from_uri(&uri).unwrap_or_default();
+    let query: Result<AbortQuery, _> = parameters(Query::try_from_uri(&uri));
+    // Even with an unknown cause, the peer must not mistake the stream's end for a clean one.
+    let cause = query.as_ref().map(|query| query.cause).unwrap_or_default();
     let changed = state.node.shared.streams.abort(id, cause);
     state.waiting.lock().unwrap_or_else(PoisonError::into_inner).remove(&id);
+    query.map_err(|error| error.hint("correct the cause; the stream was aborted without one"))?;
     Ok(Json(Done { schema: Schema::new(), changed }))
 }
 
@@ -228,5 +250,27 @@ async fn over(upgraded: Upgraded, stream: Stream) -> Result<(), ApiError> {
             let (from, to) = tokio::io::split(TokioIo::new(upgraded));
             stream.carry(from, to).await
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_timeout_above_the_limit_of_one_attempt_is_spent_in_full() {
+        let attempts = std::cell::Cell::new(0);
+        let (limit, attempt_max) = (Duration::from_millis(70), Duration::from_millis(20));
+        let silent_at_first = |within| {
+            assert!(within <= attempt_max + ATTEMPT_MARGIN);
+            let earlier = attempts.replace(attempts.get() + 1);
+            async move {
+                if earlier < 3 {
+                    std::future::pending::<()>().await;
+                }
+                Ok(earlier)
+            }
+        };
+        assert_eq!(in_attempts(limit, attempt_max, silent_at_first).await.unwrap(), 3);
     }
 }

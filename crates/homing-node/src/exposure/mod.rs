@@ -265,6 +265,7 @@ impl Exposures {
     }
 
     fn checked(&self, request: ExposeRequest) -> Result<Entry, ApiError> {
+        check_keep_host(&request)?;
         let ExposeRequest { target, name, mode, keep_host, unlisted } = request;
         target.check()?;
         exists(&target)?;
@@ -372,6 +373,20 @@ fn on_path(program: &str) -> bool {
     };
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path).any(|folder| runs(folder.join(program)))
+}
+
+/// Refuses `keep_host` for a service that does not pass HTTP requests on to a server.
+fn check_keep_host(request: &ExposeRequest) -> Result<(), ApiError> {
+    let other = match (&request.target, request.mode) {
+        _ if !request.keep_host => return Ok(()),
+        (Target::Command { .. }, _) => "a command",
+        (Target::Directory { .. }, _) => "a directory",
+        (_, Mode::Tcp) => "--tcp",
+        _ => return Ok(()),
+    };
+    Err(ApiError::new(Code::Usage, format!("--keep-host cannot be used with {other}"))
+        .why("it only applies to requests that are passed on to a web server")
+        .hint("omit --keep-host"))
 }
 
 fn fits(target: &Target, mode: Mode) -> Result<(), ApiError> {

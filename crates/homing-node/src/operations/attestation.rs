@@ -44,6 +44,10 @@ impl Node {
         &self,
         request: PublishEvidenceRequest,
     ) -> Result<PublishedEvidence, ApiError> {
+        if request.off && request.software.is_some() {
+            return Err(ApiError::new(Code::Usage, "off cannot be used with software")
+                .hint("omit software to withdraw the evidence, or off to publish it"));
+        }
         self.shared.attester.publish(request).await
     }
 

@@ -219,7 +219,8 @@ pub(super) fn within(timeout_ms: u64) -> Result<Duration, ApiError> {
         timeout if timeout > TIMEOUT_MAX => Err(ApiError::new(
             Code::Usage,
             format!("the timeout must be at most {} ms", TIMEOUT_MAX.as_millis()),
-        )),
+        )
+        .hint("use a shorter --timeout, and repeat the request if necessary")),
         timeout => Ok(timeout),
     }
 }

@@ -25,6 +25,8 @@ use crate::reference_watch::state_of;
 
 /// The timeout for looking up a reference's owner by name.
 const OWNER_LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Bounds the lookups for one request. The core limits the distinct keepers further.
+const KEEPER_NAMES_MAX: usize = 64;
 /// The retry interval for `references.keep` entries whose owner is not found yet.
 const KEEP_RETRY: Duration = Duration::from_secs(30);
 /// Time allowed for checking the IPNS name after resolving `OWNER/NAME`.
@@ -360,8 +362,12 @@ impl Node {
     }
 
     async fn owners(&self, peers: &[String]) -> Result<Vec<NodeId>, ApiError> {
+        if peers.len() > KEEPER_NAMES_MAX {
+            let message = format!("at most {KEEPER_NAMES_MAX} keepers can be named");
+            return Err(ApiError::new(Code::LimitReached, message).hint("name fewer keepers"));
+        }
         let mut owners = Vec::new();
-        for peer in peers.iter().take(64) {
+        for peer in peers {
             owners.push(self.owner_id(peer).await?);
         }
         Ok(owners)

@@ -74,6 +74,42 @@ async fn what_is_no_request_gets_an_error_of_the_contract() {
 }
 
 #[tokio::test]
+async fn no_operation_ignores_a_query_parameter_or_a_property() {
+    let dir = tempfile::tempdir().unwrap();
+    let node = start(dir.path(), "agent").await;
+    let client = client(&node);
+    let refusal = async |method: &str, path: &str, body: Option<&str>| {
+        let answer = client.raw(method, path, body.map(Into::into)).await.unwrap();
+        let text = String::from_utf8_lossy(&answer.body).into_owned();
+        assert_eq!(answer.status, 400, "{method} {path}: {text}");
+        text
+    };
+    for operation in OPERATIONS {
+        let path = operation.path.replace("{peer}", "nobody").replace("{id}", "77");
+        let (method, path) = (operation.method, path.replace("{index}", "0"));
+        let error = refusal(method, &format!("{path}?surplus=1"), None).await;
+        assert!(error.contains("surplus"), "{operation:?}: {error}");
+        let error = refusal(method, &path, Some(r#"{"surplus":1,"peer":"nobody"}"#)).await;
+        // A proof may come from a later version, so it keeps its unknown properties.
+        let is_named = error.contains("surplus") || operation.request == Some("AuditProof");
+        assert!(is_named || error.contains("takes no body"), "{operation:?}: {error}");
+    }
+    let counter = format!(r#"{{"counter":"{}"}}"#, client.info().await.unwrap().public_key);
+    client.raw("POST", "/v1/fleets", Some(r#"{"name":"team"}"#.into())).await.unwrap();
+    for (path, body, named) in [
+        ("/v1/card", r#"{"url":"https://cards.test/"}"#, "requires the card's text"),
+        ("/v1/card", r#"{"text":"{}","url":"https://"}"#, "nobody could fetch"),
+        ("/v1/attestation", r#"{"off":true,"software":"x"}"#, "off cannot be used with software"),
+        ("/v1/fleets/invite", &counter, "counter requires uses"),
+        ("/v1/streams/77/abort?cause=boredom", "null", "boredom"),
+    ] {
+        let error = refusal("POST", path, Some(body)).await;
+        assert!(error.contains(named), "{path}: {error}");
+    }
+    node.stop().await.unwrap();
+}
+
+#[tokio::test]
 async fn the_socket_is_the_owners_alone() {
     use std::os::unix::fs::PermissionsExt;
     let dir = tempfile::tempdir().unwrap();
