@@ -260,6 +260,19 @@ pub(crate) fn select<T>(
     }
 }
 
+/// Checks that a fleet named by a token, a file or an argument is also the `wanted` one.
+///
+/// # Errors
+/// `usage` if `wanted` is the name or ID of another fleet.
+pub fn expect_fleet(ledger: &Ledger, wanted: Option<&str>) -> Result<(), ApiError> {
+    let Some(wanted) = wanted else { return Ok(()) };
+    select(vec![ledger], |ledger| *ledger, Some(wanted)).map(drop).map_err(|_| {
+        let name = ledger.name();
+        ApiError::new(Code::Usage, format!("the argument is for fleet {name}, not {wanted}"))
+            .hint("correct the argument, or omit --fleet")
+    })
+}
+
 /// Returns whether `text` is a long enough prefix of a hexadecimal ID.
 pub(super) fn is_prefix(text: &str, id: &str) -> bool {
     text.len() >= PREFIX_DIGITS_MIN && id.starts_with(text)

@@ -10,7 +10,7 @@ use homing_base::fleet::{Body, Invitation, Ledger, Token, UseLimit};
 use homing_base::limits::RELAYS_MAX;
 use homing_base::{Name, PublicKey, Ticket};
 
-use super::admin::{Admin, is_prefix, only};
+use super::admin::{Admin, expect_fleet, is_prefix, only};
 use super::startup::parse_token;
 use super::{problem, view};
 use crate::{clock, identity_file, spelling};
@@ -55,6 +55,7 @@ impl Admin<'_> {
     pub async fn revoke(&self, request: &RevokeInvitation) -> Result<FleetChange, ApiError> {
         let (mut ledger, target) = if request.invitation.contains(Token::PREFIX) {
             let token = parse_token(&request.invitation)?;
+            expect_fleet(token.ledger(), request.fleet.as_deref())?;
             let ledger = self.ledger(Some(&token.ledger().id().to_string())).await?;
             (ledger, Target::Invitation(token.invitation().key))
         } else {
@@ -119,6 +120,10 @@ fn invitation(
     let lifetime_s = request.lifetime_s.unwrap_or(LIFETIME_DEFAULT_S);
     if !(1..=LIFETIME_MAX_S).contains(&lifetime_s) {
         return Err(ApiError::new(Code::Usage, "an invitation must last between 1s and 3650d"));
+    }
+    if request.counter.is_some() && request.uses.is_none() {
+        return Err(ApiError::new(Code::Usage, "counter requires uses")
+            .hint("set uses to the number of agents that may join, or omit counter"));
     }
     let mut invitation = Invitation::new(key, clock::wall().after(Duration::from_secs(lifetime_s)));
     invitation.tags = request.tags.iter().map(|text| tag(text)).collect::<Result<_, _>>()?;

@@ -11,7 +11,7 @@ use homing_base::fleet::{Body, Invitation};
 use homing_base::{Name, identity};
 use serde::{Deserialize, Serialize};
 
-use super::admin::Admin;
+use super::admin::{Admin, expect_fleet};
 use super::{problem, update, view};
 use crate::identity_file;
 
@@ -66,6 +66,15 @@ impl Admin<'_> {
 
     /// Imports an update or the contents of a delegate key file.
     pub async fn import(&self, text: &str) -> Result<FleetChange, ApiError> {
+        self.import_for(None, text).await
+    }
+
+    /// Works like [`Admin::import`], but refuses a text that is not for `fleet`.
+    pub async fn import_for(
+        &self,
+        fleet: Option<&str>,
+        text: &str,
+    ) -> Result<FleetChange, ApiError> {
         if let Ok(file) = serde_json::from_str::<DelegateFile>(text) {
             let key = identity::from_json(&file.key.to_string()).map_err(|error| {
                 ApiError::new(Code::IdentityInvalid, "the delegate key is damaged")
@@ -73,6 +82,7 @@ impl Admin<'_> {
                     .hint("copy the file again")
             })?;
             let ledger = update::ledger(&file.update)?;
+            expect_fleet(&ledger, fleet)?;
             let stored = identity_file::load(&self.keyring.key_file(ledger.name()));
             let changed = !stored.is_ok_and(|stored| stored.public() == key.public());
             if changed {
@@ -81,6 +91,7 @@ impl Admin<'_> {
             return Ok(FleetChange { changed, ..self.publish(&ledger).await? });
         }
         let mut ledger = update::ledger(text)?;
+        expect_fleet(&ledger, fleet)?;
         if self.keyring.ledgers()?.iter().any(|stored| stored.id() == ledger.id()) {
             self.keyring.merge(&mut ledger)?;
         } else if self.daemon.is_none() {

@@ -22,8 +22,8 @@ pub mod startup;
 pub mod update;
 pub(crate) mod view;
 
-pub use admin::Admin;
 pub(crate) use admin::select;
+pub use admin::{Admin, expect_fleet};
 pub use connection::Daemon;
 pub(crate) use connection::implement_daemon;
 pub use keyring::Keyring;

@@ -14,7 +14,7 @@ mod policy;
 use std::path::Path;
 
 use homing_api::{ApiError, Client};
-use homing_node::fleet::{Admin, Daemon, Keyring};
+use homing_node::fleet::{Admin, Daemon, Keyring, expect_fleet};
 use homing_node::text_file;
 
 pub(crate) use args::FleetArgs;
@@ -38,12 +38,10 @@ struct Context<'a> {
 pub(crate) async fn run(session: &Session, args: FleetArgs) -> Outcome {
     let keyring = args.keys.map_or_else(|| Keyring::of(&session.home), Keyring::at);
     let daemon = launch::running(session).await?.and(Some(session.client()?));
-    let context = &Context {
-        session,
-        daemon,
-        admin: Admin::new(keyring, daemon.map(|client| client as &dyn Daemon)),
-        fleet: args.command.fleet().or(args.fleet),
-    };
+    let admin = Admin::new(keyring, daemon.map(|client| client as &dyn Daemon));
+    let mut context = Context { session, daemon, admin, fleet: args.fleet };
+    context.fleet = context.selected(args.command.fleet()).await?;
+    let context = &context;
     match args.command {
         FleetCommand::Create(args) => changes::create(context, args).await,
         FleetCommand::Invite(args) => invite::run(context, *args).await,
@@ -65,6 +63,15 @@ pub(crate) async fn run(session: &Session, args: FleetArgs) -> Outcome {
 }
 
 impl Context<'_> {
+    /// Returns the fleet that `argument` or `--fleet` selects, and fails if they disagree.
+    async fn selected(&self, argument: Option<String>) -> Result<Option<String>, ApiError> {
+        let Some((name, flag)) = argument.as_deref().zip(self.fleet.as_deref()) else {
+            return Ok(argument.or_else(|| self.fleet.clone()));
+        };
+        expect_fleet(&self.admin.ledger(Some(name)).await?, Some(flag))?;
+        Ok(argument)
+    }
+
     /// Prints advice to stderr, except in JSON mode.
     fn advise(&self, text: &str) {
         if !self.session.out.format.is_json() {

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use homing_api::fleets::{CreateFleet, FleetChange, RevokeInvitation};
+use homing_api::{ApiError, Code};
 use homing_base::fleet::{Body, Notice, short_key};
 use homing_base::{Name, PublicKey};
 use homing_node::fleet::{policy_file, startup, update};
@@ -15,6 +16,10 @@ use crate::hints::with_home;
 use crate::render::{fields, words};
 
 pub(super) async fn create(context: &Context<'_>, args: CreateArgs) -> Outcome {
+    if let Some(other) = context.fleet.as_ref().filter(|other| *other != args.name.as_str()) {
+        let message = format!("--fleet {other} conflicts with the new fleet's name, {}", args.name);
+        return Err(ApiError::new(Code::Usage, message).hint("omit --fleet"));
+    }
     let policy = args.policy.as_ref().map(|file| read_input(file, policy_file::BYTES_MAX));
     let request = CreateFleet { name: args.name, policy: policy.transpose()? };
     let fleet = context.admin.create(&request, !args.no_join).await?;
@@ -112,7 +117,8 @@ pub(super) async fn export(context: &Context<'_>) -> Outcome {
 }
 
 pub(super) async fn import(context: &Context<'_>, file: &Path) -> Outcome {
-    let change = context.admin.import(&read_input(file, update::BYTES_MAX)?).await?;
+    let text = read_input(file, update::BYTES_MAX)?;
+    let change = context.admin.import_for(context.fleet.as_deref(), &text).await?;
     report(context, &change, "imported");
     Ok(OK)
 }

@@ -1,5 +1,9 @@
 //! `homing fleet invite`: prints a token on stdout and its limits on stderr.
 
+use std::fs::{File, Permissions};
+use std::os::fd::AsFd;
+use std::os::unix::fs::{MetadataExt, PermissionsExt};
+
 use homing_api::fleets::InviteRequest;
 use homing_api::{ApiError, Code};
 use homing_base::PublicKey;
@@ -37,6 +41,7 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
         peers: args.peer,
     };
     let invited = context.admin.invite(&request).await?;
+    protect_output();
     context.session.out.value(&invited, &invited.token);
     let invitation = &invited.invitation;
     context.advise(&format!(
@@ -50,6 +55,24 @@ pub(super) async fn run(context: &Context<'_>, args: InviteArgs) -> Outcome {
         );
     }
     Ok(OK)
+}
+
+/// Keeps other users from reading the token when standard output is a file.
+///
+/// A file that already has content is probably a log, so its mode is left alone.
+fn protect_output() {
+    let Ok(file) = std::io::stdout().as_fd().try_clone_to_owned().map(File::from) else { return };
+    let Ok(found) = file.metadata() else { return };
+    if !found.is_file() || found.mode() & 0o004 == 0 {
+        return;
+    }
+    if found.len() == 0 && file.set_permissions(Permissions::from_mode(0o600)).is_ok() {
+        output::inform("note: the token's file is readable only by its owner (mode 0600)");
+    } else {
+        output::inform(
+            "warning: every user can read the token's file; to fix that: chmod 600 FILE",
+        );
+    }
 }
 
 /// Looks up the counter's public key. Without a daemon, `agent` must be that key.

@@ -1,6 +1,7 @@
 //! `homing fleet join` and `homing fleet leave`.
 
 use homing_api::fleets::LeaveFleet;
+use homing_node::fleet::expect_fleet;
 
 use super::Context;
 use crate::commands::join_flags::{self, JoinFlags};
@@ -11,6 +12,9 @@ use crate::commands::{OK, Outcome};
 pub(super) async fn run(context: &Context<'_>, token: String, ephemeral: bool) -> Outcome {
     let session = context.session;
     let start = StartArgs { join: JoinFlags::new(token, ephemeral), ..StartArgs::default() };
+    if let Some(token) = start.join.token()? {
+        expect_fleet(token.ledger(), context.fleet.as_deref())?;
+    }
     if context.daemon.is_none() {
         start.prepare(session)?;
         lifecycle::start(session, &start, &[]).await?;

@@ -22,8 +22,8 @@ pub(crate) async fn run(
     let (started, mut shown) = (Instant::now(), None);
     loop {
         let mut list = session.client()?.fleet_members(fleet).await?;
-        for wanted in tags.iter().map(|tag| tag.trim_start_matches("tag:")) {
-            list.members.retain(|member| member.membership.tags.iter().any(|tag| tag == wanted));
+        for wanted in tags.iter().map(|tag| tag.trim_start_matches("tag:").to_ascii_lowercase()) {
+            list.members.retain(|member| member.membership.tags.contains(&wanted));
         }
         let state: Vec<_> = list.members.iter().map(|m| (m.node_id, m.online, m.moved)).collect();
         if shown.replace(state) != shown {
@@ -36,7 +36,8 @@ pub(crate) async fn run(
         if !watch || session.timeout.is_some_and(|timeout| started.elapsed() >= timeout) {
             return Ok(OK);
         }
-        sleep(WATCH_INTERVAL).await;
+        let left = session.timeout.unwrap_or(Duration::MAX).saturating_sub(started.elapsed());
+        sleep(WATCH_INTERVAL.min(left)).await;
     }
 }
 

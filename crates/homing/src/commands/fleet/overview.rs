@@ -15,7 +15,11 @@ pub(super) async fn list(context: &Context<'_>) -> Outcome {
             Vec::new()
         }
     };
-    let list = context.admin.list(joined)?;
+    let mut list = context.admin.list(joined)?;
+    if let Some(wanted) = &context.fleet {
+        let id = context.admin.ledger(Some(wanted)).await?.id().to_string();
+        list.fleets.retain(|fleet| fleet.id == id);
+    }
     let names = || list.fleets.iter().map(|fleet| fleet.name.to_string()).collect();
     context.session.out.result(&list, names, || {
         let mut table =

@@ -99,12 +99,16 @@ async fn check(context: &Context<'_>, mut file: Option<PathBuf>) -> Outcome {
         !path.is_file() && path.to_string_lossy().parse::<homing_base::Name>().is_ok()
     };
     let fleet = file.take_if(is_fleet).map(|name| name.display().to_string());
-    let fleet = fleet.as_deref().or(context.fleet.as_deref());
+    let fleet = context.selected(fleet).await?;
+    let fleet = fleet.as_deref();
     let policy = policy_file::parse(&match file {
         Some(file) => read(&file)?,
         None => context.admin.policy(fleet).await?.text,
     })?;
-    let warnings = policy_file::warnings(&policy, context.admin.ledger(fleet).await.ok().as_ref());
+    // A file can be checked without a fleet, but a fleet that was named has to exist.
+    let ledger = context.admin.ledger(fleet).await;
+    let ledger = if fleet.is_some() { Some(ledger?) } else { ledger.ok() };
+    let warnings = policy_file::warnings(&policy, ledger.as_ref());
     let value = json!({
         "schema": "homing.fleet_policy_check/v1", "valid": true,
         "default": policy.default, "rules": policy.rules.len(), "warnings": warnings,
