@@ -101,6 +101,21 @@ impl Target {
         format!("/@{}/{}", self.peer, self.service)
     }
 
+    /// Returns the service that the gateway opens for a host, or `None` outside the mesh.
+    ///
+    /// # Errors
+    /// `usage` for a malformed host name in [`ZONE`].
+    pub fn of_host(
+        host: &str,
+        port: u16,
+        is_fleet: impl Fn(&Name) -> bool,
+    ) -> Result<Option<Self>, ApiError> {
+        Ok(match Destination::resolve(host, port, is_fleet)? {
+            Destination::Mesh(target) => Some(target),
+            Destination::External { .. } => None,
+        })
+    }
+
     /// Parses the labels before [`ZONE`].
     fn of_labels(labels: &str, port: u16) -> Result<Self, ApiError> {
         let parts: Vec<&str> = labels.split('.').collect();

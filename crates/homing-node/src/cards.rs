@@ -22,6 +22,7 @@ use homing_api::{ApiError, Code, Schema};
 use homing_base::Service;
 use homing_base::record::CardRef;
 use homing_core::{Answer, Command};
+use homing_registry::cards::target::Target;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, ETAG, IF_NONE_MATCH};
@@ -59,6 +60,11 @@ pub(crate) struct Cards {
 impl Cards {
     pub(crate) async fn publish_card(&self, request: PublishCardRequest) -> Result<Done, ApiError> {
         let card = match &request.text {
+            None if request.url.as_ref().is_some_and(|url| !url.is_empty()) => {
+                return Err(ApiError::new(Code::Usage, "url requires the card's text")
+                    .why("the record holds the card's digest, and no text means withdrawing it")
+                    .hint("add text, or omit url to withdraw the card"));
+            }
             None => None,
             Some(text) => Some(card_ref(text, request.url)?),
         };
@@ -182,8 +188,12 @@ fn card_ref(text: &str, url: Option<String>) -> Result<CardRef, ApiError> {
             .hint("homing card lint FILE")
     })?;
     let url = url.filter(|url| !url.is_empty()).unwrap_or_else(|| TUNNEL_PATH.to_owned());
-    if !url.starts_with("https://") && !url.starts_with("http://") && !url.starts_with('/') {
-        return Err(ApiError::new(Code::Usage, format!("{url:?} is neither a web URL nor a path")));
+    if !url.starts_with('/') {
+        Target::parse(&url, true).map_err(|error| {
+            ApiError::new(Code::Usage, format!("nobody could fetch the card from {url:?}"))
+                .why(error.to_string())
+                .hint("use an https URL, or omit it to serve the card to trusted peers")
+        })?;
     }
     Ok(CardRef { url, sha256: Sha256::digest(text.as_bytes()).into() })
 }

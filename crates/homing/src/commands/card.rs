@@ -2,6 +2,7 @@
 //!
 //! The commands are implemented in [`mod@write`] (init, lint, publish) and [`view`] (show, get).
 
+mod claims;
 mod files;
 mod view;
 mod write;
@@ -11,8 +12,10 @@ use std::str::FromStr;
 
 use clap::{Args, Subcommand};
 use homing_registry::cards::guard::AllowedNetwork;
+use homing_registry::cards::target::{Target, TargetError};
 use homing_registry::cards::{Fetcher, FetcherConfig};
 
+pub(super) use claims::{warn_about_unserved, warn_if_advertised};
 pub(crate) use view::of_trusted_peer;
 
 pub(super) use files::{hex, read, read_text, read_up_to, save, write_error};
@@ -108,7 +111,7 @@ struct PublishArgs {
     #[arg(required_unless_present = "withdraw")]
     file: Option<PathBuf>,
     /// The URL at which you will serve the card [default: this agent serves it to its peers]
-    #[arg(long)]
+    #[arg(long, value_parser = location)]
     url: Option<String>,
     /// Publish the card without signing it
     #[arg(long)]
@@ -138,6 +141,14 @@ pub(crate) async fn run(session: &Session, args: CardArgs) -> Outcome {
             view::get(session, &peer, to.as_deref(), &fetch).await
         }
     }
+}
+
+/// Parses the place where a card is served: a web URL that may be fetched, or a path in the tunnel.
+pub(super) fn location(text: &str) -> Result<String, TargetError> {
+    if !text.starts_with('/') {
+        Target::parse(text, true)?;
+    }
+    Ok(text.to_owned())
 }
 
 impl FetchArgs {

@@ -11,10 +11,21 @@ use homing_base::Service;
 
 use super::attest::require::RequireArgs;
 use super::attest::view::{self, WithAttestation};
-use super::{OK, Outcome};
+use super::{OK, Outcome, card};
 use crate::output;
 use crate::render::{Table, time};
 use crate::session::Session;
+
+/// The default ports of common servers that do not speak HTTP.
+const NOT_HTTP_PORTS: [u16; 28] = [
+    21, 22, 23, 3389, 5900, // FTP, SSH, Telnet, RDP, VNC
+    25, 110, 143, 465, 587, 993, 995, // mail
+    53, 389, 445, 636, 2049, // DNS, LDAP, SMB, LDAPS, NFS
+    1433, 1521, 3306, 5432, 6379, 11211, 27017, // databases and caches
+    1883, 4222, 5672, 9092, // MQTT, NATS, AMQP, Kafka
+];
+/// How the socket names of PostgreSQL, MySQL and Redis begin.
+const NOT_HTTP_SOCKETS: [&str; 4] = [".s.PGSQL.", "mysql.sock", "mysqld.sock", "redis"];
 
 /// Share a program, socket or directory with trusted peers
 #[derive(Debug, Args)]
@@ -80,6 +91,7 @@ pub(crate) async fn run(session: &Session, args: ExposeArgs) -> Outcome {
             let request = UnexposeRequest { name: name.clone() };
             let done = session.client()?.unexpose(&request).await?;
             session.out.result(&done, Vec::new, || format!("✓ {name} is no longer exposed\n"));
+            card::warn_if_advertised(session.client()?, name).await;
         }
         None if args.foreground => return hold(session, &request(&args)?, &args.require).await,
         None => {
@@ -169,11 +181,30 @@ async fn show(session: &Session, exposed: &Exposed) {
 fn usage(me: &str, service: &ServiceView) -> String {
     let name = &service.name;
     let mut text = format!("  on a peer:  homing connect {me} {name}\n");
-    if protocol(service) != "bytes" {
+    if is_known_not_http(service) {
+        text += &format!("  as a port:  homing forward PORT {}:{name}\n", bracketed(me));
+    } else if protocol(service) != "bytes" {
         text += &format!("  over HTTP:  homing url {me} {name}\n");
         text += &format!("              (by default http://127.0.0.1:7420/@{me}/{name}/)\n");
     }
     text
+}
+
+/// Puts an address in brackets, as `homing forward` expects.
+fn bracketed(peer: &str) -> String {
+    if peer.contains(':') { format!("[{peer}]") } else { peer.to_owned() }
+}
+
+/// Returns whether the target is the usual port or socket of another protocol.
+fn is_known_not_http(service: &ServiceView) -> bool {
+    match &service.target {
+        _ if service.mode != Mode::Auto => false,
+        Target::Tcp { port, .. } => NOT_HTTP_PORTS.contains(port),
+        Target::Unix { path } => path.file_name().is_some_and(|name| {
+            NOT_HTTP_SOCKETS.iter().any(|prefix| name.to_string_lossy().starts_with(prefix))
+        }),
+        _ => false,
+    }
 }
 
 fn table(services: &Services, attestation: &AttestationStatus) -> String {

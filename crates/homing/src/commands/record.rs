@@ -21,7 +21,7 @@ use homing_registry::proof::{Heartbeat, OwnerProof};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-use super::card::{hex, read, read_text, save};
+use super::card::{hex, location, read, read_text, save};
 use super::{OK, Outcome, key};
 use crate::output;
 use crate::render::{fields, time};
@@ -109,7 +109,7 @@ struct NewArgs {
     #[arg(long, value_name = "FILE")]
     card: Option<PathBuf>,
     /// URL of the card [default: served through the agent's tunnel]
-    #[arg(long, requires = "card")]
+    #[arg(long, requires = "card", value_parser = location)]
     url: Option<String>,
     /// How long the record is valid
     #[arg(long, default_value = "24h", value_parser = time::parse_duration, value_name = "DURATION")]
@@ -178,6 +178,11 @@ async fn new(session: &Session, args: NewArgs) -> Outcome {
             ApiError::new(Code::Usage, message).why(e.to_string()).hint("homing card lint FILE")
         })?;
         let url = args.url.unwrap_or_else(|| WELL_KNOWN_PATH.to_owned());
+        if url.starts_with('/') {
+            output::inform(
+                "warning: without a daemon, nothing serves the card at a path; pass a web URL to --url",
+            );
+        }
         content.card = Some(CardRef { url, sha256: card.sha256() });
     }
     let record = content.sign(&key).map_err(|e| unsigned(&e))?;

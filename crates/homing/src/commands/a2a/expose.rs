@@ -13,7 +13,7 @@ use homing_registry::cards::{Card, Fetcher, FetcherConfig, WELL_KNOWN_PATH, WELL
 use serde::Serialize;
 use url::Url;
 
-use crate::commands::card::{hex, warn_about_local_urls};
+use crate::commands::card::{hex, warn_about_local_urls, warn_about_unserved};
 use crate::commands::{OK, Outcome};
 use crate::output;
 use crate::session::Session;
@@ -57,6 +57,7 @@ pub(super) async fn run(session: &Session, args: &ExposeArgs) -> Outcome {
         let request = PublishCardRequest { text: Some(text), url: None };
         published = Some(client.publish_card(&request).await?.changed);
         warn_about_local_urls(session, card, args.name.as_str()).await;
+        warn_about_unserved(client, card, args.name.as_str()).await;
     }
     report(session, exposed, published, card.as_ref());
     Ok(OK)

@@ -5,11 +5,13 @@ use std::path::Path;
 use homing_api::agent::Done;
 use homing_api::cards::PublishCardRequest;
 use homing_api::{ApiError, Code};
+use homing_base::IdentityKey;
 use homing_registry::cards::lint::{Lint, Problem, lint};
 use homing_registry::cards::{Card, LISTING_URI, signature};
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::claims::{self, PLACEHOLDER_SKILL, PLACEHOLDER_URL};
 use super::files::{CardFile, invalid_card, read_card, read_text, save};
 use super::{InitArgs, PublishArgs};
 use crate::commands::{OK, Outcome, key};
@@ -32,9 +34,14 @@ pub(super) async fn init(session: &Session, args: &InitArgs) -> Outcome {
     // A2A 1.0 §5.7 requires at least one interface.
     let url = args.url.clone().unwrap_or_else(|| match own {
         Ok(own) => format!("http://a2a.{}/", own.host),
-        Err(_) => "https://agent.example.com/a2a".to_owned(),
+        Err(_) => PLACEHOLDER_URL.to_owned(),
     });
     let text = serde_json::to_string_pretty(&skeleton(&title, &url, args)).expect("JSON") + "\n";
+    if let Some(first) = lint(text.as_bytes()).errors.first() {
+        return Err(ApiError::new(Code::Usage, "these options would make an invalid card")
+            .why(format!("{}: {}", location(first), first.message))
+            .hint("correct --title, --description or --url"));
+    }
     save(&args.file, text.as_bytes())?;
     let made = CardFile::of(&args.file, text.as_bytes());
     session.out.result(
@@ -42,6 +49,12 @@ pub(super) async fn init(session: &Session, args: &InitArgs) -> Outcome {
         || vec![made.file.clone()],
         || with_home(&format!("✓ {0}\nfill it in, then: homing card publish {0}\n", made.file)),
     );
+    let card = Card::parse(text.as_bytes()).map_err(|e| invalid_card(&made.file, &e))?;
+    if url == PLACEHOLDER_URL {
+        inform(&format!("warning: {url} is a placeholder; pass --url, or: homing key init"));
+    } else if session.home.holder().is_some() {
+        claims::warn_about_unserved(session.client()?, &card, "a2a").await;
+    }
     Ok(OK)
 }
 
@@ -78,7 +91,7 @@ pub(crate) async fn warn_about_local_urls(session: &Session, card: &Card, servic
 }
 
 fn skeleton(title: &str, url: &str, args: &InitArgs) -> Value {
-    let description = args.description.clone().filter(|text| !text.is_empty());
+    let description = args.description.clone();
     let description = description.unwrap_or_else(|| format!("Describe {title} in one sentence"));
     json!({
         "name": title,
@@ -98,7 +111,7 @@ fn skeleton(title: &str, url: &str, args: &InitArgs) -> Value {
         "skills": [{
             "id": "example",
             "name": "Example",
-            "description": "Describe this skill in one sentence",
+            "description": PLACEHOLDER_SKILL,
             "tags": ["example"],
         }],
     })
@@ -161,13 +174,23 @@ pub(super) async fn publish(session: &Session, args: PublishArgs) -> Outcome {
     let mut card =
         Card::parse(&bytes).map_err(|e| invalid_card(&file.display().to_string(), &e))?;
     if !args.unsigned {
-        let key = key::own(session).await?;
-        card = signature::sign(&card, &key).map_err(|e| invalid_card("the signed card", &e))?;
+        card = signature::sign(&card, &daemon_key(session).await?)
+            .map_err(|e| invalid_card("the signed card", &e))?;
     }
     let text = String::from_utf8(card.bytes().to_vec()).expect("JSON is UTF-8");
     let request = PublishCardRequest { text: Some(text), url: args.url.clone() };
     let done = session.client()?.publish_card(&request).await?;
     warn_about_local_urls(session, &card, "a2a").await;
+    claims::warn_about_placeholders(&card);
+    claims::warn_about_unserved(session.client()?, &card, "a2a").await;
+    if args.url.as_ref().is_some_and(|url| url.starts_with("http://")) {
+        inform("warning: by default, registries and peers fetch cards only over https");
+    }
+    let remarks = found.warnings.iter().filter(|problem| problem.pointer != "/signatures").count();
+    if remarks > 0 {
+        let (remarks, file) = (words::count(remarks as u64, "warning"), file.display());
+        inform(&format!("note: the card has {remarks}: homing card lint {file}"));
+    }
     if args.url.is_some() && !args.unsigned {
         inform(
             "note: the URL must serve the signed card; get it with:\n  homing api /v1/card | jq -j .text",
@@ -177,6 +200,17 @@ pub(super) async fn publish(session: &Session, args: PublishArgs) -> Outcome {
     let url = args.url.as_deref().unwrap_or("available to trusted peers");
     let text = format!("✓ published, {signed}: {url}\n");
     Ok(report(session, &done, &text))
+}
+
+/// Loads the key of the daemon that will publish the card.
+async fn daemon_key(session: &Session) -> Result<IdentityKey, ApiError> {
+    let (key, info) = (key::own(session).await?, session.client()?.info().await?);
+    if key.node_id() != info.node_id {
+        return Err(ApiError::new(Code::Usage, "the card would be signed by another agent's key")
+            .why(format!("the daemon's identity is {}", info.identity_file))
+            .hint("select the daemon's directory with --home, or add --unsigned"));
+    }
+    Ok(key)
 }
 
 fn report(session: &Session, done: &Done, text: &str) -> u8 {
