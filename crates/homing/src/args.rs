@@ -8,7 +8,9 @@ use std::time::Duration;
 
 use clap::builder::{EnumValueParser, TypedValueParser, ValueParser};
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use homing_api::{ApiError, Code};
 
+use crate::commands::timeout::Scope;
 use crate::commands::{
     a2a, attest, audit, card, completions, config, content, daemon, demo, dht, dns, doctor, expose,
     fetch, find, forward, gossip, info, key, lab, listen, mcp, name, ping, record, recv, reference,
@@ -26,6 +28,9 @@ pub(crate) struct Cli {
     pub(crate) global: Global,
     #[command(subcommand)]
     pub(crate) command: Command,
+    /// What `--timeout` limits in this command.
+    #[arg(skip)]
+    pub(crate) timeout_scope: Scope,
 }
 
 /// Options accepted by every command.
@@ -67,10 +72,24 @@ fn output_format() -> ValueParser {
 impl Global {
     pub(crate) fn format(&self) -> Format {
         match self.output {
+            OutputTarget::Format(Format::Jsonl) => Format::Jsonl,
             _ if self.json => Format::Json,
             OutputTarget::Format(format) => format,
             OutputTarget::File(_) | OutputTarget::Toml => Format::Auto,
         }
+    }
+
+    /// Fails if `--json` is combined with a format that is not JSON.
+    pub(crate) fn check_format(&self) -> Result<(), ApiError> {
+        let other = match self.output {
+            _ if !self.json => return Ok(()),
+            OutputTarget::Format(Format::Table) => "table",
+            OutputTarget::Format(Format::Name) => "name",
+            OutputTarget::Toml => "toml",
+            OutputTarget::Format(_) | OutputTarget::File(_) => return Ok(()),
+        };
+        Err(ApiError::new(Code::Usage, format!("--json cannot be used with --output {other}"))
+            .hint("keep one of them; --json is short for --output json"))
     }
 }
 

@@ -8,6 +8,8 @@ use clap::{CommandFactory, FromArgMatches};
 use homing_api::{ApiError, Code};
 
 use crate::args::{Cli, GROUPS};
+use crate::commands::timeout::Scope;
+use crate::options::Invocation;
 use crate::output::{self, Format};
 use crate::render::wrap::wrap;
 
@@ -52,15 +54,21 @@ pub(crate) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, Exi
         print_help(&command().render_help().to_string());
         return Err(ExitCode::SUCCESS);
     }
-    let parsed =
-        command().try_get_matches_from(&args).and_then(|matches| Cli::from_arg_matches(&matches));
-    parsed.map_err(|error| match error.kind() {
+    let mut root = command();
+    let parsed = root
+        .try_get_matches_from_mut(&args)
+        .and_then(|matches| Ok((Cli::from_arg_matches(&matches)?, matches)));
+    let (cli, matches) = parsed.map_err(|error| match error.kind() {
         ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => {
             print_help(&error.to_string());
             ExitCode::SUCCESS
         }
         _ => output::fail(&usage(&error, &args), wanted_format(&args)),
-    })
+    })?;
+    let invocation = Invocation::new(&root, &matches);
+    let checked = invocation.check(&cli.global, &args);
+    checked.map_err(|error| output::fail(&error, cli.global.format()))?;
+    Ok(Cli { timeout_scope: Scope::of(&invocation.name), ..cli })
 }
 
 /// Wraps help here, because clap would break the example commands.

@@ -15,6 +15,7 @@ mod help;
 mod hints;
 mod json;
 mod memory;
+mod options;
 mod output;
 mod pipes;
 mod render;
@@ -38,7 +39,7 @@ fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return session.fail(&error),
     };
-    let outcome = runtime.block_on(commands::run(&session, cli.command));
+    let outcome = runtime.block_on(commands::run(&session, cli.command, cli.timeout_scope));
     runtime.block_on(session.note_version_skew());
     // A thread blocked on the terminal must not prevent the process from exiting.
     runtime.shutdown_background();

@@ -95,9 +95,9 @@ impl Session {
         Ok(configured.map_or_else(|| self.home.identity(), |file| self.home.dir().join(file)))
     }
 
-    /// Fails if `--identity` differs from the running daemon's key.
+    /// Fails if `--identity` or `HOMING_IDENTITY` differs from the running daemon's key.
     pub(crate) async fn check_identity(&self) -> Result<(), ApiError> {
-        if !self.identity_given || self.home.holder().is_none() {
+        if !self.home.names_identity() || self.home.holder().is_none() {
             return Ok(());
         }
         let Ok(info) = self.client()?.info().await else { return Ok(()) };
@@ -109,7 +109,7 @@ impl Session {
         }
         Err(ApiError::new(Code::AlreadyExists, "the daemon is running with a different key")
             .why(format!("its identity is {}", info.identity_file))
-            .hint("omit --identity, or select the other agent's directory with --home"))
+            .hint("omit --identity and HOMING_IDENTITY, or select the other agent with --home"))
     }
 
     /// Returns how long to wait for a peer: `--timeout`, or just under two seconds.

@@ -10,6 +10,7 @@ mod view;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use homing_api::{ApiError, Code};
 use homing_audit::{Reader, ReviewError, Source, export, review};
@@ -20,7 +21,7 @@ use homing_core::audit::{Cosignature, Fact, NoteKey, ProofBundle, TlogProof, Unv
 use homing_node::audit_error::{broken, io_code, read_error};
 
 use super::{OK, Outcome};
-use crate::output;
+use crate::output::{self, Format};
 use crate::render::time;
 use crate::session::Session;
 use view::{EntryView, ReviewView, VerifiedView};
@@ -64,6 +65,7 @@ enum AuditCommand {
     History {
         /// A node ID, IPNS name, key purpose or role, or a prefix of one; peer and reference names
         /// work while the daemon is running
+        #[arg(value_parser = NonEmptyStringValueParser::new())]
         subject: String,
     },
     /// Create a proof of one entry that can be verified offline
@@ -104,7 +106,7 @@ enum AuditCommand {
 #[derive(Debug, Args)]
 struct LogArgs {
     /// Show only entries about this subject (see `homing audit history`)
-    #[arg(long, value_name = "SUBJECT")]
+    #[arg(long, value_name = "SUBJECT", value_parser = NonEmptyStringValueParser::new())]
     subject: Option<String>,
     /// Show only entries of this kind
     #[arg(long, value_name = "KIND", value_parser = clap::builder::PossibleValuesParser::new(Fact::KINDS))]
@@ -222,6 +224,8 @@ fn wanted(args: &LogArgs, subjects: &[String], since: Option<Wall>, view: &Entry
 fn print_entry(session: &Session, view: &EntryView) {
     if session.out.format.is_json() {
         session.out.line(view);
+    } else if session.out.format == Format::Name {
+        output::print(&format!("{}\n", view.index));
     } else {
         output::show(&format!("{}\n", view.line()));
     }
@@ -258,6 +262,7 @@ fn prove(session: &Session, id: u64, to: Option<&Path>) -> Outcome {
     anchor::add(session, &mut reader, id, &mut bundle)?;
     let json = serde_json::to_string_pretty(&bundle).expect("our types serialise") + "\n";
     match to {
+        None if session.out.format == Format::Jsonl => session.out.line(&bundle),
         None => output::print(&json),
         Some(path) => {
             std::fs::write(path, &json).map_err(|error| {
@@ -285,6 +290,7 @@ pub(crate) async fn verify(session: &Session, args: &VerifyArgs) -> Outcome {
     super::attest::bundle::refuse_raw_evidence(&args.bundle)?;
     let json = input::text(&args.bundle)?;
     if args.attestation.applies_to(&json) {
+        args.anchors.refuse_for_attestation()?;
         return args.attestation.verify(session, &json, &args.witness);
     }
     let what = args.bundle.display();

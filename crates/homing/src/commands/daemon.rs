@@ -175,7 +175,8 @@ async fn status(session: &Session, check: bool) -> Outcome {
         pid: info.as_ref().map(|i| i.pid),
         info,
     };
-    session.out.result(&state, Vec::new, || text);
+    let names = || state.info.iter().map(|info| info.node_id.to_string()).collect();
+    session.out.result(&state, names, || text);
     Ok(OK)
 }
 

@@ -1,11 +1,17 @@
 //! `homing find`: searches for agents.
 
+use std::time::Duration;
+
 use clap::Args;
 use homing_api::find::{FindRequest, Found};
 
 use super::{OK, Outcome};
+use crate::output;
 use crate::render::table::Table;
 use crate::session::Session;
+
+/// The longest wait that a registry accepts for a federated search.
+const REGISTRY_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Search for agents by keyword, tag, skill or protocol
 #[derive(Debug, Args)]
@@ -39,7 +45,7 @@ pub(crate) async fn run(session: &Session, args: &FindArgs) -> Outcome {
         skills: args.skill.clone(),
         protocols: args.protocol.clone(),
         limit: Some(args.limit),
-        timeout_ms: session.timeout.map(|t| t.as_millis().clamp(1, 10_000) as u64),
+        timeout_ms: session.timeout.map(|t| t.min(REGISTRY_WAIT_MAX).as_millis().max(1) as u64),
     };
     let found = match &args.fleet {
         Some(fleet) => session.client()?.find_in_fleet(fleet, &request).await?,
@@ -47,6 +53,11 @@ pub(crate) async fn run(session: &Session, args: &FindArgs) -> Outcome {
     };
     let names = || found.hits.iter().map(|hit| hit.address.to_string()).collect();
     session.out.result(&found, names, || text(&found));
+    if found.partial && session.timeout.is_some_and(|timeout| timeout > REGISTRY_WAIT_MAX) {
+        output::inform(&format!(
+            "note: a search waits at most {REGISTRY_WAIT_MAX:?} for registries, whatever --timeout is"
+        ));
+    }
     Ok(OK)
 }
 

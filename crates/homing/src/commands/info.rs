@@ -22,10 +22,12 @@ pub(crate) struct InfoArgs {
 
 pub(crate) async fn run(session: &Session, args: &InfoArgs) -> Outcome {
     let info = session.client()?.info().await?;
-    if args.ticket && !session.out.format.is_json() {
+    if args.ticket {
         let ticket = info.ticket.as_deref().ok_or_else(no_ticket)?;
-        crate::output::print(&format!("{ticket}\n"));
-        return Ok(OK);
+        if !session.out.format.is_json() {
+            crate::output::print(&format!("{ticket}\n"));
+            return Ok(OK);
+        }
     }
     let own = view::fetch(session).await.own;
     let evidence = own.iter().map(|own| ("evidence", view::own_line(own)));

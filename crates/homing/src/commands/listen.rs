@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use homing_api::fleets::StreamArrival;
 use homing_api::streams::{ListenRequest, Protocol};
 use homing_api::{ApiError, Client, Code};
@@ -48,7 +49,7 @@ pub(crate) struct ListenArgs {
     service: Service,
     /// Run a shell command for each stream, connected through stdin and stdout. Sets
     /// HOMING_PEER_NODE_ID, HOMING_PEER_ADDRESS, HOMING_PEER_NAME and HOMING_SERVICE
-    #[arg(long, value_name = "CMD", conflicts_with = "to")]
+    #[arg(long, value_name = "CMD", conflicts_with = "to", value_parser = NonEmptyStringValueParser::new())]
     exec: Option<String>,
     /// Connect every stream to a local program: PORT, HOST:PORT, unix:/path, udp:PORT
     #[arg(long, value_name = "ADDRESS")]
@@ -104,6 +105,7 @@ pub(crate) async fn listen(session: &Session, args: &ListenArgs) -> Outcome {
     let stdio = Arc::new(Semaphore::new(1));
     tokio::select! {
         ended = serve(session, args, stdio.clone()) => ended,
+        error = expired(session.timeout, &stdio) => Err(error),
         // Return normally on both signals, so that child processes are killed.
         _ = tokio::signal::ctrl_c() => Ok(Code::Interrupted.exit()),
         _ = terminate.recv() => match stdio.available_permits() {
@@ -111,6 +113,18 @@ pub(crate) async fn listen(session: &Session, args: &ListenArgs) -> Outcome {
             _ => Ok(OK),
         },
     }
+}
+
+/// Waits for `--timeout`. As with `connect`, it does not cut a stream on standard input and output.
+async fn expired(timeout: Option<Duration>, stdio: &Semaphore) -> ApiError {
+    if let Some(timeout) = timeout {
+        tokio::time::sleep(timeout).await;
+        if stdio.available_permits() > 0 {
+            return ApiError::new(Code::Timeout, format!("stopped listening after {timeout:?}"))
+                .hint("use a longer --timeout, or omit it");
+        }
+    }
+    std::future::pending().await
 }
 
 async fn serve(session: &Session, args: &ListenArgs, stdio: Arc<Semaphore>) -> Outcome {

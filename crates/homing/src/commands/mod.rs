@@ -41,11 +41,13 @@ pub(crate) mod resolve;
 pub(crate) mod restart;
 mod role;
 pub(crate) mod run;
+mod selection;
 pub(crate) mod send;
 pub(crate) mod service;
 pub(crate) mod start;
 pub(crate) mod status;
 pub(crate) mod streams;
+pub(crate) mod timeout;
 pub(crate) mod tools;
 pub(crate) mod topic;
 pub(crate) mod trust;
@@ -64,11 +66,14 @@ pub(crate) type Outcome = Result<u8, ApiError>;
 
 pub(crate) const OK: u8 = 0;
 
-/// Runs one command.
-pub(crate) async fn run(session: &Session, command: Command) -> Outcome {
-    if command.acts_as_daemon() {
-        session.check_identity().await?;
-    }
+/// Runs one command, and applies `--timeout` to its `scope`.
+pub(crate) async fn run(session: &Session, command: Command, scope: timeout::Scope) -> Outcome {
+    // The future holds the state of every command, which is too large to copy on the stack.
+    scope.limit(session, Box::pin(dispatch(session, command))).await
+}
+
+async fn dispatch(session: &Session, command: Command) -> Outcome {
+    selection::check(session, &command).await?;
     match command {
         Command::Up(args) => start::up(session, &args).await,
         Command::Down(args) => daemon::stop(session, &args).await,

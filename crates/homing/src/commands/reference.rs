@@ -10,7 +10,7 @@ use homing_api::{ApiError, Code};
 use super::content::absolute_path;
 use super::{OK, Outcome};
 use crate::hints::with_home;
-use crate::render::time::parse_duration;
+use crate::options::whole_seconds;
 use crate::render::{Table, fields, time};
 use crate::session::Session;
 
@@ -29,10 +29,10 @@ pub(crate) struct PublishArgs {
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
     /// How long the record stays valid without renewal [default: 7d]
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
     lifetime: Option<Duration>,
     /// How long readers may cache the record [default: 5m]
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
     ttl: Option<Duration>,
     /// Publish on the owner's behalf, using a file from homing ref delegate
     #[arg(long, value_name = "FILE", conflicts_with = "keepers")]

@@ -14,7 +14,7 @@ use serde::Serialize;
 use super::Outcome;
 use super::role;
 use super::start::Settings;
-use crate::output::{self, Output};
+use crate::output::{self, Format, Output};
 use crate::render::fields;
 use crate::session::Session;
 
@@ -112,6 +112,10 @@ fn print(out: Output, info: &Info, _: &homing_api::agent::ConfigView) -> Result<
     let ready = ready(info, served);
     if out.format.is_json() {
         out.line(&ready);
+        return Ok(());
+    }
+    if out.format == Format::Name {
+        output::print(&format!("{}\n", ready.url));
         return Ok(());
     }
     output::show(&format!("✓ registry running (pid {})\n{}", ready.pid, block(&ready)));

@@ -16,7 +16,7 @@ use serde::Serialize;
 use super::Outcome;
 use super::role;
 use super::start::Settings;
-use crate::output::{self, Output};
+use crate::output::{self, Format, Output};
 use crate::render::{fields, words};
 use crate::session::Session;
 
@@ -127,6 +127,10 @@ fn print(out: Output, info: &Info, config: &ConfigView) -> Result<(), ApiError> 
     let ready = ready(info, served, config);
     if out.format.is_json() {
         out.line(&ready);
+        return Ok(());
+    }
+    if out.format == Format::Name {
+        output::print(&format!("{}\n", ready.relay));
         return Ok(());
     }
     output::show(&format!("✓ relay running (pid {})\n{}", ready.pid, block(&ready)));

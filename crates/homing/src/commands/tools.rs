@@ -153,14 +153,20 @@ pub(crate) async fn events(session: &Session, args: &EventsArgs) -> Outcome {
         };
         let Some(event) = next? else { break };
         seen += 1;
-        match session.out.format.is_json() {
-            true => session.out.line(&event),
-            false => {
+        match session.out.format {
+            output::Format::Json | output::Format::Jsonl => session.out.line(&event),
+            output::Format::Name => output::print(&format!("{}\n", event.kind)),
+            output::Format::Auto | output::Format::Table => {
                 let at = event.at.to_string();
                 let who = event.peer.map(|p| format!(" {}", p.label())).unwrap_or_default();
                 output::show(&format!("{at}  {:<18}{who}  {}\n", event.kind, event.message));
             }
         }
+    }
+    if let Some(count) = args.count.filter(|count| seen < *count) {
+        return Err(ApiError::new(Code::DaemonNotRunning, "the daemon stopped")
+            .why(format!("only {seen} of {count} events had occurred"))
+            .hint("homing up"));
     }
     Ok(OK)
 }
@@ -239,7 +245,11 @@ fn body(data: &str) -> Result<Vec<u8>, ApiError> {
 
 pub(crate) fn schema(session: &Session, args: &SchemaArgs) -> Outcome {
     if args.openapi {
-        output::print(homing_node::OPENAPI);
+        if session.out.format == output::Format::Jsonl {
+            session.out.line(&serde_json::from_str::<Value>(homing_node::OPENAPI).expect("JSON"));
+        } else {
+            output::print(homing_node::OPENAPI);
+        }
         return Ok(OK);
     }
     let wanted = |part| args.part.is_none_or(|p| p == part);
@@ -259,6 +269,8 @@ pub(crate) fn schema(session: &Session, args: &SchemaArgs) -> Outcome {
     }
     match (session.out.format, args.part) {
         (output::Format::Auto | output::Format::Table, Some(part)) => output::print(&table(part)),
+        (output::Format::Name, Some(part)) => session.out.result(&all, || names(part), String::new),
+        (output::Format::Jsonl, _) => session.out.line(&all),
         _ => output::print(&(serde_json::to_string_pretty(&all).expect("plain values") + "\n")),
     }
     Ok(OK)
@@ -305,6 +317,17 @@ fn command_facts(command: &clap::Command, identity: Option<&clap::Arg>) -> Value
         "arguments": arguments.map(argument).collect::<Vec<_>>(),
         "commands": visible.map(|sub| command_facts(sub, own.or(identity))).collect::<Vec<_>>(),
     })
+}
+
+/// Lists the identifiers of a part, for `-o name`.
+fn names(part: Part) -> Vec<String> {
+    match part {
+        Part::Operations => OPERATIONS.iter().map(|o| format!("{} {}", o.method, o.path)).collect(),
+        Part::Errors => Code::ALL.iter().map(ToString::to_string).collect(),
+        Part::Commands => {
+            command_rows(&help::command(), "homing").iter().map(|row| row[0].clone()).collect()
+        }
+    }
 }
 
 fn table(part: Part) -> String {

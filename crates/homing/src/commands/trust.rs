@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use super::attest::require::{RequireArgs, report_verdict};
 use super::attest::view::{self, WithAttestation};
 use super::{OK, Outcome};
+use crate::options::whole_seconds;
 use crate::output;
 use crate::render::{Table, fields, time, words};
 use crate::session::Session;
@@ -39,7 +40,7 @@ pub(crate) struct HandshakeArgs {
     #[arg(long, value_name = "SERVICE", value_delimiter = ',')]
     allow: Vec<Service>,
     /// Let the trust expire after this long: 12h, 30d [default: until revoked]
-    #[arg(long, value_name = "DURATION", value_parser = time::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
     expires: Option<Duration>,
     /// Wait until the peer has approved
     #[arg(long)]
@@ -64,7 +65,7 @@ pub(crate) struct ApproveArgs {
     #[arg(long, value_name = "SERVICE", value_delimiter = ',')]
     allow: Vec<Service>,
     /// Let the trust expire after this long [default: as requested]
-    #[arg(long, value_name = "DURATION", value_parser = time::parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
     expires: Option<Duration>,
     #[command(flatten)]
     require: RequireArgs,
@@ -131,7 +132,8 @@ pub(crate) async fn run(session: &Session, args: TrustArgs) -> Outcome {
 
 pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcome {
     let known = session.client()?.trust_show(&args.peer).await;
-    if known.is_ok_and(|shown| shown.entry.trust.is_by_fleet()) {
+    let trust = known.ok().map(|shown| shown.entry.trust);
+    if trust.as_ref().is_some_and(|trust| trust.is_by_fleet()) {
         output::inform(
             "warning: this peer is a member of your fleet; once approved, the handshake replaces the fleet's policy for this pair and outlasts a removal",
         );
@@ -157,8 +159,12 @@ pub(crate) async fn handshake(session: &Session, args: &HandshakeArgs) -> Outcom
         (_, true) => format!("asked {name}; its owner has to approve"),
         (_, false) => format!("asked {name}; the request is queued until the peer is reachable"),
     });
-    let has_terms = !args.allow.is_empty() || args.expires.is_some();
-    if change.state == TrustState::Mutual && !change.changed && !needs_more && has_terms {
+    let was_mutual = trust.is_some_and(|t| t.state == TrustState::Mutual && !t.is_by_fleet());
+    if was_mutual && args.expires.is_some() {
+        output::inform(&format!(
+            "warning: --expires was not applied, because {name} is already trusted; to apply it: homing approve {name} --expires DURATION"
+        ));
+    } else if was_mutual && !change.changed && !needs_more && !args.allow.is_empty() {
         output::inform(&format!(
             "note: to change what {name} may use here, or for how long: homing approve {name} --allow SERVICE --expires DURATION"
         ));

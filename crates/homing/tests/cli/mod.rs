@@ -1,6 +1,7 @@
-//! Tests what the command line prints: help, errors and the lab, and never a secret.
+//! Tests what the command line prints: help, errors, options and the lab, and never a secret.
 
 mod errors;
 mod help;
 mod lab;
+mod options;
 mod secrets;

@@ -64,6 +64,27 @@ pub(super) struct AuditorArgs {
     tsa_ca: Option<PathBuf>,
 }
 
+impl AuditorArgs {
+    /// Returns the option, if any, that only an anchor on a chain can satisfy.
+    fn chain_option(&self) -> Option<&'static str> {
+        self.rpc.as_ref().map(|_| "--rpc").or(self.contract.map(|_| "--contract"))
+    }
+
+    /// Returns the option, if any, that only a time stamp can satisfy.
+    fn authority_option(&self) -> Option<&'static str> {
+        self.tsa_ca.as_ref().map(|_| "--tsa-ca")
+    }
+
+    /// Fails if any of these options is given, because an attestation bundle has no anchors.
+    pub(super) fn refuse_for_attestation(&self) -> Result<(), ApiError> {
+        let Some(option) = self.chain_option().or(self.authority_option()) else { return Ok(()) };
+        let message = format!("{option} cannot be used with an attestation bundle");
+        Err(ApiError::new(Code::Usage, message)
+            .why("only proofs from the audit log contain anchors")
+            .hint(format!("omit {option}")))
+    }
+}
+
 pub(super) async fn run(session: &Session, command: &AnchorCommand) -> Outcome {
     let config = configured(session)?;
     let held = match command {
@@ -280,12 +301,7 @@ pub(super) async fn check(
         Some(file) => trusted(file)?,
         None => Vec::new(),
     };
-    if bundle.anchors.is_empty() && (args.rpc.is_some() || args.tsa_ca.is_some()) {
-        let why = "--rpc and --tsa-ca require an anchor to check";
-        return Err(ApiError::new(Code::NotFound, "this proof contains no anchor")
-            .why(why)
-            .hint("ask the log's owner to run `homing audit anchor now` and send a new proof"));
-    }
+    let (mut unused_chain, mut unused_authority) = (args.chain_option(), args.authority_option());
     let mut views = Vec::new();
     for (anchor, head) in bundle.anchors.iter().zip(&verified.anchored) {
         let wrong = |error: homing_anchor::EvidenceError| {
@@ -298,7 +314,17 @@ pub(super) async fn check(
             }
         };
         let verified_anchor = confirm(anchor, head, verified, &authorities).map_err(wrong)?;
+        match verified_anchor {
+            VerifiedAnchor::Chain { .. } => unused_chain = None,
+            _ => unused_authority = None,
+        }
         views.push(view(args, anchor, head, verified_anchor).await?);
+    }
+    if let Some(option) = unused_chain.or(unused_authority) {
+        let message = format!("this proof contains no anchor that {option} can check");
+        return Err(ApiError::new(Code::NotFound, message)
+            .why("--rpc and --contract check a chain, and --tsa-ca checks a time stamp")
+            .hint("ask the log's owner to run `homing audit anchor now` and send a new proof"));
     }
     Ok(views)
 }

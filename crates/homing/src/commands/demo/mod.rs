@@ -10,8 +10,9 @@ mod steps;
 use clap::Args;
 use serde::Serialize;
 
+use super::progress::cancelled;
 use super::{OK, Outcome};
-use crate::output;
+use crate::output::{self, Format};
 use crate::session::Session;
 
 /// Demonstrate moving an agent, using only this machine
@@ -33,22 +34,23 @@ struct Report {
 
 pub(crate) async fn run(session: &Session, _: &DemoArgs) -> Outcome {
     let sandbox = sandbox::Sandbox::open()?;
-    let printer = Printer { to_stderr: session.out.format.is_json() };
+    let for_programs = !matches!(session.out.format, Format::Auto | Format::Table);
+    let printer = Printer { to_stderr: for_programs };
     let report = tokio::select! {
         report = steps::run(&sandbox, &printer) => report,
-        _ = tokio::signal::ctrl_c() => {
-            Err(homing_api::ApiError::new(homing_api::Code::Interrupted, "the demo was stopped"))
+        code = cancelled(session.timeout) => {
+            Err(homing_api::ApiError::new(code, "the demo was stopped"))
         }
     };
     sandbox.close().await;
     let report = report?;
-    if session.out.format.is_json() {
-        session.out.result(&report, Vec::new, String::new);
+    if for_programs {
+        session.out.result(&report, || vec![report.address.to_string()], String::new);
     }
     Ok(OK)
 }
 
-/// Prints the demo's progress to stdout, or to stderr when the result is JSON.
+/// Prints the demo's progress to stdout, or to stderr when the result is meant for a program.
 struct Printer {
     to_stderr: bool,
 }

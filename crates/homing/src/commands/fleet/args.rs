@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use homing_base::{Name, RelayRef, Service};
 
-use crate::render::time::parse_duration;
+use crate::options::whole_seconds;
 
 /// Let many agents join with one token and share one access policy
 #[derive(Debug, Args)]
@@ -214,7 +214,7 @@ pub(super) struct InviteArgs {
     #[arg(long, value_name = "TAG", value_delimiter = ',')]
     pub(super) tag: Vec<String>,
     /// How long the invitation and its memberships last [default: 30d]
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
     pub(super) expires: Option<Duration>,
     /// Reserve this name, or a pattern such as 'db-*', and allow no other
     #[arg(long, value_name = "NAME")]
@@ -235,7 +235,7 @@ pub(super) struct InviteArgs {
     #[arg(long, value_name = "SERVICES", value_delimiter = ',')]
     pub(super) may_offer: Option<Vec<Service>>,
     /// How long a membership lasts between renewals [default: 24h, or --expires with --uses]
-    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", value_parser = whole_seconds)]
     pub(super) lifetime: Option<Duration>,
     /// A relay for new members; may be repeated [default: this agent's]
     #[arg(long, value_name = "URL")]

@@ -101,6 +101,7 @@ pub(crate) async fn run(session: &Session, args: &CompareArgs) -> Outcome {
         Some(dir) => args.run.resume(session, "compare", dir).await?,
         None => {
             args.fleet.check_compared()?;
+            args.fleet.check_cluster_size(&args.strategies)?;
             let mut fleet = args.fleet.fleet()?;
             if fleet.events.is_some() {
                 let message = "compare varies the turnover, so it cannot replay an event log";

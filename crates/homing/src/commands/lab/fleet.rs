@@ -134,6 +134,15 @@ impl FleetFlags {
         Err(ApiError::new(Code::Usage, message).hint("routes apply in both directions; remove one"))
     }
 
+    /// Rejects `--cluster-size` unless one of the simulated strategies has clusters.
+    pub(super) fn check_cluster_size(&self, strategies: &[Strategy]) -> Result<(), ApiError> {
+        if self.cluster_size.is_none() || strategies.contains(&Strategy::Cluster) {
+            return Ok(());
+        }
+        Err(ApiError::new(Code::Usage, "--cluster-size requires the strategy cluster")
+            .hint("select it with --strategy or --strategies, or remove --cluster-size"))
+    }
+
     /// Rejects flags for settings that `compare` varies.
     pub(super) fn check_compared(&self) -> Result<(), ApiError> {
         let hint_turnover = "homing lab compare --turnover 20%,100%; --model and --shape are kept";

@@ -56,7 +56,7 @@ pub(crate) struct PlanArgs {
     #[command(flatten)]
     run: RunFlags,
     /// Resume the interrupted run in this directory
-    #[arg(long, value_name = "DIR", conflicts_with_all = ["agents", "lifetime", "model", "audit", "content", "self_contained", "weights", "run"])]
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["agents", "lifetime", "model", "audit", "content", "self_contained", "weights", "budget", "run"])]
     resume: Option<PathBuf>,
 }
 

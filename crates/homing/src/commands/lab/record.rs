@@ -28,6 +28,8 @@ const LOG_BYTES_MAX: u64 = homing_sim::lab::limits::LOG_BYTES_MAX;
 const DAEMONS_MAX: usize = 64;
 /// Time after which a daemon counts as unresponsive.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Keeps the polls from loading the daemons.
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(200);
 /// A contact counts as online if it replied within this time.
 const FRESH: Duration = Duration::from_secs(90);
 
@@ -46,11 +48,19 @@ pub(crate) struct RecordArgs {
     #[arg(long = "for", value_name = "DURATION", value_parser = crate::render::time::parse_duration)]
     length: Option<Duration>,
     /// Interval between polls of the routing tables
-    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = crate::render::time::parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = poll_interval)]
     every: Duration,
     /// Count an agent as gone after this long without contact
     #[arg(long, value_name = "DURATION", default_value = "2m", value_parser = crate::render::time::parse_duration)]
     patience: Duration,
+}
+
+fn poll_interval(text: &str) -> Result<Duration, String> {
+    let interval = crate::render::time::parse_duration(text).map_err(|e| e.to_string())?;
+    if interval < POLL_INTERVAL_MIN {
+        return Err(format!("must be at least {POLL_INTERVAL_MIN:?}"));
+    }
+    Ok(interval)
 }
 
 struct Log {
@@ -92,7 +102,7 @@ pub(crate) async fn run(session: &Session, args: &RecordArgs) -> Outcome {
     let (hear, mut heard) = tokio::sync::mpsc::channel(1_024);
     let listening: Vec<_> =
         clients.iter().map(|client| tokio::spawn(listen(client.clone(), hear.clone()))).collect();
-    let mut looks = tokio::time::interval(args.every.max(Duration::from_millis(200)));
+    let mut looks = tokio::time::interval(args.every);
     looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let recording = async {
         loop {

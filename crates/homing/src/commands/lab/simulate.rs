@@ -43,6 +43,7 @@ pub(crate) async fn run(session: &Session, args: &SimulateArgs) -> Outcome {
         Some(dir) => args.run.resume(session, "simulate", dir).await?,
         None => {
             let fleet = args.fleet.fleet()?;
+            args.fleet.check_cluster_size(&[fleet.strategy])?;
             let job = |seed| Job { strategy: fleet.strategy, turnover: None, agents: None, seed };
             let last = args.seed.checked_add(args.seeds - 1).ok_or_else(|| {
                 let message = format!("--seed {} is too large for {} seeds", args.seed, args.seeds);

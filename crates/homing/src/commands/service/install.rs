@@ -88,6 +88,7 @@ fn credential(text: &str) -> Result<(String, PathBuf), String> {
 }
 
 pub(super) async fn run(session: &Session, selection: &Selection, args: &InstallArgs) -> Outcome {
+    check_credentials(session, args)?;
     let (role, role_settings) = match &args.role {
         None => (Role::Agent, Vec::new()),
         Some(RoleArgs::Relay(flags)) => (Role::Relay, relay::settings(flags)),
@@ -126,6 +127,22 @@ pub(super) async fn run(session: &Session, selection: &Selection, args: &Install
     Report::read(&target, Some(changed)).await.print(session, heading);
     advise(&target, role == Role::Agent && !args.no_sandbox && session.home.services().exists());
     Ok(OK)
+}
+
+/// Fails if a credential has two sources, since each has one drop-in.
+fn check_credentials(session: &Session, args: &InstallArgs) -> Result<(), ApiError> {
+    for (at, (name, _)) in args.credential.iter().enumerate() {
+        let other = if args.credential[..at].iter().any(|(earlier, _)| earlier == name) {
+            format!("another --credential {name}")
+        } else if name == "identity" && session.identity_given {
+            "--identity".to_owned()
+        } else {
+            continue;
+        };
+        let message = format!("--credential {name} cannot be used with {other}");
+        return Err(usage(message).hint("keep one of them"));
+    }
+    Ok(())
 }
 
 /// Refuses an installation that cannot work or would displace another service.
