@@ -1,29 +1,19 @@
-//! HTTP requests with size and time limits. Uses the Mozilla roots, and no redirects, proxies or
-//! cookies.
+//! HTTP requests with size and time limits. They use no redirects or cookies.
 
 use std::time::Duration;
 
 use homing_base::with_causes;
-use reqwest::redirect::Policy;
+use homing_outbound::Outbound;
 use reqwest::{Client, RequestBuilder, StatusCode};
-use rustls::{ClientConfig, RootCertStore};
 use url::Url;
 
 use crate::AnchorError;
 use crate::limits::{REASON_CHARS_MAX, REQUEST_TIME_MAX};
 
-pub(crate) fn client() -> Result<Client, AnchorError> {
-    let roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
-    let provider = std::sync::Arc::new(rustls::crypto::ring::default_provider());
-    let tls = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
+pub(crate) fn client(service: &Url) -> Result<Client, AnchorError> {
+    Outbound::current()
+        .http_client(service)
         .map_err(|e| AnchorError::Setting(e.to_string()))?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    Client::builder()
-        .tls_backend_preconfigured(tls)
-        .redirect(Policy::none())
-        .no_proxy()
         .timeout(REQUEST_TIME_MAX)
         .connect_timeout(REQUEST_TIME_MAX / 3)
         .pool_idle_timeout(Duration::from_secs(30))

@@ -36,7 +36,7 @@ impl WitnessClient {
         let path = url.path().trim_end_matches('/').trim_end_matches("/add-checkpoint");
         let path = format!("{path}/add-checkpoint");
         url.set_path(&path);
-        Ok(Self { client: http::client()?, url })
+        Ok(Self { client: http::client(&url)?, url })
     }
 
     /// Submits a consistency proof. Homing registries learn the log's key from `delegation`.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use homing_api::{ApiError, Code};
+use homing_outbound::{Connection, Outbound};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncWriteExt, copy_bidirectional_with_sizes};
@@ -39,11 +40,9 @@ async fn dial(host: &str, port: u16, within: Duration) -> Result<Box<dyn MeshStr
     let silent = |why: String| {
         ApiError::new(Code::NoRoute, format!("{host} port {port} cannot be reached")).why(why)
     };
-    match tokio::time::timeout(within, TcpStream::connect((host, port))).await {
-        Ok(Ok(stream)) => {
-            let _ = stream.set_nodelay(true);
-            Ok(Box::new(stream))
-        }
+    match tokio::time::timeout(within, Outbound::current().connect(host, port)).await {
+        Ok(Ok(Connection::Direct(stream))) => Ok(Box::new(stream)),
+        Ok(Ok(Connection::Tunnel(stream))) => Ok(Box::new(stream)),
         Ok(Err(error)) => Err(silent(error.to_string())),
         Err(_) => Err(ApiError::new(Code::Timeout, format!("{host} port {port} did not respond"))),
     }

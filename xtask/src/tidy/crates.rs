@@ -7,14 +7,15 @@ use super::{File, Tree};
 /// The workspace crates that each crate may depend on.
 const MAY_USE: &[(&str, &[&str])] = &[
     ("homing-base", &[]),
+    ("homing-outbound", &[]),
     ("homing-core", &["homing-base"]),
     ("homing-api", &["homing-base"]),
     ("homing-audit", &["homing-base", "homing-core"]),
     ("homing-sim", &["homing-base", "homing-core"]),
-    ("homing-registry", &["homing-base", "homing-api"]),
-    ("homing-gateway", &["homing-base", "homing-api"]),
-    ("homing-anchor", &["homing-base"]),
-    ("homing-attest", &["homing-base"]),
+    ("homing-registry", &["homing-base", "homing-api", "homing-outbound"]),
+    ("homing-gateway", &["homing-base", "homing-api", "homing-outbound"]),
+    ("homing-anchor", &["homing-base", "homing-outbound"]),
+    ("homing-attest", &["homing-base", "homing-outbound"]),
     ("homing-console", &["homing-base", "homing-api"]),
     (
         "homing-node",
@@ -28,6 +29,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "homing-console",
             "homing-registry",
             "homing-gateway",
+            "homing-outbound",
         ],
     ),
     (
@@ -42,6 +44,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "homing-console",
             "homing-registry",
             "homing-gateway",
+            "homing-outbound",
             "homing-node",
             "homing-sim",
         ],

@@ -32,7 +32,8 @@ struct Fault {
 
 impl Rpc {
     pub(crate) fn new(url: &str) -> Result<Self, AnchorError> {
-        Ok(Self { client: http::client()?, url: http::address(url)?, next: AtomicU64::new(1) })
+        let url = http::address(url)?;
+        Ok(Self { client: http::client(&url)?, url, next: AtomicU64::new(1) })
     }
 
     /// Calls `method`. `T` must be an `Option` if the result can be `null`.

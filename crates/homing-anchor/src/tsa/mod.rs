@@ -68,7 +68,7 @@ impl TsaAnchor {
         }
         let url = http::address(&config.url)?;
         Ok(Self {
-            client: http::client()?,
+            client: http::client(&url)?,
             url,
             authorities: config.authorities,
             interval: config.interval,

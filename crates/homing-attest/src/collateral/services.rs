@@ -1,15 +1,15 @@
 //! Clients for Intel's PCS (API version 4) or a PCCS, AMD's KDS, and NVIDIA's RIM and OCSP services.
 //!
-//! Requests go only to the configured URLs: there are no redirects or proxies, and the URLs in
+//! Requests go only to the configured URLs: there are no redirects, and the URLs in
 //! certificates are ignored.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use dcap_qvl::QuoteCollateralV3;
 use homing_base::with_causes;
+use homing_outbound::Outbound;
 use reqwest::header::{CONTENT_TYPE, HeaderMap};
-use reqwest::{Client, StatusCode, Url};
+use reqwest::{StatusCode, Url};
 use serde_json::value::RawValue;
 
 use super::Query;
@@ -71,31 +71,20 @@ pub(super) enum FetchError {
     Invalid(#[from] VerifyError),
 }
 
+fn client(url: &Url) -> Result<reqwest::Client, String> {
+    let builder = Outbound::current().http_client(url).map_err(|e| e.to_string())?;
+    builder.timeout(VENDOR_TIME_MAX).build().map_err(|e| e.to_string())
+}
+
 pub(super) struct Services<'a> {
     sources: &'a Sources,
-    client: Client,
     /// The hosts that could not be reached, so that each costs at most one timeout.
     unreachable: BTreeMap<String, FetchError>,
 }
 
 impl<'a> Services<'a> {
     pub(super) fn new(sources: &'a Sources) -> Self {
-        let web_roots: rustls::RootCertStore =
-            webpki_roots::TLS_SERVER_ROOTS.iter().cloned().collect();
-        let tls = rustls::ClientConfig::builder_with_provider(Arc::new(
-            rustls::crypto::ring::default_provider(),
-        ))
-        .with_safe_default_protocol_versions()
-        .expect("ring supports the default TLS versions")
-        .with_root_certificates(web_roots)
-        .with_no_client_auth();
-        let builder = Client::builder()
-            .timeout(VENDOR_TIME_MAX)
-            .no_proxy()
-            .redirect(reqwest::redirect::Policy::none());
-        let client =
-            builder.tls_backend_preconfigured(tls).build().expect("the settings are fixed");
-        Self { sources, client, unreachable: BTreeMap::new() }
+        Self { sources, unreachable: BTreeMap::new() }
     }
 
     /// Returns the answer in a format that [`super::Collateral::parse`] reads.
@@ -174,13 +163,14 @@ impl<'a> Services<'a> {
         if let Some(error) = self.unreachable.get(&host) {
             return Err(error.clone());
         }
+        let client = client(&url)
+            .map_err(|reason| FetchError::Unreachable { host: host.clone(), reason })?;
         let request = match ocsp_request {
-            Some(body) => self
-                .client
+            Some(body) => client
                 .post(url)
                 .header(CONTENT_TYPE, "application/ocsp-request")
                 .body(body.to_vec()),
-            None => self.client.get(url),
+            None => client.get(url),
         };
         let mut give_up = |error: reqwest::Error| {
             let error = FetchError::Unreachable {

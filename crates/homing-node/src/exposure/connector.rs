@@ -169,7 +169,7 @@ impl Connector {
         Self { place, room, tls: None }
     }
 
-    /// Creates a TLS connector that trusts the public roots and offers `protocols` through ALPN.
+    /// Creates a TLS connector that trusts the usual authorities and offers `protocols` through ALPN.
     ///
     /// # Errors
     /// If `host` is not a valid TLS server name.
@@ -179,14 +179,7 @@ impl Connector {
         host: &str,
         protocols: &[&[u8]],
     ) -> Result<Self, String> {
-        let mut roots = rustls::RootCertStore::empty();
-        roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let mut config = rustls::ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .expect("ring supports the default protocol versions")
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let mut config = homing_outbound::Outbound::current().authorities.client_config();
         config.alpn_protocols = protocols.iter().map(|p| p.to_vec()).collect();
         let name = ServerName::try_from(host.to_owned()).map_err(|e| e.to_string())?;
         Ok(Self { place, room, tls: Some((TlsConnector::from(Arc::new(config)), name)) })

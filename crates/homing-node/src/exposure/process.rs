@@ -46,6 +46,7 @@ pub(super) async fn serve(
     let service = &context.host.entry.name;
     let mut command = Command::new(&argv[0]);
     command.args(&argv[1..]).envs(context.summary.environment(service)).stderr(Stdio::piped());
+    homing_outbound::Outbound::current().variables.export(command.as_std_mut());
     for name in crate::systemd::VARIABLES {
         command.env_remove(name);
     }

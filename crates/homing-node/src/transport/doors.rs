@@ -208,13 +208,7 @@ fn is_first_of_family(all: &[SocketAddr], addr: &SocketAddr) -> bool {
 /// Checks the port first, because iroh does not clearly report that it is in use.
 fn check_free(listen: &[SocketAddr]) -> Result<(), TransportError> {
     for &addr in listen.iter().filter(|a| a.port() != 0) {
-        match std::net::UdpSocket::bind(addr) {
-            Ok(_) => {}
-            Err(e) if e.kind() == std::io::ErrorKind::AddrInUse => {
-                return Err(TransportError::PortInUse { addr });
-            }
-            Err(source) => return Err(TransportError::Bind { addr, source }),
-        }
+        std::net::UdpSocket::bind(addr).map_err(|source| TransportError::of_bind(addr, source))?;
     }
     Ok(())
 }

@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use homing_outbound::{AuthorityError, UnusableProxy};
+
 /// An error that prevents the transport from starting.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -46,4 +48,26 @@ pub enum TransportError {
     /// The QUIC endpoint did not start for another reason.
     #[error("the QUIC endpoint did not start: {0}")]
     Endpoint(String),
+}
+
+impl TransportError {
+    /// Describes a UDP address that cannot be bound.
+    pub(crate) fn of_bind(addr: SocketAddr, source: std::io::Error) -> Self {
+        match source.kind() {
+            std::io::ErrorKind::AddrInUse => Self::PortInUse { addr },
+            _ => Self::Bind { addr, source },
+        }
+    }
+}
+
+impl From<UnusableProxy> for TransportError {
+    fn from(error: UnusableProxy) -> Self {
+        Self::Proxy { variable: error.variable, reason: error.reason.to_string() }
+    }
+}
+
+impl From<AuthorityError> for TransportError {
+    fn from(error: AuthorityError) -> Self {
+        Self::Roots { reason: error.to_string(), path: error.path }
+    }
 }

@@ -4,7 +4,7 @@
 //! therefore known to iroh as `https://p<hash>.homing.invalid:PORT/`, where the hash covers
 //! authority and pin. The resolver maps that name to the real host and the verifier maps it to the
 //! pin, so a pin never applies to another port or relay. An unpinned relay keeps its name and is
-//! verified against the public CAs (and those in `SSL_CERT_FILE`). Verification is never disabled.
+//! verified against the usual [`Authorities`]. Verification is never disabled.
 //!
 //! A configured relay is always used as configured, whatever pin another node's record claims for
 //! the same `host:port`. Learnt relays are bounded ([`super::limits::LEARNT_RELAYS_MAX`], oldest first).
@@ -14,17 +14,15 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use data_encoding::HEXLOWER;
 use homing_base::RelayRef;
+use homing_outbound::{Authorities, Outbound};
 use iroh::RelayUrl;
 use iroh::dns::{BoxIter, DnsError, Resolver, TxtRecordData};
-use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use sha2::{Digest, Sha256};
 
@@ -37,7 +35,7 @@ const ALIAS_SUFFIX: &str = ".homing.invalid";
 /// The relays that this node knows.
 pub struct RelayBook {
     configured: Vec<RelayRef>,
-    roots: Arc<WebPkiServerVerifier>,
+    pub(super) roots: Arc<Authorities>,
     provider: Arc<CryptoProvider>,
     /// The proxy for relay connections, if any.
     pub(super) proxy: Option<Proxy>,
@@ -61,13 +59,21 @@ impl RelayBook {
     /// [`TransportError::Relay`] for an unusable URL, [`TransportError::Roots`] when `SSL_CERT_FILE`
     /// is set and holds no certificates.
     pub fn new(configured: &[RelayRef]) -> Result<Self, TransportError> {
+        Self::trusting(configured, Outbound::current().authorities)
+    }
+
+    /// Works like [`RelayBook::new`] with the given authorities.
+    pub(crate) fn trusting(
+        configured: &[RelayRef],
+        roots: Arc<Authorities>,
+    ) -> Result<Self, TransportError> {
+        // A file that an earlier start named may be gone, which matters only to unpinned relays.
+        let needs_roots = configured.iter().any(|r| r.pin.is_none() && r.url.starts_with("https:"));
+        match roots.check() {
+            Err(error) if needs_roots || !error.is_saved => return Err(error.into()),
+            _ => {}
+        }
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let roots = WebPkiServerVerifier::builder_with_provider(
-            Arc::new(root_store(std::env::var_os("SSL_CERT_FILE").map(PathBuf::from))?),
-            provider.clone(),
-        )
-        .build()
-        .map_err(|e| TransportError::Endpoint(e.to_string()))?;
         let (proxy, table) = (None, Mutex::default());
         let book = Self { configured: configured.to_vec(), roots, provider, proxy, table };
         for relay in configured {
@@ -215,21 +221,6 @@ pub(super) fn bare_host<S: AsRef<str>>(host: &url::Host<S>) -> String {
     }
 }
 
-fn root_store(file: Option<PathBuf>) -> Result<rustls::RootCertStore, TransportError> {
-    let mut store = rustls::RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
-    let Some(path) = file else { return Ok(store) };
-    let refused =
-        |path: &PathBuf, reason: String| TransportError::Roots { path: path.clone(), reason };
-    let certificates = CertificateDer::pem_file_iter(&path)
-        .and_then(Iterator::collect::<Result<Vec<_>, _>>)
-        .map_err(|e| refused(&path, e.to_string()))?;
-    let (added, _) = store.add_parsable_certificates(certificates);
-    if added == 0 {
-        return Err(refused(&path, "the file contains no certificates".to_owned()));
-    }
-    Ok(store)
-}
-
 /// Resolves a host name with the system resolver only.
 pub(super) async fn lookup(host: String) -> Vec<IpAddr> {
     if let Ok(ip) = host.parse::<IpAddr>() {
@@ -306,11 +297,15 @@ impl ServerCertVerifier for RelayVerifier {
         if <[u8; 32]>::from(Sha256::digest(end_entity)) == pin {
             return Ok(rustls::client::danger::ServerCertVerified::assertion());
         }
-        Err(rustls::Error::General(
-            "its certificate does not match the #sha256=… pin in the URL; use the URL that \
-             `homing relay serve` currently prints"
-                .into(),
-        ))
+        let advice = if homing_outbound::is_self_signed(end_entity) {
+            "use the URL that `homing relay serve` currently prints"
+        } else {
+            "an authority issued it, as a proxy that inspects TLS does; exempt the relay from \
+             inspection, or use its URL without the pin and set SSL_CERT_FILE to that authority"
+        };
+        Err(rustls::Error::General(format!(
+            "its certificate does not match the #sha256=… pin in the URL; {advice}"
+        )))
     }
 
     fn verify_tls12_signature(

@@ -3,16 +3,18 @@
 //! ```text
 //! host ──Resolve──► addresses ──every one: guard::check──► connect to one of these (never resolved again)
 //!                                                            └─ TLS: the URL's host is name and SNI
-//! GET, identity encoding, no cookies, no proxy ──► head ≤ 16 KiB ──► body ≤ 256 KiB, counted as it comes
+//! GET, identity encoding, no cookies ──► head ≤ 16 KiB ──► body ≤ 256 KiB, counted as it comes
 //! ```
 //! It uses `hyper` and `rustls` directly, because a higher-level client would add name resolution,
-//! redirects, proxies, cookies and decompression, all of which would have to be disabled.
+//! redirects, cookies and decompression, all of which would have to be disabled. A proxy is given
+//! the checked address rather than the name, and is used only for HTTPS.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use homing_outbound::{Connection, Outbound, Scheme};
 use http_body_util::{BodyExt, Empty};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1;
@@ -20,10 +22,8 @@ use hyper::header::{self, HeaderMap, HeaderName};
 use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::TokioIo;
 use rustls_pki_types::{CertificateDer, ServerName};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use super::fetch::FetchError;
 use super::guard::{self, AllowedNetwork};
@@ -106,14 +106,7 @@ impl Wire {
         allowed: Vec<AllowedNetwork>,
         more_roots: Vec<CertificateDer<'static>>,
     ) -> Self {
-        let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
-        roots.add_parsable_certificates(more_roots);
-        let provider = Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
-        let mut config = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .expect("ring offers TLS 1.2 and 1.3")
-            .with_root_certificates(roots)
-            .with_no_client_auth();
+        let mut config = Outbound::current().authorities.with(more_roots).client_config();
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         Self { resolver, allowed, tls: TlsConnector::from(Arc::new(config)) }
     }
@@ -131,10 +124,9 @@ impl Wire {
     }
 
     async fn connect(&self, target: &Target) -> Result<Box<dyn Tunnel>, FetchError> {
-        let tcp = connect_any(&self.checked(target).await?).await?;
-        tcp.set_nodelay(true).ok();
+        let tcp = connect_any(target, &self.checked(target).await?).await?;
         if !target.is_https() {
-            return Ok(Box::new(tcp));
+            return Ok(tcp);
         }
         let host = target.host();
         let name = ServerName::try_from(host.clone())
@@ -169,11 +161,18 @@ impl Wire {
     }
 }
 
-async fn connect_any(addrs: &[SocketAddr]) -> Result<TcpStream, FetchError> {
+async fn connect_any(target: &Target, addrs: &[SocketAddr]) -> Result<Box<dyn Tunnel>, FetchError> {
+    let (outbound, mut proxy) = (Outbound::current(), None);
+    if target.is_https() {
+        let route = outbound.route(Scheme::Https, &target.host(), target.port());
+        proxy = route.map_err(|e| FetchError::Connect { why: e.to_string() })?;
+    }
     let mut last = "no address".to_owned();
     for addr in addrs.iter().take(ADDRESSES_TRIED_MAX) {
-        match TcpStream::connect(addr).await {
-            Ok(tcp) => return Ok(tcp),
+        let ip = addr.ip().to_string();
+        match homing_outbound::connect(proxy, &outbound.authorities, &ip, addr.port()).await {
+            Ok(Connection::Direct(tcp)) => return Ok(Box::new(tcp)),
+            Ok(Connection::Tunnel(tunnel)) => return Ok(Box::new(tunnel)),
             Err(error) => last = error.to_string(),
         }
     }

@@ -4,20 +4,16 @@
 //! only configured or authenticated peers are contacted.
 
 use std::fmt;
-use std::sync::{Arc, LazyLock};
 
 use axum::body::Bytes;
-use homing_base::{NodeId, Service};
+use homing_base::{NodeId, Service, with_causes};
+use homing_outbound::Outbound;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::header;
 use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 use url::Url;
 
-use crate::network::{Network, Tunnel};
+use crate::network::Network;
 
 /// The name of the registry's tunnel service.
 pub const REGISTRY_SERVICE: &str = "registry";
@@ -49,13 +45,26 @@ pub(super) async fn post(
     path: &str,
     json: Bytes,
 ) -> Result<(u16, Bytes), String> {
-    let (stream, host, prefix) = open(network, peer).await?;
+    match peer {
+        Peer::Node(id) => post_to_node(network, *id, path, json).await,
+        Peer::Url(url) => post_to_url(url, path, json).await,
+    }
+}
+
+async fn post_to_node(
+    network: &dyn Network,
+    id: NodeId,
+    path: &str,
+    json: Bytes,
+) -> Result<(u16, Bytes), String> {
+    let service: Service = REGISTRY_SERVICE.parse().expect("a label");
+    let stream = network.open(id, &service).await.map_err(|e| e.to_string())?;
     let text = |e: hyper::Error| e.to_string();
     let (mut sender, connection) =
         hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.map_err(text)?;
     let driver = tokio::spawn(connection);
-    let request = hyper::Request::post(format!("{prefix}{path}"))
-        .header(header::HOST, host)
+    let request = hyper::Request::post(path)
+        .header(header::HOST, format!("[{}]", homing_base::Address::of(&id)))
         .header(header::CONTENT_TYPE, "application/json")
         .header(header::ACCEPT, "application/json")
         .body(Full::new(json))
@@ -71,45 +80,21 @@ pub(super) async fn post(
     outcome
 }
 
-type OpenTunnel = (Box<dyn Tunnel>, String, String);
-
-async fn open(network: &dyn Network, peer: &Peer) -> Result<OpenTunnel, String> {
-    match peer {
-        Peer::Node(id) => {
-            let service: Service = REGISTRY_SERVICE.parse().expect("a label");
-            let stream = network.open(*id, &service).await.map_err(|e| e.to_string())?;
-            Ok((stream, format!("[{}]", homing_base::Address::of(id)), String::new()))
-        }
-        Peer::Url(url) => {
-            let host = url.host_str().ok_or("the URL has no host")?;
-            let port = url.port_or_known_default().ok_or("the URL has no port")?;
-            let bare = host.trim_start_matches('[').trim_end_matches(']');
-            let tcp = TcpStream::connect((bare, port)).await.map_err(|e| e.to_string())?;
-            let _ = tcp.set_nodelay(true);
-            let authority = url.port().map_or(host.to_owned(), |p| format!("{host}:{p}"));
-            let prefix = url.path().trim_end_matches('/').to_owned();
-            let stream: Box<dyn Tunnel> = match url.scheme() {
-                "https" => Box::new(tls(tcp, bare).await?),
-                "http" => Box::new(tcp),
-                other => return Err(format!("unsupported URL scheme {other}")),
-            };
-            Ok((stream, authority, prefix))
-        }
-    }
-}
-
-async fn tls(
-    tcp: TcpStream,
-    host: &str,
-) -> Result<tokio_rustls::client::TlsStream<TcpStream>, String> {
-    static CONFIG: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| {
-        let roots = RootCertStore::from_iter(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
-        let provider = Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .expect("ring offers TLS 1.2 and 1.3");
-        Arc::new(builder.with_root_certificates(roots).with_no_client_auth())
-    });
-    let name = ServerName::try_from(host.to_owned()).map_err(|e| e.to_string())?;
-    TlsConnector::from(Arc::clone(&CONFIG)).connect(name, tcp).await.map_err(|e| e.to_string())
+async fn post_to_url(base: &Url, path: &str, json: Bytes) -> Result<(u16, Bytes), String> {
+    let client = Outbound::current().http_client(base).map_err(|e| e.to_string())?;
+    let mut url = base.clone();
+    url.set_query(None);
+    url.set_fragment(None);
+    let exchange = async {
+        let request = client
+            .build()?
+            .post(format!("{}{path}", url.as_str().trim_end_matches('/')))
+            .header(header::CONTENT_TYPE, "application/json")
+            .header(header::ACCEPT, "application/json");
+        request.body(json).send().await
+    };
+    let response = exchange.await.map_err(|e| with_causes(&e.without_url()))?;
+    let status = response.status().as_u16();
+    let body = Limited::new(hyper::Response::from(response), ANSWER_BYTES_MAX).collect().await;
+    Ok((status, body.map_err(|e| e.to_string())?.to_bytes()))
 }

@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use homing_base::{Address, Name, NodeId, Now, Wall};
-use sqlx::postgres::{PgArguments, PgConnectOptions, PgPoolOptions};
+use sqlx::postgres::{PgArguments, PgConnectOptions, PgPoolOptions, PgSslMode};
 use sqlx::{PgPool, Postgres, SqlSafeStr};
 
 pub use schema::SCHEMA_VERSION;
@@ -57,13 +57,10 @@ impl PostgresStorage {
     /// [`StorageError::Database`] for an invalid URL or unreachable server, [`StorageError::Newer`]
     /// for an unsupported schema. Errors omit the URL, which may contain a password.
     pub async fn connect(url: &str) -> Result<Self, StorageError> {
-        let options = PgConnectOptions::from_str(url)
-            .map_err(|_| damaged("invalid PostgreSQL URL; expected postgres://host/name"))?;
         let pool = PgPoolOptions::new()
             .max_connections(CONNECTIONS_MAX)
             .acquire_timeout(ACQUIRE_TIMEOUT)
-            // PgBouncer rejects this startup parameter by default, and no column is a float.
-            .connect_with(options.extra_float_digits(None))
+            .connect_with(options(url)?)
             .await
             .map_err(|e| failed(&e))?;
         schema::prepare(&pool).await?;
@@ -71,6 +68,33 @@ impl PostgresStorage {
         let writer = Writer::start(pool.clone(), verified.clone());
         Ok(Self { pool, writer, verified })
     }
+
+    /// Checks that [`PostgresStorage::connect`] would succeed, without changing the database.
+    ///
+    /// # Errors
+    /// As [`PostgresStorage::connect`].
+    pub async fn probe(url: &str) -> Result<(), StorageError> {
+        let pool = PgPoolOptions::new().max_connections(1).acquire_timeout(ACQUIRE_TIMEOUT);
+        let pool = pool.connect_with(options(url)?).await.map_err(|e| failed(&e))?;
+        let checked = schema::check(&pool).await;
+        pool.close().await;
+        checked
+    }
+}
+
+fn options(url: &str) -> Result<PgConnectOptions, StorageError> {
+    let mut options = PgConnectOptions::from_str(url)
+        .map_err(|_| damaged("invalid PostgreSQL URL; expected postgres://host/name"))?;
+    let names_authority =
+        ["sslrootcert=", "ssl-root-cert=", "ssl-ca="].iter().any(|key| url.contains(key))
+            || std::env::var_os("PGSSLROOTCERT").is_some();
+    let verifies = matches!(options.get_ssl_mode(), PgSslMode::VerifyCa | PgSslMode::VerifyFull);
+    if verifies && !names_authority {
+        let pem = homing_outbound::Outbound::current().authorities.local_pem();
+        options = options.ssl_root_cert_from_pem(pem.into_bytes());
+    }
+    // PgBouncer rejects this startup parameter by default, and no column is a float.
+    Ok(options.extra_float_digits(None))
 }
 
 type Statement<'q> = sqlx::query::Query<'q, Postgres, PgArguments>;

@@ -5,7 +5,7 @@
 //! tsvector since 23.1) ignores the lock, so start one instance first. YugabyteDB supports advisory
 //! locks since 2025.1.
 
-use sqlx::{Executor, PgPool, Row};
+use sqlx::{Executor, PgConnection, PgPool, Row};
 
 use super::failed;
 use super::statement;
@@ -69,11 +69,7 @@ pub(super) async fn prepare(pool: &PgPool) -> Result<(), StorageError> {
         .execute("CREATE TABLE IF NOT EXISTS homing_schema (version BIGINT PRIMARY KEY)")
         .await
         .map_err(|e| failed(&e))?;
-    let row = transaction.fetch_one("SELECT coalesce(max(version), 0) FROM homing_schema");
-    let found: i64 = row.await.map_err(|e| failed(&e))?.get(0);
-    if found > SCHEMA_VERSION {
-        return Err(StorageError::Newer { found, known: SCHEMA_VERSION });
-    }
+    let found = supported_version(&mut transaction).await?;
     for version in found..SCHEMA_VERSION {
         let position = usize::try_from(version).unwrap_or(0);
         transaction.execute(MIGRATIONS[position]).await.map_err(|e| failed(&e))?;
@@ -81,4 +77,23 @@ pub(super) async fn prepare(pool: &PgPool) -> Result<(), StorageError> {
         note.execute(&mut *transaction).await.map_err(|e| failed(&e))?;
     }
     transaction.commit().await.map_err(|e| failed(&e))
+}
+
+/// Refuses a newer schema, and changes nothing.
+pub(super) async fn check(pool: &PgPool) -> Result<(), StorageError> {
+    let mut transaction = pool.begin().await.map_err(|e| failed(&e))?;
+    let exists = transaction.fetch_one("SELECT to_regclass('homing_schema') IS NOT NULL");
+    if exists.await.map_err(|e| failed(&e))?.get(0) {
+        supported_version(&mut transaction).await?;
+    }
+    Ok(())
+}
+
+async fn supported_version(connection: &mut PgConnection) -> Result<i64, StorageError> {
+    let row = connection.fetch_one("SELECT coalesce(max(version), 0) FROM homing_schema");
+    let found: i64 = row.await.map_err(|e| failed(&e))?.get(0);
+    if found > SCHEMA_VERSION {
+        return Err(StorageError::Newer { found, known: SCHEMA_VERSION });
+    }
+    Ok(found)
 }
