@@ -150,6 +150,13 @@ pub enum DialError {
     NoAddress,
     /// The relay itself could not be reached or gave no record.
     Relay(String),
+    /// The record of the relay's node is expired or from the future, so one of the clocks is wrong.
+    ClockSkew {
+        /// The relay's node.
+        peer: NodeId,
+        /// When the record was signed, by that node's clock.
+        issued: Wall,
+    },
 }
 
 /// The destination of a dial.

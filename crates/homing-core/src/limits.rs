@@ -101,6 +101,10 @@ pub const ADOPT_WINDOW: Duration = Duration::from_secs(15);
 pub const ADOPTIONS_MAX: u8 = 2;
 /// Minimum interval between clock skew events.
 pub const CLOCK_EVENT_INTERVAL: Duration = Duration::from_secs(60);
+/// How long a disagreement between clocks is remembered. It outlasts the backoff of a dial.
+pub const CLOCK_SKEW_MEMORY: Duration = Duration::from_secs(90);
+/// Peers whose disagreeing clocks are remembered; a further one replaces one of them.
+pub const CLOCK_SKEWS_MAX: usize = 64;
 
 /// Pending trust requests; further ones are refused.
 pub const PENDING_MAX: usize = 256;

@@ -232,6 +232,14 @@ pub struct Network {
     pub mapping_varies: Option<bool>,
 }
 
+impl Network {
+    /// Returns whether UDP to the relay was tried and failed.
+    #[must_use]
+    pub fn is_udp_blocked(self) -> bool {
+        self.udp_v4 == Some(false) && self.udp_v6 != Some(true)
+    }
+}
+
 /// Answer to a user's ping.
 #[derive(Clone, Copy, Debug, PartialEq, Encode, Decode)]
 #[cbor(map)]

@@ -60,6 +60,9 @@ pub struct LinkView {
     pub endpoint: InstanceId,
     /// When the peer's identity was proven.
     pub proven_at: Mono,
+    /// When the search for a direct path last began: the link came up, it fell back to a relay, or
+    /// the peer sent new addresses.
+    pub punching_since: Mono,
     /// When anything last arrived.
     pub last_heard: Mono,
     /// Last measured round trip of a liveness probe.

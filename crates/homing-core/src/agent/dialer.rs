@@ -322,6 +322,9 @@ impl Agent {
     pub(super) fn on_dial_failed(&mut self, now: Now, dial: DialId, error: &DialError) {
         debug!(attempt = dial.0, ?error, "dial failed");
         self.counters.dials_failed += 1;
+        if let DialError::ClockSkew { peer, issued } = *error {
+            self.report_untimely_record(now, peer, issued);
+        }
         self.fail_dial(now, dial);
     }
 

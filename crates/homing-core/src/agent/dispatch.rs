@@ -94,6 +94,7 @@ impl Agent {
         let Some(proven) = link.proven.as_mut().filter(|p| !p.confirmed) else { return };
         proven.confirmed = true;
         let peer = proven.peer;
+        self.on_clocks_agree(peer);
         self.dirty = true;
         self.drop_duplicates(now, peer);
     }
@@ -134,7 +135,9 @@ impl Agent {
         }
         let port_prediction = candidates.port_prediction == Some(true);
         let Candidates { endpoint, direct, relays, network, .. } = candidates;
-        let door = MainDoor { endpoint, direct, relays, network, port_prediction };
+        let is_same = |old: &&MainDoor| old.endpoint == endpoint && old.direct == direct;
+        let since = self.candidates.get(&peer).filter(is_same).map_or(now.mono, |old| old.since);
+        let door = MainDoor { endpoint, direct, relays, network, port_prediction, since };
         self.candidates.insert(peer, door);
         self.on_peer_event(now, PeerEvent::Changed);
         self.drop_duplicates(now, peer);

@@ -1,6 +1,6 @@
 //! The lifecycle of links: authentication, liveness, duplicates and closing.
 
-use homing_base::{Now, Record, RecordError};
+use homing_base::{Now, Record, RecordError, UnverifiedRecord};
 use tracing::debug;
 
 use super::Agent;
@@ -77,7 +77,7 @@ impl Agent {
         }
         let record = match hello::verify(now, hello, link.remote) {
             Ok(record) => record,
-            Err(error) => return self.refuse_hello(now, id, &error),
+            Err(error) => return self.refuse_hello(now, id, hello, &error),
         };
         if record.node_id() == self.me {
             return self.on_own_instance(now, id, &record);
@@ -107,14 +107,18 @@ impl Agent {
         self.on_proven(now, id, &record, hello.public == Some(true));
     }
 
-    fn refuse_hello(&mut self, now: Now, id: LinkId, error: &HelloError) {
+    fn refuse_hello(&mut self, now: Now, id: LinkId, hello: &Hello, error: &HelloError) {
         debug!(link = id.0, %error, "hello refused");
         if let HelloError::Record(e) = error {
             self.count_refused(e);
         }
-        if let HelloError::Record(RecordError::FromTheFuture { issued, now: ours }) = error {
-            let ahead = i64::try_from(issued.since(*ours).as_millis()).unwrap_or(i64::MAX);
-            self.report_clock_skew(now, None, Some(-ahead));
+        // A running agent renews its record long before it expires.
+        if let HelloError::Record(RecordError::FromTheFuture { .. } | RecordError::Expired { .. }) =
+            error
+            && let Ok(record) =
+                UnverifiedRecord::parse(&hello.record).and_then(UnverifiedRecord::verify_signature)
+        {
+            self.report_untimely_record(now, record.node_id(), record.issued);
         }
         if error.is_misbehaviour() {
             self.notify(Event::Misbehaviour { link: id, what: error.to_string() });

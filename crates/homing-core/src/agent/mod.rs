@@ -14,6 +14,7 @@
 
 mod attestation;
 mod audit_log;
+mod clock_skew;
 mod commands;
 mod console;
 mod dht;
@@ -119,6 +120,8 @@ pub struct Agent {
     /// Set once a newer instance has superseded this one.
     standby: Option<standby::Standby>,
     clock_event_at: Option<Mono>,
+    /// When each peer's clock last disagreed with ours; `None` stands for unidentified peers.
+    clock_skews: BTreeMap<Option<NodeId>, Mono>,
     swept_at: Mono,
     /// The state of log cosigning, in both directions.
     witness: Box<crate::audit::witness::Witness>,
@@ -134,6 +137,8 @@ struct MainDoor {
     relays: Vec<RelayRef>,
     network: Network,
     port_prediction: bool,
+    /// When its endpoint or addresses last changed.
+    since: Mono,
 }
 
 impl Agent {
@@ -211,6 +216,7 @@ impl Agent {
             drained: false,
             standby: None,
             clock_event_at: None,
+            clock_skews: BTreeMap::new(),
             swept_at: now.mono,
             audited_endpoints,
             witness,

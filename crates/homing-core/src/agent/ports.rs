@@ -25,6 +25,9 @@ impl Agent {
         self.dirty = true;
         if let PortEvent::Relayed { link, relayed } = event {
             if let Some(link) = self.links.link_mut(link) {
+                if link.relayed != relayed {
+                    link.path_since = now.mono;
+                }
                 link.relayed = relayed;
             }
             return;

@@ -11,7 +11,7 @@ use tracing::{debug, info};
 use super::Agent;
 use super::protocols::PeerEvent;
 use crate::io::{Event, LinkId, Output, TrustState, Write};
-use crate::limits::{CLOCK_EVENT_INTERVAL, REDIAL_MAX, TRUST_REPEAT_FIRST};
+use crate::limits::{REDIAL_MAX, TRUST_REPEAT_FIRST};
 use crate::links::Link;
 use crate::links::redial::Goal;
 use crate::message::{ByeReason, Candidates, Message, TrustSync};
@@ -103,19 +103,6 @@ impl Agent {
             }
             StatementRejection::Clock(ms) => self.report_clock_skew(now, Some(peer), Some(ms)),
             StatementRejection::Full => {}
-        }
-    }
-
-    pub(super) fn report_clock_skew(
-        &mut self,
-        now: Now,
-        peer: Option<NodeId>,
-        offset_ms: Option<i64>,
-    ) {
-        let recent = |at: Mono| now.mono.since(at) < CLOCK_EVENT_INTERVAL;
-        if !self.clock_event_at.is_some_and(recent) {
-            self.clock_event_at = Some(now.mono);
-            self.notify(Event::ClockSkew { peer, offset_ms });
         }
     }
 

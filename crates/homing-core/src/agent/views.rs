@@ -56,6 +56,15 @@ impl Agent {
         listed.then(|| self.peer(now, peer))
     }
 
+    /// Returns whether another identity claims a pinned name that no alias has settled.
+    #[must_use]
+    pub fn has_contested_name(&self, now: Now) -> bool {
+        self.names.pins().iter().any(|(name, pinned)| {
+            !self.names.aliases().contains_key(name)
+                && self.known.claimants(now, name).iter().any(|claimant| claimant != pinned)
+        })
+    }
+
     /// Returns the peer that is authenticated on a link.
     #[must_use]
     pub fn peer_on(&self, link: crate::io::LinkId) -> Option<NodeId> {
@@ -63,12 +72,14 @@ impl Agent {
     }
 
     fn link_views(&self, peer: NodeId) -> Vec<LinkView> {
+        let addresses_since = self.candidates.get(&peer).map(|door| door.since).unwrap_or_default();
         let view = |link: &crate::links::Link| {
             link.proven.map(|proven| LinkView {
                 link: link.id,
                 door: link.door,
                 endpoint: link.remote,
                 proven_at: proven.at,
+                punching_since: link.path_since.max(addresses_since),
                 last_heard: link.liveness.heard,
                 rtt: link.liveness.rtt,
             })

@@ -62,6 +62,8 @@ pub(crate) struct Link {
     pub budgets: BTreeMap<&'static str, Bucket>,
     /// Whether the transport reports a relayed path.
     pub relayed: bool,
+    /// When the link came up, or last changed between a relayed and a direct path.
+    pub path_since: Mono,
     /// When the DHT last sent something over it.
     pub dht_sent: Mono,
     /// When the oldest unanswered DHT request was sent.
@@ -115,6 +117,7 @@ impl Link {
             software: None,
             budgets: BTreeMap::new(),
             relayed: false,
+            path_since: now,
             dht_sent: now,
             dht_pending_since: None,
         }

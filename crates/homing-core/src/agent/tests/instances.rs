@@ -175,6 +175,28 @@ fn a_refused_clock_is_told_and_does_not_loop() {
 }
 
 #[test]
+fn a_wrong_clock_of_any_size_is_reported_on_both_sides_until_it_is_corrected() {
+    for hours in [-9_000, -25, -1, 1, 25, 9_000] {
+        let mut world = World::new();
+        world.skew.insert(1, hours * 3_600_000);
+        world.start(2, settings(2, 1));
+        let peers = vec![PeerHint::At { peer: None, direct: vec![addr(2)] }];
+        world.start(1, Settings { peers, ..settings(1, 1) });
+        world.run_for(secs(2));
+        let reported = |world: &mut World| {
+            [1, 2].map(|n| {
+                let now = world.clock(n);
+                world.agent(n).has_clock_skew(now)
+            })
+        };
+        assert_eq!(reported(&mut world), [true; 2], "{hours} h");
+        world.skew.insert(1, 0);
+        world.run_for(secs(45));
+        assert_eq!(reported(&mut world), [false; 2], "{hours} h");
+    }
+}
+
+#[test]
 fn one_sequence_with_two_contents_is_kept_as_evidence() {
     let mut world = World::pair();
     let known = world.view(1, 2).unwrap().record.unwrap();
