@@ -23,10 +23,12 @@ pub const TARGETS: &[Target] = &[
     ("fleet_policy_file", fleet_policy_file),
     ("json_scan", json_scan),
     ("key_file", key_file),
+    ("no_proxy", no_proxy),
     ("peer_spelling", peer_spelling),
     ("sse_events", sse_events),
     ("stream_header", stream_header),
     ("time_stamp", time_stamp),
+    ("write_ahead_log", write_ahead_log),
 ];
 
 /// Checks that requirements survive both forms, and that no statement or TPM quote causes a panic.
@@ -38,6 +40,20 @@ pub fn attestation(data: &[u8]) {
     }
     drop(Statement::parse(data));
     drop(Quote::parse(data).and_then(|quote| quote.verify(&[0; 32])));
+}
+
+/// Checks that no entry of a `NO_PROXY` list hides a later one.
+pub fn no_proxy(data: &[u8]) {
+    let text = String::from_utf8_lossy(data);
+    let list = homing_outbound::NoProxy::parse(&format!("{text},192.0.2.0/24"));
+    assert!(list.covers("192.0.2.7", 443));
+    let _ = list.covers(&text, 443);
+}
+
+/// Checks that cutting an undamaged write-ahead log, as a crash does, never counts as damage.
+pub fn write_ahead_log(data: &[u8]) {
+    use homing_node::store::log_is_damaged;
+    assert!(log_is_damaged(data) || !log_is_damaged(&data[..data.len() / 2]));
 }
 
 /// Checks that outlines are bounded and that neither JSON scan damages valid input.

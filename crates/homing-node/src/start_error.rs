@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use homing_api::{ApiError, Code};
 use homing_base::NodeId;
+use homing_registry::storage::StorageError;
 
 use crate::config::ConfigError;
 use crate::home::HomeError;
@@ -120,9 +121,15 @@ impl From<&RegistryStartError> for homing_api::ApiError {
                     .why(source.to_string())
                     .hint("choose another: --listen IP:PORT, or homing config set registry.listen IP:PORT")
             }
-            RegistryStartError::Storage(source @ homing_registry::storage::StorageError::Full) => {
+            RegistryStartError::Storage(source @ StorageError::Full) => {
                 ApiError::new(Code::DiskFull, source.to_string()).hint("free some disk space")
             }
+            RegistryStartError::Storage(source @ StorageError::Newer { .. }) => {
+                ApiError::new(Code::VersionIncompatible, source.to_string())
+                    .why("a newer version of Homing has upgraded it")
+                    .hint("install that version, or restore the database from a backup")
+            }
+            RegistryStartError::File(error) => error.into(),
             RegistryStartError::Storage(source) => {
                 ApiError::new(Code::ConfigInvalid, error.to_string()).why(source.to_string()).hint(
                     "check registry.database and that the server is running: homing config list",

@@ -30,6 +30,7 @@ use crate::config::{RegistryConfig, RegistryDatabase};
 use crate::dialer::Dialer;
 use crate::health::Health;
 use crate::home::Home;
+use crate::store::{self, StoreError};
 use crate::streams::Streams;
 use crate::task;
 pub(crate) use feed::{Updates, known};
@@ -59,7 +60,8 @@ impl RegistryRole {
         let storage: Arc<dyn Storage> = match &wanted.database {
             RegistryDatabase::Embedded => {
                 let _ = crate::home::private_database(&home.registry());
-                Arc::new(SqliteStorage::open(home.registry())?)
+                check_file(home)?;
+                Arc::new(SqliteStorage::open(home.registry()).map_err(|e| of_file(home, e))?)
             }
             RegistryDatabase::Postgres(url) => Arc::new(PostgresStorage::connect(url).await?),
         };
@@ -138,6 +140,27 @@ impl BoundRegistry {
     }
 }
 
+/// Checks that the registry's file, if there is one, can be opened.
+pub(crate) fn check_file(home: &Home) -> Result<(), RegistryStartError> {
+    let path = home.registry();
+    let known = homing_registry::storage::sqlite::SCHEMA_VERSION;
+    match path.exists().then(|| store::verify_registry(&path)).transpose() {
+        Ok(Some(found)) if found > known => Err(StorageError::Newer { found, known }.into()),
+        Ok(_) => Ok(()),
+        Err(error) => Err(RegistryStartError::File(error)),
+    }
+}
+
+/// An embedded database that fails for no passing reason is damaged.
+fn of_file(home: &Home, error: StorageError) -> RegistryStartError {
+    match error {
+        StorageError::Database { what, retryable: false } => {
+            RegistryStartError::File(StoreError::damaged(home.registry(), &what))
+        }
+        other => other.into(),
+    }
+}
+
 /// Returns the service name that a registry advertises.
 pub(crate) fn service() -> Service {
     http::REGISTRY_SERVICE.parse().expect("a label")
@@ -163,6 +186,9 @@ pub enum RegistryStartError {
     /// The database cannot be used.
     #[error("cannot open the registry's database")]
     Storage(#[from] StorageError),
+    /// The file of the embedded database is damaged or not writable.
+    #[error(transparent)]
+    File(StoreError),
     /// The port cannot be bound.
     #[error("the registry cannot listen on {addr}")]
     Listen {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use homing_api::{ApiError, Code};
 use homing_base::NodeId;
 use homing_core::io::StorageFault;
-use rusqlite::ErrorCode;
+use rusqlite::{ErrorCode, ffi};
 
 use super::schema::SCHEMA_VERSION;
 use crate::disk::Disk;
@@ -59,10 +59,24 @@ pub enum StoreError {
     Closed,
 }
 
+/// Builds the error that SQLite returns for a damaged file.
+pub(super) fn damaged(detail: &str) -> rusqlite::Error {
+    rusqlite::Error::SqliteFailure(ffi::Error::new(ffi::SQLITE_CORRUPT), Some(detail.to_owned()))
+}
+
 impl StoreError {
+    /// Reports damage that another component has found in a database.
+    pub(crate) fn damaged(path: PathBuf, detail: &str) -> Self {
+        Self::Sqlite { path, source: damaged(detail) }
+    }
+
     /// Returns the cause if a later attempt may succeed.
     pub(crate) fn fault(&self) -> Option<StorageFault> {
         let Self::Sqlite { path, source } = self else { return None };
+        // The file is shorter than its own pages say.
+        if source.sqlite_error()?.extended_code == ffi::SQLITE_IOERR_SHORT_READ {
+            return None;
+        }
         let reported = match source.sqlite_error_code()? {
             ErrorCode::DiskFull => return Some(StorageFault::Full),
             ErrorCode::DatabaseBusy
@@ -115,9 +129,13 @@ impl From<&StoreError> for ApiError {
         }
         match error {
             StoreError::Sqlite { path, source } => {
+                let loss = if path.ends_with("registry.db") {
+                    "agents must then register again"
+                } else {
+                    "peers restore trust, but messages, aliases and references are lost"
+                };
                 problem(Code::Internal).why(format!("it is damaged: {source}")).hint(format!(
-                    "stop the daemon and restore the file from a backup, or move {}* aside: \
-                     peers restore trust, but messages, aliases and references are lost",
+                    "stop the daemon and restore the file from a backup, or move {}* aside: {loss}",
                     path.display()
                 ))
             }

@@ -12,6 +12,7 @@ mod deferred;
 mod error;
 mod fleets;
 mod load;
+mod losses;
 mod messages;
 mod outage;
 mod port;
@@ -33,12 +34,13 @@ use homing_core::Batch;
 use rusqlite::Connection;
 use tokio::sync::{mpsc, oneshot};
 
-pub use check::{verify, verify_pages};
+pub use check::{verify, verify_pages, verify_registry};
 pub(crate) use deferred::DeferredWrite;
 pub use error::StoreError;
 pub(crate) use error::{remedy, unsaved};
 pub use load::Contents;
 pub(crate) use load::STARTUP_ROWS_MAX;
+pub use losses::{log_is_damaged, losses};
 pub(crate) use outage::{Outage, needs_store};
 pub use schema::SCHEMA_VERSION;
 pub use write::StoreCounts;
@@ -75,6 +77,7 @@ impl Store {
         let failed = |source| StoreError::Sqlite { path: path.into(), source };
         // If this fails, opening fails too and gives a better error.
         let _ = crate::home::private_database(path);
+        check::check_header(path).map_err(failed)?;
         check::prepare_files(path)?;
         let mut connection = open_connection(path).map_err(failed)?;
         schema::prepare(&mut connection, path)?;
@@ -158,6 +161,7 @@ impl Drop for Store {
 fn open_connection(path: &Path) -> rusqlite::Result<Connection> {
     let connection = Connection::open(path)?;
     connection.busy_timeout(LOCK_TIMEOUT)?;
+    check::check_agent_database(&connection)?;
     connection.pragma_update(None, "journal_mode", "WAL")?;
     connection.pragma_update(None, "synchronous", "FULL")?;
     connection.pragma_update(None, "wal_autocheckpoint", WAL_PAGES_MAX)?;
