@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
 use tracing_subscriber::EnvFilter;
+use tracing_subscriber::filter::ParseError;
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::writer::{BoxMakeWriter, MakeWriterExt};
 
@@ -32,7 +33,7 @@ pub enum LogTarget {
 /// # Errors
 /// If the file cannot be opened, the level is invalid, or logging has already started.
 pub fn init(target: &LogTarget, level: &str) -> io::Result<()> {
-    let filter = EnvFilter::try_new(quiet_libraries(level)).map_err(io::Error::other)?;
+    let filter = filter(level).map_err(io::Error::other)?;
     // Reporting a failed write on stderr would panic if stderr is on a full disk.
     let format =
         tracing_subscriber::fmt().log_internal_errors(false).json().with_env_filter(filter);
@@ -44,7 +45,35 @@ pub fn init(target: &LogTarget, level: &str) -> io::Result<()> {
         LogTarget::File(path) => BoxMakeWriter::new(LogFile::open(path)?),
         LogTarget::Stderr => BoxMakeWriter::new(io::stderr),
     };
-    format.with_writer(writer).try_init().map_err(io::Error::other)
+    format.with_writer(Printable(writer)).try_init().map_err(io::Error::other)
+}
+
+/// Parses `log.level`.
+pub(crate) fn filter(level: &str) -> Result<EnvFilter, ParseError> {
+    EnvFilter::try_new(quiet_libraries(level))
+}
+
+/// Escapes what strangers have put into a log line.
+struct Printable<W>(W);
+
+impl<'a, M: MakeWriter<'a>> MakeWriter<'a> for Printable<M> {
+    type Writer = Printable<M::Writer>;
+
+    fn make_writer(&'a self) -> Self::Writer {
+        Printable(self.0.make_writer())
+    }
+}
+
+impl<W: Write> Write for Printable<W> {
+    /// Takes a whole line, which is how the formatter writes.
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let text = crate::printable::escape(&String::from_utf8_lossy(line));
+        self.0.write_all(text.as_bytes()).map(|()| line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
 }
 
 /// Applies a bare level to our crates only, so that library output does not bury ours.

@@ -1,12 +1,15 @@
 //! Writes results to stdout, and errors and progress to stderr.
 //!
-//! Errors use the same format as results: plain text, or one `homing.error/v1` object.
+//! Errors use the same format as results: plain text, or one `homing.error/v1` object. All text
+//! passes through [`printable::escape`] here, so commands need not know which parts strangers wrote.
 
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
+use std::sync::OnceLock;
 
 use clap::ValueEnum;
 use homing_api::{ApiError, Code};
+use homing_node::printable;
 use serde::Serialize;
 
 use crate::args::Color;
@@ -16,6 +19,9 @@ use crate::render::wrap::wrap;
 /// The width assumed for a terminal that does not report one.
 pub(crate) const COLUMNS_DEFAULT: usize = 80;
 const COLUMNS_MIN: usize = 40;
+
+/// The coloured mark that this command prints, which is the only text that is not escaped.
+static MARK: OnceLock<String> = OnceLock::new();
 
 /// How results are printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -86,14 +92,19 @@ impl Output {
         print(&format!("{text}\n"));
     }
 
-    /// Colours a success message green if colour is enabled.
-    pub(crate) fn good(&self, text: &str) -> String {
-        self.paint("32", text)
+    /// Colours the mark of success green if colour is enabled. A command has only one such mark.
+    pub(crate) fn good(&self, mark: &str) -> String {
+        if !self.color {
+            return mark.to_owned();
+        }
+        MARK.get_or_init(|| format!("\x1b[32m{mark}\x1b[0m")).clone()
     }
+}
 
-    fn paint(&self, code: &str, text: &str) -> String {
-        if self.color { format!("\x1b[{code}m{text}\x1b[0m") } else { text.to_owned() }
-    }
+/// Escapes whatever could steer the terminal or disguise text.
+pub(crate) fn escape(text: &str) -> String {
+    let Some(mark) = MARK.get() else { return printable::escape(text) };
+    text.split(mark).map(printable::escape).collect::<Vec<_>>().join(mark)
 }
 
 fn pretty<T: Serialize>(value: &T) -> String {
@@ -116,16 +127,21 @@ fn width_of(stream: impl IsTerminal + std::os::fd::AsFd) -> Option<usize> {
 
 /// Writes human-readable text to stdout, wrapped to the terminal.
 pub(crate) fn show(text: &str) {
-    print(&wrap(text, width()));
+    print(&wrap(&escape(text), width()));
 }
 
 /// Writes to stdout and flushes. Exits quietly if the pipe is closed, as with `| head`.
 pub(crate) fn print(text: &str) {
-    print_bytes(text.as_bytes());
+    write(escape(text).as_bytes());
 }
 
-/// Writes raw bytes to stdout, and exits with an error if that fails.
+/// Writes a document to stdout: byte for byte into a pipe or file, and escaped on a terminal.
 pub(crate) fn print_bytes(bytes: &[u8]) {
+    if io::stdout().is_terminal() { print(&String::from_utf8_lossy(bytes)) } else { write(bytes) }
+}
+
+/// Writes to stdout, and exits with an error if that fails.
+fn write(bytes: &[u8]) {
     let mut stdout = io::stdout().lock();
     let written = stdout.write_all(bytes).and_then(|()| stdout.flush());
     match written {
@@ -142,14 +158,17 @@ pub(crate) fn print_bytes(bytes: &[u8]) {
 pub(crate) fn inform(text: &str) {
     let is_advice = ["note: ", "warning: "].iter().any(|label| text.starts_with(label));
     let text = if is_advice { &hints::with_home(text) } else { text };
-    let _ = writeln!(io::stderr().lock(), "{}", wrap(text, width_of(io::stderr())));
+    let _ = writeln!(io::stderr().lock(), "{}", wrap(&escape(text), width_of(io::stderr())));
 }
 
 /// Prints a progress line to stderr, overwriting the previous one.
 pub(crate) fn show_progress(text: &str) {
     // Truncate the text, because only the last row of a wrapped line can be overwritten.
-    let text: String =
-        text.chars().take(width_of(io::stderr()).unwrap_or(usize::MAX) - 1).collect();
+    let text: String = escape(text)
+        .replace('\n', " ")
+        .chars()
+        .take(width_of(io::stderr()).unwrap_or(usize::MAX) - 1)
+        .collect();
     let mut stderr = io::stderr().lock();
     let _ = write!(stderr, "\r\x1b[2K{text}").and_then(|()| stderr.flush());
 }
@@ -169,12 +188,14 @@ pub(crate) fn fail(error: &ApiError, format: Format) -> ExitCode {
 }
 
 fn lines(error: &ApiError) -> String {
-    let mut text = format!("error: {}", error.message);
+    // A line break in a stranger's text must not start a line that looks like ours.
+    let indented = |text: &str| text.replace('\n', "\n       ");
+    let mut text = format!("error: {}", indented(&error.message));
     if let Some(why) = &error.why {
-        text.push_str(&format!("\n  why: {why}"));
+        text.push_str(&format!("\n  why: {}", indented(why)));
     }
     if let Some(hint) = &error.hint {
-        text.push_str(&format!("\n  try: {hint}"));
+        text.push_str(&format!("\n  try: {}", indented(hint)));
     }
     text.push_str(&format!("\n  code: {} (exit {})", error.code, error.exit));
     text

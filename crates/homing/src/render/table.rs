@@ -36,14 +36,14 @@ impl Table {
     /// Adds a row; an empty cell is shown as `–`.
     pub(crate) fn row(&mut self, cells: Vec<String>) {
         debug_assert_eq!(cells.len(), self.headings.len());
-        let shown = |c: String| if c.is_empty() { "–".to_owned() } else { c };
+        let shown = |c: String| if c.is_empty() { "–".to_owned() } else { one_line(&c) };
         self.rows.push(Row { cells: cells.into_iter().map(shown).collect(), notes: Vec::new() });
     }
 
     /// Adds an indented note under the last row.
     pub(crate) fn note(&mut self, text: String) {
         if let Some(row) = self.rows.last_mut() {
-            row.notes.push(text);
+            row.notes.push(one_line(&text));
         }
     }
 
@@ -149,8 +149,16 @@ pub(crate) fn fields(pairs: &[(&str, String)]) -> String {
 
 /// Formats [`fields`] with a fixed label width, so that several blocks line up.
 pub(crate) fn fields_in(width: usize, pairs: &[(&str, String)]) -> String {
-    let line = |(label, value): &(&str, String)| format!("  {}  {value}\n", pad(label, width));
+    let next_line = format!("\n  {}  ", pad("", width));
+    let line = |(label, value): &(&str, String)| {
+        format!("  {}  {}\n", pad(label, width), value.replace('\n', &next_line))
+    };
     pairs.iter().map(line).collect()
+}
+
+/// Escapes a cell before it is measured, and keeps it from imitating further rows.
+fn one_line(text: &str) -> String {
+    crate::output::escape(&text.replace(['\r', '\n', '\t'], " "))
 }
 
 fn pad(text: &str, width: usize) -> String {
@@ -192,6 +200,13 @@ mod tests {
         assert_eq!(first_line(21).unwrap(), "NAME  RTT  VERSION");
         assert_eq!(first_line(17).unwrap(), "NAME  VERSION");
         assert_eq!(table.render_within(Some(12)).lines().count(), 4, "a block has every column");
+    }
+
+    #[test]
+    fn a_cell_cannot_imitate_a_row_or_reorder_its_neighbours() {
+        let mut table = Table::new(&["A", "B"]);
+        table.row(vec!["x\ny\u{202e}".into(), "z".into()]);
+        assert_eq!(table.render_within(None), "A          B\nx y\\u202e  z\n");
     }
 
     #[test]
