@@ -56,6 +56,9 @@ impl Dialer {
         let within = tokio::time::timeout(timeout, self.connect_twice(peer, service, timeout));
         within.await.unwrap_or_else(|_| match timeout < SILENCE_MIN {
             true => Err(problem::timeout_too_short(peer)),
+            false if self.transport.relays().is_empty() => {
+                Err(problem::without_relay(problem::silent(peer, timeout)))
+            }
             false => Err(problem::silent(peer, timeout)),
         })
     }
@@ -152,7 +155,10 @@ impl Dialer {
             Ok(answer) => return Ok(answer),
             Err(failure) => failure,
         };
-        let error = problem::of_failure(what, &failure, self.agent.now().wall);
+        let mut error = problem::of_failure(what, &failure, self.agent.now().wall);
+        if self.transport.relays().is_empty() {
+            error = problem::without_relay(error);
+        }
         let error = match self.health.text_of("clock_skew") {
             Some(skew) => problem::with_wrong_clock(error, &failure, &skew),
             None => error,

@@ -80,7 +80,7 @@ impl Driver {
         }
         let ended = self.turn(&mut requests, &mut wire).await;
         if let Err(failure) = &ended {
-            error!(error = %failure, "the database is unusable; stopping");
+            error!(error = homing_base::with_causes(failure), "the database is unusable; stopping");
             self.health.raise("store_failed", failure.to_string());
         }
         self.streams.end_all();
@@ -157,6 +157,7 @@ impl Driver {
     }
 
     async fn on_request(&mut self, request: Request) -> Result<(), StoreError> {
+        self.health.review(&self.agent, self.clock.now());
         let (command, sender) = match request {
             Request::Command(command, sender) => (command, sender),
             Request::Query(query) => {
@@ -194,9 +195,6 @@ impl Driver {
     fn on_event(&mut self, event: TransportEvent) {
         match event {
             TransportEvent::Input(input) => {
-                if let Input::Endpoint(facts) = &input {
-                    self.health.on_facts(facts);
-                }
                 let reachability = matches!(input, Input::Endpoint(_));
                 let link = if let Input::LinkUp(up) = &input { Some(up.link) } else { None };
                 self.agent.handle(self.clock.now(), input);
@@ -204,18 +202,19 @@ impl Driver {
                     self.report_path(link);
                 }
                 if reachability {
+                    self.health.on_transport(&self.transport);
                     self.introduce();
                 }
             }
             TransportEvent::Stream(stream) => self.streams.on_incoming(stream),
             TransportEvent::RelayDown { relay, error } => {
                 warn!(relay = %relay.authority(), %error, "relay is not responding");
-                self.health.on_relays(&self.transport.relays());
+                self.health.on_transport(&self.transport);
                 self.events.relay(&relay, Some(&error));
             }
             TransportEvent::RelayUp { relay } => {
                 info!(relay = %relay.authority(), "relay is reachable");
-                self.health.on_relays(&self.transport.relays());
+                self.health.on_transport(&self.transport);
                 self.events.relay(&relay, None);
             }
             TransportEvent::PathChanged { link } => self.on_path(link),

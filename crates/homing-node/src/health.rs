@@ -9,12 +9,15 @@ use std::time::Duration;
 
 use homing_api::Stamp;
 use homing_api::agent::{HealthItem, Severity};
-use homing_base::{Mono, Wall};
-use homing_core::io::{EndpointFacts, Event, MessageEvent};
+use homing_base::{Mono, Now, Wall};
+use homing_core::Agent;
+use homing_core::io::{Event, MessageEvent};
 use homing_core::view::DhtView;
 
 use crate::clock;
 use crate::disk::Disk;
+use crate::home::Home;
+use crate::transport::Transport;
 use crate::transport::relay_status::RelayHealth;
 
 /// The definition of a health condition.
@@ -53,6 +56,9 @@ items! {
     "descriptors_exhausted" Error after 0, None,
         "the daemon has run out of file descriptors",
         "close idle connections, or raise the hard limit (ulimit -Hn, LimitNOFILE=) and start the daemon again";
+    "database_damaged" Error after 0, None,
+        "a database file is damaged",
+        "run homing down, restore the file from a backup or move it aside, then: homing up";
     "identity_in_use" Error after 0, None,
         "a newer instance of this identity runs elsewhere",
         "run homing down on the instance you do not need; this one resumes if the other stops";
@@ -68,7 +74,10 @@ items! {
         "no relay is reachable", "check the connection: homing netcheck";
     "relay_degraded" Info after 10, Some("relay_unreachable"),
         "one of the relays is unreachable", "check the connection: homing netcheck";
-    "udp_blocked" Warning after 5, None,
+    "mtu_too_small" Warning after 0, None,
+        "the network's MTU is too small for direct connections",
+        "raise the MTU of the interface or VPN to 1280; until then, traffic uses the relay";
+    "udp_blocked" Warning after 5, Some("mtu_too_small"),
         "UDP is blocked between this agent and its relay",
         "for direct connections, allow outbound UDP and open the relay's UDP ports (default: 7842, 7843)";
     "no_relay" Info after 0, None,
@@ -99,7 +108,7 @@ items! {
         "join through any running agent: homing up --peer TICKET; on that agent, `homing info --ticket` prints the ticket";
     "store_damaged" Warning after 0, None,
         "parts of the database could not be read",
-        "the damaged rows were skipped; peers restore trust automatically";
+        "the agent started without them; peers restore trust automatically";
     "file_waiting" Warning after 0, None,
         "an incoming file cannot be saved", "the download resumes automatically once this is fixed";
     "file_offered" Info after 0, None,
@@ -112,6 +121,8 @@ items! {
     "equivocation" Warning after 0, None,
         "an identity signed two different records with the same sequence",
         "two machines may be using the same key: see homing events";
+    "setting_ignored" Warning after 0, None,
+        "a setting has no effect", "check it: homing config validate";
     "services_not_exposed" Warning after 0, None,
         "saved services could not be exposed",
         "check homing expose list, fix services.json in the home, then: homing restart";
@@ -182,14 +193,16 @@ items! {
         "copy identity.json to a safe place, then create a file named key-backed-up next to it";
 }
 
-/// Outlasts the one-minute interval at which clock skew is reported.
-const SKEW_SHOWN: Duration = Duration::from_secs(90);
+/// After this time, both of two conflicting records have expired.
+const EQUIVOCATION_SHOWN: Duration = homing_base::limits::RECORD_LIFETIME_MAX;
 /// How long a failed message is reported.
 const FAILURE_SHOWN: Duration = Duration::from_secs(3_600);
 
 #[derive(Clone, Debug)]
 struct ActiveItem {
     since: Wall,
+    /// The same moment on a clock that cannot be set.
+    raised: Mono,
     text: String,
     /// When the condition expires unless it is raised again.
     until: Mono,
@@ -214,7 +227,8 @@ impl Health {
     /// Activates a condition that expires automatically.
     fn raise_until(&self, code: &'static str, text: String, until: Mono) {
         let mut table = self.table();
-        let fresh = || ActiveItem { since: clock::wall(), text: String::new(), until };
+        let (since, raised) = (clock::wall(), clock::since_boot());
+        let fresh = || ActiveItem { since, raised, text: String::new(), until };
         let active = table.entry(code).or_insert_with(fresh);
         (active.text, active.until) = (text, until);
     }
@@ -232,10 +246,10 @@ impl Health {
     /// Returns the visible conditions, worst first.
     #[must_use]
     pub fn visible(&self) -> Vec<HealthItem> {
-        let (mut table, now) = (self.table(), clock::wall());
-        table.retain(|_, active| active.until > clock::since_boot());
+        let (mut table, now) = (self.table(), clock::since_boot());
+        table.retain(|_, active| active.until > now);
         let shows = |item: &&Item| {
-            table.get(item.code).is_some_and(|a| now.since(a.since) >= item.time_to_visible)
+            table.get(item.code).is_some_and(|a| now.since(a.raised) >= item.time_to_visible)
         };
         let explained = |item: &Item| {
             item.depends_on.is_some_and(|code| {
@@ -265,10 +279,30 @@ impl Health {
         self.set("disk_full", full, || format!("no space is left for {}", home.display()));
     }
 
-    pub(crate) fn on_facts(&self, facts: &EndpointFacts) {
-        let network = facts.network;
-        let blocked = network.udp_v4 == Some(false) && network.udp_v6 != Some(true);
-        self.set("udp_blocked", blocked, String::new);
+    /// Updates the conditions that describe the network.
+    pub(crate) fn on_transport(&self, transport: &Transport) {
+        let (facts, mtu) = (transport.facts(), transport.insufficient_mtu());
+        self.set("udp_blocked", facts.network.is_udp_blocked(), String::new);
+        self.set("mtu_too_small", mtu.is_some(), || format!("it is {}", mtu.unwrap_or_default()));
+        self.on_relays(&transport.relays(), facts.online);
+    }
+
+    /// Clears the conditions that an event raised, once their cause is gone.
+    pub(crate) fn review(&self, agent: &Agent, now: Now) {
+        if self.holds("clock_skew") && !agent.has_clock_skew(now) {
+            self.clear("clock_skew");
+        }
+        if self.holds("name_moved") && !agent.has_contested_name(now) {
+            self.clear("name_moved");
+        }
+    }
+
+    /// Reports a key that has only one known copy.
+    pub(crate) fn check_backup(&self, home: &Home) {
+        let (identity, dir) = (home.identity(), home.dir());
+        let elsewhere = identity.parent() != Some(dir) || identity.is_symlink();
+        let noted = dir.join("key-backed-up").exists();
+        self.set("key_not_backed_up", !elsewhere && !noted, String::new);
     }
 
     pub(crate) fn on_dht(&self, view: &DhtView) {
@@ -280,13 +314,12 @@ impl Health {
         self.set("dht_alone", view.serving && view.contacts.is_empty(), String::new);
     }
 
-    pub(crate) fn on_relays(&self, relays: &[RelayHealth]) {
-        let down: Vec<_> = relays.iter().filter(|relay| relay.error.is_some()).collect();
+    /// An agent that is not online has no relay, whether or not a probe has found out why.
+    fn on_relays(&self, relays: &[RelayHealth], online: bool) {
+        let down: Vec<_> = relays.iter().filter(|relay| !online || relay.error.is_some()).collect();
         let list = || {
-            let describe = |relay: &&RelayHealth| {
-                let why = relay.error.as_deref().unwrap_or("no answer yet");
-                format!("{}: {why}", relay.relay.authority())
-            };
+            let describe =
+                |relay: &&RelayHealth| format!("{}: {}", relay.relay.authority(), relay.why_down());
             down.iter().map(describe).collect::<Vec<_>>().join("; ")
         };
         self.set("relay_unreachable", !relays.is_empty() && down.len() == relays.len(), list);
@@ -299,21 +332,16 @@ impl Health {
             Event::Superseded { by } => {
                 self.raise("identity_in_use", format!("the newer instance is {by}"));
             }
-            Event::ClockSkew { offset_ms, .. } => {
-                let offset = match offset_ms {
-                    Some(ms) => format!("this clock differs by {:.1} s", *ms as f64 / 1_000.0),
-                    None => "a record is dated in the future".to_owned(),
-                };
-                // A peer connects before it rejects our clock, so a connection does not clear this.
-                // It expires once the reports stop.
-                self.raise_until("clock_skew", offset, clock::since_boot().after(SKEW_SHOWN));
-            }
+            Event::ClockSkew { offset_ms, .. } => self.raise("clock_skew", skew_text(*offset_ms)),
             Event::Message(MessageEvent::Failed { to, id, why }) if *why != "cancelled" => {
                 let text = format!("message {id} to {}: {why}", to.fmt_short());
                 self.raise_until("message_failed", text, clock::since_boot().after(FAILURE_SHOWN));
             }
             Event::LogForked { owner } => self.raise("audit_fork", format!("of {owner}")),
-            Event::Equivocation { peer, .. } => self.raise("equivocation", format!("by {peer}")),
+            Event::Equivocation { peer, .. } => {
+                let until = clock::since_boot().after(EQUIVOCATION_SHOWN);
+                self.raise_until("equivocation", format!("by {peer}"), until);
+            }
             Event::NameMoved { name, claimant, .. } => {
                 self.raise("name_moved", format!("{name} is now claimed by {claimant}"));
             }
@@ -323,6 +351,17 @@ impl Health {
 
     fn table(&self) -> std::sync::MutexGuard<'_, BTreeMap<&'static str, ActiveItem>> {
         self.active.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Describes the offset from a peer's signature, which may be hours old.
+fn skew_text(offset_ms: Option<i64>) -> String {
+    let Some(ms) = offset_ms else { return "this clock is ahead of a peer's".to_owned() };
+    let offset = crate::problem::span(Duration::from_millis(ms.unsigned_abs()));
+    if ms > 0 {
+        format!("this clock is up to {offset} ahead of a peer's")
+    } else {
+        format!("this clock is at least {offset} behind a peer's")
     }
 }
 
@@ -354,7 +393,7 @@ mod tests {
         health.raise("no_relay", "");
         health.raise("relay_unreachable", "r: refused");
         assert_eq!(codes(&health), ["no_relay"]);
-        health.table().get_mut("relay_unreachable").unwrap().since = Wall(0);
+        health.table().get_mut("relay_unreachable").unwrap().raised = Mono(0);
         assert_eq!(codes(&health), ["relay_unreachable", "no_relay"]);
         health.clear("no_relay");
         assert_eq!(codes(&health), ["relay_unreachable"]);
@@ -366,7 +405,7 @@ mod tests {
         let health = Health::default();
         for code in ["relay_unreachable", "relay_degraded"] {
             health.raise(code, "");
-            health.table().get_mut(code).unwrap().since = Wall(0);
+            health.table().get_mut(code).unwrap().raised = Mono(0);
         }
         assert_eq!(codes(&health), ["relay_unreachable"]);
     }
@@ -381,12 +420,22 @@ mod tests {
     }
 
     #[test]
-    fn a_complaint_about_clocks_survives_a_connection_and_ends_by_itself() {
+    fn a_condition_with_an_end_expires() {
         let health = Health::default();
-        health.raise_until("clock_skew", "by an hour".into(), Mono::MAX);
-        assert_eq!(codes(&health), ["clock_skew"]);
-        health.raise_until("clock_skew", "by an hour".into(), Mono(0));
+        health.raise_until("message_failed", String::new(), Mono::MAX);
+        assert_eq!(codes(&health), ["message_failed"]);
+        health.raise_until("message_failed", String::new(), Mono(0));
         assert!(codes(&health).is_empty());
+    }
+
+    #[test]
+    fn an_agent_that_is_offline_for_no_known_reason_has_no_relay() {
+        let health = Health::default();
+        let relays = [RelayHealth { relay: "https://r.example/".parse().unwrap(), error: None }];
+        for online in [false, true] {
+            health.on_relays(&relays, online);
+            assert_eq!(health.holds("relay_unreachable"), !online);
+        }
     }
 
     #[test]

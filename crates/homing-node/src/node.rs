@@ -57,6 +57,7 @@ pub(crate) struct Shared {
     /// Records received by gossip.
     pub(crate) gossiped: tokio::sync::broadcast::Sender<homing_base::Record>,
     pub(crate) health: Arc<Health>,
+    pub(crate) databases: Arc<crate::database_watch::DatabaseWatch>,
     /// Incoming messages and the outcomes of sent ones.
     pub(crate) message_state: Arc<MessageState>,
     /// The anchoring backlog of the audit log.

@@ -13,6 +13,7 @@ use homing_core::io::{Door, TrustState};
 use homing_core::message::Network;
 use homing_core::view::{LinkView, PeerView};
 
+use crate::transport::limits::MTU_V4_MIN;
 use crate::transport::{PathView, Transport, Via};
 
 /// How long hole punching may take before it counts as failed.
@@ -116,8 +117,10 @@ pub(crate) struct PathConditions<'a> {
     pub(crate) trust: TrustState,
     pub(crate) ours: Network,
     pub(crate) theirs: Option<Network>,
-    /// The age of the link, or `None` if there is no link.
+    /// How long a direct path has been sought, or `None` if there is no link.
     pub(crate) age: Option<Duration>,
+    /// This machine's MTU, if it is too small for QUIC.
+    pub(crate) insufficient_mtu: Option<u32>,
 }
 
 impl PathConditions<'_> {
@@ -143,15 +146,21 @@ pub(crate) fn why_relayed(c: &PathConditions<'_>) -> Reason {
         let text = format!("{peer} has not sent its direct addresses yet");
         return Reason::new("connecting", text, None);
     };
-    blocked(peer, c.ours, theirs)
+    c.insufficient_mtu
+        .map(small_mtu)
+        .or_else(|| blocked(peer, c.ours, theirs))
         .or_else(|| no_common_family(peer, c.ours, theirs))
         .or_else(|| symmetric(c, theirs))
         .unwrap_or_else(|| unpunched(c, theirs))
 }
 
+fn small_mtu(mtu: u32) -> Reason {
+    let text = format!("the MTU here is {mtu} bytes, and direct paths need {MTU_V4_MIN}");
+    Reason::new("udp_blocked_local", text, Some("raise the MTU of the interface or VPN to 1280"))
+}
+
 fn blocked(peer: &str, ours: Network, theirs: Network) -> Option<Reason> {
-    let blocked = |n: Network| n.udp_v4 == Some(false) && n.udp_v6 != Some(true);
-    let (code, text) = match (blocked(ours), blocked(theirs)) {
+    let (code, text) = match (ours.is_udp_blocked(), theirs.is_udp_blocked()) {
         (true, true) => {
             ("udp_blocked_both", format!("UDP to the relay is blocked for this agent and {peer}"))
         }
@@ -163,7 +172,7 @@ fn blocked(peer: &str, ours: Network, theirs: Network) -> Option<Reason> {
         }
         (false, false) => return None,
     };
-    let hint = "allow outbound UDP and open the relay's UDP ports (default: 7842, 7843)";
+    let hint = "allow outbound UDP and open the relay's UDP ports (default: 7842, 7843); the MTU must be 1280 or more";
     Some(Reason::new(code, text, Some(hint)))
 }
 
@@ -217,9 +226,9 @@ fn punching() -> Reason {
     Reason::new("punching", "looking for a direct path", None)
 }
 
-/// Returns the age of a link at `now`.
+/// Returns how long a link has been looking for a direct path.
 pub(crate) fn age(link: Option<LinkView>, now: Mono) -> Option<Duration> {
-    link.map(|link| now.since(link.proven_at))
+    link.map(|link| now.since(link.punching_since))
 }
 
 /// Converts network facts to their API form.
@@ -244,7 +253,8 @@ mod tests {
 
     fn at_age(age: Duration, ours: Network, theirs: impl Into<Option<Network>>) -> &'static str {
         let (theirs, trust) = (theirs.into(), TrustState::Mutual);
-        why_relayed(&PathConditions { peer: "p", trust, ours, theirs, age: Some(age) }).code
+        let (age, insufficient_mtu) = (Some(age), None);
+        why_relayed(&PathConditions { peer: "p", trust, ours, theirs, age, insufficient_mtu }).code
     }
 
     #[test]
@@ -279,7 +289,9 @@ mod tests {
     #[test]
     fn strangers_are_relayed_on_purpose() {
         let (ours, theirs, trust) = (CONE, Some(CONE), TrustState::Pending);
-        let reason = why_relayed(&PathConditions { peer: "p", trust, ours, theirs, age: None });
+        let (peer, age, insufficient_mtu) = ("p", None, None);
+        let reason =
+            why_relayed(&PathConditions { peer, trust, ours, theirs, age, insufficient_mtu });
         assert_eq!(reason.code, "relay_forced");
         assert_eq!(reason.hint.as_deref(), Some("homing approve p"));
     }

@@ -5,7 +5,7 @@
 use homing_api::{ApiError, Code};
 use homing_base::{InstanceId, Service, Wall, with_causes};
 use homing_core::Failure;
-use homing_core::io::TrustState;
+use homing_core::io::{FleetCause, TrustState};
 use homing_core::message::Refusal;
 
 use crate::config::{ConfigError, Origin};
@@ -108,10 +108,16 @@ fn not_found(what: &str, asked: usize) -> ApiError {
     )
 }
 
-/// Adds clock skew as a possible cause of an unreachable peer, since future-dated records are
-/// rejected.
+/// Adds clock skew as a possible cause of a failure, since it makes records, grants and memberships
+/// invalid.
 pub(crate) fn with_wrong_clock(error: ApiError, failure: &Failure, skew: &str) -> ApiError {
-    if !is_unreachable(failure) {
+    let is_untimely = match failure {
+        Failure::Fleet(failure) => {
+            matches!(failure.cause, FleetCause::Own(_) | FleetCause::Peer { .. })
+        }
+        _ => error.code == Code::TrustExpired,
+    };
+    if !is_unreachable(failure) && !is_untimely {
         return error;
     }
     let before = error.why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
@@ -119,6 +125,18 @@ pub(crate) fn with_wrong_clock(error: ApiError, failure: &Failure, skew: &str) -
         .why(format!("{before}the clock of this machine or of a peer is wrong: {skew}"))
         .hint("set the clock with NTP: timedatectl set-ntp true; then retry")
 }
+
+/// Explains how to find a silent peer when no relay or neighbour can report its new address.
+pub(crate) fn without_relay(error: ApiError) -> ApiError {
+    if error.code != Code::PeerOffline {
+        return error;
+    }
+    let wait = error.hint.as_ref().map(|hint| format!("{hint}; ")).unwrap_or_default();
+    error.hint(format!("{wait}{REINTRODUCE}"))
+}
+
+/// The next step for two agents without a relay, which cannot find each other if both have moved.
+pub(crate) const REINTRODUCE: &str = "if it is running, use the ticket that it prints now: homing up --peer TICKET; a relay lets agents find each other after both have moved: homing restart --relay URL";
 
 /// Returns whether a peer could not be found or reached.
 fn is_unreachable(failure: &Failure) -> bool {
@@ -135,10 +153,8 @@ pub(crate) fn with_dead_relays(
     if !is_unreachable(failure) || relays.is_empty() {
         return error;
     }
-    let describe = |relay: &RelayHealth| {
-        let why = relay.error.as_deref().unwrap_or("no answer yet");
-        format!("{} ({why})", relay.relay.authority())
-    };
+    let describe =
+        |relay: &RelayHealth| format!("{} ({})", relay.relay.authority(), relay.why_down());
     let dead: Vec<_> = relays.iter().map(describe).collect();
     let before = error.why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
     error
@@ -438,9 +454,11 @@ impl From<&TransportError> for homing_api::ApiError {
                 .hint("choose another port with --listen IP:PORT, or use any free port: homing config set listen --unset"),
             TransportError::Bind { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
                 .hint("give --listen an address of this machine, or use all of them: homing config set listen --unset"),
-            TransportError::Roots { .. }
-            | TransportError::Proxy { .. }
-            | TransportError::Relay { .. } => {
+            TransportError::Roots { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
+                .hint("set SSL_CERT_FILE to a file with PEM certificates, or to an empty value to stop using it"),
+            TransportError::Proxy { .. } => ApiError::new(Code::ConfigInvalid, error.to_string())
+                .hint("set HTTPS_PROXY to http://HOST:PORT, or list the relay in NO_PROXY; an empty value switches a variable off"),
+            TransportError::Relay { .. } => {
                 ApiError::new(Code::ConfigInvalid, error.to_string()).hint("homing config list")
             }
             _ => ApiError::new(Code::Internal, error.to_string()).hint("homing doctor"),
@@ -505,9 +523,7 @@ mod tests {
         let lost = Failure::NotFound { what: "gpu-7".into(), asked: 0 };
         let error = with_dead_relays(of_failure("gpu-7", &lost, Wall(0)), &lost, &down);
         assert_eq!(error.code, Code::NotFound);
-        assert!(
-            error.why.unwrap().ends_with("no relay answers: 198.51.100.7:3340 (no answer yet)")
-        );
+        assert!(error.why.unwrap().contains("no relay answers: 198.51.100.7:3340 (no connection"));
 
         let mine = Failure::Myself;
         let error = with_dead_relays(of_failure("me", &mine, Wall(0)), &mine, &down);

@@ -106,7 +106,7 @@ impl Node {
         let mut links: Vec<_> = relays
             .map(|health| RelayLink {
                 label: health.relay.authority().to_owned(),
-                connected: health.error.is_none() && (facts.online || home != Some(&health.relay)),
+                connected: health.error.is_none() && facts.online,
                 home: home == Some(&health.relay),
                 latency_ms: latency(&health.relay).map(super::millis),
                 error: health.error,
@@ -143,6 +143,9 @@ impl Node {
         crate::identity_file::update_health(&self.shared.health, &self.shared.home.identity());
         self.shared.health.check_disk(self.shared.home.dir());
         crate::descriptors::check(&self.shared.health);
+        self.shared.health.check_backup(&self.shared.home);
+        self.shared.health.on_transport(&self.shared.transport);
+        self.shared.databases.check_files();
         self.shared.health.visible()
     }
 

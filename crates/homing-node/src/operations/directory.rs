@@ -189,6 +189,7 @@ impl Node {
             ours: view.network?,
             theirs: Some(transport.facts().network),
             age: paths::age(paths::best(view, transport).link, self.now().mono),
+            insufficient_mtu: None,
         });
         Some(reason.text)
     }

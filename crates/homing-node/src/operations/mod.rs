@@ -109,13 +109,22 @@ fn reason_if_asked(shared: &Shared, peer: &PeerView, now: Now) -> Option<Reason>
     }
     match best.path.kind {
         PathKind::Direct => None,
-        PathKind::Offline => Some(why_offline(peer, &label, now.wall)),
+        PathKind::Offline => {
+            let mut reason = why_offline(peer, &label, now.wall);
+            if let Some(hint) =
+                reason.hint.as_mut().filter(|_| shared.transport.relays().is_empty())
+            {
+                *hint = format!("{hint}; {}", crate::problem::REINTRODUCE);
+            }
+            Some(reason)
+        }
         PathKind::Relay | PathKind::Connecting => Some(paths::why_relayed(&PathConditions {
             peer: &label,
             trust: peer.trust.state,
             ours: shared.transport.facts().network,
             theirs: peer.network,
             age: paths::age(best.link, now.mono),
+            insufficient_mtu: shared.transport.insufficient_mtu(),
         })),
     }
 }

@@ -72,7 +72,23 @@ impl Node {
                 )
                 .hint(item.advice),
             });
-        Doctor { schema: Schema::new(), checks: checks.collect() }
+        Doctor { schema: Schema::new(), checks: checks.chain([self.reachability()]).collect() }
+    }
+
+    /// Fails whenever peers cannot reach this agent, whatever the health conditions say.
+    fn reachability(&self) -> Check {
+        let (health, facts) = (&self.shared.health, self.shared.transport.facts());
+        let failed = |why: &str| Check::new("reachable", Outcome::Fail, format!("no: {why}"));
+        if health.holds("identity_in_use") {
+            failed("peers connect to the newer instance of this identity")
+        } else if let Some(why) = health.text_of("relay_unreachable") {
+            failed(&why).hint("homing netcheck")
+        } else if facts.relays.is_empty() && facts.direct.is_empty() {
+            failed("this machine has no network address").hint("connect it to a network")
+        } else {
+            let way = if facts.relays.is_empty() { "at its addresses" } else { "through a relay" };
+            Check::new("reachable", Outcome::Ok, way)
+        }
     }
 }
 

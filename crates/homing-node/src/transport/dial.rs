@@ -95,11 +95,7 @@ pub(super) async fn reach(
 }
 
 async fn behind(shared: &Shared, relay: &RelayRef) -> Result<(Connection, Door), DialError> {
-    let asked = https::well_known(&shared.book, relay);
-    let (record, mut direct) = tokio::time::timeout(limits::WELL_KNOWN_TIMEOUT, asked)
-        .await
-        .map_err(|_| DialError::Relay("no answer within 3 s".into()))?
-        .map_err(DialError::Relay)?;
+    let (record, mut direct) = https::well_known(&shared.book, relay).await?;
     direct.extend(record.direct.iter().copied());
     direct.truncate(homing_base::limits::DIRECT_ADDRESSES_MAX);
     let mut relays = record.relays.clone();

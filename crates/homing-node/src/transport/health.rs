@@ -4,6 +4,8 @@
 //! home relay and failed relays are therefore probed over HTTPS every second, and others every
 //! five. After two failures, a relay is removed from iroh's map until it recovers, provided another
 //! one works. [`RelayBook::renew`](super::relay_book::RelayBook::renew) bypasses iroh's backoff.
+//! A relay that answers probes while iroh is not connected to it is also asked for a WebSocket,
+//! which a proxy in between may refuse.
 //!
 //! Right after a failure or an address change, probes are *eager*: three staggered connections
 //! avoid TCP's one-second SYN retry. After a suspend, which iroh does not notice, the connection is
@@ -16,13 +18,15 @@ use std::time::Duration;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use homing_base::RelayRef;
+use homing_core::io::DialError;
+use hyper::StatusCode;
 use iroh::Watcher;
 use iroh::endpoint::RelayStatus;
 use tokio::sync::watch;
 use tokio::time::{Sleep, sleep, timeout};
 use tracing::debug;
 
-use super::https::{Http, PING_PATH};
+use super::https::{self, Http, PING_PATH};
 use super::limits::{
     PROBE_AGAIN, PROBE_CONNECTION_LIFE, PROBE_DENIED, PROBE_DENIED_REPLACED, PROBE_PERIOD,
     PROBE_PERIOD_IDLE, PROBE_STAGGER, PROBE_TIMEOUT, PROBES_EAGER_DOWN, PROBES_EAGER_MOVED,
@@ -33,6 +37,7 @@ pub use super::relay_status::RelayHealth;
 use super::shared::Shared;
 use super::tasks::Tasks;
 use super::types::TransportEvent;
+use super::{proxy, relay_book};
 
 /// Failed probes in a row that make a relay *down*.
 const FAILURES_MAX: u32 = 2;
@@ -60,6 +65,7 @@ pub(super) fn spawn(
             failures: 0,
             reconnect: None,
             denied: false,
+            upgrades: None,
             checked: false,
             eager: 0,
         };
@@ -80,6 +86,8 @@ struct RelayMonitor {
     /// attempt triggers a check.
     reconnect: Option<Pin<Box<Sleep>>>,
     denied: bool,
+    /// Whether the latest request for a WebSocket succeeded.
+    upgrades: Option<bool>,
     /// Whether the first check is over, so iroh has had time to choose a home relay.
     checked: bool,
     /// The number of eager probes remaining.
@@ -148,11 +156,22 @@ impl RelayMonitor {
         let down = self.shared.health.is_down(&self.relay);
         // A sole relay only needs probing while iroh is not connected to it.
         let young = !std::mem::replace(&mut self.checked, true);
+        if alone && down && home_status == HomeStatus::Connected {
+            // The path works, but is too slow for the probes or has only just recovered.
+            (self.failures, self.upgrades) = (0, None);
+            self.mark_up().await;
+            return PROBE_PERIOD_IDLE;
+        }
         if alone && !down && (home_status == HomeStatus::Connected || young) {
             self.http = None;
             return if young { PROBE_PERIOD } else { PROBE_PERIOD_IDLE };
         }
-        match self.probe().await {
+        let doubts_upgrade = match home_status {
+            HomeStatus::Connected => false,
+            HomeStatus::Waiting => self.reconnect.is_some() || self.upgrades == Some(false),
+            _ => self.upgrades != Some(true),
+        };
+        match self.probe(doubts_upgrade).await {
             Ok(()) => self.on_answer(&home_status, down).await,
             Err(error) => self.on_silence(error, down).await,
         }
@@ -180,9 +199,10 @@ impl RelayMonitor {
             }
             HomeStatus::Denied(reason) if !self.denied => {
                 self.denied = true;
-                self.go_down(format!("it denies access: {reason}")).await;
+                self.go_down(self.explain_denial(&reason).await).await;
             }
             HomeStatus::Denied(reason) => {
+                self.update_error(self.explain_denial(&reason).await);
                 let _ = timeout(PROBE_DENIED, passes.choose_next(&self.relay, &reason)).await;
                 self.retry_access().await;
             }
@@ -191,9 +211,26 @@ impl RelayMonitor {
                 self.denied = false;
                 self.on_reachable().await;
             }
-            HomeStatus::NotHome | HomeStatus::Waiting => {}
+            HomeStatus::NotHome | HomeStatus::Waiting => {
+                // A relay that has stopped answering does not deny anything.
+                if let Err(error) = self.probe(false).await {
+                    self.denied = false;
+                    self.update_error(error);
+                }
+            }
         }
         PROBE_PERIOD
+    }
+
+    /// Describes a denial. A wrong clock causes one by making the membership invalid.
+    async fn explain_denial(&self, reason: &str) -> String {
+        let clock = match https::well_known(&self.shared.book, &self.relay).await {
+            Err(DialError::ClockSkew { issued, .. }) => format!(
+                "; this machine's clock or the relay's is wrong: the relay's current record is dated {issued}"
+            ),
+            _ => String::new(),
+        };
+        format!("it denies access: {reason}{clock}")
     }
 
     /// Reconnects and waits for the relay's verdict. Until iroh has switched to the new URL, it
@@ -238,19 +275,45 @@ impl RelayMonitor {
 
     async fn on_silence(&mut self, error: String, down: bool) {
         self.failures += 1;
-        if self.failures >= FAILURES_MAX && !down {
+        if down {
+            self.update_error(error);
+        } else if self.failures >= FAILURES_MAX {
             self.eager = PROBES_EAGER_DOWN;
             self.go_down(error).await;
         }
     }
 
-    async fn probe(&mut self) -> Result<(), String> {
-        let asked = timeout(PROBE_TIMEOUT, self.ask());
-        let answer = asked.await.unwrap_or_else(|_| Err("no answer within a second".into()));
-        if answer.is_err() {
+    async fn probe(&mut self, with_upgrade: bool) -> Result<(), String> {
+        let answer = timeout(PROBE_TIMEOUT, self.ask()).await;
+        if let Err(error) = answer.unwrap_or_else(|_| Err(self.silence())) {
             self.http = None;
+            return Err(error);
         }
-        answer
+        let Some(http) = self.http.take_if(|_| with_upgrade) else { return Ok(()) };
+        let refusal = match timeout(PROBE_TIMEOUT, http.upgrade()).await {
+            Ok(Ok(StatusCode::SWITCHING_PROTOCOLS)) => None,
+            Ok(Ok(status)) => Some(format!("is refused with HTTP {status}")),
+            Ok(Err(error)) => Some(format!("fails ({error})")),
+            Err(_) => Some("gets no answer".to_owned()),
+        };
+        self.upgrades = Some(refusal.is_none());
+        refusal.map_or(Ok(()), |refusal| {
+            Err(format!(
+                "it answers plain requests, but the WebSocket upgrade {refusal}; every proxy or \
+                 load balancer on the way must pass WebSockets to /relay"
+            ))
+        })
+    }
+
+    /// Describes a probe that timed out, which may be the proxy's fault.
+    fn silence(&self) -> String {
+        let url: Option<url::Url> = self.relay.url.parse().ok();
+        let proxy = url.and_then(|url| {
+            let host = relay_book::bare_host(&url.host()?);
+            proxy::route(&self.shared.book, &host, url.port_or_known_default()?)
+        });
+        let through = proxy.map(|proxy| format!(" through the proxy {proxy}")).unwrap_or_default();
+        format!("no answer within a second{through}")
     }
 
     async fn ask(&mut self) -> Result<(), String> {
@@ -265,7 +328,7 @@ impl RelayMonitor {
         let http = self.http.insert(http);
         match http.get(PING_PATH, PING_BYTES_MAX).await? {
             (status, _) if status.is_success() => Ok(()),
-            (hyper::StatusCode::NOT_FOUND, _) => {
+            (StatusCode::NOT_FOUND, _) => {
                 Err("the server is not a relay (HTTP 404); check the URL's host and port".into())
             }
             (status, _) => Err(format!("it returned HTTP {status}")),
@@ -314,12 +377,23 @@ impl RelayMonitor {
         self.shared.emit(TransportEvent::RelayDown { relay, error }).await;
     }
 
+    /// Keeps the cause current while the relay stays down.
+    fn update_error(&self, error: String) {
+        self.shared.health.down().entry(self.relay.clone()).and_modify(|old| *old = error);
+    }
+
     async fn on_reachable(&self) {
-        self.shared.health.down().remove(&self.relay);
-        if self.settle().await == 0 {
+        if self.mark_up().await == 0 {
             self.renew().await;
         }
+    }
+
+    /// Reports the recovery, and returns the number of relays that iroh got back.
+    async fn mark_up(&self) -> usize {
+        self.shared.health.down().remove(&self.relay);
+        let restored = self.settle().await;
         self.shared.emit(TransportEvent::RelayUp { relay: self.relay.clone() }).await;
+        restored
     }
 
     /// Updates iroh's relay map and returns the number of relays restored.

@@ -5,12 +5,16 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use data_encoding::BASE64;
 use homing_base::{Mono, Now, Record, RelayRef, UnverifiedRecord};
+use homing_core::io::DialError;
+use homing_outbound::UnknownAuthority;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::body::Bytes;
 use hyper::client::conn::http1::{self, SendRequest};
-use hyper::{Request, StatusCode};
+use hyper::{Request, StatusCode, header};
 use hyper_util::rt::TokioIo;
+use iroh_relay::http::{ProtocolVersion, RELAY_PATH};
 use minicbor::{Decode, Encode};
 use tokio_rustls::TlsConnector;
 
@@ -55,7 +59,7 @@ impl Http {
         bytes_max: usize,
     ) -> Result<(StatusCode, Bytes), String> {
         let request = Request::get(path)
-            .header(hyper::header::HOST, &self.authority)
+            .header(header::HOST, &self.authority)
             .body(Empty::new())
             .map_err(|e| e.to_string())?;
         self.sender.ready().await.map_err(|e| e.to_string())?;
@@ -68,16 +72,39 @@ impl Http {
         let body = body.map_err(|e| format!("its response is too long or incomplete: {e}"))?;
         Ok((status, body.to_bytes()))
     }
+
+    /// Asks for a WebSocket, as iroh does, and abandons it. Returns the status of the answer.
+    pub(super) async fn upgrade(mut self) -> Result<StatusCode, hyper::Error> {
+        let protocols = [ProtocolVersion::V2, ProtocolVersion::V1].map(|version| version.to_str());
+        let request = Request::get(RELAY_PATH)
+            .header(header::HOST, &self.authority)
+            .header(header::CONNECTION, "Upgrade")
+            .header(header::UPGRADE, "websocket")
+            .header(header::SEC_WEBSOCKET_VERSION, "13")
+            .header(header::SEC_WEBSOCKET_KEY, BASE64.encode(&[0; 16]))
+            .header(header::SEC_WEBSOCKET_PROTOCOL, protocols.join(", "))
+            .body(Empty::new())
+            .expect("an earlier request has used the same host");
+        self.sender.ready().await?;
+        Ok(self.sender.send_request(request).await?.status())
+    }
 }
 
 /// Explains a failed TLS handshake with a relay and how to fix it.
 fn explain_tls(error: &std::io::Error) -> String {
     use rustls::CertificateError as Certificate;
-    use rustls::Error::{General, InvalidCertificate, InvalidMessage};
+    use rustls::Error::{General, InvalidCertificate, InvalidMessage, Other};
+    const SELF_SIGNED: &str = "its certificate is self-signed and the URL has no pin; use the full \
+        URL that `homing relay serve` prints, including #sha256=…, or set SSL_CERT_FILE to the \
+        certificate";
     let text = match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-        Some(InvalidCertificate(Certificate::UnknownIssuer | Certificate::Other(_))) => {
-            "its certificate is not from a trusted authority and the URL has no pin; use the full \
-             URL that `homing relay serve` prints, including #sha256=…"
+        Some(Other(other)) => match other.0.downcast_ref() {
+            Some(UnknownAuthority { self_signed: true }) => SELF_SIGNED,
+            _ => return other.to_string(),
+        },
+        Some(InvalidCertificate(Certificate::Other(_))) => {
+            "its certificate cannot be verified, for example because it is an authority's own; give \
+             the relay one that an authority in SSL_CERT_FILE issued, or add its #sha256=… pin to the URL"
         }
         Some(InvalidCertificate(Certificate::Expired | Certificate::ExpiredContext { .. })) => {
             "its certificate has expired; renew it, or check this machine's clock"
@@ -113,12 +140,22 @@ where
 pub(super) async fn well_known(
     book: &Arc<RelayBook>,
     relay: &RelayRef,
-) -> Result<(Record, Vec<SocketAddr>), String> {
-    let mut http = Http::connect(book, relay).await?;
-    match http.get(WELL_KNOWN_PATH, limits::WELL_KNOWN_BYTES_MAX).await? {
-        (StatusCode::OK, body) => read_well_known(&body),
-        (StatusCode::NOT_FOUND, _) => Err("no homing node behind it".into()),
-        (status, _) => Err(format!("it returned HTTP {status}")),
+) -> Result<(Record, Vec<SocketAddr>), DialError> {
+    let fetched = async {
+        let mut http = Http::connect(book, relay).await?;
+        match http.get(WELL_KNOWN_PATH, limits::WELL_KNOWN_BYTES_MAX).await? {
+            (StatusCode::OK, body) => read_well_known(&body),
+            (StatusCode::NOT_FOUND, _) => Err("no homing node behind it".into()),
+            (status, _) => Err(format!("it returned HTTP {status}")),
+        }
+    };
+    let (record, direct) = tokio::time::timeout(limits::WELL_KNOWN_TIMEOUT, fetched)
+        .await
+        .unwrap_or_else(|_| Err("no answer within 3 s".into()))
+        .map_err(DialError::Relay)?;
+    match record.check_lifetime(Now { mono: Mono::default(), wall: crate::clock::wall() }) {
+        Ok(()) => Ok((record, direct)),
+        Err(_) => Err(DialError::ClockSkew { peer: record.node_id(), issued: record.issued }),
     }
 }
 
@@ -139,11 +176,11 @@ pub struct WellKnown {
 }
 
 /// Reads the body of `/.well-known/homing`.
-pub(super) fn read_well_known(body: &[u8]) -> Result<(Record, Vec<SocketAddr>), String> {
+fn read_well_known(body: &[u8]) -> Result<(Record, Vec<SocketAddr>), String> {
     let answer: WellKnown = homing_base::cbor::decode(body, limits::WELL_KNOWN_BYTES_MAX)
         .map_err(|e| format!("its response is malformed: {e}"))?;
-    let now = Now { mono: Mono::default(), wall: crate::clock::wall() };
-    let record = UnverifiedRecord::parse(&answer.record).and_then(|r| r.verify(now));
+    let record =
+        UnverifiedRecord::parse(&answer.record).and_then(UnverifiedRecord::verify_signature);
     let record = record.map_err(|e| format!("its record is invalid: {e}"))?;
     if record.is_withdrawn() {
         return Err("its record is withdrawn".into());

@@ -121,6 +121,8 @@ pub const OPENING_PERIOD: Duration = Duration::from_millis(700);
 pub const FORWARDER_IDLE: Duration = Duration::from_secs(20);
 /// The socket buffer size requested for a forwarder.
 pub const FORWARDER_QUEUE_BYTES: usize = 4 << 20;
+/// The smallest MTU that carries QUIC over IPv4: 1,200 bytes (RFC 9000 §14) and two headers.
+pub const MTU_V4_MIN: u32 = 1_228;
 /// How long a predicted path is advertised to iroh, which probes new paths for 4 s.
 pub const SHOWN_FOR: Duration = Duration::from_secs(4);
 

@@ -249,6 +249,16 @@ impl Transport {
         facts::relay_latencies(&self.shared)
     }
 
+    /// Returns the MTU towards the relay if UDP fails and that MTU is too small for QUIC.
+    pub(crate) fn insufficient_mtu(&self) -> Option<u32> {
+        let facts = self.facts();
+        if !facts.network.is_udp_blocked() {
+            return None;
+        }
+        let relay = facts.relays.first().and_then(|relay| relay.authority().parse().ok());
+        network_watch::mtu_v4(relay).filter(|mtu| *mtu < limits::MTU_V4_MIN)
+    }
+
     /// Returns the bound UDP addresses; none after [`Transport::close`].
     #[must_use]
     pub fn bound(&self) -> Vec<SocketAddr> {

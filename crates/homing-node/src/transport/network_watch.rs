@@ -139,8 +139,19 @@ pub(crate) fn own_v4() -> Option<IpAddr> {
     ROUTE_PROBES.into_iter().filter(SocketAddr::is_ipv4).find_map(source)
 }
 
-/// Returns the source address for packets to `there`, or `None` if there is no route.
+/// Returns the MTU of the IPv4 route to `destination`, or else of the default route.
+pub(super) fn mtu_v4(destination: Option<SocketAddr>) -> Option<u32> {
+    let mut destinations = destination.into_iter().chain(ROUTE_PROBES).filter(SocketAddr::is_ipv4);
+    rustix::net::sockopt::ip_mtu(destinations.find_map(route)?).ok()
+}
+
+/// Returns the source address for packets to `destination`, or `None` if there is no route.
 fn source(destination: SocketAddr) -> Option<IpAddr> {
+    Some(route(destination)?.local_addr().ok()?.ip())
+}
+
+/// Returns a socket for which the kernel has chosen a route. Nothing is sent.
+fn route(destination: SocketAddr) -> Option<std::net::UdpSocket> {
     let any: IpAddr = if destination.is_ipv4() {
         Ipv4Addr::UNSPECIFIED.into()
     } else {
@@ -148,7 +159,7 @@ fn source(destination: SocketAddr) -> Option<IpAddr> {
     };
     let socket = std::net::UdpSocket::bind((any, 0)).ok()?;
     socket.connect(destination).ok()?;
-    socket.local_addr().ok().map(|local| local.ip())
+    Some(socket)
 }
 
 /// Monotonic time with and without suspends.

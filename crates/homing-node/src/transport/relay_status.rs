@@ -16,6 +16,13 @@ pub struct RelayHealth {
     pub error: Option<String>,
 }
 
+impl RelayHealth {
+    /// Explains why a relay is not connected.
+    pub(crate) fn why_down(&self) -> &str {
+        self.error.as_deref().unwrap_or("no connection has been established")
+    }
+}
+
 /// The health of all configured relays.
 pub(super) struct Health {
     pub(super) down: Mutex<BTreeMap<RelayRef, String>>,

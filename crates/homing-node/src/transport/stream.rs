@@ -125,6 +125,7 @@ impl From<DialError> for StreamError {
     fn from(error: DialError) -> Self {
         match error {
             DialError::NoAddress => StreamError::NoAddress,
+            DialError::ClockSkew { .. } => StreamError::Unreachable("a clock is wrong".into()),
             DialError::Unreachable(reason) | DialError::Relay(reason) => {
                 StreamError::Unreachable(reason)
             }

@@ -116,7 +116,7 @@ fn netcheck_text(check: &Netcheck) -> String {
         let state = match (&link.error, link.connected) {
             (Some(error), _) => error.clone(),
             (None, true) => if link.home { "home" } else { "connected" }.to_owned(),
-            (None, false) => "no answer".to_owned(),
+            (None, false) => "not connected".to_owned(),
         };
         let rtt = link.latency_ms.map(time::millis).unwrap_or_default();
         relays.row(vec![link.label.clone(), state, rtt]);

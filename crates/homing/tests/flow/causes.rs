@@ -1,0 +1,142 @@
+//! The causes that `status`, `doctor` and errors give are true, and end when the fault does.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::TcpListener;
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
+
+use homing_testing::until;
+use serde_json::Value;
+
+use crate::support::{Home, agent, establish_trust, relay};
+
+fn has_condition(info: &Value, code: &str) -> bool {
+    info["health"].as_array().unwrap().iter().any(|item| item["code"] == code)
+}
+
+#[test]
+fn a_front_that_refuses_websockets_is_named_until_it_fails_in_another_way() {
+    let front = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}/", front.local_addr().unwrap());
+    let ping_status = Arc::new(AtomicU16::new(200));
+    let status = ping_status.clone();
+    std::thread::spawn(move || {
+        for client in front.incoming().flatten() {
+            let status = status.clone();
+            std::thread::spawn(move || {
+                let lines = BufReader::new(&client).lines().map_while(Result::ok);
+                for request in lines.filter(|line| line.starts_with("GET ")) {
+                    let code = if request.contains("/ping") {
+                        status.load(Ordering::Relaxed)
+                    } else {
+                        400
+                    };
+                    let _ = write!(&client, "HTTP/1.1 {code} x\r\ncontent-length: 0\r\n\r\n");
+                }
+            });
+        }
+    });
+    let home = Home::new();
+    home.json(&["up", "--listen", "127.0.0.1:0", "--relay", &url]);
+    assert_eq!(home.run(&["doctor"]).code, 1, "even before the cause is known");
+    for (status, cause) in [(200, "WebSocket upgrade is refused with HTTP 400"), (503, "HTTP 503")]
+    {
+        ping_status.store(status, Ordering::Relaxed);
+        for command in ["doctor", "netcheck"] {
+            until(&format!("{command} says {cause}"), || {
+                home.run(&[command]).stdout.contains(cause)
+            });
+        }
+    }
+}
+
+#[test]
+fn every_kind_of_damage_to_a_database_is_called_damage() {
+    fn write(file: &Path, bytes: &[u8], offset: u64) {
+        std::fs::File::options()
+            .write(true)
+            .open(file)
+            .unwrap()
+            .write_all_at(bytes, offset)
+            .unwrap();
+    }
+    fn truncate(file: &Path, bytes: u64) {
+        std::fs::File::options().write(true).open(file).unwrap().set_len(bytes).unwrap();
+    }
+    let kinds: [fn(&Path); 7] = [
+        |file| truncate(file, 40),
+        |file| truncate(file, 9_000),
+        |file| write(file, &[0; 40_000], 4_096),
+        |file| write(file, &[9; 2], 18),
+        |file| write(file, &[0x7f; 4], 60),
+        |file| {
+            std::fs::remove_file(file).unwrap();
+            rusqlite::Connection::open(file).unwrap().execute_batch("CREATE TABLE x (y)").unwrap();
+        },
+        |file| std::fs::remove_file(file).and_then(|()| std::fs::create_dir(file)).unwrap(),
+    ];
+    let mut home = Home::new();
+    let config = "listen = '127.0.0.1:0'\n[registry]\nenabled = true\nlisten = '127.0.0.1:0'\n";
+    std::fs::write(home.path("config.toml"), config).unwrap();
+    home.json(&["up"]);
+    home.json(&["down"]);
+    for name in ["homing.db", "registry.db"] {
+        let file = home.path(name);
+        let intact = std::fs::read(&file).unwrap();
+        for (kind, damage) in kinds.iter().enumerate() {
+            damage(&file);
+            let (doctor, error) = (home.run(&["doctor"]), home.failure(&["up"]).to_string());
+            assert!(doctor.code == 1 && doctor.stdout.contains("damaged"), "{kind}: {doctor:?}");
+            assert!(error.contains("damaged") && error.contains(name), "{kind}: {error}");
+            let _ = std::fs::remove_dir(&file);
+            std::fs::write(&file, &intact).unwrap();
+        }
+    }
+
+    std::fs::write(home.path("homing.db-wal"), [7; 5_000]).unwrap();
+    assert!(home.run(&["doctor"]).stdout.contains("homing.db-wal is damaged"));
+    home.start(&[]);
+    assert!(has_condition(&home.json(&["info"]), "store_damaged"));
+    std::fs::rename(home.path("registry.db"), home.path("moved")).unwrap();
+    assert!(has_condition(&home.json(&["info"]), "database_damaged"));
+    std::fs::rename(home.path("moved"), home.path("registry.db")).unwrap();
+    std::fs::write(home.path("key-backed-up"), "").unwrap();
+    let info = home.json(&["info"]);
+    assert!(
+        !has_condition(&info, "database_damaged") && !has_condition(&info, "key_not_backed_up")
+    );
+    write(&home.path("registry.db"), &[0x55; 40_000], 4_096);
+    home.until_json(&["info"], |info| has_condition(info, "database_damaged"));
+}
+
+#[test]
+fn a_strangers_text_stays_text_in_tables_messages_errors_and_json() {
+    const HOSTILE: &str = "a\u{202e}b\u{2066}c\u{200b}d";
+    let (_relay, url) = relay();
+    let (a, b) = (agent("a", &url), agent("b", &url));
+    a.until_ok(&["handshake", "b", "--reason", HOSTILE]);
+    b.until_json(&["pending"], |pending| pending.to_string().contains(HOSTILE));
+    let mut shown = vec![b.run(&["pending"]).stdout, b.run(&["pending", "--json"]).stdout];
+    establish_trust(&a, &b, "b");
+    a.json(&["send", "b", &format!("{HOSTILE}\x1b[2J"), "--wait"]);
+    shown.extend([b.run(&["recv"]).stdout, b.run(&["config", "get", HOSTILE]).stderr]);
+    for text in shown {
+        assert!(text.contains(r"a\u202eb\u2066c\u200bd") && !text.contains('\x1b'), "{text}");
+    }
+}
+
+#[test]
+fn agents_without_a_relay_are_told_how_to_find_each_other_again() {
+    let (mut a, mut b) = (Home::new(), Home::new());
+    b.start(&["--hostname", "b", "--listen", "127.0.0.1:0"]);
+    let ticket = b.json(&["info"])["ticket"].as_str().unwrap().to_owned();
+    a.start(&["--listen", "127.0.0.1:0", "--peer", &ticket]);
+    establish_trust(&a, &b, "b");
+    b.kill();
+    until("the error offers a way out", || {
+        let done = a.run(&["ping", "b", "-c", "1", "--timeout", "1s"]);
+        if done.stderr.contains("homing up --peer TICKET") { Ok(()) } else { Err(done) }
+    });
+}
