@@ -61,11 +61,7 @@ impl Anchoring {
     /// [`AnchoringError`].
     pub fn open(config: &AnchorConfig, dir: &Path, origin: &str) -> Result<Self, AnchoringError> {
         let journal = Journal::open(&journal_path(dir, config.kind), origin)?;
-        let url = config.url.clone().ok_or(AnchoringError::Unset("audit.anchor.url"))?;
-        let anchor: Box<dyn Anchor> = match config.kind {
-            AnchorKind::Evm => evm(config, url, origin)?,
-            AnchorKind::Rfc3161 => Box::new(authority(config, url)?),
-        };
+        let anchor = open_anchor(config, origin)?;
         Ok(Self { anchor, journal, updates: config.kind == AnchorKind::Evm && config.updates })
     }
 
@@ -137,6 +133,18 @@ pub fn read_authorities(path: &Path) -> Result<Vec<Vec<u8>>, AnchoringError> {
         authorities_from_pem(&bytes).map_err(invalid)
     };
     read().map_err(|source| AnchoringError::File { path: path.into(), source })
+}
+
+/// Reads the anchor's key or certificates, without contacting its service.
+pub(crate) fn open_anchor(
+    config: &AnchorConfig,
+    origin: &str,
+) -> Result<Box<dyn Anchor>, AnchoringError> {
+    let url = config.url.clone().ok_or(AnchoringError::Unset("audit.anchor.url"))?;
+    match config.kind {
+        AnchorKind::Evm => evm(config, url, origin),
+        AnchorKind::Rfc3161 => Ok(Box::new(authority(config, url)?)),
+    }
 }
 
 fn authority(config: &AnchorConfig, url: String) -> Result<TsaAnchor, AnchoringError> {

@@ -14,6 +14,7 @@ use homing_api::ApiError;
 use homing_base::{Address, IdentityKey, Service};
 use homing_core::Agent;
 use homing_core::io::{GossipSettings, ReferenceSettings, Settings};
+use homing_outbound::Outbound;
 use tokio::sync::{mpsc, watch};
 use tracing::{info, warn};
 
@@ -25,6 +26,7 @@ use crate::cards::Cards;
 use crate::clock::Clock;
 use crate::config::{Config, ConfigError, Layers, Setting, TunConfig};
 use crate::content::Content;
+use crate::database_watch::DatabaseWatch;
 use crate::dht_watch::DhtWatch;
 use crate::dialer::Dialer;
 use crate::dns::DnsRole;
@@ -37,9 +39,10 @@ use crate::gateway_role::GatewayRole;
 use crate::handle::{AgentHandle, ExitStatus, Request};
 use crate::health::Health;
 use crate::home::{Home, HomeLock};
-use crate::identity_file::{self, IdentityFileError};
+use crate::identity_file;
 use crate::message_state::MessageState;
 use crate::node::{Node, Shared};
+use crate::preflight;
 use crate::reference_watch::ReferenceWatch;
 use crate::registry_role::{self, RegistryRole, Updates};
 use crate::relay_role::RelayRole;
@@ -136,7 +139,8 @@ impl Builder {
         Self { program, ..self }
     }
 
-    /// Sets whether `HOMING_*` variables are read; by default they are not.
+    /// Sets whether `HOMING_*` and proxy variables are read; by default they are not. The proxy
+    /// then applies to the whole process.
     #[must_use]
     pub fn environment(self, environment: bool) -> Self {
         Self { environment, ..self }
@@ -178,12 +182,15 @@ impl Builder {
         };
         let layers = self.layers(&home)?;
         let mut config = crate::ticket_relays::adopt(layers.resolve()?);
-        let home = with_configured_identity(home, &layers)?;
+        let ignored = layers.ignored(&config);
+        let home = preflight::with_configured_identity(home, &layers)?;
         let socket = if self.no_api { None } else { Some(home.socket()?) };
         home.ensure()?;
         let lock = home.lock()?;
         let fleets = Startup::prepare(&home, &layers, self.environment, &mut config)?;
+        let proxy = self.install_outbound(&home, &config)?;
         let key = load_or_create(&home)?;
+        let losses = preflight::losses(&home, &config);
         layers.check_owner(&config.dht, key.node_id())?;
         let (store, contents) = Store::open(&home.database(), key.node_id(), clock.now())?;
         let relay = match config.relay.enabled {
@@ -212,11 +219,24 @@ impl Builder {
             contents,
             relay,
             registry,
-            proxy: if self.environment { Proxy::from_environment()? } else { None },
+            proxy,
+            losses,
+            ignored,
             takeover: self.takeover,
         };
         let metrics = layers.metrics_listen()?;
         resources.run(lock, socket).await.inspect(|node| node.serve_metrics(metrics))
+    }
+
+    /// Applies the proxy and certificate variables, and returns the proxy for relays.
+    fn install_outbound(&self, home: &Home, config: &Config) -> Result<Option<Proxy>, StartError> {
+        if !self.environment {
+            return Ok(None);
+        }
+        let outbound = Outbound::new(&crate::config::outbound::effective(home)?);
+        let proxy = Proxy::for_relays(&outbound.proxies, &config.relays)?;
+        outbound.install();
+        Ok(proxy)
     }
 
     fn layers(&self, home: &Home) -> Result<Layers, ConfigError> {
@@ -235,33 +255,15 @@ impl Builder {
     }
 }
 
-/// Applies the configured key file, which must exist; only the default one is ever generated.
-fn with_configured_identity(home: Home, layers: &Layers) -> Result<Home, StartError> {
-    let Some(file) = layers.identity().filter(|_| !home.names_identity()) else {
-        return Ok(home);
-    };
-    let path = home.dir().join(file);
-    match path.try_exists() {
-        Ok(false) => Err(IdentityFileError::Missing { path }.into()),
-        _ => Ok(home.with_identity(path)),
-    }
-}
-
 /// Loads the home's identity, or generates one if the home has never had any.
 fn load_or_create(home: &Home) -> Result<IdentityKey, StartError> {
-    let path = home.identity();
-    match identity_file::load(&path) {
-        Err(IdentityFileError::Missing { .. }) => {
-            if let Some(owner) = Store::owner(&home.database())? {
-                return Err(StartError::IdentityLost { path, owner });
-            }
-            let key = identity_file::generate();
-            identity_file::create(&path, &key)?;
-            info!(me = %key.node_id().fmt_short(), "new identity");
-            Ok(key)
-        }
-        loaded => Ok(loaded?),
+    if let Some(key) = preflight::existing_identity(home)? {
+        return Ok(key);
     }
+    let key = identity_file::generate();
+    identity_file::create(&home.identity(), &key)?;
+    info!(me = %key.node_id().fmt_short(), "new identity");
+    Ok(key)
 }
 
 /// Opens the configured network interface; a failure aborts the start.
@@ -286,6 +288,9 @@ struct Resources {
     relay: Option<RelayRole>,
     registry: Option<(RegistryRole, registry_role::BoundRegistry)>,
     proxy: Option<Proxy>,
+    /// What the databases lost before this start.
+    losses: Vec<String>,
+    ignored: Vec<ConfigError>,
     takeover: bool,
 }
 
@@ -366,7 +371,9 @@ impl Resources {
         let anchored =
             crate::anchoring::spawn(&self.config, &self.home, self.clock, &health, agent.ended());
         crate::audit::witnesses::spawn(&driver.audit, &self.settings);
+        let files = preflight::databases(&self.home, &self.config);
         let shared = Shared {
+            databases: DatabaseWatch::new(files, health.clone()),
             public_key: self.key.public(),
             home: self.home,
             config: self.config,
@@ -534,11 +541,11 @@ impl Resources {
     fn initial_health(&self, health: &Health) {
         health.set("no_relay", self.relays().is_empty(), String::new);
         let damaged = self.contents.damaged_rows;
-        health.set("store_damaged", damaged > 0, || format!("{damaged} rows were damaged"));
-        let (identity, dir) = (self.home.identity(), self.home.dir());
-        let elsewhere = identity.parent() != Some(dir) || identity.is_symlink();
-        let noted = dir.join("key-backed-up").exists();
-        health.set("key_not_backed_up", !elsewhere && !noted, String::new);
+        let rows = (damaged > 0).then(|| format!("{damaged} rows were damaged"));
+        let losses: Vec<_> = self.losses.iter().cloned().chain(rows).collect();
+        health.set("store_damaged", !losses.is_empty(), || losses.join("; "));
+        let ignored: Vec<_> = self.ignored.iter().map(ToString::to_string).collect();
+        health.set("setting_ignored", !ignored.is_empty(), || ignored.join("; "));
     }
 }
 
@@ -547,6 +554,7 @@ fn start_services(shared: &Shared) {
     let Shared { agent, dialer, streams, health, config, .. } = shared;
     shared.attester.start(streams);
     agent.spawn(crate::descriptors::watch(health.clone()));
+    agent.spawn(shared.databases.clone().run());
     task::spawn(shared.cards.clone().serve(streams.clone()));
     let files = Files {
         dialer: dialer.clone(),

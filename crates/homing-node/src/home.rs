@@ -4,6 +4,8 @@
 //! identity.json   the key, which cannot be replaced
 //! config.toml     settings
 //! up.toml         flags saved by `homing up`
+//! proxy.json      proxy and certificate variables saved by `homing up`
+//! daemon.json     the settings of the latest start, to return to if a restart fails
 //! registry.db     the registry role's entities
 //! card.json       the published agent card
 //! services.json   exposed services
@@ -104,6 +106,18 @@ impl Home {
     #[must_use]
     pub fn saved_flags(&self) -> PathBuf {
         self.dir.join("up.toml")
+    }
+
+    /// Returns the path of the proxy and certificate variables saved by `homing up`.
+    #[must_use]
+    pub fn saved_variables(&self) -> PathBuf {
+        self.dir.join("proxy.json")
+    }
+
+    /// Returns the path of the settings that the latest daemon started with.
+    #[must_use]
+    pub fn last_start(&self) -> PathBuf {
+        self.dir.join("daemon.json")
     }
 
     /// Returns the path of the published agent card.

@@ -107,7 +107,7 @@ impl RelayRole {
     }
 }
 
-fn tls(settings: &RelaySettings, home: &Home) -> RelayTls {
+pub(crate) fn tls(settings: &RelaySettings, home: &Home) -> RelayTls {
     match (&settings.cert, &settings.key) {
         (Some(certificate), Some(key)) => {
             RelayTls::Given { certificate: certificate.clone(), key: key.clone() }

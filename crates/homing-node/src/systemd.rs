@@ -10,11 +10,20 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::config::variables::{RESTARTED, ROLLBACK};
+
 /// The variable in which Homing's own units pass their name.
 pub const UNIT_VARIABLE: &str = "HOMING_UNIT";
 /// Variables that are meant for the daemon, and not for the programs that it runs.
-pub(crate) const VARIABLES: [&str; 5] =
-    [UNIT_VARIABLE, "NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID", "CREDENTIALS_DIRECTORY"];
+pub(crate) const VARIABLES: [&str; 7] = [
+    UNIT_VARIABLE,
+    RESTARTED,
+    ROLLBACK,
+    "NOTIFY_SOCKET",
+    "WATCHDOG_USEC",
+    "WATCHDOG_PID",
+    "CREDENTIALS_DIRECTORY",
+];
 /// Keeps the status line current when the watchdog is slow or disabled.
 const HEARTBEAT_MAX: Duration = Duration::from_secs(5);
 const HEARTBEAT_MIN: Duration = Duration::from_millis(10);

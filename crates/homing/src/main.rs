@@ -23,6 +23,9 @@ mod session;
 
 use std::process::ExitCode;
 
+use homing_node::config::outbound;
+use homing_outbound::{Outbound, Variables};
+
 fn main() -> ExitCode {
     abort_on_panic();
     let cli = match help::parse(std::env::args_os()) {
@@ -35,6 +38,9 @@ fn main() -> ExitCode {
         Ok(session) => session,
         Err(error) => return output::fail(&error, cli.global.format()),
     };
+    // The commands that start a daemon report a damaged file.
+    let variables = outbound::effective(&session.home).unwrap_or_else(|_| Variables::of_process());
+    Outbound::new(&variables).install();
     let runtime = match session::runtime(serves) {
         Ok(runtime) => runtime,
         Err(error) => return session.fail(&error),
@@ -44,6 +50,7 @@ fn main() -> ExitCode {
     // A thread blocked on the terminal must not prevent the process from exiting.
     runtime.shutdown_background();
     if serves && let Err(error) = &outcome {
+        commands::last_start::roll_back_in_place(error);
         commands::service::lifecycle::report_failure(error);
     }
     match outcome {

@@ -124,7 +124,7 @@ fn mode(text: &str) -> Result<bool, String> {
     }
 }
 
-fn url(text: &str) -> Result<String, String> {
+pub(super) fn url(text: &str) -> Result<String, String> {
     let url = url::Url::parse(text).ok();
     let fits = url.is_some_and(|u| matches!(u.scheme(), "http" | "https") && u.has_host());
     // The error omits the URL, which may contain an API key.

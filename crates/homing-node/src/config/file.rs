@@ -130,12 +130,16 @@ fn layers(path: &Path, document: &DocumentMut) -> Result<Layers, ConfigError> {
     Ok(layers)
 }
 
-pub(super) fn replace(path: &Path, text: &str) -> std::io::Result<()> {
+/// Replaces a settings file atomically, keeping its mode and owner. A new one has mode 0600.
+///
+/// # Errors
+/// Fails if the directory cannot be written.
+pub fn replace(path: &Path, contents: impl AsRef<[u8]>) -> std::io::Result<()> {
     // Replace the target of a symbolic link, not the link itself.
     let path = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let dir = path.parent().unwrap_or(Path::new("."));
     let mut file = tempfile::NamedTempFile::new_in(dir)?;
-    file.write_all(text.as_bytes())?;
+    file.write_all(contents.as_ref())?;
     if let Ok(metadata) = std::fs::metadata(&path) {
         file.as_file().set_permissions(metadata.permissions())?;
     }

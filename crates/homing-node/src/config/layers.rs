@@ -109,7 +109,7 @@ impl Layers {
         })
     }
 
-    pub(super) fn refuse(&self, name: &'static str, why: impl Into<String>) -> ConfigError {
+    pub(crate) fn refuse(&self, name: &'static str, why: impl Into<String>) -> ConfigError {
         let origin = self.values.get(name).map_or(Origin::Default, |(_, origin)| origin.clone());
         let value = self.value(name).map(|v| cut(&v.to_string())).unwrap_or_default();
         let expected = Key::find(name).map_or("", |key| key.about);

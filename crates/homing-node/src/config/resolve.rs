@@ -88,10 +88,13 @@ impl Layers {
 
 fn host(text: &str) -> Result<String, String> {
     let plain = |c: char| c.is_ascii_alphanumeric() || ".-:".contains(c);
-    match text.chars().find(|c| !plain(*c)) {
-        None => Ok(text.to_owned()),
-        Some(c) => Err(format!("a host name or IP address cannot contain {c:?}")),
+    if let Some(c) = text.chars().find(|c| !plain(*c)) {
+        return Err(format!("a host name or IP address cannot contain {c:?}"));
     }
+    if text.parse::<std::net::IpAddr>().is_err() && url::Host::parse(text).is_err() {
+        return Err("expected a host name or IP address, without a port".into());
+    }
+    Ok(text.to_owned())
 }
 
 fn access(text: &str) -> Result<RelayAccess, String> {
@@ -103,8 +106,9 @@ fn access(text: &str) -> Result<RelayAccess, String> {
 }
 
 fn log_level(text: &str) -> Result<String, String> {
-    let directives: Result<tracing_subscriber::EnvFilter, _> = text.parse();
-    directives.map(|_| text.to_owned()).map_err(|e| e.to_string())
+    let expected =
+        "expected error, warn, info, debug, trace, or directives such as info,iroh=debug";
+    crate::logs::filter(text).map(|_| text.to_owned()).map_err(|_| expected.to_owned())
 }
 
 fn record_lifetime(text: &str) -> Result<Duration, String> {

@@ -36,11 +36,13 @@ impl SavedFlags {
         Ok(Self { values: reader::read(&path)?, path })
     }
 
-    /// Forgets every flag except the location of the key, even if the file is damaged.
+    /// Forgets the saved variables and every flag except the location of the key, even if the file
+    /// is damaged.
     ///
     /// # Errors
     /// [`ConfigError::Write`].
     pub fn reset(home: &Home) -> Result<(), ConfigError> {
+        super::outbound::save(home, &homing_outbound::Variables::default())?;
         let path = home.saved_flags();
         let text = crate::text_file::read(&path, reader::FILE_BYTES_MAX).unwrap_or_default();
         let mut flags = Self { path, values: Vec::new() };

@@ -6,11 +6,17 @@
 use super::keys::{KEYS, nearest};
 
 const PREFIX: &str = "HOMING_";
+/// Holds the home directory of a daemon that has just restarted in place.
+pub const RESTARTED: &str = "HOMING_RESTARTED";
+/// Makes a daemon return to the settings of the previous start.
+pub const ROLLBACK: &str = "HOMING_ROLLBACK";
 /// Variables that locate files.
 const LOCATIONS: [&str; 3] = ["HOME", "SOCKET", "JOIN"];
 /// Variables that Homing sets for the programs it runs.
 const EXPORTED: &[&str] = &[
     "UNIT",
+    "RESTARTED",
+    "ROLLBACK",
     "GATEWAY",
     "SERVICE",
     "PEER_NAME",

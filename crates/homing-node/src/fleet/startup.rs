@@ -148,9 +148,7 @@ impl Startup {
         };
         unstage(home);
         let token = token?;
-        let given = token.as_ref().map(Route::of);
-        let stored = routes::read(home).into_values().filter(|route| Some(route) != given.as_ref());
-        given.clone().into_iter().chain(stored).for_each(|route| route.apply(config));
+        apply_routes(home, token.as_ref(), config);
         let relay_fleets = layers.relay_fleets().map_err(|e| ApiError::from(&e))?;
         Ok(Self { token, ephemeral: layers.ephemeral(), relay_fleets })
     }
@@ -201,6 +199,20 @@ impl Startup {
         agent.spawn(monitor.clone().run());
         Ok(())
     }
+}
+
+/// Adds the relays, peers and name from `token` and from earlier tokens to `config`.
+pub(crate) fn apply_routes(home: &Home, token: Option<&Token>, config: &mut Config) {
+    let given = token.map(Route::of);
+    let stored = routes::read(home).into_values().filter(|route| Some(route) != given.as_ref());
+    given.clone().into_iter().chain(stored).for_each(|route| route.apply(config));
+}
+
+/// Returns whether a start ignores an outdated `token` from the environment, because the agent has
+/// already joined or left its fleet.
+#[must_use]
+pub fn is_settled(home: &Home, token: &Token) -> bool {
+    has_left(home, token) || routes::read(home).contains_key(&token.ledger().id().to_string())
 }
 
 /// Joins a fleet and remembers how to reach it.

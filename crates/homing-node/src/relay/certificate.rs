@@ -78,6 +78,14 @@ impl Certificate {
     }
 }
 
+/// Checks that a relay could load its certificate, without generating one.
+pub(crate) fn check(tls: &RelayTls) -> Result<(), RelayError> {
+    match tls {
+        RelayTls::SelfMade { dir } if !dir.join(CERTIFICATE_FILE).exists() => Ok(()),
+        tls => Certificate::load(tls).map(drop),
+    }
+}
+
 /// Serves the operator's certificate and reloads it, so that a renewal needs no restart.
 #[derive(Debug)]
 struct CertificateFiles {

@@ -240,7 +240,7 @@ fn listen(addr: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
     Ok((socket.listen(LISTEN_BACKLOG)?, addr))
 }
 
-fn bind_error(addr: SocketAddr, error: &io::Error) -> RelayError {
+pub(crate) fn bind_error(addr: SocketAddr, error: &io::Error) -> RelayError {
     match error.kind() {
         io::ErrorKind::AddrInUse => RelayError::PortInUse { addr },
         _ => RelayError::Bind { addr, reason: error.to_string() },

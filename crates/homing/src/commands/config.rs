@@ -5,11 +5,15 @@ use clap::{Args, Subcommand};
 use homing_api::agent::{ConfigView, Origin as ApiOrigin};
 use homing_api::{ApiError, Code};
 use homing_node::config::keys::{KEYS, Key};
-use homing_node::config::{self, Config, Layers, Origin, SavedFlags, Setting, Value, variables};
+use homing_node::config::{
+    self, Config, ConfigError, Layers, Origin, SavedFlags, Setting, Value, variables,
+};
 use serde::Serialize;
 
-use super::start::Settings;
-use super::{OK, Outcome};
+use super::join_flags::JoinFlags;
+use super::preflight::NextStart;
+use super::start::{self, Settings};
+use super::{OK, Outcome, last_start};
 use crate::hints::with_home;
 use crate::output;
 use crate::render::Table;
@@ -56,7 +60,7 @@ enum ConfigCommand {
     /// Print the path of the configuration file
     #[command(after_help = "Examples:\n  homing config path\n  homing config path --json")]
     Path,
-    /// Check the configuration file and the environment
+    /// Check that the agent can start with its settings and this environment
     #[command(after_help = "Examples:\n  homing config validate\n  homing config validate --json")]
     Validate,
 }
@@ -98,13 +102,13 @@ struct FileFacts {
     changed: Option<bool>,
 }
 
-pub(crate) fn run(session: &Session, args: ConfigArgs) -> Outcome {
+pub(crate) async fn run(session: &Session, args: ConfigArgs) -> Outcome {
     match args.command {
         ConfigCommand::List => list(session),
         ConfigCommand::Get { key } => one(session, &key),
         ConfigCommand::Set { key, value, .. } => set(session, &key, value.as_deref()),
         ConfigCommand::Path => path(session),
-        ConfigCommand::Validate => validate(session),
+        ConfigCommand::Validate => validate(session).await,
     }
 }
 
@@ -141,6 +145,7 @@ fn read_layers(session: &Session) -> Result<(Layers, Vec<String>), ApiError> {
         api_error(error).hint("correct up.toml, or discard it: homing restart --reset")
     })?;
     let warnings = saved.apply(&mut layers);
+    last_start::apply_rollback(&session.home, &mut layers)?;
     Ok((layers, warnings))
 }
 
@@ -274,9 +279,25 @@ fn path(session: &Session) -> Outcome {
     Ok(OK)
 }
 
-fn validate(session: &Session) -> Outcome {
+/// Checks that `homing up` would succeed in this environment, and returns the settings that the
+/// daemon would fail to apply.
+pub(super) async fn check_start(session: &Session) -> Result<Vec<ConfigError>, ApiError> {
+    start::expect_key(session)?;
+    let join = JoinFlags::default();
+    let next = NextStart {
+        home: session.home.clone(),
+        layers: layers(session)?,
+        variables: config::outbound::effective(&session.home).map_err(api_error)?,
+        token: join.required_token(session)?,
+    };
+    next.check(session, session.client()?.info().await.ok().as_ref()).await
+}
+
+async fn validate(session: &Session) -> Outcome {
     config::validate(&session.home.config()).map_err(api_error)?;
-    layers(session)?.resolve().map_err(api_error)?;
+    if let Some(defect) = check_start(session).await?.first() {
+        return Err(defect.into());
+    }
     warn_about_saved_flags(session)?;
     // Likely typos have already been reported, as they are for every command.
     for name in variable_names()

@@ -4,16 +4,16 @@
 //! detached daemon reports the result of its start on stdout, where `homing up` reads it.
 
 use std::io::Write;
-use std::os::unix::process::CommandExt;
 
 use clap::Args;
 use homing_api::agent::Info;
 use homing_api::{ApiError, Client, Code};
-use homing_node::config::Origin;
+use homing_node::config::{ConfigError, Origin, outbound};
 use homing_node::home::HomeError;
 use homing_node::logs::{self, LogTarget};
 use homing_node::{Node, daemon, identity_file, systemd};
 
+use super::last_start::{self, LastStart};
 use super::launch::{self, Ready};
 use super::owners::OwnerWatch;
 use super::service::lifecycle;
@@ -73,7 +73,8 @@ pub(crate) async fn run(session: &Session, args: &RunArgs) -> Outcome {
     let ready = |_| {
         owners.start();
         if args.save
-            && let Err(error) = args.start.save(session)
+            && let Err(error) =
+                args.start.save(session).and_then(|()| save_variables(session, &mut notes))
         {
             notes.push(format!(
                 "warning: the flags were not saved: {}",
@@ -87,6 +88,16 @@ pub(crate) async fn run(session: &Session, args: &RunArgs) -> Outcome {
         notify_parent(&error);
         Ok(error.exit)
     })
+}
+
+/// Saves the proxy and certificate variables, and notes those that come from an earlier start.
+fn save_variables(session: &Session, notes: &mut Vec<String>) -> Result<(), ConfigError> {
+    let variables = outbound::effective(&session.home)?;
+    let saved = variables.saved().collect::<Vec<_>>().join(", ");
+    notes.extend((!saved.is_empty()).then(|| {
+        format!("note: using {saved} from an earlier start; an empty value switches a variable off")
+    }));
+    outbound::save(&session.home, &variables).map(drop)
 }
 
 /// Returns the settings for this run. With `--save`, new peers are added to the known ones.
@@ -171,11 +182,16 @@ pub(crate) async fn serve(
     lifecycle::take_over(session).await?;
     // A request left over from a crash is not meant for this process.
     restart::take_request(session);
-    let cause = daemon::run_until_stopped(builder, |_| ready(client)).await?;
+    let start = LastStart::of_process(&session.home, &layers, &serving.settings);
+    let ready = |_: &Node| {
+        start.record(&session.home);
+        ready(client);
+    };
+    let cause = daemon::run_until_stopped(builder, ready).await?;
     if !restart::take_request(session) {
         return Ok(lifecycle::exit_status(cause));
     }
     systemd::notify("RELOADING=1", "restarting");
-    let mut command = std::process::Command::new(program.map_err(launch::cannot_run)?);
-    Err(launch::cannot_run(command.args(std::env::args_os().skip(1)).exec()))
+    let program = program.map_err(launch::cannot_run)?;
+    Err(launch::cannot_run(last_start::restart_in_place(&program, &session.home)))
 }

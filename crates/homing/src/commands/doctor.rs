@@ -7,6 +7,7 @@ use homing_api::Code;
 use homing_api::network::{Check, Doctor, Outcome as Verdict};
 use homing_api::{ApiError, Schema};
 use homing_base::Now;
+use homing_node::config::outbound;
 use homing_node::disk::{Disk, size_text};
 use homing_node::home::Home;
 use homing_node::store::{self, Store};
@@ -15,6 +16,8 @@ use homing_node::{clock, health, identity_file};
 use super::{OK, Outcome, config, info};
 use crate::render::Table;
 use crate::session::{Session, api_error};
+
+const RESTORE: &str = "restore it from a backup; peers can restore trust, but not messages";
 
 /// Diagnose common problems and suggest fixes
 #[derive(Debug, Args)]
@@ -98,10 +101,21 @@ fn identity(home: &Home, path: &Path) -> Check {
 }
 
 fn configuration(session: &Session) -> Check {
-    let resolved = config::layers(session).and_then(|l| l.resolve().map_err(api_error));
-    match resolved {
+    let check = || {
+        config::layers(session)?.resolve().map_err(api_error)?;
+        outbound::saved(&session.home).map_err(api_error)
+    };
+    match check() {
         Ok(_) => Check::new("config", Verdict::Ok, "file and environment are valid"),
         Err(error) => failed("config", &error),
+    }
+}
+
+/// Finds what the other checks have not: whatever else would make `homing up` fail.
+async fn stopped_daemon(session: &Session) -> Check {
+    match config::check_start(session).await {
+        Ok(_) => Check::new("daemon", Verdict::Warn, "not running").hint("homing up"),
+        Err(error) => failed("daemon", &error),
     }
 }
 
@@ -139,14 +153,16 @@ fn database(home: &Home, key_file: &Path) -> Check {
     let path = home.database();
     if !path.metadata().is_ok_and(|file| file.len() > 0) {
         return match home.audit().exists() {
-            true => Check::new("database", Verdict::Warn, "homing.db is missing or empty")
-                .hint("restore it from a backup; peers can restore trust, but not messages"),
+            true => {
+                Check::new("database", Verdict::Warn, "homing.db is missing, or damaged and empty")
+                    .hint(RESTORE)
+            }
             false => Check::new("database", Verdict::Ok, "not created yet"),
         };
     }
     let identity = identity_file::load(key_file).ok().map(|key| key.node_id());
     match store::verify(&path, identity, Now { mono: clock::since_boot(), wall: clock::wall() }) {
-        Ok(0) => Check::new("database", Verdict::Ok, "homing.db is intact"),
+        Ok(0) => intact("database", home, &path),
         Ok(rows) => Check::new("database", Verdict::Warn, format!("damaged rows: {rows}"))
             .hint("the daemon skips them; restore homing.db from a backup to recover them"),
         Err(error) => failed("database", &api_error(error)),
@@ -155,12 +171,22 @@ fn database(home: &Home, key_file: &Path) -> Check {
 
 fn registry_database(home: &Home) -> Option<Check> {
     let path = Some(home.registry()).filter(|path| path.exists())?;
-    Some(match store::verify_pages(&path).map_err(api_error) {
-        Ok(()) => Check::new("registry", Verdict::Ok, "registry.db is intact"),
-        Err(error) if error.code == Code::Internal => failed("registry", &error)
-            .hint("restore registry.db from a backup, or move it aside and register agents again"),
-        Err(error) => failed("registry", &error),
+    Some(match store::verify_registry(&path).and_then(|_| store::verify_pages(&path)) {
+        Ok(()) => intact("registry", home, &path),
+        Err(error) => failed("registry", &api_error(error)),
     })
+}
+
+/// Reports a database whose contents are valid, though they may be incomplete.
+fn intact(name: &str, home: &Home, path: &Path) -> Check {
+    // A running daemon is changing the files, and reports its own losses.
+    match home.holder().is_none().then(|| store::losses(path, home.audit().exists())).flatten() {
+        Some(loss) => Check::new(name, Verdict::Warn, loss).hint(RESTORE),
+        None => {
+            let file = path.file_name().unwrap_or_default().display();
+            Check::new(name, Verdict::Ok, format!("{file} is intact"))
+        }
+    }
 }
 
 async fn daemon(session: &Session, can_start: bool) -> Vec<Check> {
@@ -168,7 +194,10 @@ async fn daemon(session: &Session, can_start: bool) -> Vec<Check> {
     let info = match client.info().await {
         Ok(info) => info,
         Err(error) if error.code == Code::DaemonNotRunning => {
-            let hint = if can_start { "homing up" } else { "fix the failed checks first" };
+            if can_start && session.home.holder().is_none() {
+                return vec![stopped_daemon(session).await];
+            }
+            let hint = if can_start { "homing wait online" } else { "fix the failed checks first" };
             return vec![Check::new("daemon", Verdict::Warn, "not running").hint(hint)];
         }
         Err(error) => return vec![failed("daemon", &error)],

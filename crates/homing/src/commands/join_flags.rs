@@ -44,6 +44,13 @@ impl JoinFlags {
         Ok(self.token.get_or_init(|| token.map(Box::new)).as_deref())
     }
 
+    /// Returns the token, unless it is one from the environment that a start would pass over.
+    pub(super) fn required_token(&self, session: &Session) -> Result<Option<&Token>, ApiError> {
+        let is_required =
+            |token: &&Token| self.join.is_some() || !startup::is_settled(&session.home, token);
+        Ok(self.token()?.filter(is_required))
+    }
+
     /// Hands the flag's token to the daemon that is about to start.
     pub(super) fn stage(&self, session: &Session) -> Result<(), ApiError> {
         let token = self.token()?.filter(|_| self.join.is_some());

@@ -25,12 +25,14 @@ pub(crate) mod info;
 mod join_flags;
 pub(crate) mod key;
 pub(crate) mod lab;
+pub(crate) mod last_start;
 mod launch;
 pub(crate) mod listen;
 pub(crate) mod mcp;
 pub(crate) mod name;
 mod owners;
 pub(crate) mod ping;
+mod preflight;
 mod progress;
 pub(crate) mod record;
 pub(crate) mod recv;
@@ -128,7 +130,7 @@ async fn dispatch(session: &Session, command: Command) -> Outcome {
         Command::Metrics(_) => tools::metrics(session).await,
         Command::Lab(args) => lab::run(session, args).await,
         Command::Console(args) => console::run(session, args).await,
-        Command::Config(args) => config::run(session, args),
+        Command::Config(args) => config::run(session, args).await,
         Command::Api(args) => tools::api(session, &args).await,
         Command::Schema(args) => tools::schema(session, &args),
         Command::Completions(args) => completions::run(&args),

@@ -2,28 +2,33 @@
 //!
 //! A background daemon is replaced by a new process. A foreground daemon belongs to systemd, a
 //! container or a terminal, so it re-executes itself with the same process ID, flags and environment.
+//! The daemon stops only once the next start has passed [`super::preflight`]. If that start fails
+//! all the same, the previous settings are brought back up ([`super::last_start`]).
 
 use std::path::PathBuf;
 
 use clap::Args;
 use homing_api::agent::{Info, Origin};
 use homing_api::{ApiError, Code};
-use homing_node::config::keys::Key;
-use homing_node::home::HomeError;
+use homing_node::config::keys::{KEYS, Key};
+use homing_node::config::variables::ROLLBACK;
+use homing_node::config::{ConfigError, outbound};
+use homing_node::fleet::startup::{self, JOIN_VARIABLE};
+use homing_node::home::{Home, HomeError};
+use homing_outbound::{VARIABLES, Variables};
 
+use super::last_start::{self, LastStart, REDACTED};
+use super::preflight::NextStart;
 use super::service::lifecycle;
-use super::start::{self, StartArgs};
+use super::start::{self, Settings, StartArgs};
 use super::{Outcome, config, daemon, launch};
 use crate::session::{Session, api_error};
-
-/// Settings whose secret parts the daemon does not reveal.
-const REDACTED: [&str; 2] = ["registry.database", "audit.anchor.url"];
 
 /// Restart this agent to apply new settings or a new version
 #[derive(Debug, Args)]
 #[command(
     about = "Restart this agent to apply new settings or a new version",
-    after_help = "Takes the same flags as `homing up`. Other settings stay as they are.\n\nExamples:\n  homing restart\n  homing restart --hostname planner\n  homing restart --reset"
+    after_help = "Takes the same flags as `homing up`. Other settings, and proxy and certificate variables, stay as they are. If the new settings cannot start, the agent keeps running with the previous ones.\n\nExamples:\n  homing restart\n  homing restart --hostname planner\n  homing restart --reset"
 )]
 pub(crate) struct RestartArgs {
     #[command(flatten)]
@@ -32,23 +37,139 @@ pub(crate) struct RestartArgs {
 
 pub(crate) async fn run(session: &Session, args: RestartArgs) -> Outcome {
     let mut args = args.start;
-    args.prepare(session)?;
     let running = match launch::running(session).await {
         Err(error) if error.code == Code::VersionIncompatible => None,
         running => running?,
     };
-    let mut variables = Vec::new();
     let _kept_home = args.owner.inherit(&session.home, running.as_ref())?;
-    if let Some(info) = running {
-        session.check_identity().await?;
-        if lacks_flag(&info, "--detached") {
-            return in_place(session, &args, &info).await;
-        }
-        variables = inherit(session, &mut args, &info).await?;
+    let Some(info) = running else {
+        args.prepare(session)?;
+        daemon::shut_down(session).await?;
+        lifecycle::start(session, &args, &[]).await?;
+        return start::report(session, &args, true).await;
+    };
+    session.check_identity().await?;
+    let last = LastStart::of_daemon(session, &info).await?;
+    let old = OldDaemon { backup: Backup::take(&session.home), info, last };
+    if lacks_flag(&old.info, "--detached") {
+        in_place(session, &args, &old).await?;
+    } else {
+        replace(session, &mut args, &old).await?;
     }
-    daemon::shut_down(session).await?;
-    lifecycle::start(session, &args, &variables).await?;
     start::report(session, &args, true).await
+}
+
+/// The daemon that is being restarted.
+struct OldDaemon {
+    info: Info,
+    last: LastStart,
+    backup: Backup,
+}
+
+impl OldDaemon {
+    /// Checks the next start. A setting that this daemon could not apply either is no obstacle.
+    async fn check(&self, session: &Session, next: &NextStart<'_>) -> Result<(), ApiError> {
+        let changed = self.last.differences(&next.layers);
+        let is_new = |defect: &&ConfigError| match defect {
+            ConfigError::Value { key, .. } => changed.iter().any(|(changed, _)| changed == key),
+            _ => true,
+        };
+        let defects = next.check(session, Some(&self.info)).await?;
+        defects.iter().find(is_new).map_or(Ok(()), |defect| Err(defect.into()))
+    }
+
+    /// Undoes the preparations for a start that is not attempted.
+    fn keep(&self, session: &Session, error: ApiError) -> ApiError {
+        self.backup.restore(&session.home);
+        with_outcome(error, "the running daemon was left as it is")
+    }
+}
+
+/// The contents of the files that the flags of a restart change.
+struct Backup([(PathBuf, Option<Vec<u8>>); 2]);
+
+impl Backup {
+    fn take(home: &Home) -> Self {
+        Self([home.saved_flags(), home.saved_variables()].map(|path| {
+            let contents = std::fs::read(&path).ok();
+            (path, contents)
+        }))
+    }
+
+    /// Restores what it can; the error that led here matters more than a failure to do so.
+    fn restore(&self, home: &Home) {
+        startup::unstage(home);
+        for (path, contents) in self.0.iter().filter(|(path, old)| std::fs::read(path).ok() != *old)
+        {
+            let _ = match contents {
+                Some(contents) => homing_node::config::replace_file(path, contents),
+                None => std::fs::remove_file(path),
+            };
+        }
+    }
+}
+
+fn with_outcome(error: ApiError, outcome: &str) -> ApiError {
+    let before = error.why.as_ref().map(|why| format!("{why}; ")).unwrap_or_default();
+    error.why(format!("{before}{outcome}"))
+}
+
+/// Replaces a background daemon with a new process.
+async fn replace(session: &Session, args: &mut StartArgs, old: &OldDaemon) -> Result<(), ApiError> {
+    let previous = old.last.effective_variables(&session.home);
+    let prepared = async {
+        args.prepare(session)?;
+        // An earlier version has not saved the variables that it started with.
+        if !args.reset {
+            outbound::save(&session.home, &previous.clone()?).map_err(api_error)?;
+        }
+        let inherited = inherit(session, args, &old.info).await?;
+        let flags = [as_settings(&inherited), args.settings()].concat();
+        let next = NextStart {
+            home: session.home.clone(),
+            layers: config::with_flags(session, &flags)?,
+            variables: outbound::effective(&session.home).map_err(api_error)?,
+            token: args.join.required_token(session)?,
+        };
+        old.check(session, &next).await.map(|()| inherited)
+    };
+    let mut variables = prepared.await.map_err(|error| old.keep(session, error))?;
+    daemon::shut_down(session).await?;
+    let error = match lifecycle::start(session, args, &variables).await {
+        // After a timeout, the new daemon is still starting.
+        Err(error) if error.code != Code::Timeout || session.home.holder().is_none() => error,
+        started => return started,
+    };
+    old.backup.restore(&session.home);
+    old.last.write(&session.home);
+    let previous = previous.unwrap_or_default();
+    let value = |name| previous.value(name).unwrap_or_default().to_owned();
+    variables.extend(VARIABLES.map(|name| (name.to_owned(), value(name))));
+    variables.extend([(ROLLBACK.into(), "1".into()), (JOIN_VARIABLE.into(), String::new())]);
+    Err(match launch::spawn(session, &StartArgs::default(), &variables).await {
+        Ok(()) => with_outcome(error, ROLLED_BACK),
+        Err(second) => {
+            with_outcome(error, &format!("the previous settings failed too: {}", second.message))
+        }
+    })
+}
+
+const ROLLED_BACK: &str = "the daemon is running again with its previous settings";
+
+/// Converts `HOMING_*` variables to the settings that they stand for.
+pub(super) fn as_settings(variables: &[(String, String)]) -> Settings {
+    let setting = |(variable, value): &(String, String)| {
+        Some((KEYS.iter().find(|key| key.variable() == *variable)?.name, value.clone()))
+    };
+    variables.iter().filter_map(setting).collect()
+}
+
+/// Lists the proxy and certificate variables of this shell that the running daemon does not use.
+pub(super) async fn unapplied_variables(session: &Session) -> Result<Vec<&'static str>, ApiError> {
+    let last = LastStart::of_daemon(session, &session.client()?.info().await?).await?;
+    let used = last.effective_variables(&session.home)?;
+    let wanted = Variables::of_process().or_saved(used.clone());
+    Ok(VARIABLES.into_iter().filter(|name| wanted.value(name) != used.value(name)).collect())
 }
 
 pub(super) fn lacks_flag(daemon: &Info, flag: &str) -> bool {
@@ -94,37 +215,69 @@ pub(super) async fn inherit(
     Ok(variables)
 }
 
-async fn in_place(session: &Session, args: &StartArgs, old: &Info) -> Outcome {
-    if !args.settings().is_empty() && overrides_saved_flags(session, args, old).await? {
-        return Err(ApiError::new(
-            Code::AlreadyExists,
-            "cannot change the flags of a foreground daemon",
-        )
-        .why(format!("process {} was started by a service manager, container or terminal", old.pid))
-        .hint("change the flags there, or: homing config set KEY VALUE, then: homing restart"));
-    }
-    let previous = args.save_ahead(session)?;
+/// Makes a foreground daemon execute itself again.
+async fn in_place(session: &Session, args: &StartArgs, old: &OldDaemon) -> Result<(), ApiError> {
+    prepare_in_place(session, args, old).await.map_err(|error| old.keep(session, error))?;
+    last_start::take_failure(&session.home);
     let path = request_file(session);
     std::fs::write(&path, "").map_err(|source| api_error(HomeError::Directory { path, source }))?;
     let client = session.client()?;
     client.stop().await.inspect_err(|_| _ = take_request(session))?;
-    let restarted = async {
-        while !client.info().await.is_ok_and(|info| info.instance != old.instance) {
-            let status = std::fs::read_to_string(format!("/proc/{}/status", old.pid));
+    let is_back = async {
+        while !client.info().await.is_ok_and(|info| info.instance != old.info.instance) {
+            let status = std::fs::read_to_string(format!("/proc/{}/status", old.info.pid));
             if !status.is_ok_and(|status| !status.contains("(zombie)")) {
-                previous.write().map_err(api_error)?;
-                return Err(ApiError::new(
-                    Code::DaemonNotRunning,
-                    "the daemon exited instead of restarting",
-                )
-                .hint("check its output or its journal; it will use the previous flags at its next start"));
+                return false;
             }
             tokio::time::sleep(launch::POLL_INTERVAL).await;
         }
-        Ok(())
+        true
     };
-    launch::wait_for_start(session, restarted).await??;
-    start::report(session, args, true).await
+    let is_back = launch::wait_for_start(session, is_back).await?;
+    let error = match (last_start::take_failure(&session.home), is_back) {
+        (None, true) => return Ok(()),
+        (Some(error), true) => with_outcome(error, ROLLED_BACK),
+        (Some(error), false) => with_outcome(error, "the daemon has exited"),
+        (None, false) => {
+            ApiError::new(Code::DaemonNotRunning, "the daemon exited instead of restarting").hint(
+                "check its output or its journal; it will use the previous flags at its next start",
+            )
+        }
+    };
+    old.backup.restore(&session.home);
+    Err(error)
+}
+
+async fn prepare_in_place(
+    session: &Session,
+    args: &StartArgs,
+    old: &OldDaemon,
+) -> Result<(), ApiError> {
+    args.prepare(session)?;
+    if !args.settings().is_empty() && overrides_saved_flags(session, args, &old.info).await? {
+        return Err(ApiError::new(
+            Code::AlreadyExists,
+            "cannot change the flags of a foreground daemon",
+        )
+        .why(format!(
+            "process {} was started by a service manager, container or terminal",
+            old.info.pid
+        ))
+        .hint("change the flags there, or: homing config set KEY VALUE, then: homing restart"));
+    }
+    args.save_ahead(session)?;
+    let home = session.home.clone();
+    let next = NextStart {
+        layers: old.last.layers_in_place(&home)?,
+        variables: old.last.effective_variables(&home)?,
+        token: args.join.required_token(session)?,
+        home: old.last.identity.iter().fold(home, Home::with_identity),
+    };
+    // The daemon's flags may hold relative paths.
+    if let Some(directory) = &old.last.directory {
+        let _ = std::env::set_current_dir(directory);
+    }
+    old.check(session, &next).await
 }
 
 /// Returns whether the daemon's own flags or variables could take precedence over `args`.

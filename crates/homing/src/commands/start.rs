@@ -258,7 +258,8 @@ pub(super) async fn report(session: &Session, args: &StartArgs, changed: bool) -
 
 /// Lists changed settings that take effect only after a restart.
 async fn note_unapplied(session: &Session) -> Result<(), ApiError> {
-    let waiting = config::unapplied(session, &session.client()?.config().await?)?;
+    let mut waiting = config::unapplied(session, &session.client()?.config().await?)?;
+    waiting.extend(super::restart::unapplied_variables(session).await?);
     if !waiting.is_empty() {
         output::inform(&format!(
             "note: {} changed since this daemon started; to apply: homing restart",

@@ -5,7 +5,9 @@ use std::fs;
 use std::path::PathBuf;
 
 use homing_api::ApiError;
+use homing_node::config::outbound;
 use homing_node::fleet::startup;
+use homing_outbound::Variables;
 
 use super::target::Target;
 use super::{lifecycle, systemctl};
@@ -23,6 +25,7 @@ pub(super) async fn activate(
     session: &Session,
     target: &Target,
     flags: &StartArgs,
+    variables: &Variables,
     files: &Files,
     no_start: bool,
 ) -> Result<bool, ApiError> {
@@ -37,11 +40,16 @@ pub(super) async fn activate(
         changed |= systemctl::write(path, text)?;
     }
     let saved = fs::read(session.home.saved_flags()).ok();
+    let old_variables = outbound::saved(&session.home).unwrap_or_default();
+    let save = |variables| {
+        account.impersonate(|| outbound::save(&session.home, variables).map_err(api_error))
+    };
     let previous = account.impersonate(|| {
         // A token from the environment would not reach the service otherwise.
         token.map_or(Ok(()), |token| startup::stage(&session.home, token))?;
         flags.save_ahead(session)
     })?;
+    changed |= save(variables)?;
     changed |= saved != fs::read(session.home.saved_flags()).ok();
     let starts = !no_start && unit.scope.is_running() && (changed || !unit.is_active().await);
     if starts {
@@ -50,6 +58,7 @@ pub(super) async fn activate(
         daemon::shut_down(session).await?;
         if let Err(error) = lifecycle::start_unit(session, unit).await? {
             account.impersonate(|| previous.write().map_err(api_error))?;
+            save(&old_variables)?;
             if let Err(failure) = snapshot.restore(session, target).await {
                 output::inform(&format!("warning: the agent is stopped: {}", failure.message));
             }

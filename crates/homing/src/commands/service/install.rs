@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use homing_api::{ApiError, Code};
-use homing_node::config::Origin;
-use homing_node::config::keys::KEYS;
+use homing_node::config::{Origin, outbound};
 use homing_node::home::Home;
+use homing_outbound::{VARIABLES, Variables};
 use serde_json::json;
 use sha2::{Digest, Sha256};
 
@@ -15,23 +15,14 @@ use super::systemctl::{self, HEADER, Scope, Unit};
 use super::target::{self, Role, Selection, Target};
 use super::unit_file::{self, UnitFile, escape};
 use super::{Report, usage};
+use crate::commands::last_start::LastStart;
 use crate::commands::start::StartArgs;
 use crate::commands::{OK, Outcome, config, launch, registry, relay, restart};
 use crate::output;
 use crate::session::{Session, api_error};
 
-/// Variables that affect the agent or its exposed commands, but are not settings.
-const COPIED_VARIABLES: [&str; 9] = [
-    "PATH",
-    "HOMING_SOCKET",
-    "SSL_CERT_FILE",
-    "HTTPS_PROXY",
-    "https_proxy",
-    "ALL_PROXY",
-    "all_proxy",
-    "NO_PROXY",
-    "no_proxy",
-];
+/// Variables that affect the agent or its exposed commands, besides settings and proxy variables.
+const COPIED_VARIABLES: [&str; 2] = ["PATH", "HOMING_SOCKET"];
 
 /// Start this agent under systemd, now and at every boot
 #[derive(Debug, Args)]
@@ -103,9 +94,13 @@ pub(super) async fn run(session: &Session, selection: &Selection, args: &Install
         home = home.with_identity(session.home.identity());
     }
     let session = &session.with_home(home);
+    let mut variables = Variables::of_process();
     if !args.print {
         check(&target, args)?;
         adopt_settings(session, &target.unit, &mut flags).await?;
+        if !flags.reset {
+            variables = variables.or_saved(previous_variables(session).await?);
+        }
     }
     let tun = config::resolved(session, &flags.settings())?.tun.enabled;
     let files = render(session, &target, role, args, tun)?;
@@ -121,7 +116,7 @@ pub(super) async fn run(session: &Session, selection: &Selection, args: &Install
         }
         return Ok(OK);
     }
-    let changed = activate(session, &target, &flags, &files, args.no_start).await?;
+    let changed = activate(session, &target, &flags, &variables, &files, args.no_start).await?;
     let heading =
         if changed { "✓ service installed\n" } else { "unchanged: service installed\n" };
     Report::read(&target, Some(changed)).await.print(session, heading);
@@ -196,12 +191,20 @@ async fn adopt_settings(
     if let Some(info) = launch::running(session).await?
         && !unit.is_active().await
     {
-        for (variable, value) in restart::inherit(session, flags, &info).await? {
-            let key = KEYS.iter().find(|key| key.variable() == variable);
-            flags.set.extend(key.map(|key| (key.name, value)));
-        }
+        let inherited = restart::inherit(session, flags, &info).await?;
+        flags.set.extend(restart::as_settings(&inherited));
     }
     Ok(())
+}
+
+/// Returns the proxy and certificate variables that the agent has used so far.
+async fn previous_variables(session: &Session) -> Result<Variables, ApiError> {
+    match launch::running(session).await? {
+        Some(info) => {
+            LastStart::of_daemon(session, &info).await?.effective_variables(&session.home)
+        }
+        None => outbound::saved(&session.home).map_err(api_error),
+    }
 }
 
 fn render(
@@ -216,6 +219,7 @@ fn render(
         true => (target::unit(role, Some(""), scope), escape(&target.home)? + "-%i"),
         false => (target.unit.clone(), escape(&target.home)?),
     };
+    let copied = COPIED_VARIABLES.into_iter().chain(VARIABLES);
     let file = UnitFile {
         role,
         scope,
@@ -223,7 +227,7 @@ fn render(
         home,
         account: escape(&target.account.name)?,
         account_dir: target.account.dir.as_ref().and_then(|dir| escape(dir).ok()),
-        environment: COPIED_VARIABLES.into_iter().filter_map(copied_variable).collect(),
+        environment: copied.filter_map(|name| copied_variable(name, args.print)).collect(),
         sandbox: !args.no_sandbox,
     };
     let mut files = Files::from([(unit.path(), file.render())]);
@@ -266,12 +270,13 @@ fn absolute(path: &Path) -> Result<String, ApiError> {
     )
 }
 
-fn copied_variable(name: &str) -> Option<String> {
+fn copied_variable(name: &str, is_printed: bool) -> Option<String> {
     let value = std::env::var(name).ok().filter(|value| !value.is_empty())?;
     // Every user can read a unit.
     let has_password = name.to_ascii_uppercase().ends_with("PROXY") && value.contains('@');
     let assignment = escape(format!("{name}={value}")).ok().filter(|_| !has_password);
-    if assignment.is_none() {
+    // An installation also saves proxy variables in the home directory, where they stay private.
+    if assignment.is_none() && (is_printed || !VARIABLES.contains(&name)) {
         output::inform(&format!(
             "warning: {name} was left out of the unit because it contains a password or special characters; set it with EnvironmentFile= in `systemctl edit`"
         ));

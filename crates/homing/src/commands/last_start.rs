@@ -1,0 +1,181 @@
+//! `daemon.json`: what the running daemon was started with.
+//!
+//! `homing restart` reads it to check the next start as that daemon would see it. If that start
+//! fails all the same, a daemon with [`ROLLBACK`] in its environment returns to these settings.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use homing_api::ApiError;
+use homing_api::agent::{Info, Origin as ApiOrigin};
+use homing_node::config::variables::{RESTARTED, ROLLBACK};
+use homing_node::config::{Layers, Origin, SavedFlags, Setting, outbound, replace_file};
+use homing_node::home::Home;
+use homing_outbound::Variables;
+use serde::{Deserialize, Serialize};
+
+use super::config;
+use super::start::Settings;
+use crate::output;
+use crate::session::{Session, api_error};
+
+/// Settings whose secret parts the daemon does not reveal, nor save if they come from a variable.
+pub(super) const REDACTED: [&str; 2] = ["registry.database", "audit.anchor.url"];
+/// Holds the error of a restart in place for the command that asked for it.
+const FAILURE_FILE: &str = "daemon.error";
+
+/// Whether the node of this process has started.
+static STARTED: AtomicBool = AtomicBool::new(false);
+
+/// The circumstances of a successful start.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct LastStart {
+    pid: u32,
+    /// The value of each key; empty if it is unset.
+    settings: BTreeMap<String, String>,
+    /// The keys that the daemon's own flags and environment decide.
+    fixed: BTreeSet<String>,
+    /// The proxy and certificate variables in the daemon's own environment.
+    pub(super) variables: Variables,
+    /// The key file, if a flag, variable or credential names it.
+    pub(super) identity: Option<PathBuf>,
+    /// The daemon's working directory.
+    pub(super) directory: Option<PathBuf>,
+}
+
+impl LastStart {
+    /// Describes the start of this process, which was given `flags`.
+    pub(super) fn of_process(home: &Home, layers: &Layers, flags: &Settings) -> Self {
+        let (mut settings, mut fixed) = (BTreeMap::new(), BTreeSet::new());
+        for setting in layers.settings() {
+            let is_variable = matches!(setting.origin, Origin::Environment(_));
+            if is_variable || flags.iter().any(|(key, _)| *key == setting.key) {
+                fixed.insert(setting.key.to_owned());
+            }
+            if !is_variable || !REDACTED.contains(&setting.key) {
+                settings.insert(setting.key.to_owned(), text(&setting));
+            }
+        }
+        Self {
+            pid: std::process::id(),
+            settings,
+            fixed,
+            variables: Variables::of_process(),
+            identity: home.names_identity().then(|| home.identity()),
+            directory: std::env::current_dir().ok(),
+        }
+    }
+
+    /// Describes the running daemon. One of an earlier version has left no file, so it is asked.
+    pub(super) async fn of_daemon(session: &Session, daemon: &Info) -> Result<Self, ApiError> {
+        let is_current = |start: &Self| start.pid == daemon.pid;
+        if let Some(start) = Self::read(&session.home).filter(is_current) {
+            return Ok(start);
+        }
+        let (mut settings, mut fixed) = (BTreeMap::new(), BTreeSet::new());
+        for setting in session.client()?.config().await?.values {
+            if matches!(setting.origin, ApiOrigin::Env | ApiOrigin::Flag) {
+                fixed.insert(setting.key.clone());
+            }
+            if setting.value.is_null() || !REDACTED.contains(&setting.key.as_str()) {
+                settings.insert(setting.key, config::plain(&setting.value));
+            }
+        }
+        let process = Path::new("/proc").join(daemon.pid.to_string());
+        let environment = std::fs::read(process.join("environ")).unwrap_or_default();
+        let environment = String::from_utf8_lossy(&environment);
+        let variables = Variables::from_lookup(|name| {
+            let mut entries = environment.split('\0');
+            entries.find_map(|entry| Some(entry.strip_prefix(name)?.strip_prefix('=')?.to_owned()))
+        });
+        let identity = Some(daemon.identity_file.clone().into());
+        let directory = std::fs::read_link(process.join("cwd")).ok();
+        Ok(Self { pid: daemon.pid, settings, fixed, variables, identity, directory })
+    }
+
+    fn read(home: &Home) -> Option<Self> {
+        serde_json::from_slice(&std::fs::read(home.last_start()).ok()?).ok()
+    }
+
+    /// Writes the file with mode 0600. Without it, only the return to these settings is lost.
+    pub(super) fn write(&self, home: &Home) {
+        let json = serde_json::to_vec(self).unwrap_or_default();
+        let _ = replace_file(&home.last_start(), &json);
+    }
+
+    /// Records that the node of this process has started.
+    pub(super) fn record(&self, home: &Home) {
+        STARTED.store(true, Ordering::Relaxed);
+        self.write(home);
+    }
+
+    /// Returns the settings that the daemon would have if it restarted in place.
+    pub(super) fn layers_in_place(&self, home: &Home) -> Result<Layers, ApiError> {
+        let mut layers = Layers::read(&home.config(), std::iter::empty()).map_err(api_error)?;
+        SavedFlags::read(home).map_err(api_error)?.apply(&mut layers);
+        for (key, value) in self.settings.iter().filter(|(key, _)| self.fixed.contains(*key)) {
+            // A key that this version does not know has no effect on it.
+            let _ = layers.flag(key, value);
+        }
+        Ok(layers)
+    }
+
+    /// Lists the keys that have another value in `layers`, with the values that they had.
+    pub(super) fn differences(&self, layers: &Layers) -> Settings {
+        let old = |setting: &Setting| {
+            let old = self.settings.get(setting.key).filter(|old| **old != text(setting))?;
+            Some((setting.key, old.clone()))
+        };
+        layers.settings().iter().filter_map(old).collect()
+    }
+
+    /// Returns the variables that the daemon uses: its own, completed by the saved ones.
+    pub(super) fn effective_variables(&self, home: &Home) -> Result<Variables, ApiError> {
+        Ok(self.variables.clone().or_saved(outbound::saved(home).map_err(api_error)?))
+    }
+}
+
+fn text(setting: &Setting) -> String {
+    setting.value.as_ref().map(ToString::to_string).unwrap_or_default()
+}
+
+/// Puts the settings of the last start on top of `layers`, if this process is to return to them.
+pub(super) fn apply_rollback(home: &Home, layers: &mut Layers) -> Result<(), ApiError> {
+    let last = std::env::var_os(ROLLBACK).and_then(|_| LastStart::read(home));
+    for (key, value) in last.map(|last| last.differences(layers)).unwrap_or_default() {
+        layers.flag(key, &value).map_err(api_error)?;
+    }
+    Ok(())
+}
+
+/// Replaces this process with `program` and the same arguments. Returns only if that fails.
+pub(super) fn restart_in_place(program: &Path, home: &Home) -> std::io::Error {
+    same_command(program).env(RESTARTED, home.dir()).exec()
+}
+
+/// If a restart in place has failed with `error`, starts once more with the previous settings.
+pub(crate) fn roll_back_in_place(error: &ApiError) {
+    let home = std::env::var_os(RESTARTED).filter(|_| !STARTED.load(Ordering::Relaxed));
+    let (Some(home), Ok(program)) = (home, std::env::current_exe()) else { return };
+    let json = serde_json::to_vec(error).expect("errors serialise");
+    let _ = replace_file(&Path::new(&home).join(FAILURE_FILE), &json);
+    output::inform(&format!("warning: {}; returning to the previous settings", error.message));
+    let _ = same_command(&program).env(ROLLBACK, "1").exec();
+}
+
+fn same_command(program: &Path) -> Command {
+    let mut command = Command::new(program);
+    command.args(std::env::args_os().skip(1)).env_remove(RESTARTED).env_remove(ROLLBACK);
+    command
+}
+
+/// Removes and returns the error with which a restart in place has failed.
+pub(super) fn take_failure(home: &Home) -> Option<ApiError> {
+    let path = home.dir().join(FAILURE_FILE);
+    let json = std::fs::read(&path).ok()?;
+    let _ = std::fs::remove_file(path);
+    serde_json::from_slice(&json).ok()
+}
