@@ -146,7 +146,8 @@ async fn replace(session: &Session, args: &mut StartArgs, old: &OldDaemon) -> Re
     let value = |name| previous.value(name).unwrap_or_default().to_owned();
     variables.extend(VARIABLES.map(|name| (name.to_owned(), value(name))));
     variables.extend([(ROLLBACK.into(), "1".into()), (JOIN_VARIABLE.into(), String::new())]);
-    Err(match launch::spawn(session, &StartArgs::default(), &variables).await {
+    let args = StartArgs { owner: args.owner, ..StartArgs::default() };
+    Err(match launch::spawn(session, &args, &variables).await {
         Ok(()) => with_outcome(error, ROLLED_BACK),
         Err(second) => {
             with_outcome(error, &format!("the previous settings failed too: {}", second.message))
