@@ -6,6 +6,7 @@ pub mod anvil;
 mod polling;
 mod port;
 pub mod postgres;
+pub mod swtpm;
 
 use std::io::Write;
 

@@ -3,7 +3,7 @@
 use homing_testing::until;
 
 use super::*;
-use crate::flow::swtpm::Swtpm;
+use homing_testing::swtpm::Swtpm;
 
 #[test]
 fn a_rule_with_a_requirement_admits_only_attested_members() {
